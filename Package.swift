@@ -12,12 +12,12 @@ let settings: [SwiftSetting] = [
   .enableUpcomingFeature("ExistentialAny"),
 ]
 
-func module(_ name: String, _ dependencies: [Target.Dependency] = []) -> Target {
-  .target(name: name, dependencies: dependencies, swiftSettings: settings)
+func module(_ name: String, _ dependencies: [Target.Dependency] = [], in folder: String = "Sources") -> Target {
+  .target(name: name, dependencies: dependencies, path: folder + "/" + name, swiftSettings: settings)
 }
 
-func executable(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-  .executableTarget(name: name, dependencies: dependencies, swiftSettings: settings)
+func executable(_ name: String, _ dependencies: [Target.Dependency], in folder: String = "Sources") -> Target {
+  .executableTarget(name: name, dependencies: dependencies, path: folder + "/" + name, swiftSettings: settings)
 }
 
 func tests(_ name: String, _ dependencies: [Target.Dependency], excluding excluded: [String] = []) -> Target {
@@ -44,10 +44,6 @@ let package = Package(
     .target(
       name: "CJobFile", dependencies: ["CMPFR", "COpenSSL"],
       linkerSettings: ["mpfr", "gmp", "crypto", "crypt", "m"].map { .linkedLibrary($0) }),
-    // The yardstick of the gossip bench.
-    .target(name: "CBench", linkerSettings: [.linkedLibrary("uv")]),
-    // Counts what a program allocates.
-    .target(name: "CAllocations"),
 
     module("Base"),
     module("Wire", ["Base"]),
@@ -78,25 +74,25 @@ let package = Package(
     module("Runner", ["Client", "HTTP", "Reactor"]),
     module("Durable", ["Base", "CLMDB"]),
     module("Telemetry", ["Base"]),
-    module("RaftSimulator", ["Raft"]),
     module("Agent", ["API", "Archive", "Client", "JobFile", "Region", "Security", "Server", "Telemetry"]),
-    module("Simulator", ["Agent"]),
     module(
       "Daemon",
       ["Agent", "Configuration", "Durable", "Flags", "JobRules", "Reactor", "Region", "Runner", "Security"]),
-    module("Harness", ["HTTP"]),
 
     executable("nomadd", ["Daemon"]),
     executable("nomad", ["Archive", "Flags", "HTTP", "JobFile", "JobRules", "Patterns"]),
-    executable(
-      "nomad-bench",
-      [
-        "CAllocations", "CBench", "Flags", "Harness", "HTTP", "Membership", "RPC", "Reactor", "Region",
-        "Scheduler", "Server",
-      ]),
-    executable("nomad-fuzz", ["Flags", "Harness", "Membership", "Region", "Security"]),
-    executable("nomad-experiments", ["Flags", "Gossip", "Raft"]),
-    executable("nomad-simulate", ["Flags", "RaftSimulator", "Simulator"]),
+
+    // The baseline of the gossip bench.
+    .target(name: "CBench", path: "Tools/CBench", linkerSettings: [.linkedLibrary("uv")]),
+    // Counts what a program allocates.
+    .target(name: "CAllocations", path: "Tools/CAllocations"),
+    module("Harness", ["HTTP"], in: "Tools"),
+    module("RaftSimulator", ["Raft"], in: "Tools"),
+    module("Simulator", ["Agent"], in: "Tools"),
+    executable("nomad-bench", ["CAllocations", "CBench", "Flags", "Harness", "Reactor", "Server"], in: "Tools"),
+    executable("nomad-fuzz", ["Flags", "Harness", "Region"], in: "Tools"),
+    executable("nomad-experiments", ["Flags", "Gossip", "Raft"], in: "Tools"),
+    executable("nomad-simulate", ["Flags", "RaftSimulator", "Simulator"], in: "Tools"),
 
     tests("Base", ["Base"]),
     tests("Wire", ["Wire"]),

@@ -2,7 +2,7 @@ import Base
 import HTTP
 
 extension Route {
-  func agent() throws(APIFailure) -> Plan? {
+  func agent() throws(APIFailure) -> RouteAction? {
     guard segments.count > 1 else { return nil }
     if segments[1] == "keyring" { return try keyring() }
     if segments[1] == "pprof" { return try profile() }
@@ -54,7 +54,7 @@ extension Route {
     guard settings.isServer else { throw .wrongRole }
   }
 
-  private func forceLeave() throws(APIFailure) -> Plan {
+  private func forceLeave() throws(APIFailure) -> RouteAction {
     guard let node = request.query.first("node"), !node.isEmpty else {
       throw APIFailure("missing node to force leave", status: 400)
     }
@@ -68,7 +68,7 @@ extension Route {
     return .call(.forceLeave(node: node, prune: prune))
   }
 
-  private func servers() throws(APIFailure) -> Plan {
+  private func servers() throws(APIFailure) -> RouteAction {
     switch request.method {
     case .get:
       guard settings.isClient else { throw .wrongRole }
@@ -82,7 +82,7 @@ extension Route {
     }
   }
 
-  private func health() throws(APIFailure) -> Plan {
+  private func health() throws(APIFailure) -> RouteAction {
     try require(.get)
     let parameters = try parameters()
     let types = request.query.all("type")
@@ -94,12 +94,12 @@ extension Route {
     let projection = Projection.health(server: wantsServer, client: wantsClient)
     // Checks for roles that this agent does not have need no call.
     guard question.server || question.client else {
-      return Plan(action: .answer(.health(HealthAnswer())), projection: projection)
+      return RouteAction(action: .answer(.health(HealthAnswer())), projection: projection)
     }
     return .call(.health(question), projection)
   }
 
-  private func host() throws(APIFailure) -> Plan {
+  private func host() throws(APIFailure) -> RouteAction {
     try require(.get)
     guard settings.enableDebug else { throw .permissionDenied }
     let node = request.query.first("node_id") ?? ""
@@ -114,7 +114,7 @@ extension Route {
     }
   }
 
-  private func monitor() throws(APIFailure) -> Plan {
+  private func monitor() throws(APIFailure) -> RouteAction {
     try require(.get)
     let name = request.query.first("log_level") ?? ""
     let level: LogLevel
@@ -148,7 +148,7 @@ extension Route {
 
   // MARK: Keyring, profiles
 
-  private func keyring() throws(APIFailure) -> Plan {
+  private func keyring() throws(APIFailure) -> RouteAction {
     try requireServer()
     guard segments.count == 3 else { throw APIFailure("resource not found", status: 404) }
     if segments[2] == "list" {
@@ -179,7 +179,7 @@ extension Route {
   }
 
   /// There are no Go profiles here; `operator debug` records the failure and continues.
-  private func profile() throws(APIFailure) -> Plan {
+  private func profile() throws(APIFailure) -> RouteAction {
     guard segments.count == 3, !segments[2].isEmpty else { throw APIFailure("Invalid method", status: 404) }
     guard settings.enableDebug else { throw .permissionDenied }
     throw APIFailure("Pprof profile not found profile: \(segments[2])", status: 404)

@@ -8,7 +8,7 @@ extension Route {
     guard id.utf8.count == 36 else { throw APIFailure(prefix + "index error: UUID must be 36 characters") }
   }
 
-  func allocations() throws(APIFailure) -> Plan {
+  func allocations() throws(APIFailure) -> RouteAction {
     let resources = try optionalFlag("resources")
     let states = try optionalFlag("task_states")
     return try list("Alloc.List", "Allocations", of: Shapes.allocationStub) {
@@ -17,7 +17,7 @@ extension Route {
     }
   }
 
-  func allocation() throws(APIFailure) -> Plan {
+  func allocation() throws(APIFailure) -> RouteAction {
     let id = segments[1]
     guard segments.count > 2 else {
       try require(.get)
@@ -48,7 +48,7 @@ extension Route {
   }
 
   /// Health checks, which only the client knows that runs them.
-  func checks(_ id: String) throws(APIFailure) -> Plan {
+  func checks(_ id: String) throws(APIFailure) -> RouteAction {
     try require(.get)
     return try read("ClientAllocations.Checks", .member("Results", .any, .none, missing: nil)) {
       $0.add("AllocID", id)
@@ -57,7 +57,7 @@ extension Route {
 
   // MARK: Evaluations
 
-  func evaluations() throws(APIFailure) -> Plan? {
+  func evaluations() throws(APIFailure) -> RouteAction? {
     if segments == ["evaluations", "count"] {
       try require(.get)
       return try read("Eval.Count", .whole(.any, .all))
@@ -75,7 +75,7 @@ extension Route {
     }
   }
 
-  private func deleteEvaluations() throws(APIFailure) -> Plan {
+  private func deleteEvaluations() throws(APIFailure) -> RouteAction {
     let body = try RequestBody(request.body, type: "EvalDeleteRequest")
     let ids = try body.texts("EvalIDs")
     let filter = try body.string("Filter")
@@ -88,7 +88,7 @@ extension Route {
     }
   }
 
-  func evaluation() throws(APIFailure) -> Plan {
+  func evaluation() throws(APIFailure) -> RouteAction {
     try require(.get)
     if segments.count == 3, segments[2] == "allocations" {
       try checkID(segments[1], "")

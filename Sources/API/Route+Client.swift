@@ -3,7 +3,7 @@ import HTTP
 
 /// What the client that runs an allocation answers: its tasks, files and logs. Servers pass such calls on.
 extension Route {
-  func client() throws(APIFailure) -> Plan? {
+  func client() throws(APIFailure) -> RouteAction? {
     switch segments[1] {
     case "stats" where segments.count == 2: return try statistics()
     case "gc" where segments.count == 2:
@@ -24,7 +24,7 @@ extension Route {
 
   private static let noNode = APIFailure("No local Node and node_id not provided", status: 400)
 
-  private func statistics() throws(APIFailure) -> Plan {
+  private func statistics() throws(APIFailure) -> RouteAction {
     let parameters = try parameters()
     let node = request.query.first("node_id") ?? ""
     if node.isEmpty, !settings.isClient { throw Self.noNode }
@@ -38,7 +38,7 @@ extension Route {
 
   // MARK: Allocations
 
-  private func clientAllocation() throws(APIFailure) -> Plan {
+  private func clientAllocation() throws(APIFailure) -> RouteAction {
     let id = segments[2]
     let operation = segments.count == 4 ? segments[3] : ""
     guard ["stats", "checks", "restart", "signal", "gc", "exec", "snapshot", "pause"].contains(operation) else {
@@ -94,7 +94,7 @@ extension Route {
 
   // MARK: Files
 
-  private func files() throws(APIFailure) -> Plan {
+  private func files() throws(APIFailure) -> RouteAction {
     let operation = segments[2]
     let id = segments.dropFirst(3).joined(separator: "/")
     switch operation {
@@ -124,7 +124,7 @@ extension Route {
     return path
   }
 
-  private func listing(_ operation: String, _ id: String) throws(APIFailure) -> Plan {
+  private func listing(_ operation: String, _ id: String) throws(APIFailure) -> RouteAction {
     let isList = operation == "ls"
     if id.isEmpty { throw APIFailure("must provide a valid alloc id", status: 400) }
     let given = request.query.first("path") ?? ""
@@ -170,7 +170,7 @@ extension Route {
   }
 
   /// `cat` is the whole file, `readat` a part of it.
-  private func content(_ operation: String, _ id: String) throws(APIFailure) -> Plan {
+  private func content(_ operation: String, _ id: String) throws(APIFailure) -> RouteAction {
     let path = try filePath()
     let isWhole = operation == "cat"
     let offset = isWhole ? 0 : try number("offset")
@@ -187,7 +187,7 @@ extension Route {
     }
   }
 
-  private func stream(_ id: String) throws(APIFailure) -> Plan {
+  private func stream(_ id: String) throws(APIFailure) -> RouteAction {
     if id.isEmpty { throw APIFailure("must provide a valid alloc id", status: 400) }
     let path = try filePath()
     let offset = try optionalNumber("offset")
@@ -205,7 +205,7 @@ extension Route {
     }
   }
 
-  private func logs(_ id: String) throws(APIFailure) -> Plan {
+  private func logs(_ id: String) throws(APIFailure) -> RouteAction {
     if id.isEmpty { throw APIFailure("must provide a valid alloc id", status: 400) }
     let task = request.query.first("task") ?? ""
     if task.isEmpty { throw APIFailure("must provide task name", status: 400) }
@@ -231,7 +231,7 @@ extension Route {
 
   private func fileStream(
     _ method: String, isPlain: Bool, hidesFailures: Bool, _ add: (inout RPCBody) -> Void
-  ) throws(APIFailure) -> Plan {
+  ) throws(APIFailure) -> RouteAction {
     let parameters = try parameters()
     var body = RPCBody()
     add(&body)

@@ -5,7 +5,7 @@ import Wire
 extension Route {
   // MARK: Status, regions, system, search, metrics
 
-  func status() throws(APIFailure) -> Plan? {
+  func status() throws(APIFailure) -> RouteAction? {
     switch segments.dropFirst().first {
     case "leader" where segments.count == 2:
       try require(.get)
@@ -17,7 +17,7 @@ extension Route {
     }
   }
 
-  func regions() throws(APIFailure) -> Plan {
+  func regions() throws(APIFailure) -> RouteAction {
     try require(.get)
     // Any server of any region answers this from gossip: never forwarded.
     var body = RPCBody()
@@ -30,7 +30,7 @@ extension Route {
       .whole(Shapes.texts, .none))
   }
 
-  func system() throws(APIFailure) -> Plan? {
+  func system() throws(APIFailure) -> RouteAction? {
     switch segments {
     case ["system", "gc"]:
       try require(.put)
@@ -42,7 +42,7 @@ extension Route {
     }
   }
 
-  func search() throws(APIFailure) -> Plan? {
+  func search() throws(APIFailure) -> RouteAction? {
     let isFuzzy = segments == ["search", "fuzzy"]
     guard isFuzzy || segments == ["search"] else { return nil }
     try requireWrite()
@@ -62,14 +62,14 @@ extension Route {
       .whole(Shapes.search, .all))
   }
 
-  func metrics() throws(APIFailure) -> Plan {
+  func metrics() throws(APIFailure) -> RouteAction {
     try require(.get)
     let isPrometheus = request.query.first("format") == "prometheus"
     if isPrometheus, !settings.prometheus { throw APIFailure("Prometheus is not enabled", status: 415) }
     return .call(.metrics(prometheus: isPrometheus))
   }
 
-  func eventStream() throws(APIFailure) -> Plan {
+  func eventStream() throws(APIFailure) -> RouteAction {
     try require(.get)
     var index: UInt64 = 0
     if let text = request.query.first("index"), !text.isEmpty {
@@ -99,7 +99,7 @@ extension Route {
 
   // MARK: Nodes
 
-  func nodes() throws(APIFailure) -> Plan {
+  func nodes() throws(APIFailure) -> RouteAction {
     try require(.get)
     // Ignoring a filter would show nodes that the caller wants to exclude.
     if let filter = request.query.first("filter"), !filter.isEmpty {
@@ -127,7 +127,7 @@ extension Route {
     }
   }
 
-  func node() throws(APIFailure) -> Plan {
+  func node() throws(APIFailure) -> RouteAction {
     if segments[1] == "pools" || segments[1] == "pool", let plan = try nodePool() { return plan }
     // The operation is cut off the end, as in Nomad, so that an ID may contain anything.
     let id = segments.dropFirst().dropLast(segments.count > 2 ? 1 : 0).joined(separator: "/")
@@ -153,12 +153,12 @@ extension Route {
     }
   }
 
-  private func nodeWrite(_ method: String, _ id: String) throws(APIFailure) -> Plan {
+  private func nodeWrite(_ method: String, _ id: String) throws(APIFailure) -> RouteAction {
     try requireWrite()
     return try write(method, .whole(Shapes.nodeUpdate, .index)) { $0.add("NodeID", id) }
   }
 
-  private func eligibility(_ id: String) throws(APIFailure) -> Plan {
+  private func eligibility(_ id: String) throws(APIFailure) -> RouteAction {
     try requireWrite()
     let body = try RequestBody(request.body, type: "NodeUpdateEligibilityRequest")
     let eligibility = try body.string("Eligibility")
@@ -171,7 +171,7 @@ extension Route {
     }
   }
 
-  private func drain(_ id: String) throws(APIFailure) -> Plan {
+  private func drain(_ id: String) throws(APIFailure) -> RouteAction {
     try requireWrite()
     let body = try RequestBody(request.body, type: "NodeUpdateDrainRequest")
     let specification = try body.structure("DrainSpec", type: "DrainSpec.DrainSpec", goType: "api.DrainSpec")
@@ -188,11 +188,11 @@ extension Route {
         $0.pack("Deadline" as StaticString)
         $0.pack(signed: deadline)
         $0.pack("ForceDeadline" as StaticString)
-        GoTime.pack(.zero, into: &$0)
+        $0.pack(GoTime.zero)
         $0.pack("IgnoreSystemJobs" as StaticString)
         $0.pack(ignoresSystemJobs)
         $0.pack("StartedAt" as StaticString)
-        GoTime.pack(.zero, into: &$0)
+        $0.pack(GoTime.zero)
       }
       $0.add("MarkEligible", marksEligible)
       $0.addNil("NodeEvent")

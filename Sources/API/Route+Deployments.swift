@@ -3,7 +3,7 @@ import HTTP
 
 /// Deployments. Here the operation stands before the ID.
 extension Route {
-  func deployment() throws(APIFailure) -> Plan {
+  func deployment() throws(APIFailure) -> RouteAction {
     let operation = segments.count > 2 ? segments[1] : ""
     let id = segments.dropFirst(2).joined(separator: "/")
     switch operation {
@@ -45,7 +45,7 @@ extension Route {
   private func change(
     _ method: String, _ id: String, hasBody: Bool = true,
     _ read: (RequestBody) throws(APIFailure) -> [(String, JSONValue)]
-  ) throws(APIFailure) -> Plan {
+  ) throws(APIFailure) -> RouteAction {
     try requireWrite()
     if id.isEmpty { throw APIFailure("missing deployment ID") }
     var fields: [(String, JSONValue)] = []

@@ -5,7 +5,7 @@ import JobRules
 /// One job and everything below it. The operation is cut off the end of the path, as in Nomad: an ID may contain
 /// slashes.
 extension Route {
-  func job() throws(APIFailure) -> Plan? {
+  func job() throws(APIFailure) -> RouteAction? {
     let last = segments.count > 2 ? segments.last ?? "" : ""
     let path = Array(segments.dropFirst())
     func id(_ operations: Int = 1) -> String { path.dropLast(operations).joined(separator: "/") }
@@ -58,7 +58,7 @@ extension Route {
   private func one(
     _ method: String, _ member: StaticString, _ id: String, of shape: ReplyShape = .any,
     _ add: (inout RPCBody) -> Void = { _ in }
-  ) throws(APIFailure) -> Plan {
+  ) throws(APIFailure) -> RouteAction {
     try read(method, .member(member, shape, .all, missing: "job not found")) {
       $0.add("JobID", id)
       add(&$0)
@@ -68,7 +68,7 @@ extension Route {
   /// `all` includes what belonged to an earlier job with the same ID.
   private func belongings(
     _ method: String, _ member: StaticString, _ id: String, of shape: ReplyShape = .any
-  ) throws(APIFailure) -> Plan {
+  ) throws(APIFailure) -> RouteAction {
     let isAll = request.query.first("all").flatMap(goBool) ?? false
     return try list(method, member, of: shape) {
       $0.add("JobID", id)
@@ -76,7 +76,7 @@ extension Route {
     }
   }
 
-  private func versions(_ id: String) throws(APIFailure) -> Plan {
+  private func versions(_ id: String) throws(APIFailure) -> RouteAction {
     let wantsDifferences = try flag("diffs")
     var version: JSONValue = nil
     if let text = request.query.first("diff_version"), !text.isEmpty {
@@ -93,7 +93,7 @@ extension Route {
     }
   }
 
-  private func submission(_ id: String) throws(APIFailure) -> Plan {
+  private func submission(_ id: String) throws(APIFailure) -> RouteAction {
     guard let version = request.query.first("version").flatMap({ UInt64($0) }) else {
       throw APIFailure("Unable to parse job submission version parameter", status: 400)
     }
@@ -105,7 +105,7 @@ extension Route {
 
   // MARK: Writes
 
-  private func deregister(_ id: String) throws(APIFailure) -> Plan {
+  private func deregister(_ id: String) throws(APIFailure) -> RouteAction {
     let purges = try flag("purge")
     let isGlobal = try flag("global")
     var priority: Int64 = 0
@@ -126,7 +126,7 @@ extension Route {
     }
   }
 
-  private func evaluate(_ id: String) throws(APIFailure) -> Plan {
+  private func evaluate(_ id: String) throws(APIFailure) -> RouteAction {
     try requireWrite()
     var isForced = false
     if !request.body.isEmpty {
@@ -144,7 +144,7 @@ extension Route {
     }
   }
 
-  private func dispatch(_ id: String) throws(APIFailure) -> Plan {
+  private func dispatch(_ id: String) throws(APIFailure) -> RouteAction {
     try requireWrite()
     let body = try RequestBody(request.body, type: "JobDispatchRequest")
     let named = try body.string("JobID")
@@ -157,14 +157,14 @@ extension Route {
   }
 
   /// The body is the payload itself.
-  private func dispatchRaw(_ id: String) throws(APIFailure) -> Plan {
+  private func dispatchRaw(_ id: String) throws(APIFailure) -> RouteAction {
     try requireWrite()
     return try dispatch(id, request.body, meta: nil, prefix: "", priority: 0)
   }
 
   private func dispatch(
     _ id: String, _ payload: [UInt8]?, meta: [(key: String, value: String)]?, prefix: String, priority: Int64
-  ) throws(APIFailure) -> Plan {
+  ) throws(APIFailure) -> RouteAction {
     try write("Job.Dispatch", .whole(.any, .index)) {
       $0.add("JobID", id)
       $0.add("Payload") { $0.pack(raw: payload) }
@@ -184,7 +184,7 @@ extension Route {
     return (body, try body.unsigned("JobVersion"))
   }
 
-  private func revert(_ id: String) throws(APIFailure) -> Plan {
+  private func revert(_ id: String) throws(APIFailure) -> RouteAction {
     let (body, version) = try versionBody(id, type: "JobRevertRequest")
     let prior: JSONValue = body.has("EnforcePriorVersion") ? .unsigned(try body.unsigned("EnforcePriorVersion")) : nil
     return try write("Job.Revert", .whole(.any, .all)) {
@@ -194,7 +194,7 @@ extension Route {
     }
   }
 
-  private func markStable(_ id: String) throws(APIFailure) -> Plan {
+  private func markStable(_ id: String) throws(APIFailure) -> RouteAction {
     let (body, version) = try versionBody(id, type: "JobStabilityRequest")
     let isStable = try body.bool("Stable")
     return try write("Job.Stable", .whole(Shapes.index, .index)) {
@@ -204,7 +204,7 @@ extension Route {
     }
   }
 
-  private func scale(_ id: String) throws(APIFailure) -> Plan {
+  private func scale(_ id: String) throws(APIFailure) -> RouteAction {
     if request.method == .get { return try one("Job.ScaleStatus", "JobScaleStatus", id) }
     try requireWrite()
     let body = try RequestBody(request.body, type: "ScalingRequest")
@@ -231,7 +231,7 @@ extension Route {
     }
   }
 
-  private func tag(_ name: String, _ id: String) throws(APIFailure) -> Plan {
+  private func tag(_ name: String, _ id: String) throws(APIFailure) -> RouteAction {
     var tag: JSONValue = nil
     var version: UInt64 = 0
     var isLatest = false

@@ -4,7 +4,7 @@ import JobRules
 
 /// Lists of jobs, registration, and what can be asked about a job that is not stored yet.
 extension Route {
-  func jobs() throws(APIFailure) -> Plan? {
+  func jobs() throws(APIFailure) -> RouteAction? {
     switch segments.dropFirst().first {
     case nil:
       if request.method == .put || request.method == .post { return try register() }
@@ -19,7 +19,7 @@ extension Route {
   }
 
   /// Plans a registration; `name` is the ID in the path, if there is one.
-  func register(at name: String? = nil) throws(APIFailure) -> Plan {
+  func register(at name: String? = nil) throws(APIFailure) -> RouteAction {
     let posted = try PostedJob(self, type: "JobRegisterRequest") { Admission.refusal(ofRegistering: $0, at: name) }
     let body = posted.body
     let priority = try body.integer("EvalPriority", goType: "int")
@@ -63,7 +63,7 @@ extension Route {
   }
 
   /// Plans a trial run for the job in the path.
-  func plan(_ id: String) throws(APIFailure) -> Plan {
+  func plan(_ id: String) throws(APIFailure) -> RouteAction {
     try requireWrite()
     let posted = try PostedJob(self, type: "JobPlanRequest") { job in
       guard let job else { return nil }
@@ -80,7 +80,7 @@ extension Route {
     }
   }
 
-  func validate() throws(APIFailure) -> Plan {
+  func validate() throws(APIFailure) -> RouteAction {
     try requireWrite()
     let posted = try PostedJob(self, type: "JobValidateRequest")
     let shape = ReplyShape.fields([
@@ -89,7 +89,7 @@ extension Route {
     return try write("Job.Validate", .whole(shape, .none), with: posted.parameters) { $0.add("Job", posted.pack) }
   }
 
-  private func parse() throws(APIFailure) -> Plan {
+  private func parse() throws(APIFailure) -> RouteAction {
     try requireWrite()
     _ = try parameters()
     let body = try RequestBody(request.body, type: "JobsParseRequest")
@@ -101,7 +101,7 @@ extension Route {
   }
 
   /// What the job page of the web interface shows.
-  private func statuses() throws(APIFailure) -> Plan {
+  private func statuses() throws(APIFailure) -> RouteAction {
     try require(.get, .post)
     var jobs: JSONValue = nil
     var includesChildren = false

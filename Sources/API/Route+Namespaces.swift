@@ -3,7 +3,7 @@ import HTTP
 
 /// Namespaces and node pools.
 extension Route {
-  func namespace() throws(APIFailure) -> Plan? {
+  func namespace() throws(APIFailure) -> RouteAction? {
     guard segments.count <= 2 else { return nil }
     let name = segments.count == 2 ? segments[1] : nil
     if name?.isEmpty == true { throw APIFailure("Missing Namespace Name", status: 400) }
@@ -34,7 +34,7 @@ extension Route {
   }
 
   /// `/v1/node/pools` and `/v1/node/pool/:name`; `nil` for the ID of a node.
-  func nodePool() throws(APIFailure) -> Plan? {
+  func nodePool() throws(APIFailure) -> RouteAction? {
     if segments == ["node", "pools"] {
       switch request.method {
       case .get: return try list("NodePool.List", "NodePools", of: Shapes.nodePool)
@@ -56,7 +56,7 @@ extension Route {
     }
   }
 
-  private func setNodePool(named name: String) throws(APIFailure) -> Plan {
+  private func setNodePool(named name: String) throws(APIFailure) -> RouteAction {
     let body = try RequestBody(request.body, type: "NodePool")
     let named = try body.string("Name")
     if !name.isEmpty, named != name { throw APIFailure("Node pool name does not match request path", status: 400) }

@@ -3,7 +3,7 @@ import HTTP
 import Wire
 
 extension Route {
-  func operatorEndpoints() throws(APIFailure) -> Plan? {
+  func operatorEndpoints() throws(APIFailure) -> RouteAction? {
     guard segments.count > 1 else { return nil }
     switch segments[1] {
     case "raft" where segments.count > 2: return try raft()
@@ -23,7 +23,7 @@ extension Route {
 
   // MARK: Raft
 
-  private func raft() throws(APIFailure) -> Plan {
+  private func raft() throws(APIFailure) -> RouteAction {
     // Nomad also matches only the beginning of the path here.
     let rest = segments[2]
     if rest.hasPrefix("configuration") {
@@ -35,7 +35,7 @@ extension Route {
     throw APIFailure("Invalid method", status: 404)
   }
 
-  private func removePeer() throws(APIFailure) -> Plan {
+  private func removePeer() throws(APIFailure) -> RouteAction {
     guard request.method == .delete else { throw APIFailure("Invalid method", status: 404) }
     let id = request.query.first("id")
     let address = request.query.first("address")
@@ -50,7 +50,7 @@ extension Route {
     }
   }
 
-  private func transferLeadership() throws(APIFailure) -> Plan {
+  private func transferLeadership() throws(APIFailure) -> RouteAction {
     try requireWrite()
     let ids = request.query.all("id")
     let addresses = request.query.all("address")
@@ -68,7 +68,7 @@ extension Route {
 
   // MARK: Autopilot
 
-  private func autopilot(_ name: String) throws(APIFailure) -> Plan? {
+  private func autopilot(_ name: String) throws(APIFailure) -> RouteAction? {
     switch name {
     case "health":
       guard request.method == .get else { throw APIFailure("Invalid method", status: 404) }
@@ -83,7 +83,7 @@ extension Route {
     }
   }
 
-  private func setAutopilot() throws(APIFailure) -> Plan {
+  private func setAutopilot() throws(APIFailure) -> RouteAction {
     let check = try checkAndSet()
     let settings: AutopilotSettings
     do throws(APIFailure) {
@@ -149,7 +149,7 @@ extension Route {
 
   // MARK: Scheduler configuration
 
-  private func scheduler() throws(APIFailure) -> Plan {
+  private func scheduler() throws(APIFailure) -> RouteAction {
     switch request.method {
     case .get: return try read("Operator.SchedulerGetConfiguration", .whole(Shapes.scheduler, .all))
     case .put, .post: break
@@ -203,7 +203,7 @@ extension Route {
 
   // MARK: Snapshot
 
-  private func snapshot() throws(APIFailure) -> Plan {
+  private func snapshot() throws(APIFailure) -> RouteAction {
     let parameters = try parameters()
     switch request.method {
     case .get:

@@ -3,7 +3,7 @@ import HTTP
 /// The endpoints around jobs. All reads are real calls, because in a mixed region the leader may know more, and so may
 /// other regions.
 extension Route {
-  func scheduling(_ first: String) throws(APIFailure) -> Plan? {
+  func scheduling(_ first: String) throws(APIFailure) -> RouteAction? {
     let isAlone = segments.count == 1
     switch first {
     case "jobs": return try jobs()
@@ -34,7 +34,7 @@ extension Route {
     }
   }
 
-  private func service() throws(APIFailure) -> Plan {
+  private func service() throws(APIFailure) -> RouteAction {
     guard segments.count <= 3 else { throw APIFailure("invalid URI", status: 400) }
     if segments[1].isEmpty { throw APIFailure("missing service name", status: 400) }
     if segments.count == 3 {
@@ -47,7 +47,7 @@ extension Route {
     }
   }
 
-  private func scaling() throws(APIFailure) -> Plan? {
+  private func scaling() throws(APIFailure) -> RouteAction? {
     switch segments.dropFirst().first {
     case "policies" where segments.count == 2:
       return try list("Scaling.ListPolicies", "Policies") {

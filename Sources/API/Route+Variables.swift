@@ -3,7 +3,7 @@ import HTTP
 
 /// Variables: small secrets that tasks read.
 extension Route {
-  func variable() throws(APIFailure) -> Plan {
+  func variable() throws(APIFailure) -> RouteAction {
     let path = segments.dropFirst().joined(separator: "/")
     if path.isEmpty { throw APIFailure("missing variable path", status: 400) }
     switch request.method {
@@ -29,7 +29,7 @@ extension Route {
     return index
   }
 
-  private func setVariable(_ path: String) throws(APIFailure) -> Plan {
+  private func setVariable(_ path: String) throws(APIFailure) -> RouteAction {
     let body = try RequestBody(request.body, type: "VariableDecrypted")
     let items = try body.strings("Items")
     let operations = ["lock-acquire", "lock-renew", "lock-release"].filter { request.query.first($0) != nil }
@@ -62,7 +62,7 @@ extension Route {
   private func apply(
     _ operation: String, _ path: String, index: UInt64, namespace: String = "", items: JSONValue = nil,
     lock: JSONValue = nil, isDeletion: Bool = false
-  ) throws(APIFailure) -> Plan {
+  ) throws(APIFailure) -> RouteAction {
     try write("Variables.Apply", .variable(isDeletion: isDeletion)) {
       $0.add("Op", operation)
       $0.add(

@@ -1,7 +1,7 @@
 import HTTP
 
 /// How an endpoint handles one request.
-struct Plan {
+struct RouteAction {
   enum Action {
     case call(APICall)
     case answer(APIAnswer)
@@ -11,14 +11,16 @@ struct Plan {
   var action: Action
   var projection: Projection
 
-  static func call(_ call: APICall, _ projection: Projection = .local) -> Plan {
-    Plan(action: .call(call), projection: projection)
+  static func call(_ call: APICall, _ projection: Projection = .local) -> RouteAction {
+    RouteAction(action: .call(call), projection: projection)
   }
 
   /// Answers with a JSON value that is already known.
-  static func json(_ value: JSONValue) -> Plan { Plan(action: .answer(.json(value)), projection: .local) }
+  static func json(_ value: JSONValue) -> RouteAction { RouteAction(action: .answer(.json(value)), projection: .local) }
 
-  static func response(_ response: HTTPResponse) -> Plan { Plan(action: .response(response), projection: .local) }
+  static func response(_ response: HTTPResponse) -> RouteAction {
+    RouteAction(action: .response(response), projection: .local)
+  }
 }
 
 extension APIFailure {
@@ -70,7 +72,7 @@ struct Route {
   /// Plans a read RPC. `add` writes the fields other than the query options.
   func read(
     _ method: String, _ projection: Projection, _ add: (inout RPCBody) -> Void = { _ in }
-  ) throws(APIFailure) -> Plan {
+  ) throws(APIFailure) -> RouteAction {
     let parameters = try parameters()
     var body = RPCBody()
     add(&body)
@@ -85,7 +87,7 @@ struct Route {
   /// Plans an RPC that returns one list of the reply.
   func list(
     _ method: String, _ member: StaticString, of shape: ReplyShape = .any, _ add: (inout RPCBody) -> Void = { _ in }
-  ) throws(APIFailure) -> Plan {
+  ) throws(APIFailure) -> RouteAction {
     try require(.get)
     return try read(method, .member(member, .rows(shape), .all, missing: nil), add)
   }
@@ -94,7 +96,7 @@ struct Route {
   func write(
     _ method: String, _ projection: Projection, with given: QueryParameters? = nil,
     _ add: (inout RPCBody) -> Void = { _ in }
-  ) throws(APIFailure) -> Plan {
+  ) throws(APIFailure) -> RouteAction {
     let parameters = if let given { given } else { try parameters() }
     var body = RPCBody()
     add(&body)
@@ -106,7 +108,7 @@ struct Route {
 
 extension APIMachine {
   /// Returns `nil` for a path without an endpoint.
-  func route(_ request: HTTPRequest) throws(APIFailure) -> Plan? {
+  func route(_ request: HTTPRequest) throws(APIFailure) -> RouteAction? {
     let route = Route(request, settings)
     guard let first = route.segments.first else { return nil }
     let isAlone = route.segments.count == 1

@@ -45,9 +45,10 @@ extension AgentMachine {
     case .join(let texts): events.append(.resolve(.join(expect(id, context), texts)))
     case .forceLeave(let node, let prune): forceLeave(node, prune: prune, id, context)
     case .detach(let region, let undo):
-      let isSent = server?.withRegion(at: now, effects: &effects) {
-        $0.detach(region, undo: undo, effects: &$1)
-      } ?? false
+      let isSent =
+        server?.withRegion(at: now, effects: &effects) {
+          $0.detach(region, undo: undo, effects: &$1)
+        } ?? false
       let failure = APIFailure("region \(region) is this server's own, or its name is too long", status: 400)
       respond(id, context, isSent ? .done : .failure(failure))
     case .leave(let isForced):
@@ -137,7 +138,8 @@ extension AgentMachine {
       switch result {
       case .success(let bytes):
         // An empty string is one byte: no leader is known.
-        answer.server = bytes.count > 1
+        answer.server =
+          bytes.count > 1
           ? HealthAnswer.Check(isHealthy: true, message: "ok")
           : HealthAnswer.Check(isHealthy: false, message: "no leader")
       case .failure(let error): answer.server = HealthAnswer.Check(isHealthy: false, message: error.text)

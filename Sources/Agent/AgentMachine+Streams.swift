@@ -3,8 +3,8 @@ import Archive
 import Base
 import Client
 import HTTP
-import Raft
 import RPC
+import Raft
 import Server
 import State
 import Wire

@@ -116,36 +116,9 @@ public struct SnapshotState {
 
   /// A time if it has the form of one, text if it is valid text, base64 otherwise.
   private static func text(_ raw: RawSpan) -> JSONValue {
-    if raw.byteCount == 15, raw.byte(at: 0) == 1 {
-      let time = GoTime(
-        seconds: Int64(bitPattern: raw.uint64(at: 1)), nanoseconds: raw.uint32(at: 9),
-        zoneMinutes: Int16(bitPattern: raw.uint16(at: 13)))
-      return .string(time.text)
-    }
+    if raw.byteCount == 15, let text = GoTime(raw)?.text { return .string(text) }
     let bytes = raw.copy()
     if let text = String(validating: bytes, as: UTF8.self) { return .string(text) }
     return .string(Base64.encode(bytes.bytes))
-  }
-}
-
-extension GoTime {
-  /// RFC 3339 in UTC, to the second.
-  fileprivate var text: String {
-    let days = seconds.quotientAndRemainder(dividingBy: 86_400)
-    guard seconds >= 0, days.quotient < 4_000_000 else { return "\(unixSeconds)" }
-    // Days since 0000-03-01; the year begins in March, so that the leap day is its last (Hinnant, civil_from_days).
-    let shifted = Int(days.quotient) + 306
-    let era = shifted / 146_097
-    let dayOfEra = shifted % 146_097
-    let yearOfEra = (dayOfEra - dayOfEra / 1460 + dayOfEra / 36_524 - dayOfEra / 146_096) / 365
-    let dayOfYear = dayOfEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
-    let march = (5 * dayOfYear + 2) / 153
-    let day = dayOfYear - (153 * march + 2) / 5 + 1
-    let month = march < 10 ? march + 3 : march - 9
-    let year = yearOfEra + era * 400 + (month <= 2 ? 1 : 0)
-    let rest = Int(days.remainder)
-    func two(_ value: Int) -> String { (value < 10 ? "0" : "") + "\(value)" }
-    let zeros = String(repeating: "0", count: max(0, 4 - "\(year)".count))
-    return "\(zeros)\(year)-\(two(month))-\(two(day))T\(two(rest / 3600)):\(two(rest / 60 % 60)):\(two(rest % 60))Z"
   }
 }

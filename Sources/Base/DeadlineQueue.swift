@@ -13,14 +13,16 @@ public struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     var at: Instant
   }
 
-  private struct Entry: Sendable {
+  private struct Entry: Comparable, Sendable {
     var at: Instant
     var number: UInt64
     var key: Key
+
+    static func < (a: Entry, b: Entry) -> Bool { a.at != b.at ? a.at < b.at : a.number < b.number }
   }
 
   private var timers: [Key: Timer] = [:]
-  private var heap: [Entry] = []
+  private var heap = Heap<Entry>()
   private var nextNumber: UInt64 = 0
 
   public init() {}
@@ -40,7 +42,7 @@ public struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
   /// Reserves memory for `count` keys, so that no later call has to move them all.
   public mutating func reserve(_ count: Int) {
     timers.reserveCapacity(count)
-    heap.reserveCapacity(2 * count + Self.spare)
+    heap.reserve(2 * count + Self.spare)
   }
 
   /// Sets or moves the deadline of a key. O(1) when it moves later.
@@ -53,69 +55,30 @@ public struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     } else {
       timers[key] = Timer(deadline: deadline, entry: nextNumber, at: deadline)
     }
-    heap.append(Entry(at: deadline, number: nextNumber, key: key))
+    heap.insert(Entry(at: deadline, number: nextNumber, key: key))
     nextNumber &+= 1
-    rise(from: heap.count - 1)
-    removeVoidEntries()
+    removeStaleEntries()
   }
 
   public mutating func remove(_ key: Key) {
-    if timers.removeValue(forKey: key) != nil { removeVoidEntries() }
+    if timers.removeValue(forKey: key) != nil { removeStaleEntries() }
   }
 
   /// Removes and returns a key whose deadline is `now` or earlier, the earliest first.
   public mutating func popDue(at now: Instant) -> Key? {
     while let first = heap.first, first.at <= now {
-      guard let index = timers.index(forKey: first.key), timers.values[index].entry == first.number else {
-        removeFirst()
-        continue
-      }
+      heap.popFirst()
+      guard let index = timers.index(forKey: first.key), timers.values[index].entry == first.number else { continue }
       let deadline = timers.values[index].deadline
-      guard deadline > first.at else {
-        timers.remove(at: index)
-        removeFirst()
-        return first.key
-      }
+      guard deadline > first.at else { return timers.remove(at: index).key }
       timers.values[index].at = deadline
-      heap[0].at = deadline
-      sink(from: 0)
+      heap.insert(Entry(at: deadline, number: first.number, key: first.key))
     }
     return nil
   }
 
-  private mutating func removeVoidEntries() {
+  private mutating func removeStaleEntries() {
     guard heap.count > 2 * timers.count + Self.spare else { return }
     heap.removeAll { timers[$0.key]?.entry != $0.number }
-    for position in stride(from: heap.count / 2 - 1, through: 0, by: -1) { sink(from: position) }
-  }
-
-  private mutating func removeFirst() {
-    let last = heap.removeLast()
-    guard !heap.isEmpty else { return }
-    heap[0] = last
-    sink(from: 0)
-  }
-
-  private mutating func rise(from start: Int) {
-    let entry = heap[start]
-    var child = start
-    while child > 0, entry.at < heap[(child - 1) / 2].at {
-      heap[child] = heap[(child - 1) / 2]
-      child = (child - 1) / 2
-    }
-    heap[child] = entry
-  }
-
-  private mutating func sink(from start: Int) {
-    let entry = heap[start]
-    var parent = start
-    while 2 * parent + 1 < heap.count {
-      var least = 2 * parent + 1
-      if least + 1 < heap.count, heap[least + 1].at < heap[least].at { least += 1 }
-      guard heap[least].at < entry.at else { break }
-      heap[parent] = heap[least]
-      parent = least
-    }
-    heap[parent] = entry
   }
 }

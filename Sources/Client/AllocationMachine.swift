@@ -93,7 +93,7 @@ struct AllocationMachine: Sendable {
   }
 
   /// The status as servers compute with it, and the sentence that goes with it.
-  var status: (Workload.ClientStatus, String) {
+  var status: (ClientStatus, String) {
     if ending?.cause == .expired { return (.complete, "allocation exceeded max_run_duration") }
     if tasks.contains(where: \.hasFailed) { return (.failed, "Failed tasks") }
     if tasks.contains(where: { $0.state.state == .running }) { return (.running, "Tasks are running") }

@@ -50,7 +50,7 @@ public enum ForwardAnswer: Hashable, Sendable {
 }
 
 /// The state of a client, for `/v1/agent/self` and metrics.
-public struct ClientStatus: Hashable, Sendable {
+public struct ClientStatistics: Hashable, Sendable {
   public var isRegistered: Bool
   public var lastHeartbeat: Instant?
   public var heartbeatPeriod: Interval

@@ -16,7 +16,7 @@ public struct ClientMachine: Sendable {
   public let configuration: ClientConfiguration
   /// Identity and last server list, to be kept on disk.
   public internal(set) var persisted: ClientPersistedState
-  public internal(set) var status: ClientStatus
+  public internal(set) var status: ClientStatistics
 
   var rpc: RPCMachine
   private var batch = RPCEventBatch()
@@ -72,7 +72,7 @@ public struct ClientMachine: Sendable {
     if persisted.machineID.isEmpty { self.persisted.machineID = configuration.machineID }
     rpc = RPCMachine(configuration: configuration.rpc)
     servers = ServerList(configuration.servers + persisted.servers)
-    status = ClientStatus(
+    status = ClientStatistics(
       isRegistered: false, lastHeartbeat: nil, heartbeatPeriod: ClientTiming.heartbeatDefault,
       servers: servers.addresses, nodeCount: 0, leaderAddress: "")
     nextResolve = now

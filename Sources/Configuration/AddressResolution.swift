@@ -27,21 +27,21 @@ struct AddressResolution {
     }
     try checkPorts(ports, binds, settings)
 
-    var advertised: [Endpoint] = []
+    var advertised: [HostAndPort] = []
     for (index, service) in Self.services.enumerated() {
       if let endpoint = try explicit(service, port: ports[index], &settings) {
         advertised.append(endpoint)
       } else if service == "serf", !isServer {
         // A client does not use gossip; the value is only shown.
-        advertised.append(Endpoint(advertised[1].host, port: ports[index]))
+        advertised.append(HostAndPort(advertised[1].host, port: ports[index]))
       } else {
-        advertised.append(Endpoint(try implied(service, bind: binds[index][0], &settings), port: ports[index]))
+        advertised.append(HostAndPort(try implied(service, bind: binds[index][0], &settings), port: ports[index]))
       }
     }
     return (
       BindAddresses(
-        http: binds[0].map { Endpoint($0, port: ports[0]) }, rpc: Endpoint(binds[1][0], port: ports[1]),
-        serf: Endpoint(binds[2][0], port: ports[2])),
+        http: binds[0].map { HostAndPort($0, port: ports[0]) }, rpc: HostAndPort(binds[1][0], port: ports[1]),
+        serf: HostAndPort(binds[2][0], port: ports[2])),
       AdvertisedAddresses(http: advertised[0], rpc: advertised[1], serf: advertised[2])
     )
   }
@@ -104,7 +104,7 @@ struct AddressResolution {
   /// Returns the configured `advertise` address; `nil` when it is not set.
   private func explicit(
     _ service: String, port: UInt16, _ settings: inout Settings
-  ) throws(ConfigurationError) -> Endpoint? {
+  ) throws(ConfigurationError) -> HostAndPort? {
     let path = "advertise.\(service)"
     guard let source = settings.text(path) else { return nil }
     let text = try evaluate(source, path, settings)
@@ -115,9 +115,9 @@ struct AddressResolution {
     guard !text.contains(where: \.isWhitespace) else {
       throw settings.refused("\(path): Multiple addresses found (\(text.quoted)), please configure one.", path)
     }
-    let endpoint: Endpoint
+    let endpoint: HostAndPort
     do {
-      endpoint = try Endpoint(text, defaultPort: port)
+      endpoint = try HostAndPort(text, defaultPort: port)
     } catch {
       throw settings.refused("\(path): \(error)", path)
     }

@@ -218,7 +218,7 @@ extension TelemetrySettings {
     }
     if let text = settings.text("telemetry.statsd_address") {
       do {
-        statsdAddress = try Endpoint(text, defaultPort: Self.defaultStatsdPort)
+        statsdAddress = try HostAndPort(text, defaultPort: Self.defaultStatsdPort)
       } catch {
         throw settings.refused("telemetry.statsd_address: \(error)", "telemetry.statsd_address")
       }

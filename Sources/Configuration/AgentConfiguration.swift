@@ -45,17 +45,17 @@ public struct AgentConfiguration: Hashable, Sendable {
 /// Where the three services listen. Gossip uses its endpoint for TCP and UDP.
 public struct BindAddresses: Hashable, Sendable {
   /// At least one.
-  public var http: [Endpoint]
-  public var rpc: Endpoint
-  public var serf: Endpoint
+  public var http: [HostAndPort]
+  public var rpc: HostAndPort
+  public var serf: HostAndPort
 }
 
 /// The addresses that other agents use. Servers reach each other at the host of `serf` with the port of `rpc`; clients
 /// reach servers at `rpc`.
 public struct AdvertisedAddresses: Hashable, Sendable {
-  public var http: Endpoint
-  public var rpc: Endpoint
-  public var serf: Endpoint
+  public var http: HostAndPort
+  public var rpc: HostAndPort
+  public var serf: HostAndPort
 }
 
 public struct TextPair: Hashable, Sendable {
@@ -123,7 +123,7 @@ public struct JoinSettings: Hashable, Sendable {
 
 public struct ClientSettings: Hashable, Sendable {
   /// RPC endpoints of servers, kept even when they do not answer.
-  public var servers: [Endpoint]
+  public var servers: [HostAndPort]
   public var join: JoinSettings
   /// Absolute; `nil` keeps the identity in memory (development mode).
   public var stateDirectory: String?
@@ -167,7 +167,7 @@ public struct TelemetrySettings: Hashable, Sendable {
   public var filterDefault = true
   /// Each begins with `+` or `-`.
   public var prefixFilter: [String] = []
-  public var statsdAddress: Endpoint?
+  public var statsdAddress: HostAndPort?
   public var retentionInterval = Interval.seconds(10)
   public var retentionPeriod = Interval.minutes(1)
   public init() {}

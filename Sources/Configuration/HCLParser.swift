@@ -2,16 +2,16 @@ import Base
 
 /// Parses HCL version 1, as Nomad's agent accepts it, into blocks with places.
 struct HCLParser {
-  private var source: SourceText
+  private var source: TextCursor
   private var depth = 0
 
   /// Parses the whole document.
-  static func parse(_ source: SourceText) throws(ConfigurationError) -> Block {
+  static func parse(_ source: TextCursor) throws(ConfigurationError) -> Block {
     var parser = HCLParser(source: source)
     return try parser.items(until: nil, openedAt: source.place)
   }
 
-  private init(source: SourceText) {
+  private init(source: TextCursor) {
     self.source = source
   }
 
@@ -168,8 +168,8 @@ struct HCLParser {
 
   private mutating func enter() throws(ConfigurationError) {
     depth += 1
-    guard depth <= SourceText.maximumDepth else {
-      throw source.error("blocks and lists are nested more than \(SourceText.maximumDepth) levels deep; flatten them")
+    guard depth <= TextCursor.maximumDepth else {
+      throw source.error("blocks and lists are nested more than \(TextCursor.maximumDepth) levels deep; flatten them")
     }
   }
 

@@ -2,10 +2,10 @@ import Base
 
 /// Parses the JSON form of a configuration into the same blocks as HCL. `null` counts as absent.
 struct JSONParser {
-  private var source: SourceText
+  private var source: TextCursor
   private var depth = 0
 
-  static func parse(_ source: SourceText) throws(ConfigurationError) -> Block {
+  static func parse(_ source: TextCursor) throws(ConfigurationError) -> Block {
     var parser = JSONParser(source: source)
     parser.skipBlanks()
     let block = try parser.object()
@@ -17,7 +17,7 @@ struct JSONParser {
   }
 
   /// Parses a document that is one list. `name` is what errors call it.
-  static func parseList(_ source: SourceText, of name: String) throws(ConfigurationError) -> [Value] {
+  static func parseList(_ source: TextCursor, of name: String) throws(ConfigurationError) -> [Value] {
     var parser = JSONParser(source: source)
     parser.skipBlanks()
     guard parser.source.next == UInt8(ascii: "[") else {
@@ -31,7 +31,7 @@ struct JSONParser {
     return list
   }
 
-  private init(source: SourceText) {
+  private init(source: TextCursor) {
     self.source = source
   }
 
@@ -140,8 +140,8 @@ struct JSONParser {
 
   private mutating func enter() throws(ConfigurationError) {
     depth += 1
-    guard depth <= SourceText.maximumDepth else {
-      throw source.error("objects and lists are nested more than \(SourceText.maximumDepth) levels deep; flatten them")
+    guard depth <= TextCursor.maximumDepth else {
+      throw source.error("objects and lists are nested more than \(TextCursor.maximumDepth) levels deep; flatten them")
     }
   }
 

@@ -2,7 +2,7 @@ import Base
 
 /// One entry of `retry_join` or `start_join`, parsed but not resolved.
 public enum JoinEntry: Hashable, Sendable {
-  case endpoint(Endpoint)
+  case endpoint(HostAndPort)
   /// `provider=srv service=nomad proto=tcp domain=example.com`: all targets and ports of the SRV records of `query`,
   /// `_nomad._tcp.example.com`.
   case service(query: String)
@@ -35,7 +35,7 @@ public enum JoinEntry: Hashable, Sendable {
       if let slash = text.firstIndex(of: "/"), !text.contains("://") {
         address = text[text.index(after: slash)...]
       }
-      self = .endpoint(try Endpoint(String(address), defaultPort: defaultPort))
+      self = .endpoint(try HostAndPort(String(address), defaultPort: defaultPort))
     }
   }
 

@@ -94,7 +94,7 @@ extension ClientSettings {
     servers = []
     for entry in settings.list("client.servers") {
       do {
-        servers.append(try Endpoint(entry.text.trimmed, defaultPort: AgentConfiguration.defaultRPCPort))
+        servers.append(try HostAndPort(entry.text.trimmed, defaultPort: AgentConfiguration.defaultRPCPort))
       } catch {
         throw ConfigurationError("client.servers: \(error)", at: entry.place)
       }

@@ -24,12 +24,12 @@ struct Setting: Sendable {
   }
 
   var content: Content
-  var kind: Schema.Kind
+  var kind: BlockSchema.Kind
   var place: SourcePlace
 
   /// Converts like Nomad: a string setting accepts numbers and booleans, and the others accept their value as a string.
   /// `path` names the setting in error messages.
-  init(_ value: Value, kind: Schema.Kind, path: String) throws(ConfigurationError) {
+  init(_ value: Value, kind: BlockSchema.Kind, path: String) throws(ConfigurationError) {
     self.kind = kind
     place = value.place
     func refused(_ wanted: String) -> ConfigurationError {

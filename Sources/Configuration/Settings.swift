@@ -62,7 +62,7 @@ struct Settings: Sendable {
     if case .map(let pairs)? = byPath[path]?.content { pairs } else { [] }
   }
 
-  private mutating func merge(_ block: Block, schema: Schema, path: String) throws(ConfigurationError) {
+  private mutating func merge(_ block: Block, schema: BlockSchema, path: String) throws(ConfigurationError) {
     var seen: [String: SourcePlace] = [:]
     for item in block.items {
       guard let key = schema.key(item.key) else { throw Self.unknown(item, in: schema, path: path) }
@@ -114,13 +114,13 @@ struct Settings: Sendable {
     }
   }
 
-  private static func unknown(_ item: Block.Item, in schema: Schema, path: String) -> ConfigurationError {
+  private static func unknown(_ item: Block.Item, in schema: BlockSchema, path: String) -> ConfigurationError {
     let key = item.key.quoted
     let place = path.isEmpty ? "at the top level" : "in the \(path) block"
     let remedy: String
-    if !path.isEmpty, Schema.agent.key(item.key) != nil {
+    if !path.isEmpty, BlockSchema.agent.key(item.key) != nil {
       remedy = "it belongs at the top level, outside all blocks"
-    } else if let home = Schema.agent.home(of: item.key), home != path {
+    } else if let home = BlockSchema.agent.home(of: item.key), home != path {
       remedy = "it belongs in the \(home) block"
     } else if let nearest = schema.nearest(to: item.key) {
       remedy = "did you mean \(nearest)?"
@@ -130,9 +130,9 @@ struct Settings: Sendable {
     return ConfigurationError("unknown key \(key) \(place): \(remedy)", at: item.place)
   }
 
-  private static func kind(of path: String) -> Schema.Kind? {
-    var schema = Schema.agent
-    var found: Schema.Kind?
+  private static func kind(of path: String) -> BlockSchema.Kind? {
+    var schema = BlockSchema.agent
+    var found: BlockSchema.Kind?
     for part in path.split(separator: ".") {
       guard let key = schema.key(String(part)) else { return nil }
       found = key.kind
@@ -148,7 +148,7 @@ struct Settings: Sendable {
   }
 }
 
-extension Schema.Key {
+extension BlockSchema.Key {
   /// Whether the key may appear several times in one file.
   fileprivate var repeats: Bool {
     switch kind {

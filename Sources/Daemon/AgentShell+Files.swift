@@ -4,8 +4,8 @@ import Client
 import Durable
 import Raft
 import Reactor
-import Security
 import Region
+import Security
 import Server
 
 /// The files of an agent. Raft's are written by a thread of their own, the small ones here.

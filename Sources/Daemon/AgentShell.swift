@@ -36,7 +36,7 @@ final class AgentShell: LoopDelegate {
   var host = HostStatistics()
   var exitStatus: Int32?
   /// Printed to standard error when the loop has ended.
-  var lastWords: String?
+  var exitMessage: String?
   /// When the code that was not used of late is unmapped next.
   var codeReleasedNext: Instant
   /// When the data directories are looked for again; nil while that is being done.
@@ -164,7 +164,11 @@ final class AgentShell: LoopDelegate {
       network.preferredHosts = Set(configuration.servers.compactMap { SocketAddress($0.address)?.host })
       keepPeersFileCurrent()
     case .work(let work):
-      loop.submitWork { work.carryOut() } completion: { [unowned self] in agent.finished($0, at: loop.moment) }
+      loop.submitWork {
+        work.carryOut()
+      } completion: { [unowned self] in
+        agent.finished($0, at: loop.moment)
+      }
     case .resolve(let question): resolve(question)
     case .statisticsWanted(let question):
       var reply: [UInt8] = []
@@ -185,7 +189,7 @@ final class AgentShell: LoopDelegate {
       notify { notifier throws(ServiceNotifier.Failure) in try notifier.stopping(status: text) }
     case .end(let status, let words):
       exitStatus = status
-      lastWords = words
+      exitMessage = words
     }
   }
 

@@ -133,7 +133,7 @@ private struct AgentStart {
     shell.files?.close()
     shell.runner?.close(endingTasks: clientStorage?.keepsTasks == false)
     shell.printer.print(&shell.agent.effects.log, at: loop.wall, from: shell.agent.settings.logLevel)
-    if let words = shell.lastWords { printText("nomadd: \(words)", to: STDERR_FILENO) }
+    if let words = shell.exitMessage { printText("nomadd: \(words)", to: STDERR_FILENO) }
     return shell.exitStatus ?? 1
   }
 

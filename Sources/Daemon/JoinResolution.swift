@@ -39,14 +39,18 @@ final class JoinResolution {
         }
       }
     case .service(let query):
-      loop.submitWork { ServiceLookup.addresses(of: query) } completion: { [self] result in
+      loop.submitWork {
+        ServiceLookup.addresses(of: query)
+      } completion: { [self] result in
         switch result {
         case .success(let targets): resolveTargets(targets, position)
         case .failure(let error): settle(position, [], failure: "SRV \(query): \(error.text)")
         }
       }
     case .program(let arguments, let port):
-      loop.submitWork { ProgramOutput.read(arguments) } completion: { [self] result in
+      loop.submitWork {
+        ProgramOutput.read(arguments)
+      } completion: { [self] result in
         switch result {
         case .success(let text): settleWords(text, port, position, source: "exec")
         case .failure(let error):
@@ -54,7 +58,9 @@ final class JoinResolution {
         }
       }
     case .file(let path, let port):
-      loop.submitWork { Self.content(of: path) } completion: { [self] text in
+      loop.submitWork {
+        Self.content(of: path)
+      } completion: { [self] text in
         guard let text else { return settle(position, [], failure: "file=\(path): it cannot be read") }
         settleWords(text, port, position, source: "file=\(path)")
       }
@@ -91,7 +97,7 @@ final class JoinResolution {
     var names: [(host: String, port: UInt16)] = []
     for word in text.split(whereSeparator: \.isWhitespace).prefix(Self.maximumWords) {
       do throws(EndpointError) {
-        switch try Endpoint(String(word), defaultPort: port) {
+        switch try HostAndPort(String(word), defaultPort: port) {
         case .address(let address): found.append(address)
         case .name(let host, let port): names.append((host, port))
         }

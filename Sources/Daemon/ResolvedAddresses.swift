@@ -12,7 +12,7 @@ struct ResolvedAddresses {
   var advertiseSerf: SocketAddress
 
   init(_ configuration: AgentConfiguration) throws(StartFailure) {
-    func address(_ endpoint: Endpoint, _ what: String) throws(StartFailure) -> SocketAddress {
+    func address(_ endpoint: HostAndPort, _ what: String) throws(StartFailure) -> SocketAddress {
       switch endpoint {
       case .address(let address): return address
       case .name(let name, let port):

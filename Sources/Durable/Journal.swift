@@ -51,7 +51,7 @@ struct Journal: Sendable {
     let salt = generator.next()
     var header = signature
     header.append(bigEndian: salt)
-    header.append(bigEndian: Checksum.of(header.bytes))
+    header.append(bigEndian: CRC64.of(header.bytes))
     try Files.writeAllocated(header, bytes: fileBytes, to: path + ".tmp")
     try Files.rename(path + ".tmp", to: path)
     try Files.synchronizeDirectory(directory)
@@ -67,7 +67,7 @@ struct Journal: Sendable {
     let path = directory + "/" + name
     guard let bytes = try Files.read(path) else { return nil }
     guard bytes.count >= headerBytes, bytes.bytes(0..<signature.count).equals(signature.bytes),
-      bytes.bytes.uint64(at: signature.count + 8) == Checksum.of(bytes.bytes(0..<(signature.count + 8)))
+      bytes.bytes.uint64(at: signature.count + 8) == CRC64.of(bytes.bytes(0..<(signature.count + 8)))
     else { throw .damaged(path: path, what: "it is not a journal of this version") }
     let salt = bytes.bytes.uint64(at: signature.count)
     var journal = try Journal(path: path, fileBytes: bytes.count, salt: salt, lastSequence: sequence)
@@ -168,7 +168,7 @@ struct Journal: Sendable {
   mutating func rewind() { end = Self.headerBytes }
 
   private func checksum(_ bytes: RawSpan) -> UInt64 {
-    var checksum = Checksum()
+    var checksum = CRC64()
     checksum.add(salt)
     checksum.add(bytes)
     return checksum.value

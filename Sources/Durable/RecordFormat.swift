@@ -48,7 +48,7 @@ enum RecordFormat {
   }
 
   private static func checksum(_ key: RawSpan, _ payload: RawSpan) -> UInt64 {
-    var checksum = Checksum()
+    var checksum = CRC64()
     checksum.add(key)
     checksum.add(payload)
     return checksum.value

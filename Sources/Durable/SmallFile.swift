@@ -42,7 +42,7 @@ public struct SmallFile: Hashable, Sendable {
   /// Like `replace`, with a checksum that `readChecked` verifies.
   public func replaceChecked(_ bytes: [UInt8]) throws(DurableError) {
     var whole = bytes
-    whole.append(bigEndian: Checksum.of(bytes.bytes))
+    whole.append(bigEndian: CRC64.of(bytes.bytes))
     try replace(whole)
   }
 
@@ -51,7 +51,7 @@ public struct SmallFile: Hashable, Sendable {
     guard let whole = try read() else { return nil }
     guard whole.count >= 8 else { throw .damaged(path: path, what: "the file is too short") }
     let body = whole.bytes(0..<(whole.count - 8))
-    guard Checksum.of(body) == whole.bytes.uint64(at: whole.count - 8) else {
+    guard CRC64.of(body) == whole.bytes.uint64(at: whole.count - 8) else {
       throw .damaged(path: path, what: "the checksum is wrong")
     }
     return body.copy()

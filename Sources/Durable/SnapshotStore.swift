@@ -42,7 +42,7 @@ public struct SnapshotStore: Sendable {
     header.append(bigEndian: snapshot.term)
     header.append(bigEndian: UInt32(clamping: snapshot.metadata.count))
     header.append(bigEndian: UInt64(snapshot.state.count))
-    var checksum = Checksum()
+    var checksum = CRC64()
     for part in [header, snapshot.metadata, snapshot.state] { checksum.add(part.bytes) }
     var trailer: [UInt8] = []
     trailer.append(bigEndian: checksum.value)
@@ -103,7 +103,7 @@ public struct SnapshotStore: Sendable {
     guard bytes.count >= headerBytes + 8, bytes.starts(with: signature) else { return nil }
     let span = bytes.bytes
     let body = span.extracting(0..<(bytes.count - 8))
-    guard Checksum.of(body) == span.uint64(at: bytes.count - 8) else { return nil }
+    guard CRC64.of(body) == span.uint64(at: bytes.count - 8) else { return nil }
     do throws(ByteError) {
       var reader = ByteReader(body, at: signature.count)
       let index = try reader.readUInt64()

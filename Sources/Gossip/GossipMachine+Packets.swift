@@ -49,7 +49,7 @@ extension GossipMachine {
     var start = 0
     if bytes.byteCount >= 5, bytes.byte(at: 0) == GossipMessageKind.checked.rawValue {
       start = 5
-      guard Checksum.crc32(bytes.extracting(5..<bytes.byteCount)) == bytes.uint32(at: 1) else {
+      guard CRC32.checksum(bytes.extracting(5..<bytes.byteCount)) == bytes.uint32(at: 1) else {
         return count(.checksum)
       }
     }

@@ -32,7 +32,7 @@ struct Probe: Sendable {
 }
 
 /// An indirect ping that we carry out for another node.
-struct Relay: Sendable {
+struct IndirectProbe: Sendable {
   let sequence: UInt32
   let requesterSequence: UInt32
   let requester: SocketAddress
@@ -310,7 +310,7 @@ extension GossipMachine {
     guard relays.count < configuration.maximumRelays else { return count(.limit) }
     let sequence = nextSequence()
     relays.append(
-      Relay(
+      IndirectProbe(
         sequence: sequence, requesterSequence: request.sequence,
         requester: replyAddress(request.sourceAddress, port: request.sourcePort, packetFrom: peer),
         wantsNack: request.wantsNack, deadline: now + nackTimeout(for: target)))

@@ -57,7 +57,7 @@ extension GossipMachine {
         CompoundMessage.encode(parts, into: &arena)
       }
       if isChecked {
-        arena.store(bigEndian: Checksum.crc32(arena.bytes.extracting(inner..<arena.count)), at: inner - 4)
+        arena.store(bigEndian: CRC32.checksum(arena.bytes.extracting(inner..<arena.count)), at: inner - 4)
       }
       cipher?.seal(&arena, from: start, header: RawSpan(), label: label.bytes)
     }

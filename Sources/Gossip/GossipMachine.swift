@@ -40,7 +40,7 @@ public struct GossipMachine {
   var near = ProbeLane(next: .distantFuture)
   /// Neighbours still to probe in the current round of the near lane.
   var nearRing: [Int] = []
-  var relays: [Relay] = []
+  var relays: [IndirectProbe] = []
   var streams: [GossipStream] = []
   /// IDs of nodes under suspicion.
   var suspects: [Int] = []

@@ -67,7 +67,8 @@ struct HTTPMessage {
   mutating func completeHead(contentLength: UInt64) {
     endHeader()
     isHeadComplete = true
-    let isSnapshot = (methodName == "PUT" || methodName == "POST")
+    let isSnapshot =
+      (methodName == "PUT" || methodName == "POST")
       && url.prefix { $0 != UInt8(ascii: "?") }.elementsEqual(Self.snapshotPath)
     bodyLimit = isSnapshot ? limits.snapshotBytes : limits.ordinaryBytes
     if contentLength > UInt64(bodyLimit) { error = .bodyTooLarge }

@@ -13,20 +13,22 @@ extension Admission {
     if job.text("Namespace").isEmpty { job.put("Namespace", "default") }
     job.fill("NodePool", "")
     // An unknown type is refused later; until then it is treated like a service.
-    let type = JobType(rawValue: job.text("Type")) ?? .service
+    let type = JobDefaults(rawValue: job.text("Type")) ?? .service
 
     var update = job.object("Update")
     if let stored = update, stored["HealthCheck"] == "" { update = Self.storedUpdate(stored) }
     let migrate = job.object("Migrate")
     let reschedule = job.object("Reschedule")
     job["Update"] = nil
-    if update != nil || type.isLasting { job.put("Update", .object(Self.filled(update, from: JobType.update))) }
-    if let migrate { job.put("Migrate", .object(Self.filled(migrate, from: JobType.migrate))) }
+    if update != nil || type.isLasting { job.put("Update", .object(Self.filled(update, from: JobDefaults.update))) }
+    if let migrate { job.put("Migrate", .object(Self.filled(migrate, from: JobDefaults.migrate))) }
 
     let name = job.text("Name")
     job.changeEach("TaskGroups") { group in
-      Self.merge("Update", update, into: &group, defaults: type.isLasting ? JobType.update : nil, JobType.update)
-      Self.merge("Migrate", migrate, into: &group, defaults: type == .service ? JobType.migrate : nil, JobType.migrate)
+      Self.merge(
+        "Update", update, into: &group, defaults: type.isLasting ? JobDefaults.update : nil, JobDefaults.update)
+      Self.merge(
+        "Migrate", migrate, into: &group, defaults: type == .service ? JobDefaults.migrate : nil, JobDefaults.migrate)
       Self.merge("ReschedulePolicy", reschedule, into: &group, defaults: type.reschedule, type.reschedule)
       let restart = Self.filled(group.object("RestartPolicy"), from: type.restart)
       group.put("RestartPolicy", .object(restart))

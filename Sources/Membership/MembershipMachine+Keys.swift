@@ -86,7 +86,7 @@ extension MembershipMachine {
       return SerfKeyResponse(result: false, message: "\(problem) (encryption not enabled)")
     }
     if operation.kind == .list {
-      let keys = (cipher?.keys ?? []).map { Base64.encode($0) }
+      let keys = (cipher?.keys ?? []).map { Base64.encode($0.bytes) }
       return SerfKeyResponse(result: true, keys: keys, primaryKey: keys.first ?? "")
     }
     guard let key = operation.key else { return SerfKeyResponse(result: false, message: "malformed key request") }

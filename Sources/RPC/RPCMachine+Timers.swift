@@ -3,12 +3,18 @@ import Wire
 
 /// Deadlines: handshakes, calls, streams, keepalive and idle connections.
 extension RPCMachine {
+  /// A slot to check. Only a hint: the slot knows what is really due, so timers never have to be canceled.
+  enum Timer: Hashable, Sendable {
+    case connection(Int32)
+    case call(Int32)
+  }
+
   /// Does everything that is due at `now`.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     while let due = timers.popDue(at: now) {
-      switch due.subject {
-      case .connection(let slot): connectionTimer(Int(slot), armedAt: due.at, at: now, effects: &effects)
-      case .call(let call): callTimer(Int(call), armedAt: due.at, at: now, effects: &effects)
+      switch due {
+      case .connection(let slot): connectionTimer(Int(slot), at: now, effects: &effects)
+      case .call(let call): callTimer(Int(call), at: now, effects: &effects)
       }
     }
     flush(&effects)
@@ -19,7 +25,7 @@ extension RPCMachine {
     guard let due = due(slot) else { return }
     if let armed = connections[slot].armedAt, armed <= due { return }
     connections[slot].armedAt = due
-    timers.arm(.connection(Int32(slot)), at: due)
+    timers.set(.connection(Int32(slot)), at: due)
   }
 
   /// The same for a call. A slot keeps its entry when its call ends: the next call in the slot usually has a later
@@ -29,7 +35,7 @@ extension RPCMachine {
     while callTimers.count <= call { callTimers.append(.distantFuture) }
     guard due < callTimers[call] else { return }
     callTimers[call] = due
-    timers.arm(.call(Int32(call)), at: due)
+    timers.set(.call(Int32(call)), at: due)
   }
 
   private func due(_ slot: Int) -> Instant? {
@@ -41,10 +47,10 @@ extension RPCMachine {
   }
 
   private mutating func connectionTimer(
-    _ slot: Int, armedAt: Instant, at now: Instant, effects: inout Effects
+    _ slot: Int, at now: Instant, effects: inout Effects
   ) {
-    // An entry of a previous user of the slot, or one that was replaced by an earlier entry.
-    guard connections.isUsed(slot), connections[slot].armedAt == armedAt else { return }
+    // An entry of a previous user of the slot.
+    guard connections.isUsed(slot), connections[slot].armedAt != nil else { return }
     connections[slot].armedAt = nil
     let name = connections.name(slot)
     if let handshake = connections[slot].handshakeDeadline, handshake <= now {
@@ -108,8 +114,7 @@ extension RPCMachine {
     }
   }
 
-  private mutating func callTimer(_ call: Int, armedAt: Instant, at now: Instant, effects: inout Effects) {
-    guard callTimers[call] == armedAt else { return }
+  private mutating func callTimer(_ call: Int, at now: Instant, effects: inout Effects) {
     callTimers[call] = .distantFuture
     guard calls.isUsed(call) else { return }
     guard calls[call].deadline <= now else { return armCall(call) }

@@ -15,7 +15,7 @@ public struct RPCMachine: Sendable {
   var connections = SlotMap(vacant: RPCConnection.vacant)
   var streams = SlotMap(vacant: RPCStream.vacant)
   var calls = SlotMap(vacant: RPCCall.vacant)
-  var timers = TimerHeap()
+  var timers = DeadlineQueue<Timer>()
   /// When the timer heap will check each call slot.
   var callTimers: [Instant] = []
   var pending = RPCEventBatch()
@@ -48,7 +48,7 @@ public struct RPCMachine: Sendable {
   public var hasEvents: Bool { !pending.isEmpty }
 
   /// When `handleTimeout` should be called; may be earlier than anything is due.
-  public var deadline: Instant? { timers.first }
+  public var deadline: Instant? { timers.next }
 
   public func owns(_ id: ConnectionID) -> Bool { slots[id] != nil }
 

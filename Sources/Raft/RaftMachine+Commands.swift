@@ -114,7 +114,7 @@ extension RaftMachine {
       }
     }
     guard let best else { throw .noTransferTarget }
-    leadership.transfer = Leadership.Transfer(target: best.server.id, deadline: now + pace.electionTimeout)
+    leadership.transfer = Replication.Transfer(target: best.server.id, deadline: now + pace.electionTimeout)
     effects.log.log(.info, "nomad.raft", "starting leadership transfer", ["id": best.server.id])
     continueTransfer(at: now)
   }

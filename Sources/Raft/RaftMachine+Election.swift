@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// The votes of one round.
-struct Ballot {
+struct VoteTally {
   enum Answer: Hashable {
     case waiting
     case granted
@@ -103,17 +103,17 @@ extension RaftMachine {
     electionDeadline = now + effects.random.interval(length, length + (timings.timeoutSpread ?? length))
   }
 
-  private func makeBallot(term: Term, isPreVote: Bool) -> Ballot {
+  private func makeBallot(term: Term, isPreVote: Bool) -> VoteTally {
     let votes = history.latest.servers.filter(\.isVoter).map { server in
-      Ballot.Vote(server: server, answer: configuration.isSelf(server) ? .granted : .failed(retryAt: .start))
+      VoteTally.Vote(server: server, answer: configuration.isSelf(server) ? .granted : .failed(retryAt: .start))
     }
-    return Ballot(term: term, isPreVote: isPreVote, votes: votes)
+    return VoteTally(term: term, isPreVote: isPreVote, votes: votes)
   }
 
   // MARK: Pre-vote
 
   private mutating func startPreVote(at now: Instant, effects: inout Effects) {
-    let asked = role == .preCandidate ? ballot : Ballot()
+    let asked = role == .preCandidate ? ballot : VoteTally()
     role = .preCandidate
     setRoundDeadline(at: now, effects: &effects)
     ballot = makeBallot(term: term.next, isPreVote: true)
@@ -207,7 +207,7 @@ extension RaftMachine {
   /// The answer we assume from a server that does not support pre-votes. It is no until our own timer would have
   /// expired, because until then such a server still follows the old leader. It would not vote for us in a real
   /// election either, which would only raise our term far above the term of its own next election.
-  private func presumedAnswer(of address: String, at now: Instant) -> Ballot.Answer {
+  private func presumedAnswer(of address: String, at now: Instant) -> VoteTally.Answer {
     guard let from = assentFrom, now < from, !withoutLeader.contains(address) else { return .granted }
     return .failed(retryAt: from)
   }

@@ -6,11 +6,11 @@ import Wire
 extension RaftMachine {
   mutating func becomeLeader(at now: Instant, effects: inout Effects) {
     role = .leader
-    ballot = Ballot()
+    ballot = VoteTally()
     earlyUntil = nil
     withoutLeader = []
     assentFrom = nil
-    leadership = Leadership()
+    leadership = Replication()
     for server in history.latest.servers where !configuration.isSelf(server) {
       leadership.peers.append(PeerProgress(server, nextIndex: log.lastIndex.next, at: now))
     }

@@ -28,9 +28,9 @@ struct RaftMachine {
   /// The timeouts currently in effect on this server.
   var pace: RaftPace
   /// Votes of the current round, while role is candidate or pre-candidate.
-  var ballot = Ballot()
+  var ballot = VoteTally()
   /// Replication state, while role is leader.
-  var leadership = Leadership()
+  var leadership = Replication()
   /// Election rounds are short until this time, because the cluster was just bootstrapped.
   var earlyUntil: Instant?
   /// Addresses of servers that closed the connection on a pre-vote, as older versions do.
@@ -148,7 +148,7 @@ struct RaftMachine {
     if newTerm > term, isPlausible(newTerm) { persist(HardState(term: newTerm)) }
     if before == .leader { endLeadership(term: beforeTerm, effects: &effects) }
     role = .follower
-    ballot = Ballot()
+    ballot = VoteTally()
     setLeader(nil)
     if before != .follower {
       effects.log.log(.info, "nomad.raft", "entering follower state", ["term": "\(term)"])
@@ -159,7 +159,7 @@ struct RaftMachine {
 
   private mutating func endLeadership(term: Term, effects: inout Effects) {
     let transferring = leadership.transfer != nil
-    leadership = Leadership()
+    leadership = Replication()
     outputs.append(.idle)
     events.append(.leadershipLost(term: term))
     if commitIndex < log.lastIndex { events.append(.proposalsFailed(commitIndex.next...log.lastIndex)) }

@@ -9,7 +9,7 @@ package struct Rehearsal: Hashable, Sendable {
   /// A candidate that sees a higher term keeps its election timer, as in the Raft paper; ours draws a new one.
   package var keepsElectionTimer = false
   /// Plays a HashiCorp Nomad server, which models everything a region can hold.
-  package var isOriginal = false
+  package var isNomad = false
 
   package init(flaw: PlantedFlaw? = nil, isOldGeneration: Bool = false) {
     self.flaw = flaw

@@ -217,7 +217,7 @@ import Glibc
     for request in work.values { request.cancel() }
     mailbox.close()
     deadlineTimer?.close()
-    for unsafe signal in unsafe signals { unsafe closeHandle(signal) }
+    for unsafesignal in unsafe signals { unsafe closeHandle(signal) }
     unsafe signals = []
     unsafe closeHandle(prepare)
     unsafe closeHandle(idle)

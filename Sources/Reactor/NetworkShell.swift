@@ -38,7 +38,7 @@ import Glibc
   var streams: [ConnectionID: StreamEndpoint] = [:]
   /// Streams closed by the owner that are still sending or waiting for the peer to finish.
   var closing: [ConnectionID: StreamEndpoint] = [:]
-  private var deadlines = DeadlineHeap()
+  private var deadlines = DeadlineQueue<ConnectionID>()
   private var deadlineTimer: LoopTimer?
   /// Number of accepted streams per address.
   private var tally = AddressTally()
@@ -200,20 +200,20 @@ import Glibc
   // MARK: Deadlines
 
   private func expect(_ id: ConnectionID, within limit: Interval) {
-    deadlines.insert(id, at: loop.now + limit)
-    deadlineTimer?.arm(deadlines.earliest)
+    deadlines.set(id, at: loop.now + limit)
+    deadlineTimer?.arm(deadlines.next)
   }
 
   private func expire() {
     let now = Loop.monotonicNow()
-    while let id = deadlines.popExpired(at: now) {
+    while let id = deadlines.popDue(at: now) {
       if let stream = closing[id] {
         stream.closeNow(reset: true)
       } else if let stream = streams[id], case .connecting = stream.state {
         ended(stream, .timedOut)
       }
     }
-    deadlineTimer?.arm(deadlines.earliest)
+    deadlineTimer?.arm(deadlines.next)
   }
 
   /// Runs `body` with one extra free descriptor.

@@ -92,7 +92,8 @@ extension RegionMachine {
       health.lastIndex = peer?.matchIndex ?? .none
       let behind = healthIndex.value - min(health.lastIndex.value, healthIndex.value)
       // Heartbeats are up to 200 ms apart, so a healthy server's last answer may be that old.
-      health.isHealthy = entry?.status == .alive && behind <= settings.maxTrailingLogs
+      health.isHealthy =
+        entry?.status == .alive && behind <= settings.maxTrailingLogs
         && health.lastContact <= settings.lastContactThreshold + .milliseconds(200)
       return health
     }

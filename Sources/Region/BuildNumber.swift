@@ -29,7 +29,7 @@ extension ServerDirectory {
   /// than they need, so ours are never the oldest: as old as the oldest of theirs in the region, or else in the pool.
   /// Those that failed count too, as some of the original's questions count them.
   func build(atLeast own: String) -> String {
-    let theirs = all.filter { $0.isOriginal && $0.status != .left }
+    let theirs = all.filter { $0.isNomad && $0.status != .left }
     let near = theirs.filter { $0.region == ownRegion }
     let lowest = (near.isEmpty ? theirs : near).compactMap { BuildNumber($0.build) }.min()
     guard let lowest, let number = BuildNumber(own), lowest > number else { return own }

@@ -47,16 +47,19 @@ extension RegionMachine {
         report.remedy = "Start another voter."
       }
     } else if configuration.isEmpty {
-      report.summary = "There is no cluster yet: "
+      report.summary =
+        "There is no cluster yet: "
         + Self.text(of: bootstrap.standing, expect: self.configuration.bootstrapExpect) + "."
       report.remedy = firstRemedy
     } else if reachable.count < configuration.quorum {
       let missing = configuration.servers.filter { !reachable.contains($0) && $0.isVoter }.map(\.address)
-      report.summary = "There is no quorum: \(reachable.count) of \(configuration.voterCount) voters are reachable, "
+      report.summary =
+        "There is no quorum: \(reachable.count) of \(configuration.voterCount) voters are reachable, "
         + "\(configuration.quorum) are needed; missing: \(missing.joined(separator: ", "))."
       report.remedy = "Start enough of the missing servers that \(configuration.quorum) voters are reachable."
     } else {
-      report.summary = "An election is under way (term \(raft.term)); \(reachable.count) of "
+      report.summary =
+        "An election is under way (term \(raft.term)); \(reachable.count) of "
         + "\(configuration.voterCount) voters are reachable."
     }
     addObstacles(to: &report)

@@ -115,7 +115,8 @@ extension RegionMachine {
 
   /// Declares another member gone. Accepts its short name, id and addresses beside the gossip name.
   public mutating func forceLeave(_ name: String, prune: Bool, effects: inout Effects) -> ForceLeaveOutcome {
-    let entry = directory[name] ?? directory[name + "." + configuration.name] ?? directory.server(id: name)
+    let entry =
+      directory[name] ?? directory[name + "." + configuration.name] ?? directory.server(id: name)
       ?? directory.all.first { "\($0.gossipAddress)" == name || "\($0.address)" == name }
     return membership.forceLeave(entry?.gossipName ?? name, prune: prune, at: now.instant, effects: &effects)
   }

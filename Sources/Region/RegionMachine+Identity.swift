@@ -14,7 +14,7 @@ extension RegionMachine {
   /// Tells gossip what has changed: which cluster this server belongs to (Nomad's own servers ignore it), and the build
   /// that it goes by.
   mutating func announce(_ effects: inout Effects) {
-    let build = configuration.rehearsal.isOriginal ? self.build : directory.build(atLeast: configuration.build)
+    let build = configuration.rehearsal.isNomad ? self.build : directory.build(atLeast: configuration.build)
     let wanted = Announcement(cluster: facts.cluster ?? announcement.cluster, build: build)
     guard wanted != announcement else { return }
     if build != self.build {
@@ -55,7 +55,8 @@ extension RegionMachine {
     let split =
       "split brain: region \"\(configuration.name)\" has more than one established cluster: "
       + names.joined(separator: " and ")
-    let remedy = isBetweenClusters
+    let remedy =
+      isBetweenClusters
       ? "this server waits until only one is left: name servers of one of them only in retry_join"
       : "stop the servers of one, empty their data directories and start them again"
     complain("\(split); \(remedy)", &effects)

@@ -27,7 +27,8 @@ extension RegionMachine {
         remedy: "Allow UDP on port \(configuration.gossipAdvertise.port) between the servers, in both directions.")
     }
     if let verdict = currentVerdict, verdict.isDecided, !verdict.isOurs {
-      report.summary += " This server is not in the pool: its name '\(configuration.gossipName)' belongs to the server "
+      report.summary +=
+        " This server is not in the pool: its name '\(configuration.gossipName)' belongs to the server "
         + "at \(verdict.claimant), say \(verdict.answers - verdict.agreeing) of \(verdict.answers) members."
       report.add(remedy: "Give this server a name of its own (name in its configuration) and start it again.")
     }

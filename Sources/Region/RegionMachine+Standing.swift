@@ -20,13 +20,13 @@ extension RegionMachine {
   private var ownAptitude: Aptitude {
     if raft.isUnfit { return .doubted }
     if configuration.isWitness { return .witness }
-    return configuration.rehearsal.isOriginal ? .original : .nomadd
+    return configuration.rehearsal.isNomad ? .original : .nomadd
   }
 
   private func aptitude(_ raftID: String) -> Aptitude {
     guard let entry = directory.local.first(where: { $0.raftID == raftID }) else { return .nomadd }
     if entry.isWitness { return .witness }
-    return entry.isOriginal ? .original : .nomadd
+    return entry.isNomad ? .original : .nomadd
   }
 
   /// Raft id of the voter that should lead after this server: the best that answers, and of those the one with the

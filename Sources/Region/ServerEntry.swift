@@ -73,7 +73,7 @@ public struct ServerEntry: Hashable, Sendable {
   }
 
   /// One of Nomad's own servers. They know jobs and all else that a region may hold.
-  var isOriginal: Bool { nomaddVersion == 0 }
+  var isNomad: Bool { nomaddVersion == 0 }
 
   public var raftID: String { raftVersion >= 3 ? id : "\(address)" }
 
@@ -94,7 +94,7 @@ public struct ServerEntry: Hashable, Sendable {
       "rpc_addr": "\(configuration.rpcAdvertise.host)", "port": "\(configuration.rpcAdvertise.port)",
       "nomadd": "\(RegionMachine.protocolVersion)",
     ]
-    if configuration.rehearsal.isOriginal { tags["nomadd"] = nil }
+    if configuration.rehearsal.isNomad { tags["nomadd"] = nil }
     if let cluster { tags["cluster"] = cluster }
     if !configuration.revision.isEmpty { tags["revision"] = configuration.revision }
     if configuration.bootstrapExpect != 0 { tags["expect"] = "\(configuration.bootstrapExpect)" }

@@ -56,7 +56,9 @@ public final class AllocationFiles {
     case .ask(let id, .usage(let allocation, let tasks)): measure(allocation, tasks, for: id)
     case .ask(let id, let question):
       let allocations = allocations
-      loop.submitWork { Self.answer(question, in: allocations) } completion: { [weak self] in
+      loop.submitWork {
+        Self.answer(question, in: allocations)
+      } completion: { [weak self] in
         self?.receiver.answerFiles(id, $0)
       }
     case .open(let id, let request):
@@ -114,7 +116,9 @@ public final class AllocationFiles {
     let tasks = names.map {
       (name: $0, where: runner.processes(of: TaskID(allocation: allocation, task: $0)))
     }
-    loop.submitWork { TaskUsage.measure(tasks) } completion: { [weak self] usages in
+    loop.submitWork {
+      TaskUsage.measure(tasks)
+    } completion: { [weak self] usages in
       guard let self else { return }
       let reply = UsageReply(usages, since: self.usages[allocation] ?? [:], megahertz: megahertz, at: loop.wall)
       if self.usages.count >= Self.usagesMax { self.usages = [:] }
@@ -132,7 +136,9 @@ public final class AllocationFiles {
       var file = file
       let step = file.next()
       return (file, step)
-    } completion: { [weak self] (file: FileReader, step: FileReader.Step) in self?.finish(id, file, step) }
+    } completion: { [weak self] (file: FileReader, step: FileReader.Step) in
+      self?.finish(id, file, step)
+    }
   }
 
   private func finish(_ id: FileReaderID, _ file: FileReader, _ step: FileReader.Step) {

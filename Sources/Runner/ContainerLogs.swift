@@ -64,12 +64,16 @@ final class ContainerLogs {
     var since = "0.000000000"
     if resuming, let time = FileBytes.read(mark), let next = EngineTime(time) { since = next.following }
     if !resuming { unsafe unlink(mark) }
-    let path = "/containers/\(container)/logs?follow=1&since=\(since)&stderr=1&stdout=1"
+    let path =
+      "/containers/\(container)/logs?follow=1&since=\(since)&stderr=1&stdout=1"
       + (sink.hasTerminal ? "" : "&timestamps=1")
-    request = engine.ask("GET", path, within: nil, stream: { [sink, mark] in
-      sink.take($0)
-      FileBytes.replace(mark, with: Array(sink.time.utf8))
-    }) { [weak self] _ in self?.ended() }
+    request = engine.ask(
+      "GET", path, within: nil,
+      stream: { [sink, mark] in
+        sink.take($0)
+        FileBytes.replace(mark, with: Array(sink.time.utf8))
+      }
+    ) { [weak self] _ in self?.ended() }
   }
 
   private func ended() {

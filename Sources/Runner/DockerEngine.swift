@@ -32,18 +32,17 @@ final class DockerEngine {
     within limit: Interval? = DockerEngine.limit, stream: (([UInt8]) -> Void)? = nil,
     completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
   ) -> EngineRequest {
-    var head = "\(method) \(path) HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n"
-    for header in headers { head += "\(header.name): \(header.value)\r\n" }
+    var headers = [HTTPHeader("Connection", "close")] + headers
     var content: [UInt8] = []
     if let body {
       var writer = JSONWriter()
       writer.write(body)
       content = writer.finish()
-      head += "Content-Type: application/json\r\n"
+      headers.append(HTTPHeader("Content-Type", "application/json"))
     }
-    if method == "POST" { head += "Content-Length: \(content.count)\r\n" }
     let request = EngineRequest(on: loop, stream: stream, completion: completion)
-    request.begin(socket, Array((head + "\r\n").utf8) + content, within: limit)
+    request.begin(
+      socket, HTTPClient.request(method, path, host: "docker", headers: headers, body: content), within: limit)
     return request
   }
 }
@@ -51,7 +50,7 @@ final class DockerEngine {
 /// One request to the engine. Kept alive by its connection until it ends.
 final class EngineRequest {
   private let loop: Loop
-  private var parser = HTTPResponseParser(maximumBodyBytes: 64 << 20)
+  private var parser = HTTPClient(maximumBodyBytes: 64 << 20)
   private let stream: (([UInt8]) -> Void)?
   private var completion: ((Result<HTTPResponse, EngineFailure>) -> Void)?
   private var connection: PipeEndpoint?
@@ -67,7 +66,11 @@ final class EngineRequest {
 
   fileprivate func begin(_ socket: String, _ bytes: [UInt8], within limit: Interval?) {
     // These closures keep the request; ending it lets go of them.
-    let connection = PipeEndpoint(on: loop) { self.received($0) } ended: { self.ended($0) }
+    let connection = PipeEndpoint(on: loop) {
+      self.received($0)
+    } ended: {
+      self.ended($0)
+    }
     self.connection = connection
     connection.connect(to: socket)
     connection.write(bytes)
@@ -89,7 +92,7 @@ final class EngineRequest {
 
   private func received(_ bytes: [UInt8]) {
     var offset = 0
-    do throws(HTTPResponseParser.Failure) {
+    do throws(HTTPClient.Failure) {
       let response = try parser.parse(bytes.bytes, from: &offset)
       if let stream, response == nil, let part = parser.takePartialBody(), !part.isEmpty { stream(part) }
       if let response { deliver(response) }
@@ -100,7 +103,7 @@ final class EngineRequest {
 
   private func ended(_ error: String?) {
     guard error == nil else { return finish(.failure(EngineFailure(status: 0, text: error ?? ""))) }
-    do throws(HTTPResponseParser.Failure) { deliver(try parser.finish()) } catch {
+    do throws(HTTPClient.Failure) { deliver(try parser.finish()) } catch {
       finish(.failure(EngineFailure(status: 0, text: "EOF")))
     }
   }

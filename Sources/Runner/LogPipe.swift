@@ -38,7 +38,10 @@ final class LogPipe {
     let sink = Sink(makeFile())
     let reader = unsafe Glibc.open(path, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC)
     guard reader >= 0 else { return }
-    let endpoint = PipeEndpoint(on: loop) { sink.file.append($0) } ended: { _ in }
+    let endpoint = PipeEndpoint(on: loop) {
+      sink.file.append($0)
+    } ended: { _ in
+    }
     if endpoint.adopt(reader) { self.endpoint = endpoint } else { endpoint.close() }
   }
 

@@ -149,7 +149,10 @@ final class ProcessTask: DriverTask {
 
   func kill() {
     if let command = recipe.killCommand(specification) {
-      loop.submitWork { HostSystem.run(command) } completion: { _ in }
+      loop.submitWork {
+        HostSystem.run(command)
+      } completion: { _ in
+      }
     } else if let process {
       HostSystem.signal(process.id, start: process.start, SIGKILL)
     }

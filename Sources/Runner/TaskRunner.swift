@@ -82,7 +82,10 @@ public final class TaskRunner {
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
     case .removeDirectory(let id):
       let path = "\(settings.allocations)/\(id)"
-      loop.submitWork { HostSystem.removeTree(path) } completion: { _ in }
+      loop.submitWork {
+        HostSystem.removeTree(path)
+      } completion: { _ in
+      }
       for name in LogFile.names(in: settings.records) where name.hasPrefix("\(id).") {
         unsafe unlink("\(settings.records)/\(name)")
       }

@@ -42,7 +42,9 @@ struct Demand {
     isPlain = !hasSpecials && staticPorts.isEmpty && dynamicPorts == 0
     needsOnlyPorts =
       !hasSpecials
-      && networks.flatMap { $0.reservedPorts + $0.dynamicPorts }.allSatisfy { ["", "default"].contains($0.hostNetwork) }
+      && networks.flatMap { $0.reservedPorts + $0.dynamicPorts }.allSatisfy {
+        ["", "default"].contains($0.hostNetwork)
+      }
   }
 
   /// On nodes of a kind.

@@ -1,6 +1,6 @@
 import Base
-import RPC
 import JobRules
+import RPC
 import Region
 
 /// Everything a server is told once, at start.

@@ -24,9 +24,10 @@ extension Allocation: DecodedRecord {
     case "Job":
       job = try value.readOptional { reader throws(WireError) in try Job(&reader) }
     case "AllocatedResources":
-      claim = try value.readOptional { reader throws(WireError) in
-        ResourceClaim(try AllocatedResources(&reader))
-      } ?? claim
+      claim =
+        try value.readOptional { reader throws(WireError) in
+          ResourceClaim(try AllocatedResources(&reader))
+        } ?? claim
     default: return false
     }
     return true

@@ -97,7 +97,7 @@ enum DeploymentCommands {
       return 0
     }
     let name = deployment.text("ID")
-    let time = Moment(nanoseconds: call.system.now()).text
+    let time = Timestamp(nanoseconds: call.system.now()).text
     call.console.print("\(time): Monitoring deployment \"\(id(name))\"")
     return DeploymentMonitor(client, call, isOwnCommand: true).follow(name) == .failed ? 1 : 0
   }

@@ -60,7 +60,7 @@ struct DeploymentMonitor {
   private func print(_ deployment: JSONValue) throws(ClientError) {
     let isVerbose = call.flags.bool("verbose")
     let now = call.system.now()
-    var text = (isOwnCommand ? "\n" : "    \n") + Moment(nanoseconds: now).text + "\n"
+    var text = (isOwnCommand ? "\n" : "    \n") + Timestamp(nanoseconds: now).text + "\n"
     text += deploymentText(deployment, id: IDLength(isVerbose: isVerbose))
     if isVerbose {
       let id = deployment.text("ID").percentEncoded()

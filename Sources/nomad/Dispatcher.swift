@@ -119,7 +119,7 @@ struct Dispatcher {
       }.joined(separator: "\n")
     }
     let others = Set(commands.filter { !$0.isHidden }.map { $0.words[0] }).subtracting(common).sorted()
-    return "Usage: nomad [-version] [-help] [-autocomplete-(un)install] <command> [args]\n\nCommon commands:\n"
+    return "Usage: nomad [-version] [-help] <command> [args]\n\nCommon commands:\n"
       + lines(common) + "\n\nOther commands:\n" + lines(others)
   }
 

@@ -12,7 +12,7 @@ struct EvaluationMonitor {
     id = IDLength(isVerbose: call.flags.bool("verbose"))
   }
 
-  private var time: String { Moment(nanoseconds: call.system.now()).text }
+  private var time: String { Timestamp(nanoseconds: call.system.now()).text }
   private func title(_ text: String) { call.console.print("==> \(time): \(text)") }
   private func detail(_ text: String) { call.console.print("    \(time): \(text)") }
 

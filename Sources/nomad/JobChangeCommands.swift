@@ -105,9 +105,9 @@ enum JobChangeCommands {
             "Message": "submitted using the Nomad CLI", "PolicyOverride": .bool(call.flags.bool("policy-override")),
             "JobModifyIndex": .integer(Int64(call.flags.integer("check-index"))),
           ]))
-      JobRegistration.printWarnings(answer, call)
+      RegistrationOutput.printWarnings(answer, call)
       let job = try match.client.get(match.path)
-      return JobRegistration.finish(answer, of: job, verb: "scale", client, call)
+      return RegistrationOutput.finish(answer, of: job, verb: "scale", client, call)
     } catch {
       return call.fail("Error submitting scaling request: \(error.text)")
     }

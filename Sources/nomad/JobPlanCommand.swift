@@ -59,7 +59,7 @@ enum JobPlanCommand {
       call.console.print("- If submitted now, next periodic launch would be at \(next.text) (\(age)).")
     }
     call.console.print("")
-    JobRegistration.printWarnings(plan, call)
+    RegistrationOutput.printWarnings(plan, call)
     let index = plan.text("JobModifyIndex")
     call.console.print(
       """

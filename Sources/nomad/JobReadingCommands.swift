@@ -32,7 +32,7 @@ enum JobValidateCommand {
       let verdict = admission.verdict(
         on: try admission.canonicalize(posted),
         in: JobRules.Surroundings(
-          hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: PeriodicLaunch.timeZones,
+          hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: NextLaunch.timeZones,
           regularExpressionMistake: mistake(inPattern:)))
       return show(errors: verdict.errorText, warnings: ["Warnings": .string(verdict.warningText)], call)
     } catch {
@@ -51,7 +51,7 @@ enum JobValidateCommand {
 
   private static func show(errors: String, warnings: JSONValue, _ call: Invocation) -> Int32 {
     guard errors.isEmpty else { return call.fail("Job validation errors:\n\(errors)") }
-    JobRegistration.printWarnings(warnings, call)
+    RegistrationOutput.printWarnings(warnings, call)
     call.console.print("Job validation successful")
     return 0
   }

@@ -48,8 +48,8 @@ enum JobRunCommand {
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
       let answer = try client.json(client.put("/v1/jobs", [], .object(body)))
-      JobRegistration.printWarnings(answer, call)
-      return JobRegistration.finish(answer, of: .object(submitted.job), verb: "registration", client, call)
+      RegistrationOutput.printWarnings(answer, call)
+      return RegistrationOutput.finish(answer, of: .object(submitted.job), verb: "registration", client, call)
     } catch {
       // The command takes what follows this phrase for the whole answer.
       if let range = error.text.firstRange(of: "Enforcing job modify index") {
@@ -62,7 +62,7 @@ enum JobRunCommand {
 }
 
 /// What follows the registration of a job, by whatever command.
-enum JobRegistration {
+enum RegistrationOutput {
   static func printWarnings(_ answer: JSONValue, _ call: Invocation) {
     let warnings = answer.text("Warnings")
     if !warnings.isEmpty { call.console.print("Job Warnings:\n\(warnings)\n") }
@@ -84,7 +84,7 @@ enum JobRegistration {
     }
     call.console.print("Job \(verb) successful")
     if !periodic.isNull, !isParameterized {
-      if let next = PeriodicLaunch.next(periodic, at: call.system.now()) {
+      if let next = NextLaunch.next(periodic, at: call.system.now()) {
         call.console.print("Approximate next launch time: \(next)")
       }
     } else if !isParameterized {
@@ -95,7 +95,7 @@ enum JobRegistration {
 }
 
 /// When a periodic job starts next.
-enum PeriodicLaunch {
+enum NextLaunch {
   /// `2026-12-18T03:15:00Z (18h37m45s from now)`, by the clock of the job's time zone. `nil`: never.
   static func next(_ periodic: JSONValue, at now: Int64) -> String? {
     // The job file's form leaves out what is at its default.
@@ -105,7 +105,7 @@ enum PeriodicLaunch {
     else { return nil }
     let (nanoseconds, overflow) = launch.unixSeconds.multipliedReportingOverflow(by: 1_000_000_000)
     guard !overflow else { return launch.text }
-    let moment = Moment(nanoseconds: nanoseconds)
+    let moment = Timestamp(nanoseconds: nanoseconds)
     return "\(launch.text) (\(moment.age(at: now, parts: 3)))"
   }
 

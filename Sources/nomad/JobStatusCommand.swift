@@ -84,7 +84,7 @@ private struct JobStatusReport {
       ("Parameterized", "\(has("ParameterizedJob"))"),
     ]
     if has("Periodic"), !has("ParameterizedJob"), let periodic = job["Periodic"] {
-      let next = job.flag("Stop") ? "none (job stopped)" : PeriodicLaunch.next(periodic, at: now)
+      let next = job.flag("Stop") ? "none (job stopped)" : NextLaunch.next(periodic, at: now)
       pairs.append(("Next Periodic Launch", next ?? "none"))
     }
     call.console.print(keyValues(pairs))

@@ -42,7 +42,7 @@ enum JobVersionCommands {
       // Keeps the source of the job for the new version too.
       if let submission { body["Submission"] = submission.without("JobID", "JobModifyIndex", "Namespace", "Version") }
       let answer = try client.json(client.put("/v1/jobs", [], .object(body)))
-      return JobRegistration.finish(answer, of: value, verb: "start", client, call)
+      return RegistrationOutput.finish(answer, of: value, verb: "start", client, call)
     } catch {
       return call.fail("Error starting job: \(error.text)")
     }

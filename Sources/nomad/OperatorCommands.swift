@@ -277,7 +277,7 @@ enum OperatorCommands {
     do throws(ClientError) {
       let report = try client.get("/v1/operator/quorum")
       if call.wantsData { return call.printData(report) }
-      call.console.print(QuorumReport.text(report))
+      call.console.print(QuorumOutput.text(report))
       return 0
     } catch {
       return call.fail("Error querying the quorum report: \(error.text)")

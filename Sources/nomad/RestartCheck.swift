@@ -80,8 +80,9 @@ enum RestartCheck {
     let voters = servers.filter { $0.flag("Voter") }
     var reasons: [String] = []
     for server in servers where !server.flag("Healthy") {
-      reasons.append("\(server.text("Name")) is not healthy (\(server.text("SerfStatus")), last contact "
-        + "\(server.text("LastContact")))")
+      reasons.append(
+        "\(server.text("Name")) is not healthy (\(server.text("SerfStatus")), last contact "
+          + "\(server.text("LastContact")))")
     }
     let known = Set(servers.map { $0.text("Name") })
     let region = servers.first?.text("Name").split(separator: ".").last.map(String.init) ?? ""

@@ -38,7 +38,7 @@ func exchangeOverTCP(
   let descriptor = try connect(request.address)
   defer { close(descriptor) }
   try send(encoded(request), descriptor)
-  var parser = HTTPResponseParser()
+  var parser = HTTPClient()
   var chunk = [UInt8](repeating: 0, count: 64 << 10)
   while true {
     let count = unsafe chunk.withUnsafeMutableBytes { unsafe recv(descriptor, $0.baseAddress, $0.count, 0) }
@@ -46,7 +46,7 @@ func exchangeOverTCP(
       if errno == EINTR { continue }
       throw TransportError(text: "read tcp: read: \(systemMessage(errno))")
     }
-    do throws(HTTPResponseParser.Failure) {
+    do throws(HTTPClient.Failure) {
       if count == 0 { return try parser.finish() }
       var offset = 0
       let received = Array(chunk[..<count])
@@ -154,11 +154,12 @@ private func receive(_ descriptor: Int32) -> [UInt8]? {
 }
 
 private func encoded(_ request: OutgoingRequest, connection: String = "close") -> [UInt8] {
-  var text = "\(request.method) \(request.target) HTTP/1.1\r\nHost: \(request.address.authority)\r\n"
-  text += "User-Agent: nomad\r\nAccept-Encoding: identity\r\nConnection: \(connection)\r\n"
-  for header in request.headers { text += "\(header.name): \(header.value)\r\n" }
-  if let body = request.body { text += "Content-Length: \(body.count)\r\n" }
-  return Array((text + "\r\n").utf8) + (request.body ?? [])
+  let headers = [
+    HTTPHeader("User-Agent", "nomad"), HTTPHeader("Accept-Encoding", "identity"), HTTPHeader("Connection", connection),
+  ]
+  return HTTPClient.request(
+    request.method, request.target, host: request.address.authority, headers: headers + request.headers,
+    body: request.body ?? [])
 }
 
 private func connect(_ address: Address) throws(TransportError) -> Int32 {

@@ -11,7 +11,7 @@ struct IDLength {
 }
 
 /// Nanoseconds since 1970.
-struct Moment {
+struct Timestamp {
   var nanoseconds: Int64
 
   var roundedSeconds: Int64 {
@@ -23,7 +23,7 @@ struct Moment {
 
   /// `2m5s ago`, `18h from now`. Both times are rounded to whole seconds first.
   func age(at now: Int64, parts: Int = 2) -> String {
-    let seconds = Moment(nanoseconds: now).roundedSeconds - roundedSeconds
+    let seconds = Timestamp(nanoseconds: now).roundedSeconds - roundedSeconds
     return Self.text(seconds: seconds.magnitude, parts: parts) + (seconds < 0 ? " from now" : " ago")
   }
 
@@ -43,12 +43,12 @@ struct Moment {
 
 extension JSONValue {
   /// A member with nanoseconds since 1970.
-  func moment(_ name: String) -> Moment { Moment(nanoseconds: integer(name)) }
+  func moment(_ name: String) -> Timestamp { Timestamp(nanoseconds: integer(name)) }
 
   /// A member such as `2026-12-17T08:42:15.5Z`; `nil` when there is none, and for Go's zero time.
-  func timestamp(_ name: String) -> Moment? {
+  func timestamp(_ name: String) -> Timestamp? {
     let text = text(name)
-    return text.hasPrefix("0001-") ? nil : unixNanoseconds(text).map { Moment(nanoseconds: $0) }
+    return text.hasPrefix("0001-") ? nil : unixNanoseconds(text).map { Timestamp(nanoseconds: $0) }
   }
 
   /// The names with their whole numbers, in order.

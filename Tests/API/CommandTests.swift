@@ -154,7 +154,7 @@ struct CommandBench {
     #expect(bench.run("") == 127)
     #expect(
       bench.output.hasPrefix(
-        "Usage: nomad [-version] [-help] [-autocomplete-(un)install] <command> [args]\n\nCommon commands:\n    run "))
+        "Usage: nomad [-version] [-help] <command> [args]\n\nCommon commands:\n    run "))
     #expect(bench.run("help") == 127)
     #expect(bench.run("-h") == 0)
     #expect(bench.run("server") == 1)

@@ -94,7 +94,7 @@ extension [UInt8] {
   /// The inverse of what answers do with replies, for the few values in which they differ.
   fileprivate mutating func packReply(_ value: JSONValue, named name: String = "") {
     switch value {
-    case .string("2000-01-01T00:00:00Z"): GoTime.pack(GoTime(seconds: 63_082_281_600, nanoseconds: 0), into: &self)
+    case .string("2000-01-01T00:00:00Z"): pack(GoTime(seconds: 63_082_281_600, nanoseconds: 0))
     case .string(let text):
       if name == "Hash", let bytes = try? Base64.decode(text) {
         pack(raw: bytes)

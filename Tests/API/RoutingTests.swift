@@ -34,7 +34,8 @@ extension HTTPResponse {
 
   /// The nomad command 2.0.5 writes back what it has read, so fields that we do not know must survive.
   @Test func settingsOfNewerVersionsPassThrough() throws {
-    let line = #"PUT /v1/operator/scheduler/configuration {"PauseEvalBroker":true,"PreemptionConfig":"#
+    let line =
+      #"PUT /v1/operator/scheduler/configuration {"PauseEvalBroker":true,"PreemptionConfig":"#
       + #"{"SysBatchSchedulerEnabled":true},"RejectJobRegistration":true,"ModifyIndex":7}"#
     guard case .call(.rpc(let rpc), _) = server.handle(try request(line)) else {
       Issue.record("no call")

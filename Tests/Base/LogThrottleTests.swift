@@ -1,7 +1,6 @@
 import Base
 import Testing
 
-
 @Suite struct LogThrottleTests {
   @Test func aRepeatedLogThrottleIsWrittenOnceAndThenSummedUp() {
     var throttle = LogThrottle()

@@ -96,7 +96,7 @@ import Testing
     ] as [(Int64, String)])
   func `ages have at most two units`(seconds: Int64, text: String) {
     let second: Int64 = 1_000_000_000
-    #expect(Moment(nanoseconds: 1_797_000_000 * second).age(at: (1_797_000_000 + seconds) * second) == text)
+    #expect(Timestamp(nanoseconds: 1_797_000_000 * second).age(at: (1_797_000_000 + seconds) * second) == text)
   }
 
   @Test(

@@ -6,11 +6,11 @@ import Testing
 /// The HCL and JSON parsers on their own.
 @Suite struct LanguageTests {
   private func parse(_ text: String) throws(ConfigurationError) -> Block {
-    try HCLParser.parse(SourceText(Array(text.utf8), path: "a.hcl"))
+    try HCLParser.parse(TextCursor(Array(text.utf8), path: "a.hcl"))
   }
 
   private func json(_ text: String) throws(ConfigurationError) -> Block {
-    try JSONParser.parse(SourceText(Array(text.utf8), path: "a.json"))
+    try JSONParser.parse(TextCursor(Array(text.utf8), path: "a.json"))
   }
 
   private func value(_ text: String) throws -> Value.Kind? { try parse("key = " + text).items.first?.value.kind }
@@ -135,7 +135,7 @@ import Testing
   }
 
   @Test func nestingIsBounded() {
-    let deep = String(repeating: "a {\n", count: SourceText.maximumDepth + 1)
+    let deep = String(repeating: "a {\n", count: TextCursor.maximumDepth + 1)
     #expect(complaint(deep) == "a.hcl:33:3: blocks and lists are nested more than 32 levels deep; flatten them")
     let lists = "a = " + String(repeating: "[", count: 100_000)
     #expect(complaint(lists) == "a.hcl:1:37: blocks and lists are nested more than 32 levels deep; flatten them")
@@ -149,10 +149,10 @@ import Testing
       throws: ConfigurationError(
         "this is not valid UTF-8; save the file as UTF-8", at: .file(path: "x", line: 2, column: 3))
     ) {
-      try SourceText(Array("a\nbc".utf8) + [0xFF, 0x20], path: "x")
+      try TextCursor(Array("a\nbc".utf8) + [0xFF, 0x20], path: "x")
     }
     #expect(throws: ConfigurationError.self) {
-      try SourceText([UInt8](repeating: 32, count: SourceText.maximumBytes + 1), path: "x")
+      try TextCursor([UInt8](repeating: 32, count: TextCursor.maximumBytes + 1), path: "x")
     }
   }
 
@@ -224,7 +224,7 @@ import Testing
     func check(_ bytes: [UInt8]) {
       for json in [false, true] {
         do {
-          let source = try SourceText(bytes, path: "a")
+          let source = try TextCursor(bytes, path: "a")
           _ = try json ? JSONParser.parse(source) : HCLParser.parse(source)
         } catch {
           if error.place != nil { refusals += 1 } else { Issue.record("no place: \(error)") }

@@ -70,4 +70,4 @@ func accepted(
   return try #require(outcome.configuration, "\(outcome.text ?? "")", sourceLocation: location)
 }
 
-func endpoint(_ text: String) -> Endpoint { .address(SocketAddress(text)!) }
+func endpoint(_ text: String) -> HostAndPort { .address(SocketAddress(text)!) }

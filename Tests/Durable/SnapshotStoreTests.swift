@@ -74,11 +74,11 @@ import Testing
   }
 
   @Test func theChecksumIsTheStandardOne() {
-    #expect(Checksum.of(Array("123456789".utf8).bytes) == 0x995d_c9bb_df19_39fa)
+    #expect(CRC64.of(Array("123456789".utf8).bytes) == 0x995d_c9bb_df19_39fa)
     let text = Array("the quick brown fox jumps over the lazy dog".utf8)
-    var pieces = Checksum()
+    var pieces = CRC64()
     pieces.add(text.bytes(0..<5))
     pieces.add(text.bytes(5..<text.count))
-    #expect(pieces.value == Checksum.of(text.bytes))
+    #expect(pieces.value == CRC64.of(text.bytes))
   }
 }

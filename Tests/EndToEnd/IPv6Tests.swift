@@ -7,7 +7,7 @@ extension EndToEnd {
   @Suite(.enabled(if: Loopback.hasIPv6)) struct IPv6 {
     private func move(_ agent: AgentProcess) throws {
       agent.settings.address = Loopback.ipv6
-      agent.settings.ports = AgentSettings.Ports(
+      agent.settings.ports = LaunchSettings.Ports(
         http: try Loopback.freePort(), rpc: try Loopback.freePort(), serf: try Loopback.freePort())
     }
 

@@ -46,7 +46,8 @@ extension EndToEnd {
       Mistake(
         testDescription: "data directory below a file", options: ["--data-dir", "/etc/passwd/nomadd"],
         mentions: ["/etc/passwd"]),
-      Mistake(testDescription: "address of another machine", options: ["--bind", "192.0.2.1"], mentions: ["192.0.2.1"]),
+      Mistake(
+        testDescription: "address of another machine", options: ["--bind", "192.0.2.1"], mentions: ["192.0.2.1"]),
       Mistake(
         testDescription: "missing file", options: ["--config", "/nonexistent.hcl"], alone: true,
         mentions: ["/nonexistent.hcl", "no such file or directory"]),

@@ -19,7 +19,7 @@ import Wire
 
   func checked(_ message: [UInt8]) -> [UInt8] {
     var out: [UInt8] = [12]
-    out.append(bigEndian: Checksum.crc32(message.bytes))
+    out.append(bigEndian: CRC32.checksum(message.bytes))
     return out + message
   }
 

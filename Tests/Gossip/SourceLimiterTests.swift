@@ -1,7 +1,8 @@
 import Base
-@testable import Gossip
 import Testing
 import Wire
+
+@testable import Gossip
 
 @Suite struct SourceLimiterTests {
   private func host(_ number: Int) -> IPAddress { .v4(0x0A00_0000 + UInt32(number)) }

@@ -44,7 +44,9 @@ import Wire
   @Test func joinsThroughADial() throws {
     var server = Bench()
     server.alive("c", 3)
-    var client = Bench { $0.name = utf8("b"); $0.address = Bench.peer }
+    var client = Bench {
+      $0.name = utf8("b"); $0.address = Bench.peer
+    }
     client.machine.exchange(
       with: Bench.own, isJoin: true, token: ExchangeToken(number: 1), at: client.now, effects: &client.effects)
     guard case .connect(let dialled, Bench.own, _)? = client.effects.outbox.directives.first else {
@@ -197,7 +199,9 @@ import Wire
   }
 
   @Test func limitsTheTimeAndTheNumberOfStreams() {
-    var bench = Bench { $0.maximumStreamsPerHost = 4; $0.maximumStreams = 6 }
+    var bench = Bench {
+      $0.maximumStreamsPerHost = 4; $0.maximumStreams = 6
+    }
     let stranger = SocketAddress(.v4(0x0A00_0001), port: 5000)
     let ids = (0..<5).map { _ in bench.accept(stranger) }
     #expect(ids.map { bench.machine.owns($0) } == [true, true, true, true, false])

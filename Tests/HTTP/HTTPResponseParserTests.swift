@@ -9,7 +9,7 @@ import Testing
       "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 500 Internal Server Error\r\nX-A: b\r\nContent-Length: 2\r\n\r\nno"
       + "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
     for size in [1, 3, 1000] {
-      var parser = HTTPResponseParser()
+      var parser = HTTPClient()
       var found: [HTTPResponse] = []
       let bytes = Array(text.utf8)
       for start in stride(from: 0, to: bytes.count, by: size) {
@@ -25,26 +25,26 @@ import Testing
   }
 
   @Test func theEndOfTheStreamCompletesAResponseWithoutALength() throws {
-    var parser = HTTPResponseParser()
+    var parser = HTTPClient()
     var offset = 0
     #expect(try parser.parse(Array("HTTP/1.0 400 Bad Request\r\n\r\nhi".utf8).bytes, from: &offset) == nil)
     #expect(try parser.finish().body == Array("hi".utf8))
-    var cut = HTTPResponseParser()
+    var cut = HTTPClient()
     offset = 0
     _ = try cut.parse(Array("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhi".utf8).bytes, from: &offset)
-    #expect(throws: HTTPResponseParser.Failure.truncated) { try cut.finish() }
-    var none = HTTPResponseParser()
-    #expect(throws: HTTPResponseParser.Failure.truncated) { try none.finish() }
+    #expect(throws: HTTPClient.Failure.truncated) { try cut.finish() }
+    var none = HTTPClient()
+    #expect(throws: HTTPClient.Failure.truncated) { try none.finish() }
   }
 
   @Test func rejectsInvalidResponses() {
-    var parser = HTTPResponseParser()
-    #expect(throws: HTTPResponseParser.Failure.malformed) {
+    var parser = HTTPClient()
+    #expect(throws: HTTPClient.Failure.malformed) {
       var offset = 0
       _ = try parser.parse(Array("SSH-2.0-x\r\n".utf8).bytes, from: &offset)
     }
-    var small = HTTPResponseParser(maximumBodyBytes: 4)
-    #expect(throws: HTTPResponseParser.Failure.tooLarge) {
+    var small = HTTPClient(maximumBodyBytes: 4)
+    #expect(throws: HTTPClient.Failure.tooLarge) {
       var offset = 0
       _ = try small.parse(Array("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n".utf8).bytes, from: &offset)
     }

@@ -31,14 +31,14 @@ struct RPCTests {
 
 /// A single server in a separate process.
 final class WholeAgent {
-  let settings: AgentSettings
+  let settings: LaunchSettings
   private let process: ChildProcess
   private let log: String
   private var caller: HTTPCaller
   private var isAsking = false
 
   init(in directory: TemporaryDirectory) throws {
-    settings = AgentSettings(
+    settings = LaunchSettings(
       name: "alone", address: try Loopback.address(), dataDirectory: "\(directory.path)/data", role: .server(expect: 1))
     log = "\(directory.path)/agent"
     try FileText.write(settings.hcl, to: "\(directory.path)/agent.hcl")

@@ -1,8 +1,9 @@
 import Base
 import Gossip
-@testable import Membership
 import Testing
 import Wire
+
+@testable import Membership
 
 @Suite struct CoordinateTests {
   static let other: NetworkCoordinate = {

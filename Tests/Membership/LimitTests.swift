@@ -56,10 +56,11 @@ import Wire
       single.now += .milliseconds(500)
       single.machine.handleTimeout(at: single.now, effects: &single.effects)
     }
-    #expect(single.effects.outbox.directives.allSatisfy { directive in
-      if case .datagram(_, let range) = directive { return range.count <= 1500 }
-      return true
-    })
+    #expect(
+      single.effects.outbox.directives.allSatisfy { directive in
+        if case .datagram(_, let range) = directive { return range.count <= 1500 }
+        return true
+      })
     // It was delivered here nevertheless.
     #expect(single.machine.takeEvents().contains { if case .userEvent = $0 { true } else { false } })
   }

@@ -9,7 +9,7 @@ import Wire
 struct MachineFixture {
   var machine: RaftMachine
   var effects = Effects(seed: 1, minimumLogLevel: .error)
-  let disk: VirtualDisk
+  let disk: FaultyDisk
   /// The defect that the owner reports for every snapshot it receives.
   var defectOfSnapshots: String?
   var now = Instant(nanoseconds: 1_000_000_000)
@@ -23,8 +23,10 @@ struct MachineFixture {
   }
 
   /// Server 1 of a cluster with `voters` voters, already bootstrapped unless that is zero.
-  init(voters: Int, log: [LogEntry] = [], term: Term? = nil, version: Int64 = 3, disk: VirtualDisk = VirtualDisk(),
-    isJustRestarted: Bool = false, limits: RaftLimits = RaftLimits())
+  init(
+    voters: Int, log: [LogEntry] = [], term: Term? = nil, version: Int64 = 3, disk: FaultyDisk = FaultyDisk(),
+    isJustRestarted: Bool = false, limits: RaftLimits = RaftLimits()
+  )
     throws
   {
     self.disk = disk

@@ -63,7 +63,7 @@ import Testing
 
   @Test func stopEndsTheRun() throws {
     try Station.with { station in
-      station.loop.mailbox.post { }
+      station.loop.mailbox.post {}
       station.onDatagram = { station.loop.stop() }
       let address = try station.listen(.gossip)
       station.outbox.datagram(to: address) { $0.append(1) }

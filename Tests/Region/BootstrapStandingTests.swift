@@ -17,7 +17,8 @@ import Testing
     _ peers: [BootstrapView.Peer], expect: Int = 3, unreached: Int = 0, isVoter: Bool = true, hasJoined: Bool = true
   ) -> BootstrapMachine.Standing {
     let own = BootstrapServer(id: "id1", address: "127.0.0.1:4647")
-    let view = BootstrapView(peers: peers, unreachedJoinAddresses: unreached, isPristine: true,
+    let view = BootstrapView(
+      peers: peers, unreachedJoinAddresses: unreached, isPristine: true,
       hasLookedAround: hasJoined)
     return BootstrapMachine(
       configuration: .init(own: own, name: "s1", expect: expect, isVoter: isVoter), restoring: BootstrapRecord(),

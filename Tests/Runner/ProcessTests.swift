@@ -109,7 +109,8 @@ import Workload
     host.perform(.start(task))
     #expect(host.wait { host.exit != nil })
     let files = try FileManager.default.contentsOfDirectory(
-      atPath: "\(host.directory)/alloc/\(RunnerHost.allocation)/alloc/logs").filter { $0.contains("stdout") }.sorted()
+      atPath: "\(host.directory)/alloc/\(RunnerHost.allocation)/alloc/logs"
+    ).filter { $0.contains("stdout") }.sorted()
     #expect(files == ["web.stdout.1", "web.stdout.2"])
     for file in files {
       let text = host.text("alloc/logs/\(file)")

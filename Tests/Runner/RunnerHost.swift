@@ -43,7 +43,8 @@ final class RunnerHost: LoopDelegate {
   /// `nomadd`, which is built together with the tests and lies next to them.
   private static var program: String {
     get throws {
-      let built = Bundle.allBundles.map(\.bundleURL).filter { $0.pathExtension == "xctest" }
+      let built =
+        Bundle.allBundles.map(\.bundleURL).filter { $0.pathExtension == "xctest" }
         + [URL(filePath: CommandLine.arguments[0])]
       for url in built {
         let path = url.deletingLastPathComponent().appending(path: "nomadd").path

@@ -145,10 +145,12 @@ struct History {
     // The end of a deployment is noticed with the next report.
     let isJudged = live(job.key).allSatisfy { $0.deploymentID == nil || $0.health?.isHealthy != nil }
     // Old copies on nodes that take no more work stop with the next evaluation.
-    let isLeftOver = plan.placed.isEmpty && plan.updated.isEmpty && plan.stopped.allSatisfy { stop in
-      let node = cluster.allocations[stop.id].flatMap { cluster.nodes[$0.nodeName] }
-      return job.type == .system && node?.takesWork == false
-    }
+    let isLeftOver =
+      plan.placed.isEmpty && plan.updated.isEmpty
+      && plan.stopped.allSatisfy { stop in
+        let node = cluster.allocations[stop.id].flatMap { cluster.nodes[$0.nodeName] }
+        return job.type == .system && node?.takesWork == false
+      }
     if isLeftOver, !plan.stopped.isEmpty { return [] }
     if soon || (!isJudged && plan.placed.isEmpty && plan.updated.isEmpty && plan.stopped.isEmpty) { return [] }
     let new = plan.placed.map { "+\($0.name) on \($0.nodeName)" } + plan.updated.map { "~\($0.name)" }

@@ -8,7 +8,10 @@ import Workload
   private static let job: JSONValue = [
     "ID": "web",
     "TaskGroups": [
-      ["Name": "g", "Count": 3, "Tasks": [["Name": "t", "Driver": "exec", "Resources": ["CPU": 1500, "MemoryMB": 64]]]]
+      [
+        "Name": "g", "Count": 3,
+        "Tasks": [["Name": "t", "Driver": "exec", "Resources": ["CPU": 1500, "MemoryMB": 64]]],
+      ]
     ],
   ]
 

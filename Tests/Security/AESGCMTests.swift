@@ -1,7 +1,7 @@
 import Base
 import Gossip
-import Security
 import Region
+import Security
 import Testing
 
 /// Vectors for the gossip packet encryption, versions 0 and 1, with and without a label.

@@ -1,6 +1,6 @@
 import Base
-import Security
 import Region
+import Security
 import Testing
 
 /// Packets and a stream exchanged by Nomad 1.1.2 agents under a gossip key, before and after a key rotation. The

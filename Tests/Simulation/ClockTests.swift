@@ -1,8 +1,9 @@
 import Base
 import Server
-@testable import Simulator
 import State
 import Testing
+
+@testable import Simulator
 
 /// Civil clocks that jump. Nothing but what is shown to people may depend on them.
 @Suite struct ClockTests {

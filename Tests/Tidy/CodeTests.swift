@@ -9,8 +9,8 @@ import Testing
   static let unsafePlaces = [
     "Sources/Base/RawBytes.swift", "Sources/Wire/MessagePack/MessagePackWriter.swift", "Sources/Reactor/",
     "Sources/Durable/", "Sources/Runner/", "Sources/Security/", "Sources/Telemetry/",
-    "Sources/HTTP/", "Sources/nomad/", "Sources/nomad-bench/", "Sources/Daemon/",
-    "Sources/Harness/", "Sources/Flags/StandardError.swift", "Sources/Archive/Gzip.swift", "Sources/Patterns/",
+    "Sources/HTTP/", "Sources/nomad/", "Tools/nomad-bench/", "Sources/Daemon/",
+    "Tools/Harness/", "Sources/Flags/StandardError.swift", "Sources/Archive/Gzip.swift", "Sources/Patterns/",
     "Sources/JobFile/Values/Number.swift", "Sources/JobFile/Functions/Secrets.swift",
   ]
 
@@ -76,7 +76,7 @@ import Testing
   /// so that this file does not contain them.
   @Test func nothingNamesTheWorkplace() {
     let words = ["/" + "work/", "shared" + "/spec", "shared" + "/design", "shared" + "/captures", "/tmp/" + "contract"]
-    let folders = ["Sources", "Tests", "CLibUV", "deploy", "docs", "examples", "scripts"]
+    let folders = ["Sources", "Tools", "Tests", "CLibUV", "deploy", "docs", "examples", "scripts"]
     let top = (try? FileManager.default.contentsOfDirectory(atPath: SourceTree.root.path)) ?? []
     let topFiles = top.filter { !$0.hasPrefix(".") }.compactMap { name in
       (try? String(contentsOf: SourceTree.root.appending(path: name), encoding: .utf8)).map {

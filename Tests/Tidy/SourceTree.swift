@@ -7,7 +7,7 @@ struct SourceTree {
     let path: String
     let lines: [String]
 
-    /// The module of the file: the folder after `Sources` or `Tests`.
+    /// The module of the file: the folder after `Sources`, `Tools` or `Tests`.
     var module: String { path.split(separator: "/").dropFirst().first.map(String.init) ?? "" }
 
     /// The lines as code only: string literals are emptied and comments removed.
@@ -62,7 +62,7 @@ struct SourceTree {
     return files.sorted { $0.path < $1.path }
   }
 
-  static let sources = files(in: "Sources", extensions: ["swift"])
+  static let sources = ["Sources", "Tools"].flatMap { files(in: $0, extensions: ["swift"]) }
   static let tests = files(in: "Tests", extensions: ["swift"])
 
   /// Returns `path:line: text` for every line of code in `files` that `matches`.

@@ -10,9 +10,11 @@ extension ServerCore {
   func refusal(of request: borrowing Request) -> String? {
     guard request.method.row.permission.changesWork, case .remote = request.caller else { return nil }
     let host = host(of: request.caller)
-    if host.isLoopback || host.isPrivate || host.isLinkLocal || region.directory.all.contains(where: {
-      $0.address.host == host
-    }) {
+    if host.isLoopback || host.isPrivate || host.isLinkLocal
+      || region.directory.all.contains(where: {
+        $0.address.host == host
+      })
+    {
       return nil
     }
     return RPCErrorText.coded(

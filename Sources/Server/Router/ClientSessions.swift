@@ -38,8 +38,9 @@ struct ClientSessions: Sendable {
 
   /// The newest session of a node and since when it is there.
   func session(of node: NodeID) -> (id: SessionID, since: WallTime)? {
-    guard let id = sessionsByNode[node]?.last(where: { clients[$0]?.standing == .accepted })
-      ?? sessionsByNode[node]?.last(where: { clients[$0]?.standing == .unproven }), let client = clients[id]
+    guard
+      let id = sessionsByNode[node]?.last(where: { clients[$0]?.standing == .accepted })
+        ?? sessionsByNode[node]?.last(where: { clients[$0]?.standing == .unproven }), let client = clients[id]
     else { return nil }
     return (id, client.since)
   }

@@ -96,7 +96,8 @@ extension ServerCore {
     let known = region.directory.regions
     let more = known.count > Self.namedRegionsMax ? " and \(known.count - Self.namedRegionsMax) more" : ""
     let names = known.prefix(Self.namedRegionsMax).joined(separator: ", ")
-    let seen = region.directory.hasServer(ofRegion: name)
+    let seen =
+      region.directory.hasServer(ofRegion: name)
       ? "none of its servers is alive" : "no server of it was ever seen"
     return "No path to region \"\(name.prefix(128))\": \(seen); known regions: \(names)\(more)"
   }

@@ -102,9 +102,11 @@ extension NodeService {
     _ core: inout ServerCore, _ effects: inout Effects
   ) {
     let place = peer.isEmpty ? "" : ", connected from \(peer)"
-    let parties = "in use by \(rival.name) (\(rival.httpAddress)\(place)); \(registrant.name) "
+    let parties =
+      "in use by \(rival.name) (\(rival.httpAddress)\(place)); \(registrant.name) "
       + "(\(registrant.httpAddress)) tried to register with the same ID"
-    let text = "\(NodeIDTaken.prefix) \(id): \(parties); was a machine or a data directory cloned? Stop the clone, "
+    let text =
+      "\(NodeIDTaken.prefix) \(id): \(parties); was a machine or a data directory cloned? Stop the clone, "
       + "remove client/client-state from its data directory and start it again"
     core.fail(caller, text, &effects)
     if case .remote(_, let session) = caller { core.clients.noted(session, .refused) }

@@ -15,7 +15,7 @@ final class AgentProcess {
     case words([String])
   }
 
-  var settings: AgentSettings
+  var settings: LaunchSettings
   var style: Style
   var environment: [String: String] = [:]
   let standardOutputPath: String
@@ -23,7 +23,7 @@ final class AgentProcess {
   private let configurationPath: String
   private(set) var process: ChildProcess?
 
-  init(_ settings: AgentSettings, style: Style, directory: String) {
+  init(_ settings: LaunchSettings, style: Style, directory: String) {
     self.settings = settings
     self.style = style
     configurationPath = "\(directory)/\(settings.name).hcl"

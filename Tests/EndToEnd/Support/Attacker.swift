@@ -13,11 +13,12 @@ import Glibc
 
   func fire(_ message: HostileMessage, at victim: AgentProcess) {
     let isDatagram = message.port == .gossipDatagram
-    let port: UInt16 = switch message.port {
-    case .http: victim.settings.httpAddress.port
-    case .rpc: victim.settings.rpcAddress.port
-    case .gossipStream, .gossipDatagram: victim.settings.serfAddress.port
-    }
+    let port: UInt16 =
+      switch message.port {
+      case .http: victim.settings.httpAddress.port
+      case .rpc: victim.settings.rpcAddress.port
+      case .gossipStream, .gossipDatagram: victim.settings.serfAddress.port
+      }
     guard case .v4(let target) = victim.settings.address else { return }
     for _ in 0..<message.times {
       let kind = isDatagram ? SOCK_DGRAM : SOCK_STREAM

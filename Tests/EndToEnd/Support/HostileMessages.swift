@@ -37,7 +37,8 @@ extension HostileMessage {
   // MARK: HTTP
 
   private static let http: [HostileMessage] = {
-    let page = "Host: 127.0.0.1:4646\r\nOrigin: https://evil.example\r\nSec-Fetch-Site: cross-site\r\n"
+    let page =
+      "Host: 127.0.0.1:4646\r\nOrigin: https://evil.example\r\nSec-Fetch-Site: cross-site\r\n"
       + "Content-Type: text/plain\r\nContent-Length: 0\r\n\r\n"
     let pages = [
       "agent/leave?force=true", "agent/force-leave?node=server2.global", "agent/join?address=127.0.0.66",

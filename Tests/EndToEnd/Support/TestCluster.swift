@@ -73,9 +73,9 @@ final class TestCluster {
   }
 
   private func agent(
-    _ name: String, _ role: AgentSettings.Role, _ style: AgentProcess.Style, _ change: (inout AgentSettings) -> Void
+    _ name: String, _ role: LaunchSettings.Role, _ style: AgentProcess.Style, _ change: (inout LaunchSettings) -> Void
   ) throws -> AgentProcess {
-    var settings = AgentSettings(
+    var settings = LaunchSettings(
       name: name, address: try Loopback.address(), dataDirectory: "\(directory.path)/\(name)", role: role)
     settings.logLevel = "DEBUG"
     change(&settings)

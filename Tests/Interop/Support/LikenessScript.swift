@@ -181,7 +181,7 @@ final class LikenessScript {
 
   private func checked(_ message: [UInt8], damage: UInt32) -> [UInt8] {
     var bytes = [GossipMessageKind.checked.rawValue]
-    bytes.append(bigEndian: Checksum.crc32(message.bytes) ^ damage)
+    bytes.append(bigEndian: CRC32.checksum(message.bytes) ^ damage)
     return bytes + message
   }
 

@@ -46,10 +46,10 @@ import Wire
   ])
   func matchesTheLongVectors(count: Int, crc: UInt32, size: Int, compressedCRC: UInt32) throws {
     let input = squares(count)
-    #expect(Checksum.crc32(input.bytes) == crc)
+    #expect(CRC32.checksum(input.bytes) == crc)
     let output = compress(input)
     #expect(output.count == size)
-    #expect(Checksum.crc32(output.bytes) == compressedCRC)
+    #expect(CRC32.checksum(output.bytes) == compressedCRC)
     #expect(try expand(output) == input)
   }
 

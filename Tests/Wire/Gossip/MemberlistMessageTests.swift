@@ -184,7 +184,7 @@ import Wire
     var out: [UInt8] = []
     CompoundMessage.encode(parts, into: &out)
     #expect(out == golden)
-    let crc = Checksum.crc32(golden.bytes)
+    let crc = CRC32.checksum(golden.bytes)
     #expect(crc == 0x3C71_F196)
 
     var cut = try CompoundMessage(golden.bytes.extracting(1..<(golden.count - 1)))

@@ -1,0 +1,82 @@
+import Base
+
+/// The keys that a block may contain, their types, and what nomadd does with them.
+struct BlockSchema: Sendable {
+  /// The type of a setting, with the rule that applies when several files or repeated blocks set it.
+  indirect enum Kind: Sendable {
+    /// The later string wins unless it is empty.
+    case text
+    /// The later number wins unless it is 0.
+    case integer
+    /// The later number wins, even 0.
+    case explicitInteger
+    /// A TCP or UDP port, 1 to 65535; the later one wins.
+    case port
+    case decimal
+    /// Once true, always true: a later false does not reset it.
+    case boolean
+    /// The later value wins, even false.
+    case choice
+    case duration
+    /// Lists from several files are appended.
+    case appendedList
+    /// The later list replaces an earlier one unless it is empty.
+    case replacedList
+    /// One string per key, merged key by key.
+    case map
+    case block(BlockSchema)
+    /// Accepted whatever its value is.
+    case unchecked
+  }
+
+  /// What nomadd does with a key.
+  enum Use: Sendable {
+    case honoured
+    /// No effect, and none is expected: no warning.
+    case silent
+    /// No effect, with a warning.
+    case ignored
+  }
+
+  struct Key: Sendable {
+    var name: String
+    var kind: Kind
+    var use: Use
+  }
+
+  var keys: [Key]
+  /// Whether the block may appear several times in one file.
+  var repeats: Bool
+
+  init(
+    repeats: Bool = false, _ honoured: KeyValuePairs<String, Kind>, silent: [String] = [], ignored: [String] = []
+  ) {
+    self.repeats = repeats
+    keys = honoured.map { Key(name: $0.key, kind: $0.value, use: .honoured) }
+    keys += silent.map { Key(name: $0, kind: .unchecked, use: .silent) }
+    keys += ignored.map { Key(name: $0, kind: .unchecked, use: .ignored) }
+  }
+
+  /// Keys match without regard to case.
+  func key(_ name: String) -> Key? {
+    let lower = name.lowercased()
+    return keys.first { $0.name == lower }
+  }
+
+  /// Returns the path of the block that has the key `name`, for keys written at the wrong level.
+  func home(of name: String, path: String = "") -> String? {
+    let lower = name.lowercased()
+    for key in keys {
+      guard case .block(let schema) = key.kind else { continue }
+      let path = path.isEmpty ? key.name : "\(path).\(key.name)"
+      if schema.keys.contains(where: { $0.name == lower }) { return path }
+      if let found = schema.home(of: name, path: path) { return found }
+    }
+    return nil
+  }
+
+  /// Returns the known key most similar to `name`, if there is one.
+  func nearest(to name: String) -> String? {
+    Spelling.nearest(to: name, among: keys.map(\.name))
+  }
+}

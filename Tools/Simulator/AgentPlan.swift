@@ -1,0 +1,121 @@
+import API
+import Agent
+import Base
+import Client
+import Raft
+import Region
+import Server
+import Wire
+
+/// What an operator wrote into the configuration of one agent.
+public struct AgentPlan: Sendable {
+  public var name: String
+  public var region: String
+  public var datacenter: String
+  public var host: IPAddress
+  public var server: ServerPlan?
+  public var client: ClientPlan?
+  /// What tells the machine from its clones; empty: nothing does.
+  public var machineID = ""
+
+  public struct ServerPlan: Sendable {
+    public var bootstrapExpect: Int
+    /// `retry_join`
+    public var join: [SocketAddress]
+    public var isWitness = false
+    /// Stands for a server of the original with this build, which models all that a region holds.
+    public var originalBuild: String?
+    /// `federates_with`
+    public var federation: [String]?
+    /// `redundancy_zone`; with any the autopilot is told to mind them.
+    public var zone = ""
+    /// `raft_snapshot_threshold`, `raft_trailing_logs`, and what no operator can set.
+    public var limits = RaftLimits()
+    /// `raft_snapshot_interval`
+    public var snapshotInterval = Interval.zero
+    /// `heartbeat_ttl_failover`
+    public var heartbeatFailoverTTL: Interval?
+    /// What no file can set: small limits, planted flaws.
+    package var adjust: (@Sendable (inout ServerConfiguration) -> Void)?
+
+    public init(bootstrapExpect: Int, join: [SocketAddress]) {
+      self.bootstrapExpect = bootstrapExpect
+      self.join = join
+    }
+  }
+
+  public struct ClientPlan: Sendable {
+    public var servers: [SocketAddress]
+
+    public init(servers: [SocketAddress]) { self.servers = servers }
+  }
+
+  public init(
+    name: String, region: String = "global", datacenter: String = "dc1", host: IPAddress, server: ServerPlan? = nil,
+    client: ClientPlan? = nil
+  ) {
+    self.name = name
+    self.region = region
+    self.datacenter = datacenter
+    self.host = host
+    self.server = server
+    self.client = client
+  }
+
+  public static let gossipPort: UInt16 = 4648
+  public static let rpcPort: UInt16 = 4647
+
+  /// Address number `number` of the virtual network.
+  public static func host(_ number: Int) -> IPAddress { .v4(0x0A00_0001 + UInt32(number)) }
+
+  public var gossipAddress: SocketAddress { SocketAddress(host, port: Self.gossipPort) }
+  public var rpcAddress: SocketAddress { SocketAddress(host, port: Self.rpcPort) }
+
+  var settings: AgentSettings {
+    AgentSettings(
+      name: name, region: region, datacenter: datacenter,
+      api: APISettings(
+        region: region, isServer: server != nil, isClient: client != nil, enableDebug: false, prometheus: false,
+        responseHeaders: []))
+  }
+
+  func serverConfiguration(_ plan: ServerPlan, id: String, _ restored: ServerRestoredState) -> ServerConfiguration {
+    var server = RegionConfiguration(
+      name: region, serverName: name, datacenter: datacenter, id: id, build: "1.1.2", gossipAdvertise: gossipAddress,
+      rpcAdvertise: rpcAddress)
+    server.bootstrapExpect = plan.bootstrapExpect
+    server.redundancyZone = plan.zone
+    server.isWitness = plan.isWitness
+    if let build = plan.originalBuild {
+      server.build = build
+      server.rehearsal.isNomad = true
+    }
+    server.federation = plan.federation
+    server.raftLimits = plan.limits
+    server.autopilot.enableRedundancyZones = !plan.zone.isEmpty
+    server.join.hasEntries = !plan.join.isEmpty
+    var result = ServerConfiguration(region: server)
+    result.heartbeatFailoverTTL = plan.heartbeatFailoverTTL
+    result.snapshotInterval = plan.snapshotInterval
+    plan.adjust?(&result)
+    result.region.join.remembered = RegionConfiguration.rememberedMembers(
+      in: result.region.federated(restored.region.gossipSnapshot),
+      keepingFailed: restored.region.raft == RaftRestoredState())
+    return result
+  }
+
+  func clientConfiguration(_ plan: ClientPlan, _ state: ClientPersistedState) -> ClientConfiguration {
+    var node = NodeDescription(
+      id: state.nodeID, secretID: state.secretID, name: name, datacenter: datacenter,
+      httpAddress: "\(SocketAddress(host, port: 4646))")
+    node.attributes = [
+      NodeAttribute("kernel.name", "linux"), NodeAttribute("nomad.version", "1.6.0"), ServersChanged.attribute,
+    ]
+    var result = ClientConfiguration(node: node)
+    result.region = region
+    result.machineID = machineID
+    result.servesStatistics = true
+    result.servers = (server == nil ? [] : [rpcAddress]) + plan.servers
+    return result
+  }
+}

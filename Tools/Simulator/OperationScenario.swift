@@ -1,0 +1,285 @@
+import Base
+import Raft
+import Server
+import Wire
+
+/// A region in operation: clients write all the time, and machines are killed, frozen, cut off, replaced and put to
+/// sleep. Every limit is drawn, from 1 upwards, so that what is rare in production is common here. Afterwards nothing
+/// acknowledged is missing anywhere, the leader serves, and the cluster becomes quiet.
+public final class OperationScenario: Scenario {
+  public let simulation: Simulation
+  public let configuration: String
+  private let load: Load
+  private let writers: Int
+  private let plan: AgentPlan.ServerPlan
+  private let steps: [Step]
+  private var servers: [VirtualAgent] = []
+  private var clients: [VirtualAgent] = []
+  /// Machines that others have taken the place of.
+  private var retired: [VirtualAgent] = []
+  private var nextHost = 20
+
+  enum Step: String, CaseIterable {
+    case kill, killLeader, killAll, powerCut, freeze, freezeLeader, cut, cutOneWay, jumpClock, sleep
+    /// Another machine with a new name, or with the same name and an empty disk, takes an address.
+    case renew, wipe
+    /// A machine that was replaced comes back elsewhere, with its old disk.
+    case comeBack
+    /// A copy of a running machine, disk and all, runs elsewhere until somebody notices.
+    case clone
+    case leave, grow
+  }
+
+  static let convergenceTime = Interval.seconds(150)
+  static let serviceTime = Interval.seconds(10)
+
+  public convenience init(seed: UInt64) { self.init(seed: seed, flaw: nil) }
+
+  /// `flaw`: a mistake that all servers make, to be found.
+  package init(seed: UInt64, flaw: PlantedFlaw?) {
+    simulation = Simulation(seed: seed)
+    let count = [1, 3, 3, 3, 5][simulation.random.below(5)]
+    if simulation.random.chance(0.5) {
+      (simulation.conditions.latencyMin, simulation.conditions.latencyMax) = (.milliseconds(1), .milliseconds(20))
+    }
+    if simulation.random.chance(0.3) { simulation.conditions.loss = simulation.random.fraction() * 0.05 }
+    let addresses = (0..<count).map { SocketAddress(AgentPlan.host($0), port: AgentPlan.gossipPort) }
+    var plan = AgentPlan.ServerPlan(bootstrapExpect: count, join: addresses)
+    plan.limits = RaftLimits.drawn(from: &simulation.random)
+    plan.heartbeatFailoverTTL = .seconds(20)
+    let stateCheckInterval = simulation.random.interval(.milliseconds(200), .seconds(20))
+    plan.adjust = {
+      $0.region.rehearsal = Rehearsal(flaw: flaw)
+      $0.stateCheckInterval = stateCheckInterval
+    }
+    self.plan = plan
+    for number in 0..<count {
+      servers.append(
+        simulation.add(AgentPlan(name: "server-\(number)", host: AgentPlan.host(number), server: plan)))
+    }
+    for number in 0..<simulation.random.below(3) {
+      let given = addresses.map { SocketAddress($0.host, port: AgentPlan.rpcPort) }
+      clients.append(
+        simulation.add(
+          AgentPlan(name: "client-\(number)", host: AgentPlan.host(100 + number), client: .init(servers: given))))
+    }
+    writers = 1 + simulation.random.below(12)
+    // Of all together one every 5 to 200 ms, and now and then as many as they can.
+    let hurry = simulation.random.chance(0.1)
+    let pause = hurry ? .milliseconds(1) : simulation.random.interval(.milliseconds(5), .milliseconds(200)) * writers
+    load = Load(simulation, pause: pause)
+    var steps: [Step] = []
+    for _ in 0..<(1 + simulation.random.below(5)) {
+      steps.append(Step.allCases[simulation.random.below(Step.allCases.count)])
+    }
+    self.steps = steps
+    configuration = """
+      operation: \(count) servers, \(clients.count) clients, \(writers) writers every \(pause.milliseconds) ms
+        steps \(steps.map(\.rawValue).joined(separator: ", "))
+        network \(simulation.conditions)
+        \(plan.limits)
+      """
+  }
+
+  public func play() {
+    for agent in simulation.agents {
+      simulation.after(simulation.random.interval(.zero, .seconds(1))) { [simulation] in simulation.start(agent) }
+    }
+    simulation.run(until: .start + .seconds(1))
+    demandHealthy()
+    load.begin(writers: writers)
+    for step in steps {
+      simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(100), .seconds(5)))
+      guard simulation.checker.violations.isEmpty else { return }
+      simulation.note("step \(step.rawValue)")
+      take(step)
+    }
+    simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(100), .seconds(5)))
+    simulation.heal()
+    simulation.run(until: simulation.lastThaw)
+    simulation.conditions = simulation.conditions.calmed
+    demandHealthy()
+    demandService()
+    load.end()
+    demandNothingLost()
+    // The nodes of the load send no heartbeats, and are all down a while later.
+    simulation.run(until: simulation.now + .seconds(60) + .milliseconds(50) * load.nodeCount)
+    // One comes back for good. The states are compared once more for it.
+    load.beat(until: simulation.now + .seconds(25) + Silence.length)
+    simulation.run(until: simulation.now + .seconds(25))
+    simulation.demandSilence()
+  }
+
+  // MARK: Steps
+
+  private func take(_ step: Step) {
+    let victim = servers[simulation.random.below(servers.count)]
+    let leader = simulation.agreedLeader(of: "global") ?? victim
+    switch step {
+    case .kill: strike([victim], .kill)
+    case .killLeader: strike([leader], .kill)
+    case .killAll: strike(servers, .kill)
+    case .powerCut: strike(simulation.random.chance(0.5) ? servers : [leader], .power)
+    case .freeze: simulation.freeze(victim, for: simulation.random.interval(.milliseconds(100), .seconds(20)))
+    case .freezeLeader: simulation.freeze(leader, for: simulation.random.interval(.milliseconds(100), .seconds(5)))
+    case .cut, .cutOneWay:
+      simulation.isolate([simulation.random.chance(0.5) ? leader.number : victim.number], oneWay: step == .cutOneWay)
+      simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(100), .seconds(15)))
+      simulation.heal()
+    case .renew, .wipe: replace(victim, isRenamed: step == .renew)
+    case .comeBack: comeBack()
+    case .clone: clone(victim)
+    case .leave: leave(victim)
+    case .grow: grow()
+    case .jumpClock:
+      let jump = simulation.random.interval(.zero, .hours(24 * 700))
+      simulation.jumpClock(of: victim, by: simulation.random.chance(0.5) ? jump : .zero - jump)
+    case .sleep: simulation.sleep(simulation.random.interval(.seconds(1), .hours(24 * 60)))
+    }
+  }
+
+  private func strike(_ victims: [VirtualAgent], _ death: Simulation.Death) {
+    for agent in victims { simulation.crash(agent, death) }
+    for agent in victims {
+      simulation.after(simulation.random.interval(.zero, .seconds(8))) { [simulation] in simulation.start(agent) }
+    }
+    simulation.run(until: simulation.now + .seconds(8))
+  }
+
+  /// A machine is lost with its disk, and another one takes its address, with the old name or a new one. Nobody does
+  /// that to a cluster that is not whole.
+  private func replace(_ agent: VirtualAgent, isRenamed: Bool) {
+    // Of two voters none can be spared.
+    guard servers.count > 2 else { return }
+    demandHealthy()
+    simulation.crash(agent, .power)
+    simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(10), .seconds(30)))
+    if isRenamed { retired.append(agent) }
+    var successor = newcomer
+    // Told to expect one it would be a cluster of its own.
+    if plan.bootstrapExpect > 1, simulation.random.chance(0.5) { successor.bootstrapExpect = plan.bootstrapExpect }
+    let name = isRenamed ? "renewed-\(retired.count)" : agent.plan.name
+    let fresh = simulation.add(AgentPlan(name: name, host: agent.plan.host, server: successor))
+    servers = servers.map { $0 === agent ? fresh : $0 }
+    simulation.start(fresh)
+    demandHealthy()
+  }
+
+  /// What a server is told that comes later: where the others are.
+  private var newcomer: AgentPlan.ServerPlan {
+    var result = plan
+    result.bootstrapExpect = 0
+    result.join = servers.filter(\.isRunning).map(\.plan.gossipAddress)
+    return result
+  }
+
+  private func takeHost() -> IPAddress {
+    nextHost += 1
+    return AgentPlan.host(nextHost)
+  }
+
+  private func comeBack() {
+    guard !retired.isEmpty else { return }
+    demandHealthy()
+    let agent = retired.removeFirst()
+    simulation.restorePower(agent)
+    simulation.move(agent, to: takeHost(), joining: newcomer.join)
+    simulation.start(agent)
+    servers.append(agent)
+    demandHealthy()
+  }
+
+  private func clone(_ original: VirtualAgent) {
+    // A copy of a server alone has a majority: nobody can tell it from the original.
+    guard servers.count > 1 else { return }
+    demandHealthy()
+    let copy = simulation.add(AgentPlan(name: original.plan.name, host: takeHost(), server: newcomer))
+    simulation.copyDisk(of: original, to: copy)
+    // It may end by itself, when it learns what it is.
+    simulation.checker.mayEnd.insert(copy.number)
+    simulation.start(copy)
+    simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(100), .seconds(20)))
+    simulation.crash(copy)
+  }
+
+  private func leave(_ agent: VirtualAgent) {
+    guard servers.count > 1 else { return }
+    demandHealthy()
+    simulation.leave(agent)
+    simulation.demand("\(agent.plan.name) has left", within: .seconds(30)) { agent.isRunning ? "it is there" : nil }
+    simulation.run(until: simulation.now + simulation.random.interval(.zero, .seconds(20)))
+    simulation.start(agent)
+    demandHealthy()
+  }
+
+  private func grow() {
+    guard servers.count < 7 else { return }
+    let fresh = simulation.add(AgentPlan(name: "late-\(nextHost)", host: takeHost(), server: newcomer))
+    servers.append(fresh)
+    simulation.start(fresh)
+    demandHealthy()
+  }
+
+  // MARK: Demands
+
+  private func demandHealthy() {
+    simulation.demand("one whole region", within: Self.convergenceTime, step: .milliseconds(100)) {
+      simulation.defect(of: "global") ?? simulation.registrationDefect(of: clients, region: "global")
+    }
+  }
+
+  /// To lead is not enough.
+  private func demandService() {
+    for server in servers {
+      var answer: Result<[UInt8], RPCErrorMessage>?
+      let request = simulation.request(server, "GET", "/v1/nodes")
+      simulation.call(server, .operatorSchedulerGetConfiguration) {
+        QueryOptions(region: "global").encode(into: &$0)
+      } then: {
+        answer = $0
+      }
+      simulation.demand("a consistent read through \(server.plan.name)", within: Self.serviceTime) {
+        let response = request.flatMap { server.responses[$0] }
+        if case .success? = answer, response?.status == 200 { return nil }
+        let text = response.map { "\($0.status) " + String(decoding: $0.body, as: UTF8.self) }
+        return "RPC: \(answer.map { "\($0)" } ?? "no answer"), HTTP: \(text ?? "no answer")"
+      }
+    }
+    let count = load.acknowledgedCount
+    simulation.demand("further writes", within: Self.serviceTime) {
+      load.acknowledgedCount > count ? nil : "none is acknowledged"
+    }
+  }
+
+  private func demandNothingLost() {
+    simulation.demand("every acknowledged write on every server", within: Self.serviceTime) { load.defect() }
+  }
+}
+
+extension RaftLimits {
+  /// Small ones, mostly.
+  static func drawn(from random: inout RandomSource) -> RaftLimits {
+    func size(_ largest: Int) -> Int {
+      var bound = 1
+      while bound < largest, random.chance(0.8) { bound *= 2 }
+      return 1 + random.below(bound)
+    }
+    var limits = RaftLimits()
+    limits.entriesPerRequest = size(64)
+    limits.flight = size(16)
+    limits.trailingEntries = size(1024) - 1
+    limits.snapshotThreshold = size(1024)
+    limits.uncommittedEntries = size(1024)
+    limits.entriesPerDelivery = size(1024)
+    limits.cachedEntries = size(512)
+    return limits
+  }
+}
+
+extension RaftLimits: CustomStringConvertible {
+  public var description: String {
+    "entries: \(entriesPerRequest) a request, \(flight) requests in flight, snapshot every \(snapshotThreshold), "
+      + "\(trailingEntries) kept behind it, \(uncommittedEntries) uncommitted, \(entriesPerDelivery) a delivery, "
+      + "\(cachedEntries) cached"
+  }
+}

@@ -1,0 +1,65 @@
+import Base
+import HTTP
+
+/// Names a request to the HTTP API of one agent.
+public struct VirtualRequest: Hashable, Sendable {
+  let number: UInt64
+}
+
+/// The other end of a connection to the HTTP API: an operator, a script. The way there takes no time.
+struct VirtualCaller {
+  var parser = HTTPClient()
+  /// In the order in which they were sent.
+  var waiting: [VirtualRequest]
+}
+
+extension Simulation {
+  /// Sends requests to the HTTP API of an agent over one connection, all at once, as pipelining clients do. The answers
+  /// appear in `responses`.
+  @discardableResult
+  public func request(_ agent: VirtualAgent, _ lines: [(method: String, target: String, body: String)])
+    -> [VirtualRequest]
+  {
+    guard let process = agent.process else { return [] }
+    var bytes: [UInt8] = []
+    var requests: [VirtualRequest] = []
+    for line in lines {
+      bytes += HTTPClient.request(line.method, line.target, host: "127.0.0.1", body: Array(line.body.utf8))
+      requests.append(VirtualRequest(number: agent.nextRequest))
+      agent.nextRequest += 1
+    }
+    let id = process.machine.effects.outbox.makeConnectionID()
+    agent.callers[id] = VirtualCaller(waiting: requests)
+    nextPort = nextPort == .max ? 30_000 : nextPort + 1
+    let from = SocketAddress(.v4(0x7F00_0001), port: nextPort)
+    turn(agent) {
+      $0.handleAccepted(id, from: from, on: .http, at: $1)
+      $0.handleReceived(id, bytes.bytes, at: $1)
+    }
+    return requests
+  }
+
+  public func request(
+    _ agent: VirtualAgent, _ method: String, _ target: String, _ body: String = ""
+  ) -> VirtualRequest? {
+    request(agent, [(method, target, body)]).first
+  }
+
+  func receive(_ bytes: [UInt8], _ id: ConnectionID, _ agent: VirtualAgent) {
+    guard var caller = agent.callers[id] else { return }
+    var offset = 0
+    do throws(HTTPClient.Failure) {
+      while let response = try caller.parser.parse(bytes.bytes, from: &offset) {
+        guard !caller.waiting.isEmpty else { break }
+        agent.responses[caller.waiting.removeFirst()] = response
+      }
+    } catch {
+      checker.violation("\(agent.plan.name) answers an HTTP request with something else: \(error)")
+    }
+    agent.callers[id] = caller
+    guard caller.waiting.isEmpty else { return }
+    // The caller has what it wanted.
+    agent.callers[id] = nil
+    after(.zero) { [self] in turn(agent) { $0.handleDisconnected(id, .finished, at: $1) } }
+  }
+}

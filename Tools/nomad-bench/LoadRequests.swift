@@ -1,0 +1,76 @@
+import Base
+import Wire
+
+/// The request bodies of `nomad-bench rpc`. Nodes are derived from numbers, so that a second run uses the same ones and
+/// the server's state does not grow from run to run.
+struct LoadRequests {
+  /// An index that is never reached, so that the server holds the query until its time is up.
+  private static let lateIndex: UInt64 = 1 << 62
+
+  let firstNode: Int
+  let region: String
+  /// Whether the nodes accept pushed server lists over their connection.
+  var takesPushes = false
+
+  init(_ method: LoadMethod, region: String) {
+    firstNode = method == .idle ? 1_000_000 : 0
+    self.region = region
+  }
+
+  func name(of method: LoadMethod) -> String {
+    switch method {
+    case .ping: "Status.Ping"
+    case .heartbeat: "Node.UpdateStatus"
+    case .register: "Node.Register"
+    case .idle: "Node.GetClientAllocs"
+    }
+  }
+
+  /// `number` counts the streams of the run.
+  func body(of method: LoadMethod, number: Int) -> [UInt8] {
+    var bytes: [UInt8] = []
+    switch method {
+    case .ping: bytes.packMapHeader(0)
+    case .heartbeat:
+      ClientRequest.encodeUpdateStatus(
+        nodeID: id(number), status: "ready", WriteRequest(region: region), into: &bytes)
+    case .register: node(number).encodeRegister(WriteRequest(region: region), into: &bytes)
+    case .idle:
+      var query = QueryOptions(region: region, allowStale: true)
+      query.minimumQueryIndex = Self.lateIndex
+      query.maximumQueryTime = .minutes(5)
+      ClientRequest.encodeGetClientAllocations(
+        nodeID: id(number), secretID: id(number), query, into: &bytes)
+    }
+    return bytes
+  }
+
+  /// Registers a made-up node with this class. Its status is down, so that servers expect no heartbeats.
+  func registration(number: Int, nodeClass: String) -> [UInt8] {
+    var node = node(number)
+    node.nodeClass = nodeClass
+    node.status = "down"
+    var bytes: [UInt8] = []
+    node.encodeRegister(WriteRequest(region: region), into: &bytes)
+    return bytes
+  }
+
+  private func id(_ number: Int) -> String {
+    // Distribution over all IDs like those of real nodes. Every number gets a different one because the factor is coprime.
+    let digits = String((firstNode + number) * 7_919_000_003 % 1_000_000_000_000)
+    return "6e6f6d61-642d-4265-8e63-" + String(repeating: "0", count: 12 - digits.count) + digits
+  }
+
+  private func node(_ number: Int) -> NodeDescription {
+    var node = NodeDescription(
+      id: id(number), secretID: id(number), name: "bench-\(firstNode + number)", datacenter: "dc1",
+      httpAddress: "127.0.0.1:4646")
+    node.attributes = [
+      NodeAttribute("cpu.arch", "amd64"), NodeAttribute("kernel.name", "linux"),
+      NodeAttribute("nomad.version", "1.6.0"), NodeAttribute("unique.hostname", node.name),
+    ]
+    if takesPushes { node.attributes.append(ServersChanged.attribute) }
+    node.status = "ready"
+    return node
+  }
+}

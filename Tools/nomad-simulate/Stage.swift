@@ -1,0 +1,83 @@
+import Raft
+import RaftSimulator
+import Simulator
+
+/// A scenario that can be run from a seed.
+struct Stage: Sendable {
+  struct Played: Sendable {
+    var report: RunTotals
+    /// The first violation.
+    var violation: String?
+    /// A full description of the failure.
+    var failure: String?
+  }
+
+  let name: String
+  let emptyReport: RunTotals
+  let play: @Sendable (_ seed: UInt64, _ flaw: PlantedFlaw?, _ trace: ((String) -> Void)?) -> Played
+
+  static let operation = Stage("operation") { OperationScenario(seed: $0, flaw: $1) }
+  static let all = [
+    operation, Stage("chaos") { seed, _ in ChaosScenario(seed: seed) },
+    Stage("bootstrap") { seed, _ in BootstrapScenario(seed: seed) },
+    Stage("formation") { seed, _ in FormationScenario(seed: seed) },
+    Stage("clients") { seed, _ in ClientScenario(seed: seed) },
+    Stage("regions") { seed, _ in RegionScenario(seed: seed) }, raft,
+  ]
+
+  static let raft = Stage(name: "raft", emptyReport: .raft(SimulationReport())) { seed, flaw, trace in
+    let scenario = ConsensusScenario(seed: seed, flaw: flaw)
+    scenario.cluster.trace = trace
+    let violations = scenario.run()
+    return Played(
+      report: .raft(scenario.cluster.report), violation: violations.first,
+      failure: violations.isEmpty ? nil : scenario.failureText)
+  }
+
+  /// The stage in which a planted flaw must be found.
+  static func finding(_ flaw: PlantedFlaw) -> Stage { PlantedFlaw.ofConsensus.contains(flaw) ? raft : operation }
+}
+
+extension Stage {
+  /// A stage with whole agents.
+  private init(_ name: String, _ make: @escaping @Sendable (UInt64, PlantedFlaw?) -> any Scenario) {
+    self.init(name: name, emptyReport: .agents(SimulationStatistics())) { seed, flaw, trace in
+      let result = ScenarioResult.run(make(seed, flaw), trace: trace)
+      return Played(
+        report: .agents(result.statistics), violation: result.violations.first,
+        failure: result.violations.isEmpty
+          ? nil
+          : """
+          seed \(seed): \(result.violations.joined(separator: "\n"))
+          \(result.configuration)
+          \(result.standing)
+          repeat it with: nomad-simulate -scenario \(name) -seed \(seed) -trace
+          """)
+    }
+  }
+}
+
+/// The statistics of several runs, added up.
+enum RunTotals: Sendable, CustomStringConvertible {
+  case raft(SimulationReport)
+  case agents(SimulationStatistics)
+
+  mutating func add(_ other: RunTotals) {
+    switch (self, other) {
+    case (.raft(var sum), .raft(let part)):
+      sum += part
+      self = .raft(sum)
+    case (.agents(var sum), .agents(let part)):
+      sum += part
+      self = .agents(sum)
+    case (.raft, .agents), (.agents, .raft): preconditionFailure("one stage, one kind of report")
+    }
+  }
+
+  var description: String {
+    switch self {
+    case .raft(let report): "\(report)"
+    case .agents(let report): "\(report)"
+    }
+  }
+}
