@@ -52,7 +52,7 @@ extension AgentMachine {
       let failure = APIFailure("region \(region) is this server's own, or its name is too long", status: 400)
       respond(id, context, isSent ? .done : .failure(failure))
     case .leave(let isForced):
-      if !isForced, let obstacle = server?.region.leaveObstacle {
+      if !isForced, let obstacle = readServer({ $0.region.leaveObstacle }) ?? nil {
         return respond(id, context, .failure(APIFailure("this server does not leave: \(obstacle)", status: 409)))
       }
       respond(id, context, .done)

@@ -10,11 +10,11 @@ import Telemetry
 /// What the agent says about itself, from local knowledge alone.
 extension AgentMachine {
   var members: APIAnswer {
-    guard let server else { return .failure(APIFailure("server not enabled", status: 501)) }
+    guard let members = readServer({ $0.region.membership.members }) else { return .failure(APIFailure("server not enabled", status: 501)) }
     return .members(
       MembersAnswer(
         serverName: settings.name, serverRegion: settings.region,
-        serverDatacenter: settings.datacenter, members: server.region.membership.members.map(Self.answer)))
+        serverDatacenter: settings.datacenter, members: members.map(Self.answer)))
   }
 
   private static func answer(_ member: Member) -> MemberAnswer {
@@ -35,15 +35,15 @@ extension AgentMachine {
   var agentSelf: AgentSelfAnswer {
     var description = settings.description
     // As gossip has it: beside servers of the original it follows theirs.
-    if let server { description.version = server.region.build }
+    readServer { server in description.version = server.region.build }
     return AgentSelfAnswer(
-      configuration: description.json, member: server.map { Self.answer($0.region.membership.local) },
+      configuration: description.json, member: readServer { Self.answer($0.region.membership.local) },
       stats: statistics)
   }
 
   private var statistics: [String: [String: String]] {
     var result = ["runtime": settings.runtime]
-    if let server {
+    readServer { server in
       result["nomad"] = nomadStatistics(server)
       result["raft"] = raftStatistics(server)
       result["serf"] = serfStatistics(server)
@@ -60,7 +60,7 @@ extension AgentMachine {
     return result
   }
 
-  private func nomadStatistics(_ server: ServerMachine) -> [String: String] {
+  private func nomadStatistics(_ server: borrowing ServerMachine) -> [String: String] {
     [
       "server": "true", "leader": "\(server.region.raft.role == .leader)",
       "leader_addr": server.region.raft.leader?.address ?? "",
@@ -69,7 +69,7 @@ extension AgentMachine {
     ]
   }
 
-  private func raftStatistics(_ server: ServerMachine) -> [String: String] {
+  private func raftStatistics(_ server: borrowing ServerMachine) -> [String: String] {
     let raft = server.region.raft
     let state: String
     switch raft.role {
@@ -95,7 +95,7 @@ extension AgentMachine {
     ]
   }
 
-  private func serfStatistics(_ server: ServerMachine) -> [String: String] {
+  private func serfStatistics(_ server: borrowing ServerMachine) -> [String: String] {
     let members = server.region.membership.members
     let clocks = server.region.membership.clocks
     let queues = server.region.membership.queueDepths

@@ -25,7 +25,7 @@ extension AgentMachine {
       // To a service manager a stop that it asked for must not look like a failure.
       return end(status: !isLeaving && (leaves || settings.isManaged) ? 0 : 1)
     }
-    if let obstacle = server?.region.leaveObstacle {
+    if let obstacle = readServer({ $0.region.leaveObstacle }) ?? nil {
       // Whoever stops the process wants it stopped. Leaving as well would be for good, a mere stop is not.
       effects.log.log(.error, "agent", "stopping without leaving", ["reason": obstacle])
       events.append(.stopping("stopping without leaving"))
@@ -62,7 +62,7 @@ extension AgentMachine {
 
   /// A signal asks why there is no quorum, or whether there is one.
   public mutating func logQuorum() {
-    guard let report = server?.region.quorumReport else { return }
+    guard let report = readServer({ $0.region.quorumReport }) else { return }
     effects.log.log(.info, "agent", "quorum report", ["summary": report.summary, "remedy": report.remedy])
   }
 }

@@ -8,7 +8,7 @@ import Telemetry
 /// Numbers about the agent, and why there is a leader or none.
 extension AgentMachine {
   var quorumReport: APIAnswer {
-    guard let report = server?.region.quorumReport else {
+    guard let report = readServer({ $0.region.quorumReport }) else {
       return .failure(APIFailure("server not enabled", status: 501))
     }
     return .json([
@@ -30,7 +30,7 @@ extension AgentMachine {
   /// Gauges by the names that Nomad gives them, where it has them.
   private var gauges: [(name: String, value: Int)] {
     var gauges = [("runtime.uptime_seconds", Int((now.instant - startedAt).seconds))]
-    if let server {
+    readServer { server in
       let members = server.region.membership.members
       gauges += [
         ("serf.members", members.count), ("serf.members_failed", members.count { $0.status == .failed }),

@@ -81,7 +81,7 @@ extension AgentMachine {
   }
 
   /// What the file of gossip lines can be replaced by.
-  public var gossipSnapshot: [String] { server?.region.membership.snapshotContent ?? [] }
+  public var gossipSnapshot: [String] { readServer({ $0.region.membership.snapshotContent }) ?? [] }
 
   // MARK: Names
 

@@ -11,7 +11,7 @@ import Server
 /// Calling order: pass what happened to the `handle...` methods. At the end of a turn call `endTurn` and carry out
 /// `takeEvents()`, again until there are none. Then carry out `effects.outbox`, give the disk `takeStorage()` when it
 /// is idle, print `effects.log`, and wake up at `deadline` to call `handleTimeout`.
-public struct AgentMachine {
+public struct AgentMachine: ~Copyable {
   public enum Listener: Hashable, Sendable {
     case gossip, rpc, http
   }
@@ -19,7 +19,7 @@ public struct AgentMachine {
   public var settings: AgentSettings
   /// What the machines of this agent want from the network, what they log, and their one source of randomness.
   public var effects: Effects
-  public internal(set) var server: ServerMachine?
+  var server: ServerMachine?
   public internal(set) var client: ClientMachine?
   var http: HTTPMachine
   let api: APIMachine
@@ -65,7 +65,7 @@ public struct AgentMachine {
   }
 
   public init(
-    settings: AgentSettings, server: ServerMachine?, client: ClientMachine?, effects: consuming Effects, at now: Moment
+    settings: AgentSettings, server: consuming ServerMachine?, client: ClientMachine?, effects: consuming Effects, at now: Moment
   ) {
     self.settings = settings
     self.server = server
@@ -144,16 +144,18 @@ public struct AgentMachine {
     if http.deadline.map({ $0 <= now.instant }) ?? false { http.handleTimeout(at: now.instant, effects: &effects) }
   }
 
-  /// When `handleTimeout` must be called next. Mutating, as `read` is, so that nothing is copied.
+  /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
-    mutating get {
-      earliest(earliest(server?.read { $0.deadline }, client?.deadline), earliest(http.deadline, followersDue))
-    }
+    earliest(earliest(readServer { $0.deadline } ?? nil, client?.deadline), earliest(http.deadline, followersDue))
   }
 
-  /// Looks at the server where it is.
-  public mutating func readServer<Result>(_ body: (borrowing ServerMachine) -> Result) -> Result? {
-    server?.read(body)
+  /// Borrows the server; nil if this agent has none.
+  @discardableResult
+  public func readServer<Result>(_ body: (borrowing ServerMachine) -> Result) -> Result? {
+    switch server {
+    case .some(let server): body(server)
+    case .none: nil
+    }
   }
 
   /// What only simulations ask of a server.
@@ -184,8 +186,5 @@ public struct AgentMachine {
 }
 
 extension ServerMachine {
-  /// Reading a property through an optional copies the whole machine first; this does not.
-  fileprivate mutating func read<Result>(_ body: (borrowing ServerMachine) -> Result) -> Result { body(self) }
-
   fileprivate mutating func change(_ body: (inout ServerMachine) -> Void) { body(&self) }
 }

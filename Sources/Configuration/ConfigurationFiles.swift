@@ -1,5 +1,3 @@
-import FoundationEssentials
-
 /// The parts of a file system that loading needs: the disk in the agent, a value in tests.
 public protocol ConfigurationFiles {
   /// `nil` when nothing exists at `path`.
@@ -12,24 +10,6 @@ public protocol ConfigurationFiles {
 
 public enum ConfigurationFileKind: Sendable {
   case file, directory
-}
-
-public struct DiskFiles: ConfigurationFiles {
-  public init() {}
-
-  public func kind(of path: String) -> ConfigurationFileKind? {
-    var isDirectory = false
-    guard FileManager.default.fileExists(atPath: path, isDirectory: &isDirectory) else { return nil }
-    return isDirectory ? .directory : .file
-  }
-
-  public func names(in directory: String) -> [String]? {
-    try? FileManager.default.contentsOfDirectory(atPath: directory)
-  }
-
-  public func contents(of path: String) -> [UInt8]? {
-    FileManager.default.contents(atPath: path).map { Array($0) }
-  }
 }
 
 extension Settings {

@@ -106,9 +106,8 @@ private struct AgentStart {
     let clientStorage = try configuration.client.map { settings throws(StartFailure) in
       try StartFailure.reporting { () throws(DurableError) in try ClientStorage(directory: settings.stateDirectory) }
     }
-    let server = try storage.map { storage throws(StartFailure) in
-      try makeServer(storage, resolved, at: loop.moment, &effects)
-    }
+    var server: ServerMachine?
+    if let storage { server = try makeServer(storage, resolved, at: loop.moment, &effects) }
     let client = try clientStorage.map { storage throws(StartFailure) in
       try makeClient(storage, resolved, at: loop.moment, &effects)
     }

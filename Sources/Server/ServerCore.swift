@@ -7,7 +7,7 @@ import Wire
 
 /// What every service builds on: the region, the replicated state, the connections, and everyone who waits for an
 /// answer. It knows no service.
-struct ServerCore {
+struct ServerCore: ~Copyable {
   let configuration: ServerConfiguration
   private(set) var now: Moment
   var region: RegionMachine
@@ -69,8 +69,7 @@ struct ServerCore {
   }
 
   var queryMeta: QueryMeta {
-    let raft = region.raft
-    return QueryMeta(index: 0, lastContact: raft.lastContact(at: now.instant) ?? .zero, knownLeader: raft.leader != nil)
+    QueryMeta(index: 0, lastContact: region.raft.lastContact(at: now.instant) ?? .zero, knownLeader: region.raft.leader != nil)
   }
 
   /// The host whose share a request counts against.

@@ -11,7 +11,7 @@ import Wire
 /// Calling order: the shell passes what happened to the `handle...` methods, and calls `handleTimeout` when `deadline`
 /// has passed. After every call it carries out `effects.outbox`, takes `takeStorage()` when the disk is idle, and
 /// drains `takeEvents()`. Commands (`call`, `join`, `leave`, ...) are answered by events too.
-public struct ServerMachine {
+public struct ServerMachine: ~Copyable {
   public enum Listener: Hashable, Sendable {
     case gossip, rpc
   }

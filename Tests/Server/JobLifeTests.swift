@@ -28,7 +28,7 @@ import Workload
     ]
   }
 
-  private static func register(_ server: inout LoneServer) throws {
+  private static func register(_ server: LoneServer) throws {
     let node: JSONObject = [
       "ID": .string(nodeID), "SecretID": "99999999-2222-4333-8444-555555555555", "Name": "box", "Datacenter": "dc1",
       "Status": "ready", "Attributes": ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "1.6.0"],
@@ -40,7 +40,7 @@ import Workload
     _ = try server.call(.nodeRegister, ["Node": .object(node)])
   }
 
-  private static func report(_ server: inout LoneServer, _ id: AllocationID, _ status: String) throws {
+  private static func report(_ server: LoneServer, _ id: AllocationID, _ status: String) throws {
     let task: JSONValue = [
       "t": ["State": .string(status == "running" ? "running" : "dead"), "Failed": .bool(status == "failed")]
     ]
@@ -56,8 +56,8 @@ import Workload
   }
 
   @Test func `a job is placed, runs, and is stopped`() throws {
-    var server = try LoneServer()
-    try Self.register(&server)
+    let server = try LoneServer()
+    try Self.register(server)
     let answer = try server.call(.jobRegister, ["Job": .object(Self.job(2))])
     let evaluationID = try #require(EvaluationID(answer["EvalID"]?.string ?? ""))
     server.pass(.seconds(1))
@@ -75,18 +75,18 @@ import Workload
     let whole = try server.call(.allocationGetAllocations, ["AllocIDs": [.string("\(copies[0].id)")]])
     #expect(whole["Allocs"]?.array?.first?["Job"]?["ID"] == "web")
 
-    for copy in copies { try Self.report(&server, copy.id, "running") }
+    for copy in copies { try Self.report(server, copy.id, "running") }
     #expect(server.state.summary(of: key)?.groups["g"]?.running == 2)
     _ = try server.call(.jobDeregister, ["JobID": "web"])
     server.pass(.seconds(1))
     #expect(server.state.allocations(of: key).allSatisfy { $0.desiredStatus == .stop })
-    for copy in copies { try Self.report(&server, copy.id, "complete") }
+    for copy in copies { try Self.report(server, copy.id, "complete") }
     #expect(server.state.job(key)?.status == "dead")
   }
 
   @Test func `a job without room waits, says why, and is placed when there is room`() throws {
-    var server = try LoneServer()
-    try Self.register(&server)
+    let server = try LoneServer()
+    try Self.register(server)
     _ = try server.call(.jobRegister, ["Job": .object(Self.job(2, memory: 600))])
     server.pass(.seconds(1))
     let key = JobKey(id: "web")
@@ -104,8 +104,8 @@ import Workload
   }
 
   @Test func `a periodic job is launched again and again`() throws {
-    var server = try LoneServer()
-    try Self.register(&server)
+    let server = try LoneServer()
+    try Self.register(server)
     var job = Self.job()
     job.members += [
       .init(name: "Periodic", value: ["Enabled": true, "Specs": ["* * * * *"], "SpecType": "cron", "TimeZone": "UTC"])
@@ -120,7 +120,7 @@ import Workload
   }
 
   @Test func `a job's rules for dispatching arrive as they were written`() throws {
-    var server = try LoneServer()
+    let server = try LoneServer()
     var job = Self.job()
     job.members.removeAll { $0.name == "Type" }
     job.members += [
@@ -135,18 +135,18 @@ import Workload
   }
 
   @Test func `a refused job says what is wrong with it`() throws {
-    var server = try LoneServer()
+    let server = try LoneServer()
     var job = Self.job()
     job.members.removeAll { $0.name == "TaskGroups" }
     #expect(throws: RPCErrorMessage.self) { _ = try server.call(.jobRegister, ["Job": .object(job)]) }
   }
 
   @Test func `the state survives a snapshot`() throws {
-    var server = try LoneServer()
-    try Self.register(&server)
+    let server = try LoneServer()
+    try Self.register(server)
     _ = try server.call(.jobRegister, ["Job": .object(Self.job(3))])
     server.pass(.seconds(1))
-    for copy in server.state.allocations(of: JobKey(id: "web")) { try Self.report(&server, copy.id, "running") }
+    for copy in server.state.allocations(of: JobKey(id: "web")) { try Self.report(server, copy.id, "running") }
     let state = server.state
     let restored = try StateStore(snapshot: state.encodedSnapshot().bytes, index: state.lastIndex)
     #expect(restored == state && restored.digest() == state.digest())

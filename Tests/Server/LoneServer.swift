@@ -9,7 +9,7 @@ import Testing
 import Wire
 
 /// A server alone in its cluster, whose disk and planner answer at once; its time passes when it is told.
-struct LoneServer {
+final class LoneServer {
   private(set) var machine: ServerMachine
   private var now = Moment(
     instant: .start + .seconds(1), wall: WallTime(unixNanoseconds: 1_800_000_000_000_000_000))
@@ -35,7 +35,7 @@ struct LoneServer {
 
   var state: StateStore { machine.state }
 
-  mutating func pass(_ time: Interval) {
+  func pass(_ time: Interval) {
     let end = now.instant + time
     while let due = machine.deadline, due <= end {
       advance(to: max(due, now.instant))
@@ -45,13 +45,13 @@ struct LoneServer {
     advance(to: end)
   }
 
-  private mutating func advance(to instant: Instant) {
+  private func advance(to instant: Instant) {
     let wall = WallTime(unixNanoseconds: now.wall.unixNanoseconds + (instant - now.instant).nanoseconds)
     now = Moment(instant: instant, wall: wall)
   }
 
   /// The answer to an RPC whose request has these fields.
-  mutating func call(_ method: RPCMethod, _ fields: JSONObject) throws -> JSONObject {
+  func call(_ method: RPCMethod, _ fields: JSONObject) throws -> JSONObject {
     var fields = fields
     fields.members += [
       .init(name: "Region", value: "global"), .init(name: "Namespace", value: "default"),
@@ -72,7 +72,7 @@ struct LoneServer {
     }
   }
 
-  private mutating func settle() {
+  private func settle() {
     while true {
       let events = machine.takeEvents()
       for event in events { carryOut(event) }
@@ -87,7 +87,7 @@ struct LoneServer {
     effects.log.drain { _ in }
   }
 
-  private mutating func carryOut(_ event: ServerEvent) {
+  private func carryOut(_ event: ServerEvent) {
     switch event {
     case .answered(let id, let result): answers[id.number] = result
     case .plan(let work): machine.planned(work.carryOut(), at: now, effects: &effects)

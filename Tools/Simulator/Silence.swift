@@ -27,7 +27,7 @@ struct Silence {
         Standing(
           agent: agent, lastIndex: server.region.raft.lastLogIndex,
           configurationIndex: server.region.raft.configurationIndex,
-          tables: server.tableSizes)
+          tables: agent.tableSizes)
       }
     }
   }
@@ -42,7 +42,7 @@ struct Silence {
       if server.region.raft.lastLogIndex != standing.lastIndex {
         return "the log of \(name) grew from \(standing.lastIndex) to \(server.region.raft.lastLogIndex)"
       }
-      for (before, after) in zip(standing.tables, server.tableSizes)
+      for (before, after) in zip(standing.tables, standing.agent.tableSizes)
       where after.count > before.count + Self.growthMax {
         return "\(name) had \(before.count) \(before.name), and has \(after.count)"
       }

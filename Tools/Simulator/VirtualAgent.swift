@@ -1,3 +1,5 @@
+import Wire
+import State
 import Agent
 import Base
 import Client
@@ -13,11 +15,7 @@ public final class VirtualAgent {
   public internal(set) var serverID: String
   /// Nil: it does not run.
   var process: VirtualProcess?
-  public var server: ServerMachine? {
-    _read {
-      if let process { yield process.machine.server } else { yield nil }
-    }
-  }
+  public var server: ServerView? { process?.machine.readServer { ServerView($0) } }
   public var client: ClientMachine? {
     _read {
       if let process { yield process.machine.client } else { yield nil }
@@ -81,4 +79,24 @@ final class VirtualProcess {
   var machine: AgentMachine
 
   init(_ machine: consuming AgentMachine) { self.machine = machine }
+}
+
+/// A copy of what scenarios inspect in a server, which cannot be copied itself.
+public struct ServerView {
+  public let configuration: ServerConfiguration
+  public let region: RegionMachine
+  public let state: StateStore
+  public var appliedIndex: LogIndex { LogIndex(state.lastIndex) }
+
+  init(_ server: borrowing ServerMachine) {
+    configuration = server.configuration
+    region = server.region
+    state = server.state
+  }
+}
+
+extension VirtualAgent {
+  var tableSizes: [(name: String, count: Int)] { process?.machine.readServer { $0.tableSizes } ?? [] }
+
+  public func hasSession(of node: NodeID) -> Bool { process?.machine.readServer { $0.hasSession(of: node) } ?? false }
 }

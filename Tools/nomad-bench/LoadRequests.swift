@@ -56,7 +56,7 @@ struct LoadRequests {
   }
 
   private func id(_ number: Int) -> String {
-    // Distribution over all IDs like those of real nodes. Every number gets a different one because the factor is coprime.
+    // Spread over all IDs like those of real nodes. Every number gets a different one because the factor is coprime.
     let digits = String((firstNode + number) * 7_919_000_003 % 1_000_000_000_000)
     return "6e6f6d61-642d-4265-8e63-" + String(repeating: "0", count: 12 - digits.count) + digits
   }
