@@ -90,7 +90,7 @@ public struct SnapshotState {
     case .integer:
       let value = try reader.readInteger(as: Int128.self)
       return Int64(exactly: value).map(JSONValue.integer) ?? .unsigned(UInt64(clamping: value))
-    case .ext: return .string(try reader.readGoTime().text)
+    case .ext: return .string(try reader.readGoTime().text ?? "invalid time")
     case .raw: return text(try reader.readRaw())
     case .array:
       var elements: [JSONValue] = []

@@ -68,7 +68,8 @@ import Glibc
     guard unsafe !staged.isEmpty else { return }
     defer { unsafe staged.removeAll(keepingCapacity: true) }
     guard !isClosed, queue.isEmpty else {
-      for unsafedatagram in unsafe staged { unsafe enqueue(datagram) }
+      // swift-format-ignore
+      for unsafe datagram in unsafe staged { unsafe enqueue(datagram) }
       return
     }
     unsafe send(&staged) { unsafe self.enqueue($0) }
@@ -80,7 +81,8 @@ import Glibc
     }
     shell.counters.datagramsSent += Int(sent)
     guard unsafe sent < batch.count else { return }
-    for unsafedatagram in unsafe batch where unsafe datagram.error != 0 {
+    // swift-format-ignore
+    for unsafe datagram in unsafe batch where unsafe datagram.error != 0 {
       if unsafe datagram.error == UV_EAGAIN.rawValue {
         unsafe full(datagram)
       } else {

@@ -217,7 +217,8 @@ import Glibc
     for request in work.values { request.cancel() }
     mailbox.close()
     deadlineTimer?.close()
-    for unsafesignal in unsafe signals { unsafe closeHandle(signal) }
+    // swift-format-ignore
+    for unsafe signal in unsafe signals { unsafe closeHandle(signal) }
     unsafe signals = []
     unsafe closeHandle(prepare)
     unsafe closeHandle(idle)

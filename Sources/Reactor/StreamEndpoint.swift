@@ -217,7 +217,8 @@ import CSystem
     case .connecting: break
     case .ending, .draining, .lingering, .closed: return
     }
-    for unsafepayload in unsafe payloads {
+    // swift-format-ignore
+    for unsafe payload in unsafe payloads {
       let skipped = unsafe min(sent, payload.len)
       sent -= skipped
       let rest = unsafe UnsafeRawBufferPointer(start: payload.base, count: payload.len).dropFirst(skipped)

@@ -98,7 +98,8 @@ extension Loop {
   private func spawn(_ command: [String], descriptors: [Int32]) -> Int32 {
     var words: [UnsafeMutablePointer<CChar>?] = unsafe command.map { unsafe strdup($0) }
     unsafe words.append(nil)
-    defer { for unsafeword in unsafe words { unsafe free(word) } }
+    // swift-format-ignore
+    defer { for unsafe word in unsafe words { unsafe free(word) } }
     var streams = unsafe descriptors.map { descriptor in
       var stream = unsafe uv_stdio_container_t()
       unsafe stream.flags = UV_INHERIT_FD
@@ -180,7 +181,8 @@ extension HostSystem {
   public static func run(_ command: [String]) {
     var words: [UnsafeMutablePointer<CChar>?] = unsafe command.map { unsafe strdup($0) }
     unsafe words.append(nil)
-    defer { for unsafeword in unsafe words { unsafe free(word) } }
+    // swift-format-ignore
+    defer { for unsafe word in unsafe words { unsafe free(word) } }
     var output = [CChar](repeating: 0, count: 4096)
     _ = unsafe csystem_program_output(&words, &output, output.count, 10_000)
   }

@@ -104,7 +104,7 @@ public final class ClientScenario: Scenario {
       // Whose server lost its power hears nothing, not even that: the server that it asks next tells it.
       let others = running.filter { $0 !== victim }
       let isCutOff = { (client: VirtualAgent) in
-        death == .power && !others.contains { $0.hasSession(ofNode: client.nodeID) ?? false }
+        death == .power && !others.contains { $0.hasSession(ofNode: client.nodeID) }
       }
       let (cutOff, connected) = (clients.filter(isCutOff), clients.filter { !isCutOff($0) })
       simulation.crash(victim, death)
@@ -233,7 +233,7 @@ extension Simulation {
   }
 }
 
-extension ServerMachine {
+extension VirtualAgent {
   func hasSession(ofNode text: String) -> Bool {
     do throws(NodeIDError) { return hasSession(of: try NodeID(text)) } catch { return false }
   }
