@@ -37,7 +37,7 @@ public enum AgentEvent: Sendable {
 
   // MARK: Names, the host
 
-  /// `resolved` with the same question.
+  /// `resolved` with the same query.
   case resolve(NameQuestion)
   /// `answerStatistics`
   case statisticsWanted(StatisticsQuestion)
@@ -49,29 +49,29 @@ public enum AgentEvent: Sendable {
   /// The answer to `call`.
   case answered(LocalCallID, Result<[UInt8], RPCErrorMessage>)
 
-  // MARK: The agent's life
+  // MARK: Lifecycle
 
   /// The agent serves, or what it says of itself has changed.
   case status(String)
-  /// The agent begins to end.
+  /// Shutdown has begun.
   case stopping(String)
-  /// The agent is at its end: the process exits with this status when all is sent, after the words, if any.
+  /// Exit with this status once output is flushed, printing the message if there is one.
   case end(status: Int32, words: String?)
 }
 
-/// Who wants to know addresses.
+/// The origin of an address lookup.
 public enum NameQuestion: Hashable, Sendable {
   /// The server's `start_join` and `retry_join`.
   case joinEntries
-  /// `nomad server join` with these words.
+  /// `nomad server join` with these arguments.
   case join(LocalCallID, [String])
   /// One of the client's servers.
   case clientServer(String)
-  /// `nomad node config -update-servers` with these words.
+  /// `nomad node config -update-servers` with these arguments.
   case setServers(LocalCallID, [String])
 }
 
-/// Who wants to know what the machine is doing.
+/// The origin of a host statistics request.
 public struct StatisticsQuestion: Hashable, Sendable {
   enum Asker: Hashable, Sendable {
     case server(RequestID)

@@ -9,10 +9,11 @@ import Wire
 
 /// The HTTP API: requests come from the HTTP machine, are answered here or by an RPC, and leave as JSON.
 extension AgentMachine {
-  /// How long a request of the HTTP API may be under way to another server: the longest blocking query and its jitter.
+  /// How long a request of the HTTP API may be in progress to another server: the longest blocking query and its
+  /// jitter.
   static let apiCallTimeout = Interval.seconds(335)
 
-  /// False: there was nothing.
+  /// False if there were no events.
   mutating func drainHTTP() -> Bool {
     let raised = http.takeEvents()
     for event in raised {
@@ -53,7 +54,7 @@ extension AgentMachine {
       respond(id, context, isSent ? .done : .failure(failure))
     case .leave(let isForced):
       if !isForced, let obstacle = server?.region.leaveObstacle {
-        return respond(id, context, .failure(APIFailure("this server does not leave: \(obstacle)", status: 409)))
+        return respond(id, context, .failure(APIFailure("this server cannot leave: \(obstacle)", status: 409)))
       }
       respond(id, context, .done)
       leave(at: now)
@@ -103,7 +104,7 @@ extension AgentMachine {
     return call
   }
 
-  /// An RPC of this agent: to the own server, or through the client to one it knows.
+  /// An RPC of this agent: to the local server, or through the client to one it knows.
   private mutating func start(_ method: String, _ body: [UInt8], _ call: LocalCallID) {
     if server != nil {
       server?.call(call, method, body, at: now, effects: &effects)
@@ -154,8 +155,8 @@ extension AgentMachine {
     respond(request.request, request.context, answer)
   }
 
-  /// Coded errors carry their HTTP status: `RPC Error:: 404,job not found` (rpc.md 7.1). A client that nobody can reach
-  /// is told by its words.
+  /// Coded errors carry their HTTP status: `RPC Error:: 404,job not found`. An unreachable client is recognized by the
+  /// error text.
   static func failure(_ text: String) -> APIFailure {
     let prefix = "RPC Error:: "
     if text.hasPrefix(prefix), let comma = text.firstIndex(of: ",") {
@@ -181,12 +182,12 @@ extension AgentMachine {
       $0.forceLeave(node, prune: prune, effects: &$1)
     }
     if outcome == .unknown {
-      effects.log.log(.warn, "nomad", "force-leave did nothing: no member has this name, id or address", ["node": node])
+      effects.log.log(.warn, "nomad", "force-leave did nothing: no member has this name, ID or address", ["node": node])
     }
     respond(id, context, .done)
   }
 
-  /// Of this agent's own client at once, of every other through the servers.
+  /// Served directly for the local client, and through the servers for any other.
   private mutating func clientStatistics(of node: String, _ rpc: APIRPC, _ id: HTTPRequestID, _ context: APIContext) {
     guard let client, node.isEmpty || node == client.persisted.nodeID else {
       return start(rpc.method, rpc.body, expect(id, context))

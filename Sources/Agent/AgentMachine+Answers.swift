@@ -34,7 +34,7 @@ extension AgentMachine {
 
   var agentSelf: AgentSelfAnswer {
     var description = settings.description
-    // As gossip has it: beside servers of the original it follows theirs.
+    // As announced in gossip: it follows any Nomad servers in the pool.
     if let server { description.version = server.region.build }
     return AgentSelfAnswer(
       configuration: description.json, member: server.map { Self.answer($0.region.membership.local) },

@@ -4,9 +4,9 @@ import Client
 import Server
 import Wire
 
-/// What the client machine tells.
+/// Events from the client machine.
 extension AgentMachine {
-  /// False: there was nothing.
+  /// False if there were no events.
   mutating func drainClient() -> Bool {
     client?.synchronise(now)
     guard let raised = client?.takeEvents(), !raised.isEmpty else { return false }
@@ -55,7 +55,7 @@ extension AgentMachine {
     client?.handleTask(id, report, at: now.instant, effects: &effects)
   }
 
-  /// The answer to a question among the `.files`.
+  /// The reply to a `.files` request.
   public mutating func answerFiles(_ id: FileQuestionID, _ result: Result<[UInt8], FileFailure>, at now: Moment) {
     self.now = now
     client?.answerFiles(id, result, at: now.instant, effects: &effects)

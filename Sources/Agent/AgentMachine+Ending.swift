@@ -2,19 +2,19 @@ import Base
 import Region
 import Server
 
-/// How an agent becomes ready, and how it ends.
+/// Agent readiness and shutdown.
 extension AgentMachine {
   public enum StopSignal: Hashable, Sendable {
     case interrupt, terminate
   }
 
-  /// Tells the service manager. The first text says that the agent is ready.
+  /// Notifies the service manager. The first message signals readiness.
   mutating func say(_ text: String) {
     isReady = true
     events.append(.status(text))
   }
 
-  /// A signal asks the agent to end. A second one ends it at once.
+  /// Handles a shutdown signal. A second one exits immediately.
   public mutating func stop(_ signal: StopSignal, at now: Moment) {
     self.now = now
     let leaves = signal == .interrupt ? settings.leavesOnInterrupt : settings.leavesOnTerminate
@@ -26,7 +26,7 @@ extension AgentMachine {
       return end(status: !isLeaving && (leaves || settings.isManaged) ? 0 : 1)
     }
     if let obstacle = server?.region.leaveObstacle {
-      // Whoever stops the process wants it stopped. Leaving as well would be for good, a mere stop is not.
+      // Stop anyway, but do not leave: unlike a stop, leaving is permanent.
       effects.log.log(.error, "agent", "stopping without leaving", ["reason": obstacle])
       events.append(.stopping("stopping without leaving"))
       client?.stop(at: now.instant, effects: &effects)
@@ -35,7 +35,7 @@ extension AgentMachine {
     leave(at: now)
   }
 
-  /// Leaves the cluster, then ends with status 0, or 1 when the farewell did not come to an orderly end.
+  /// Leaves the cluster, then exits with status 0, or 1 if the leave did not complete cleanly.
   public mutating func leave(at now: Moment) {
     self.now = now
     guard !isLeaving else { return }
@@ -47,7 +47,7 @@ extension AgentMachine {
     server?.withRegion(at: now, effects: &effects) { $0.leave(effects: &$1) }
   }
 
-  /// The agent cannot go on: one sentence, status 1.
+  /// A fatal error: prints the message and exits with status 1.
   public mutating func fail(_ sentence: String) {
     effects.log.log(.error, "agent", sentence)
     end(status: 1, words: sentence)

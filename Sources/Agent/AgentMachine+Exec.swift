@@ -5,7 +5,7 @@ import HTTP
 import Wire
 
 /// Programs in tasks: `GET /v1/client/allocation/<id>/exec` over a WebSocket. What a person types arrives as JSON and
-/// goes on as MessagePack; what the program writes is JSON already.
+/// continues as MessagePack; what the program writes is JSON already.
 extension AgentMachine {
   mutating func openSocket(_ id: HTTPRequestID, _ request: HTTPRequest) {
     let parts = request.path.split(separator: "/")

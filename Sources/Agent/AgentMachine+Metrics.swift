@@ -5,7 +5,7 @@ import HTTP
 import Server
 import Telemetry
 
-/// Numbers about the agent, and why there is a leader or none.
+/// Agent metrics and the quorum report.
 extension AgentMachine {
   var quorumReport: APIAnswer {
     guard let report = server?.region.quorumReport else {
@@ -78,7 +78,7 @@ extension AgentMachine {
     return metrics.prometheusText()
   }
 
-  /// The health of the gossip layer. Sums are given as they are, from the start of the agent.
+  /// Gossip health. Counters are cumulative since agent startup.
   private static func gossipNumbers(_ gossip: GossipMachine) -> [(name: String, value: Int)] {
     let statistics = gossip.statistics
     func count(_ value: UInt64) -> Int { Int(clamping: value) }

@@ -6,7 +6,7 @@ import RPC
 import Server
 import Telemetry
 
-/// Somebody who reads this agent's log as it is written.
+/// A subscriber to this agent's log.
 struct LogFollower {
   enum Target: Hashable {
     case http(HTTPRequestID)
@@ -19,9 +19,9 @@ struct LogFollower {
   let host: IPAddress?
   let form: APIMonitor
   var formatter: LogFormatter
-  /// Next sign of life.
+  /// Next keepalive.
   var dueAt: Instant
-  /// Lines that could not be given, told with the next that can.
+  /// Dropped lines, reported with the next delivery.
   var lost = 0
 }
 
@@ -29,8 +29,7 @@ extension AgentMachine {
   static let monitorPeriod = Interval.seconds(1)
   static let maximumFollowers = 128
   static let maximumFollowersOfAddress = 4
-  /// Lines given to one follower in a turn; the rest are lost to it. A busy agent that is followed at `trace` has
-  /// better things to do.
+  /// Maximum lines per subscriber per turn; the rest are dropped so that `trace` cannot overload a busy agent.
   static let followedLinesPerTurn = 256
 
   mutating func follow(_ target: LogFollower.Target, _ form: APIMonitor, from host: IPAddress? = nil) {
@@ -62,13 +61,12 @@ extension AgentMachine {
     updateLogLevel()
   }
 
-  /// Machines make the lines that anybody wants; the printer takes its own share of them.
+  /// Machines log at the most verbose level requested; the printer applies its own filter.
   mutating func updateLogLevel() {
     effects.log.minimum = followers.reduce(settings.logLevel) { min($0, $1.form.level) }
   }
 
-  /// Gives the lines of this turn to the followers, and signs of life where nothing was said for a while. True when
-  /// there is something for the network to send.
+  /// Sends this turn's lines to subscribers, and keepalives to idle ones. True if there is anything to send.
   public mutating func feedFollowers(at now: Moment) -> Bool {
     self.now = now
     guard !followers.isEmpty else { return false }
@@ -111,8 +109,7 @@ extension AgentMachine {
       + httpAnswers.values.map(\.request.connection).sorted()
   }
 
-  /// The network still holds so many bytes for the connection. A reader who lets too much wait loses lines.
-  /// Files are not sent on until `handleDrained`.
+  /// Records the connection's unsent bytes. A slow reader loses log lines; file transfers pause until `handleDrained`.
   public mutating func noteBacklog(of id: ConnectionID, _ bytes: Int) {
     backlogs[id] = bytes > 0 ? bytes : nil
     if bytes > Self.maximumMonitorBacklog { pauseFiles(of: id, true) }

@@ -8,9 +8,9 @@ import Security
 import Server
 import Wire
 
-/// What the server machine tells, and the disk's answers to it.
+/// Events from the server machine, and storage completions.
 extension AgentMachine {
-  /// False: there was nothing.
+  /// False if there were no events.
   mutating func drainServer() -> Bool {
     guard let raised = server?.takeEvents(), !raised.isEmpty else { return false }
     for event in raised { carryOut(event) }
@@ -50,7 +50,7 @@ extension AgentMachine {
     case .status(let text): say(text)
     case .left(let clean): end(status: clean ? 0 : 1)
     case .fatal(let text): fail(text)
-    // The server's own business.
+    // Handled inside the server.
     case .serversChanged, .bootstrapReply: break
     }
   }
@@ -61,7 +61,7 @@ extension AgentMachine {
   /// when there is nothing to write.
   public mutating func takeStorage() -> [StorageDirective] { server?.takeStorage() ?? [] }
 
-  /// The directives of one `takeStorage` are carried out, with one result for each.
+  /// The directives of one `takeStorage` are executed, with one result for each.
   public mutating func storageCompleted(_ directives: [StorageDirective], _ results: [StorageResult], at now: Moment) {
     self.now = now
     for (directive, result) in zip(directives, results) {
@@ -85,7 +85,7 @@ extension AgentMachine {
 
   // MARK: Names
 
-  /// The answer to `.resolve`; `failures` are sentences about what was not found.
+  /// The answer to `.resolve`; `failures` describes the failed lookups.
   public mutating func resolved(
     _ question: NameQuestion, _ addresses: [SocketAddress], failures: [String] = [], at now: Moment
   ) {

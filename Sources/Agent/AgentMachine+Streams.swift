@@ -33,13 +33,13 @@ struct HTTPStream {
   /// Arrived and not used.
   var bytes: [UInt8] = []
 
-  /// A snapshot is held whole, so that nothing unchecked is passed on.
+  /// A snapshot is held whole, so that nothing unchecked is forwarded.
   static let maximumBytes = 300 << 20
 }
 
 /// Snapshots and logs over HTTP, by streaming RPCs to whoever answers them.
 extension AgentMachine {
-  /// A reader of the log that lets this much wait loses lines.
+  /// Log lines are dropped once a reader's backlog reaches this size.
   static let maximumMonitorBacklog = 1 << 20
 
   mutating func saveSnapshot(
@@ -192,7 +192,7 @@ extension AgentMachine {
     }
   }
 
-  /// Gives the pieces of a file on. False: it has ended with an error.
+  /// Forwards file chunks. False if the stream failed.
   private mutating func passOn(_ stream: inout HTTPStream, _ file: APIFileStream) -> Bool {
     var offset = 0
     while offset < stream.bytes.count {
@@ -222,7 +222,7 @@ extension AgentMachine {
     return true
   }
 
-  /// Gives the pieces of a log on, as they were made by the agent that is followed.
+  /// Forwards log chunks unchanged from the monitored agent.
   private mutating func passOn(_ stream: inout HTTPStream, _ monitor: APIMonitor) {
     var offset = 0
     while offset < stream.bytes.count {

@@ -38,14 +38,14 @@ public struct AgentMachine {
   var forwards: [ForwardID: LocalCallID] = [:]
   /// Requests of the HTTP API that are answered out of streaming RPCs.
   var httpAnswers: [HTTPStream.Source: HTTPStream] = [:]
-  /// Connections that have left HTTP for a conversation with a program.
+  /// Connections upgraded from HTTP to an exec session.
   var sockets: [ConnectionID: ExecSocket] = [:]
   var followers: [LogFollower] = [] {
     didSet { followersDue = followers.map(\.dueAt).min() }
   }
-  /// When a follower wants a sign of life.
+  /// When the next monitor keepalive is due.
   private var followersDue: Instant?
-  /// Bytes that the network has not got rid of, for the connections of `streamedConnections`.
+  /// Unsent bytes for each of `streamedConnections`.
   var backlogs: [ConnectionID: Int] = [:]
   var nextCall: UInt64 = 1
   var gossipLines: [String] = []
@@ -78,7 +78,7 @@ public struct AgentMachine {
     self.client?.handleTimeout(at: now.instant, effects: &self.effects)
   }
 
-  // MARK: The outside happened
+  // MARK: Inputs
 
   public mutating func handleDatagram(_ bytes: RawSpan, from: SocketAddress, at now: Moment) {
     self.now = now
@@ -151,7 +151,7 @@ public struct AgentMachine {
     }
   }
 
-  /// Looks at the server where it is.
+  /// Reads the server in place, without copying it.
   public mutating func readServer<Result>(_ body: (borrowing ServerMachine) -> Result) -> Result? {
     server?.read(body)
   }
@@ -163,7 +163,7 @@ public struct AgentMachine {
 
   // MARK: The turn
 
-  /// Carries what the machines tell from one to the other until all are quiet.
+  /// Routes events between the machines until none are left.
   public mutating func endTurn(at now: Moment) {
     self.now = now
     while drainServer() || drainClient() || drainHTTP() {}

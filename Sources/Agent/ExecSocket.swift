@@ -80,7 +80,7 @@ struct ExecSocket {
   static func translate(_ text: [UInt8], into out: inout [UInt8]) {
     guard let message = try? JSONValue(parsing: text) else { return }
     let (input, size) = (message["stdin"], message["tty_size"])
-    // Others are signs of life, or tell the token.
+    // Other messages are keepalives or carry the token.
     guard input != nil || size != nil else { return }
     out.packMapHeader(3)
     out.pack("Setup" as StaticString)

@@ -8,8 +8,7 @@ import Server
 import State
 import Wire
 
-/// What takes long and needs nothing but its values: done on another thread, or by the simulator whenever its seed
-/// says.
+/// Slow, self-contained work. Runs on another thread, or at a seeded time in the simulator.
 public enum LongWork: Sendable {
   case encode(StateStore, at: LogIndex)
   case digest(StateStore, at: LogIndex)

@@ -16,8 +16,8 @@ extension AgentShell {
       directoriesCheckedNext = loop.now + Self.directoryCheckInterval
       if let path = gone.server, exitStatus == nil {
         agent.fail(
-          "the data directory is gone: \(path) was removed or replaced while the server runs; what it writes now would "
-            + "be lost, so it takes no part any more. Put the directory back, or let it start as a new server")
+          "the data directory is gone: \(path) was removed or replaced while in use; further writes would "
+            + "be lost, so it is shutting down. Restore the directory, or start it as a new server")
       }
       noteClientDirectory(gone.client)
     }
@@ -29,7 +29,7 @@ extension AgentShell {
     if let gone {
       agent.effects.log.log(
         .error, "client",
-        "the data directory is gone: \(gone) was removed or replaced; the client goes on, and will be another node "
+        "the data directory is gone: \(gone) was removed or replaced; the client keeps running, but will be a new node "
           + "after its next start unless the file is put back")
     } else {
       agent.effects.log.log(.info, "client", "the data directory is back")

@@ -12,7 +12,7 @@ import Server
 extension AgentShell {
   // MARK: The server's files
 
-  /// Gives everything Raft wants written to the disk's thread at once; what comes meanwhile rides the next time.
+  /// Hands all pending Raft writes to the storage thread; later ones go in the next batch.
   func startDiskWork() {
     guard !isDiskBusy, let disk, let storage = serverStorage else { return }
     let directives = agent.takeStorage()
@@ -99,13 +99,13 @@ extension AgentShell {
 
   func store(_ state: ClientPersistedState) {
     do throws(DurableError) { try clientStorage?.save(state) } catch {
-      agent.effects.log.log(.warn, "client", "cannot keep the server list", ["error": "\(error)"])
+      agent.effects.log.log(.warn, "client", "cannot save the server list", ["error": "\(error)"])
     }
   }
 
   func takeNewIdentity() {
     guard let node = SecureRandom.uuid(), let secret = SecureRandom.uuid() else {
-      return agent.effects.log.log(.error, "client", "the system gives no random bytes for a new identity")
+      return agent.effects.log.log(.error, "client", "cannot read random bytes for a new identity")
     }
     agent.adopt(nodeID: node, secretID: secret, at: loop.moment)
   }

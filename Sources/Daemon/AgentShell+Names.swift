@@ -3,7 +3,7 @@ import Base
 import Configuration
 import Reactor
 
-/// Looks up what the agent wants to know addresses of; each time anew, since DNS answers change.
+/// Resolves addresses for the agent. Never cached, since DNS answers change.
 extension AgentShell {
   func resolve(_ question: NameQuestion) {
     var entries: [JoinEntry] = []
@@ -20,7 +20,7 @@ extension AgentShell {
     case .join(_, let texts): read(texts, defaultPort: configuration.bind.serf.port)
     case .setServers(_, let texts): read(texts, defaultPort: AgentConfiguration.defaultRPCPort)
     case .clientServer(let name):
-      // Entries that programs or files stand behind are known by their text.
+      // Program and file entries are identified by their text.
       if let entry = configuration.client?.join.retry.first(where: { $0.text == name }), entry.isDiscovered {
         entries = [entry]
       } else {

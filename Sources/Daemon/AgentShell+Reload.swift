@@ -15,8 +15,8 @@ extension AgentShell {
     for call in callers { agent.reloaded(call, failure: failure, at: loop.moment) }
   }
 
-  /// Opens the log file anew and takes over the log level; other settings take effect with a restart, and are said to.
-  /// A configuration that is refused changes nothing; answers why.
+  /// Reopens the log file and applies the log level; other changes are logged as needing a restart. An invalid
+  /// configuration changes nothing, and the error is returned.
   private func readAgain() -> String? {
     reopenLog()
     reloadDue = nil
@@ -37,7 +37,7 @@ extension AgentShell {
       }
       if fresh != configuration {
         agent.effects.log.log(
-          .warn, "agent", "settings other than log_level have changed; they take effect with a restart")
+          .warn, "agent", "settings other than log_level have changed; they take effect after a restart")
       }
       return nil
     }

@@ -9,7 +9,7 @@ import Workload
 /// The agent starts itself with this command as the parent of each plain process, so that exit codes outlive it.
 public func runTaskSupervisor() -> Int32 { runSupervisor() }
 
-/// Tasks of the client: the machine decides, `TaskRunner` carries out.
+/// Tasks of the client: the machine decides, `TaskRunner` executes.
 extension AgentShell {
   /// Makes the runner. What the machine has restored is looked for in the first turn.
   func runTasks(_ storage: ClientStorage) throws(StartFailure) {
@@ -19,7 +19,7 @@ extension AgentShell {
     let isSet = { (name: String) in
       options.contains { $0.key == name && ["1", "t", "true"].contains($0.value.lowercased()) }
     }
-    // Plain processes can do what the agent may, so the operator decides; in development mode that is the developer.
+    // Plain processes have the agent's privileges, so the operator must opt in, except in development mode.
     settings.runsProcesses = !storage.keepsTasks || isSet("driver.raw_exec.enable")
     settings.docker.allowsVolumes = isSet("docker.volumes.enabled")
     settings.docker.allowsPrivileged = isSet("docker.privileged.enabled")
@@ -42,7 +42,7 @@ extension AgentShell {
 
   func store(_ id: AllocationID, _ record: [UInt8]?) {
     do throws(TaskFailure) { try clientStorage?.store(id, record) } catch {
-      agent.effects.log.log(.warn, "client", "cannot keep an allocation", ["error": error.text])
+      agent.effects.log.log(.warn, "client", "cannot save an allocation", ["error": error.text])
     }
   }
 }

@@ -37,7 +37,7 @@ final class AgentShell: LoopDelegate {
   var exitStatus: Int32?
   /// Printed to standard error when the loop has ended.
   var exitMessage: String?
-  /// When the code that was not used of late is unmapped next.
+  /// When unused code pages are next unmapped.
   var codeReleasedNext: Instant
   /// When the data directories are looked for again; nil while that is being done.
   var directoriesCheckedNext: Instant?
@@ -124,10 +124,10 @@ final class AgentShell: LoopDelegate {
       agent.endTurn(at: loop.moment)
       let events = agent.takeEvents()
       if events.isEmpty { break }
-      // What is answered at once may lead to more.
+      // What is answered immediately may lead to more.
       for event in events { carryOut(event) }
     }
-    // First the network: peers have further to go to their disks than we have to ours.
+    // Network first: a write takes longer to reach a peer's disk than ours.
     network.perform(&agent.effects.outbox)
     startDiskWork()
     feedFollowers()
@@ -135,7 +135,7 @@ final class AgentShell: LoopDelegate {
     deadline = earliest(earliest(deadline, codeReleasedNext), earliest(directoriesCheckedNext, reloadDue))
     loop.setDeadline(deadline)
     printer.print(&agent.effects.log, at: loop.wall, from: agent.settings.logLevel)
-    // What must be sent before the end (answers, the farewell) was handed to the network above.
+    // What must be sent before the end (answers, the leave message) was handed to the network above.
     if exitStatus != nil, !isDiskBusy { loop.stop() }
   }
 

@@ -17,8 +17,8 @@ import Wire
 
 /// Runs an agent from its command line until it ends; returns the exit status.
 ///
-/// Order: configuration, listening sockets, disk, machines. What fails is told in one sentence on standard error with
-/// status 1, and nothing is left half-started.
+/// Order: configuration, listening sockets, disk, machines. A failure is reported on standard error with status 1, and
+/// nothing is left half-started.
 public func runAgent(arguments: [String]) -> Int32 {
   let host = HostFacts(
     hostName: HostSystem.name,
@@ -54,7 +54,7 @@ func printText(_ text: String, to descriptor: Int32) {
       unsafe write(descriptor, $0.baseAddress! + offset, bytes.count - offset)
     }
     if count < 0, errno == EINTR { continue }
-    // Nobody reads: there is no better place to complain to.
+    // There is nowhere else to report the error.
     if count <= 0 { return }
     offset += count
   }
@@ -65,7 +65,7 @@ private struct AgentStart {
   let configuration: AgentConfiguration
   let warnings: [String]
   let reread: () -> CommandLineOutcome
-  /// How long answers that are under way may take when the agent ends.
+  /// How long answers that are in progress may take when the agent exits.
   static let lastAnswersWithin = Interval.milliseconds(500)
 
   init(
@@ -137,7 +137,7 @@ private struct AgentStart {
     return shell.exitStatus ?? 1
   }
 
-  // MARK: Parts
+  // MARK: Helpers
 
   private func listen(_ network: NetworkShell, _ resolved: ResolvedAddresses) throws(StartFailure) {
     do throws(BindError) {
@@ -182,7 +182,7 @@ private struct AgentStart {
     if let warning = keys.warning { effects.log.log(.warn, "nomad.serf", warning) }
     if keys.keyring == nil, !resolved.bindSerf.host.isLoopback {
       effects.log.log(
-        .warn, "nomad.serf", "gossip is not encrypted: anybody who reaches the gossip port can join; set encrypt")
+        .warn, "nomad.serf", "gossip is not encrypted: anyone who can reach the gossip port can join; set encrypt")
     }
     var restored = stored
     let identity = ServerStorage.RecoveryIdentity(configuration.server?.raftProtocol ?? 3, id: id, resolved)

@@ -11,7 +11,7 @@ final class ClientStorage {
   private let lock: DirectoryLock?
   /// In development mode: everything that tasks leave behind goes with the agent.
   private let ephemeral: EphemeralDirectory?
-  /// Where tasks run and their records lie.
+  /// Where tasks run and their records are stored.
   let taskDirectory: String
 
   /// `directory` nil: nothing is kept.
@@ -22,7 +22,7 @@ final class ClientStorage {
     taskDirectory = directory ?? ephemeral?.path ?? ""
   }
 
-  /// The identity of the last life, or a new one from the operating system's randomness: the secret is one.
+  /// The previous run's identity, or a new one from the system's random source, since it includes a secret.
   func load(machineID: String) throws(DurableError) -> ClientPersistedState {
     if let bytes = try file?.readChecked() {
       do throws(WireError) { return try ClientPersistedState(decoding: bytes.bytes) } catch {
@@ -31,14 +31,14 @@ final class ClientStorage {
     }
     guard let node = SecureRandom.uuid(), let secret = SecureRandom.uuid() else {
       throw .failed(
-        operation: "draw an identity for", path: file?.path ?? "the client", reason: "the system gives no random bytes")
+        operation: "generate an identity for", path: file?.path ?? "the client", reason: "cannot read random bytes")
     }
     let state = ClientPersistedState(nodeID: node, secretID: secret, machineID: machineID)
     try file?.replaceChecked(state.encoded())
     return state
   }
 
-  /// For the thread pool. Nil: all is where it was.
+  /// For the thread pool. Nil: nothing is missing.
   func makeCheck() -> (@Sendable () -> String?)? {
     guard let lock, let file else { return nil }
     return { lock.isInPlace ? nil : file.path }

@@ -5,13 +5,13 @@ import Glibc
 import Reactor
 
 extension Command {
-  /// What join entries lead to on this machine, and whether somebody listens there. Nothing is joined.
+  /// Shows what join entries resolve to and which addresses answer, without joining.
   static let discover = Command(
-    "nomadd operator discover", synopsis: "Tell what join entries lead to", usage: "[options] <entry> ...",
+    "nomadd operator discover", synopsis: "Show what join entries resolve to", usage: "[options] <entry> ...",
     help: """
       Looks up entries of retry_join as the agent does, with the resolver, the programs
       and the files of this machine, dials every address found for at most 3 seconds,
-      and tells what came of it. Nothing is joined. Exit status 1 when nobody answers.
+      and reports the results. Nothing is joined. Exits 1 if no address answers.
 
       An entry is an address, a name, "provider=srv domain=...", exec=<program> or
       file=<path>.
@@ -20,7 +20,7 @@ extension Command {
     options: [
       Option(
         "port", .integer(1...65535), "<port>", default: "4648",
-        "For entries without one: 4648, where servers gossip, or 4647 for the entries of a client.")
+        "Port for entries without one: 4648 (server gossip), or 4647 for a client's entries.")
     ])
 }
 
@@ -41,7 +41,7 @@ public func runDiscover(arguments: some Sequence<String>) -> Int32 {
   }
 }
 
-/// Looks entries up, all at once, and dials what they lead to.
+/// Resolves entries concurrently and dials the resulting addresses.
 private final class Discovery: LoopDelegate {
   private struct Found {
     let entry: JoinEntry
@@ -104,7 +104,7 @@ private final class Discovery: LoopDelegate {
       lines.append(entry.entry.text)
       lines += entry.addresses.map { "  \($0)  \(words($0))" }
       lines += entry.failures.map { "  \($0)" }
-      if entry.addresses.isEmpty, entry.failures.isEmpty { lines.append("  it leads to no address") }
+      if entry.addresses.isEmpty, entry.failures.isEmpty { lines.append("  no addresses found") }
     }
     return (lines + ["", "\(answers.count) of \(outcomes.count) addresses answer."]).joined(separator: "\n")
   }
@@ -112,7 +112,7 @@ private final class Discovery: LoopDelegate {
   private func words(_ address: SocketAddress) -> String {
     switch outcomes[address] {
     case .answered(let time): "answers after \((time.milliseconds * 100).rounded() / 100) ms"
-    case .failed(.refused): "refuses the connection: nobody listens there"
+    case .failed(.refused): "refuses the connection: nothing is listening"
     case .failed(.timedOut): "does not answer within \(Self.dialTime.seconds) s"
     case .failed(.unreachable): "cannot be reached: there is no route"
     case .failed(let end): "fails: \(end)"

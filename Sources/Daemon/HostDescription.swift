@@ -2,12 +2,11 @@ import Base
 import Reactor
 import Wire
 
-/// What the node of a client tells of its machine: the resources that schedulers give away and the attributes that jobs
-/// ask for, by the names and in the units of the original (tasks.md section 10).
+/// The host's fingerprint: schedulable resources and node attributes, with Nomad's names and units.
 enum HostDescription {
   static var coreCount: Int { HostSystem.processorCount }
 
-  /// `directory`: where allocations would lie; `advertised`: the address of the HTTP interface.
+  /// `directory`: where allocations are stored; `advertised`: the address of the HTTP interface.
   static func complete(_ node: inout NodeDescription, directory: String, advertising advertised: SocketAddress) {
     let cores = coreCount
     let bytes = HostSystem.memoryBytes
@@ -35,7 +34,7 @@ enum HostDescription {
 
   // MARK: Processors
 
-  /// Of one core: what it is made for, else what it can do, else what it does now. Small boards tell none of it.
+  /// Per core: the base frequency, else the maximum, else the current one. Small boards report none.
   static let megahertz: Int64 = {
     let directory = "/sys/devices/system/cpu/cpu0/cpufreq"
     for name in ["base_frequency", "cpuinfo_max_freq"] {
@@ -65,7 +64,7 @@ enum HostDescription {
 
   // MARK: Disk and network
 
-  /// The file system that a directory lies on, with the device that is mounted there.
+  /// The file system containing a directory, and its device.
   private static func disk(of directory: String) -> HostStatistics.Disk? {
     var best = (device: "", mountPoint: "")
     for mount in HostStatistics.read("/proc/self/mounts").split(separator: "\n") {
@@ -73,7 +72,7 @@ enum HostDescription {
       guard fields.count > 1 else { continue }
       let place = fields[1]
       let isAbove = place == "/" || directory == place || directory.hasPrefix(place + "/")
-      // Of two that lie on one another the later one is seen.
+      // A later mount hides an earlier one.
       if isAbove, place.count >= best.mountPoint.count { best = (String(fields[0]), String(place)) }
     }
     return HostStatistics.disk(device: best.device, mountPoint: directory)

@@ -3,10 +3,10 @@ import Glibc
 import Reactor
 import Wire
 
-/// What this machine is doing, in the fields of Nomad's `HostStats` (http.md 7.8): read from `/proc` when asked, so
-/// that a client nobody asks pays nothing.
+/// What this machine is doing, in the fields of Nomad's `HostStats`: read from `/proc` when asked, so that a client
+/// nobody asks pays nothing.
 struct HostStatistics {
-  /// CPU shares are at least this long apart; a question that comes sooner gets the last ones.
+  /// Minimum interval between CPU samples; earlier requests get the previous sample.
   private static let spacing = Interval.seconds(1)
 
   private struct Ticks {
@@ -37,7 +37,7 @@ struct HostStatistics {
   private var shares: [Share] = []
   private var takenAt: Instant?
 
-  /// Appends the reply of `ClientStats.Stats`. `directory` is where the agent's data lies; nil: nowhere.
+  /// Appends the reply of `ClientStats.Stats`. `directory` is where the agent's data is stored, if anywhere.
   mutating func pack(directory: String?, at now: Moment, into out: inout [UInt8]) {
     if takenAt.map({ now.instant - $0 >= Self.spacing }) ?? true {
       takenAt = now.instant
@@ -173,7 +173,7 @@ struct HostStatistics {
     out.pack(disk.usedPercent)
   }
 
-  /// A file of the kernel, whole; empty when there is none.
+  /// The contents of a kernel file; empty if it is missing.
   static func read(_ path: String) -> String {
     guard let file = unsafe fopen(path, "re") else { return "" }
     defer { unsafe fclose(file) }

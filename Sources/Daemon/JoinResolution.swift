@@ -106,7 +106,7 @@ final class JoinResolution {
       }
     }
     var open = names.count
-    let isEmpty = "\(source): no address in it"
+    let isEmpty = "\(source): no addresses found"
     guard open > 0 else { return settle(position, found, failure: found.isEmpty ? isEmpty : nil) }
     for name in names {
       loop.resolve(name.host) { [self] result in

@@ -8,13 +8,13 @@ import Server
 import Wire
 
 extension Command {
-  /// The guided way to a `peers.json`, for a server that lost its quorum for ever. Works on the data directory of a
-  /// stopped server, explains, and changes nothing without consent.
+  /// Guided creation of `peers.json` after permanent quorum loss. Works on a stopped server's data directory, and asks
+  /// before changing anything.
   static let recover = Command(
-    "nomadd operator raft recover", synopsis: "Recover a server that lost its quorum for ever",
+    "nomadd operator raft recover", synopsis: "Recover a server after permanent quorum loss",
     usage: "-data-dir=<dir> [options]",
     help: """
-      Gives a server whose cluster lost its quorum for ever a new Raft configuration:
+      Gives a server whose cluster permanently lost quorum a new Raft configuration:
       by default itself alone. The server must be stopped. Says what will happen and
       what may be lost, asks, and writes raft/peers.json, which the server carries out
       at its next start.
@@ -27,14 +27,14 @@ extension Command {
       Option("data-dir", .string, "<dir>", "The data_dir of the stopped server.", isRequired: true),
       Option(
         "keep", .strings, "<id or address>",
-        "Another server of the old configuration that lives on; repeatable. It must be stopped as well, and needs the "
+        "Another surviving server of the old configuration; repeatable. It must be stopped as well, and needs the "
           + "same peers.json."),
       Option(
         "self", .string, "<id or address>",
-        "Which server of the old configuration this one is. Needed only under Raft protocol 2, where ids are addresses."
+        "Which server of the old configuration this one is. Needed only under Raft protocol 2, where IDs are addresses."
       ),
-      Option("dry-run", help: "Explain, and write nothing."),
-      Option("yes", help: "Do not ask."),
+      Option("dry-run", help: "Show the plan without writing anything."),
+      Option("yes", help: "Skip the confirmation prompt."),
     ])
 }
 
@@ -49,7 +49,7 @@ public func runRecover(arguments: some Sequence<String>) -> Int32 {
   }
 }
 
-/// What is on the disk, and what shall be.
+/// The current and the proposed configuration.
 struct RecoverPlan {
   let directory: String
   let own: RaftServer
@@ -82,7 +82,7 @@ struct RecoverPlan {
     snapshot = restored.snapshot
     hardState = restored.hardState
     guard summary.lastIndex > 0, !summary.configuration.isEmpty else {
-      throw StartFailure(sentence: "\(directory)/raft holds no configuration: this server never was in a cluster")
+      throw StartFailure(sentence: "\(directory)/raft holds no configuration: this server was never in a cluster")
     }
     let own = try Self.ownServer(in: summary.configuration, flags.string("self"), directory)
     self.own = own
@@ -90,7 +90,7 @@ struct RecoverPlan {
     for name in flags.strings("keep") {
       guard let server = summary.configuration.servers.first(where: { $0.id == name || $0.address == name }) else {
         throw StartFailure(
-          sentence: "-keep=\(name): no server of the configuration has this id or address; it has "
+          sentence: "-keep=\(name): no server of the configuration has this ID or address; it has "
             + summary.configuration.summary)
       }
       if server.id != own.id, !servers.contains(server) { servers.append(server) }
@@ -105,7 +105,7 @@ struct RecoverPlan {
   private static func serverDirectory(_ path: String) throws(StartFailure) -> String {
     let path = path.count > 1 && path.hasSuffix("/") ? String(path.dropLast()) : path
     for candidate in [path + "/server", path] where SmallFile.directoryExists(candidate + "/raft") { return candidate }
-    throw StartFailure(sentence: "\(path) holds no data of a server (\(path)/server/raft); check -data-dir")
+    throw StartFailure(sentence: "\(path) holds no server data (\(path)/server/raft); check -data-dir")
   }
 
   private static func ownServer(
@@ -122,11 +122,11 @@ struct RecoverPlan {
     }
     if let server = configuration.servers.first(where: { $0.id == name || $0.address == name }) { return server }
     throw StartFailure(
-      sentence: "which server of the configuration is this one? Its id is not among \(configuration.summary); "
-        + "say it with -self=<id or address>")
+      sentence: "which server of the configuration is this one? Its ID is not among \(configuration.summary); "
+        + "specify it with -self=<id or address>")
   }
 
-  // MARK: Words
+  // MARK: Output
 
   var explanation: String {
     let removed = summary.configuration.servers.filter { server in !after.servers.contains { $0.id == server.id } }
@@ -169,7 +169,7 @@ struct RecoverPlan {
     }
   }
 
-  // MARK: Doing
+  // MARK: Writing
 
   func carryOut(_ flags: Flags) throws(StartFailure) -> Int32 {
     if flags.bool("dry-run") {
@@ -178,7 +178,7 @@ struct RecoverPlan {
     }
     if !flags.bool("yes") {
       guard isatty(STDIN_FILENO) == 1 else {
-        throw StartFailure(sentence: "nothing was written: there is nobody to ask. Add -yes, or -dry-run to only look")
+        throw StartFailure(sentence: "nothing was written: cannot prompt. Add -yes, or -dry-run to preview")
       }
       printText("\nWrite peers.json? Only \"yes\" is accepted:", to: STDOUT_FILENO)
       guard readLine() == "yes" else {
@@ -191,7 +191,7 @@ struct RecoverPlan {
       throw StartFailure(sentence: "\(error)")
     }
     printText(
-      "\nWritten: \(file.path)\nStart the server now. To take it back before, remove the file.", to: STDOUT_FILENO)
+      "\nWritten: \(file.path)\nStart the server now. To cancel instead, remove the file.", to: STDOUT_FILENO)
     return 0
   }
 }

@@ -6,10 +6,10 @@ import Server
 import State
 import Wire
 
-/// Recovery of a server that lost its quorum: `raft/peers.json`, in Nomad's form (raft.md section 10).
+/// Recovery of a server that lost its quorum: `raft/peers.json`, in Nomad's form.
 ///
 /// Deviations: Nomad honours the file only when `peers.info` exists and deletes it otherwise; here it always counts,
-/// and `peers.info` is no help text but a ready `peers.json` of the last committed configuration.
+/// and `peers.info` is not a help text but a ready `peers.json` of the last committed configuration.
 extension ServerStorage {
   /// Read at the start and then removed.
   static func recoveryFile(in directory: String) -> SmallFile { SmallFile(directory + "/raft/peers.json") }
@@ -35,11 +35,10 @@ extension ServerStorage {
     }
   }
 
-  /// Carries out `raft/peers.json` if there is one. Nothing is changed before everything is checked, and each step may
-  /// be interrupted: the file goes last, and with it there the next start does the same again.
+  /// Executes `raft/peers.json` if there is one. Nothing is changed before everything is checked, and each step may be
+  /// interrupted: the file goes last, and with it there the next start does the same again.
   ///
-  /// The whole log is applied, also what was never known to be committed: of what a majority had, nothing may be lost
-  /// that this server has.
+  /// The entire log is applied, even entries not known to be committed, since a majority may have had them.
   func recover(
     _ restored: inout ServerRestoredState, as identity: RecoveryIdentity
   ) throws(StartFailure) -> Recovery? {
@@ -78,16 +77,16 @@ extension ServerStorage {
     }
     let configuration = RaftConfiguration(peers)
     if let defect = configuration.defect {
-      throw StartFailure(sentence: "\(path): no possible configuration (\(defect)); correct the file or remove it")
+      throw StartFailure(sentence: "\(path): invalid configuration (\(defect)); correct the file or remove it")
     }
     guard let own = configuration.servers.first(where: identity.isSelf) else {
       throw StartFailure(
-        sentence: "\(path): this server is not in the list; it has the id \(identity.raftID) and the address "
+        sentence: "\(path): this server is not in the list; it has the ID \(identity.raftID) and the address "
           + "\(identity.address). Nothing was changed, correct the file or remove it")
     }
     guard own.address == identity.address else {
       throw StartFailure(
-        sentence: "\(path): this server stands in the list with the address \(own.address), but it has "
+        sentence: "\(path): this server is listed with the address \(own.address), but it has "
           + "\(identity.address). Nothing was changed, correct the file or the configured addresses")
     }
     return configuration
@@ -114,7 +113,7 @@ extension ServerStorage {
     guard state.canSnapshot else {
       throw StartFailure(
         sentence: "\(directory)/raft: the log holds work that this version does not model, and a recovery would lose "
-          + "it; recover on a server of the original, which shares the region")
+          + "it; recover on a Nomad server in this region")
     }
     let bytes = state.encodedSnapshot()
     do throws(SnapshotError) {
@@ -126,7 +125,7 @@ extension ServerStorage {
 }
 
 extension StartFailure {
-  /// Tells the operator what the disk complains about.
+  /// Reports storage errors to the operator.
   static func reporting<Value>(_ body: () throws(DurableError) -> Value) throws(StartFailure) -> Value {
     do throws(DurableError) { return try body() } catch { throw StartFailure(sentence: "\(error)") }
   }
@@ -143,7 +142,7 @@ struct RaftSummary {
   init(_ state: RaftRestoredState, _ reader: any LogReader, _ place: String) throws(StartFailure) {
     do throws(RaftError) {
       var effects = Effects(seed: 1)
-      // Only to be asked: no directive of this node is carried out.
+      // Read-only: this node's directives are never executed.
       let node = try RaftNode(
         configuration: RaftNodeConfiguration(id: "", address: ""), restoring: state, reader: reader, at: .start,
         effects: &effects)
@@ -168,8 +167,8 @@ extension RaftConfiguration {
       servers.map { RecoveryPeer(id: $0.id, address: $0.address, isVoter: $0.isVoter) }, legacy: legacy)
   }
 
-  /// `id (address), id (address, no voter)` for one line of the log.
+  /// `id (address), id (address, non-voter)` for one line of the log.
   var summary: String {
-    servers.map { "\($0.id) (\($0.address)\($0.isVoter ? "" : ", no voter"))" }.joined(separator: ", ")
+    servers.map { "\($0.id) (\($0.address)\($0.isVoter ? "" : ", non-voter"))" }.joined(separator: ", ")
   }
 }

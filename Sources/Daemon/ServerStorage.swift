@@ -46,7 +46,7 @@ final class ServerStorage {
     currentPeersFile = Self.currentPeersFile(in: self.directory)
   }
 
-  /// For the thread pool: a disk that hangs must not stop the loop. Nil: all is where it was.
+  /// For the thread pool: a disk that hangs must not stop the loop. Nil: nothing is missing.
   func makeCheck() -> @Sendable () -> String? {
     let lock = lock
     let directory = directory
@@ -56,7 +56,7 @@ final class ServerStorage {
     }
   }
 
-  /// The server's id: made at the first start, kept for ever. Text that is no UUID stops the start.
+  /// The server's ID: made at the first start, kept forever. Text that is not a UUID stops the start.
   func identity() throws(DurableError) -> String {
     let file = SmallFile(directory + "/node-id")
     if let bytes = try file.read() {
@@ -65,11 +65,11 @@ final class ServerStorage {
         _ = try NodeID(text)
         return text
       } catch {
-        throw .damaged(path: file.path, what: "it holds \"\(text)\", which is no UUID")
+        throw .damaged(path: file.path, what: "it holds \"\(text)\", which is not a UUID")
       }
     }
     guard let id = SecureRandom.uuid() else {
-      throw .failed(operation: "draw an id for", path: file.path, reason: "the system gives no random bytes")
+      throw .failed(operation: "generate an ID for", path: file.path, reason: "cannot read random bytes")
     }
     try file.replace(Array(id.utf8))
     return id
@@ -80,17 +80,17 @@ final class ServerStorage {
   func keyring(configured: [UInt8]?) throws(DurableError) -> (keyring: GossipKeyring?, warning: String?) {
     if let bytes = try keyringFile.read() {
       guard let keys = KeyringFile.decode(bytes), let keyring = GossipKeyring(keys: keys) else {
-        throw .damaged(path: keyringFile.path, what: "it is no list of gossip keys in base64")
+        throw .damaged(path: keyringFile.path, what: "it is not a list of gossip keys in base64")
       }
       let differs = configured.map { $0 != keys.first } ?? false
-      return (keyring, differs ? "encrypt is ignored: \(keyringFile.path) has another primary key" : nil)
+      return (keyring, differs ? "encrypt is ignored: \(keyringFile.path) has a different primary key" : nil)
     }
     guard let configured else { return (nil, nil) }
     try keyringFile.replace(KeyringFile.encode([configured]))
     return (GossipKeyring(keys: [configured]), nil)
   }
 
-  /// What the disk holds, and a sentence for each snapshot file that had to be skipped.
+  /// What the disk holds, and a warning for each snapshot file that had to be skipped.
   func load() throws(DurableError) -> (state: ServerRestoredState, warnings: [String]) {
     var restored = ServerRestoredState()
     var state = StateStore()
@@ -122,7 +122,7 @@ final class ServerStorage {
   }
 
   /// Raft's part of the directory, and newer snapshots that cannot be used. An older one stands in for them when the
-  /// log goes on from there and reaches as far: what this server has confirmed to a leader must still be there.
+  /// log continues from there and reaches as far: what this server has confirmed to a leader must still be there.
   static func readRaft(
     _ log: LogStore, _ snapshots: SnapshotStore, _ directory: String,
     defect: (StoredSnapshot) -> String? = { _ in nil }
@@ -148,11 +148,11 @@ final class ServerStorage {
     return (raft, newest.skipped)
   }
 
-  /// Blocks until everything is durable, and tells of each directive what came of it; for the thread pool. Snapshots
-  /// and log steps keep their order.
+  /// Blocks until everything is durable, and returns a result per directive; for the thread pool. Snapshots and log
+  /// steps keep their order.
   ///
-  /// A snapshot that cannot be written costs nothing but itself, unless it was to replace the log. After a log step
-  /// that failed nothing else is tried.
+  /// A failed snapshot write is harmless unless it was to replace the log. Nothing is attempted after a failed log
+  /// write.
   static func perform(
     _ directives: [StorageDirective], log: LogStore, snapshots: SnapshotStore
   ) -> [StorageResult] {

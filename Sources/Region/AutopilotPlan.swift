@@ -30,7 +30,7 @@ struct AutopilotPlan {
   /// In the order of the Raft configuration.
   var health: [ServerHealth]
   var settings: AutopilotConfiguration
-  /// Servers that the operator wants at least.
+  /// The configured minimum number of servers.
   var expected: Int
   var now: Instant
 
@@ -107,7 +107,7 @@ extension RegionMachine {
     return (health.allSatisfy(\.isHealthy), max(0, tolerance))
   }
 
-  /// By its id, whichever server had its address before.
+  /// By its ID, whichever server had its address before.
   private func entry(of server: RaftServer, in members: [ServerEntry]) -> ServerEntry? {
     let own = members.filter { $0.raftID == server.id }
     return own.first { $0.status == .alive } ?? own.first ?? members.first { "\($0.address)" == server.address }

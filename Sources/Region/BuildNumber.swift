@@ -1,4 +1,4 @@
-/// The numbers of a version, as servers of the original compare them: what stands behind them does not count.
+/// A version as Nomad servers compare it: any suffix is ignored.
 public struct BuildNumber: Hashable, Comparable, Sendable, CustomStringConvertible {
   private var parts: [UInt16]
 
@@ -25,9 +25,8 @@ public struct BuildNumber: Hashable, Comparable, Sendable, CustomStringConvertib
 }
 
 extension ServerDirectory {
-  /// The build that a server of ours announces. Servers of the original switch features off while any server is older
-  /// than they need, so ours are never the oldest: as old as the oldest of theirs in the region, or else in the pool.
-  /// Those that failed count too, as some of the original's questions count them.
+  /// The build this server announces. Nomad disables features while any server is too old, so we match the oldest Nomad
+  /// server in the region, or else in the pool. Failed servers count too, as in some of Nomad's checks.
   func build(atLeast own: String) -> String {
     let theirs = all.filter { $0.isNomad && $0.status != .left }
     let near = theirs.filter { $0.region == ownRegion }

@@ -2,7 +2,7 @@ import Base
 import Raft
 import Wire
 
-/// Who a server says it is. Both are empty for Nomad's own servers, which do not tell.
+/// A server's self-reported identity. Both fields are empty for Nomad servers, which do not report it.
 struct ServerIdentity: Hashable {
   var id = ""
   var address = ""
@@ -51,7 +51,7 @@ public struct IdentityClaim: Hashable, Sendable {
   }
 }
 
-/// The questions about one change of the Raft configuration.
+/// The queries about one change of the Raft configuration.
 struct ConfigurationInquiry {
   static let timeout = Interval.seconds(2)
   /// A change that was refuted is not considered again for this long.

@@ -3,27 +3,27 @@ import Wire
 
 /// How the Raft configuration follows gossip, one change at a time.
 ///
-/// A server is its id; addresses are only where it is. Nothing is taken from a server that another member shows alive,
+/// A server is its ID; addresses are only where it is. Nothing is taken from a server that another member shows alive,
 /// and of two that claim one address neither is touched until one of them is gone. So the steps come to an end: what
 /// one step does, no later one undoes.
 struct ConfigurationPlan {
   struct Step: Hashable {
     var change: RaftConfigurationChange
     var reason: String
-    /// To be confirmed by the servers themselves before.
+    /// Must first be confirmed by the servers involved.
     var claims: [IdentityClaim] = []
   }
 
   var configuration: RaftConfiguration
-  /// Raft id of the leader, which never removes itself.
+  /// Raft ID of the leader, which never removes itself.
   var own: String
-  /// Id of the cluster, once there is one.
+  /// ID of the cluster, once there is one.
   var cluster: String?
   /// The servers of the region, in any state, sorted by name.
   var members: [ServerEntry]
   /// Servers that left or were forgotten, and that `members` may lack.
   var departed: [ServerEntry] = []
-  /// Steps that were found to rest on something untrue.
+  /// Steps whose claims were refuted.
   var refused: Set<Step> = []
   /// A planted flaw: addresses count as identities, so one step undoes another.
   var trustsAddresses = false
@@ -40,7 +40,7 @@ struct ConfigurationPlan {
   }
 
   /// May this server be taken into the configuration, or changed there? Not when it belongs to another cluster, nor
-  /// when two claim its id.
+  /// when two claim its ID.
   func mayAdmit(_ member: ServerEntry) -> Bool {
     guard member.status == .alive else { return false }
     if let cluster, !member.cluster.isEmpty, member.cluster != cluster { return false }
@@ -71,7 +71,7 @@ struct ConfigurationPlan {
     }
     let isRival = { (other: ServerEntry) in other.bootstrapsAlone && other.gossipName != member.gossipName }
     if member.bootstrapsAlone, members.contains(where: isRival) { return nil }
-    // The autopilot gives it a vote when it has been well for a while.
+    // The autopilot gives it a vote when it has been healthy for a while.
     return Step(
       change: .addNonvoter(RaftServer(id: id, address: address, suffrage: .nonvoter)),
       reason: "adding server \(member.gossipName) as non-voter")
@@ -91,7 +91,7 @@ struct ConfigurationPlan {
     guard holder.id != own else { return false }
     guard !trustsAddresses, let owner = owner(of: holder.id) else { return true }
     // Alive at the same address: one of them will be found dead. Alive elsewhere: it moves first, and the address is
-    // free; but servers that exchanged their addresses would wait for each other for ever.
+    // free; but servers that exchanged their addresses would wait for each other forever.
     return owner.address != member.address && isInCircle(member)
   }
 
@@ -107,12 +107,12 @@ struct ConfigurationPlan {
     return false
   }
 
-  /// Who is this server now, as far as gossip shows it alive.
+  /// The live gossip member for this server.
   private func owner(of id: String) -> ServerEntry? {
     members.first { $0.raftID == id && ($0.status == .alive || $0.status == .leaving) }
   }
 
-  /// Takes out a server that left. Its address says nothing about it any more, unless the address is the id.
+  /// Takes out a server that left. Its address says nothing about it anymore, unless the address is the ID.
   private func removal(of member: ServerEntry) -> Step? {
     // A server that was taken in under Raft protocol 2 and speaks 3 now.
     let address = "\(member.address)"

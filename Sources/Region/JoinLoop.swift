@@ -1,14 +1,13 @@
 import Base
 
-/// Finds the other servers and never gives up: joins the configured addresses until the cluster is whole, then looks
-/// after those that are missing for as long as the server lives.
+/// Finds the other servers and never gives up: joins the configured addresses until the cluster is healthy, then keeps
+/// retrying any missing servers.
 ///
-/// Joining the own address is no success. Attempts begin at 100 ms and stay under half a second for the first minute,
-/// so that it hardly matters which server starts first; then they back off to `retryInterval`.
+/// Joining our own address is not a success. Attempts begin at 100 ms and stay under half a second for the first
+/// minute, so that it hardly matters which server starts first; then they back off to `retryInterval`.
 ///
-/// Calling order: the owner calls `poll` when `deadline` is reached and after each answer, and carries out the
-/// directive it returns: `.resolve` is answered by `resolved`, `.join` by `joined` for every address and then
-/// `roundFinished`.
+/// Calling order: the owner calls `poll` when `deadline` is reached and after each answer, and executes the directive
+/// it returns: `.resolve` is answered by `resolved`, `.join` by `joined` for every address and then `roundFinished`.
 public struct JoinLoop: Sendable {
   public struct Configuration: Hashable, Sendable {
     /// Whether there is anything to resolve: `retry_join` or `start_join` entries, kept by the shell.
@@ -16,9 +15,9 @@ public struct JoinLoop: Sendable {
     /// `start_join`: the first round decides, and failing it ends the agent.
     public var firstRoundIsFatal = false
     public var retryInterval = Interval.seconds(30)
-    /// 0: for ever. K: the agent ends after K intervals without a success.
+    /// 0: forever. K: the agent exits after K intervals without a success.
     public var retryMax = 0
-    /// Members of the last life, from the gossip snapshot.
+    /// Members of the previous run, from the gossip snapshot.
     public var remembered: [SocketAddress] = []
 
     public init() {}
@@ -27,7 +26,7 @@ public struct JoinLoop: Sendable {
   public enum Directive: Hashable, Sendable {
     case resolve
     case join([SocketAddress])
-    /// No success within the configured limit; the agent ends with this sentence.
+    /// No success within the configured limit; the agent exits with this message.
     case giveUp(String)
   }
 
@@ -39,7 +38,7 @@ public struct JoinLoop: Sendable {
     case stopped
   }
 
-  /// Fast attempts last this long after the start or after the cluster stopped being whole.
+  /// Fast attempts last this long after the start or after the cluster stopped being healthy.
   static let eagerPeriod = Interval.minutes(1)
   static let firstDelay = Interval.milliseconds(100)
   static let eagerDelayMax = Interval.milliseconds(400)
@@ -53,9 +52,9 @@ public struct JoinLoop: Sendable {
   /// What the configured entries stand for now; `remembered` is not in it.
   private var entries: [SocketAddress] = []
   private var areAllResolved = false
-  /// An exchange that we began with one of the entries came to its end.
+  /// An exchange we initiated with a join entry has completed.
   private var hasMetEntry = false
-  /// Somebody appeared while a round was under way: the next one begins at once.
+  /// A member appeared while a round was in progress: the next one begins at once.
   private var isCalled = false
   private var eagerSince: Instant
   private var startedAt: Instant
@@ -80,8 +79,8 @@ public struct JoinLoop: Sendable {
     return nil
   }
 
-  /// Whether we have read what somebody knows whom we are told to join, or are that one ourselves. Being joined is not
-  /// enough: whoever joins us may never get our answer, and knows only itself (decision 0001, theorem 2).
+  /// Whether we have read a join target's state, or are that target. Being joined is not enough: the joiner may never
+  /// get our reply, and knows only itself (decision 0001, theorem 2).
   public var hasLookedAround: Bool {
     if !configuration.hasEntries || hasMetEntry { return true }
     return areAllResolved && !entries.isEmpty && entries.allSatisfy(own.contains)
@@ -132,16 +131,16 @@ public struct JoinLoop: Sendable {
     }
   }
 
-  /// There we found ourselves: a name or a translated address of our own.
+  /// The address is our own, by name or through NAT.
   public mutating func foundOurselves(at address: SocketAddress) {
     own.insert(address)
     addresses.removeAll { $0 == address }
   }
 
-  /// An operator has told us whom to join, and it worked: as good as an entry.
+  /// A successful manual join counts as a join entry.
   public mutating func joinedByHand() { hasMetEntry = true }
 
-  /// Somebody new is there. As long as we have read nobody's view, that one may be an entry that refused us before.
+  /// A new member appeared. Until we have read a peer's view, it may be a join target that refused us earlier.
   public mutating func noteNewcomer(at now: Instant) {
     guard !hasLookedAround else { return }
     if case .waiting = state { state = .waiting(until: now) } else { isCalled = true }

@@ -6,7 +6,7 @@ import Wire
 struct LeaderDuties: Sendable {
   /// A safety net: whatever changes the members asks for it at once.
   static let reconcileInterval = Interval.seconds(60)
-  /// A configuration change is under way; try again.
+  /// A configuration change is in progress; try again.
   static let retryInterval = Interval.milliseconds(50)
   static let healthInterval = Interval.seconds(2)
   static let stepAsideMin = Interval.milliseconds(500)
@@ -21,7 +21,7 @@ struct LeaderDuties: Sendable {
   private var stepAsideWait = Self.stepAsideMin
   /// No better server can take leadership, and that was logged.
   var isStopgap = false
-  /// When each server, by Raft id, became healthy.
+  /// When each server, by Raft ID, became healthy.
   var healthySince: [String: Instant] = [:]
   /// Length of the log at the last health check: what came since may still be on its way.
   var healthIndex = LogIndex.none
@@ -117,7 +117,7 @@ extension RegionMachine {
 
   private func storageFailure(_ text: String) -> String {
     guard raft.isContradicted else { return "cannot write the Raft store: \(text)" }
-    return "\(text): this server and its leader disagree about the past. Compare the servers first: 'nomad operator "
+    return "\(text): this server and its leader have conflicting logs. Compare the servers first: 'nomad operator "
       + "raft list-peers' and 'nomad node status' on each, and save a snapshot of those that are right. Only when the "
       + "others agree without this one, set its data directory aside and let it join again"
   }

@@ -5,7 +5,7 @@ enum Leaving: Hashable, Sendable {
   case no
   /// Leadership is being handed over; the next attempt is at `tryAt`. Next: `gossip`.
   case transferring(until: Instant, tryAt: Instant)
-  /// The farewell spreads. Next: `removal`.
+  /// The leave message spreads. Next: `removal`.
   case gossip(until: Instant)
   /// Asks the leader whether this server is out of its configuration. Next: `done`.
   case removal(until: Instant, askAt: Instant, isAsking: Bool)

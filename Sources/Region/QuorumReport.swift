@@ -2,7 +2,7 @@ import Base
 import Raft
 import Wire
 
-/// The answer to "why is there no leader?", and to "is everything well?" when there is one. Made without a quorum.
+/// Explains why there is no leader, or reports health if there is one. Needs no quorum.
 public struct QuorumReport: Hashable, Sendable {
   public struct Server: Hashable, Sendable {
     public var name: String
@@ -20,7 +20,7 @@ public struct QuorumReport: Hashable, Sendable {
   public var leader: String
   public var term: UInt64
   public var expected: Int
-  /// Alive servers of the region, the own one included.
+  /// Alive servers of the region, our own one included.
   public var present: Int
   public var voters: Int
   public var needed: Int
@@ -66,11 +66,11 @@ extension RegionMachine {
     return report
   }
 
-  /// An answer over Raft counts for so long.
+  /// How long a Raft reply counts as recent.
   static let contactMemory = Interval.seconds(10)
 
-  /// What Raft heard counts before what gossip says: a refused connection is known at once, and gossip needs up to
-  /// 45 s to call a silent server failed.
+  /// Raft takes precedence over gossip: a refused connection is known at once, and gossip needs up to 45 s to call a
+  /// silent server failed.
   private func isReachable(_ server: RaftServer) -> Bool {
     if server.id == configuration.raftID { return true }
     let contact = raft.contacts[server.id] ?? RaftContact()
@@ -94,7 +94,7 @@ extension RegionMachine {
     case .tooFew: "Start the other servers, and let one of them join one of these: retry_join or nomad server join."
     case .conflicting: "Give all servers of the region the same bootstrap_expect and restart those that differ."
     case .tooManyOutside: "Start the servers that are out of reach, or remove them from retry_join or with force-leave."
-    case .notJoined: "Correct retry_join, or name one of the other servers to nomad server join."
+    case .notJoined: "Correct retry_join, or pass another server's address to nomad server join."
     case .waitsForLeader: "Set bootstrap_expect, or join a cluster that has a leader."
     case .leftToPeer, .ready, .finished: ""
     }

@@ -22,7 +22,7 @@ struct RedundancyZones: Hashable, Sendable {
     case demote(id: String)
   }
 
-  /// Voters there are in the end: one for each zone, and all without one.
+  /// The target number of voters: one per zone, plus every server without a zone.
   var size: Int { zones.count + servers.filter { $0.zone.isEmpty && $0.isVoter }.count }
 
   /// In the order of the configuration.
@@ -31,7 +31,7 @@ struct RedundancyZones: Hashable, Sendable {
   private var zones: [String] { Set(servers.map(\.zone)).subtracting([""]).sorted() }
 
   /// What to change next, if anything. A lost voter is replaced before it is removed; nobody loses a vote while any
-  /// voter is unwell.
+  /// voter is unhealthy.
   var step: Step? {
     for zone in zones {
       let members = servers.filter { $0.zone == zone }
@@ -49,7 +49,7 @@ struct RedundancyZones: Hashable, Sendable {
     return nil
   }
 
-  /// The leader stays, then who has been well for longest.
+  /// Prefer the leader, then the server that has been healthy longest.
   private static func staysBefore(_ a: Server, _ b: Server) -> Bool {
     if a.isLeader != b.isLeader { return a.isLeader }
     switch (a.stableSince, b.stableSince) {

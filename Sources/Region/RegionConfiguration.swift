@@ -64,7 +64,7 @@ public struct RegionConfiguration: Sendable {
 
   public var gossipName: String { serverName + "." + name }
   public var raftAddress: SocketAddress { SocketAddress(gossipAdvertise.host, port: rpcAdvertise.port) }
-  /// The server's id under Raft protocol 3, its address under protocol 2.
+  /// The server's ID under Raft protocol 3, its address under protocol 2.
   public var raftID: String { raftProtocol >= 3 ? id : "\(raftAddress)" }
 
   /// False: the gossip tags do not fit into the 512 bytes that other members accept.

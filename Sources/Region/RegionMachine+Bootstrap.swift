@@ -75,7 +75,7 @@ extension RegionMachine {
     do throws(RaftError) {
       try raft.bootstrap(
         servers.map { RaftServer(id: $0.id, address: $0.address) }, at: now.instant, effects: &effects)
-      // Every member may stand. They take turns by id, and only one that has the configuration can win.
+      // Every member may campaign. They take turns by ID, and only one that has the configuration can win.
       raft.campaign(at: now.instant, effects: &effects)
     } catch {
       effects.log.log(.error, "nomad", "failed to bootstrap cluster", ["error": error.text])
@@ -112,8 +112,8 @@ extension RegionMachine {
   /// The record of the last `.persistBootstrap` is durable.
   public mutating func bootstrapPersisted() { bootstrap.persisted(at: now.instant) }
 
-  /// The Raft peers for `Status.Peers`. Before there are any: what this server has promised, so that one of Nomad's own
-  /// servers does not bootstrap beside us.
+  /// The Raft peers for `Status.Peers`. Before there are any: what this server has promised, so that a Nomad server
+  /// does not bootstrap beside us.
   public var statusPeers: [String] {
     let servers = raft.configuration.servers
     return servers.isEmpty ? bootstrap.promisedServers.map(\.address) : servers.map(\.address)

@@ -113,7 +113,7 @@ extension RegionMachine {
     membership.detach(region, undo: undo, at: now.instant, effects: &effects)
   }
 
-  /// Declares another member gone. Accepts its short name, id and addresses beside the gossip name.
+  /// Declares another member gone. Accepts its short name, ID and addresses beside the gossip name.
   public mutating func forceLeave(_ name: String, prune: Bool, effects: inout Effects) -> ForceLeaveOutcome {
     let entry =
       directory[name] ?? directory[name + "." + configuration.name] ?? directory.server(id: name)

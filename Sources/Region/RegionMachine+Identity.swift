@@ -3,7 +3,7 @@ import Membership
 import Raft
 import Wire
 
-/// Identity: a server is its id, wherever it runs; a cluster is its id, whoever is in it.
+/// Identity: a server is its ID, wherever it runs; a cluster is its ID, whoever is in it.
 extension RegionMachine {
   /// Conflicts of identity logged in the life of a process.
   static let maximumIdentityConflicts = 64
@@ -11,8 +11,8 @@ extension RegionMachine {
   /// The build that this server announces: see `ServerDirectory.build`.
   public var build: String { announcement.build }
 
-  /// Tells gossip what has changed: which cluster this server belongs to (Nomad's own servers ignore it), and the build
-  /// that it goes by.
+  /// Tells gossip what has changed: which cluster this server belongs to (Nomad servers ignore it), and the build that
+  /// it goes by.
   mutating func announce(_ effects: inout Effects) {
     let build = configuration.rehearsal.isNomad ? self.build : directory.build(atLeast: configuration.build)
     let wanted = Announcement(cluster: facts.cluster ?? announcement.cluster, build: build)
@@ -38,11 +38,11 @@ extension RegionMachine {
     for entry in alive {
       guard let other = byID.updateValue(entry, forKey: entry.id), entry.id != "unknown" else { continue }
       complain(
-        "two servers have the node id \(entry.id): \(other.gossipName) (\(other.gossipAddress)) and "
+        "two servers have the node ID \(entry.id): \(other.gossipName) (\(other.gossipAddress)) and "
           + "\(entry.gossipName) (\(entry.gossipAddress)); was a data directory copied? Stop one, empty its data "
           + "directory and start it again. Until then neither is changed in Raft", &effects)
     }
-    // Servers of our own configuration are not another cluster: after a restore they adopt its id one after the other.
+    // Servers of our own configuration are not another cluster: after a restore they adopt its ID one after the other.
     let own = Set(raft.configuration.servers.map(\.id)).subtracting([configuration.raftID])
     let established = alive.filter { !$0.cluster.isEmpty && !own.contains($0.raftID) }
     let clusters = Set(established.map(\.cluster)).sorted()
@@ -69,7 +69,7 @@ extension RegionMachine {
     effects.log.log(.error, "nomad", text)
   }
 
-  /// Servers of the configuration that gossip shows alive at another address, except those whose id two claim.
+  /// Servers of the configuration that gossip shows alive at another address, except those whose ID two claim.
   private func movedServers(_ alive: [ServerEntry]) -> [String: String] {
     var moved: [String: String] = [:]
     for server in raft.configuration.servers where server.id != configuration.raftID {

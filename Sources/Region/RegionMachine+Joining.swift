@@ -2,7 +2,7 @@ import Base
 import Membership
 import Raft
 
-/// The joins under way.
+/// The joins in progress.
 struct Joins: Sendable {
   var loop: JoinLoop
   /// The join of the loop.

@@ -25,7 +25,7 @@ extension RegionMachine {
 
   public var isLeaving: Bool { leaving.isUnderWay }
 
-  /// Leaves the cluster for good. Ends with `.left`.
+  /// Leaves the cluster permanently. Ends with `.left`.
   public mutating func leave(effects: inout Effects) {
     guard !leaving.isUnderWay else { return }
     effects.log.log(.info, "nomad", "server starting leave")
@@ -92,7 +92,7 @@ extension RegionMachine {
     continueLeaving(&effects)
   }
 
-  /// True when a reply of `Operator.RaftGetConfiguration` is readable and does not list the id.
+  /// True when a reply of `Operator.RaftGetConfiguration` is readable and does not list the ID.
   private static func lacksServer(_ id: String, _ reply: RawSpan) -> Bool {
     var isListed = false
     var hasList = false

@@ -4,7 +4,7 @@ import Raft
 
 /// What stands in the way besides missing servers: a firewall that drops UDP, a name that two servers have.
 extension RegionMachine {
-  /// A verdict about our name is asked for again each minute while the other goes on.
+  /// The name conflict query repeats every minute while the conflict lasts.
   static let verdictMemory = Interval.minutes(3)
 
   private var currentVerdict: NameVerdict? {
@@ -53,7 +53,7 @@ extension RegionMachine {
       + "answered know it at this server"
     let remedy: String
     switch (verdict.isDecided, verdict.isOurs) {
-    case (false, _): remedy = "nobody could be asked; give one of the two servers another name"
+    case (false, _): remedy = "no members to query; give one of the two servers another name"
     case (true, true): remedy = "this server keeps it; give the other one another name"
     case (true, false): remedy = "the other one keeps it; give this server a name of its own and start it again"
     }

@@ -3,12 +3,12 @@ import Raft
 import Wire
 
 /// Who should lead. Every voter has the whole log and state, so nothing is lost if only one is left. But some make
-/// better leaders than others: the lesser ones stand for election last, and hand over as soon as a better one can take
+/// better leaders than others: lower-priority servers campaign last, and hand over as soon as a better one can take
 /// over.
 ///
 /// A witness votes so that two sites need only one full server each and a small machine elsewhere; clients are not told
-/// about it. And a nomadd server is a lesser leader than one of Nomad's own as long as the region holds data that
-/// nomadd does not model.
+/// about it. And a nomadd server is a lower-priority leader than one of Nomad's own as long as the region holds data
+/// that nomadd does not model.
 extension RegionMachine {
   enum Aptitude: Int, Comparable {
     /// Its state differs from that of the others.
@@ -29,7 +29,7 @@ extension RegionMachine {
     return entry.isNomad ? .original : .nomadd
   }
 
-  /// Raft id of the voter that should lead after this server: the best that answers, and of those the one with the
+  /// Raft ID of the voter that should lead after this server: the best that answers, and of those the one with the
   /// longest log.
   var successor: String? { successorProgress?.id }
 
@@ -56,7 +56,7 @@ extension RegionMachine {
     if isLesser, duties.stepAsideAt == nil { self.duties?.stepAsideAt = now.instant }
   }
 
-  /// A lesser server was elected because no other could be, or no other has everything that is committed.
+  /// A lower-priority server was elected because no other could be, or no other has everything that is committed.
   mutating func stepAside(_ effects: inout Effects) {
     guard !isTransferWanted else { return }
     guard let target = successorProgress, aptitude(target.id) > ownAptitude else {

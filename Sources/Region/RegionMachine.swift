@@ -11,10 +11,10 @@ import Wire
 /// `RegionFacts`.
 ///
 /// Calling order: the owner sets `now` and passes what happened to the `handle...` methods and to `note` (Raft's
-/// events). It then calls `settle` until that returns false, and carries out `takeEvents()` and `takeQuestions()`.
-/// Other machines may propose entries through `raft`.
+/// events). It then calls `settle` until that returns false, and executes `takeEvents()` and `takeQuestions()`. Other
+/// machines may propose entries through `raft`.
 public struct RegionMachine {
-  /// Announced in the gossip tag `nomadd`. Members without it are Nomad's own servers and get none of our extensions.
+  /// Announced in the gossip tag `nomadd`. Members without it are Nomad servers and get none of our extensions.
   public static let protocolVersion = 1
 
   public let configuration: RegionConfiguration
@@ -196,7 +196,7 @@ public struct RegionMachine {
 
   // MARK: Output
 
-  /// Carries out what the machines inside have decided. False: there was nothing to do.
+  /// Executes what the machines inside have decided. False: there was nothing to do.
   public mutating func settle(_ effects: inout Effects) -> Bool {
     drainMembership(&effects) || drainBootstrap(&effects)
   }
@@ -213,7 +213,7 @@ public struct RegionMachine {
     return questions
   }
 
-  /// Reports each committed configuration once. Not while a later change is under way, or while it is not yet known
+  /// Reports each committed configuration once. Not while a later change is in progress, or while it is not yet known
   /// after a start how far the log is committed: the recovery file must never go back.
   mutating func reportConfiguration() {
     let latest = raft.configuration

@@ -17,7 +17,7 @@ public struct RegionRestoredState: Sendable {
 public struct RegionFacts: Hashable, Sendable {
   /// Nil until the first leader has written it.
   public var autopilot: AutopilotConfiguration?
-  /// Id of the cluster, once there is one.
+  /// ID of the cluster, once there is one.
   public var cluster: String?
   /// The region holds data that this version does not model.
   public var holdsForeignData: Bool
@@ -29,7 +29,7 @@ public struct RegionFacts: Hashable, Sendable {
   }
 }
 
-/// Names a request that the shell makes of its own server, for HTTP or for the client in the same process.
+/// Identifies a request that the shell makes of its own server, for HTTP or for the client in the same process.
 public struct LocalCallID: Hashable, Sendable {
   public var number: UInt64
   /// The host at the other end of the HTTP connection.
@@ -63,13 +63,13 @@ public enum RegionEvent: Sendable {
   case bootstrapReply(BootstrapRequestToken, BootstrapReply)
   /// The text for the service manager has changed.
   case status(String)
-  /// The server has left and the agent may end. Not clean: it took too long.
+  /// The server has left and the agent may exit. Not clean: it took too long.
   case left(clean: Bool)
-  /// The agent must end with status 1 and this message.
+  /// The agent must exit with status 1 and this message.
   case fatal(String)
 }
 
-/// A question to another server over RPC. The answer goes to `handleAnswer` with the same purpose.
+/// A request to another server over RPC. The answer goes to `handleAnswer` with the same purpose.
 public struct RegionQuestion: Sendable {
   public enum Purpose: Hashable, Sendable {
     case bootstrap(BootstrapCallID)
@@ -85,7 +85,7 @@ public struct RegionQuestion: Sendable {
   public var body: [UInt8]
 }
 
-/// How a question to another server ended.
+/// How a request to another server ended.
 public enum PeerAnswer: Hashable, Sendable {
   case reply([UInt8])
   /// The server answered with an error.

@@ -1,7 +1,7 @@
 import Base
 
 /// The servers that gossip shows, of every region: which can be called, and which clients are told about. The lists are
-/// kept, not made for each look: there are few changes and many looks.
+/// cached, since reads far outnumber changes.
 public struct ServerDirectory: Sendable {
   /// All entries, sorted by gossip name.
   public private(set) var all: [ServerEntry] = []

@@ -20,7 +20,7 @@ public struct ServerEntry: Hashable, Sendable {
   public var expect: Int
   public var bootstrapsAlone: Bool
   public var isVoter: Bool
-  /// Tag `witness`: it votes and is no server for clients.
+  /// Tag `witness`: it votes but does not serve clients.
   public var isWitness: Bool
   /// Tag `ap_zone`: of the servers of one redundancy zone one votes. Empty: in no zone.
   public var zone: String
@@ -28,12 +28,12 @@ public struct ServerEntry: Hashable, Sendable {
   public var address: SocketAddress
   /// Tag `rpc_addr` and the tag `port`: what clients are told.
   public var clientAddress: SocketAddress
-  /// Speaks nomadd's bootstrap protocol of this version or later; 0 for Nomad's own servers.
+  /// Speaks nomadd's bootstrap protocol of this version or later; 0 for Nomad servers.
   public var nomaddVersion: Int
-  /// Id of the cluster it belongs to; empty before there is one, and for servers of the original.
+  /// ID of the cluster it belongs to; empty before there is one, and for Nomad servers.
   public var cluster: String
 
-  /// Why a member counts as no server; logged once, and the member is ignored everywhere else.
+  /// Why a member is not a server; logged once, and the member is ignored everywhere else.
   public enum Refusal: Error, Hashable, Sendable {
     case role
     case tag(String)
@@ -72,7 +72,7 @@ public struct ServerEntry: Hashable, Sendable {
     clientAddress = SocketAddress(tags["rpc_addr"].flatMap { IPAddress($0) } ?? gossipAddress.host, port: port)
   }
 
-  /// One of Nomad's own servers. They know jobs and all else that a region may hold.
+  /// A Nomad server. They know jobs and all else that a region may hold.
   var isNomad: Bool { nomaddVersion == 0 }
 
   public var raftID: String { raftVersion >= 3 ? id : "\(address)" }
@@ -83,7 +83,7 @@ public struct ServerEntry: Hashable, Sendable {
     return !head.isEmpty && (head.endIndex == text.endIndex || text[head.endIndex] == ".")
   }
 
-  /// The tags of the own server.
+  /// The tags of the local server.
   static func tags(
     of configuration: RegionConfiguration, cluster: String? = nil, build: String? = nil
   ) -> [String: String] {

@@ -3,11 +3,11 @@ import JobRules
 import RPC
 import Region
 
-/// Everything a server is told once, at start.
+/// Server settings, fixed at startup.
 public struct ServerConfiguration: Sendable {
   public var region: RegionConfiguration
   public var rpc = RPCConfiguration()
-  /// Least time between two snapshots of this server, unless the log grows to four times the threshold.
+  /// Minimum time between two snapshots of this server, unless the log grows to four times the threshold.
   public var snapshotInterval = Interval.zero
   /// How often servers compare their states, if anything has changed.
   public var stateCheckInterval = Interval.minutes(5)

@@ -15,7 +15,7 @@ struct ServerCore {
 
   var rpc: RPCMachine
   var requests = RequestTable()
-  /// Our calls to other agents, by what their answers are for. An answer to any other call interests nobody.
+  /// Outstanding calls to other agents and their purposes. Replies to any other call are ignored.
   var calls: [CallID: CallPurpose] = [:]
   var surveys = ConnectionSurveys()
   var clients = ClientSessions()

@@ -6,7 +6,7 @@ import Region
 import State
 import Wire
 
-/// What the agent around the server asks for, and looks at.
+/// Commands and accessors for the enclosing agent.
 extension ServerMachine {
   public var configuration: ServerConfiguration { core.configuration }
   public var region: RegionMachine { _read { yield core.region } }
@@ -30,14 +30,14 @@ extension ServerMachine {
     settle(&effects)
   }
 
-  /// Nobody waits for the answer to a call any more. An answer may still follow.
+  /// Abandons a call. A reply may still arrive.
   public mutating func cancel(_ id: LocalCallID) {
     if let waiter = core.requests.forget(id) { core.replica.watches.unwatch(waiter) }
   }
 
   // MARK: The region
 
-  /// Passes an answer or a command to the region, and carries out what follows.
+  /// Passes an answer or a command to the region, and executes what follows.
   public mutating func withRegion<Result>(
     at now: Moment, effects: inout Effects, _ body: (inout RegionMachine, inout Effects) -> Result
   ) -> Result {
@@ -115,14 +115,14 @@ extension ServerMachine {
     settle(&effects)
   }
 
-  /// Stops the `.streamBytes` of a stream, or lets them go on.
+  /// Pauses or resumes a stream's `.streamBytes`.
   public mutating func pauseStream(_ id: LocalStreamID, _ isPaused: Bool, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
     streams.pause(id, isPaused, &core, &effects)
     settle(&effects)
   }
 
-  /// A piece of the log for a monitor: whole lines in the form that was asked for; empty as a sign of life. False: the
+  /// A piece of the log for a monitor: whole lines in the form that was asked for; empty as a keepalive. False: the
   /// reader is too slow, and the lines are lost to it.
   public mutating func monitored(
     _ monitor: MonitorID, _ payload: [UInt8], at now: Moment, effects: inout Effects
@@ -133,8 +133,7 @@ extension ServerMachine {
 
   // MARK: For simulations
 
-  /// How many entries the tables hold that grow with what others do. They are limited, and they shrink when nobody
-  /// wants anything any more.
+  /// Sizes of the tables that peers can grow. They are bounded, and shrink when the server is idle.
   public var tableSizes: [(name: String, count: Int)] {
     [
       ("requests held", core.requests.held.count), ("blocking queries", core.requests.blocked.count),

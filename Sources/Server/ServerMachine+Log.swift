@@ -120,7 +120,7 @@ extension ServerMachine {
 
   private var nextStateCheck: Instant { core.now.instant + core.configuration.stateCheckInterval }
 
-  /// What a leader owes to a state that is new to it: missing settings, and time for its clients.
+  /// Initializes a state that is new to this leader: missing settings and heartbeat timers.
   private mutating func takeOverState(_ effects: inout Effects) {
     if core.replica.state.autopilot == nil {
       let settings = core.configuration.region.autopilot

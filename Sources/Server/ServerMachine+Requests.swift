@@ -4,9 +4,9 @@ import Region
 import State
 import Wire
 
-/// The way of a request: the method table says who answers, and the request is answered, passed on or kept.
+/// Request dispatch: the method table decides whether a request is served, forwarded or held.
 extension ServerMachine {
-  /// Questions are small, and they are kept with their bodies while they wait.
+  /// Queries must be small: their bodies are retained while they wait.
   private static let maximumReadBytes = 64 << 10
 
   mutating func serve(_ request: Request, _ effects: inout Effects) {
@@ -57,7 +57,7 @@ extension ServerMachine {
     }
   }
 
-  /// Returns the request if this server leads; otherwise it is passed on, or kept until there is a leader.
+  /// Returns the request if this server leads; otherwise it is forwarded, or kept until there is a leader.
   @_lifetime(copy request)
   private mutating func routeToLeader(_ request: Request, _ effects: inout Effects) -> Request? {
     switch core.route {
@@ -85,7 +85,7 @@ extension ServerMachine {
 
   /// A method that nomadd does not serve. The leader may be a Nomad server, which does.
   private mutating func refuseUnlessLed(_ request: borrowing Request, _ effects: inout Effects) {
-    // What is meant for one agent is passed on once at most: the leader may believe that we can reach the agent.
+    // What is meant for one agent is forwarded once at most: the leader may believe that we can reach the agent.
     if request.options.forwarded, RPCMethod.isForOneAgent(request.name) {
       return core.reject(request.caller, request.name, &effects)
     }
@@ -98,7 +98,7 @@ extension ServerMachine {
 
   // MARK: Requests that a client agent answers
 
-  /// For the way to the client and back.
+  /// For the round trip to the client.
   private static let clientCallTimeout = Interval.seconds(10)
 
   /// Calls a client over the connection that it opened, here or at another server. The node is looked up in our own

@@ -9,8 +9,8 @@ import Wire
 /// A Nomad server without IO: the region, the replicated state, the connections, and the services that answer requests.
 ///
 /// Calling order: the shell passes what happened to the `handle...` methods, and calls `handleTimeout` when `deadline`
-/// has passed. After every call it carries out `effects.outbox`, takes `takeStorage()` when the disk is idle, and
-/// drains `takeEvents()`. Commands (`call`, `join`, `leave`, ...) are answered by events too.
+/// has passed. After every call it executes `effects.outbox`, takes `takeStorage()` when the disk is idle, and drains
+/// `takeEvents()`. Commands (`call`, `join`, `leave`, ...) are answered by events too.
 public struct ServerMachine {
   public enum Listener: Hashable, Sendable {
     case gossip, rpc
@@ -38,7 +38,7 @@ public struct ServerMachine {
     settle(&effects)
   }
 
-  // MARK: The outside happened
+  // MARK: Inputs
 
   public mutating func handleDatagram(
     _ bytes: RawSpan, from: SocketAddress, at now: Moment, effects: inout Effects
@@ -142,7 +142,7 @@ public struct ServerMachine {
 
   // MARK: The disk
 
-  /// A directive of `takeStorage` is carried out; completions come in order.
+  /// A directive of `takeStorage` is executed; completions come in order.
   public mutating func storageCompleted(
     _ ticket: StorageTicket, _ result: StorageResult, at now: Moment, effects: inout Effects
   ) {
@@ -163,7 +163,7 @@ public struct ServerMachine {
 
   // MARK: The turn
 
-  /// Carries events from part to part until all are quiet.
+  /// Routes events between components until none are left.
   mutating func settle(_ effects: inout Effects) {
     while true {
       let worked =

@@ -1,10 +1,9 @@
 import Base
 import Wire
 
-/// The class that equal nodes share: opaque to peers, any stable function of the same facts will do (rpc.md 5.2).
+/// The class shared by equivalent nodes. Opaque to peers, so any stable hash of the same fields works.
 enum ComputedClass {
-  /// `v1:` and a decimal number from datacenter, class, attributes, meta and kinds of device; what is `unique.` to a
-  /// node does not count.
+  /// `v1:` plus a decimal hash of datacenter, class, attributes, meta and device types. `unique.` keys are excluded.
   static func text(ofNode node: RawSpan) throws(WireError) -> String {
     var facts = Facts()
     var reader = MessagePackReader(node)
@@ -28,7 +27,7 @@ enum ComputedClass {
     case nodeClass, nodePool, attribute, meta, device
   }
 
-  /// Facts in any order: each is hashed alone (FNV-1a), and what counts is the sum.
+  /// Order-independent: each field is hashed separately (FNV-1a) and the hashes are summed.
   private struct Facts {
     private(set) var hash: UInt64 = 0
     private static let prime: UInt64 = 0x0000_0100_0000_01B3
@@ -36,7 +35,7 @@ enum ComputedClass {
     mutating func add(_ kind: Kind, _ name: RawSpan) { hash &+= Self.hash(kind, name) }
 
     mutating func add(_ kind: Kind, _ name: RawSpan, _ value: RawSpan) {
-      // A byte that is no text separates the two.
+      // A non-text byte separates the two.
       var fact = (Self.hash(kind, name) ^ 0xFF) &* Self.prime
       Self.mix(value, into: &fact)
       hash &+= fact

@@ -4,7 +4,7 @@ public struct ForeignTables: OptionSet, Hashable, Sendable {
   public init(rawValue: UInt8) { self.rawValue = rawValue }
 
   public static let none: ForeignTables = []
-  /// What hangs on jobs: registered services, scaling events, version tags.
+  /// Data attached to jobs: registered services, scaling events, version tags.
   public static let work = ForeignTables(rawValue: 1)
   /// Tokens, variables, keys, pools, volumes.
   public static let other = ForeignTables(rawValue: 2)

@@ -15,7 +15,7 @@ struct NamespaceTable: Hashable, Sendable {
   /// Ordered by name.
   private(set) var rows: [Row]
 
-  /// Holds the namespace `default`, which exists without any log entry (rpc.md 8.4).
+  /// Holds the namespace `default`, which exists without any log entry.
   init() {
     var bytes: [UInt8] = []
     bytes.packMapHeader(6)

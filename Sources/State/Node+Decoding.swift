@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Why an encoded node makes no record.
+/// Why a node failed to decode.
 enum NodeDecodingError: Error, Hashable, Sendable {
   case wire(WireError)
   case id(NodeIDError)
@@ -88,7 +88,7 @@ extension Node {
       }
     }
 
-    /// Refuses attributes that are no map of strings: queries rely on it.
+    /// Refuses attributes that are not a map of strings: queries rely on it.
     private mutating func findVersion() throws(WireError) {
       guard slots.attributes != Slots.absent else { return }
       var version = Slots.absent

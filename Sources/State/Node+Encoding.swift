@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What of the optional parts of a list stub the caller wants (`Fields` of `Node.List`).
+/// Which optional parts of a list stub the caller wants (`Fields` of `Node.List`).
 public struct NodeStubFields: OptionSet, Hashable, Sendable {
   public let rawValue: UInt8
   public init(rawValue: UInt8) { self.rawValue = rawValue }
@@ -13,7 +13,7 @@ public struct NodeStubFields: OptionSet, Hashable, Sendable {
 
 extension Node {
   /// Appends the complete encoded node: snapshot record and reply of `Node.GetNode`. Readers other than servers of the
-  /// region get it with `blankingSecret`: an empty `SecretID` (rpc.md 5.2).
+  /// region get it with `blankingSecret`: an empty `SecretID`.
   public func pack(into out: inout [UInt8], blankingSecret: Bool) {
     let optional = (lastMissedHeartbeatIndex == nil ? 0 : 1) + (lastAllocUpdateIndex == nil ? 0 : 1)
     out.packMapHeader(pairCount + 8 + optional)

@@ -34,7 +34,7 @@ struct NodeChange {
       case "DrainStrategy": drainStrategy = try reader.readEncodedMap()
       case "NodeEvent": event = try reader.readEncodedMap()
       case "Meta":
-        // An empty map says nothing more than nil, and nil is what is stored.
+        // An empty map is stored as nil.
         let encoded = try reader.readEncodedMap()
         meta = encoded == [0x80] ? nil : encoded
       default: try reader.skip()

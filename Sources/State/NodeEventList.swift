@@ -3,7 +3,7 @@ import Wire
 
 /// The last events of a node, oldest first, kept encoded (fields of any version included).
 struct NodeEventList: Hashable, Sendable {
-  /// Events kept per node (raft.md 7.3).
+  /// Events kept per node.
   static let maximumCount = 10
 
   /// Concatenated event maps.

@@ -11,7 +11,7 @@ public struct NodeID: Hashable, Comparable, Sendable, CustomStringConvertible {
     self.low = low
   }
 
-  /// Characters of a UUID with its hyphens; an id of any other length is refused.
+  /// Characters of a UUID with its hyphens; an ID of any other length is refused.
   public static let textLength = 36
 
   /// Errors: `.length` unless the text has 36 characters, `.notHexadecimal` with the first other character.
@@ -26,7 +26,7 @@ public struct NodeID: Hashable, Comparable, Sendable, CustomStringConvertible {
     self = prefix.first
   }
 
-  /// The usual spelling, without a detour over characters; nil for all others.
+  /// Fast path for the canonical form; nil for any other.
   private static func canonical(_ text: String) -> NodeID? {
     var high: UInt64 = 0
     var low: UInt64 = 0
@@ -59,7 +59,7 @@ public struct NodeID: Hashable, Comparable, Sendable, CustomStringConvertible {
   }
 }
 
-/// Why a text names no node; `text` is what Nomad answers (http.md 7.1, 7.2).
+/// Why a string is not a node ID; `text` is what Nomad answers.
 public enum NodeIDError: Error, Hashable, Sendable {
   case length
   case notHexadecimal(Unicode.Scalar)
@@ -76,8 +76,8 @@ public enum NodeIDError: Error, Hashable, Sendable {
   }
 }
 
-/// The ids that begin with some hexadecimal digits, as a closed range. Hyphens are ignored and any number of digits is
-/// accepted: Nomad 1.1 asks for an even number, later versions do not (http.md 7.1).
+/// The IDs that begin with some hexadecimal digits, as a closed range. Hyphens are ignored and any number of digits is
+/// accepted: Nomad 1.1 asks for an even number, later versions do not.
 public struct NodeIDPrefix: Hashable, Sendable {
   public let first: NodeID
   public let last: NodeID

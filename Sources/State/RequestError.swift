@@ -1,7 +1,7 @@
 import Wire
 
 /// Why a request about nodes or settings is refused before anything is proposed. Peers match on `text`, so each is
-/// exactly what Nomad answers (rpc.md section 5).
+/// exactly what Nomad answers.
 public enum RequestError: Error, Hashable, Sendable {
   case undecodable(WireError)
   case missing(Missing)
@@ -11,7 +11,7 @@ public enum RequestError: Error, Hashable, Sendable {
   case eventSet
   case nodeID(NodeIDError)
   case nodeNotFound
-  /// Registration under a known id with another secret.
+  /// Registration under a known ID with another secret.
   case secretMismatchOnRegistration
   /// Allocation query with another secret; clients register again when they read it.
   case secretMismatch
@@ -48,7 +48,7 @@ public enum RequestError: Error, Hashable, Sendable {
     // and ask again.
     case .notModelled:
       "RPC Error:: 501,this region holds data that nomadd does not know, and a nomadd server leads it; "
-        + "let a server of Nomad lead"
+        + "let a Nomad server lead"
     }
   }
 

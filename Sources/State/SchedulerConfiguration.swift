@@ -1,8 +1,7 @@
 import Base
 import Wire
 
-/// Replicated settings of the scheduler. This project schedules nothing; it keeps them, encoded as they came, for those
-/// who do (rpc.md 8.4).
+/// Replicated scheduler settings, stored in their original encoding.
 public struct SchedulerConfiguration: Hashable, Sendable {
   /// The complete map, indexes included.
   public private(set) var encoded: [UInt8]

@@ -113,7 +113,7 @@ enum WorkRecord: Int {
 }
 
 extension WorkTables {
-  /// Appends one record; false behind the last one.
+  /// Appends one record; false after the last one.
   fileprivate func pack(_ record: WorkRecord, at position: Int, into out: inout [UInt8]) -> Bool {
     switch record {
     case .job:

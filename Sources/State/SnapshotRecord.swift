@@ -9,7 +9,7 @@ public struct SnapshotRecord: Hashable, Sendable {
   static let index: UInt8 = 2
   static let evaluation: UInt8 = 3
   static let allocation: UInt8 = 4
-  /// When which index was reached; for collectors of Nomad's own.
+  /// Maps indexes to times, for Nomad's garbage collector.
   static let timeTable: UInt8 = 5
   static let launch: UInt8 = 6
   static let jobSummary: UInt8 = 7
@@ -19,7 +19,7 @@ public struct SnapshotRecord: Hashable, Sendable {
   static let cluster: UInt8 = 14
   static let namespace: UInt8 = 64
 
-  /// Which tables the record says are in use. Precondition: not one of the types above, but for the table of times.
+  /// Which tables the record says are in use. Precondition: not one of the types above, but for the time table.
   var foreignTables: ForeignTables {
     switch type {
     case Self.timeTable: []

@@ -1,11 +1,10 @@
 import Base
 import Wire
 
-/// An entry by which the servers of a region compare their states. Its type is one that Nomad does not have, with the
-/// flag that tells everybody who does not know it to go on (raft.md 7.1).
+/// A log entry used to compare state across servers. Its type is unknown to Nomad and has the "ignore if unknown" flag.
 public struct StateCheck: Hashable, Sendable {
-  /// A mark asks every server for the digest of its state right after the mark. The second entry tells what a majority
-  /// found at the mark with this index.
+  /// A mark asks every server for the digest of its state right after the mark. The second entry records what a
+  /// majority found at the mark with this index.
   public enum Content: Hashable, Sendable {
     case mark
     case agreed(at: LogIndex, digest: UInt64)
@@ -54,8 +53,8 @@ public struct StateCheck: Hashable, Sendable {
 
 extension StateStore {
   /// A number that is equal for equal states, also after a restart from a snapshot: of the snapshot's bytes, without
-  /// the table of times. It finds mistakes, not forgeries. Takes as long as a snapshot. Nil when this store does not
-  /// model the whole state.
+  /// the time table. It finds mistakes, not forgeries. Takes as long as a snapshot. Nil when this store does not model
+  /// the whole state.
   public func digest() -> UInt64? {
     guard !hasForeignData else { return nil }
     var state = self
@@ -67,7 +66,7 @@ extension StateStore {
     while !isComplete {
       piece.removeAll(keepingCapacity: true)
       isComplete = !encoder.next(into: &piece, about: 1 << 16)
-      // Whole words: FNV-1a with a turn, so that high bits reach the low ones.
+      // FNV-1a over words, with a rotation to mix high bits into low ones.
       while !piece.count.isMultiple(of: 8) { piece.append(0) }
       let bytes = piece.bytes
       for offset in stride(from: 0, to: bytes.byteCount, by: 8) {

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Encoders of the log entries that a leader makes itself (raft.md 7.3): the type byte and the body, keys sorted.
+/// Encoders of the log entries that a leader makes itself: the type byte and the body, keys sorted.
 ///
 /// Requests of clients and operators become entries through `StateStore.prepare...`, which keep unknown fields.
 /// Everything that must be equal on all servers, time included, is in the arguments.
@@ -200,7 +200,7 @@ public enum StateMessage {
     return out
   }
 
-  // MARK: Parts
+  // MARK: Helpers
 
   static func message(_ type: MessageType, pairs: Int, _ body: (inout [UInt8]) -> Void) -> [UInt8] {
     var out: [UInt8] = [type.rawValue]

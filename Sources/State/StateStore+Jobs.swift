@@ -42,7 +42,7 @@ extension StateStore {
     return job
   }
 
-  /// A child's id says when its periodic parent launched it.
+  /// A child's ID says when its periodic parent launched it.
   private mutating func noteLaunch(of job: Job, _ index: UInt64) {
     guard let parent = job.parentKey, let start = job.key.id.range(after: "/periodic-"), let time = Int64(start)
     else { return }
@@ -119,7 +119,7 @@ extension StateStore {
       work.summaries.store(summary)
       indexes[TableIndexes.jobSummary] = change.index
     }
-    // Everything has a place now, so that nothing waits any more.
+    // Everything is placed, so nothing is blocked.
     guard evaluation.status == .complete, evaluation.failedGroups.isEmpty else { return }
     for var other in work.evaluations(of: evaluation.jobKey)
     where other.status == .blocked && (evaluation.nodeID == nil || other.nodeID == evaluation.nodeID) {
@@ -301,7 +301,7 @@ extension StateStore {
     }
   }
 
-  // MARK: What follows
+  // MARK: Derived state
 
   /// The statuses of all jobs that the entry has touched.
   mutating func refreshJobs(_ change: inout Change) {
@@ -330,7 +330,7 @@ extension StateStore {
 }
 
 extension String {
-  /// What stands behind the last occurrence of a word.
+  /// The text after the last occurrence of a word.
   fileprivate func range(after word: String) -> Substring? {
     var rest = self[...]
     while !rest.isEmpty {

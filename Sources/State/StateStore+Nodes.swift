@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Effects of the node messages (rpc.md 5.2 to 5.6, raft.md 7.3).
+/// Effects of the node messages.
 extension StateStore {
   mutating func registerNode(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
     var node: Node?
@@ -109,7 +109,7 @@ extension StateStore {
       }
       try Self.forEachPair(&values) { text, events throws(ApplyError) in
         try ApplyError.decoding { () throws(WireError) in
-          // A node that is unknown, or an id that is none, is silently ignored (rpc.md 5.6).
+          // Unknown nodes and invalid IDs are ignored.
           var node = nodes[text.text()]
           for _ in 0..<(try events.readArrayHeader()) {
             if try events.readNil() { continue }
@@ -174,14 +174,14 @@ extension StateStore {
 }
 
 extension NodeTable {
-  /// Nil for a text that is no id, too.
+  /// Also nil for an invalid ID.
   subscript(text: String) -> Node? {
     do throws(NodeIDError) { return self[try NodeID(text)] } catch { return nil }
   }
 }
 
 extension Node {
-  /// What a stored record keeps when its client registers again (rpc.md 5.2).
+  /// What a stored record keeps when its client registers again.
   mutating func keepStoredFields(of stored: Node) {
     createIndex = stored.createIndex
     events = stored.events
@@ -192,7 +192,7 @@ extension Node {
     lastAllocUpdateIndex = stored.lastAllocUpdateIndex ?? lastAllocUpdateIndex
   }
 
-  /// An event of the store itself happens when the status was set, by the leader's clock in the request.
+  /// Events created by the store use the status update time that the leader put in the request.
   func event(_ message: String) -> NodeEvent {
     NodeEvent(message, at: WallTime(unixNanoseconds: statusUpdatedAt.multipliedClamping(by: 1_000_000_000)))
   }

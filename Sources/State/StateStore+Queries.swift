@@ -7,16 +7,17 @@ extension StateStore {
 
   public func node(_ id: NodeID) -> Node? { nodes[id] }
 
-  /// Every node in the order of the ids. O(n).
+  /// Every node in the order of the IDs. O(n).
   public func forEachNode(_ body: (Node) -> Void) { nodes.forEach(body) }
 
-  /// At most `limit` nodes, from the first whose id is not below `start`. Returns the id to go on with, nil at the end.
+  /// At most `limit` nodes, from the first whose ID is not below `start`. Returns the ID to continue with, nil at the
+  /// end.
   public func forEachNode(from start: NodeID, limit: Int, _ body: (Node) -> Void) -> NodeID? {
     nodes.forEach(from: start, limit: limit, body)
   }
 
-  /// Nodes that are down and have not changed since `index`: what the collector may deregister. O(n), at most
-  /// `maximum` ids.
+  /// Nodes that are down and have not changed since `index`: what the collector may deregister. O(n), at most `maximum`
+  /// IDs.
   public func collectableNodes(notChangedSince index: UInt64, maximum: Int) -> [NodeID] {
     var ids: [NodeID] = []
     nodes.forEach { node in
@@ -67,7 +68,7 @@ extension StateStore {
     for position in positions { nodes[at: position].packStub(into: &out, fields: fields) }
   }
 
-  /// Ids with a prefix for `Search.PrefixSearch`, at most `maximum`.
+  /// IDs with a prefix for `Search.PrefixSearch`, at most `maximum`.
   public func nodeIDs(_ prefix: NodeIDPrefix, maximum: Int) -> (ids: [NodeID], truncated: Bool) {
     let positions = nodes.positions(prefix)
     return (positions.prefix(maximum).map { nodes[at: $0].id }, positions.count > maximum)
@@ -109,14 +110,14 @@ extension StateStore {
 
   // MARK: Requests of reads
 
-  /// Checks the body of `Node.GetNode` and `Node.GetAllocs` and gives the id.
+  /// Checks the body of `Node.GetNode` and `Node.GetAllocs` and gives the ID.
   public func checkNodeQuery(_ body: RawSpan) throws(RequestError) -> NodeID {
     let request = try Self.change(body)
     guard !request.nodeIDText.isEmpty else { throw .missing(.id) }
     return try Self.nodeID(request.nodeIDText)
   }
 
-  /// Checks the body of `Node.GetClientAllocs` and gives the id. An unknown node is no error: a server that lags
+  /// Checks the body of `Node.GetClientAllocs` and gives the ID. An unknown node is not an error: a server that lags
   /// answers it with nothing.
   public func checkAllocationQuery(_ body: RawSpan) throws(RequestError) -> NodeID {
     let request = try Self.change(body)

@@ -16,12 +16,12 @@ public struct PreparedChange: Hashable, Sendable {
   public var rival: Registrant?
 }
 
-/// What tells two agents with one node id apart.
+/// What tells two agents with one node ID apart.
 public struct Registrant: Hashable, Sendable {
   public var name: String
   /// `ip:port` of its HTTP interface.
   public var httpAddress: String
-  /// Empty for clients that do not tell it.
+  /// Empty for clients that do not report it.
   public var bootID: String
 
   init(name: String, httpAddress: String, bootID: String) {
@@ -40,9 +40,8 @@ public struct Registrant: Hashable, Sendable {
   }
 }
 
-/// Checks of the write requests of clients and operators against the state, in Nomad's order and with its texts
-/// , and their log entries. The body is the request's one encoded map; fields that are not
-/// understood stay in the entry. `now` is the leader's wall-clock time.
+/// Validates write requests against the state, in Nomad's order and with its error messages, and builds their log
+/// entries. The body is one encoded map; unknown fields are preserved. `now` is the leader's wall-clock time.
 extension StateStore {
   /// `Node.Register`.
   public func prepareRegister(_ body: RawSpan, at now: WallTime) throws(RequestError) -> PreparedChange {
@@ -54,7 +53,7 @@ extension StateStore {
       throw .secretMismatchOnRegistration
     }
     var status = fields.status.isEmpty ? Node.initializing : fields.status
-    // An agent that was only restarted stays ready: what it runs went on. One that was down has to say that it is back.
+    // A restarted agent stays ready, since its tasks kept running. One that was down must report that it is back.
     if status == Node.initializing, nodes[id]?.status == Node.ready { status = Node.ready }
     let data = try RequestError.decoding { () throws(WireError) in
       let computedClass = try ComputedClass.text(ofNode: encoded.bytes)
@@ -219,7 +218,7 @@ extension StateStore {
     return data
   }
 
-  // MARK: Parts
+  // MARK: Helpers
 
   /// The statuses that a request may name; `disconnected` is for a leader alone.
   static func isValid(status: String) -> Bool {

@@ -1,9 +1,9 @@
 import Base
 import Wire
 
-/// Effects of the messages that set something for the whole region (raft.md 7.3, rpc.md 8.4).
+/// Effects of the messages that set something for the whole region.
 extension StateStore {
-  /// False: a check-and-set that did not meet its index.
+  /// False on a check-and-set index mismatch.
   mutating func applyAutopilot(_ body: RawSpan, _ change: inout Change) throws(ApplyError) -> Bool {
     var wanted: AutopilotConfiguration?
     let isChecked = try Self.setting(body) { values throws(WireError) in wanted = try AutopilotConfiguration(&values) }
@@ -16,7 +16,7 @@ extension StateStore {
     return true
   }
 
-  /// False: a check-and-set that did not meet its index.
+  /// False on a check-and-set index mismatch.
   mutating func applyScheduler(_ body: RawSpan, _ change: inout Change) throws(ApplyError) -> Bool {
     var wanted: SchedulerConfiguration?
     let isChecked = try Self.setting(body) { values throws(WireError) in wanted = try SchedulerConfiguration(&values) }

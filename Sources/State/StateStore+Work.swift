@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// Reads about jobs and all that comes of them.
+/// Queries for jobs and related records.
 extension StateStore {
   public func job(_ key: JobKey) -> Job? { work.jobs[key] }
   /// The versions that are kept, newest first.
@@ -42,8 +42,8 @@ extension StateStore {
   public var allocationsIndex: UInt64 { max(1, indexes[TableIndexes.allocations]) }
   public var deploymentsIndex: UInt64 { max(1, indexes[TableIndexes.deployments]) }
 
-  /// Appends the reply of `Node.GetClientAllocs`: every copy on the node, ended ones too, with the index of the last
-  /// change that its client has to see. A copy that is missing here is one that the client deletes.
+  /// Appends the reply of `Node.GetClientAllocs`: every allocation on the node, including terminal ones, with the index
+  /// of the last change its client must see. The client deletes any allocation not listed.
   public func packClientAllocations(of id: NodeID, _ meta: QueryMeta, into out: inout [UInt8]) {
     var meta = meta
     meta.index = index(ofAllocationsOf: id)

@@ -31,15 +31,15 @@ public struct StateStore: Hashable, Sendable {
   /// The state before the first entry; it holds the namespace `default`.
   public init() {}
 
-  /// True when the region runs workloads, or uses tables, that this store does not model (a mixed region with a leader
-  /// of Nomad's own). Nothing about them may then be answered from this state.
+  /// True when the region runs workloads, or uses tables, that this store does not model (a mixed region with a Nomad
+  /// leader). Nothing about them may then be answered from this state.
   public var hasForeignData: Bool { !foreignTables.isEmpty }
 
   /// False when a snapshot of this state would lack data; the log must then not be compacted.
   public var canSnapshot: Bool { foreignEntries == 0 }
 
-  /// Applies one committed entry. Those that are no commands only move `lastIndex`; what one of an unknown kind means
-  /// may be missing in this state from then on.
+  /// Applies one committed entry. Non-command entries only advance `lastIndex`; an entry of unknown kind may leave the
+  /// state incomplete.
   @discardableResult
   public mutating func apply(_ entry: LogEntry, waking watches: inout WatchTable) -> ApplyResult {
     if entry.kind == .command { return apply(index: entry.index.value, entry.data.bytes, waking: &watches) }
@@ -65,7 +65,7 @@ public struct StateStore: Hashable, Sendable {
       }
       let known = foreignTables
       let outcome = applyForeign(type, mayIgnore: first != type.rawValue)
-      // Queries that wait for tables which looked empty must not go on waiting here.
+      // Queries that wait for tables which looked empty must not continue waiting here.
       if foreignTables != known { watches.wakeAll() }
       return outcome
     } catch {
@@ -127,14 +127,14 @@ public struct StateStore: Hashable, Sendable {
       foreignTables.formUnion(table)
       return .foreign
     case .unknown:
-      // The flag says that whoever does not know the message loses nothing that matters.
+      // The flag marks the message as safe to ignore.
       if mayIgnore { return .done }
       countForeignEntry()
       return .failed(.unknownMessage(type.rawValue))
     }
   }
 
-  /// What an entry means that nobody here knows may be missing in every table.
+  /// An unknown entry could have affected any table.
   private mutating func countForeignEntry() {
     foreignEntries &+= 1
     foreignTables = .all
@@ -143,7 +143,7 @@ public struct StateStore: Hashable, Sendable {
   /// What one entry changed, gathered while it is applied.
   struct Change {
     let index: UInt64
-    /// Jobs whose status may be another one.
+    /// Jobs whose status may have changed.
     private(set) var jobs: Set<JobKey> = []
     private var topics: [WatchTopic] = []
     private var records: [RecordChange] = []
@@ -196,7 +196,7 @@ public struct StateStore: Hashable, Sendable {
   }
 }
 
-/// What applying an entry gave, the same on every server; the proposer answers its caller with it.
+/// The result of applying an entry, the same on every server; the proposer answers its caller with it.
 public enum ApplyResult: Hashable, Sendable {
   case done
   /// Outcome of a check-and-set; true for an unconditional write.

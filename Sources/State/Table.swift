@@ -196,7 +196,8 @@ extension Node: TableRecord {
 }
 
 extension Table where Record == Node {
-  /// At most `limit` nodes from the first whose id is not below `start`. Returns the id to go on with, nil at the end.
+  /// At most `limit` nodes from the first whose ID is not below `start`. Returns the ID to continue with, nil at the
+  /// end.
   func forEach(from start: NodeID, limit: Int, _ body: (Node) -> Void) -> NodeID? {
     var left = limit
     return forEach(from: start) { node in

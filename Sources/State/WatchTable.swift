@@ -1,6 +1,6 @@
 import Workload
 
-/// Names a blocking query for its owner, who chooses the number and never uses it twice.
+/// Identifies a blocking query for its owner, who chooses the number and never uses it twice.
 public struct WaiterID: Hashable, Comparable, Sendable {
   public let number: UInt64
   public init(number: UInt64) { self.number = number }
@@ -9,7 +9,7 @@ public struct WaiterID: Hashable, Comparable, Sendable {
 
 /// What a blocking query depends on.
 public enum WatchTopic: Hashable, Sendable {
-  /// Any change of the table of nodes.
+  /// Any change of the node table.
   case nodes
   /// The record of one node, its appearance and removal included.
   case node(NodeID)
@@ -34,13 +34,13 @@ public enum WatchTopic: Hashable, Sendable {
 /// Calling order: `watch` after a query whose index was not above the caller's; after each `apply` or restore take the
 /// woken, run their queries again, and watch again where the index is still too low. A waiter is woken once.
 public struct WatchTable: Sendable {
-  /// Waiters accepted; beyond it `watch` answers false and the query is answered at once.
+  /// Waiters accepted; beyond it `watch` answers false and the query is answered immediately.
   public static let maximumWaiters = 1 << 20
 
   private var waiters: [WatchTopic: [WaiterID]] = [:]
   private var topics: [WaiterID: WatchTopic] = [:]
   private var woken: [WaiterID] = []
-  /// What has changed since the last `takeChanges`. Nil: nobody wants to know, as on every server but the leader.
+  /// Changes since the last `takeChanges`. Nil when not tracked; only the leader tracks them.
   private var changes: [RecordChange]?
 
   public init() {}
@@ -71,7 +71,7 @@ public struct WatchTable: Sendable {
 
   public var hasWoken: Bool { !woken.isEmpty }
 
-  /// Begins, or ends, to gather changes.
+  /// Starts or stops tracking changes.
   public mutating func gatherChanges(_ isWanted: Bool) { changes = isWanted ? [] : nil }
 
   mutating func note(_ records: [RecordChange]) { changes?.append(contentsOf: records) }

@@ -48,7 +48,7 @@ struct PeriodicLaunch: TableRecord {
   var modifyIndex: UInt64
 }
 
-/// Jobs and all that comes of them, with the indexes by which they are found.
+/// Jobs and related records, with their indexes.
 struct WorkTables: Hashable, Sendable {
   private(set) var jobs = Table<Job>()
   var histories = Table<JobHistory>()
@@ -88,7 +88,7 @@ struct WorkTables: Hashable, Sendable {
     return evaluation
   }
 
-  /// A copy never changes its job or its node.
+  /// An allocation never changes its job or its node.
   mutating func store(_ allocation: Allocation) {
     if allocations[allocation.id] == nil {
       allocationsOfJob.insert(allocation.id, into: allocation.jobKey)
@@ -120,9 +120,9 @@ struct WorkTables: Hashable, Sendable {
   func allocations(on node: NodeID) -> [Allocation] { allocationsOnNode[node].compactMap { allocations[$0] } }
   func deployments(of job: JobKey) -> [Deployment] { deploymentsOfJob[job].compactMap { deployments[$0] } }
 
-  /// The status of a job as it follows from everything else.
+  /// Derives a job's status from the other tables.
   func status(of job: Job) -> JobStatus {
-    // Usually one of the first copies runs, and the others need not be looked at.
+    // Usually one of the first allocations is running, so the scan ends early.
     if job.type != .system, !job.isParent,
       allocationsOfJob.contains(in: job.key, where: { allocations[$0]?.isTerminal == false })
     {
@@ -145,13 +145,13 @@ extension NodeID {
   public var record: RecordID<NodeProfile> { RecordID(high: high, low: low) }
 }
 
-/// What an entry has changed, for those who follow the state beside it: the leader's planner, drains and deployments.
+/// A change made by an entry, for the leader's planner, drains and deployments.
 public enum RecordChange: Sendable {
   case node(NodeID)
   case job(JobKey)
   case evaluation(Evaluation)
   case evaluationDeleted(Evaluation)
-  /// One of them is nil when the copy is new or deleted.
+  /// One of them is nil when the allocation is new or deleted.
   case allocation(old: Allocation?, new: Allocation?)
   case deployment(DeploymentID)
 }

@@ -112,7 +112,7 @@ extension EndToEnd {
         try client.start()
         try await eventually("it is missed") { servers[0].log.contains("file=\(file): it cannot be read") }
         try "# nobody yet\n".write(toFile: file, atomically: true, encoding: .utf8)
-        try await eventually("it is empty") { servers[0].log.contains("file=\(file): no address in it") }
+        try await eventually("it is empty") { servers[0].log.contains("file=\(file): no addresses found") }
         let lines = servers.map { "\($0.settings.address)  # \($0.name)\n" }.joined()
         try lines.write(toFile: file, atomically: true, encoding: .utf8)
         let leader = try await cluster.leader(of: servers)

@@ -22,12 +22,12 @@ extension EndToEnd {
         try write("log_level = \"DEBUG\"")
         agent.process?.send(signal: SIGHUP)
         try await eventually("the new level") { agent.log.contains("log level changed: from=INFO to=DEBUG") }
-        #expect(!agent.log.contains("they take effect with a restart"))
+        #expect(!agent.log.contains("they take effect after a restart"))
 
         try write("log_level = \"DEBUG\"\nleave_on_interrupt = true")
         #expect(try await agent.request("PUT", "/v1/agent/reload").status == 200)
         try await eventually("the line about other settings") {
-          agent.log.contains("settings other than log_level have changed; they take effect with a restart")
+          agent.log.contains("settings other than log_level have changed; they take effect after a restart")
         }
 
         try write("log_level = 7")

@@ -62,7 +62,7 @@ import Testing
     #expect(answer(&machine, to: accept)?.answer == .no)
   }
 
-  /// A promise that nobody can release would keep the server out for ever.
+  /// A promise that nobody can release would keep the server out forever.
   @Test func promisesNothingToStrangers() {
     var machine = BootstrapNetwork.machine(1, expect: 3, disk: BootstrapRecord(), view: Self.view, at: .start)
     var invented = request(.accept, from: 0, counter: 1)

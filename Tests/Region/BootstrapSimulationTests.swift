@@ -41,7 +41,7 @@ import Testing
     return network
   }
 
-  /// Every message takes a second or two: longer than any of the times at the beginning.
+  /// Every message takes a second or two: longer than any initial timeout.
   @Test(arguments: [(3, 3), (5, 5), (5, 3), (4, 2)]) func decidesThoughEverybodyIsSlow(servers: Int, expect: Int) {
     for seed in Self.seeds {
       var network = calm(seed, servers: servers, expect: expect)

@@ -53,7 +53,7 @@ import Testing
     #expect(standing([peer(2), peer(3)], hasJoined: false) == .notJoined)
   }
 
-  /// The original writes the first configuration by itself, under its own rules; a proposal of ours could meet it.
+  /// Nomad writes the first configuration by itself, under its own rules; a proposal of ours could meet it.
   @Test func leavesItToAServerOfTheOriginal() {
     #expect(standing([peer(2), peer(3, speaks: false)]) == .leftToPeer(name: "s3"))
     #expect(standing([peer(2, speaks: false)]) == .tooFew(have: 2, need: 3))

@@ -11,7 +11,7 @@ import Testing
     #expect(holds(.isThere, ServerIdentity(id: "x", address: "a")))
     #expect(!holds(.isThere, ServerIdentity(id: "y", address: "a")))
     #expect(!holds(.isThere, nil))
-    // Servers of the original do not tell who they are.
+    // Nomad servers do not report their identity.
     #expect(holds(.isThere, ServerIdentity()))
   }
 

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Region
 
-/// One voter a zone.
+/// One voter per zone.
 @Suite struct RedundancyZoneTests {
   private typealias Server = RedundancyZones.Server
 

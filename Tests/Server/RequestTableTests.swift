@@ -41,7 +41,7 @@ import Testing
     #expect(filled(by: Self.greedy, bytes: 63 << 10).count == 1024)
   }
 
-  /// Answered at once, the whole region would ask again at once.
+  /// Answered immediately, the whole region would ask again at once.
   @Test func aQueryWithoutAPlaceIsAnsweredLater() {
     var (table, _) = filled(by: Self.greedy)
     let now = Instant.start + .seconds(10)

@@ -5,7 +5,7 @@ import Testing
 
 @testable import Simulator
 
-/// Civil clocks that jump. Nothing but what is shown to people may depend on them.
+/// Wall-clock jumps must only affect displayed times.
 @Suite struct ClockTests {
   private static let jumps: [Interval] = [.hours(24), .hours(-24), .hours(24 * 3650), .hours(-24 * 3650)]
 
@@ -43,7 +43,7 @@ import Testing
     #expect(complaints.isEmpty, "\(complaints)")
   }
 
-  /// A clock that is a day ahead for some minutes must not clear the table of nodes.
+  /// A clock that is a day ahead for some minutes must not clear the node table.
   @Test func aDownNodeIsNotCollectedForAPassingJump() throws {
     let story = Story()
     let client = story.addClient()

@@ -5,14 +5,14 @@ import State
 import Testing
 import Wire
 
-/// One node id, two clients.
+/// One node ID, two clients.
 @Suite struct CloneTests {
   private func node(_ client: VirtualAgent, _ story: Story) throws -> Node {
     let server = try #require(story.leader?.server)
     return try #require(server.state.node(try NodeID(client.nodeID)))
   }
 
-  /// Both clients over each pair of servers: the one that has the id may be connected anywhere.
+  /// Both clients over each pair of servers: the one that has the ID may be connected anywhere.
   @Test(arguments: [(0, 0), (0, 1), (1, 0), (2, 1)]) func aCloneIsRefusedWhileTheOtherLives(
     first: Int, second: Int
   ) throws {
@@ -32,13 +32,13 @@ import Wire
     #expect(lines.count == 2, "\(lines)")
     #expect(lines.allSatisfy { $0.contains("original (10.0.0.101:4646") && $0.contains("clone (10.0.0.102:4646)") })
 
-    // It gets the id when the other is gone.
+    // It gets the ID when the other is gone.
     story.simulation.crash(original)
     try story.wait("the clone has the id") { clone.client?.status.isRegistered == true }
     #expect(try node(original, story).name == "clone")
   }
 
-  /// A copied disk on a machine of its own: the copy goes on as somebody else, and the original notices nothing.
+  /// A disk copied to another machine: the clone takes a new identity, and its source is unaffected.
   @Test func aCloneOnAnotherMachineTakesANewIdentity() throws {
     let story = Story()
     let original = story.addClient("original", of: 0)
@@ -57,7 +57,7 @@ import Wire
     #expect(try node(original, story).name == "original")
     #expect(try node(original, story).status == Node.ready)
 
-    // It stays who it is.
+    // It keeps its identity.
     let taken = clone.nodeID
     story.simulation.crash(clone)
     story.simulation.start(clone)
@@ -65,7 +65,7 @@ import Wire
     #expect(clone.nodeID == taken)
   }
 
-  /// The disk has moved, and nobody else lives under its identity.
+  /// The disk has moved, and no other agent uses its identity.
   @Test func aDiskInAnotherMachineKeepsItsIdentity() throws {
     let story = Story()
     let client = story.addClient("c0", of: 1)
@@ -112,7 +112,7 @@ import Wire
     #expect(story.logs("another client has the node id").isEmpty)
   }
 
-  /// Nobody closes the old connection, but nobody answers over it either.
+  /// The old connection stays open but is unresponsive.
   @Test func aClientThatLostItsPowerIsTakenAtAnotherAddressAfterAMoment() throws {
     let story = Story()
     let client = story.addClient("c0", of: 1)

@@ -113,7 +113,7 @@ import Wire
     #expect(said > 3 && said < 200, "\(said) lines")
   }
 
-  /// Two servers of one name: everybody keeps the first, and both sides say so.
+  /// Two servers of one name: every server keeps the first, and both sides say so.
   @Test func ofTwoServersWithOneNameTheFirstKeepsItsPlace() throws {
     let story = Story()
     try story.form()

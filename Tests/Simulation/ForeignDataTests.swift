@@ -5,7 +5,7 @@ import State
 import Testing
 import Wire
 
-/// Regions that hold more than we model, which servers of the original have written.
+/// Regions that hold more than we model, which Nomad servers have written.
 @Suite struct ForeignDataTests {
   /// Allocations as very old servers wrote them; nothing but the type counts here.
   static let unknownWork: [UInt8] = [8, 0x80]
@@ -61,10 +61,10 @@ import Wire
     #expect(follower.answers[id]?.errorText?.contains("501,") == true)
   }
 
-  // MARK: Beside servers of the original
+  // MARK: Beside Nomad servers
 
   private func mixed(originals: Int, seed: UInt64 = 1) throws -> Story {
-    // The first one writes the first configuration, as the original does, and admits the others.
+    // The first one writes the first configuration, as Nomad does, and admits the others.
     var expect = 1
     let story = Story(seed: seed) {
       $0.bootstrapExpect = expect
@@ -95,7 +95,7 @@ import Wire
   @Test func oursLeadsWhenNobodyElseCanSaysSoAndHandsOver() throws {
     let story = try mixed(originals: 1)
     let original = story.servers[0]
-    try story.wait("the original leads") { story.leader === original }
+    try story.wait("the Nomad server leads") { story.leader === original }
     story.simulation.write(Self.unknownWork, at: original)
     story.run(.seconds(1))
     story.simulation.crash(original)
@@ -108,10 +108,10 @@ import Wire
     story.run(.minutes(1))
     #expect(story.logs(sentence).count == 1)
     story.simulation.start(original)
-    try story.wait("the original leads again") { story.leader === original }
+    try story.wait("the Nomad server leads again") { story.leader === original }
   }
 
-  /// Features of the original are off while any server has a lower build.
+  /// Nomad's features are off while any server has a lower build.
   @Test func oursAnnouncesTheBuildOfTheOthers() throws {
     let story = try mixed(originals: 2)
     let ours = story.servers[2]

@@ -5,7 +5,7 @@ import Simulator
 import Testing
 import Wire
 
-/// A server is its id wherever it is, and a cluster is its id whoever is in it.
+/// A server is its ID wherever it is, and a cluster is its ID whoever is in it.
 @Suite struct IdentityTests {
   private func configuration(_ story: Story, at agent: VirtualAgent) -> [String: String] {
     var result: [String: String] = [:]
@@ -90,7 +90,7 @@ import Wire
   @Test func twoEstablishedClustersOfOneRegionRefuseEachOther() throws {
     let story = Story(servers: 1)
     let other = story.addServer("other", expect: 1)
-    // That there are two is the point.
+    // Two clusters are expected here.
     story.simulation.checker.isBlind = true
     for server in story.servers { story.simulation.start(server) }
     try story.wait("two clusters") { story.servers.allSatisfy { $0.server?.state.cluster != nil } }
@@ -106,8 +106,8 @@ import Wire
     }
   }
 
-  /// It would end up in both, as it does with the original. Gossip alone ends no process: the news may be forged, or
-  /// somebody puts it right.
+  /// It would end up in both, as it does with Nomad. Gossip alone ends no process: the news may be forged, or somebody
+  /// puts it right.
   @Test func aNewServerThatMeetsTwoClustersOfItsRegionWaitsUntilThereIsOne() throws {
     let story = Story(servers: 1)
     let other = story.addServer("other", expect: 1)
@@ -137,6 +137,6 @@ import Wire
     story.simulation.start(copy)
     story.run(.seconds(5))
     #expect(configuration(story, at: story.servers[0]) == before)
-    #expect(!story.logs("two servers have the node id \(original.serverID)").isEmpty)
+    #expect(!story.logs("two servers have the node ID \(original.serverID)").isEmpty)
   }
 }

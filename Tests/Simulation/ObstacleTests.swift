@@ -20,7 +20,7 @@ import Testing
     #expect(report.remedy.contains("Allow UDP on port 4648"))
     #expect(report.servers.count { $0.note.contains("UDP blocked, TCP works") } == 2)
     story.run(.seconds(60))
-    // Nobody is lost over it.
+    // No member is marked failed as a result.
     #expect(story.servers.allSatisfy { $0.server?.region.directory.localAlive.count == 3 })
     story.simulation.conditions.dropsDatagrams = false
     try story.wait("it is over", within: .seconds(30)) { server.server?.region.quorumReport.remedy == "" }

@@ -19,7 +19,7 @@ import Wire
         && missing.allSatisfy { summary.contains($0) }
     }
     #expect(story.simulation.now - died < .seconds(5))
-    // Gossip still believes in them.
+    // Gossip still shows them alive.
     #expect(left.server?.region.directory.localAlive.count == 3)
     #expect(left.server?.region.quorumReport.servers.last?.note.contains("does not answer over Raft") == true)
     #expect(left.server?.region.statusText == left.server?.region.quorumReport.summary)
@@ -68,7 +68,7 @@ import Wire
       story.servers[0].server?.region.directory.alive(inRegion: "west").count == 2
         && west[0].server?.region.raft.configuration.voterCount == 2
     }
-    // The follower of the other region dies: gossip goes on naming it for half a minute.
+    // The follower of the other region dies: gossip continues naming it for half a minute.
     story.simulation.crash(second)
     for _ in 0..<10 {
       let options = QueryOptions(region: "west", allowStale: true)

@@ -19,7 +19,7 @@ import Testing
     story.run(.minutes(2))
     #expect(story.logs("updating configuration").count == changes)
     #expect(running.allSatisfy { voters(at: $0) == expected })
-    // Out, in, and its vote.
+    // Remove, add, promote.
     #expect(changes <= 4, "\(changes) changes for \(newcomer)")
   }
 

@@ -36,7 +36,7 @@ import Testing
     try write(4)
     try story.wait("a second snapshot") { ((try? snapshot()) ?? 0) > first }
     let second = try snapshot()
-    // So much that it does not wait.
+    // Enough entries to override the interval.
     try write(40)
     try story.wait("a third snapshot", within: .seconds(5)) { ((try? snapshot()) ?? 0) > second }
   }

@@ -5,7 +5,7 @@ import State
 import Testing
 import Wire
 
-/// Two full servers, and a witness at a third place.
+/// Two full servers, and a witness at a third site.
 @Suite struct WitnessTests {
   private func formed(seed: UInt64 = 1) throws -> (story: Story, witness: VirtualAgent) {
     let story = Story(seed: seed)

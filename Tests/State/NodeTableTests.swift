@@ -16,7 +16,7 @@ import Wire
     return try Node(decoding: bytes.bytes)
   }
 
-  /// Scattered over all ids.
+  /// Scattered over all IDs.
   private static func id(_ number: UInt64) -> NodeID {
     NodeID(high: number &* 0x9E37_79B9_7F4A_7C15, low: number)
   }

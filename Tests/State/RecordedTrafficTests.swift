@@ -29,7 +29,7 @@ import Wire
     #expect(Set(ours.map(\.type)) == Set(theirs.map(\.type)))
     for their in theirs {
       var their = their
-      // The one difference: servers of Go stamp their own event in their zone, we in UTC.
+      // The one difference: Nomad servers stamp their own event in their zone, we in UTC.
       their.value.normalizeZones()
       let our = ours.filter { $0.type == their.type }.map { record in
         var value = record.value
@@ -51,7 +51,7 @@ import Wire
     #expect(state.scheduler?.modifyIndex == 5)
     #expect(state.scheduler?.algorithm == "binpack")
     #expect(!state.hasForeignData)
-    // The table of times is kept as it came.
+    // The time table is kept as it came.
     let again = try records(state.encodedSnapshot())
     #expect(Set(try records(Recorded.snapshot)) == Set(again))
   }

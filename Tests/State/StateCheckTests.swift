@@ -11,7 +11,7 @@ import Wire
   @Test func whoDoesNotKnowTheMessageMayIgnoreIt() {
     for check in [StateCheck(.mark), StateCheck(.agreed(at: 7, digest: .max))] {
       #expect(StateCheck(entry(check)) == check)
-      // raft.md 7.1: bit 7; below it a number that no version of Nomad has given to a message.
+      // Bit 7 is "ignore if unknown"; the lower bits are a type that no Nomad version uses.
       #expect(check.encoded[0] & 0x80 != 0 && (78..<127).contains(check.encoded[0] & 0x7F))
       var state = StateStore()
       var watches = WatchTable()

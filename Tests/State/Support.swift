@@ -3,7 +3,7 @@ import State
 import Testing
 import Wire
 
-/// Bytes from hexadecimal text; blanks and line ends are for reading.
+/// Parses hexadecimal text, ignoring whitespace.
 func bytes(_ hex: String) -> [UInt8] {
   let digits = hex.compactMap(\.hexDigitValue)
   return stride(from: 0, to: digits.count - 1, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }

@@ -9,7 +9,7 @@ extension BootstrapMachine {
   ) {
     switch request.kind {
     case .accept where !isFromSender:
-      // Translated on its way, or invented: whoever is at the sender's address knows its own ballots.
+      // The source may be NATed or forged: verify the ballot at the sender's address.
       guard isPresent(request.sender), unproven.count < Self.maximumServers else {
         return reply(token, BootstrapReply(.no, reason: "\(configuration.name) does not know the sender"))
       }
@@ -33,7 +33,7 @@ extension BootstrapMachine {
     view.peers.contains { $0.server == server && $0.isAlive }
   }
 
-  /// The sender's word about a ballot that came from elsewhere. Nil: there is none.
+  /// The sender's verdict on a ballot that came from another host; nil if there is none.
   mutating func settleUnproven(_ call: BootstrapCallID, _ answer: BootstrapReply?, at now: Instant) -> Bool {
     guard let (request, token) = unproven.removeValue(forKey: call.number) else { return false }
     if answer?.answer == .undecided || answer?.answer == .decided {
@@ -101,7 +101,7 @@ extension BootstrapMachine {
       if promise.isDecided, phase != .persisting { return BootstrapReply(.decided) }
       return BootstrapReply(.undecided)
     }
-    // The record is durable and the own counter never goes back, so a ballot of ours that is not in it is dead.
+    // The record is durable and our own counter never goes back, so a ballot of ours that is not in it is dead.
     return BootstrapReply(ballot.proposer == configuration.own.id && phase != .persisting ? .aborted : .undecided)
   }
 
@@ -137,7 +137,7 @@ extension BootstrapMachine {
       return "\(configuration.name) has bootstrap_expect \(configuration.expect), not \(request.expect)"
     }
     if !configuration.isVoter { return "\(configuration.name) is not a voter" }
-    if !view.hasLookedAround { return "\(configuration.name) has not reached anybody in its retry_join" }
+    if !view.hasLookedAround { return "\(configuration.name) has not reached any server in its retry_join" }
     return nil
   }
 
@@ -146,7 +146,7 @@ extension BootstrapMachine {
     guard servers.count >= configuration.expect, servers.count <= Self.maximumServers,
       Set(servers.map(\.id)).count == servers.count
     else { return "the proposed set is not valid" }
-    // A stranger can name whom he likes, and nobody could ever release this server from a promise to them.
+    // An unknown sender could list any servers, and a promise to those could never be released.
     if let unknown = servers.first(where: { $0 != configuration.own && !isPresent($0) }) {
       return "\(configuration.name) does not see server \(unknown.id) at \(unknown.address)"
     }

@@ -109,7 +109,7 @@ extension BootstrapMachine {
     persist(.decide)
   }
 
-  /// Gives the own undecided proposal up, durably, before its members are released: from then on nobody can decide it.
+  /// Gives our own undecided proposal up, durably, before its members are released: from then on nobody can decide it.
   mutating func abort() {
     guard let promise = record.promise else { return }
     record.promise = nil

@@ -7,13 +7,13 @@ extension BootstrapMachine {
     /// `bootstrap_expect` is not set: a leader has to add this server.
     case waitsForLeader
     case tooFew(have: Int, need: Int)
-    /// Nobody whom it is told to join has answered it yet.
+    /// No join address has answered yet.
     case notJoined
     /// Another value of `bootstrap_expect`, or a server that bootstraps alone.
     case conflicting(names: [String])
     /// As many servers are known but out of reach as could form another first quorum.
     case tooManyOutside(names: [String], joinAddresses: Int)
-    /// A Nomad server of the original is among them: it writes the first configuration under its own rules.
+    /// A Nomad server is among them: it writes the first configuration under its own rules.
     case leftToPeer(name: String)
     case finished
   }
@@ -39,7 +39,7 @@ extension BootstrapMachine {
     return .ready
   }
 
-  /// Alive voters with the same expectation that can be asked for a promise, without the own server.
+  /// Alive voters with the same expectation that can be asked for a promise, without the local server.
   var candidates: [BootstrapView.Peer] {
     view.peers.filter { $0.isAlive && $0.isVoter && $0.speaksBootstrap && $0.expect == configuration.expect }
   }
@@ -50,8 +50,7 @@ extension BootstrapMachine {
     return view.peers.count { $0.isVoter && !members.contains($0.server.id) } + view.unreachedJoinAddresses
   }
 
-  /// The lowest id goes first; each later one waits its turn, so that proposals seldom meet. Safety needs none
-  /// of this.
+  /// The lowest ID goes first; each later one waits its turn, so that proposals seldom meet. Safety needs none of this.
   var proposalInstant: Instant? {
     guard phase == .idle, standing == .ready, let since = eligibleSince else { return nil }
     let before = candidates.count { $0.server.id < configuration.own.id }

@@ -9,7 +9,7 @@ import Base
 ///
 /// Calling order: `update(view:)` whenever gossip, joining or Raft changed; `handle(request:)`, `handle(reply:)`,
 /// `handleNoReply` and `persisted` as the outside happens; `handleTimeout` at `deadline`. After each call the owner
-/// drains `directives`. When the view says that Raft is no longer pristine the machine rests for good.
+/// drains `directives`. When the view says that Raft is no longer pristine the machine stops permanently.
 public struct BootstrapMachine: Sendable {
   public struct Configuration: Hashable, Sendable {
     public var own: BootstrapServer
@@ -30,7 +30,7 @@ public struct BootstrapMachine: Sendable {
   /// A first configuration of more members is refused as a mistake.
   public static let maximumServers = 64
   // The following times hold on a quiet machine. Each attempt that ends in silence doubles them, up to sixteen times:
-  // servers that are merely slow (a busy machine, a path of seconds) would otherwise give up on each other for ever.
+  // servers that are merely slow (a busy machine, a path of seconds) would otherwise give up on each other forever.
   static let prepareTimeout = Interval.milliseconds(300)
   static let resendInterval = Interval.milliseconds(250)
   static let acceptTimeout = Interval.seconds(2)
@@ -42,7 +42,7 @@ public struct BootstrapMachine: Sendable {
   static let turnLength = Interval.milliseconds(400)
 
   enum Phase: Hashable, Sendable {
-    /// Nothing under way. Next: `preparing`, `promised`, `done`.
+    /// Nothing in progress. Next: `preparing`, `promised`, `done`.
     case idle
     /// Asked who is there. Next: `persisting(.accepting)` or `idle`.
     case preparing(Preparing)
@@ -86,16 +86,16 @@ public struct BootstrapMachine: Sendable {
   var nextAttempt: Instant
   var nextQuery: Instant = .distantFuture
   var attempts = 0
-  /// What the times are multiplied by.
+  /// The timeout multiplier.
   private(set) var patience = 1
   var eligibleSince: Instant?
   var calls: [BootstrapCallID: (to: BootstrapServer, request: BootstrapRequest)] = [:]
   var nextCall: UInt64 = 1
   /// Proposals that came from another host than their sender's, by the number of the call that asks the sender.
   var unproven: [UInt64: (BootstrapRequest, BootstrapRequestToken)] = [:]
-  /// Questions who is there that wait until this server has looked around.
+  /// Prepare requests deferred until this server has looked for peers.
   var postponed: [(BootstrapRequest, BootstrapRequestToken)] = []
-  /// Refusals and silences of the last attempt by server id, for the quorum report.
+  /// Refusals and silences of the last attempt by server ID, for the quorum report.
   public internal(set) var obstacles: [String: String] = [:]
   public var directives: [BootstrapDirective] = []
 
@@ -122,15 +122,15 @@ public struct BootstrapMachine: Sendable {
   /// How long the owner waits for the answer to a call before it reports `handleNoReply`.
   public var callTimeout: Interval { Self.callTimeoutMin * patience }
 
-  /// Somebody was silent for as long as we waited.
+  /// A peer timed out.
   mutating func becomePatient() { patience = min(patience * 2, Self.patienceMax) }
 
-  /// The time, as far as patience has stretched it, and a little at random so that servers do not stay in step.
+  /// The timeout with backoff and jitter applied.
   func stretched(_ time: Interval, random: inout RandomSource) -> Interval {
     patience == 1 ? time : time * patience + random.interval(.zero, time * patience / 4)
   }
 
-  /// What this server is committed to, if anything: a server of the original that asks for Raft peers is told so.
+  /// What this server is committed to, if anything: a Nomad server that asks for Raft peers is told so.
   public var promisedServers: [BootstrapServer] { record.promise?.servers ?? [] }
 
   public var deadline: Instant? {
@@ -143,7 +143,7 @@ public struct BootstrapMachine: Sendable {
     }
   }
 
-  // MARK: The outside happened
+  // MARK: Inputs
 
   public mutating func update(view: BootstrapView, at now: Instant, random: inout RandomSource) {
     guard view != self.view else { return }

@@ -1,6 +1,6 @@
 import Base
 
-/// A server as the first configuration lists it: Raft id and Raft address (`ip:port`).
+/// A server as the first configuration lists it: Raft ID and Raft address (`ip:port`).
 public struct BootstrapServer: Hashable, Comparable, Sendable {
   public var id: String
   public var address: String
@@ -13,7 +13,8 @@ public struct BootstrapServer: Hashable, Comparable, Sendable {
   public static func < (a: BootstrapServer, b: BootstrapServer) -> Bool { a.id < b.id }
 }
 
-/// Names one proposal for the first configuration. Unique for ever: the counter is durable with the proposer's record.
+/// Identifies one proposal for the first configuration. Unique forever: the counter is durable with the proposer's
+/// record.
 public struct Ballot: Hashable, Sendable {
   public var counter: UInt64
   public var proposer: String
@@ -33,7 +34,7 @@ public struct BootstrapRecord: Hashable, Sendable {
 
   public struct Promise: Hashable, Sendable {
     public var ballot: Ballot
-    /// Sorted by id.
+    /// Sorted by ID.
     public var servers: [BootstrapServer]
     public var isDecided: Bool
   }
@@ -43,7 +44,7 @@ public struct BootstrapRecord: Hashable, Sendable {
 
 /// What gossip and the join loop know at one moment, as far as bootstrap cares.
 public struct BootstrapView: Hashable, Sendable {
-  /// A server of the own region known to gossip, in any state but left.
+  /// A server of our own region known to gossip, in any state but left.
   public struct Peer: Hashable, Sendable {
     public var server: BootstrapServer
     public var name: String
@@ -70,7 +71,7 @@ public struct BootstrapView: Hashable, Sendable {
     }
   }
 
-  /// Everybody but the own server, sorted by id.
+  /// Every server but the local server, sorted by ID.
   public var peers: [Peer]
   /// Configured join addresses that never answered and belong to no known peer: servers that may exist.
   public var unreachedJoinAddresses: Int
@@ -91,11 +92,11 @@ public struct BootstrapView: Hashable, Sendable {
 /// One request of the bootstrap protocol; travels as RPC `Nomadd.Bootstrap`.
 public struct BootstrapRequest: Hashable, Sendable {
   public enum Kind: String, Hashable, Sendable, CaseIterable {
-    /// May I count on you? Promises nothing.
+    /// Checks availability; promises nothing.
     case prepare
     /// Promise these servers, durably, and no others.
     case accept
-    /// Everybody promised: write the configuration.
+    /// Every server promised: write the configuration.
     case decide
     /// The proposer will never decide this ballot; forget the promise.
     case abort

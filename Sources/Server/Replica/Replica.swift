@@ -11,7 +11,7 @@ struct Replica: Sendable {
   var snapshots = Snapshots()
 
   struct Snapshots: Sendable {
-    /// An `.encodeState` is under way; everything else that wants a snapshot gets the same one.
+    /// An `.encodeState` is in progress; everything else that wants a snapshot gets the same one.
     var isEncoding = false
     /// The state that is being encoded has been replaced meanwhile.
     var isVoid = false

@@ -5,7 +5,7 @@ import Wire
 
 /// Snapshots between servers: when one is taken, and how a leader's replaces our state.
 extension ServerCore {
-  /// Without a longer log than this many thresholds, `raft_snapshot_interval` is respected.
+  /// `raft_snapshot_interval` applies until the log exceeds this multiple of the threshold.
   private static let snapshotThresholdsMax = 4
   /// After a snapshot that could not be written: the disk may be full for hours.
   private static let snapshotRetryInterval = Interval.seconds(10)
@@ -37,8 +37,8 @@ extension ServerCore {
     if !isVoid { region.raft.provideSnapshot(bytes, at: index, now: now.instant, effects: &effects) }
   }
 
-  /// A server of another version or make shares the region, and what it writes is not in our state. It stays in the
-  /// log, so nothing is lost.
+  /// A server of another version or implementation shares the region, and what it writes is not in our state. It stays
+  /// in the log, so nothing is lost.
   func warnAboutForeignEntries(_ consequence: String, _ effects: inout Effects) {
     effects.log.log(
       .warn, "nomad.fsm", "the log has entries that this version does not model: \(consequence)",
@@ -56,7 +56,7 @@ extension ServerCore {
     region.raft.snapshotChecked(defect: defect, at: now.instant, effects: &effects)
   }
 
-  /// False: the state cannot be read, and the agent ends.
+  /// False: the state cannot be read, and the agent exits.
   mutating func restore(_ metadata: SnapshotMetadata, _ bytes: [UInt8], _ effects: inout Effects) -> Bool {
     let checked = replica.snapshots.checked
     replica.snapshots.checked = nil

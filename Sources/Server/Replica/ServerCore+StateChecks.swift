@@ -52,7 +52,7 @@ extension ServerCore {
     guard !replica.checks.isDoubted else { return }
     effects.log.log(
       .error, "nomad.fsm",
-      "this server's state differs from the majority's: it answers no reads until it has taken over the leader's state",
+      "this server's state differs from the majority's: it serves no reads until it has restored the leader's state",
       ["index": "\(replica.checks.mark)"])
     replica.checks.isDoubted = true
     replica.checks.askAt = now.instant
@@ -93,7 +93,7 @@ extension ServerCore {
     case .disagreement:
       replica.checks.settledAt = replica.checks.mark
       effects.log.log(
-        .error, "nomad.fsm", "the servers' states differ, and no majority has the same: compare them",
+        .error, "nomad.fsm", "the servers' states differ, and no majority agrees: compare them",
         ["index": "\(replica.checks.mark)"])
     }
   }
@@ -118,7 +118,7 @@ extension ServerCore {
 
   // MARK: A server whose state is in doubt
 
-  /// Asks the leader for its state, repeatedly until it has come.
+  /// Requests the leader's state, retrying until it arrives.
   mutating func askForState(_ effects: inout Effects) {
     guard let due = replica.checks.askAt, due <= now.instant else { return }
     replica.checks.askAt = now.instant + StateChecks.askInterval

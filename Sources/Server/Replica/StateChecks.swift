@@ -8,8 +8,8 @@ struct StateChecks: Sendable {
   /// Last entry that changed the state, and the last mark that was settled: when it is the later one, all is quiet.
   var changedAt: LogIndex = 0
   var settledAt: LogIndex = 0
-  /// The newest mark, and what was found there: by this server, by the leader for everybody, and by each server (on the
-  /// leader, by Raft id).
+  /// The newest mark, and what was found there: by this server, by the leader for the region, and by each server (on
+  /// the leader, by Raft ID).
   private(set) var mark: LogIndex = 0
   var own: UInt64?
   var agreed: UInt64?
@@ -34,7 +34,7 @@ struct StateChecks: Sendable {
   enum Verdict: Hashable {
     case open
     case agreed(UInt64)
-    /// Everybody has answered, and no majority is of one opinion.
+    /// All servers have reported, and no majority agrees.
     case disagreement
   }
 
@@ -51,7 +51,7 @@ struct StateChecks: Sendable {
 
 /// What a server tells the leader about its state, or asks of it.
 struct StateReport: Hashable {
-  /// Raft id.
+  /// Raft ID.
   var id = ""
   var mark: UInt64 = 0
   var digest: UInt64 = 0

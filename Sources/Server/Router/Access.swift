@@ -25,7 +25,7 @@ extension ServerCore {
 }
 
 extension Permission {
-  /// Whoever has it can run programs on every machine, or stop them.
+  /// This permission allows running and stopping programs on every machine.
   fileprivate var changesWork: Bool {
     switch self {
     case .namespaceWrite, .nodeWrite, .operatorWrite, .management: true

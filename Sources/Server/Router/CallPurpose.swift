@@ -27,7 +27,7 @@ struct Relay: Sendable {
   var region = ""
   var tried: [SocketAddress] = []
   var deadline = Instant.start
-  /// Until when it may wait for another leader.
+  /// Deadline for waiting for another leader.
   var holdUntil = Instant.start
 
   init(for caller: Caller) { self.caller = caller }

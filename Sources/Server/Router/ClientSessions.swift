@@ -14,11 +14,11 @@ struct ClientSessions: Sendable {
   }
 
   enum Standing: Hashable, Sendable {
-    /// So far it only asked.
+    /// Only read requests so far.
     case unproven
     /// A registration or a heartbeat was accepted over it.
     case accepted
-    /// Its registration was refused: another agent has the id.
+    /// Its registration was refused: another agent has the ID.
     case refused
   }
 
@@ -72,7 +72,7 @@ struct ClientSessions: Sendable {
     if sessionsByNode[client.node]?.isEmpty ?? false { sessionsByNode[client.node] = nil }
   }
 
-  /// What the leader said to a registration or a heartbeat that this server passed on.
+  /// What the leader said to a registration or a heartbeat that this server forwarded.
   mutating func noteAnswer(to relay: Relay, error: String?) {
     guard relay.method == .nodeRegister || relay.method == .nodeUpdateStatus,
       case .remote(_, let session) = relay.caller

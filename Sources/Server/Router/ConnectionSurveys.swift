@@ -7,7 +7,7 @@ struct SurveyID: Hashable, Sendable {
   let number: UInt64
 }
 
-/// Questions to all other servers of the region: which of you is a client connected to?
+/// Asks the region's other servers which of them a client is connected to.
 struct ConnectionSurveys: Sendable {
   enum Purpose: Sendable {
     /// A request that the client has to answer. The newest connection is used.
@@ -15,7 +15,7 @@ struct ConnectionSurveys: Sendable {
     case stream(StreamTaskID)
     /// Its heartbeat is overdue: is it really gone?
     case heartbeat(NodeID)
-    /// Another agent registers with its id. Only a client that answers a ping counts.
+    /// Another agent registers with its ID. Only a client that answers a ping counts.
     case clone(NodeID)
 
     /// The first connection settles it; otherwise the newest of all counts.
@@ -33,12 +33,12 @@ struct ConnectionSurveys: Sendable {
 
   private struct Survey: Sendable {
     var purpose: Purpose
-    /// Questions without an answer.
+    /// Outstanding requests.
     var open: Int
     var found: Connection?
   }
 
-  /// At once; more are refused.
+  /// Concurrency limit; more are refused.
   static let maximum = 4096
   static let timeout = Interval.seconds(2)
   /// How long a client may take to answer a ping over its own connection.
@@ -69,7 +69,7 @@ struct ConnectionSurveys: Sendable {
   mutating func answered(_ id: SurveyID, _ connection: Connection?) -> (purpose: Purpose, found: Connection?)? {
     guard var survey = surveys[id] else { return nil }
     survey.open -= 1
-    // Nomad's own servers do not ping; a connection alone proves nothing about a clone.
+    // Nomad servers do not ping; a connection alone proves nothing about a clone.
     if let connection, !survey.purpose.wantsPing || !connection.peer.isEmpty {
       let isNewer = survey.found.map {
         ($0.since.seconds, $0.since.nanoseconds) < (connection.since.seconds, connection.since.nanoseconds)
@@ -159,7 +159,7 @@ extension ServerCore {
     return wants
   }
 
-  /// `peer` is told to nomadd servers only.
+  /// `peer` is sent to nomadd servers only.
   mutating func respondConnection(_ caller: Caller, since: WallTime?, peer: String = "", _ effects: inout Effects) {
     let meta = queryMeta
     respond(caller, &effects) {

@@ -15,9 +15,9 @@ struct MethodRow {
     case client
     /// The client agent that runs the allocation that the request names.
     case clientOfAllocation
-    /// A streaming RPC, which finds its own way.
+    /// A streaming RPC, which does its own routing.
     case stream
-    /// Nomad's own servers only. If one of them leads, the request is passed on to it.
+    /// Nomad servers only. If one of them leads, the request is forwarded to it.
     case nomad
     /// Nobody: nomadd calls this method and never serves it.
     case nobody
@@ -73,7 +73,7 @@ enum ReadEndpoint: Hashable {
 }
 
 extension ReadEndpoint {
-  /// An answer that lacks something does harm: a client ends every copy that it is not told of.
+  /// An incomplete reply is harmful: a client stops every allocation not listed.
   var needsCurrentState: Bool {
     switch self {
     case .clientAllocations, .work: true

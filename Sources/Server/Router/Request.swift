@@ -17,7 +17,7 @@ struct Request: ~Escapable {
   let name: String
   /// One encoded map.
   let body: RawSpan
-  /// Until when it may wait, if it has waited before.
+  /// Deadline for waiting, if it has waited before.
   let until: Instant?
   var options = QueryOptions()
 

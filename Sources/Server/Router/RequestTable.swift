@@ -4,10 +4,10 @@ import Region
 import State
 import Wire
 
-/// Requests that cannot be answered at once, by what they wait for. What is kept whole has a budget, of which each
-/// address has its share when it runs short; the RPC machine's own limits bound the rest.
+/// Pending requests, grouped by what they wait for. Retained requests share a budget, split per address when it runs
+/// low; the RPC machine's limits bound the rest.
 struct RequestTable: Sendable {
-  /// A request kept whole, to be served again.
+  /// A request retained in full for a retry.
   struct Kept: Sendable {
     var caller: Caller
     /// Whose share it counts against.
@@ -17,20 +17,20 @@ struct RequestTable: Sendable {
     var name: String
     var body: [UInt8]
     var until: Instant
-    /// Only its time is awaited, and it counts in nobody's share.
+    /// Only waits for its timeout, and is not charged to any address.
     var isDelayed = false
 
-    /// Parts of the budget: one for the request, and one for each KiB that it brought.
+    /// Cost against the budget: one per request plus one per KiB.
     var weight: Int { 1 + body.count / 1024 }
   }
 
-  /// What all requests held for a leader, and all blocking queries, may weigh together.
+  /// Budget for requests waiting for a leader, and for blocking queries.
   static let maximumKept = 65_536
-  /// What each address may have of it, however many there are.
+  /// Minimum share per address.
   static let leastShare = 1024
-  /// Queries without a place that wait out a second or two; more are refused.
+  /// Maximum over-budget queries, each delayed a second or two; more are refused.
   static let maximumDelayed = 65_536
-  /// Blocking queries end in steps, so that thousands of them cost one look at the table.
+  /// Blocking queries expire in batches, so thousands cost one table scan.
   private static let step = Interval.milliseconds(250)
 
   struct Proposal: Sendable {
@@ -38,7 +38,7 @@ struct RequestTable: Sendable {
     var answer: ProposalAnswer
   }
 
-  /// Waiting for a leader, or for the own leadership to be established.
+  /// Waiting for a leader, or for our own leadership to be established.
   private(set) var held: [Kept] = []
   /// Waiting for an index to pass: blocking queries.
   private(set) var blocked: [WaiterID: Kept] = [:]
@@ -57,8 +57,8 @@ struct RequestTable: Sendable {
     return WaiterID(number: nextWaiter)
   }
 
-  /// Whether there is a place for one more request. While a quarter of the budget is free there is for everybody; then
-  /// each address has its share, so that those who take much do not shut others out.
+  /// Whether another request fits. Any address is admitted while a quarter of the budget is free; after that each is
+  /// limited to its share, so heavy callers cannot starve others.
   func hasRoom(for request: Kept) -> Bool {
     let total = kept.total + request.weight
     if total <= Self.maximumKept / 4 * 3 { return true }
@@ -66,7 +66,7 @@ struct RequestTable: Sendable {
       && kept[request.host] + request.weight <= kept.share(of: Self.maximumKept, atLeast: Self.leastShare)
   }
 
-  /// Keeps a request until a leader is known. False when there is no place.
+  /// Keeps a request until a leader is known. False when there is no room.
   mutating func hold(_ request: Kept) -> Bool {
     guard hasRoom(for: request) else { return false }
     kept.add(request.weight, to: request.host)
@@ -94,8 +94,7 @@ struct RequestTable: Sendable {
     blockedDeadline = earliest(blockedDeadline, request.until)
   }
 
-  /// Keeps a query that found no place for a second or two: answered at once, its caller would ask again at once. False
-  /// when even these are too many.
+  /// Delays an over-budget query by a second or two so that its caller does not spin. False if too many are delayed.
   mutating func delay(_ request: Kept, until: Instant) -> Bool {
     guard delayed < Self.maximumDelayed, request.weight < 4 else { return false }
     var request = request

@@ -39,7 +39,7 @@ extension ServerCore {
     return limit + random.interval(.zero, limit / 16)
   }
 
-  /// The time of a blocking query is up: answer with what there is.
+  /// A blocking query timed out: reply with the current state.
   mutating func answerNow(_ kept: RequestTable.Kept, _ effects: inout Effects) {
     guard case .anyReplica(let endpoint) = kept.method.row.answerer else { return }
     var request = Request(kept.caller, kept.method, kept.name, kept.body.bytes)

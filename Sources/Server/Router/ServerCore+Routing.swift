@@ -79,7 +79,7 @@ extension ServerCore {
 
   // MARK: Forwarding
 
-  /// Passes a request on to another region.
+  /// Forwards a request to another region.
   mutating func forward(_ request: borrowing Request, toRegion name: String, _ effects: inout Effects) {
     let servers = region.directory.alive(inRegion: name)
     guard !servers.isEmpty else {
@@ -102,7 +102,7 @@ extension ServerCore {
     return "No path to region \"\(name.prefix(128))\": \(seen); known regions: \(names)\(more)"
   }
 
-  /// Passes a request on unchanged, except for `Forwarded`. A write that was sent is never sent twice: its failure is
+  /// Forwards a request unchanged, except for `Forwarded`. A write that was sent is never sent twice: its failure is
   /// reported. If the dial failed, so that nothing was sent, another server is asked, or the next leader. A read is
   /// asked again when its connection ends. `region` is empty for our own one.
   mutating func forward(
@@ -136,7 +136,7 @@ extension ServerCore {
     calls[call] = .relay(relay)
   }
 
-  /// What to do with a relayed request that got no answer. Returns it when it has to be served anew.
+  /// What to do with a relayed request that got no answer. Returns it when it has to be served again.
   mutating func relayFailed(_ relay: Relay, _ failure: RPCFailure, _ effects: inout Effects) -> RequestTable.Kept? {
     if mayRepeat(relay, after: failure), relay.tried.count < Self.triesMax {
       if relay.region.isEmpty, case .leader(let address) = route {

@@ -1,7 +1,7 @@
 import Base
 import State
 
-/// The leader's timers: one per client node, re-armed by every heartbeat (cluster.md 11.1).
+/// The leader's timers: one per client node, re-armed by every heartbeat.
 public struct HeartbeatTimers: Sendable {
   private var queue = DeadlineQueue<NodeID>()
   /// A planted flaw: entries that earlier heartbeats have left.
@@ -35,7 +35,7 @@ public struct HeartbeatTimers: Sendable {
 
   public mutating func disarm(_ node: NodeID) { queue.remove(node) }
 
-  /// Makes room for so many, so that no later call has to move all of them.
+  /// Reserves capacity to avoid later reallocation.
   public mutating func reserve(_ count: Int) { queue.reserve(count) }
 
   public func deadline(of node: NodeID) -> Instant? { queue[node] }

@@ -6,13 +6,13 @@ import State
 import Wire
 
 /// Heartbeats, with two differences from Nomad that no client notices: a node is declared down only when no server has
-/// a living connection of it, and a new leader waits as long as a heartbeat can take, not five minutes.
+/// a live connection to it, and a new leader waits as long as a heartbeat can take, not five minutes.
 extension NodeService {
   /// Extra time for a client whose connection is alive but that sends no heartbeat. The connection itself is watched: a
   /// client that hangs does not answer yamux's pings and loses it after 40 s at most.
   private static let connectedGrace = Interval.seconds(60)
   private static let connectedRecheck = Interval.seconds(10)
-  /// How long one of Nomad's own clients may wait between two attempts while no server answers.
+  /// How long a Nomad client may wait between two attempts while no server answers.
   private static let retryMargin = Interval.seconds(30)
 
   /// ttl = max(minimum, nodes / rate), plus up to as much again at random.
@@ -46,7 +46,7 @@ extension NodeService {
     armSomeAfterFailover(core)
   }
 
-  /// A limited number in each turn: gossip and consensus must go on. Nodes that were heard from meanwhile have their
+  /// A limited number in each turn: gossip and consensus must continue. Nodes that were heard from meanwhile have their
   /// timers already.
   mutating func armSomeAfterFailover(_ core: borrowing ServerCore) {
     guard var arming = watch.arming, arming.at <= core.now.instant else { return }

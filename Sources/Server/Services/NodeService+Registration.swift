@@ -5,7 +5,7 @@ import Region
 import State
 import Wire
 
-/// Registrations that wait for the answer to a question: is the agent that has their node id still alive?
+/// Registrations waiting for a liveness check of the agent that holds their node ID.
 struct CloneChecks: Sendable {
   struct Check: Sendable {
     /// The registration, and those of the same agent that came through other servers meanwhile.
@@ -14,7 +14,7 @@ struct CloneChecks: Sendable {
     var rival: Registrant
   }
 
-  /// At once; more are accepted unchecked: then it is rather a whole site that restarts.
+  /// Maximum concurrent checks. More are accepted unchecked, since an entire site is probably restarting.
   private static let maximum = 256
   /// Clones reported in the log and in the node's events, in the life of a process.
   private static let maximumReported = 1024
@@ -38,7 +38,7 @@ struct CloneChecks: Sendable {
   }
 }
 
-/// One node id, two agents: a cloned machine, or a copied data directory. An agent that registers with the id of
+/// One node ID, two agents: a cloned machine, or a copied data directory. An agent that registers with the ID of
 /// another one (different name, HTTP address or boot) is accepted if the other is gone, and refused while it is alive.
 extension NodeService {
   mutating func register(

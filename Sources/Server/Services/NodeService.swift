@@ -122,7 +122,7 @@ struct NodeService {
 
   // MARK: Leadership
 
-  /// This server leads, or its state was replaced: the timers begin anew.
+  /// This server leads, or its state was replaced: the timers begin again.
   mutating func becomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     watch = NodeWatch(growing: core.rehearses(.heartbeatTimersGrow), collectAt: core.now.instant)
     armAllAfterFailover(core)

@@ -5,14 +5,14 @@ import State
 struct NodeWatch: Sendable {
   static let collectInterval = Interval.minutes(5)
   /// Heartbeats declared missed in one turn. Many clients may fall silent at once (a switch, a change of leaders), and
-  /// gossip and consensus must go on meanwhile.
+  /// gossip and consensus must continue meanwhile.
   static let expiriesPerTurn = 256
   /// No more are declared missed while this much of the log is not committed.
   static let uncommittedExpiries = 2048
   static let expiryPause = Interval.milliseconds(2)
   /// Timers that a new leader starts in one turn.
   static let armedPerTurn = 4096
-  /// Overdue nodes that others are asked about at once. If there are more, it is rather the leader that was away.
+  /// Maximum overdue nodes surveyed at a time. Any more suggests that the leader itself was unreachable.
   static let maximumDoubts = 512
 
   /// The timers that a new leader has still to start.
@@ -20,7 +20,7 @@ struct NodeWatch: Sendable {
     var next: NodeID
     /// What they are set to.
     var until: Instant
-    /// When it goes on.
+    /// When to resume.
     var at: Instant
   }
 

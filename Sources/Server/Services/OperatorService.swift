@@ -5,7 +5,7 @@ import Region
 import State
 import Wire
 
-/// What operators change, and ask the leader.
+/// Operator commands and queries served by the leader.
 struct OperatorService {
   /// Callers that wait for the end of a leadership transfer.
   private var transfers: [(caller: Caller, target: RaftServer)] = []
@@ -91,7 +91,7 @@ struct OperatorService {
     }
   }
 
-  /// Raft has given up on a transfer. If leadership is gone, an election is under way, and the callers wait for the
+  /// Raft has given up on a transfer. If leadership is gone, an election is in progress, and the callers wait for the
   /// result.
   mutating func transferEnded(_ core: inout ServerCore, _ effects: inout Effects) {
     if core.region.raft.role == .leader {

@@ -7,10 +7,9 @@ import State
 import Wire
 import Workload
 
-/// What clients report about their copies, and what people want of single ones.
+/// Allocation updates from clients, and user operations on single allocations.
 struct AllocationService {
-  /// `Node.UpdateAlloc`. Copies that nobody knows any more are skipped: clients repeat their report until it is
-  /// accepted.
+  /// `Node.UpdateAlloc`. Unknown allocations are skipped: clients repeat their report until it is accepted.
   func report(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
     let caller = request.caller
     let message: ClientReport
@@ -46,7 +45,7 @@ struct AllocationService {
     core.propose(data, .writeMeta, caller, &effects)
   }
 
-  /// `Alloc.Stop`: it ends, and runs elsewhere.
+  /// `Alloc.Stop`: stops the allocation and reschedules it.
   func stop(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
     let caller = request.caller
     let text = request.text("AllocID")

@@ -9,7 +9,7 @@ import State
 import Wire
 import Workload
 
-/// What people decide about a deployment.
+/// User operations on deployments.
 struct DeploymentService {
   func answer(
     _ endpoint: DeploymentWrite, _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects

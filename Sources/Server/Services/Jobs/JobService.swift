@@ -10,8 +10,8 @@ import State
 import Wire
 import Workload
 
-/// What people do with jobs: register, stop, scale, revert, dispatch. Each change becomes one entry with the job and
-/// the order to look at it.
+/// Job operations: register, stop, scale, revert, dispatch. Each change is one entry holding the job and its
+/// evaluation.
 struct JobService {
   func answer(_ endpoint: JobWrite, _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
     let caller = request.caller
@@ -55,7 +55,7 @@ struct JobService {
       &effects)
   }
 
-  /// The job with everything filled in, and what it has been warned about.
+  /// The job with defaults applied, and its warnings.
   func admit(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRefusal) -> (job: JSONObject, String) {
     var settings = AdmissionSettings()
     settings.region = core.configuration.region.name
@@ -73,7 +73,7 @@ struct JobService {
     return (job, verdict.warningText)
   }
 
-  /// Writes a job and the order to look at it. Nothing is written about a job that is stored already.
+  /// Writes a job and its evaluation. An unchanged job is not rewritten.
   func store(
     _ object: JSONObject, _ trigger: String, for caller: Caller?, priority: Int64 = 0, warnings: String = "",
     _ core: inout ServerCore, _ effects: inout Effects
@@ -132,7 +132,7 @@ struct JobService {
     if !job.isParent {
       var order = EvaluationCauses.evaluation(
         of: job, Trigger.jobDeregister, at: core.now.wall, using: &effects.random)
-      // Whatever the job was: its copies are counted, and all are too many.
+      // Whatever the job's type, all its allocations are now surplus.
       order.type = .service
       evaluation = order
     }
@@ -240,7 +240,7 @@ extension Job {
     do throws(WireError) { try self.init(&reader) } catch { return nil }
   }
 
-  /// The job as the rules read it; nil only if its stored form were damaged.
+  /// The job as the rules read it; nil only if its stored form is corrupt.
   var json: JSONObject? {
     var bytes: [UInt8] = []
     pack(into: &bytes)
@@ -297,7 +297,7 @@ struct JobAnswer: Hashable, Sendable {
 }
 
 extension ServerCore {
-  /// Writes a message about work. `caller` nil: the leader itself wants it, and nobody waits.
+  /// Writes a message about work. `caller` nil: initiated by the leader, with no reply.
   mutating func write(
     _ type: MessageType, _ answer: JobAnswer, _ caller: Caller?, _ effects: inout Effects,
     _ body: (WriteRequest, inout [UInt8]) -> Void

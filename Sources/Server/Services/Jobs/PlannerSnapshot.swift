@@ -36,7 +36,7 @@ extension SchedulerSettings {
 }
 
 extension NodeProfile {
-  /// Nil only if the record were damaged.
+  /// Nil only if the record is corrupt.
   init?(_ node: Node) {
     var bytes: [UInt8] = []
     node.pack(into: &bytes, blankingSecret: true)
@@ -47,7 +47,7 @@ extension NodeProfile {
 
 /// One evaluation to be planned off the loop.
 public struct PlanningWork: Sendable {
-  /// Names a dry run; nil: the plan is to be written.
+  /// Identifies a dry run; nil: the plan is to be written.
   let trial: UInt64?
   let evaluation: Evaluation
   let snapshot: PlannerSnapshot

@@ -8,7 +8,7 @@ import State
 import Wire
 import Workload
 
-/// The leader's work: it decides which evaluation is next, has it planned, and writes what came of it; it watches
+/// The leader's work: it decides which evaluation is next, has it planned, and writes the result; it watches
 /// deployments, empties draining nodes and launches periodic jobs.
 ///
 /// One step at a time: the next one begins when the entries of the last one are applied, so no decision rests on a
@@ -36,7 +36,7 @@ struct PlanningService {
   private var trials = JobTrials()
   private(set) var deadline: Instant?
 
-  /// What waits, for tables that must not grow.
+  /// Queue size, for leak checks.
   var trialCount: Int { trials.count }
 
   /// `Job.Plan`: what a registration would do.
@@ -82,7 +82,7 @@ struct PlanningService {
 
   // MARK: Following the state
 
-  /// Entries are applied: takes note of what they have changed, and goes on.
+  /// Entries are applied: takes note of what they have changed, and continues.
   mutating func follow(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
     var orders: [Evaluation] = []
     for change in core.replica.watches.takeChanges() {
@@ -134,7 +134,7 @@ struct PlanningService {
     if hasEnded, old?.clientStatus.hasEnded == false { wake() }
   }
 
-  /// Room may have appeared.
+  /// Capacity may have been freed.
   private mutating func wake() {
     for evaluation in blocked.wake() { queue.add(evaluation) }
   }
@@ -181,7 +181,7 @@ struct PlanningService {
     step(&core, &effects)
   }
 
-  /// Does the next thing that is due, if nothing is under way.
+  /// Does the next thing that is due, if nothing is in progress.
   private mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.isEstablished else { return }
     while case .idle = stage {

@@ -107,7 +107,7 @@ struct WorkReads {
     case .allocations: packStubs("Allocations", allocations { _ in true }, into: &out)
     case .allocation: pack("Alloc", try allocation(), into: &out) { $1.pack(into: &$0) }
     case .allocationsByID:
-      // One without its job would end the client's process.
+      // An allocation without its job would crash the client.
       pack("Allocs", ids.compactMap { state.allocation($0) }.filter { $0.job != nil }, into: &out) {
         $1.pack(into: &$0)
       }

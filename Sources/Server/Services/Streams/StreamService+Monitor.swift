@@ -53,8 +53,8 @@ extension StreamService {
     core.events.append(.monitorStarted(monitor, level: level, json: request.isJSON, plain: request.isPlain))
   }
 
-  /// A piece of the log for a monitor: whole lines, already in the form that was asked for; empty as a sign of life.
-  /// Lines that a slow reader leaves no room for are lost, and the shell is told with false.
+  /// Sends complete, formatted log lines to a monitor; empty is a keepalive. Returns false if they were dropped because
+  /// the reader is slow.
   mutating func monitored(
     _ monitor: MonitorID, _ payload: [UInt8], _ core: inout ServerCore, _ effects: inout Effects
   ) -> Bool {

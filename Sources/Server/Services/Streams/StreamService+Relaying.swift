@@ -2,12 +2,12 @@ import Base
 import RPC
 import Wire
 
-/// Streaming RPCs: accepted, answered or passed on, with the receiver's pace as the sender's.
+/// Accepts, serves and forwards streaming RPCs, with backpressure.
 extension StreamService {
   // MARK: For the shell
 
   /// Opens a streaming RPC for the shell. `request` is one encoded value and `input` everything that the caller sends
-  /// behind it. Answered by `.streamBytes` and one `.streamEnded`.
+  /// after it. Answered by `.streamBytes` and one `.streamEnded`.
   mutating func open(
     _ id: LocalStreamID, _ method: RPCMethod, request: [UInt8], input: [UInt8] = [], _ core: inout ServerCore,
     _ effects: inout Effects
@@ -38,14 +38,14 @@ extension StreamService {
     pump(task, &core, &effects)
   }
 
-  /// The shell takes no more for now, or again. What has arrived waits here, and the sender waits for its window.
+  /// Pauses or resumes delivery to the shell. Received bytes are buffered, and the sender waits for its window.
   mutating func pause(_ id: LocalStreamID, _ isPaused: Bool, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = self.task(ofCaller: id) else { return }
     tasks[task]?.isPaused = isPaused
     if !isPaused { pump(task, &core, &effects) }
   }
 
-  // MARK: What happened
+  // MARK: Events
 
   mutating func handle(
     _ event: RPCEvent, in batch: borrowing RPCEventBatch, _ core: inout ServerCore, _ effects: inout Effects
@@ -168,9 +168,9 @@ extension StreamService {
     finishStream(id, &core, &effects)
   }
 
-  // MARK: Where to
+  // MARK: Routing
 
-  /// Serves a stream whose request is known, passes it on, or keeps it until a leader is known.
+  /// Serves a stream whose request is known, forwards it, or keeps it until a leader is known.
   mutating func route(_ id: StreamTaskID, until: Instant?, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = tasks[id] else { return }
     let request: MonitorRequest
@@ -230,7 +230,7 @@ extension StreamService {
     }
   }
 
-  // MARK: Passing on
+  // MARK: Forwarding
 
   mutating func relay(_ id: StreamTaskID, to address: SocketAddress, _ core: inout ServerCore, _ effects: inout Effects)
   {
@@ -248,7 +248,7 @@ extension StreamService {
     setNext(handle, of: id)
   }
 
-  /// The next hop has accepted: the request goes out anew, and then bytes pass both ways.
+  /// The next hop has accepted: the request goes out again, and then bytes pass both ways.
   private mutating func beginRelay(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = tasks[id] else { return }
     var request: [UInt8] = []
@@ -264,7 +264,7 @@ extension StreamService {
     pump(id, &core, &effects)
   }
 
-  /// Moves bytes on as far as the receivers take them, and gives the senders window for what has left.
+  /// Forwards as many bytes as receivers accept, and returns that much window to senders.
   mutating func pump(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard var task = tasks[id] else { return }
     if let next = task.next, task.stage == .relaying {
@@ -309,7 +309,7 @@ extension StreamService {
 
   // MARK: Ending
 
-  /// Says no more to the caller, and lets go of the next hop.
+  /// Closes our side to the caller and releases the next hop.
   mutating func finishStream(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard tasks[id] != nil else { return }
     tasks[id]?.toCaller.isEnded = true
@@ -334,7 +334,7 @@ extension StreamService {
     }
   }
 
-  /// Forgets a stream and everything that works for it.
+  /// Removes a stream and its associated work.
   mutating func drop(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = tasks[id] else { return }
     if let next = task.next { core.rpc.resetStream(next, at: core.now.instant, effects: &effects) }
@@ -342,7 +342,7 @@ extension StreamService {
     for monitor in remove(id) { core.events.append(.monitorEnded(monitor)) }
   }
 
-  /// Tells the caller in the form of the method what went wrong, and ends.
+  /// Sends the error in the method's format and closes the stream.
   mutating func failStream(
     _ id: StreamTaskID, _ code: Int64, _ text: String, _ core: inout ServerCore, _ effects: inout Effects
   ) {

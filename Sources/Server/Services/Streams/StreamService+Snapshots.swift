@@ -11,7 +11,7 @@ extension StreamService {
   mutating func saveSnapshot(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard core.replica.state.canSnapshot else {
       return failStream(
-        id, 500, "the state holds work that this server does not model; ask a server of the original", &core, &effects)
+        id, 500, "the state holds work that this server does not model; ask a Nomad server", &core, &effects)
     }
     guard let metadata = core.region.raft.metadata(at: core.replica.appliedIndex) else {
       return failStream(id, 500, "Raft error when taking snapshot: nothing new to snapshot", &core, &effects)
@@ -111,7 +111,7 @@ extension StreamService {
     }
   }
 
-  /// Entries up to `index` are applied: goes on with the restores that waited for them.
+  /// Entries up to `index` are applied: continues with the restores that waited for them.
   mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
     guard !restores.isEmpty else { return }
     for waited in restores.keys.filter({ $0 <= index }).sorted() {
@@ -120,7 +120,7 @@ extension StreamService {
         answerRestore(restore.task, &core, &effects)
         continue
       }
-      // The caller may have gone; nothing is changed for nobody.
+      // Change nothing if the caller has disconnected.
       guard tasks[restore.task] != nil else { continue }
       do throws(RaftError) {
         let confirmed = try core.region.raft.restore(
@@ -143,13 +143,13 @@ extension StreamService {
     finishStream(id, &core, &effects)
   }
 
-  /// Leadership is lost: what was under way is uncertain.
+  /// Leadership is lost: what was in progress is uncertain.
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
     for (_, restore) in restores.sorted(by: { $0.key < $1.key }) {
       failRestore(
         restore.task,
         restore.isAdopted
-          ? "leadership lost before a majority had the new state; look which state is in force and repeat"
+          ? "leadership lost before a majority had the new state; check which state is active and retry"
           : "leadership lost; nothing was changed", &core, &effects)
     }
     restores.removeAll()

@@ -3,7 +3,7 @@ import RPC
 import State
 import Wire
 
-/// Names a streaming RPC that the shell opened for HTTP.
+/// Identifies a streaming RPC that the shell opened for HTTP.
 public struct LocalStreamID: Hashable, Sendable {
   public var number: UInt64
   /// Who asked: the other end of the HTTP connection.
@@ -15,13 +15,13 @@ public struct LocalStreamID: Hashable, Sendable {
   }
 }
 
-/// Names work on a snapshot that the shell does on another thread.
+/// Identifies work on a snapshot that the shell does on another thread.
 public struct SnapshotJob: Hashable, Comparable, Sendable {
   let number: UInt64
   public static func < (a: SnapshotJob, b: SnapshotJob) -> Bool { a.number < b.number }
 }
 
-/// Names somebody who follows this server's log.
+/// Identifies a subscriber to this server's log.
 public struct MonitorID: Hashable, Sendable {
   let number: UInt64
 }
@@ -39,7 +39,7 @@ struct StreamPipe: Sendable {
   var owed = 0
   /// The source has ended.
   var isEnded = false
-  /// The end was passed on.
+  /// The end was forwarded.
   var isDone = false
 
   /// Given to the connection in one piece.
@@ -86,11 +86,11 @@ struct StreamTask: Sendable {
     case relaying
     /// An archive comes in. Next: working, ending.
     case collecting
-    /// The shell or Raft works for it. Next: ending.
+    /// Waiting for the shell or Raft. Next: ending.
     case working
     /// The log goes out. Next: ending.
     case monitoring
-    /// Our last bytes leave.
+    /// Flushing the remaining bytes.
     case ending
   }
 
@@ -107,7 +107,7 @@ struct StreamTask: Sendable {
   var next: StreamHandle?
   var toNext = StreamPipe()
   var toCaller = StreamPipe()
-  /// A local caller takes nothing now.
+  /// The local caller has paused reading.
   var isPaused = false
   /// When a peer that does not say what it wants, or does not end its side, is cut off.
   var closeBy: Instant?
@@ -121,7 +121,7 @@ struct StreamTask: Sendable {
 
 /// All streaming RPCs, and what they wait for.
 struct StreamService: Sendable {
-  /// At once; more are refused.
+  /// Concurrency limit; more are refused.
   static let maximumTasks = 256
   /// Of these, for one address.
   static let maximumOfAddress = 16
@@ -149,7 +149,7 @@ struct StreamService: Sendable {
     var task: StreamTaskID
     var state: [UInt8]
     var floor: LogIndex
-    /// The new state is in force here; what is awaited is that a majority has it.
+    /// The new state is installed locally; waiting for a majority.
     var isAdopted: Bool
   }
 
