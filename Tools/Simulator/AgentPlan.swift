@@ -15,7 +15,7 @@ public struct AgentPlan: Sendable {
   public var host: IPAddress
   public var server: ServerPlan?
   public var client: ClientPlan?
-  /// What tells the machine from its clones; empty: nothing does.
+  /// Distinguishes the machine from its clones; may be empty.
   public var machineID = ""
 
   public struct ServerPlan: Sendable {
@@ -23,7 +23,7 @@ public struct AgentPlan: Sendable {
     /// `retry_join`
     public var join: [SocketAddress]
     public var isWitness = false
-    /// Stands for a server of the original with this build, which models all that a region holds.
+    /// Stands for a Nomad server with this build, which models all that a region holds.
     public var originalBuild: String?
     /// `federates_with`
     public var federation: [String]?

@@ -2,8 +2,8 @@ import Base
 import Region
 import Server
 
-/// Servers start in any order at any time while the network and the machines fail. Never may two first configurations
-/// take effect; once the faults are over, all servers must be voters of one cluster with one leader.
+/// Servers start in any order at any time while the network and the machines fail. Two first configurations must never
+/// both take effect; once the faults are over, all servers must be voters of one cluster with one leader.
 public final class BootstrapScenario: Scenario {
   public let simulation: Simulation
   public let configuration: String
@@ -35,7 +35,7 @@ public final class BootstrapScenario: Scenario {
       starts.append(simulation.random.interval(.zero, stagger))
       if simulation.random.chance(0.2) { agent.diskLatency = (.milliseconds(1), .milliseconds(200)) }
     }
-    // One that nobody expects any more.
+    // One that nobody expects anymore.
     if count > expect, simulation.random.chance(0.3) {
       let late = (known + 1) % count
       starts[late] = simulation.random.interval(.seconds(10), .seconds(20))

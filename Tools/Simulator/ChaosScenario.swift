@@ -1,9 +1,8 @@
 import Base
 import Server
 
-/// A cluster with clients lives through everything that can happen: loss, partitions, kills, power cuts, of clients
-/// too. Once that is over everything must be as if nothing had happened, and every client that was ever told that it is
-/// registered must be.
+/// A cluster and its clients suffer packet loss, partitions, kills and power cuts. Afterwards it must recover fully,
+/// with every acknowledged registration intact.
 public final class ChaosScenario: Scenario {
   public let simulation: Simulation
   public let configuration: String

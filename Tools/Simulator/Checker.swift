@@ -13,9 +13,9 @@ public struct Checker {
   private var compared: [Int: LogIndex] = [:]
   /// By agent: the index at which its state is looked at next.
   private var examined: [Int: LogIndex] = [:]
-  /// Entries from one look at the state of a server to the next.
+  /// Entries between checks of a server's state.
   static let examinationPause = 64
-  /// Agents whose end with a sentence is part of the scenario.
+  /// Agents expected to exit with a fatal error.
   public var mayEnd: Set<Int> = []
 
   struct Region {
@@ -45,7 +45,7 @@ public struct Checker {
 
   /// Agents need not make lines below it.
   let logLevel = LogLevel.error
-  /// How often each line was said.
+  /// How often each line was logged.
   var lines: [LoggedLine: Int] = [:]
 
   struct LoggedLine: Hashable {
@@ -65,7 +65,7 @@ public struct Checker {
 
   mutating func observe(_ agent: VirtualAgent, _ process: VirtualProcess) {
     if let fatal = agent.fatal, !mayEnd.contains(agent.number) {
-      violation("\(agent.plan.name) ended by itself: \(fatal)")
+      violation("\(agent.plan.name) exited unexpectedly: \(fatal)")
     }
     process.machine.readServer { server in
       if server.region.raft.role == .leader { observeLeader(agent, server.region.raft.term) }

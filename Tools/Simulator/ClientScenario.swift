@@ -101,7 +101,7 @@ public final class ClientScenario: Scenario {
       guard running.count > 3, !followers.isEmpty else { return }
       let victim = followers[simulation.random.below(followers.count)]
       let death: Simulation.Death = simulation.random.chance(0.5) ? .kill : .power
-      // Whose server lost its power hears nothing, not even that: the server that it asks next tells it.
+      // A client is not notified when its server loses power; it finds out from the next server it contacts.
       let others = running.filter { $0 !== victim }
       let isCutOff = { (client: VirtualAgent) in
         death == .power && !others.contains { $0.server?.hasSession(ofNode: client.nodeID) ?? false }
@@ -163,7 +163,7 @@ public final class ClientScenario: Scenario {
     demandHealthy()
   }
 
-  // MARK: Demands
+  // MARK: Assertions
 
   /// All servers know who is alive, and then, a moment later, all clients.
   private func demandKnowledge(within limit: Interval, of told: [VirtualAgent]? = nil) {
@@ -177,11 +177,11 @@ public final class ClientScenario: Scenario {
     simulation.demand("\(leaver.plan.name) has left", within: Self.farewellTime) {
       leaver.hasLeft == nil ? "it is still there" : nil
     }
-    if leaver.hasLeft == false { simulation.checker.violation("\(leaver.plan.name) came to no orderly end") }
+    if leaver.hasLeft == false { simulation.checker.violation("\(leaver.plan.name) did not exit cleanly") }
   }
 
   private func demandHealthy() {
-    simulation.demand("one whole cluster", within: .seconds(60), step: .milliseconds(50)) {
+    simulation.demand("one healthy cluster", within: .seconds(60), step: .milliseconds(50)) {
       simulation.defect(of: "global")
     }
     simulation.demand("clients know all servers", within: Self.clientTime) { listDefect }

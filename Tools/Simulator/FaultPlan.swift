@@ -10,7 +10,7 @@ public struct FaultPlan: Hashable, Sendable {
   public var oneWayPartitions = true
   public var kills = true
   public var powerCuts = true
-  /// Chance that an agent dies while a given write of its is under way.
+  /// Chance that an agent dies while a given write of its is in progress.
   public var deathsWhileWriting = 0.0
 
   public init() {}
@@ -81,7 +81,7 @@ extension Simulation {
     }
   }
 
-  /// A write of the agent is under way and takes this long.
+  /// A write of the agent is in progress and takes this long.
   func noteWrite(_ agent: VirtualAgent, _ time: Interval) {
     guard let plan = faults, plan.deathsWhileWriting > 0, random.chance(plan.deathsWhileWriting) else { return }
     let life = agent.life

@@ -1,7 +1,7 @@
 import Base
 import Server
 
-/// Servers start at about the same moment and nothing fails, but the one that all others know is the last. Everybody
+/// Servers start at about the same moment and nothing fails, but the one that all others know is the last. Every server
 /// must know the leader within a second of its start.
 public final class FormationScenario: Scenario {
   public let simulation: Simulation
@@ -43,6 +43,6 @@ public final class FormationScenario: Scenario {
       simulation.agreedLeader(of: "global") == nil ? "no agreed leader" : nil
     }
     simulation.statistics.slowestFormation = simulation.now - last
-    simulation.demand("one whole cluster", within: .seconds(2)) { simulation.defect(of: "global") }
+    simulation.demand("one healthy cluster", within: .seconds(2)) { simulation.defect(of: "global") }
   }
 }

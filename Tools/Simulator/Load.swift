@@ -5,7 +5,7 @@ import Server
 import State
 import Wire
 
-/// Writers that go on whatever happens: each registers its node again and again, through whatever server runs, and
+/// Writers that continue whatever happens: each registers its node again and again, through whatever server runs, and
 /// remembers what it was told.
 public final class Load {
   /// One node. Its class tells which write is in the state.
@@ -39,7 +39,7 @@ public final class Load {
     for _ in 0..<writers { startWriter() }
   }
 
-  /// What is under way runs its course.
+  /// What is in progress runs its course.
   public func end() { isOn = false }
 
   /// One node is alive and says so twenty times a second, which changes nothing.

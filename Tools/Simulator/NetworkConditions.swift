@@ -5,7 +5,7 @@ public struct NetworkConditions: Hashable, Sendable {
   /// One way.
   public var latencyMin = Interval.microseconds(50)
   public var latencyMax = Interval.milliseconds(1)
-  /// Chance that a datagram is lost. A lost part of a stream arrives later, and everything behind it with it.
+  /// Probability of losing a datagram. A lost stream segment is delayed, along with everything after it.
   public var loss = 0.0
   /// A firewall lets nothing but streams through.
   public var dropsDatagrams = false
@@ -18,10 +18,10 @@ public struct NetworkConditions: Hashable, Sendable {
 
   public init() {}
 
-  /// No loss, no resets; latency as in one data centre.
+  /// No loss, no resets; latency as in one datacenter.
   public static let calm = NetworkConditions()
 
-  /// Everything drawn: from a quiet data centre to a lossy connection between continents.
+  /// Fully randomized: from a quiet datacenter to a lossy connection between continents.
   public static func drawn(from random: inout RandomSource) -> NetworkConditions {
     var result = NetworkConditions()
     switch random.below(4) {
@@ -36,7 +36,7 @@ public struct NetworkConditions: Hashable, Sendable {
     return result
   }
 
-  /// The same latency, and nothing lost any more.
+  /// The same latency, and nothing lost anymore.
   public var calmed: NetworkConditions {
     var result = self
     (result.loss, result.duplication, result.resets) = (0, 0, 0)

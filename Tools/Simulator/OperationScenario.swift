@@ -64,7 +64,7 @@ public final class OperationScenario: Scenario {
           AgentPlan(name: "client-\(number)", host: AgentPlan.host(100 + number), client: .init(servers: given))))
     }
     writers = 1 + simulation.random.below(12)
-    // Of all together one every 5 to 200 ms, and now and then as many as they can.
+    // One write every 5 to 200 ms across all writers; occasionally as fast as possible.
     let hurry = simulation.random.chance(0.1)
     let pause = hurry ? .milliseconds(1) : simulation.random.interval(.milliseconds(5), .milliseconds(200)) * writers
     load = Load(simulation, pause: pause)
@@ -104,7 +104,7 @@ public final class OperationScenario: Scenario {
     demandNothingLost()
     // The nodes of the load send no heartbeats, and are all down a while later.
     simulation.run(until: simulation.now + .seconds(60) + .milliseconds(50) * load.nodeCount)
-    // One comes back for good. The states are compared once more for it.
+    // One comes back permanently. The states are compared once more for it.
     load.beat(until: simulation.now + .seconds(25) + Silence.length)
     simulation.run(until: simulation.now + .seconds(25))
     simulation.demandSilence()
@@ -146,8 +146,8 @@ public final class OperationScenario: Scenario {
     simulation.run(until: simulation.now + .seconds(8))
   }
 
-  /// A machine is lost with its disk, and another one takes its address, with the old name or a new one. Nobody does
-  /// that to a cluster that is not whole.
+  /// A machine is lost with its disk, and another one takes its address, with the old name or a new one. Only done to a
+  /// healthy cluster.
   private func replace(_ agent: VirtualAgent, isRenamed: Bool) {
     // Of two voters none can be spared.
     guard servers.count > 2 else { return }
@@ -156,7 +156,7 @@ public final class OperationScenario: Scenario {
     simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(10), .seconds(30)))
     if isRenamed { retired.append(agent) }
     var successor = newcomer
-    // Told to expect one it would be a cluster of its own.
+    // With `bootstrap_expect` 1 it would form its own cluster.
     if plan.bootstrapExpect > 1, simulation.random.chance(0.5) { successor.bootstrapExpect = plan.bootstrapExpect }
     let name = isRenamed ? "renewed-\(retired.count)" : agent.plan.name
     let fresh = simulation.add(AgentPlan(name: name, host: agent.plan.host, server: successor))
@@ -165,7 +165,7 @@ public final class OperationScenario: Scenario {
     demandHealthy()
   }
 
-  /// What a server is told that comes later: where the others are.
+  /// Join addresses for a server added later.
   private var newcomer: AgentPlan.ServerPlan {
     var result = plan
     result.bootstrapExpect = 0
@@ -190,7 +190,7 @@ public final class OperationScenario: Scenario {
   }
 
   private func clone(_ original: VirtualAgent) {
-    // A copy of a server alone has a majority: nobody can tell it from the original.
+    // A clone of a lone server has its own majority and is indistinguishable from its source.
     guard servers.count > 1 else { return }
     demandHealthy()
     let copy = simulation.add(AgentPlan(name: original.plan.name, host: takeHost(), server: newcomer))
@@ -220,15 +220,15 @@ public final class OperationScenario: Scenario {
     demandHealthy()
   }
 
-  // MARK: Demands
+  // MARK: Assertions
 
   private func demandHealthy() {
-    simulation.demand("one whole region", within: Self.convergenceTime, step: .milliseconds(100)) {
+    simulation.demand("one healthy region", within: Self.convergenceTime, step: .milliseconds(100)) {
       simulation.defect(of: "global") ?? simulation.registrationDefect(of: clients, region: "global")
     }
   }
 
-  /// To lead is not enough.
+  /// Having a leader is not enough.
   private func demandService() {
     for server in servers {
       var answer: Result<[UInt8], RPCErrorMessage>?

@@ -2,7 +2,7 @@ import Base
 import Server
 import Wire
 
-/// Two regions with two data centres each form apart and are joined by one command. All servers must list both regions,
+/// Two regions with two datacenters each form apart and are joined by one command. All servers must list both regions,
 /// and a request for the other region is answered there.
 public final class RegionScenario: Scenario {
   public let simulation: Simulation
@@ -45,7 +45,7 @@ public final class RegionScenario: Scenario {
       simulation.after(delay) { [simulation] in simulation.start(agent) }
     }
     simulation.run(until: .start + .milliseconds(300))
-    simulation.demand("both regions whole", within: .seconds(10)) { [self] in wholeDefect }
+    simulation.demand("both regions healthy", within: .seconds(10)) { [self] in wholeDefect }
     let north = pick("north")
     let command = simulation.join(north, to: [pick("south").plan.gossipAddress])
     simulation.demand("the join command is answered", within: .seconds(5)) {

@@ -1,12 +1,12 @@
 import Base
 
-/// A story with a point: one seed draws its configuration, its faults and its schedule.
+/// A test scenario: one seed determines its configuration, faults and schedule.
 public protocol Scenario {
   init(seed: UInt64)
   var simulation: Simulation { get }
   /// What was drawn, for a report.
   var configuration: String { get }
-  /// Tells the whole story; what went wrong is in the checker of the simulation.
+  /// Runs the scenario; the simulation's checker records violations.
   func play()
 }
 
@@ -14,7 +14,7 @@ public protocol Scenario {
 public struct ScenarioResult: Sendable {
   public var violations: [String]
   public var configuration: String
-  /// How every agent stood at the end.
+  /// The final state of each agent.
   public var standing: String
   public var statistics: SimulationStatistics
 

@@ -3,13 +3,12 @@ import Raft
 import Server
 import Wire
 
-/// Nothing happens, so nothing may happen: no entry in the log, no change of configuration, no line that repeats, no
-/// table that grows.
+/// An idle cluster must stay quiet: no log entries, configuration changes, repeated log lines or growing tables.
 struct Silence {
   static let length = Interval.seconds(60)
-  /// The same line of one agent; joins to members that are gone for good are told now and then.
+  /// Allowed repeats of a line per agent; failed joins to departed members are logged occasionally.
   static let repetitionsMax = 4
-  /// Tables that drop what is void only now and then may hold as many more.
+  /// Slack for tables that drop stale entries lazily.
   static let growthMax = 70
 
   private struct Standing {
@@ -56,7 +55,7 @@ struct Silence {
 }
 
 extension Simulation {
-  /// Precondition: the cluster is whole, and nobody wants anything.
+  /// Precondition: the cluster is healthy and idle.
   func demandSilence() {
     guard checker.violations.isEmpty else { return }
     let silence = Silence(agents.filter(\.isRunning))

@@ -40,7 +40,7 @@ extension Simulation {
       || isCut(from: target.number, to: stream.dialer.agent) || random.chance(conditions.loss)
   }
 
-  /// `end` nil: the stream stands.
+  /// `end` nil: the stream is established.
   func finishDial(_ stream: VirtualStream, _ end: StreamEnd?) {
     guard stream.isDialing else { return }
     stream.isDialing = false

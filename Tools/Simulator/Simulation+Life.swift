@@ -7,13 +7,13 @@ import Server
 import State
 import Wire
 
-/// How agents begin and end, and what the world does to them.
+/// Agent lifecycle and fault injection.
 extension Simulation {
   /// How a process ends.
   public enum Death: Sendable {
-    /// The kernel lives on and tells peers.
+    /// The kernel survives and notifies peers.
     case kill
-    /// Nobody tells anybody.
+    /// Peers are not notified.
     case power
   }
 
@@ -73,14 +73,14 @@ extension Simulation {
     end(agent, endOf: death == .kill ? (random.chance(0.5) ? .finished : .reset) : nil)
   }
 
-  /// The process stands still for a while.
+  /// Freezes the process for a while.
   public func freeze(_ agent: VirtualAgent, for time: Interval) {
     guard agent.isRunning else { return }
     note("\(agent.plan.name) is frozen for \(time.milliseconds) ms")
     agent.frozenUntil = now + time
   }
 
-  /// When all that are frozen go on.
+  /// When all frozen agents have resumed.
   public var lastThaw: Instant { agents.compactMap(\.frozenUntil).max() ?? now }
 
   /// Every machine sleeps, and wakes up so much later: weeks pass in no time.
@@ -121,7 +121,7 @@ extension Simulation {
 
   // MARK: What an operator does to machines
 
-  /// The agent starts next time at another address. Precondition: it does not run, and nobody has the address.
+  /// The agent starts next time at another address. Precondition: it is not running, and nobody has the address.
   public func move(_ agent: VirtualAgent, to host: IPAddress, joining addresses: [SocketAddress]? = nil) {
     precondition(!agent.isRunning && agentsByHost[host]?.isRunning != true)
     note("\(agent.plan.name) moves from \(agent.plan.host) to \(host)")
@@ -131,7 +131,7 @@ extension Simulation {
     agentsByHost[host] = agent
   }
 
-  /// Its disk is another one, empty. Precondition: it does not run.
+  /// Replaces its disk with an empty one. Precondition: it is not running.
   public func wipe(_ agent: VirtualAgent) {
     precondition(!agent.isRunning)
     note("\(agent.plan.name) loses its disk")
@@ -145,17 +145,17 @@ extension Simulation {
     copy.disk.client = original.disk.client
   }
 
-  /// The whole data directory is copied while the original runs.
+  /// Copies the data directory of a running agent.
   public func copyDisk(of original: VirtualAgent, to copy: VirtualAgent) {
     note("the disk of \(original.plan.name) is copied for \(copy.plan.host)")
     copyIdentity(of: original, to: copy)
     copy.disk.copy(original.disk)
   }
 
-  /// Installs the system of a machine anew: what its disk says of it from now on. Precondition: it does not run.
+  /// Installs the system of a machine again: what its disk says of it from now on. Precondition: it is not running.
   public func nameMachine(of agent: VirtualAgent, _ id: String) { agent.plan.machineID = id }
 
-  /// The civil clock of the machine jumps by so much, now.
+  /// The wall clock of the machine jumps by so much, now.
   public func jumpClock(of agent: VirtualAgent, by jump: Interval) {
     note("the clock of \(agent.plan.name) jumps by \(jump.seconds) s")
     agent.clockSkew = agent.clockSkew + jump
@@ -167,7 +167,7 @@ extension Simulation {
   /// Precondition: it was never started.
   public func makeWitness(_ agent: VirtualAgent) { agent.plan.server?.isWitness = true }
 
-  /// Lets the server stand for one of the original. Precondition: it was never started.
+  /// Makes the server act as a Nomad server. Precondition: it was never started.
   public func makeOriginal(_ agent: VirtualAgent, build: String) { agent.plan.server?.originalBuild = build }
 
   /// Puts a server into a redundancy zone. Precondition: it was never started.
@@ -190,7 +190,7 @@ extension Simulation {
   }
 
   /// A request of the agent to its own server or client; the answer appears in `answers`, and goes to `then`. Nobody
-  /// answers when the agent ends before.
+  /// answers when the agent exits before.
   @discardableResult
   public func call(
     _ agent: VirtualAgent, _ method: RPCMethod, _ body: (inout [UInt8]) -> Void,
@@ -205,7 +205,7 @@ extension Simulation {
     return id
   }
 
-  /// Writes a log entry of any type, as a leader of the original may. Precondition: the agent leads.
+  /// Writes a log entry of any type, as a Nomad leader may. Precondition: the agent leads.
   public func write(_ entry: [UInt8], at agent: VirtualAgent) {
     turn(agent) { machine, _ in machine.changeServer { $0.writeForeign(entry, at: $1, effects: &$2) } }
   }

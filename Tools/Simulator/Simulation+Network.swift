@@ -7,7 +7,7 @@ struct Cut: Hashable {
   var to: Int
 }
 
-/// Carries out what the machines want from the network.
+/// Executes what the machines want from the network.
 extension Simulation {
   /// First pause before something unacknowledged is sent again; doubles.
   static let retransmission = Interval.milliseconds(200)

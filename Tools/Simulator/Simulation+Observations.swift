@@ -4,7 +4,7 @@ import Raft
 import Server
 import State
 
-/// What an operator would ask, and the answer in words when it is not the wanted one.
+/// Cluster health checks, with a description of each failure.
 extension Simulation {
   public func servers(of region: String) -> [VirtualAgent] {
     agents.filter { $0.isServing && $0.plan.region == region }
@@ -19,7 +19,7 @@ extension Simulation {
     return servers.allSatisfy { $0.server?.region.raft.leader?.address == address } ? leader : nil
   }
 
-  /// Why the region is not whole; nil when it is: one leader that all know, every running server a voter of the same
+  /// Why the region is not healthy; nil when it is: one leader that all know, every running server a voter of the same
   /// committed configuration and nobody else in it, all of them alive in everybody's directory, the leader's settings
   /// applied everywhere.
   public func defect(of region: String) -> String? {
@@ -32,7 +32,7 @@ extension Simulation {
     guard Set(members.map(\.id)) == Set(servers.map(\.serverID)) else {
       return "the configuration lists \(members.map(\.address)), running are \(servers.map { "\($0.plan.rpcAddress)" })"
     }
-    if let other = members.first(where: { !$0.isVoter }) { return "\(other.address) is no voter" }
+    if let other = members.first(where: { !$0.isVoter }) { return "\(other.address) is not a voter" }
     let names = servers.map { $0.plan.name + "." + region }.sorted()
     for agent in servers {
       guard let server = agent.server else { continue }

@@ -5,7 +5,7 @@ import Raft
 import Server
 import Wire
 
-/// The shell of a virtual agent: it carries out what the machine wants, with time, disk and network made of numbers.
+/// The shell of a virtual agent: it executes what the machine wants, with simulated time, disk and network.
 extension Simulation {
   func wake(_ agent: VirtualAgent, _ life: Int) {
     guard let process = agent.process, agent.life == life, agent.wakeAt.map({ $0 <= now }) ?? false else { return }
@@ -13,13 +13,13 @@ extension Simulation {
     agent.wakesAtOnce = agent.lastWake == now ? agent.wakesAtOnce + 1 : 0
     agent.lastWake = now
     if agent.wakesAtOnce > Self.wakesInARowMax {
-      return checker.violation("\(agent.plan.name) asks for a deadline again and again that has passed")
+      return checker.violation("\(agent.plan.name) keeps requesting a past deadline")
     }
     process.machine.handleTimeout(at: moment(agent))
     endTurn(agent)
   }
 
-  /// Hands something to the machine of an agent, if that life of it still runs, and carries out what follows.
+  /// Hands something to the machine of an agent, if that life of it still runs, and executes what follows.
   func turn(_ agent: VirtualAgent, life: Int? = nil, _ body: (inout AgentMachine, Moment) -> Void) {
     guard let process = agent.process, life == nil || agent.life == life else { return }
     body(&process.machine, moment(agent))
@@ -75,7 +75,7 @@ extension Simulation {
     case .storeAllocation, .files: break
     case .task(let directive): carryOut(directive, agent, life)
     case .work(let work):
-      // The thread pool takes its time, and the agent goes on meanwhile.
+      // The thread pool takes its time, and the agent continues meanwhile.
       after(random.interval(.zero, .milliseconds(50))) { [self] in
         turn(agent, life: life) { $0.finished(work.carryOut(), at: $1) }
       }

@@ -23,7 +23,7 @@ public final class Simulation {
   public var conditions = NetworkConditions.calm
   public var checker = Checker()
   public internal(set) var statistics = SimulationStatistics()
-  /// Takes every log line of the agents and every deed of the simulator; nil: not wanted.
+  /// Takes every log line of the agents and every action of the simulator; nil: not wanted.
   public var trace: ((String) -> Void)?
 
   var queue = EventQueue<Event>()
@@ -34,7 +34,7 @@ public final class Simulation {
   /// The faults that are being injected.
   var faults: FaultPlan?
 
-  /// What a timer may be late.
+  /// Maximum timer delay.
   static let timerSlack = Interval.microseconds(300)
   /// More wakes than this at one instant mean that a machine asks for a deadline that it does not clear.
   static let wakesInARowMax = 100
@@ -104,7 +104,7 @@ public final class Simulation {
     }
   }
 
-  /// A frozen process does nothing, and finds everything when it goes on. Dials are answered by its kernel.
+  /// A frozen process handles its events when it resumes. Its kernel still accepts connections.
   private func thawTime(of event: Event) -> Instant? {
     let agent: VirtualAgent? =
       switch event {

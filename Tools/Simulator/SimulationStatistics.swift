@@ -20,7 +20,7 @@ public struct SimulationStatistics: Sendable {
 
   public init() {}
 
-  /// Everything that was done on purpose to make life hard.
+  /// All injected faults.
   public var faults: Int {
     datagramsLost + datagramsDuplicated + segmentsDelayed + streamsReset + partitions + kills + powerCuts
   }

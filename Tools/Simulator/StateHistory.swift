@@ -21,7 +21,7 @@ struct StateHistory {
     first += UInt64(Self.statesKept)
   }
 
-  /// Nil: it is not known, or not any more.
+  /// Nil: it is not known, or not anymore.
   func state(at index: LogIndex) -> StateStore? {
     guard index.value >= first, index.value - first < UInt64(states.count) else { return nil }
     return states[Int(index.value - first)]

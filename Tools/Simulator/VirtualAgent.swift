@@ -9,9 +9,9 @@ import Server
 public final class VirtualAgent {
   public let number: Int
   public internal(set) var plan: AgentPlan
-  /// Id of the server, made at its first start.
+  /// ID of the server, made at its first start.
   public internal(set) var serverID: String
-  /// Nil: it does not run.
+  /// Nil: it is not running.
   var process: VirtualProcess?
   public var server: ServerMachine? {
     _read {
@@ -24,11 +24,11 @@ public final class VirtualAgent {
     }
   }
   public var isRunning: Bool { process != nil }
-  /// Grows with each start; what belongs to an earlier life is ignored.
+  /// Grows with each start; what belongs to an earlier run is ignored.
   public internal(set) var life = 0
   /// No process, and no kernel that would tell peers so.
   public internal(set) var isWithoutPower = false
-  /// The sentence with which the agent ended by itself.
+  /// The fatal error the agent exited with.
   public internal(set) var fatal: String?
   /// Set when a graceful leave came to its end.
   public internal(set) var hasLeft: Bool?
@@ -47,7 +47,7 @@ public final class VirtualAgent {
   var wakesAtOnce = 0
   var callers: [ConnectionID: VirtualCaller] = [:]
   var nextRequest: UInt64 = 1
-  /// How far the civil clock is off.
+  /// How far the wall clock is off.
   var clockSkew = Interval.zero
   var diskLatency = (Interval.microseconds(100), Interval.milliseconds(4))
 
@@ -69,7 +69,7 @@ public final class VirtualAgent {
     return (Int(json["num_joined"]?.integer ?? 0), error.isEmpty ? [] : [error])
   }
 
-  /// Node id of the client.
+  /// Node ID of the client.
   public var nodeID: String { disk.client?.nodeID ?? "" }
 
   /// The first configuration as this server has it on disk, if it has any log.

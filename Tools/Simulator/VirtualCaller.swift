@@ -1,12 +1,12 @@
 import Base
 import HTTP
 
-/// Names a request to the HTTP API of one agent.
+/// Identifies a request to the HTTP API of one agent.
 public struct VirtualRequest: Hashable, Sendable {
   let number: UInt64
 }
 
-/// The other end of a connection to the HTTP API: an operator, a script. The way there takes no time.
+/// The other end of a connection to the HTTP API: an operator, a script. It has no latency.
 struct VirtualCaller {
   var parser = HTTPClient()
   /// In the order in which they were sent.

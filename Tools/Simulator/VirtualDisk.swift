@@ -18,7 +18,7 @@ final class VirtualDisk: LogReader {
 
   /// Encoded, as the real file.
   private var bootstrap: [UInt8]?
-  /// Records not written yet, the first of them under way.
+  /// Records not written yet, the first of them in progress.
   private(set) var bootstrapInFlight: [[UInt8]] = []
 
   /// Appended without waiting for the disk: the last ones may be lost with the power.
@@ -138,7 +138,7 @@ final class VirtualDisk: LogReader {
 
   // MARK: Crash and restart
 
-  /// The process ends, and with it the power if `power`. A write that was under way may have become durable without
+  /// The process ends, and with it the power if `power`. A write that was in progress may have become durable without
   /// anybody having been told. Returns how many writes were lost.
   func crash(power: Bool, random: inout RandomSource) -> Int {
     let kept = random.below(raftInFlight.count + 1)

@@ -28,7 +28,7 @@ final class VirtualStream {
     var retryAt: Instant?
     var retries = 0
     var isPaused = false
-    /// Arrivals that wait for reading to go on.
+    /// Arrivals that wait for reading to continue.
     var held = 0
 
     enum State {
