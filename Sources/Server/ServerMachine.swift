@@ -38,7 +38,7 @@ public struct ServerMachine: ~Copyable {
     settle(&effects)
   }
 
-  // MARK: The outside happened
+  // MARK: Inputs
 
   public mutating func handleDatagram(
     _ bytes: RawSpan, from: SocketAddress, at now: Moment, effects: inout Effects
@@ -142,7 +142,7 @@ public struct ServerMachine: ~Copyable {
 
   // MARK: The disk
 
-  /// A directive of `takeStorage` is carried out; completions come in order.
+  /// A directive of `takeStorage` is executed; completions come in order.
   public mutating func storageCompleted(
     _ ticket: StorageTicket, _ result: StorageResult, at now: Moment, effects: inout Effects
   ) {
@@ -163,7 +163,7 @@ public struct ServerMachine: ~Copyable {
 
   // MARK: The turn
 
-  /// Carries events from part to part until all are quiet.
+  /// Routes events between components until none are left.
   mutating func settle(_ effects: inout Effects) {
     while true {
       let worked =
