@@ -199,7 +199,7 @@ struct AddressTemplate {
       // Both lists agree on all forwardable addresses that a machine can have.
       return { $0.address.isPrivate }
     case "network":
-      let networks = choices.map(Network.init)
+      let networks = choices.map(IPNetwork.init)
       guard networks.allSatisfy({ $0 != nil }) else {
         throw EndpointError(
           description: "\(wanted.quoted) is not a list of networks; write \"10.0.0.0/8|192.168.0.0/16\"")
@@ -256,28 +256,6 @@ struct AddressTemplate {
       }.map(\.element)
     }
     return result
-  }
-}
-
-/// `10.0.0.0/8`.
-private struct Network {
-  private var base: [UInt8]
-  private var prefixLength: Int
-
-  init?(_ text: String) {
-    guard let slash = text.firstIndex(of: "/"), let address = IPAddress(text[..<slash]),
-      let length = Int(text[text.index(after: slash)...]), length >= 0, length <= address.networkBytes.count * 8
-    else { return nil }
-    base = address.networkBytes
-    prefixLength = length
-  }
-
-  func contains(_ address: IPAddress) -> Bool {
-    let bytes = address.networkBytes
-    guard bytes.count == base.count else { return false }
-    return (0..<prefixLength).allSatisfy { bit in
-      (bytes[bit / 8] ^ base[bit / 8]) & (0x80 >> UInt8(bit % 8)) == 0
-    }
   }
 }
 

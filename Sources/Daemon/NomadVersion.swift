@@ -2,11 +2,11 @@ import Configuration
 
 /// The versions that this agent reports.
 enum NomadVersion {
-  /// nomadd's own version. scripts/version.sh reads it from this line for packages and releases.
+  /// nomadd's own version. scripts/release.sh reads it from this line for packages and releases.
   static let own = "0.1.0"
-  /// The Nomad release whose log format and gossip tags are implemented. Announced as the tag `build`: leaders that run
-  /// HashiCorp's Nomad write only what every announced version understands.
-  static let compatible = "1.1.2"
+  /// The Nomad release that nomadd follows, announced as the gossip tag `build`. It must be high from the first packet:
+  /// Nomad servers keep the build with which a server joined, and disable every feature that is newer.
+  static let compatible = "2.0.5"
   /// The version our client announces. Servers from 1.9 on refuse heartbeats of clients below 1.6.
   static let client = "1.6.0"
 

@@ -8,6 +8,7 @@ extension Allocation {
   /// The record after a plan has written it. `old` is what is stored; nil: it is new.
   public func planned(over old: Allocation?, job planJob: Job?, at index: UInt64) -> Allocation {
     var new = self
+    new.addResourceSum()
     new.modifyIndex = index
     new.allocModifyIndex = index
     if new.job == nil, !new.isTerminal { new.job = planJob }

@@ -54,6 +54,30 @@ public struct Allocation: Hashable, Sendable {
     claim = ResourceClaim(resources)
     fields.append("AllocatedResources") { resources.pack(into: &$0) }
     fields.append("Metrics") { metric.pack(into: &$0) }
+    fields.append("TaskResources") { out in
+      out.packMapHeader(resources.tasks.count)
+      for (name, task) in resources.tasks {
+        out.pack(name)
+        Self.packLegacyResources(cpu: task.cpu, memoryMB: task.memoryMB, diskMB: 0, into: &out)
+      }
+    }
+  }
+
+  /// Plans leave the sum out, and every server adds it. HashiCorp's `nomad node status` crashes without it.
+  mutating func addResourceSum() {
+    guard fields.range(of: "Resources") == nil else { return }
+    fields.append("Resources") { [claim] in
+      Self.packLegacyResources(cpu: claim.cpu, memoryMB: claim.memoryMB, diskMB: claim.diskMB, into: &$0)
+    }
+  }
+
+  /// The format from before Nomad 0.9, which its command still reads. Zeros must be written too.
+  private static func packLegacyResources(cpu: Int64, memoryMB: Int64, diskMB: Int64, into out: inout [UInt8]) {
+    FieldWriter.map(into: &out) { fields in
+      fields.add("CPU") { $0.pack(signed: cpu) }
+      fields.add("DiskMB") { $0.pack(signed: diskMB) }
+      fields.add("MemoryMB") { $0.pack(signed: memoryMB) }
+    }
   }
 
   public init(_ reader: inout MessagePackReader) throws(WireError) {

@@ -225,7 +225,7 @@ extension Simulation {
     for agent in clients {
       if agent.isRunning, agent.client?.status.isRegistered != true { return "\(agent.plan.name) is not registered" }
       for server in servers(of: region) {
-        let status = server.server?.status(ofNode: agent.nodeID)
+        let status = server.status(ofNode: agent.nodeID)
         if status != Node.ready { return "\(server.plan.name) has \(agent.plan.name) as \(status ?? "unknown")" }
       }
     }
@@ -240,6 +240,6 @@ extension VirtualAgent {
 
   /// What the replicated state of this server says of a node.
   func status(ofNode text: String) -> String? {
-    do throws(NodeIDError) { return state.node(try NodeID(text))?.status } catch { return nil }
+    do throws(NodeIDError) { return server?.state.node(try NodeID(text))?.status } catch { return nil }
   }
 }

@@ -28,6 +28,27 @@ public struct PlanResult: Sendable {
 
   public init() {}
 
+  /// The same plan as several entries, because the size of one is limited. Stops come before the placements that need
+  /// their room. If only the first entries are committed, the evaluation stays pending and the next leader finishes it.
+  public func split(allocationsEach limit: Int) -> [PlanResult] {
+    var (stopped, preempted, updated) = (stopped[...], preempted[...], updated[...])
+    var part = self
+    var parts: [PlanResult] = []
+    repeat {
+      var room = limit
+      func take<Element>(_ rest: inout ArraySlice<Element>) -> [Element] {
+        let taken = Array(rest.prefix(room))
+        rest = rest.dropFirst(room)
+        room -= taken.count
+        return taken
+      }
+      (part.stopped, part.preempted, part.updated) = (take(&stopped), take(&preempted), take(&updated))
+      parts.append(part)
+      (part.deployment, part.deploymentUpdates, part.preemptionEvaluations) = (nil, [], [])
+    } while !stopped.isEmpty || !preempted.isEmpty || !updated.isEmpty
+    return parts
+  }
+
   public init(_ body: RawSpan) throws(WireError) {
     var reader = MessagePackReader(body)
     try reader.readFields { key, value throws(WireError) in

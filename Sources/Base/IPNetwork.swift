@@ -1,0 +1,23 @@
+/// A range of addresses in CIDR notation, such as `10.0.0.0/8`.
+public struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
+  private let base: IPAddress
+  private let prefixLength: Int
+
+  public init?(_ text: String) {
+    guard let slash = text.firstIndex(of: "/"), let address = IPAddress(text[..<slash]),
+      let length = Int(text[text.index(after: slash)...]), length >= 0, length <= address.networkBytes.count * 8
+    else { return nil }
+    base = address
+    prefixLength = length
+  }
+
+  public var description: String { "\(base)/\(prefixLength)" }
+
+  public func contains(_ address: IPAddress) -> Bool {
+    let (bytes, base) = (address.networkBytes, base.networkBytes)
+    guard bytes.count == base.count else { return false }
+    return (0..<prefixLength).allSatisfy { bit in
+      (bytes[bit / 8] ^ base[bit / 8]) & (0x80 >> UInt8(bit % 8)) == 0
+    }
+  }
+}
