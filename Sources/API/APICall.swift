@@ -26,7 +26,7 @@ public enum APICall: Hashable, Sendable {
   /// Ping the addresses (default port 4647) and keep those that answer; `.done`, or a failure with status 400.
   case setServers([String])
   /// `.health`; a check that was not requested stays `nil`.
-  case health(APIHealthQuestion)
+  case health(APIHealthQuery)
   /// `.keyring`, or a failure such as `1/1 nodes reported failure`.
   case keyring(APIKeyring)
   /// nomadd only: why there is a leader or not, from local knowledge; `.json`.
@@ -102,7 +102,7 @@ public struct APIFileStream: Hashable, Sendable {
 }
 
 /// The checks that `GET /v1/agent/health` asks for.
-public struct APIHealthQuestion: Hashable, Sendable {
+public struct APIHealthQuery: Hashable, Sendable {
   public var server: Bool
   public var client: Bool
   /// The region that the server check wants a leader for.

@@ -74,6 +74,7 @@ public struct APISettings: Hashable, Sendable {
   public var addresses: [IPAddress] = []
   /// `operator_token`; empty for none.
   public var operatorToken = ""
+  public var trustedNetworks: [IPNetwork] = []
 
   public init(
     region: String, isServer: Bool, isClient: Bool, enableDebug: Bool = false, prometheus: Bool = false,

@@ -54,14 +54,15 @@ extension APIMachine {
 
   // MARK: Operators
 
-  /// Whether the caller may do what can harm a whole region: with an `operator_token`, callers that know it; without
-  /// one, callers on this machine or a private network.
-  func isOperator(_ request: HTTPRequest) -> Bool {
+  /// Whether the caller may change things: with an `operator_token`, callers that know it; without one, callers on this
+  /// machine, on a server, or in `trusted_networks`.
+  func isOperator(_ request: HTTPRequest, isServer: (IPAddress) -> Bool = { _ in false }) -> Bool {
     guard settings.operatorToken.isEmpty else {
       return request.header("x-nomad-token").map { Self.areEqual($0, settings.operatorToken) } ?? false
     }
     let host = request.remote.host
-    return host.isLoopback || host.isPrivate || host.isLinkLocal || settings.addresses.contains(host)
+    return host.isLoopback || settings.addresses.contains(host)
+      || settings.trustedNetworks.contains { $0.contains(host) } || isServer(host)
   }
 
   /// Anyone with a gossip key can join as a server, so without a token keys are only shown to callers on this machine.
@@ -69,12 +70,12 @@ extension APIMachine {
     settings.operatorToken.isEmpty ? request.remote.host.isLoopback : isOperator(request)
   }
 
-  func checkOperator(_ request: HTTPRequest, for call: APICall) throws(APIFailure) {
-    guard call.needsOperator, !isOperator(request) else { return }
+  func checkOperator(_ request: HTTPRequest, isServer: (IPAddress) -> Bool) throws(APIFailure) {
+    guard !isOperator(request, isServer: isServer) else { return }
     throw APIFailure(
       settings.operatorToken.isEmpty
-        ? "not allowed from \(request.remote.host), which is not a private address: set operator_token in the agent's "
-          + "configuration and pass it with -token or NOMAD_TOKEN"
+        ? "not allowed from \(request.remote.host): run this on one of the servers, or set trusted_networks or "
+          + "operator_token in the agent's configuration"
         : "this needs the operator_token of the agent's configuration: pass it with -token or NOMAD_TOKEN",
       status: 403)
   }
@@ -88,21 +89,19 @@ extension APIMachine {
 }
 
 extension APICall {
-  /// Whoever can submit a job can run anything on every machine.
-  private static let changes = [
-    "Operator.RaftRemovePeer", "Job.Register", "Job.Deregister", "Job.Dispatch", "Job.Revert", "Job.Scale",
-    "Periodic.Force", "Alloc.Stop", "Node.UpdateDrain", "Node.Deregister", "Deployment.Promote", "Deployment.Fail",
-    "Deployment.Pause", "Deployment.SetAllocHealth", "Variables.Apply", "ClientAllocations.Restart",
-    "ClientAllocations.Signal",
-  ]
+  /// Calls that have a body but change nothing. Every other call that is not a GET counts as a change.
+  private static let harmless = ["Search.PrefixSearch", "Search.FuzzySearch", "Job.Validate", "Job.Statuses"]
+  /// Calls that delete files or reveal secrets although they are a GET.
+  private static let sensitive = ["ClientAllocations.GarbageCollect", "Variables.Read"]
 
-  /// Calls that can damage a region beyond repair. Snapshots contain the secrets of all nodes.
-  var needsOperator: Bool {
+  /// Snapshots contain the secrets of all nodes, and whoever sets a client's servers decides what it runs.
+  func needsOperator(isGet: Bool) -> Bool {
     switch self {
-    case .join, .forceLeave, .detach, .leave, .reload, .snapshotSave, .snapshotRestore: true
+    case .join, .forceLeave, .detach, .leave, .reload, .snapshotSave, .snapshotRestore, .setServers: true
     case .keyring(let operation): operation != .list
-    case .rpc(let rpc): Self.changes.contains { rpc.method.hasPrefix($0) } && rpc.method != "Job.ScaleStatus"
-    case .agentSelf, .members, .servers, .setServers, .health, .quorumReport, .metrics, .host, .clientStats, .parseJob,
+    case .rpc(let rpc):
+      isGet ? Self.sensitive.contains(where: rpc.method.hasPrefix) : !Self.harmless.contains(rpc.method)
+    case .agentSelf, .members, .servers, .health, .quorumReport, .metrics, .host, .clientStats, .parseJob,
       .fileStream, .monitor, .eventStream:
       false
     }

@@ -13,19 +13,21 @@ public struct APIMachine: Sendable {
 
   public init(settings: APISettings) { self.settings = settings }
 
-  /// Routes a request.
-  public func handle(_ request: HTTPRequest) -> APIOutcome {
+  /// Routes a request. `isServer` says whether a server of the cluster has an address.
+  public func handle(_ request: HTTPRequest, isServer: (IPAddress) -> Bool = { _ in false }) -> APIOutcome {
     if let refusal = refusal(of: request) { return .respond(response(to: .failure(refusal), for: .plain)) }
     if let redirect = redirect(request) { return .respond(redirect) }
     guard request.path.hasPrefix("/v1/") else { return .respond(Self.unknownPath) }
     do throws(APIFailure) {
+      // The only WebSocket runs commands in tasks.
+      if request.header("sec-websocket-key") != nil { try checkOperator(request, isServer: isServer) }
       guard let plan = try route(request) else { return .respond(Self.unknownPath) }
       let context = APIContext(
         projection: plan.projection, isPretty: isPretty(request), mayShowKeys: mayShowKeys(request),
         host: request.remote.host)
       switch plan.action {
       case .call(let call):
-        try checkOperator(request, for: call)
+        if call.needsOperator(isGet: request.method == .get) { try checkOperator(request, isServer: isServer) }
         return .call(call, context)
       case .answer(let answer): return .respond(response(to: answer, for: context))
       case .response(let response): return .respond(complete(response))

@@ -88,7 +88,7 @@ extension Route {
     let types = request.query.all("type")
     let wantsServer = types.isEmpty ? settings.isServer : types.contains("server")
     let wantsClient = types.isEmpty ? settings.isClient : types.contains("client")
-    let question = APIHealthQuestion(
+    let question = APIHealthQuery(
       server: wantsServer && settings.isServer, client: wantsClient && settings.isClient,
       region: parameters.region, allowStale: parameters.allowStale)
     let projection = Projection.health(server: wantsServer, client: wantsClient)

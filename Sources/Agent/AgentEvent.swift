@@ -38,9 +38,9 @@ public enum AgentEvent: Sendable {
   // MARK: Names, the host
 
   /// `resolved` with the same query.
-  case resolve(NameQuestion)
+  case resolve(NameQuery)
   /// `answerStatistics`
-  case statisticsWanted(StatisticsQuestion)
+  case statisticsWanted(StatisticsQuery)
   /// The client needs a new identity from the system's randomness: `adopt`.
   case identityWanted
   /// `reloaded`
@@ -60,7 +60,7 @@ public enum AgentEvent: Sendable {
 }
 
 /// The origin of an address lookup.
-public enum NameQuestion: Hashable, Sendable {
+public enum NameQuery: Hashable, Sendable {
   /// The server's `start_join` and `retry_join`.
   case joinEntries
   /// `nomad server join` with these arguments.
@@ -72,7 +72,7 @@ public enum NameQuestion: Hashable, Sendable {
 }
 
 /// The origin of a host statistics request.
-public struct StatisticsQuestion: Hashable, Sendable {
+public struct StatisticsQuery: Hashable, Sendable {
   enum Asker: Hashable, Sendable {
     case server(RequestID)
     case http(LocalCallID)

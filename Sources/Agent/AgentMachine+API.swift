@@ -31,11 +31,16 @@ extension AgentMachine {
   }
 
   private mutating func serve(_ id: HTTPRequestID, _ request: HTTPRequest) {
-    switch api.handle(request) {
+    switch api.handle(request, isServer: { isServer($0) }) {
     case .respond(let response) where ExecSocket.isWanted(request, response): openSocket(id, request)
     case .respond(let response): http.respond(id, response, at: now.instant, effects: &effects)
     case .call(let call, let context): carryOut(call, id, context)
     }
+  }
+
+  private func isServer(_ host: IPAddress) -> Bool {
+    readServer { $0.region.directory.hasServer(at: host) } ?? client?.status.servers.contains { $0.host == host }
+      ?? false
   }
 
   private mutating func carryOut(_ call: APICall, _ id: HTTPRequestID, _ context: APIContext) {
@@ -192,7 +197,7 @@ extension AgentMachine {
     guard let client, node.isEmpty || node == client.persisted.nodeID else {
       return start(rpc.method, rpc.body, expect(id, context))
     }
-    events.append(.statisticsWanted(StatisticsQuestion(asker: .http(expect(id, context)))))
+    events.append(.statisticsWanted(StatisticsQuery(asker: .http(expect(id, context)))))
   }
 
   private mutating func changeKeyring(_ operation: APIKeyring, _ id: HTTPRequestID, _ context: APIContext) {
@@ -207,7 +212,7 @@ extension AgentMachine {
     server?.withRegion(at: now, effects: &effects) { $0.changeKeyring(call, change, effects: &$1) }
   }
 
-  private mutating func health(_ question: APIHealthQuestion, _ id: HTTPRequestID, _ context: APIContext) {
+  private mutating func health(_ question: APIHealthQuery, _ id: HTTPRequestID, _ context: APIContext) {
     var answer = HealthAnswer()
     if question.client {
       if client == nil {

@@ -10,7 +10,9 @@ import Telemetry
 /// What the agent says about itself, from local knowledge alone.
 extension AgentMachine {
   var members: APIAnswer {
-    guard let members = readServer({ $0.region.membership.members }) else { return .failure(APIFailure("server not enabled", status: 501)) }
+    guard let members = readServer({ $0.region.membership.members }) else {
+      return .failure(APIFailure("server not enabled", status: 501))
+    }
     return .members(
       MembersAnswer(
         serverName: settings.name, serverRegion: settings.region,

@@ -25,7 +25,7 @@ extension AgentMachine {
     case .identityChanged: storeClient()
     case .connectedTo: break
     case .statisticsRequested(let request):
-      events.append(.statisticsWanted(StatisticsQuestion(asker: .server(request))))
+      events.append(.statisticsWanted(StatisticsQuery(asker: .server(request))))
     case .answered(let id, let answer):
       guard let call = forwards.removeValue(forKey: id) else { return }
       switch answer {
@@ -56,7 +56,7 @@ extension AgentMachine {
   }
 
   /// The reply to a `.files` request.
-  public mutating func answerFiles(_ id: FileQuestionID, _ result: Result<[UInt8], FileFailure>, at now: Moment) {
+  public mutating func answerFiles(_ id: FileQueryID, _ result: Result<[UInt8], FileFailure>, at now: Moment) {
     self.now = now
     client?.answerFiles(id, result, at: now.instant, effects: &effects)
   }
@@ -85,7 +85,7 @@ extension AgentMachine {
   }
 
   /// The answer to `.statisticsWanted`: the reply of `ClientStats.Stats`.
-  public mutating func answerStatistics(_ question: StatisticsQuestion, _ reply: [UInt8], at now: Moment) {
+  public mutating func answerStatistics(_ question: StatisticsQuery, _ reply: [UInt8], at now: Moment) {
     self.now = now
     switch question.asker {
     case .server(let request):

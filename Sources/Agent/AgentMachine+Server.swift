@@ -87,7 +87,7 @@ extension AgentMachine {
 
   /// The answer to `.resolve`; `failures` describes the failed lookups.
   public mutating func resolved(
-    _ question: NameQuestion, _ addresses: [SocketAddress], failures: [String] = [], at now: Moment
+    _ question: NameQuery, _ addresses: [SocketAddress], failures: [String] = [], at now: Moment
   ) {
     self.now = now
     switch question {

@@ -65,7 +65,8 @@ public struct AgentMachine: ~Copyable {
   }
 
   public init(
-    settings: AgentSettings, server: consuming ServerMachine?, client: ClientMachine?, effects: consuming Effects, at now: Moment
+    settings: AgentSettings, server: consuming ServerMachine?, client: ClientMachine?, effects: consuming Effects,
+    at now: Moment
   ) {
     self.settings = settings
     self.server = server

@@ -21,7 +21,7 @@ extension ClientMachine {
       guard let allocation = AllocationID(request.allocation), let machine = keeper.machines[allocation] else {
         throw .unknown(request.allocation)
       }
-      let question = FileQuestionID(request: id)
+      let question = FileQueryID(request: id)
       switch method {
       case .fileSystemList: emit(.files(.ask(question, .list(allocation, path: request.path))))
       case .fileSystemStat: emit(.files(.ask(question, .stat(allocation, path: request.path))))
@@ -85,7 +85,7 @@ extension ClientMachine {
 
   /// The answer to `.ask`: a function that appends the value of the reply's only field.
   public mutating func answerFiles(
-    _ id: FileQuestionID, _ result: Result<[UInt8], FileFailure>, at now: Instant, effects: inout Effects
+    _ id: FileQueryID, _ result: Result<[UInt8], FileFailure>, at now: Instant, effects: inout Effects
   ) {
     switch result {
     case .success(let reply): answer(id.request, at: now, effects: &effects) { $0.append(contentsOf: reply) }

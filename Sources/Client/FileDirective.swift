@@ -9,14 +9,14 @@ public struct FileReaderID: Hashable, Sendable {
 }
 
 /// Names a question of a server about an allocation.
-public struct FileQuestionID: Hashable, Sendable {
+public struct FileQueryID: Hashable, Sendable {
   let request: RequestID
 }
 
 /// What the client wants its shell to do with the files of allocations.
 public enum FileDirective: Hashable, Sendable {
   /// `answerFiles`
-  case ask(FileQuestionID, FileQuestion)
+  case ask(FileQueryID, FileQuestion)
   /// Send the content with `sendFile` and end with `endFile`.
   case open(FileReaderID, FileRequest)
   /// Run a program in a task; its output goes where the content of a file would.

@@ -39,6 +39,15 @@ extension AgentConfiguration {
     httpResponseHeaders = settings.pairs("http_api_response_headers")
     httpHosts = settings.list("http_api_hosts").map(\.text)
     operatorToken = settings.text("operator_token") ?? ""
+    trustedNetworks = []
+    for element in settings.list("trusted_networks") {
+      guard let network = IPNetwork(element.text) else {
+        throw ConfigurationError(
+          "trusted_networks has \(element.text.quoted), which is not a network; write it like \"10.0.0.0/24\"",
+          at: element.place)
+      }
+      trustedNetworks.append(network)
+    }
     autopilot = AutopilotSettings(settings)
     limits = try LimitSettings(settings)
     telemetry = try TelemetrySettings(settings)

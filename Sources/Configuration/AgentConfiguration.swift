@@ -25,6 +25,8 @@ public struct AgentConfiguration: Hashable, Sendable {
   public var httpHosts: [String]
   /// Required for operations that can harm a whole region. When empty, private networks are trusted.
   public var operatorToken: String
+  /// Callers in these networks may do what callers on this machine may.
+  public var trustedNetworks: [IPNetwork]
 
   /// `nil` when server mode is off.
   public var server: ServerSettings?

@@ -7,6 +7,7 @@ extension BlockSchema {
       "log_rotate_duration": .duration, "log_rotate_max_files": .integer,
       "leave_on_interrupt": .boolean, "leave_on_terminate": .boolean, "enable_debug": .boolean,
       "http_api_response_headers": .map, "http_api_hosts": .replacedList, "operator_token": .text,
+      "trusted_networks": .replacedList,
       "ports": .block(ports), "addresses": .block(hosts), "advertise": .block(hosts),
       "limits": .block(limits), "server": .block(server), "client": .block(client), "autopilot": .block(autopilot),
       "telemetry": .block(telemetry), "tls": .block(tls), "acl": .block(acl),

@@ -17,6 +17,7 @@ extension AgentConfiguration {
         responseHeaders: httpResponseHeaders.map { HTTPHeader($0.key, $0.value) }))
     result.api.hosts = httpHosts + [name, HostSystem.name]
     result.api.operatorToken = operatorToken
+    result.api.trustedNetworks = trustedNetworks
     switch advertise.http {
     case .address(let address): result.api.addresses = [address.host]
     case .name(let name, _): result.api.hosts.append(name)

@@ -5,7 +5,7 @@ import Reactor
 
 /// Resolves addresses for the agent. Never cached, since DNS answers change.
 extension AgentShell {
-  func resolve(_ question: NameQuestion) {
+  func resolve(_ question: NameQuery) {
     var entries: [JoinEntry] = []
     var errors: [String] = []
     func read(_ texts: [String], defaultPort: UInt16) {

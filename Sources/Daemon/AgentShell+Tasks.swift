@@ -48,7 +48,7 @@ extension AgentShell {
 }
 
 extension AgentShell: FileReceiver {
-  func answerFiles(_ id: FileQuestionID, _ result: Result<[UInt8], FileFailure>) {
+  func answerFiles(_ id: FileQueryID, _ result: Result<[UInt8], FileFailure>) {
     agent.answerFiles(id, result, at: loop.moment)
   }
 

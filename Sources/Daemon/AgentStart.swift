@@ -124,6 +124,9 @@ private struct AgentStart {
       notifier: notifier, rereading: reread)
     if let clientStorage { try shell.runTasks(clientStorage) }
     greet(resolved)
+    let trusted = ["this machine", "the cluster's servers"] + configuration.trustedNetworks.map(\.description)
+    let operators = configuration.operatorToken.isEmpty ? trusted : ["callers with the operator_token"]
+    shell.agent.effects.log.log(.info, "http", "accepting changes from: " + operators.joined(separator: ", "))
     for warning in warnings { shell.agent.effects.log.log(.warn, "agent", warning) }
     // Work on other threads may still report to the shell while the loop winds down.
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
@@ -248,6 +251,7 @@ private struct AgentStart {
     result.heartbeatsPerSecond = settings.heartbeatsPerSecondMax
     result.heartbeatFailoverTTL = settings.heartbeatTTLFailover
     result.nodeGCThreshold = settings.nodeGCThreshold
+    result.trustedNetworks = configuration.trustedNetworks
     result.nodesMax = settings.nodesMax
     result.timeZones = TimeZones { name in
       // A zone whose file cannot be read does not exist for the job that names it, and the answer says so.

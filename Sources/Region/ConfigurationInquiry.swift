@@ -105,7 +105,7 @@ extension RegionMachine {
     for claim in step.claims {
       guard let address = SocketAddress(claim.address), inquiry.waiting.insert(claim).inserted else { continue }
       questions.append(
-        RegionQuestion(
+        RegionQuery(
           purpose: .identity(claim), method: .statusRaftStats, address: address, timeout: ConfigurationInquiry.timeout,
           body: [0x80]))
     }
@@ -113,9 +113,9 @@ extension RegionMachine {
     return false
   }
 
-  /// The answer to one of `takeQuestions`.
+  /// The answer to one of `takeQueries`.
   public mutating func handleAnswer(
-    _ answer: PeerAnswer, to purpose: RegionQuestion.Purpose, effects: inout Effects
+    _ answer: PeerAnswer, to purpose: RegionQuery.Purpose, effects: inout Effects
   ) {
     switch purpose {
     case .bootstrap(let id): handleBootstrapAnswer(answer, to: id, &effects)

@@ -81,7 +81,7 @@ public struct JoinLoop: Sendable {
 
   /// Whether we have read a join target's state, or are that target. Being joined is not enough: the joiner may never
   /// get our reply, and knows only itself (decision 0001, theorem 2).
-  public var hasLookedAround: Bool {
+  public var hasSynced: Bool {
     if !configuration.hasEntries || hasMetEntry { return true }
     return areAllResolved && !entries.isEmpty && entries.allSatisfy(own.contains)
   }
@@ -142,7 +142,7 @@ public struct JoinLoop: Sendable {
 
   /// A new member appeared. Until we have read a peer's view, it may be a join target that refused us earlier.
   public mutating func noteNewcomer(at now: Instant) {
-    guard !hasLookedAround else { return }
+    guard !hasSynced else { return }
     if case .waiting = state { state = .waiting(until: now) } else { isCalled = true }
   }
 
@@ -177,7 +177,7 @@ public struct JoinLoop: Sendable {
   private mutating func startRound(
     isWhole: Bool, present: Set<SocketAddress>, missing: [SocketAddress], at now: Instant, random: inout RandomSource
   ) -> Directive? {
-    var targets = hasLookedAround ? addresses.filter { !present.contains($0) } : addresses
+    var targets = hasSynced ? addresses.filter { !present.contains($0) } : addresses
     for address in missing where !own.contains(address) && !targets.contains(address) { targets.append(address) }
     // While no leader is known a join to a present member can still bring news that gossip lost.
     if targets.isEmpty, !isWhole { targets = addresses }
@@ -200,7 +200,7 @@ public struct JoinLoop: Sendable {
       let limit = now - eagerSince < Self.eagerPeriod ? Self.eagerDelayMax : configuration.retryInterval
       delay = min(delay * 1.5, limit)
     }
-    let isUrgent = isCalled && !hasLookedAround
+    let isUrgent = isCalled && !hasSynced
     isCalled = false
     state = .waiting(until: isUrgent ? now : now + random.interval(pause * 0.75, pause * 1.25))
   }

@@ -16,7 +16,7 @@ extension RegionMachine {
     let unknown = rivals.subtracting(known).union(joins.loop.unreached(known: known))
     return BootstrapView(
       peers: peers.sorted { $0.server < $1.server }, unreachedJoinAddresses: unknown.count,
-      isPristine: raft.isPristine, hasLookedAround: joins.loop.hasLookedAround)
+      isPristine: raft.isPristine, hasSynced: joins.loop.hasSynced)
   }
 
   public mutating func updateBootstrapView(_ effects: inout Effects) {
@@ -63,7 +63,7 @@ extension RegionMachine {
     var body: [UInt8] = []
     request.encode(into: &body)
     questions.append(
-      RegionQuestion(
+      RegionQuery(
         purpose: .bootstrap(id), method: .nomaddBootstrap, address: address, timeout: bootstrap.callTimeout, body: body)
     )
   }

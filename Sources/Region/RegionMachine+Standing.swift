@@ -52,8 +52,8 @@ extension RegionMachine {
           && aptitude(server.id) > ownAptitude && alive.contains { $0.raftID == server.id }
       }
     guard raft.role == .leader, let duties else { return }
-    let isLesser = raft.standsLast || facts.holdsForeignData && ownAptitude != .original
-    if isLesser, duties.stepAsideAt == nil { self.duties?.stepAsideAt = now.instant }
+    let isLowPriority = raft.standsLast || facts.holdsForeignData && ownAptitude != .original
+    if isLowPriority, duties.stepAsideAt == nil { self.duties?.stepAsideAt = now.instant }
   }
 
   /// A lower-priority server was elected because no other could be, or no other has everything that is committed.

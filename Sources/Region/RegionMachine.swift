@@ -11,7 +11,7 @@ import Wire
 /// `RegionFacts`.
 ///
 /// Calling order: the owner sets `now` and passes what happened to the `handle...` methods and to `note` (Raft's
-/// events). It then calls `settle` until that returns false, and executes `takeEvents()` and `takeQuestions()`. Other
+/// events). It then calls `settle` until that returns false, and executes `takeEvents()` and `takeQueries()`. Other
 /// machines may propose entries through `raft`.
 public struct RegionMachine {
   /// Announced in the gossip tag `nomadd`. Members without it are Nomad servers and get none of our extensions.
@@ -51,7 +51,7 @@ public struct RegionMachine {
   private var reportedConfiguration = RaftConfiguration()
   var status = Status()
   var events: [RegionEvent] = []
-  var questions: [RegionQuestion] = []
+  var questions: [RegionQuery] = []
 
   /// What gossip was last told about this server.
   struct Announcement: Hashable, Sendable {
@@ -89,7 +89,7 @@ public struct RegionMachine {
         name: configuration.gossipName, expect: configuration.bootstrapExpect, isVoter: configuration.isVoter),
       restoring: restored.bootstrap,
       view: BootstrapView(
-        peers: [], unreachedJoinAddresses: 0, isPristine: raft.isPristine, hasLookedAround: joins.loop.hasLookedAround),
+        peers: [], unreachedJoinAddresses: 0, isPristine: raft.isPristine, hasSynced: joins.loop.hasSynced),
       at: now.instant)
     announcement = Announcement(cluster: facts.cluster, build: configuration.build)
     reportConfiguration()
@@ -207,7 +207,7 @@ public struct RegionMachine {
     return events
   }
 
-  public mutating func takeQuestions() -> [RegionQuestion] {
+  public mutating func takeQueries() -> [RegionQuery] {
     if questions.isEmpty { return [] }
     defer { questions = [] }
     return questions

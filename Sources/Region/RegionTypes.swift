@@ -70,7 +70,7 @@ public enum RegionEvent: Sendable {
 }
 
 /// A request to another server over RPC. The answer goes to `handleAnswer` with the same purpose.
-public struct RegionQuestion: Sendable {
+public struct RegionQuery: Sendable {
   public enum Purpose: Hashable, Sendable {
     case bootstrap(BootstrapCallID)
     case identity(IdentityClaim)

@@ -72,6 +72,11 @@ public struct ServerDirectory: Sendable {
   /// Whether gossip shows any server of the region, alive or not.
   public func hasServer(ofRegion region: String) -> Bool { all.contains { $0.region == region } }
 
+  /// Whether a server of any region has this address.
+  public func hasServer(at host: IPAddress) -> Bool {
+    all.contains { $0.address.host == host || $0.clientAddress.host == host }
+  }
+
   public func server(id: String) -> ServerEntry? { local.first { $0.id == id } }
   public func server(address: SocketAddress) -> ServerEntry? { local.first { $0.address == address } }
 }

@@ -7,7 +7,7 @@ import Workload
 /// Takes what `AllocationFiles` reads.
 public protocol FileReceiver: AnyObject {
   /// The complete reply, or why there is none.
-  func answerFiles(_ id: FileQuestionID, _ result: Result<[UInt8], FileFailure>)
+  func answerFiles(_ id: FileQueryID, _ result: Result<[UInt8], FileFailure>)
   /// False: `.resume` follows when the reader can take more.
   func sendFile(_ id: FileReaderID, _ payload: [UInt8]) -> Bool
   func endFile(_ id: FileReaderID, _ failure: FileFailure?)
@@ -112,7 +112,7 @@ public final class AllocationFiles {
     }
   }
 
-  private func measure(_ allocation: AllocationID, _ names: [String], for id: FileQuestionID) {
+  private func measure(_ allocation: AllocationID, _ names: [String], for id: FileQueryID) {
     let tasks = names.map {
       (name: $0, where: runner.processes(of: TaskID(allocation: allocation, task: $0)))
     }

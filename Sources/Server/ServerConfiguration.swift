@@ -7,6 +7,8 @@ import Region
 public struct ServerConfiguration: Sendable {
   public var region: RegionConfiguration
   public var rpc = RPCConfiguration()
+  /// Callers in these networks may do what servers may.
+  public var trustedNetworks: [IPNetwork] = []
   /// Minimum time between two snapshots of this server, unless the log grows to four times the threshold.
   public var snapshotInterval = Interval.zero
   /// How often servers compare their states, if anything has changed.

@@ -69,7 +69,8 @@ struct ServerCore: ~Copyable {
   }
 
   var queryMeta: QueryMeta {
-    QueryMeta(index: 0, lastContact: region.raft.lastContact(at: now.instant) ?? .zero, knownLeader: region.raft.leader != nil)
+    QueryMeta(
+      index: 0, lastContact: region.raft.lastContact(at: now.instant) ?? .zero, knownLeader: region.raft.leader != nil)
   }
 
   /// The host whose share a request counts against.

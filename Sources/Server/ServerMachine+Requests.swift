@@ -30,7 +30,11 @@ extension ServerMachine {
       }
       request.options.region = own
     }
-    if let refusal = core.refusal(of: request) { return core.fail(request.caller, refusal, &effects) }
+    if row.audience != .anyone, case .remote = request.caller,
+      let refusal = core.refusal(of: request.method, from: core.host(of: request.caller))
+    {
+      return core.fail(request.caller, refusal, &effects)
+    }
     if request.options.region != own { return core.forward(request, toRegion: request.options.region, &effects) }
     switch row.answerer {
     case .everyServer: break
@@ -226,11 +230,11 @@ extension ServerMachine {
 
   /// Blocking queries whose topic has changed.
   mutating func drainWatches(_ effects: inout Effects) -> Bool {
-    guard core.replica.watches.hasWoken else { return false }
-    for waiter in core.replica.watches.takeWoken() {
-      if let kept = core.requests.unblock(waiter) { serve(kept, &effects) }
-    }
-    return true
+    if core.replica.watches.hasWoken { core.requests.woken += core.replica.watches.takeWoken() }
+    guard !core.requests.woken.isEmpty else { return false }
+    let batch = core.requests.takeWokenBatch(at: core.now.instant)
+    for kept in batch { serve(kept, &effects) }
+    return !batch.isEmpty
   }
 }
 

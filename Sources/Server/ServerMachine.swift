@@ -184,7 +184,7 @@ public struct ServerMachine: ~Copyable {
   }
 
   private mutating func drainRegion(_ effects: inout Effects) -> Bool {
-    let questions = core.region.takeQuestions()
+    let questions = core.region.takeQueries()
     for question in questions {
       let call = core.rpc.call(
         question.method, to: question.address, deadline: core.now.instant + question.timeout, at: core.now.instant,

@@ -37,7 +37,7 @@ public struct WatchTable: Sendable {
   /// Waiters accepted; beyond it `watch` answers false and the query is answered immediately.
   public static let maximumWaiters = 1 << 20
 
-  private var waiters: [WatchTopic: [WaiterID]] = [:]
+  private var waiters: [WatchTopic: Set<WaiterID>] = [:]
   private var topics: [WaiterID: WatchTopic] = [:]
   private var woken: [WaiterID] = []
   /// Changes since the last `takeChanges`. Nil when not tracked; only the leader tracks them.
@@ -52,14 +52,14 @@ public struct WatchTable: Sendable {
     precondition(topics[waiter] == nil)
     guard topics.count < Self.maximumWaiters else { return false }
     topics[waiter] = topic
-    waiters[topic, default: []].append(waiter)
+    waiters[topic, default: []].insert(waiter)
     return true
   }
 
   /// Forgets a waiter whose time is up or whose caller is gone; a waiter that is unknown or already woken is ignored.
   public mutating func unwatch(_ waiter: WaiterID) {
     guard let topic = topics.removeValue(forKey: waiter) else { return woken.removeAll { $0 == waiter } }
-    waiters[topic]?.removeAll { $0 == waiter }
+    waiters[topic]?.remove(waiter)
     if waiters[topic]?.isEmpty == true { waiters[topic] = nil }
   }
 
@@ -85,7 +85,7 @@ public struct WatchTable: Sendable {
   mutating func wake(_ topic: WatchTopic) {
     guard let list = waiters.removeValue(forKey: topic) else { return }
     for waiter in list { topics[waiter] = nil }
-    woken.append(contentsOf: list)
+    woken.append(contentsOf: list.sorted())
   }
 
   /// For a restore: every query is run against the new state.

@@ -12,6 +12,7 @@ import Testing
     var settings = serverSettings
     settings.hosts = ["server1", "nomad.example"]
     settings.operatorToken = token
+    settings.trustedNetworks = [try #require(IPNetwork("10.1.0.0/16"))]
     var request = try request(line, headers: headers.map { HTTPHeader($0.0, $0.1) })
     request.remote = SocketAddress(host, port: 40_000)
     guard case .respond(let response) = APIMachine(settings: settings).handle(request) else { return nil }
@@ -67,12 +68,13 @@ import Testing
     "PUT /v1/agent/leave", "PUT /v1/agent/reload", #"PUT /v1/agent/keyring/use {"Key":"AAAA"}"#,
     "PUT /v1/operator/snapshot x", "GET /v1/operator/snapshot", "DELETE /v1/operator/raft/peer?id=a",
     "PUT /v1/agent/detach?from=west", "PUT /v1/agent/force-leave?node=a", "PUT /v1/agent/join?address=a",
+    "PUT /v1/system/gc", "DELETE /v1/job/web", "PUT /v1/operator/raft/transfer-leadership?id=a",
   ])
   func onlyOperatorsDoWhatHarmsARegion(line: String) throws {
-    let stranger = IPAddress.v4(0x0808_0808)
+    let stranger = IPAddress.v4(0x0A02_0001)
     #expect(try ask(line, from: stranger)?.status == 403)
     #expect(try ask(line, from: stranger)?.text.contains("operator_token") == true)
-    for host in ["127.0.0.1", "10.1.2.3", "192.168.1.1", "169.254.1.1", "fd00::1", "fe80::1", "::1"] {
+    for host in ["127.0.0.1", "10.1.2.3", "::1"] {
       #expect(try ask(line, from: try #require(IPAddress(host))) == nil, "\(host)")
     }
     #expect(try ask(line, token: "secret")?.status == 403)
@@ -91,6 +93,14 @@ import Testing
   func nothingIsChangedByGet(path: String) throws {
     let status = try #require(try ask("GET /v1/" + path)).status
     #expect(status == 405 || status == 404)
+  }
+
+  @Test func aStrangerRunsNoCommandInATask() throws {
+    let line = "GET /v1/client/allocation/11111111-2222-4333-8444-555555555555/exec"
+    let headers = [("Upgrade", "websocket"), ("Sec-WebSocket-Key", "AAAA")]
+    #expect(try ask(line, headers, from: .v4(0x0A02_0001))?.status == 403)
+    #expect(try ask(line, headers, token: "secret")?.status == 403)
+    #expect(try ask(line, headers)?.status != 403)
   }
 
   @Test func onlyThisMachineSeesGossipKeys() throws {

@@ -302,6 +302,6 @@ extension HTTPResponse {
         == .snapshotRestore(Array("abc".utf8), region: "global", token: ""))
     #expect(
       try call(server, "GET /v1/agent/health?type=server&stale")
-        == .health(APIHealthQuestion(server: true, client: false, region: "global", allowStale: true)))
+        == .health(APIHealthQuery(server: true, client: false, region: "global", allowStale: true)))
   }
 }

@@ -99,20 +99,20 @@ import Testing
   /// Two quorums of two among four servers, of which three were told to join k. b has met k and is cut off from k and
   /// d; f's exchange with k began, k knows f, and the answer to f was lost; then b hears of f. k proposes {k, d}, and
   /// d's answer is late; b proposes {b, f}. Only f can object, and must, though it has heard of nobody (decision 0001).
-  @Test(arguments: [true, false]) func whoHasReadNobodysViewIsInNoFirstQuorum(hasLookedAround: Bool) {
+  @Test(arguments: [true, false]) func whoHasReadNobodysViewIsInNoFirstQuorum(hasSynced: Bool) {
     let (k, b, d, f) = (0, 1, 2, 3)
-    func view(alive: [Int], silent: [Int] = [], unreached: Int = 0, hasLookedAround: Bool = true) -> BootstrapView {
+    func view(alive: [Int], silent: [Int] = [], unreached: Int = 0, hasSynced: Bool = true) -> BootstrapView {
       let peers = (alive + silent).map { number in
         BootstrapView.Peer(
           server: BootstrapNetwork.server(number), name: "s\(number)", expect: 2, isAlive: alive.contains(number))
       }
       return BootstrapView(
         peers: peers.sorted { $0.server < $1.server }, unreachedJoinAddresses: unreached, isPristine: true,
-        hasLookedAround: hasLookedAround)
+        hasSynced: hasSynced)
     }
     let views = [
       k: view(alive: [d], silent: [b]), b: view(alive: [f], silent: [k]), d: view(alive: [k], silent: [b]),
-      f: view(alive: [b], unreached: 1, hasLookedAround: hasLookedAround),
+      f: view(alive: [b], unreached: 1, hasSynced: hasSynced),
     ]
     var machines = (0..<4).map { number in
       BootstrapNetwork.machine(
@@ -164,6 +164,6 @@ import Testing
     drain(later)
     for (id, reply) in late { machines[k].handle(reply: reply, to: id, at: later, random: &random) }
     drain(later)
-    #expect(decided.count == (hasLookedAround ? 2 : 1))
+    #expect(decided.count == (hasSynced ? 2 : 1))
   }
 }

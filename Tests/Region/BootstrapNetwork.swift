@@ -20,7 +20,7 @@ struct BootstrapNetwork {
     var incarnation = 0
     var timeoutAt: Instant?
     /// Its own exchange with the server that all join came to an end.
-    var hasLookedAround = false
+    var hasSynced = false
   }
 
   enum Event {
@@ -138,7 +138,7 @@ struct BootstrapNetwork {
     nodes[index].timeoutAt = nil
     nodes[index].incarnation += 1
     nodes[index].known = []
-    nodes[index].hasLookedAround = index == 0
+    nodes[index].hasSynced = index == 0
     nodes[index].unreachableSince = [:]
     nodes[index].machine = Self.machine(
       index, expect: expect, disk: nodes[index].disk, view: view(of: index), at: now)
@@ -168,7 +168,7 @@ struct BootstrapNetwork {
         let union = nodes[index].known.union(nodes[target].known).union([index, target])
         // The target answers and merges in one turn; its answer may be lost.
         let isAnswered = !random.chance(loss)
-        if isAnswered, target == 0 { nodes[index].hasLookedAround = true }
+        if isAnswered, target == 0 { nodes[index].hasSynced = true }
         for one in isAnswered ? [index, target] : [target] {
           nodes[one].known = union.subtracting([one])
           nodes[one].keptAddresses.formUnion(nodes[one].known)
@@ -209,7 +209,7 @@ struct BootstrapNetwork {
     return BootstrapView(
       peers: peers.sorted { $0.server < $1.server },
       unreachedJoinAddresses: node.keptAddresses.subtracting(node.known).subtracting([index]).count,
-      isPristine: node.isPristine, hasLookedAround: node.hasLookedAround)
+      isPristine: node.isPristine, hasSynced: node.hasSynced)
   }
 
   private mutating func persisted(_ index: Int, _ incarnation: Int) {

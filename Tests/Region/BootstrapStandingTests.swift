@@ -19,7 +19,7 @@ import Testing
     let own = BootstrapServer(id: "id1", address: "127.0.0.1:4647")
     let view = BootstrapView(
       peers: peers, unreachedJoinAddresses: unreached, isPristine: true,
-      hasLookedAround: hasJoined)
+      hasSynced: hasJoined)
     return BootstrapMachine(
       configuration: .init(own: own, name: "s1", expect: expect, isVoter: isVoter), restoring: BootstrapRecord(),
       view: view, at: .start

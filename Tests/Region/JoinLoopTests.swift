@@ -104,7 +104,7 @@ import Testing
     var random = RandomSource(seed: 1)
     func resolved(_ addresses: [SocketAddress], isComplete: Bool = true) -> JoinLoop {
       var loop = self.loop()
-      #expect(!loop.hasLookedAround)
+      #expect(!loop.hasSynced)
       _ = loop.poll(isWhole: false, present: [], missing: [], at: .start, random: &random)
       _ = loop.resolved(
         addresses, isComplete: isComplete, isWhole: false, present: [Self.other], missing: [], at: .start,
@@ -114,14 +114,14 @@ import Testing
     var loop = resolved([Self.own, Self.other])
     #expect(loop.state == .joining, "who is present is joined all the same")
     loop.joined(SocketAddress(.v4(0x7F00_0009), port: 4648), failure: nil)
-    #expect(!loop.hasLookedAround)
+    #expect(!loop.hasSynced)
     loop.joined(Self.other, failure: nil)
-    #expect(loop.hasLookedAround)
-    #expect(resolved([Self.own]).hasLookedAround)
-    #expect(!resolved([Self.own], isComplete: false).hasLookedAround)
-    #expect(!resolved([]).hasLookedAround)
+    #expect(loop.hasSynced)
+    #expect(resolved([Self.own]).hasSynced)
+    #expect(!resolved([Self.own], isComplete: false).hasSynced)
+    #expect(!resolved([]).hasSynced)
     let first = self.loop { $0.hasEntries = false }
-    #expect(first.hasLookedAround)
+    #expect(first.hasSynced)
   }
 
   @Test func aNewcomerIsAskedAtOnce() {

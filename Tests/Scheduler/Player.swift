@@ -216,7 +216,7 @@ extension Player {
     }
     var random = RandomSource(seed: 1)
     let evaluation = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: cluster.now, using: &random)
-    let trial = TrialSnapshot(base: cluster, job: job)
+    let trial = DryRunSnapshot(base: cluster, job: job)
     return Scheduler.plan(evaluation, on: trial, at: cluster.now, using: &random)
   }
 }

@@ -70,7 +70,7 @@ import Wire
       $0.bootstrapExpect = expect
       expect = 0
     }
-    for server in story.servers.prefix(originals) { story.simulation.makeOriginal(server, build: "2.0.5") }
+    for server in story.servers.prefix(originals) { story.simulation.makeNomadServer(server, build: "2.0.5") }
     try story.form()
     try story.wait("three voters") { story.leader?.server?.region.raft.configuration.voterCount == 3 }
     return story

@@ -11,7 +11,8 @@ import Testing
     "Sources/Durable/", "Sources/Runner/", "Sources/Security/", "Sources/Telemetry/",
     "Sources/HTTP/", "Sources/nomad/", "Tools/nomad-bench/", "Sources/Daemon/",
     "Tools/Harness/", "Sources/Flags/StandardError.swift", "Sources/Archive/Gzip.swift", "Sources/Patterns/",
-    "Sources/Configuration/DiskFiles.swift", "Sources/JobFile/Values/Number.swift", "Sources/JobFile/Functions/Secrets.swift",
+    "Sources/Configuration/DiskFiles.swift", "Sources/JobFile/Values/Number.swift",
+    "Sources/JobFile/Functions/Secrets.swift",
   ]
 
   @Test func nothingInSourcesTrapsOnPurpose() {

@@ -24,7 +24,7 @@ public struct AgentPlan: Sendable {
     public var join: [SocketAddress]
     public var isWitness = false
     /// Stands for a Nomad server with this build, which models all that a region holds.
-    public var originalBuild: String?
+    public var nomadBuild: String?
     /// `federates_with`
     public var federation: [String]?
     /// `redundancy_zone`; with any the autopilot is told to mind them.
@@ -86,7 +86,7 @@ public struct AgentPlan: Sendable {
     server.bootstrapExpect = plan.bootstrapExpect
     server.redundancyZone = plan.zone
     server.isWitness = plan.isWitness
-    if let build = plan.originalBuild {
+    if let build = plan.nomadBuild {
       server.build = build
       server.rehearsal.isNomad = true
     }

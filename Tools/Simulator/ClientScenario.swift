@@ -23,7 +23,7 @@ public final class ClientScenario: Scenario {
   /// The longest pause of a client between two rounds is 15 s, with jitter.
   static let clientTime = Interval.seconds(40)
   static let membershipTime = Interval.seconds(10)
-  static let farewellTime = Interval.seconds(20)
+  static let leaveTimeLimit = Interval.seconds(20)
   static let serverCount = 6
 
   public init(seed: UInt64) {
@@ -174,7 +174,7 @@ public final class ClientScenario: Scenario {
   }
 
   private func demandOrder(of leaver: VirtualAgent) {
-    simulation.demand("\(leaver.plan.name) has left", within: Self.farewellTime) {
+    simulation.demand("\(leaver.plan.name) has left", within: Self.leaveTimeLimit) {
       leaver.hasLeft == nil ? "it is still there" : nil
     }
     if leaver.hasLeft == false { simulation.checker.violation("\(leaver.plan.name) did not exit cleanly") }

@@ -45,7 +45,7 @@ public final class RegionScenario: Scenario {
       simulation.after(delay) { [simulation] in simulation.start(agent) }
     }
     simulation.run(until: .start + .milliseconds(300))
-    simulation.demand("both regions healthy", within: .seconds(10)) { [self] in wholeDefect }
+    simulation.demand("both regions healthy", within: .seconds(10)) { [self] in healthDefect }
     let north = pick("north")
     let command = simulation.join(north, to: [pick("south").plan.gossipAddress])
     simulation.demand("the join command is answered", within: .seconds(5)) {
@@ -59,7 +59,7 @@ public final class RegionScenario: Scenario {
     }
     for agent in simulation.agents where agent.isServing { ask(agent) }
     simulation.run(until: simulation.now + .seconds(5))
-    simulation.demand("regions stay apart", within: .zero) { [self] in wholeDefect }
+    simulation.demand("regions stay apart", within: .zero) { [self] in healthDefect }
   }
 
   private func pick(_ region: String) -> VirtualAgent {
@@ -67,7 +67,7 @@ public final class RegionScenario: Scenario {
     return servers.isEmpty ? simulation.agents[0] : servers[simulation.random.below(servers.count)]
   }
 
-  private var wholeDefect: String? {
+  private var healthDefect: String? {
     for region in Self.regions {
       let clients = simulation.agents.filter { $0.plan.client != nil && $0.plan.region == region }
       let defect =

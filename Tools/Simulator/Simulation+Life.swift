@@ -168,7 +168,7 @@ extension Simulation {
   public func makeWitness(_ agent: VirtualAgent) { agent.plan.server?.isWitness = true }
 
   /// Makes the server act as a Nomad server. Precondition: it was never started.
-  public func makeOriginal(_ agent: VirtualAgent, build: String) { agent.plan.server?.originalBuild = build }
+  public func makeNomadServer(_ agent: VirtualAgent, build: String) { agent.plan.server?.nomadBuild = build }
 
   /// Puts a server into a redundancy zone. Precondition: it was never started.
   public func place(_ agent: VirtualAgent, inZone zone: String) { agent.plan.server?.zone = zone }

@@ -110,7 +110,7 @@ extension Simulation {
     }
   }
 
-  private func addresses(for question: NameQuestion, _ agent: VirtualAgent) -> [SocketAddress] {
+  private func addresses(for question: NameQuery, _ agent: VirtualAgent) -> [SocketAddress] {
     switch question {
     case .joinEntries: agent.plan.server?.join ?? []
     case .join(_, let texts), .setServers(_, let texts): texts.compactMap { SocketAddress($0) }

@@ -1,11 +1,11 @@
-import Wire
-import State
 import Agent
 import Base
 import Client
 import HTTP
 import Region
 import Server
+import State
+import Wire
 
 /// One agent: its machine while it runs, and what outlives it.
 public final class VirtualAgent {

@@ -226,6 +226,8 @@ class Cluster:
         known = ", ".join(f'"{one.address}"' for one in self.servers[: self.expect])
         text = f'name = "{host.name}"\nbind_addr = "{host.address}"\ndata_dir = "{host.disk}/data"\n'
         text += 'log_level = "INFO"\nleave_on_terminate = true\n'
+        # The checks run on the bridge.
+        text += 'trusted_networks = ["10.0.0.254/32"]\n'
         if not host.is_server:
             return text + f"client {{\n  enabled = true\n  servers = [{known}]\n}}\n"
         settings = "".join(f"  {name} = {value}\n" for name, value in self.settings.items() if value is not None)

@@ -18,7 +18,7 @@ extension BootstrapMachine {
     case .decide where !isFromSender, .abort where !isFromSender:
       reply(token, BootstrapReply(.yes))
       if phase == .promised { askForOutcome(at: now) }
-    case .prepare where phase != .done && !view.hasLookedAround && postponed.count < Self.maximumServers:
+    case .prepare where phase != .done && !view.hasSynced && postponed.count < Self.maximumServers:
       // It takes one exchange more, a matter of milliseconds. Whoever asks waits as long as for a silent server.
       postponed.append((request, token))
     case .prepare: reply(token, answer(toPrepare: request))
@@ -45,7 +45,7 @@ extension BootstrapMachine {
   }
 
   mutating func answerPostponed() {
-    guard !postponed.isEmpty, view.hasLookedAround || phase == .done else { return }
+    guard !postponed.isEmpty, view.hasSynced || phase == .done else { return }
     for (request, token) in postponed { reply(token, answer(toPrepare: request)) }
     postponed.removeAll()
   }
@@ -137,7 +137,7 @@ extension BootstrapMachine {
       return "\(configuration.name) has bootstrap_expect \(configuration.expect), not \(request.expect)"
     }
     if !configuration.isVoter { return "\(configuration.name) is not a voter" }
-    if !view.hasLookedAround { return "\(configuration.name) has not reached any server in its retry_join" }
+    if !view.hasSynced { return "\(configuration.name) has not reached any server in its retry_join" }
     return nil
   }
 

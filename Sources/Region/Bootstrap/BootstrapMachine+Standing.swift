@@ -31,7 +31,7 @@ extension BootstrapMachine {
         ? .tooFew(have: all, need: configuration.expect) : .leftToPeer(name: foreign.name)
     }
     if present < configuration.expect { return .tooFew(have: present, need: configuration.expect) }
-    if !view.hasLookedAround { return .notJoined }
+    if !view.hasSynced { return .notJoined }
     let outside = view.peers.filter { !$0.isAlive && $0.isVoter }
     if outside.count + view.unreachedJoinAddresses >= configuration.expect {
       return .tooManyOutside(names: outside.map(\.name), joinAddresses: view.unreachedJoinAddresses)

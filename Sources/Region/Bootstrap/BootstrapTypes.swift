@@ -79,13 +79,13 @@ public struct BootstrapView: Hashable, Sendable {
   public var isPristine: Bool
   /// An exchange of state that this server began with one of its join addresses is complete, or it is itself what
   /// others join. Before that it may know nobody of a whole other quorum.
-  public var hasLookedAround: Bool
+  public var hasSynced: Bool
 
-  public init(peers: [Peer], unreachedJoinAddresses: Int, isPristine: Bool, hasLookedAround: Bool = true) {
+  public init(peers: [Peer], unreachedJoinAddresses: Int, isPristine: Bool, hasSynced: Bool = true) {
     self.peers = peers
     self.unreachedJoinAddresses = unreachedJoinAddresses
     self.isPristine = isPristine
-    self.hasLookedAround = hasLookedAround
+    self.hasSynced = hasSynced
   }
 }
 

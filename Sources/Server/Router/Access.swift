@@ -3,33 +3,39 @@ import RPC
 import Region
 import Wire
 
-/// Who may change things, as long as there are no tokens and certificates: callers on this machine or a private
-/// network, and the servers that share the gossip pool. Requests of the HTTP API have been checked there.
+/// Who may change things over RPC. Until there are tokens and certificates, the caller's address decides. Requests from
+/// this agent's HTTP API have been checked there.
 extension ServerCore {
-  /// Why a request is refused; nil: it is served.
-  func refusal(of request: borrowing Request) -> String? {
-    guard request.method.row.permission.changesWork, case .remote = request.caller else { return nil }
-    let host = host(of: request.caller)
-    if host.isLoopback || host.isPrivate || host.isLinkLocal
-      || region.directory.all.contains(where: {
-        $0.address.host == host
-      })
-    {
-      return nil
-    }
+  /// Why a method is refused to a host; nil if it is allowed.
+  func refusal(of method: RPCMethod, from host: IPAddress) -> String? {
+    let audience = method.row.audience
+    if audience == .anyone || host.isLoopback || region.directory.hasServer(at: host) { return nil }
+    if configuration.trustedNetworks.contains(where: { $0.contains(host) }) { return nil }
+    if audience == .members, clients.hasAcceptedSession(where: { rpc.peer(of: $0)?.host == host }) { return nil }
     return RPCErrorText.coded(
-      403,
-      "\(request.name) is not allowed from \(host), which is neither a private address nor a server of this pool: send "
-        + "it from one of the servers")
+      403, "\(method.name) is not allowed from \(host): run this on one of the servers, or set trusted_networks there")
   }
 }
 
-extension Permission {
-  /// This permission allows running and stopping programs on every machine.
-  fileprivate var changesWork: Bool {
-    switch self {
-    case .namespaceWrite, .nodeWrite, .operatorWrite, .management: true
-    case .anyone, .server, .node, .nodeRead, .agentRead, .operatorRead, .namespaceRead: false
+extension MethodRow {
+  enum Audience: String {
+    case anyone
+    /// Clients pass on the requests of their own HTTP API.
+    case members = "servers and clients"
+    /// Anyone can register as a client, so clients may do nothing that could end the region.
+    case servers
+  }
+
+  var audience: Audience {
+    switch answerer {
+    // A Nomad leader applies its own access control.
+    case .nomad, .anyReplica: return .anyone
+    case .everyServer, .leader, .client, .clientOfAllocation, .stream, .nobody: break
+    }
+    switch permission {
+    case .operatorWrite, .management: return .servers
+    case .namespaceWrite, .nodeWrite: return .members
+    case .anyone, .server, .node, .nodeRead, .agentRead, .operatorRead, .namespaceRead: return .anyone
     }
   }
 }

@@ -13,7 +13,7 @@ enum CallPurpose: Sendable {
   case surveyPing(SurveyID, peer: String)
   /// The same ping for another server, which asked whether the client is alive.
   case ping(for: Caller, since: WallTime, peer: String)
-  case region(RegionQuestion.Purpose)
+  case region(RegionQuery.Purpose)
 }
 
 /// A request that another server is asked to answer.

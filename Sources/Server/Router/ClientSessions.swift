@@ -34,6 +34,11 @@ struct ClientSessions: Sendable {
     clients.sorted { $0.value.number < $1.value.number }.map { ($0.key, $0.value.node) }
   }
 
+  /// O(n).
+  func hasAcceptedSession(where isWanted: (SessionID) -> Bool) -> Bool {
+    clients.contains { $0.value.standing == .accepted && isWanted($0.key) }
+  }
+
   func knows(_ session: SessionID) -> Bool { clients[session] != nil }
 
   /// The newest session of a node and since when it is there.

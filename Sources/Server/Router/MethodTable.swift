@@ -183,7 +183,7 @@ extension RPCMethod {
     case .jobValidate: MethodRow(.leader(.job(.validate)), .namespaceRead)
     case .jobPlan: MethodRow(.leader(.jobPlan), .namespaceWrite)
     case .jobDeregister: MethodRow(.leader(.job(.deregister)), .namespaceWrite)
-    case .jobEvaluate: MethodRow(.leader(.job(.evaluate)), .namespaceRead)
+    case .jobEvaluate: MethodRow(.leader(.job(.evaluate)), .namespaceWrite)
     case .jobRevert: MethodRow(.leader(.job(.revert)), .namespaceWrite)
     case .jobScale: MethodRow(.leader(.job(.scale)), .namespaceWrite)
     case .jobDispatch: MethodRow(.leader(.job(.dispatch)), .namespaceWrite)
@@ -252,18 +252,19 @@ enum MethodTable {
   /// The content of `docs/protocol/methods.md`.
   static var documentation: String {
     let rows = RPCMethod.allCases.filter { $0 != .unrecognized }.sorted { $0.name < $1.name }.map { method in
-      "| `\(method.name)` | \(method.row.answerer.text) | \(method.row.permission.rawValue) |"
+      "| `\(method.name)` | \(method.row.answerer.text) | \(method.row.permission.rawValue) | "
+        + "\(method.row.audience.rawValue) |"
     }
     return """
       # RPC methods
 
       Every RPC that nomadd knows by name, made from the method table (`Sources/Server/Router/MethodTable.swift`).
       *Any server* answers from its own copy of the state if the caller accepts stale data; otherwise the leader does.
-      Until there are tokens, methods that need `management` or a `write` permission are closed to public addresses
-      outside of the pool.
+      There are no tokens yet, so the last column decides who may call a method. The server's own machine and
+      `trusted_networks` count as servers.
 
-      | method | answered by | permission |
-      |---|---|---|
+      | method | answered by | permission | open to |
+      |---|---|---|---|
       \(rows.joined(separator: "\n"))
 
       """

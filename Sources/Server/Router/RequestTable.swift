@@ -52,6 +52,20 @@ struct RequestTable: Sendable {
   private var nextWaiter: UInt64 = 1
   private var blockedDeadline: Instant?
 
+  /// Blocking queries whose topic has changed. One write can wake tens of thousands, so they are answered in batches,
+  /// with a pause for Raft and gossip in between.
+  var woken: ArraySlice<WaiterID> = []
+  private var nextBatchAt: Instant?
+  static let batchSize = 128
+
+  mutating func takeWokenBatch(at now: Instant) -> [Kept] {
+    if let nextBatchAt, nextBatchAt > now { return [] }
+    let batch = woken.prefix(Self.batchSize)
+    woken = woken.count > batch.count ? woken.dropFirst(batch.count) : []
+    nextBatchAt = woken.isEmpty ? nil : now + .milliseconds(1)
+    return batch.compactMap { unblock($0) }
+  }
+
   mutating func makeWaiter() -> WaiterID {
     defer { nextWaiter += 1 }
     return WaiterID(number: nextWaiter)
@@ -121,8 +135,7 @@ struct RequestTable: Sendable {
 
   /// May be earlier than anything is due, never later.
   var deadline: Instant? {
-    let held = self.held.map(\.until).min()
-    return earliest(held, blockedDeadline)
+    held.reduce(earliest(blockedDeadline, nextBatchAt)) { earliest($0, $1.until) }
   }
 
   /// Removes and returns the blocked requests whose time is up, in the order in which they came.

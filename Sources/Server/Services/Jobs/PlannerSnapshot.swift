@@ -66,7 +66,7 @@ public struct PlanningWork: Sendable {
     guard let trialJob else {
       return Outcome(trial: trial, plan: Scheduler.plan(evaluation, on: snapshot, at: now, using: &random))
     }
-    let trialState = TrialSnapshot(base: snapshot, job: trialJob)
+    let trialState = DryRunSnapshot(base: snapshot, job: trialJob)
     return Outcome(trial: trial, plan: Scheduler.plan(evaluation, on: trialState, at: now, using: &random))
   }
 }

@@ -33,7 +33,7 @@ struct PlanningService {
   private var draining: Set<NodeID> = []
   private var isDrainDue = false
   private var launches: [JobKey: WallTime] = [:]
-  private var trials = JobTrials()
+  private var trials = JobDryRuns()
   private(set) var deadline: Instant?
 
   /// Queue size, for leak checks.

@@ -94,18 +94,13 @@ extension StreamService {
     _ handle: StreamHandle, from host: IPAddress, _ method: RPCMethod, _ name: String, _ core: inout ServerCore,
     _ effects: inout Effects
   ) {
-    switch method {
-    case .agentMonitor, .operatorSnapshotSave, .operatorSnapshotRestore, .fileSystemLogs, .fileSystemStream,
-      .allocationsExec:
-      var task = StreamTask(.remote(handle), method, from: host)
-      task.closeBy = core.now.instant + StreamService.requestTimeout
-      guard insert(task) != nil else {
-        return core.rpc.rejectStream(handle, error: "too many streams", at: core.now.instant, effects: &effects)
-      }
-      core.rpc.acceptStream(handle, at: core.now.instant, effects: &effects)
-    default:
-      core.rpc.rejectStream(handle, error: "Unknown rpc method: \"\(name)\"", at: core.now.instant, effects: &effects)
-    }
+    var refusal: String? = "Unknown rpc method: \"\(name)\""
+    if case .stream = method.row.answerer { refusal = core.refusal(of: method, from: host) }
+    var task = StreamTask(.remote(handle), method, from: host)
+    task.closeBy = core.now.instant + StreamService.requestTimeout
+    if refusal == nil, insert(task) == nil { refusal = "too many streams" }
+    if let refusal { return core.rpc.rejectStream(handle, error: refusal, at: core.now.instant, effects: &effects) }
+    core.rpc.acceptStream(handle, at: core.now.instant, effects: &effects)
   }
 
   private mutating func receiveFromCaller(

@@ -10,7 +10,7 @@ import Wire
 import Workload
 
 /// Dry runs of registrations (`nomad job plan`): planned like any evaluation, and never written.
-struct JobTrials {
+struct JobDryRuns {
   private struct Trial {
     var caller: Caller
     var diff: JobDiff?

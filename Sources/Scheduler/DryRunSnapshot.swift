@@ -1,7 +1,7 @@
 import Workload
 
 /// The state as it would be with another version of one job: for `job plan`, which must not write.
-public struct TrialSnapshot<Base: SchedulerSnapshot>: SchedulerSnapshot {
+public struct DryRunSnapshot<Base: SchedulerSnapshot>: SchedulerSnapshot {
   private let base: Base
   private let job: Job
 
