@@ -44,7 +44,7 @@ import Testing
       "Agent": foundations.union(machines).union(roles).union([
         "API", "Archive", "JobFile", "Security", "Telemetry", "Workload",
       ]),
-      "Simulator": foundations.union(machines).union(roles).union(["API", "Agent"]),
+      "Simulator": foundations.union(machines).union(roles).union(["API", "Agent", "Workload"]),
       "Daemon": foundations.union(machines).union(roles).union(shells).union([
         "Agent", "Flags", "JobRules", "Runner", "Security", "Workload",
       ]),

@@ -240,6 +240,9 @@ extension VirtualAgent {
 
   /// What the replicated state of this server says of a node.
   func status(ofNode text: String) -> String? {
-    do throws(NodeIDError) { return server?.state.node(try NodeID(text))?.status } catch { return nil }
+    do throws(NodeIDError) {
+      let id = try NodeID(text)
+      return process?.machine.readServer { $0.state.node(id)?.status } ?? nil
+    } catch { return nil }
   }
 }

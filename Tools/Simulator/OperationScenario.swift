@@ -10,6 +10,7 @@ public final class OperationScenario: Scenario {
   public let simulation: Simulation
   public let configuration: String
   private let load: Load
+  private let jobs: JobLoad
   private let writers: Int
   private let plan: AgentPlan.ServerPlan
   private let steps: [Step]
@@ -27,10 +28,16 @@ public final class OperationScenario: Scenario {
     case comeBack
     /// A copy of a running machine, disk and all, runs elsewhere until somebody notices.
     case clone
-    case leave, grow
+    case leave, grow, transferLeadership
+    /// A client is killed or loses power, and returns.
+    case restartClient
+    /// A client is lost for good, and the leader may die just when it has noticed.
+    case loseClient
   }
 
   static let convergenceTime = Interval.seconds(150)
+  /// A client may wait a whole blocking query for a server that has vanished.
+  static let jobTime = Interval.minutes(7)
   static let serviceTime = Interval.seconds(10)
 
   public convenience init(seed: UInt64) { self.init(seed: seed, flaw: nil) }
@@ -57,7 +64,7 @@ public final class OperationScenario: Scenario {
       servers.append(
         simulation.add(AgentPlan(name: "server-\(number)", host: AgentPlan.host(number), server: plan)))
     }
-    for number in 0..<simulation.random.below(3) {
+    for number in 0..<simulation.random.below(4) {
       let given = addresses.map { SocketAddress($0.host, port: AgentPlan.rpcPort) }
       clients.append(
         simulation.add(
@@ -65,9 +72,11 @@ public final class OperationScenario: Scenario {
     }
     writers = 1 + simulation.random.below(12)
     // One write every 5 to 200 ms across all writers; occasionally as fast as possible.
-    let hurry = simulation.random.chance(0.1)
-    let pause = hurry ? .milliseconds(1) : simulation.random.interval(.milliseconds(5), .milliseconds(200)) * writers
+    let isFlatOut = simulation.random.chance(0.1)
+    let pause =
+      isFlatOut ? .milliseconds(1) : simulation.random.interval(.milliseconds(5), .milliseconds(200)) * writers
     load = Load(simulation, pause: pause)
+    jobs = JobLoad(simulation)
     var steps: [Step] = []
     for _ in 0..<(1 + simulation.random.below(5)) {
       steps.append(Step.allCases[simulation.random.below(Step.allCases.count)])
@@ -88,7 +97,12 @@ public final class OperationScenario: Scenario {
     simulation.run(until: .start + .seconds(1))
     demandHealthy()
     load.begin(writers: writers)
-    for step in steps {
+    if !clients.isEmpty { jobs.begin() }
+    for (number, step) in steps.enumerated() {
+      // Later changes would repair what the last fault has broken.
+      if number == steps.count - 1 {
+        simulation.after(simulation.random.interval(.zero, .seconds(8))) { [jobs] in jobs.end() }
+      }
       simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(100), .seconds(5)))
       guard simulation.checker.violations.isEmpty else { return }
       simulation.note("step \(step.rawValue)")
@@ -101,7 +115,11 @@ public final class OperationScenario: Scenario {
     demandHealthy()
     demandService()
     load.end()
+    jobs.end()
     demandNothingLost()
+    simulation.demand("every job runs as it should", within: Self.jobTime, step: .seconds(1)) {
+      jobs.defect(clients: clients)
+    }
     // The nodes of the load send no heartbeats, and are all down a while later.
     simulation.run(until: simulation.now + .seconds(60) + .milliseconds(50) * load.nodeCount)
     // One comes back permanently. The states are compared once more for it.
@@ -131,6 +149,12 @@ public final class OperationScenario: Scenario {
     case .clone: clone(victim)
     case .leave: leave(victim)
     case .grow: grow()
+    case .transferLeadership:
+      // A frozen target makes the transfer fail.
+      if simulation.random.chance(0.5) { simulation.freeze(victim, for: .seconds(3)) }
+      _ = simulation.request(leader, "PUT", "/v1/operator/raft/transfer-leadership?id=\(victim.serverID)")
+    case .restartClient: strike(Array(clients.prefix(1)), simulation.random.chance(0.5) ? .kill : .power)
+    case .loseClient: loseClient(leader)
     case .jumpClock:
       let jump = simulation.random.interval(.zero, .hours(24 * 700))
       simulation.jumpClock(of: victim, by: simulation.random.chance(0.5) ? jump : .zero - jump)
@@ -210,6 +234,22 @@ public final class OperationScenario: Scenario {
     simulation.run(until: simulation.now + simulation.random.interval(.zero, .seconds(20)))
     simulation.start(agent)
     demandHealthy()
+  }
+
+  private func loseClient(_ leader: VirtualAgent) {
+    guard clients.count > 1, let client = clients.popLast() else { return }
+    simulation.crash(client, .power)
+    guard simulation.random.chance(0.5) else { return }
+    // A power cut between two entries: the node is down, and what follows from that is not written yet.
+    simulation.beforeSending = { [unowned simulation] agent in
+      guard agent === leader, agent.status(ofNode: client.nodeID) == "down" else { return }
+      simulation.beforeSending = nil
+      simulation.isolate([leader.number])
+    }
+    _ = simulation.run(for: .seconds(60)) { simulation.beforeSending == nil }
+    simulation.beforeSending = nil
+    strike([leader], .power)
+    simulation.heal()
   }
 
   private func grow() {

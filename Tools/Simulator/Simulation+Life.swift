@@ -38,6 +38,9 @@ extension Simulation {
     if let plan = agent.plan.client, let state = agent.disk.client {
       client = ClientMachine(
         configuration: agent.plan.clientConfiguration(plan, state), restoring: state, at: now, effects: &effects)
+      let records = agent.disk.allocations.sorted { $0.key < $1.key }.map(\.value)
+      client?.restore(allocations: records, at: moment(agent), effects: &effects)
+      client?.setDrivers([NodeDriver("raw_exec")], at: now, effects: &effects)
     }
     agent.process = VirtualProcess(
       AgentMachine(settings: agent.plan.settings, server: server, client: client, effects: effects, at: moment(agent)))
@@ -70,6 +73,7 @@ extension Simulation {
     if death == .kill { statistics.kills += 1 } else { statistics.powerCuts += 1 }
     statistics.writesLost += agent.disk.crash(power: death == .power, random: &random)
     agent.isWithoutPower = death == .power
+    if death == .power { agent.tasks = [] }
     end(agent, endOf: death == .kill ? (random.chance(0.5) ? .finished : .reset) : nil)
   }
 

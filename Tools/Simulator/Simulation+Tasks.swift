@@ -7,12 +7,17 @@ extension Simulation {
   func carryOut(_ directive: TaskDirective, _ agent: VirtualAgent, _ life: Int) {
     let (id, report): (TaskID, TaskReport)
     switch directive {
-    case .start(let task): (id, report) = (task.id, .started)
-    case .recover(let task): (id, report) = (task.id, .lost)
-    case .stop(let task, _, _): (id, report) = (task, .exited(TaskExit(code: 143, signal: 15)))
+    case .start(let task):
+      if !agent.tasks.insert(task.id).inserted { checker.violation("\(agent.plan.name) starts \(task.id) twice") }
+      (id, report) = (task.id, .started)
+    case .recover(let task): (id, report) = (task.id, agent.tasks.contains(task.id) ? .recovered : .lost)
+    case .stop(let task, _, _):
+      agent.tasks.remove(task)
+      (id, report) = (task, .exited(TaskExit(code: 143, signal: 15)))
     case .signal, .moveData, .removeDirectory: return
     }
-    after(random.interval(.zero, .milliseconds(50))) { [self] in
+    // A fixed delay keeps the reports of a task in order.
+    after(.milliseconds(20)) { [self] in
       turn(agent, life: life) { $0.handleTask(id, report, at: $1) }
     }
   }

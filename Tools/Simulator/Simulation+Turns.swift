@@ -34,6 +34,7 @@ extension Simulation {
       if events.isEmpty { break }
       for event in events { carryOut(event, agent, process) }
     }
+    beforeSending?(agent)
     startDiskWork(agent, process)
     perform(agent, process)
     printLog(agent, process)
@@ -72,7 +73,8 @@ extension Simulation {
       if agent.disk.appendGossip(lines) { agent.disk.compactGossip(process.machine.gossipSnapshot) }
     case .storeKeyring: process.machine.keyringStored(failure: nil, at: moment(agent))
     case .storeClient(let state): agent.disk.client = state
-    case .storeAllocation, .files: break
+    case .storeAllocation(let id, let record): agent.disk.allocations[id] = record
+    case .files: break
     case .task(let directive): carryOut(directive, agent, life)
     case .work(let work):
       // The thread pool takes its time, and the agent continues meanwhile.

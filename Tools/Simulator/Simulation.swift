@@ -33,6 +33,8 @@ public final class Simulation {
   var nextPort: UInt16 = 30_000
   /// The faults that are being injected.
   var faults: FaultPlan?
+  /// Called in every turn of an agent before its output is sent, for faults at an exact moment.
+  var beforeSending: ((VirtualAgent) -> Void)?
 
   /// Maximum timer delay.
   static let timerSlack = Interval.microseconds(300)

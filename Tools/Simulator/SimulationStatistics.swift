@@ -15,6 +15,8 @@ public struct SimulationStatistics: Sendable {
   public var kills = 0
   public var powerCuts = 0
   public var writesLost = 0
+  /// Acknowledged ones.
+  public var jobChanges = 0
   /// From the last start to a leader that all servers know.
   public var slowestFormation = Interval.zero
 
@@ -39,6 +41,7 @@ public struct SimulationStatistics: Sendable {
     a.kills += b.kills
     a.powerCuts += b.powerCuts
     a.writesLost += b.writesLost
+    a.jobChanges += b.jobChanges
     a.slowestFormation = max(a.slowestFormation, b.slowestFormation)
   }
 }
@@ -46,9 +49,10 @@ public struct SimulationStatistics: Sendable {
 extension SimulationStatistics: CustomStringConvertible {
   public var description: String {
     "\(runs) runs, \(faults) faults (\(partitions) partitions, \(kills) kills, \(powerCuts) power cuts, "
-      + "\(writesLost) writes lost, \(datagramsLost) datagrams lost, \(datagramsDuplicated) doubled, "
+      + "\(writesLost) unsynced writes lost, \(datagramsLost) datagrams lost, \(datagramsDuplicated) doubled, "
       + "\(segmentsDelayed) segments delayed, \(streamsReset) streams reset), "
       + "\(Int(virtualTime.seconds)) s of virtual time, \(events) events"
+      + (jobChanges > 0 ? ", \(jobChanges) job changes" : "")
       + (slowestFormation > .zero ? ", slowest formation \(slowestFormation.milliseconds) ms" : "")
   }
 }

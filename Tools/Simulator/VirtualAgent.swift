@@ -37,6 +37,8 @@ public final class VirtualAgent {
   public internal(set) var responses: [VirtualRequest: HTTPResponse] = [:]
 
   let disk = VirtualDisk()
+  /// The tasks that run on its machine. They outlive the agent, but not a power cut.
+  var tasks: Set<TaskID> = []
   var streams: [ConnectionID: VirtualStream.Handle] = [:]
   /// Stopped, as by SIGSTOP or a host that is short of processors.
   var frozenUntil: Instant?

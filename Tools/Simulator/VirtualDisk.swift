@@ -5,6 +5,7 @@ import Region
 import Server
 import State
 import Wire
+import Workload
 
 /// The data directory of one agent. Keeps what was completed; in a crash it loses what was not, or keeps a part of it.
 final class VirtualDisk: LogReader {
@@ -30,9 +31,11 @@ final class VirtualDisk: LogReader {
   static let gossipLinesAtRisk = 4
 
   var client: ClientPersistedState?
+  var allocations: [AllocationID: [UInt8]] = [:]
 
   /// Another disk, empty; what a client keeps is on a third.
   func wipe() {
+    allocations = [:]
     hardState = HardState()
     entries = []
     snapshot = nil
