@@ -23,5 +23,7 @@ jobs:
         run: apt-get update -q && apt-get install -yq make
       - name: Install the libraries
         run: scripts/deps.sh build
+      - name: Check the format
+        run: swift format lint --strict --parallel --recursive Package.swift Sources Tools Tests
       - name: Build and test
         run: make test

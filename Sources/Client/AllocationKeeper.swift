@@ -132,8 +132,10 @@ struct AllocationKeeper: Sendable {
 
   private func context(of machine: AllocationMachine) -> AllocationMachine.Context {
     let former = [machine.allocation.previousAllocation].compactMap(\.self) + machine.allocation.preemptedAllocations
+    // A change that is listed but not fetched yet may be a stop, so a lost task must not start again before it.
+    let isCurrent = listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex
     return AllocationMachine.Context(
-      host: host, hasServerAnswered: hasServerAnswered, lastContact: lastContact,
+      host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
       isPlaceFree: former.allSatisfy { machines[$0]?.hasEnded ?? true })
   }
 

@@ -101,6 +101,11 @@ public struct ServerSettings: Hashable, Sendable {
   /// `nil` when not configured.
   public var heartbeatTTLFailover: Interval?
   public var nodeGCThreshold: Interval
+  public var jobGCInterval: Interval?
+  public var jobGCThreshold: Interval?
+  public var evaluationGCThreshold: Interval?
+  public var batchEvaluationGCThreshold: Interval?
+  public var deploymentGCThreshold: Interval?
   /// Limit of client nodes in the region; registrations beyond it are refused.
   public var nodesMax: Int
   public var authoritativeRegion: String

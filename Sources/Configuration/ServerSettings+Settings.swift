@@ -44,6 +44,11 @@ extension ServerSettings {
     heartbeatTTLMin = settings.duration("server.min_heartbeat_ttl") ?? .seconds(10)
     heartbeatsPerSecondMax = settings.decimal("server.max_heartbeats_per_second") ?? 50
     heartbeatTTLFailover = settings.duration("server.failover_heartbeat_ttl")
+    jobGCInterval = settings.duration("server.job_gc_interval")
+    jobGCThreshold = settings.duration("server.job_gc_threshold")
+    evaluationGCThreshold = settings.duration("server.eval_gc_threshold")
+    batchEvaluationGCThreshold = settings.duration("server.batch_eval_gc_threshold")
+    deploymentGCThreshold = settings.duration("server.deployment_gc_threshold")
     nodeGCThreshold = settings.duration("server.node_gc_threshold") ?? .hours(24)
     nodesMax = settings.integer("server.max_nodes") ?? 250_000
     authoritativeRegion = settings.text("server.authoritative_region") ?? region

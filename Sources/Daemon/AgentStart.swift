@@ -250,6 +250,11 @@ private struct AgentStart {
     result.heartbeatMinimumTTL = settings.heartbeatTTLMin
     result.heartbeatsPerSecond = settings.heartbeatsPerSecondMax
     result.heartbeatFailoverTTL = settings.heartbeatTTLFailover
+    if let time = settings.jobGCInterval { result.retention.interval = max(time, .seconds(1)) }
+    if let time = settings.jobGCThreshold { result.retention.jobs = time }
+    if let time = settings.evaluationGCThreshold { result.retention.evaluations = time }
+    if let time = settings.batchEvaluationGCThreshold { result.retention.batchEvaluations = time }
+    if let time = settings.deploymentGCThreshold { result.retention.deployments = time }
     result.nodeGCThreshold = settings.nodeGCThreshold
     result.trustedNetworks = configuration.trustedNetworks
     result.nodesMax = settings.nodesMax

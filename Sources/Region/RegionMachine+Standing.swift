@@ -93,8 +93,8 @@ extension RegionMachine {
       duties?.isStopgap = true
       effects.log.log(
         .warn, "nomad",
-        "this server leads a region with jobs, variables or keys that nomadd does not model: they cannot be read or "
-          + "changed, and nothing is scheduled, until a Nomad server leads; start one. Running tasks continue")
+        "this server leads a region with jobs, variables or keys that nomadd does not model: start a Nomad server. "
+          + "Running tasks continue; nothing is scheduled while a Nomad server is still a member")
     }
   }
 }

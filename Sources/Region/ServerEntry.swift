@@ -73,7 +73,7 @@ public struct ServerEntry: Hashable, Sendable {
   }
 
   /// A Nomad server. They know jobs and all else that a region may hold.
-  var isNomad: Bool { nomaddVersion == 0 }
+  public var isNomad: Bool { nomaddVersion == 0 }
 
   public var raftID: String { raftVersion >= 3 ? id : "\(address)" }
 

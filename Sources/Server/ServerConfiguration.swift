@@ -21,6 +21,7 @@ public struct ServerConfiguration: Sendable {
   public var heartbeatFailoverTTL: Interval?
   /// Nodes that have been down for this long are deregistered.
   public var nodeGCThreshold = Interval.hours(24)
+  public var retention = Retention()
   /// Clients in the region; more are refused.
   public var nodesMax = 250_000
 

@@ -39,6 +39,14 @@ struct ServerCore: ~Copyable {
     region.now = now
   }
 
+  var hasPostponed: Bool { !postponed.isEmpty }
+
+  /// Nomad servers sign identities and claim volumes when they place work, which nomadd cannot do for them. So it
+  /// leaves their jobs alone until the last of them has left the region.
+  var leavesSchedulingToNomad: Bool {
+    replica.state.hasForeignData && region.directory.local.contains { $0.isNomad && $0.status != .left }
+  }
+
   func rehearses(_ flaw: PlantedFlaw) -> Bool { configuration.region.rehearsal.flaw == flaw }
 
   // MARK: Answers

@@ -26,6 +26,7 @@ extension ServerMachine {
         if core.restore(metadata, bytes, &effects), core.region.isEstablished { takeOverState(&effects) }
       case .transferFailed:
         core.proposePostponed(&effects)
+        planning.postponedWritten(core)
         operators.transferEnded(&core, &effects)
       case .configurationChanged, .storageFailed: break
       }

@@ -73,9 +73,14 @@ extension ServerMachine {
   }
 
   private mutating func write(_ endpoint: WriteEndpoint, _ request: borrowing Request, _ effects: inout Effects) {
+    if request.method.row.permission == .namespaceWrite, core.leavesSchedulingToNomad {
+      return core.fail(request.caller, RequestError.notModelled.text, &effects)
+    }
     switch endpoint {
     case .node(let endpoint): nodes.answer(endpoint, request, &core, &effects)
-    case .operators(let endpoint): operators.answer(endpoint, request, &nodes, &core, &effects)
+    case .operators(let endpoint):
+      if endpoint == .collectGarbage { planning.forceCollection(&core, &effects) }
+      operators.answer(endpoint, request, &nodes, &core, &effects)
     case .job(let endpoint): JobService().answer(endpoint, request, &core, &effects)
     case .jobPlan: planning.tryOut(request, &core, &effects)
     case .allocationReport:

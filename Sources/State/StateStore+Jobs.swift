@@ -37,6 +37,7 @@ extension StateStore {
       summary.modifyIndex = change.index
     }
     work.summaries.store(summary)
+    indexes[TableIndexes.jobs] = change.index
     noteLaunch(of: job, change.index)
     change.touch(job.key)
     return job
@@ -201,7 +202,7 @@ extension StateStore {
 
   mutating func applyPlan(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
     let plan = try ApplyError.decoding { () throws(WireError) in try PlanResult(body) }
-    if var deployment = plan.deployment {
+    if var deployment = plan.deployment, work.jobs[deployment.jobKey] != nil {
       deployment.createIndex = work.deployments[deployment.id]?.createIndex ?? change.index
       deployment.modifyIndex = change.index
       store(deployment, &change)

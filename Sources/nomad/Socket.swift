@@ -168,7 +168,8 @@ private func connect(_ address: Address) throws(TransportError) -> Int32 {
   var list: UnsafeMutablePointer<addrinfo>?
   let code = unsafe getaddrinfo(address.host, String(address.port), &hints, &list)
   guard code == 0, let first = unsafe list else {
-    let reason = code == EAI_NONAME || code == EAI_NODATA ? "no such host" : unsafe String(cString: gai_strerror(code))
+    let reason =
+      code == EAI_NONAME || code == nameWithoutAddress ? "no such host" : unsafe String(cString: gai_strerror(code))
     throw TransportError(text: "dial tcp: lookup \(address.host): \(reason)")
   }
   defer { unsafe freeaddrinfo(first) }
@@ -181,7 +182,8 @@ private func connect(_ address: Address) throws(TransportError) -> Int32 {
   throw failure
 }
 
-private let EAI_NODATA: Int32 = -5
+/// `EAI_NODATA`, which Glibc does not export.
+private let nameWithoutAddress: Int32 = -5
 
 private func connect(_ info: addrinfo) throws(TransportError) -> Int32 {
   let name = unsafe numericName(info)

@@ -117,6 +117,10 @@ import Workload
     var children = 0
     server.state.forEachJob { if $0.parentKey == JobKey(id: "web") { children += 1 } }
     #expect(children == 3)
+    // An hour of missed launches is made up for once.
+    server.sleep(.hours(1))
+    server.pass(.seconds(10))
+    #expect(server.state.summary(of: JobKey(id: "web")).map { $0.children.pending + $0.children.running } == 4)
   }
 
   @Test func `a job's rules for dispatching arrive as they were written`() throws {
@@ -139,6 +143,57 @@ import Workload
     var job = Self.job()
     job.members.removeAll { $0.name == "TaskGroups" }
     #expect(throws: RPCErrorMessage.self) { _ = try server.call(.jobRegister, ["Job": .object(job)]) }
+  }
+
+  @Test func `a stopped job is collected, but not before its allocations have ended`() throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    _ = try server.call(.jobRegister, ["Job": .object(Self.job())])
+    _ = try server.call(.jobDeregister, ["JobID": "web"])
+    _ = try server.call(.systemGarbageCollect, [:])
+    let key = JobKey(id: "web")
+    try Self.report(server, try #require(server.state.allocations(of: key).first).id, "complete")
+    server.sleep(.hours(2))
+    server.pass(.seconds(1))
+    #expect(server.state.job(key) != nil && server.state.allocations(of: key).isEmpty)
+    server.sleep(.hours(3))
+    server.pass(.seconds(1))
+    #expect(server.state.job(key) == nil && server.state.evaluations(of: key).isEmpty)
+  }
+
+  @Test func `finished work of a running batch job is not collected and run again`() throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    var job = Self.job(2)
+    job.members.removeAll { $0.name == "Type" }
+    job.members.append(.init(name: "Type", value: "batch"))
+    _ = try server.call(.jobRegister, ["Job": .object(job)])
+    let ids = server.state.allocations(of: JobKey(id: "web")).map(\.id)
+    try Self.report(server, try #require(ids.first), "complete")
+    _ = try server.call(.systemGarbageCollect, [:])
+    _ = try server.call(.jobEvaluate, ["JobID": "web"])
+    #expect(server.state.allocations(of: JobKey(id: "web")).map(\.id) == ids)
+  }
+
+  @Test func `an allocation has the sums that HashiCorp's command reads`() throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    _ = try server.call(.jobRegister, ["Job": .object(Self.job())])
+    let allocation = try server.call(.nodeGetAllocations, ["NodeID": .string(Self.nodeID)])["Allocs"]?.array?.first
+    #expect(allocation?["Resources"]?["MemoryMB"]?.integer == 64)
+    #expect(allocation?["Resources"]?["DiskMB"]?.integer == 300)
+    #expect(allocation?["TaskResources"]?["t"]?["CPU"]?.integer == 100)
+  }
+
+  @Test func `a large plan is split with its stops first`() {
+    var random = RandomSource(seed: 1)
+    var plan = PlanResult()
+    plan.stopped = (0..<3).map { _ in PlanResult.Ending(AllocationID(using: &random)) }
+    plan.updated = (0..<2).map { _ in
+      Allocation(id: AllocationID(using: &random), resources: AllocatedResources(), metric: PlacementMetric())
+    }
+    #expect(
+      plan.split(allocationsEach: 2).map { [$0.stopped.count, $0.updated.count] } == [[2, 0], [1, 1], [0, 1]])
   }
 
   @Test func `the state survives a snapshot`() throws {

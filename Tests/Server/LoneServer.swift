@@ -45,6 +45,9 @@ final class LoneServer {
     advance(to: end)
   }
 
+  /// Time passes without any timer firing, as on a suspended machine.
+  func sleep(_ time: Interval) { advance(to: now.instant + time) }
+
   private func advance(to instant: Instant) {
     let wall = WallTime(unixNanoseconds: now.wall.unixNanoseconds + (instant - now.instant).nanoseconds)
     now = Moment(instant: instant, wall: wall)

@@ -55,7 +55,11 @@ public final class OperationScenario: Scenario {
     plan.limits = RaftLimits.drawn(from: &simulation.random)
     plan.heartbeatFailoverTTL = .seconds(20)
     let stateCheckInterval = simulation.random.interval(.milliseconds(200), .seconds(20))
+    let collectionInterval = simulation.random.interval(.milliseconds(500), .seconds(10))
+    let keepsHistory = simulation.random.chance(0.5)
     plan.adjust = {
+      if !keepsHistory { $0.retention = .nothing }
+      $0.retention.interval = collectionInterval
       $0.region.rehearsal = Rehearsal(flaw: flaw)
       $0.stateCheckInterval = stateCheckInterval
     }

@@ -3,6 +3,7 @@ import RPC
 import Region
 import State
 import Wire
+import Workload
 
 /// Pending requests, grouped by what they wait for. Retained requests share a budget, split per address when it runs
 /// low; the RPC machine's limits bound the rest.
@@ -64,6 +65,11 @@ struct RequestTable: Sendable {
     woken = woken.count > batch.count ? woken.dropFirst(batch.count) : []
     nextBatchAt = woken.isEmpty ? nil : now + .milliseconds(1)
     return batch.compactMap { unblock($0) }
+  }
+
+  /// Jobs with a change that is in the log but not in the state yet. O(proposals).
+  var changingJobs: Set<JobKey> {
+    Set(proposals.values.compactMap { if case .job(let answer) = $0.answer { answer.job } else { nil } })
   }
 
   mutating func makeWaiter() -> WaiterID {

@@ -45,6 +45,9 @@ struct JobService {
     {
       throw JobRefusal(text)
     }
+    if request.flag("EnforceIndex"), core.requests.changingJobs.contains(key) {
+      throw JobRefusal("Enforcing job modify index \(request.unsigned("JobModifyIndex")): the job is being changed")
+    }
     if let stored = stored?.json.map(StoredJob.init) {
       if let text = stored.refusal(of: job) { throw JobRefusal(text) }
       stored.preserve(
@@ -90,6 +93,7 @@ struct JobService {
       evaluation = order
     }
     var answer = JobAnswer(evaluation: evaluation?.id, warnings: warnings)
+    answer.job = job.key
     answer.dispatchedID = job.isDispatched ? job.key.id : ""
     if isKnown {
       answer.jobModifyIndex = stored?.jobModifyIndex
@@ -257,6 +261,8 @@ struct JobAnswer: Hashable, Sendable {
   var jobModifyIndex: UInt64?
   /// Of a parameterized job's new child.
   var dispatchedID = ""
+  /// The job that gets a new version.
+  var job: JobKey?
   var isAboutDeployment = false
 
   init(evaluation: EvaluationID?, warnings: String = "") {

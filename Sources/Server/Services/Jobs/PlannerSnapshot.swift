@@ -58,15 +58,16 @@ public struct PlanningWork: Sendable {
 
   public struct Outcome: Sendable {
     let trial: UInt64?
+    let seed: UInt64
     let plan: Plan
   }
 
   public func carryOut() -> Outcome {
     var random = RandomSource(seed: seed)
     guard let trialJob else {
-      return Outcome(trial: trial, plan: Scheduler.plan(evaluation, on: snapshot, at: now, using: &random))
+      return Outcome(trial: trial, seed: seed, plan: Scheduler.plan(evaluation, on: snapshot, at: now, using: &random))
     }
     let trialState = DryRunSnapshot(base: snapshot, job: trialJob)
-    return Outcome(trial: trial, plan: Scheduler.plan(evaluation, on: trialState, at: now, using: &random))
+    return Outcome(trial: trial, seed: seed, plan: Scheduler.plan(evaluation, on: trialState, at: now, using: &random))
   }
 }

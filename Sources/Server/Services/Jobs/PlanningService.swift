@@ -1,6 +1,4 @@
 import Base
-import JSON
-import JobRules
 import Raft
 import Region
 import Scheduler
@@ -16,8 +14,8 @@ import Workload
 struct PlanningService {
   private enum Stage {
     case idle
-    /// The plan is being made, off the loop.
-    case planning(JobKey)
+    /// The plan is being made, off the loop. Its seed tells it from a plan that was begun in an earlier term.
+    case planning(JobKey, seed: UInt64)
     /// Written; waits until this entry is applied.
     case writing(LogIndex, JobKey?)
   }
@@ -26,14 +24,20 @@ struct PlanningService {
   private var queue = EvaluationQueue()
   private var blocked = BlockedEvaluations()
   private var fleet = Fleet()
-  private var profiles: [NodeID: NodeProfile] = [:]
-  private var watches: [DeploymentID: DeploymentWatch] = [:]
+  var profiles: [NodeID: NodeProfile] = [:]
+  var watches: [DeploymentID: DeploymentWatch] = [:]
   /// Deployments to look at, and when to look at others.
-  private var restlessDeployments: Set<DeploymentID> = []
-  private var draining: Set<NodeID> = []
-  private var isDrainDue = false
-  private var launches: [JobKey: WallTime] = [:]
+  var restlessDeployments: Set<DeploymentID> = []
+  var draining: Set<NodeID> = []
+  var isDrainDue = false
+  var launches: [JobKey: WallTime] = [:]
   private var trials = JobDryRuns()
+  var drainedAt = WallTime(unixNanoseconds: 0)
+  var collectAt: Instant?
+  var isCollectionForced = false
+  /// Capacity was freed after the current plan got its copy of the state.
+  private var hasMissedCapacity = false
+  private static let allocationsPerEntry = 1024
   private(set) var deadline: Instant?
 
   /// Queue size, for leak checks.
@@ -69,8 +73,33 @@ struct PlanningService {
     }
     state.forEachJob { job in planLaunch(of: job, core) }
     isDrainDue = !draining.isEmpty
-    write(superfluous, &core, &effects)
+    collectAt = core.now.instant + core.configuration.retention.interval
+    write(superfluous + evaluationsAfterFailover(core, &effects.random), &core, &effects)
+    wake()
     step(&core, &effects)
+  }
+
+  /// A node's status and the evaluations that follow from it are separate entries, and the last leader may have died
+  /// between them.
+  private func evaluationsAfterFailover(_ core: borrowing ServerCore, _ random: inout RandomSource) -> [Evaluation] {
+    guard !core.leavesSchedulingToNomad else { return [] }
+    var keys: Set<JobKey> = []
+    core.replica.state.forEachJob { if $0.type == .system, !$0.isStopped { keys.insert($0.key) } }
+    core.replica.state.forEachAllocation { if isStranded($0) { keys.insert($0.jobKey) } }
+    return evaluations(of: keys, core, &random)
+  }
+
+  private func isStranded(_ allocation: Allocation) -> Bool {
+    guard !allocation.clientStatus.hasEnded, let node = allocation.nodeID else { return false }
+    return profiles[NodeID(node)]?.status != .ready
+  }
+
+  private func evaluations(
+    of keys: Set<JobKey>, _ core: borrowing ServerCore, _ random: inout RandomSource
+  ) -> [Evaluation] {
+    keys.sorted().compactMap { core.replica.state.job($0) }.map {
+      EvaluationCauses.evaluation(of: $0, Trigger.nodeUpdate, at: core.now.wall, using: &random)
+    }
   }
 
   mutating func loseLeadership(_ core: inout ServerCore, _ effects: inout Effects) {
@@ -85,6 +114,7 @@ struct PlanningService {
   /// Entries are applied: takes note of what they have changed, and continues.
   mutating func follow(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
     var orders: [Evaluation] = []
+    var stranded: Set<JobKey> = []
     for change in core.replica.watches.takeChanges() {
       switch change {
       case .node(let id): orders += noteNode(id, core, &effects.random)
@@ -97,17 +127,36 @@ struct PlanningService {
         }
       case .evaluation(let evaluation): orders += note(evaluation)
       case .evaluationDeleted(let evaluation): queue.remove(evaluation.id, of: evaluation.jobKey)
-      case .allocation(let old, let new): note(new, insteadOf: old)
+      case .allocation(let old, let new):
+        note(new, insteadOf: old)
+        // Its node went down while the plan was made.
+        if old == nil, let new, isStranded(new) { stranded.insert(new.jobKey) }
       case .deployment(let id):
         if core.replica.state.deployment(id)?.status.isFinal ?? true { watches[id] = nil } else { watch(id) }
       }
     }
+    if !stranded.isEmpty { orders += evaluations(of: stranded, core, &effects.random) }
     write(orders, &core, &effects)
-    if case .writing(let last, let job) = stage, last <= index {
-      stage = .idle
-      if let job { queue.finish(job) }
-    }
+    if case .writing(let last, let job) = stage, last <= index, !core.hasPostponed { finish(job) }
     step(&core, &effects)
+  }
+
+  private mutating func finish(_ job: JobKey?) {
+    stage = .idle
+    guard let job else { return }
+    queue.finish(job)
+    if hasMissedCapacity { wake() }
+  }
+
+  /// The next step waits until everything that has been written is applied.
+  mutating func awaitWrites(of job: JobKey? = nil, _ core: borrowing ServerCore) {
+    let last = core.region.raft.lastLogIndex
+    if last > core.replica.appliedIndex || core.hasPostponed { stage = .writing(last, job) } else { finish(job) }
+  }
+
+  /// A leadership transfer has failed, and the entries that waited for it are in the log now.
+  mutating func postponedWritten(_ core: borrowing ServerCore) {
+    if case .writing(_, let job) = stage { awaitWrites(of: job, core) }
   }
 
   private mutating func watch(_ id: DeploymentID) {
@@ -136,6 +185,7 @@ struct PlanningService {
 
   /// Capacity may have been freed.
   private mutating func wake() {
+    hasMissedCapacity = true
     for evaluation in blocked.wake() { queue.add(evaluation) }
   }
 
@@ -165,7 +215,7 @@ struct PlanningService {
       using: &random)
   }
 
-  private func write(_ evaluations: [Evaluation], _ core: inout ServerCore, _ effects: inout Effects) {
+  func write(_ evaluations: [Evaluation], _ core: inout ServerCore, _ effects: inout Effects) {
     guard !evaluations.isEmpty else { return }
     core.writeOwn(.evaluationUpdate, &effects) { EvaluationUpdate(evaluations).pack($0, into: &$1) }
   }
@@ -182,11 +232,12 @@ struct PlanningService {
   }
 
   /// Does the next thing that is due, if nothing is in progress.
-  private mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
-    guard core.region.isEstablished else { return }
+  mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard core.region.isEstablished, core.region.raft.role == .leader else { return }
+    guard !core.leavesSchedulingToNomad else { return deadline = core.now.instant + .seconds(1) }
     while case .idle = stage {
       if plan(&core, &effects) || reviewDeployment(&core, &effects) || drain(&core, &effects)
-        || launch(&core, &effects)
+        || launch(&core, &effects) || collectWhenDue(&core, &effects)
       {
         continue
       }
@@ -203,11 +254,11 @@ struct PlanningService {
     }
     for (id, watch) in watches { consider(core.replica.state.deployment(id).flatMap { watch.deadline($0) }) }
     for id in draining {
-      if let force = profiles[id]?.drain?.forceDeadline, !force.isZero { consider(force.wall) }
+      if let force = profiles[id]?.drain?.forceDeadline, force.wall > drainedAt { consider(force.wall) }
     }
     consider(launches.values.min())
     let now = core.now
-    deadline = first.map { now.instant + max(.milliseconds(1), $0 - now.wall) }
+    deadline = earliest(collectAt, first.map { now.instant + max(.milliseconds(1), $0 - now.wall) })
   }
 
   private mutating func plan(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
@@ -220,32 +271,32 @@ struct PlanningService {
         other.modifyTime = core.now.wall
         return other
       }, &core, &effects)
-    stage = .planning(evaluation.jobKey)
+    let seed = effects.random.next()
+    stage = .planning(evaluation.jobKey, seed: seed)
+    hasMissedCapacity = false
     core.events.append(
       .plan(
         PlanningWork(
           trial: nil, evaluation: evaluation, snapshot: PlannerSnapshot(core.replica.state, fleet), trialJob: nil,
-          now: core.now.wall, seed: effects.random.next())))
+          now: core.now.wall, seed: seed)))
     return true
   }
 
   /// The answer to `.plan`.
   mutating func planned(_ outcome: PlanningWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
     if let trial = outcome.trial { return trials.finish(trial, outcome.plan, &core, &effects) }
-    guard case .planning(let job) = stage, job == outcome.plan.evaluation.jobKey else { return }
+    guard case .planning(let job, outcome.seed) = stage else { return }
     let plan = outcome.plan
     if plan.isVoid {
       _ = blocked.add(plan.evaluation)
-      queue.finish(job)
-      stage = .idle
+      finish(job)
       return step(&core, &effects)
     }
     write(plan.followUps, &core, &effects)
     if plan.changesSomething {
-      let result = PlanResult(plan, at: core.now.wall)
-      var data = [MessageType.plan.rawValue]
-      result.pack(into: &data)
-      core.proposeOwn(data, &effects)
+      for part in PlanResult(plan, at: core.now.wall).split(allocationsEach: Self.allocationsPerEntry) {
+        core.writeOwn(.plan, &effects) { part.pack(into: &$1) }
+      }
     }
     var evaluation = plan.evaluation
     evaluation.modifyTime = core.now.wall
@@ -253,133 +304,7 @@ struct PlanningService {
     for answer in plan.answers {
       effects.log.log(.info, "nomad.scheduler", "\(answer)", ["job": job.id, "group": answer.group])
     }
-    stage = .writing(core.region.raft.lastLogIndex, job)
-  }
-
-  // MARK: Deployments
-
-  private mutating func reviewDeployment(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
-    guard let id = restlessDeployments.min() else { return false }
-    restlessDeployments.remove(id)
-    let state = core.replica.state
-    guard let deployment = state.deployment(id), var watch = watches[id] else { return true }
-    let copies = state.allocations(of: deployment.jobKey).filter { $0.deploymentID == id }
-    let versions = state.versions(of: deployment.jobKey)
-    let actions = watch.review(deployment, copies: copies, versions: versions, at: core.now.wall)
-    watches[id] = watch
-    for action in actions { carryOut(action, deployment, versions, &core, &effects) }
-    if !actions.isEmpty { stage = .writing(core.region.raft.lastLogIndex, nil) }
-    return true
-  }
-
-  private func carryOut(
-    _ action: DeploymentWatch.Action, _ deployment: Deployment, _ versions: [Job], _ core: inout ServerCore,
-    _ effects: inout Effects
-  ) {
-    guard let job = core.replica.state.job(deployment.jobKey) else { return }
-    let now = core.now.wall
-    var evaluation = EvaluationCauses.evaluation(of: job, Trigger.deploymentWatcher, at: now, using: &effects.random)
-    evaluation.deploymentID = deployment.id
-    switch action {
-    case .evaluate: write([evaluation], &core, &effects)
-    case .reschedule(let copies):
-      var transition = DesiredTransition()
-      transition.reschedules = true
-      core.writeOwn(.allocationTransition, &effects) {
-        TransitionOrder(copies.map { ($0, transition) }, [evaluation]).pack($0, into: &$1)
-      }
-    case .promote:
-      var order = DeploymentOrder(deployment.id)
-      order.promotedGroups = []
-      order.time = GoTime(now)
-      order.evaluation = evaluation
-      core.writeOwn(.deploymentPromotion, &effects) { order.pack($0, into: &$1) }
-    case .fail(let description, let version):
-      var order = DeploymentOrder(deployment.id)
-      order.update = DeploymentUpdate(deployment.id, .failed, description)
-      order.time = GoTime(now)
-      order.job = version.flatMap { number in versions.first { $0.version == number } }
-      order.job?.submitTime = now
-      order.evaluation = evaluation
-      core.writeOwn(.deploymentStatus, &effects) { order.pack($0, into: &$1) }
-    }
-  }
-
-  // MARK: Drains
-
-  private mutating func drain(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
-    guard isDrainDue else { return false }
-    isDrainDue = false
-    let state = core.replica.state
-    let now = core.now.wall
-    var round = DrainRound(at: now)
-    var marks: [(id: AllocationID, transition: DesiredTransition)] = []
-    var moved: [JobKey: Job] = [:]
-    var done: [NodeID] = []
-    for id in draining.sorted() {
-      guard let profile = profiles[id] else { continue }
-      let copies = state.allocations(on: id)
-      let decision = round.decide(profile, copies: copies) { key, group in
-        state.allocations(of: key).filter { $0.groupName == group }
-      }
-      for (mark, transition) in decision.marks.sorted(by: { $0.key < $1.key }) {
-        marks.append((mark, transition))
-        if let key = state.allocation(mark)?.jobKey { moved[key] = state.job(key) }
-      }
-      if decision.isDone { done.append(id) }
-    }
-    guard !marks.isEmpty || !done.isEmpty else { return false }
-    if !marks.isEmpty {
-      let orders = moved.sorted { $0.key < $1.key }.map {
-        EvaluationCauses.evaluation(of: $0.value, Trigger.nodeDrain, at: now, using: &effects.random)
-      }
-      core.writeOwn(.allocationTransition, &effects) { TransitionOrder(marks, orders).pack($0, into: &$1) }
-    }
-    if !done.isEmpty {
-      core.proposeOwn(
-        StateMessage.drainsComplete(
-          nodeIDs: done, at: now, write: WriteRequest(region: core.configuration.region.name)),
-        &effects)
-    }
-    stage = .writing(core.region.raft.lastLogIndex, nil)
-    return true
-  }
-
-  // MARK: Periodic jobs
-
-  /// The first launch after `last`; after the one before it if nothing is given.
-  private mutating func planLaunch(of job: Job, after last: WallTime? = nil, _ core: borrowing ServerCore) {
-    launches[job.key] = nil
-    guard job.isPeriodic, !job.isStopped, let periodic = job.json?["Periodic"]?.object,
-      periodic["Enabled"]?.bool ?? true, let schedule = PeriodicSchedule(periodic, zones: core.configuration.timeZones)
-    else { return }
-    // A launch that was missed while there was no leader is made up for, once.
-    let recorded = core.replica.state.lastLaunch(of: job.key)?.wall
-    let last = last ?? recorded ?? job.submitTime
-    launches[job.key] = schedule.next(after: last).map { WallTime(unixNanoseconds: $0.unixSeconds &* 1_000_000_000) }
-  }
-
-  private mutating func launch(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
-    let now = core.now.wall
-    guard let (key, due) = launches.min(by: { ($0.value, $0.key) < ($1.value, $1.key) }), due <= now,
-      let job = core.replica.state.job(key), let object = job.json
-    else { return false }
-    launches[key] = nil
-    let prohibitsOverlap = object["Periodic"]?["ProhibitOverlap"]?.bool ?? false
-    if prohibitsOverlap, (core.replica.state.summary(of: key)?.children.running ?? 0) > 0 {
-      effects.log.log(.info, "nomad.periodic", "not launching, the last child is still running", ["job": key.id])
-      planLaunch(of: job, after: now, core)
-      return false
-    }
-    let child = StoredJob(object).launched(at: due.unixSeconds, now: now)
-    do throws(JobRefusal) {
-      try JobService().store(child, Trigger.periodicJob, for: nil, &core, &effects)
-    } catch {
-      effects.log.log(.error, "nomad.periodic", "cannot launch a periodic job", ["job": key.id, "error": error.text])
-      return false
-    }
-    stage = .writing(core.region.raft.lastLogIndex, nil)
-    return true
+    awaitWrites(of: job, core)
   }
 }
 

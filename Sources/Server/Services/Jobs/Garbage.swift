@@ -1,0 +1,82 @@
+import Base
+import State
+import Workload
+
+/// How long history is kept after it has ended, with Nomad's defaults.
+public struct Retention: Sendable {
+  /// The time between two collections.
+  public var interval = Interval.minutes(5)
+  public var jobs = Interval.hours(4)
+  public var evaluations = Interval.hours(1)
+  public var batchEvaluations = Interval.hours(24)
+  public var deployments = Interval.hours(1)
+
+  public static let nothing = Retention(jobs: .zero, evaluations: .zero, batchEvaluations: .zero, deployments: .zero)
+}
+
+/// The records that can be deleted without changing any later decision of the scheduler.
+struct Garbage {
+  private(set) var jobs: [JobKey] = []
+  private(set) var evaluations: [EvaluationID] = []
+  private(set) var allocations: [AllocationID] = []
+  private(set) var deployments: [DeploymentID] = []
+
+  /// Of each kind in one collection, so that applying it does not hold up the loop.
+  private static let limit = 4096
+
+  /// There may be more.
+  var isPartial: Bool { max(jobs.count, evaluations.count, allocations.count, deployments.count) >= Self.limit }
+
+  /// O(all records). Jobs in `changing` are about to get a new version.
+  init(in state: StateStore, keeping retention: Retention, except changing: Set<JobKey>, at now: WallTime) {
+    func isOld(_ time: WallTime, _ age: Interval) -> Bool { age == .zero || time + age <= now }
+    func age(_ type: JobType?) -> Interval { type?.ends == true ? retention.batchEvaluations : retention.evaluations }
+
+    var busyJobs = changing
+    var usedEvaluations: Set<EvaluationID?> = []
+    var usedDeployments: Set<DeploymentID?> = []
+    state.forEachAllocation { allocation in
+      let job = state.job(allocation.jobKey)
+      let hasEnded = allocation.clientStatus.hasEnded
+      if !hasEnded { usedDeployments.insert(allocation.deploymentID) }
+      if !hasEnded || !isOld(allocation.modifyTime, retention.jobs) { busyJobs.insert(allocation.jobKey) }
+      if hasEnded, isOld(allocation.modifyTime, age(job?.type)), !Self.isNeeded(allocation, by: job),
+        allocations.count < Self.limit
+      {
+        allocations.append(allocation.id)
+      } else {
+        usedEvaluations.insert(allocation.evaluationID)
+      }
+    }
+    state.forEachEvaluation {
+      if !$0.status.isFinal || !isOld($0.modifyTime, retention.jobs) { busyJobs.insert($0.jobKey) }
+    }
+    state.forEachJob { job in
+      guard job.status == JobStatus.dead.rawValue, job.isStopped || job.type.ends, !busyJobs.contains(job.key),
+        isOld(job.submitTime, retention.jobs), jobs.count < Self.limit
+      else { return }
+      jobs.append(job.key)
+    }
+    let purged = Set(jobs)
+    state.forEachEvaluation { evaluation in
+      guard evaluation.status.isFinal, evaluations.count < Self.limit else { return }
+      let isUnused = !usedEvaluations.contains(evaluation.id) && isOld(evaluation.modifyTime, age(evaluation.type))
+      if isUnused || purged.contains(evaluation.jobKey) { evaluations.append(evaluation.id) }
+    }
+    state.forEachDeployment { deployment in
+      guard deployment.status.isFinal, !usedDeployments.contains(deployment.id), deployments.count < Self.limit,
+        isOld(deployment.modifyTime, retention.deployments),
+        // A failed deployment is what keeps its version from being rolled out again.
+        state.job(deployment.jobKey)?.version != deployment.jobVersion
+      else { return }
+      deployments.append(deployment.id)
+    }
+  }
+
+  /// Without a finished batch allocation the work would run again, and a failed one counts the attempts to reschedule.
+  private static func isNeeded(_ allocation: Allocation, by job: Job?) -> Bool {
+    guard let job, !job.isStopped, allocation.nextAllocation == nil else { return false }
+    if job.type.ends { return allocation.job?.version == job.version }
+    return allocation.clientStatus == .failed && allocation.desiredStatus == .run
+  }
+}
