@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// A wish about nodes: the condition of a constraint, and how much it counts; below 0, nodes are avoided.
+/// A node preference: a condition and its weight. A negative weight avoids matching nodes.
 public struct Affinity: Hashable, Sendable, DecodedRecord {
   public var condition: Constraint
   public var weight = 0

@@ -45,7 +45,7 @@ public struct DeviceKind: Hashable, Sendable {
     self.name = name
   }
 
-  /// Whether a job's `type`, `vendor/type` or `vendor/type/name` means it.
+  /// Whether a job's `type`, `vendor/type` or `vendor/type/name` matches.
   public func matches(_ request: String) -> Bool {
     let parts = request.split(separator: "/", maxSplits: 2, omittingEmptySubsequences: false)
     switch parts.count {

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What one copy of a group was given on its node.
+/// What one allocation of a group was given on its node.
 public struct AllocatedResources: Hashable, Sendable, DecodedRecord {
   public struct Task: Hashable, Sendable {
     /// MHz.

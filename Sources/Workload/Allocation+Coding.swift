@@ -74,7 +74,7 @@ extension Allocation: DecodedRecord {
     return true
   }
 
-  /// Appends the encoded allocation; a plan carries the job once for all of its allocations, everybody else wants it
+  /// Appends the encoded allocation; a plan carries the job once for all of its allocations, other messages include it
   /// in each.
   public func pack(into out: inout [UInt8], withJob: Bool = true) {
     FieldWriter.map(into: &out) { fields in

@@ -1,8 +1,7 @@
 import Base
 import Wire
 
-// How every server merges what others write into the allocations that it has. Go's servers do the same, so that all
-// states stay equal.
+// Merges updates into stored allocations. Must match Nomad, so that all servers have the same state.
 
 extension Allocation {
   /// The record after a plan has written it. `old` is what is stored; nil: it is new.
@@ -19,7 +18,7 @@ extension Allocation {
     new.nextAllocation = old.nextAllocation
     new.encodedTaskStates = old.encodedTaskStates
     if new.job == nil { new.job = old.job }
-    // Only the client knows how it is, unless nobody hears from it.
+    // The client owns the status, unless it is disconnected.
     if new.clientStatus != .lost, new.clientStatus != .unknown {
       new.clientStatus = old.clientStatus
       new.clientDescription = old.clientDescription
@@ -63,7 +62,7 @@ extension Allocation {
 }
 
 extension Deployment {
-  /// Counts what became of one allocation. Every server does it for each that is written.
+  /// Updates the counts for one allocation. Every server does this on each write.
   public mutating func note(_ new: Allocation, insteadOf old: Allocation?, at index: UInt64) {
     guard new.deploymentID == id, var group = groups[new.groupName] else { return }
     let wasPart = old?.deploymentID == id
@@ -91,7 +90,7 @@ extension Deployment {
     modifyIndex = index
   }
 
-  /// The canaries are good: the others may follow. `names` nil: of all groups.
+  /// Promotes the canaries of the named groups, or of all groups if `names` is nil.
   public mutating func promote(_ names: [String]?, at time: WallTime, index: UInt64) {
     for name in groups.names where names?.contains(name) ?? true {
       guard var group = groups[name] else { continue }

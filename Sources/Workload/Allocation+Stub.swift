@@ -2,7 +2,7 @@ import Base
 import Wire
 
 extension Allocation {
-  /// The entry of lists: without the job and the resources.
+  /// The list entry, without the job and the resources.
   public func packStub(into out: inout [UInt8]) {
     FieldWriter.map(into: &out) { fields in
       fields.add("AllocatedResources") { $0.packNil() }

@@ -1,10 +1,10 @@
 import Base
 import Wire
 
-/// One copy of a task group on one node.
+/// One instance of a task group on one node.
 ///
-/// What servers and clients change is decoded. What is fixed when the copy is placed (its resources, the reasons for
-/// its place, identities) and what this version does not know stays encoded in `fields`.
+/// What servers and clients change is decoded. What is fixed when the allocation is placed (its resources, placement
+/// metrics, identities) and what this version does not know stays encoded in `fields`.
 public struct Allocation: Hashable, Sendable {
   public var id: AllocationID
   public var jobKey = JobKey(id: "")
@@ -13,7 +13,7 @@ public struct Allocation: Hashable, Sendable {
   public var name = ""
   public var nodeID: RecordID<NodeProfile>?
   public var nodeName = ""
-  /// The version that this copy runs. Nil only in messages that carry the job once for many.
+  /// The version that this allocation runs. Nil only in messages that carry the job once for many.
   public var job: Job?
   public var evaluationID: EvaluationID?
 
@@ -32,7 +32,7 @@ public struct Allocation: Hashable, Sendable {
   public var deploymentID: DeploymentID?
   public var health: AllocationHealth?
   public var rescheduleTracker: RescheduleTracker?
-  /// The evaluation that will look at this copy again at its time.
+  /// The delayed follow-up evaluation for this allocation.
   public var followUpEvaluation: EvaluationID?
   public var preemptedAllocations: [AllocationID] = []
   public var preemptedBy: AllocationID?
@@ -48,7 +48,7 @@ public struct Allocation: Hashable, Sendable {
   public internal(set) var claim = ResourceClaim()
   public private(set) var fields = EncodedFields()
 
-  /// A new copy.
+  /// A new allocation.
   public init(id: AllocationID, resources: AllocatedResources, metric: PlacementMetric) {
     self.id = id
     claim = ResourceClaim(resources)
@@ -73,7 +73,7 @@ public struct Allocation: Hashable, Sendable {
     guard isNamed else { throw .malformed }
   }
 
-  /// Stopped or evicted by the servers, or ended by itself: it will not run any more.
+  /// Terminal: stopped or evicted by the servers, or finished on the client.
   public var isTerminal: Bool { desiredStatus != .run || clientStatus.hasEnded }
 
   /// The number in its name; nil when there is none.
@@ -85,7 +85,7 @@ public struct Allocation: Hashable, Sendable {
     return Int(name[text.index(after: open)...].dropLast())
   }
 
-  /// The group as this copy runs it.
+  /// The group as this allocation runs it.
   public var group: JobGroup? { job?.specification.group(groupName) }
 
   /// Empty when the client has not reported yet.
@@ -95,7 +95,7 @@ public struct Allocation: Hashable, Sendable {
     do throws(WireError) {
       return try reader.readNamed { reader throws(WireError) in try TaskState(&reader) }
     } catch {
-      return [:]  // A report that does not decode says nothing.
+      return [:]  // A report that cannot be decoded is ignored.
     }
   }
 

@@ -24,7 +24,7 @@ public struct AllocationReport: Hashable, Sendable {
       fields.add("ClientStatus", status)
       if let health { fields.add("DeploymentStatus") { health.pack(into: &$0) } }
       fields.add("ID", id)
-      // Go's clients always send it, and the commands of some versions expect it.
+      // Nomad clients always send it, and the commands of some versions expect it.
       fields.add("NetworkStatus") { out in
         out.packMapHeader(3)
         out.pack("Address")

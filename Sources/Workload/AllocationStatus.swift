@@ -1,9 +1,9 @@
-/// What servers want of an allocation.
+/// The desired status of an allocation, set by servers.
 public enum DesiredStatus: String, Sendable {
   case run, stop, evict
 }
 
-/// What the client says of an allocation; `lost` and `unknown` are said by servers in its place.
+/// The status reported by the client; servers set `lost` and `unknown` on its behalf.
 public enum ClientStatus: String, Sendable {
   case pending, running, complete, failed, lost, unknown
 

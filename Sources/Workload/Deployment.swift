@@ -3,13 +3,13 @@ import Wire
 
 public enum DeploymentStatus: String, Sendable {
   case running, paused, successful, failed, cancelled
-  // Of jobs in several regions.
+  // Multi-region jobs only.
   case initializing, pending, blocked, unblocking
 
   public var isFinal: Bool { self == .successful || self == .failed || self == .cancelled }
 }
 
-/// The record of a careful change from one version of a job to the next.
+/// Tracks the rollout of a new job version.
 public struct Deployment: Hashable, Sendable {
   public var id: DeploymentID
   public var jobKey: JobKey
@@ -25,7 +25,7 @@ public struct Deployment: Hashable, Sendable {
   public var modifyIndex: UInt64 = 0
   public var createTime = WallTime(unixNanoseconds: 0)
   public var modifyTime = WallTime(unixNanoseconds: 0)
-  /// What only other versions read.
+  /// Fields that only other versions read.
   public private(set) var fields = EncodedFields()
 
   /// For the current version of a job.
@@ -41,7 +41,7 @@ public struct Deployment: Hashable, Sendable {
   /// Whether it is about this version of this job, and not of an earlier one that had the same name.
   public func isAbout(_ job: Job) -> Bool { jobCreateIndex == job.createIndex && jobVersion == job.version }
 
-  /// Canaries were placed, and nobody has said yet that the others may follow.
+  /// Canaries were placed but have not been promoted.
   public var waitsForPromotion: Bool {
     !status.isFinal && groups.values.contains { $0.desiredCanaries > 0 && !$0.isPromoted }
   }
@@ -87,7 +87,7 @@ extension Deployment: DecodedRecord {
     guard isNamed else { throw .malformed }
   }
 
-  /// Every field, as Go's servers send them.
+  /// Every field, as Nomad servers send them.
   public func pack(into out: inout [UInt8]) {
     out.packMapHeader(fields.count + Self.managedFields.count)
     out.append(contentsOf: fields.bytes)
@@ -129,7 +129,7 @@ extension Deployment: DecodedRecord {
 }
 
 extension Deployment {
-  /// What the status `running` is described with.
+  /// The description of the `running` status.
   public var runningDescription: String {
     let waiting = groups.values.filter { $0.desiredCanaries > 0 && !$0.isPromoted }
     if waiting.isEmpty { return "Deployment is running" }
@@ -137,7 +137,7 @@ extension Deployment {
       ? "Deployment is running pending automatic promotion" : "Deployment is running but requires manual promotion"
   }
 
-  /// Every group has as many healthy copies as were wanted, and nobody waits for a promotion.
+  /// Every group has its desired number of healthy allocations, and none awaits promotion.
   public var isComplete: Bool {
     groups.values.allSatisfy {
       $0.healthy >= max($0.desiredTotal, $0.desiredCanaries) && ($0.desiredCanaries == 0 || $0.isPromoted)

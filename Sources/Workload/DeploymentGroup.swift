@@ -1,14 +1,14 @@
 import Base
 import Wire
 
-/// How far a deployment has come with one group.
+/// The progress of one group in a deployment.
 ///
 /// The desired numbers are fixed when the deployment is made; every server counts the others from the allocations.
 public struct DeploymentGroup: Hashable, Sendable, DecodedRecord {
   public var autoRevert = false
   public var autoPromote = false
   public var progressDeadline = Interval.zero
-  /// The next copy must be healthy by then.
+  /// The next allocation must be healthy by then.
   public var requireProgressBy = GoTime.zero
   public var isPromoted = false
   public var placedCanaries: [AllocationID] = []

@@ -1,11 +1,11 @@
 import Base
 import Wire
 
-/// What the leader wishes to happen to an allocation; the next evaluation of its job carries it out.
+/// A change that the leader requests for an allocation; the job's next evaluation applies it.
 public struct DesiredTransition: Hashable, Sendable, DecodedRecord {
   /// Stop, and run elsewhere.
   public var migrates: Bool?
-  /// A failed copy of a deployment may be replaced.
+  /// A failed allocation of a deployment may be replaced.
   public var reschedules: Bool?
   /// It is replaced now, whatever the policy says.
   public var forcesReschedule: Bool?
@@ -38,7 +38,7 @@ public struct DesiredTransition: Hashable, Sendable, DecodedRecord {
     }
   }
 
-  /// What `other` says replaces what was said; what it leaves open stays.
+  /// Fields set in `other` override these; the rest are kept.
   public mutating func merge(_ other: DesiredTransition) {
     migrates = other.migrates ?? migrates
     reschedules = other.reschedules ?? reschedules

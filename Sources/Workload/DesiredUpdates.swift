@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What an evaluation wants to do with the copies of one group: counts for people, shown by `job plan`.
+/// The changes that an evaluation plans for one group, as counts shown by `job plan`.
 public struct DesiredUpdates: Hashable, Sendable, DecodedRecord {
   public var ignore = 0
   public var place = 0
@@ -35,7 +35,7 @@ public struct DesiredUpdates: Hashable, Sendable, DecodedRecord {
     }
   }
 
-  /// Every field, as Go's servers send them.
+  /// Every field, as Nomad servers send them.
   public func pack(into out: inout [UInt8]) {
     let places = Self.places
     out.packMapHeader(places.count)

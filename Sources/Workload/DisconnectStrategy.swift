@@ -1,9 +1,9 @@
 import Base
 import Wire
 
-/// What happens to a group's copies on a node that nobody hears from.
+/// What happens to a group's allocations on a disconnected node.
 public struct DisconnectStrategy: Hashable, Sendable, DecodedRecord {
-  /// Which of the two stays when a node comes back and its copy has been replaced.
+  /// Which of the two stays when a node comes back and its allocation has been replaced.
   public enum Reconcile: String, Sendable {
     case bestScore = "best_score"
     case keepOriginal = "keep_original"
@@ -11,9 +11,9 @@ public struct DisconnectStrategy: Hashable, Sendable, DecodedRecord {
     case longestRunning = "longest_running"
   }
 
-  /// How long a copy is `unknown` before it counts as lost; 0: at once.
+  /// How long an allocation is `unknown` before it counts as lost; 0: at once.
   public var lostAfter = Interval.zero
-  /// The client ends the copy by itself after this time.
+  /// The client ends the allocation by itself after this time.
   public var stopOnClientAfter: Interval?
   public var replaces = true
   public var reconcile = Reconcile.bestScore

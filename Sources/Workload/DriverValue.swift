@@ -11,7 +11,7 @@ public indirect enum DriverValue: Hashable, Sendable {
   case list([DriverValue])
   case map(NameMap<DriverValue>)
 
-  /// Deeper values are refused: they come from strangers, and no driver has any.
+  /// Deeper values are rejected: they come from untrusted sources, and no driver has any.
   static let maximumDepth = 16
 
   public init(_ reader: inout MessagePackReader) throws(WireError) { try self.init(&reader, depth: 0) }

@@ -1,13 +1,13 @@
 import Base
 import Wire
 
-/// Whether two encoded values say the same, whatever way each peer wrote them.
+/// Whether two encoded values are equivalent, however each peer encoded them.
 struct EncodedComparison {
   /// How absent things count.
   enum Style {
-    /// Parts of a record: nil, zero, an empty text, list or map, and an absent field are all the same.
+    /// Parts of a record: nil, zero, an empty string, list or map, and an absent field are all the same.
     case record
-    /// What people wrote freely, as a driver's configuration: every key counts. Only nil and an empty map are the same.
+    /// Free-form values, such as a driver's configuration: every key counts. Only nil and an empty map are the same.
     case tree
   }
 

@@ -9,7 +9,7 @@ public struct EncodedFields: Hashable, Sendable {
 
   public init() {}
 
-  /// The pairs of an encoded map, those left out that its record decodes and writes itself.
+  /// The pairs of an encoded map, except those that the record decodes and writes itself.
   init(of map: RawSpan, without managed: [StaticString]) throws(WireError) {
     var reader = MessagePackReader(map)
     for _ in 0..<(try reader.readMapHeader()) {
@@ -34,7 +34,7 @@ public struct EncodedFields: Hashable, Sendable {
         if isWanted { return start..<reader.offset }
       }
     } catch {
-      return nil  // Every pair was stepped over when it came.
+      return nil  // Every pair was validated on receipt.
     }
     return nil
   }

@@ -1,9 +1,9 @@
 import Base
 import Wire
 
-/// The disk that the tasks of a copy share.
+/// The disk that the tasks of an allocation share.
 public struct EphemeralDisk: Hashable, Sendable, DecodedRecord {
-  /// The successor is placed on the same node if possible, and finds the data.
+  /// The replacement is placed on the same node if possible, and finds the data.
   public var isSticky = false
   public var megabytes = 0
   /// The data are fetched from another node.

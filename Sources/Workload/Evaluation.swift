@@ -2,16 +2,16 @@ import Base
 import Wire
 
 public enum EvaluationStatus: String, Sendable {
-  /// Work to do, perhaps not before a time.
+  /// Waiting to be processed, possibly after a delay.
   case pending
-  /// Something found no place; it is looked at again when that may have changed.
+  /// A placement failed; it is retried when capacity may have changed.
   case blocked
   case complete, failed, canceled
 
   public var isFinal: Bool { self == .complete || self == .failed || self == .canceled }
 }
 
-/// What made an evaluation. Peers may have others.
+/// What triggered an evaluation. Peers may send other values.
 public enum Trigger {
   public static let jobRegister = "job-register"
   public static let jobDeregister = "job-deregister"
@@ -29,7 +29,7 @@ public enum Trigger {
   public static let reconnect = "reconnect"
 }
 
-/// A work order: look at this job again. It is also the record in which people read what came of it.
+/// A request to schedule a job, and the record of the outcome.
 public struct Evaluation: Hashable, Sendable {
   public var id: EvaluationID
   public var jobKey: JobKey
@@ -49,9 +49,9 @@ public struct Evaluation: Hashable, Sendable {
   public var nextEvaluation: EvaluationID?
   public var previousEvaluation: EvaluationID?
   public var blockedEvaluation: EvaluationID?
-  /// By group: why copies of it found no place.
+  /// By group: why allocations of it could not be placed.
   public var failedGroups: NameMap<PlacementMetric> = [:]
-  /// By group: how many copies have no place yet.
+  /// Unplaced allocations, by group.
   public var queuedAllocations: NameMap<Int> = [:]
   public var desiredUpdates: NameMap<DesiredUpdates>?
   public var snapshotIndex: UInt64 = 0
@@ -59,7 +59,7 @@ public struct Evaluation: Hashable, Sendable {
   public var modifyIndex: UInt64 = 0
   public var createTime = WallTime(unixNanoseconds: 0)
   public var modifyTime = WallTime(unixNanoseconds: 0)
-  /// What only other versions read.
+  /// Fields that only other versions read.
   public private(set) var fields = EncodedFields()
 
   public init(id: EvaluationID, jobKey: JobKey, triggeredBy: String) {

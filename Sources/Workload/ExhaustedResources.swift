@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What the copies of a group that found no room asked for, for one task. Only what was short is counted.
+/// The resources that one task requested in failed placements. Only exhausted resources are counted.
 public struct ExhaustedResources: Hashable, Sendable, DecodedRecord {
   public var cpu = 0
   public var memoryMB = 0

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Writes the pairs of one encoded map and counts them. Fields that are empty are left out, as Go's codec does for most
+/// Writes the pairs of one encoded map and counts them. Fields that are empty are omitted, as Go's codec does for most
 /// records; a reader gives an absent field the same value.
 public struct FieldWriter {
   private var bytes: [UInt8]

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// One version of a job: what people have asked for, and what servers note on it.
+/// One version of a job: its specification, and the state that servers maintain.
 ///
 /// The specification is shared by all copies of this value, so that every allocation can carry its job.
 @dynamicMemberLookup

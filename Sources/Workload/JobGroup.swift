@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// A group of tasks that are placed together. An allocation is one copy of it.
+/// A group of tasks that are placed together. An allocation is one instance of it.
 public struct JobGroup: Hashable, Sendable {
   public var name = ""
   public var count = 0
@@ -58,7 +58,7 @@ public struct JobGroup: Hashable, Sendable {
     place = start..<reader.offset
   }
 
-  /// What stood in the place of `disconnect` before Nomad 1.8.
+  /// The fields that `disconnect` replaced in Nomad 1.8.
   private struct OlderDisconnect {
     private var lostAfter: Interval?
     private var stopAfter: Interval?

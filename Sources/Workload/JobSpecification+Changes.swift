@@ -2,15 +2,15 @@ import Base
 import Wire
 
 extension JobSpecification {
-  /// How copies of a group come to another version of their job.
+  /// How a group's allocations are updated to another job version.
   public enum Change: Sendable {
-    /// The copy goes on, its client is told of the new version.
+    /// The allocation keeps running and is updated in place.
     case inPlace
-    /// A new copy takes its place.
+    /// A new allocation takes its place.
     case replacement
   }
 
-  /// What it takes to bring copies of `group` from `old` to this version.
+  /// What it takes to bring allocations of `group` from `old` to this version.
   public func change(of group: String, since old: JobSpecification) -> Change {
     guard let new = self.group(group), let previous = old.group(group), new.tasks.count == previous.tasks.count,
       isSame("Meta", .tree, since: old)
@@ -45,7 +45,7 @@ extension JobSpecification {
 
   /// Connect blocks count, their upstreams do not.
   private func hasSameConnections(_ places: Places, _ old: JobSpecification) -> Bool {
-    // Nothing but pass-through happens with Connect here; any difference counts.
+    // Connect is only passed through, so any difference counts.
     connections(places.place) == old.connections(places.old)
   }
 
@@ -109,7 +109,7 @@ extension JobSpecification {
 }
 
 extension JobSpecification {
-  /// Whether both ask for the same. Registering what is stored already makes no new version.
+  /// Whether the specifications are equivalent. Registering an unchanged job creates no new version.
   public func isSame(as other: JobSpecification) -> Bool {
     if fields == other.fields { return true }
     var mine: [UInt8] = []

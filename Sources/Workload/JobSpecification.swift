@@ -3,16 +3,16 @@ import Wire
 
 public enum JobType: String, Sendable {
   case service, batch, system, sysbatch
-  /// Work of a server for itself.
+  /// Internal server work.
   case core = "_core"
 
-  /// One copy on every node that fits, instead of a number of copies.
+  /// One allocation on every feasible node, instead of a fixed count.
   public var runsEverywhere: Bool { self == .system || self == .sysbatch }
-  /// Its copies are done when they have ended well.
+  /// Its allocations are done once they succeed.
   public var ends: Bool { self == .batch || self == .sysbatch }
 }
 
-/// What people have asked for: one version of a job without what servers note on it.
+/// One version of a job as submitted, without the state that servers maintain.
 public struct JobSpecification: Hashable, Sendable {
   public var key = JobKey(id: "")
   public var name = ""

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// How many copies of a job are in which state. Every server counts the same.
+/// A job's allocation counts by status. Identical on every server.
 public struct JobSummary: Hashable, Sendable, DecodedRecord {
   public struct Counts: Hashable, Sendable, DecodedRecord {
     public var queued = 0
@@ -29,7 +29,7 @@ public struct JobSummary: Hashable, Sendable, DecodedRecord {
       }
     }
 
-    /// `complete` and `failed` only grow: they count all copies since the job was created.
+    /// `complete` and `failed` only grow: they count all allocations since the job was created.
     mutating func move(from old: ClientStatus?, to new: ClientStatus) {
       guard old != new else { return }
       switch old {

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// How copies leave a draining node.
+/// How allocations leave a draining node.
 public struct MigrateStrategy: Hashable, Sendable, DecodedRecord {
   public var maxParallel = 1
   public var healthCheck = "checks"

@@ -1,7 +1,7 @@
-/// Values by name, in the order of the names: no hash order reaches a decision, and small maps stay small.
+/// Values by name, sorted by name: no hash order reaches a decision, and small maps stay small.
 ///
 /// Inlinable throughout: without it every access from another module searches for the type's metadata, which was a
-/// quarter of the time that placing a copy took.
+/// quarter of the time that placing an allocation took.
 @frozen public struct NameMap<Value> {
   @usableFromInline var pairs: [(name: String, value: Value)]
 
@@ -14,7 +14,7 @@
     for pair in pairs { self[pair.name] = pair.value }
   }
 
-  /// Precondition: the names ascend, none is there twice.
+  /// Precondition: the names are sorted and unique.
   @inlinable public init(sorted pairs: [(name: String, value: Value)]) { self.pairs = pairs }
 
   @inlinable public var isEmpty: Bool { pairs.isEmpty }
@@ -44,7 +44,7 @@
     set { self[name] = newValue }
   }
 
-  /// Where the name is, or belongs. Peers send most maps sorted, so that the end is looked at first.
+  /// The index or insertion point of the name. Peers send most maps sorted, so the end is checked first.
   @inlinable func place(of name: String) -> Int {
     guard let last = pairs.last, name <= last.name else { return pairs.count }
     var low = 0

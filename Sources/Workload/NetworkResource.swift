@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// A network as a group asks for it, as a copy was given it, or as a node offers it.
+/// A network as a group asks for it, as an allocation was given it, or as a node offers it.
 public struct NetworkResource: Hashable, Sendable, DecodedRecord {
   /// `host` (also when empty), `bridge`, `none`, `cni/NAME`.
   public var mode = ""

@@ -1,12 +1,12 @@
 import Base
 import Wire
 
-/// How a node is to be emptied.
+/// How a node is drained.
 public struct NodeDrain: Hashable, Sendable, DecodedRecord {
   /// 0: none; below 0: everything leaves at once.
   public var deadline = Interval.zero
   public var ignoresSystemJobs = false
-  /// What is left then must go. Zero: never.
+  /// When the remaining allocations are stopped. Zero: never.
   public var forceDeadline = GoTime.zero
 
   public init(deadline: Interval, ignoresSystemJobs: Bool = false, startedAt: WallTime) {

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// A node as those see it who place work: what it is, what it has, and whether it takes anything.
+/// The scheduler's view of a node: attributes, resources and eligibility.
 ///
 /// Decoded from the record that a client registered. Nothing is written back: the record itself stays with its table.
 public struct NodeProfile: Hashable, Sendable {
@@ -33,7 +33,7 @@ public struct NodeProfile: Hashable, Sendable {
     self.name = name
   }
 
-  /// New copies may be placed here.
+  /// New allocations may be placed here.
   public var takesWork: Bool { status == .ready && isEligible && drain == nil }
 }
 

@@ -1,13 +1,13 @@
 import Base
 import Wire
 
-/// What a node has, and what it keeps for itself.
+/// A node's total and reserved resources.
 public struct NodeResources: Hashable, Sendable {
   public struct Address: Hashable, Sendable {
     /// What jobs call it; `default` for most.
     public var alias: String
     public var address: String
-    /// Ports that nobody gets here.
+    /// Reserved ports.
     public var reservedPorts: PortRanges
 
     public init(alias: String, address: String, reservedPorts: PortRanges = PortRanges()) {
@@ -41,7 +41,7 @@ public struct NodeResources: Hashable, Sendable {
   public var dynamicPorts = 20_000...32_000
   /// `host`, `bridge`, `cni/NAME`.
   public var networkModes: [String] = []
-  /// Of the old form of networks.
+  /// From the legacy network format.
   public var megabits: Int64 = 0
   public var addresses: [Address] = []
   public var devices: [Devices] = []

@@ -1,9 +1,9 @@
 import Base
 import Wire
 
-/// What the search for a place has found: `AllocMetric`, which commands print word by word.
+/// The result of a placement search: `AllocMetric`, which commands print verbatim.
 public struct PlacementMetric: Hashable, Sendable, DecodedRecord {
-  /// How one node was judged.
+  /// The scores of one node.
   public struct NodeScore: Hashable, Sendable {
     public var node: RecordID<NodeProfile>?
     /// `binpack`, `job-anti-affinity`, ...
@@ -22,22 +22,22 @@ public struct PlacementMetric: Hashable, Sendable, DecodedRecord {
   public var nodesAvailable: NameMap<Int> = [:]
   /// By node class.
   public var classFiltered: NameMap<Int> = [:]
-  /// By the text of what a node lacks.
+  /// By the reason that the node was filtered out.
   public var constraintFiltered: NameMap<Int> = [:]
   public var nodesExhausted = 0
   public var classExhausted: NameMap<Int> = [:]
   public var dimensionExhausted: NameMap<Int> = [:]
-  /// What all failed copies asked for, by task.
+  /// What all failed allocations asked for, by task.
   public var resourcesExhausted: NameMap<ExhaustedResources> = [:]
   /// The best nodes, best first.
   public var scores: [NodeScore] = []
   public var duration = Interval.zero
-  /// Further copies that failed in the same way.
+  /// Further allocations that failed in the same way.
   public var coalescedFailures = 0
-  /// nomadd only: why there is no place, in one sentence. Nomad's own programs step over it.
+  /// nomadd only: why placement failed, in one sentence. Nomad ignores it.
   public var reason = ""
 
-  /// So many nodes are listed in `scores`.
+  /// The maximum number of nodes in `scores`.
   public static let maximumScores = 5
 
   public init() {}
@@ -67,7 +67,7 @@ public struct PlacementMetric: Hashable, Sendable, DecodedRecord {
     }
   }
 
-  /// Every field, as Go's servers send them.
+  /// Every field, as Nomad servers send them.
   func pack(into out: inout [UInt8]) {
     out.packMapHeader(reason.isEmpty ? 16 : 17)
     out.pack("AllocationTime")

@@ -4,7 +4,7 @@ public struct PortRanges: Hashable, Sendable {
 
   public init() {}
 
-  /// Parts that are no ports are left out: a client's mistake costs no more than that part.
+  /// Invalid parts are skipped, so that one error does not invalidate the whole list.
   public init(_ text: String) {
     for part in text.split(separator: ",") {
       let ends = part.split(separator: "-", omittingEmptySubsequences: false).map { Int($0.filter { $0 != " " }) }

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// The key of a stored record: a UUID in 16 bytes. `Record` only keeps the ids of different records apart.
+/// The key of a stored record: a UUID in 16 bytes. `Record` only keeps the IDs of different records apart.
 public struct RecordID<Record>: Hashable, Comparable, Sendable, CustomStringConvertible {
   public let high: UInt64
   public let low: UInt64
@@ -79,7 +79,7 @@ public typealias AllocationID = RecordID<Allocation>
 public typealias EvaluationID = RecordID<Evaluation>
 public typealias DeploymentID = RecordID<Deployment>
 
-/// What names a job: ids are unique within a namespace.
+/// What names a job: IDs are unique within a namespace.
 public struct JobKey: Hashable, Comparable, Sendable {
   public var namespace: String
   public var id: String

@@ -18,13 +18,13 @@ extension MessagePackReader {
     }
   }
 
-  /// A number of things. Nobody has 2^31 of anything: larger ones are clamped, so that no sum of some can overflow.
+  /// A count, clamped to 32 bits so that sums cannot overflow.
   mutating func readInt() throws(WireError) -> Int { Int(Int32(clamping: try readInteger(as: Int.self))) }
 
   mutating func readInterval() throws(WireError) -> Interval { Interval(nanoseconds: try readInt64()) }
   mutating func readWallTime() throws(WireError) -> WallTime { WallTime(unixNanoseconds: try readInt64()) }
 
-  /// Nil for nil and for the empty text.
+  /// Nil for nil and for the empty string.
   mutating func readID<Record>() throws(WireError) -> RecordID<Record>? {
     let text = try readRaw()
     if text.byteCount == 0 { return nil }
@@ -32,7 +32,7 @@ extension MessagePackReader {
     return id
   }
 
-  /// One of the words of an enumeration; nil counts as the empty word.
+  /// An enum's raw value; nil is read as the empty string.
   mutating func readWord<Word: RawRepresentable<String>>() throws(WireError) -> Word {
     guard let word = Word(rawValue: try readString()) else { throw .malformed }
     return word

@@ -11,7 +11,7 @@ public struct RequestedResources: Hashable, Sendable, DecodedRecord {
   public var memoryMaxMB = 0
   public var secretsMB = 0
   public var devices: [RequestedDevice] = []
-  /// The form of before 0.12.
+  /// The format used before Nomad 0.12.
   public var networks: [NetworkResource] = []
 
   public init() {}

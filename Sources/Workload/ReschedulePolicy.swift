@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Whether and when a failed copy gets another attempt, usually on another node.
+/// Whether and when a failed allocation gets another attempt, usually on another node.
 public struct ReschedulePolicy: Hashable, Sendable, DecodedRecord {
   public enum DelayFunction: String, Sendable {
     case constant, exponential, fibonacci

@@ -42,7 +42,7 @@ public struct RescheduleTracker: Hashable, Sendable, DecodedRecord {
 
   /// Oldest first.
   public var events: [Event] = []
-  /// `ok`, or `no placement` while a successor has found no node.
+  /// `ok`, or `no placement` while a replacement has found no node.
   public var lastReschedule = ""
 
   public init() {}

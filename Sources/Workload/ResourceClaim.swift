@@ -1,6 +1,6 @@
 import Base
 
-/// What a copy takes from its node, in the form in which nodes are added up.
+/// The resources that an allocation holds on its node, in a form that can be summed.
 public struct ResourceClaim: Hashable, Sendable {
   public struct Port: Hashable, Sendable {
     public var address: String
@@ -54,7 +54,7 @@ public struct ResourceClaim: Hashable, Sendable {
   }
 }
 
-/// Adds up the tasks of a group by the time at which they run. What counts is the largest sum, for each resource.
+/// Sums a group's tasks by lifecycle phase, and takes the maximum for each resource.
 public struct PhaseSum: Hashable, Sendable {
   private struct Phase: Hashable, Sendable {
     var cpu: Int64 = 0
@@ -86,7 +86,7 @@ public struct PhaseSum: Hashable, Sendable {
 }
 
 extension Int64 {
-  /// Foreign numbers never trap.
+  /// Untrusted numbers must not trap.
   func saturatingSum(_ other: Int64) -> Int64 {
     let (sum, overflow) = addingReportingOverflow(other)
     return overflow ? (other > 0 ? .max : .min) : sum

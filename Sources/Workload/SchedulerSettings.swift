@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What operators have said about placing: the parts of the scheduler's configuration that decide something.
+/// The parts of the scheduler configuration that affect placement.
 public struct SchedulerSettings: Hashable, Sendable {
   public enum Algorithm: String, Sendable {
     /// Full nodes first, so that empty ones stay empty.

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// A wish that copies are distributed over the values of an attribute, evenly or by percentages.
+/// A preference for distributing allocations over the values of an attribute, evenly or by percentages.
 public struct Spread: Hashable, Sendable, DecodedRecord {
   public struct Target: Hashable, Sendable, DecodedRecord {
     public var value = ""

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// When servers said something of an allocation in its client's place (`AllocState`).
+/// A status change that servers made on the client's behalf (`AllocState`).
 public struct StatusChange: Hashable, Sendable, DecodedRecord {
   /// 0: the client status, the only one there is.
   public var field: UInt8 = 0

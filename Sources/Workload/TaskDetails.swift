@@ -98,7 +98,7 @@ extension TaskDetails.VolumeMount {
 }
 
 extension MessagePackReader {
-  /// One text of a map; empty when the map or the text is missing.
+  /// One string of a map; empty when the map or the text is missing.
   fileprivate mutating func readField(_ name: StaticString) throws(WireError) -> String {
     var text = ""
     try readFields { key, value throws(WireError) in

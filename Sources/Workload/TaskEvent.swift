@@ -6,9 +6,9 @@ public struct TaskEvent: Hashable, Sendable {
   /// `Started`, `Terminated` and so on: tools compare these words.
   public var type: String
   public var time: WallTime
-  /// What people read.
+  /// Human-readable.
   public var message: String
-  /// What tools read.
+  /// Machine-readable.
   public var details: NameMap<String>
 
   public init(_ type: String, _ message: String, _ details: NameMap<String> = [:], at time: WallTime) {
@@ -71,7 +71,7 @@ extension TaskState {
     do throws(WireError) { return try reader.readRecords() } catch { return [] }
   }
 
-  /// Adds an event; the oldest ones go.
+  /// Adds an event, dropping the oldest ones.
   public mutating func append(_ event: TaskEvent) {
     let list = (decodedEvents() + [event]).suffix(Self.maximumEvents)
     var bytes: [UInt8] = []

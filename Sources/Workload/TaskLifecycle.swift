@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// When a task runs, seen from the main tasks of its group.
+/// When a task runs, relative to the main tasks of its group.
 public struct TaskLifecycle: Hashable, Sendable, DecodedRecord {
   public enum Hook: String, Sendable {
     case prestart, poststart, poststop
@@ -9,7 +9,7 @@ public struct TaskLifecycle: Hashable, Sendable, DecodedRecord {
   }
 
   public var hook = Hook.none
-  /// A prestart task that goes on beside the main tasks.
+  /// A prestart task that keeps running alongside the main tasks.
   public var isSidecar = false
 
   public init(hook: Hook, isSidecar: Bool = false) {

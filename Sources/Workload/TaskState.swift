@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What a client says of one task.
+/// The state of one task, as reported by its client.
 public struct TaskState: Hashable, Sendable, DecodedRecord {
   public enum State: String, Sendable {
     case pending, running, dead

@@ -12,7 +12,7 @@ public struct UpdateStrategy: Hashable, Sendable, DecodedRecord {
   public var progressDeadline = Interval.zero
   public var autoRevert = false
   public var autoPromote = false
-  /// Copies; in system jobs percent of the nodes.
+  /// Allocations; in system jobs percent of the nodes.
   public var canary = 0
 
   public init() {}

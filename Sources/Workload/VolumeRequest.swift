@@ -8,7 +8,7 @@ public struct VolumeRequest: Hashable, Sendable, DecodedRecord {
   public var type = ""
   public var source = ""
   public var isReadOnly = false
-  /// The source's name ends in the copy's index, `data[0]`.
+  /// The source's name ends in the allocation's index, `data[0]`.
   public var isPerCopy = false
   public var isSticky = false
   public var accessMode = ""

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Something happens to one deployment (types 14, 15 and 16).
+/// An update to one deployment (types 14, 15 and 16).
 public struct DeploymentOrder: Sendable {
   public var id: DeploymentID?
   public var update: DeploymentUpdate?

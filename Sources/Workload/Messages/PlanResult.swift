@@ -3,7 +3,7 @@ import Wire
 
 /// What an evaluation has decided, written in one entry (type 13). The job is there once, not in every allocation.
 public struct PlanResult: Sendable {
-  /// An allocation that is told to end.
+  /// An allocation to stop.
   public struct Ending: Sendable {
     public var id: AllocationID
     public var description = ""

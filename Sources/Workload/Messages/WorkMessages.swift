@@ -1,10 +1,10 @@
 import Base
 import Wire
 
-// The log entries about jobs and all that comes of them, as Nomad's servers write and read them. Each is one encoded
-// map behind the byte that says its type. Fields that are not listed say nothing to a store.
+// The job-related log entries, in Nomad's format: a type byte followed by one encoded map. The store ignores unlisted
+// fields.
 
-/// A job, and the order to look at it (type 4).
+/// A job and its evaluation (type 4).
 public struct JobRegistration: Sendable {
   public var job: Job
   public var evaluation: Evaluation?
@@ -150,7 +150,7 @@ public struct WorkDeletion: Sendable {
   }
 }
 
-/// What clients say about their allocations (type 9), and the evaluations that this calls for.
+/// Allocation updates from clients (type 9), and the evaluations they trigger.
 public struct ClientReport: Sendable {
   public var allocations: [Allocation] = []
   public var evaluations: [Evaluation] = []
