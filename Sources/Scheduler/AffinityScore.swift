@@ -1,6 +1,6 @@
 import Workload
 
-/// How far a node is what a job prefers.
+/// How well a node matches a job's affinities.
 struct AffinityScore {
   private let conditions: [(condition: Condition, weight: Double)]
   private let weights: Double

@@ -1,6 +1,6 @@
 import Workload
 
-/// What is added up on every node: MHz, MB, and the copies themselves.
+/// The totals kept for each node: MHz, MB and number of allocations.
 struct Amounts: Hashable, Sendable {
   var cpu: Int64 = 0
   var memory: Int64 = 0
@@ -18,7 +18,7 @@ struct Amounts: Hashable, Sendable {
 
   init(_ claim: ResourceClaim) { self.init(cpu: claim.cpu, memory: claim.memoryMB, disk: claim.diskMB) }
 
-  // Foreign numbers wrap instead of trapping; no node has 2^63 of anything.
+  // Untrusted numbers wrap instead of trapping; no node has 2^63 of anything.
 
   static func + (a: Amounts, b: Amounts) -> Amounts {
     Amounts(

@@ -1,6 +1,6 @@
 import Workload
 
-/// Evaluations that wait for room: one for each job, of system jobs one for each node.
+/// Evaluations waiting for capacity: one per job, or one per node for system jobs.
 public struct BlockedEvaluations: Sendable {
   private struct Key: Hashable {
     let job: JobKey
@@ -13,7 +13,7 @@ public struct BlockedEvaluations: Sendable {
 
   public var isEmpty: Bool { waiting.isEmpty }
 
-  /// Adds one. Returns the one that it makes superfluous, as it is to be written.
+  /// Adds an evaluation. Returns the one that it supersedes, ready to be written.
   public mutating func add(_ evaluation: Evaluation) -> Evaluation? {
     let key = Key(job: evaluation.jobKey, node: evaluation.nodeID)
     defer { waiting[key] = evaluation }
@@ -28,7 +28,7 @@ public struct BlockedEvaluations: Sendable {
     }
   }
 
-  /// It waits no more.
+  /// Stops tracking an evaluation.
   public mutating func remove(_ evaluation: Evaluation) {
     let key = Key(job: evaluation.jobKey, node: evaluation.nodeID)
     if waiting[key]?.id == evaluation.id { waiting[key] = nil }
@@ -36,7 +36,7 @@ public struct BlockedEvaluations: Sendable {
 
   public mutating func remove(_ job: JobKey) { _ = take { $0.job == job } }
 
-  /// Room has appeared somewhere: everything is worth another try, the most important first.
+  /// Capacity was freed: unblocks all evaluations, highest priority first.
   public mutating func wake() -> [Evaluation] { take { _ in true } }
 
   private mutating func take(_ isWanted: (Key) -> Bool) -> [Evaluation] {

@@ -1,12 +1,12 @@
 import Patterns
 import Workload
 
-/// A constraint or an affinity, made ready for many nodes: patterns and versions are read once.
+/// A constraint or affinity, compiled for many nodes: patterns and versions are parsed once.
 struct Condition {
   let left: Target
   let right: Target
   private let comparison: Comparison
-  /// As the job says it: the key under which peers count the nodes that fail.
+  /// As written in the job: the key under which peers count the nodes that fail.
   let text: String
 
   private enum Comparison {
@@ -16,7 +16,7 @@ struct Condition {
     case version(VersionRange?, isSemantic: Bool)
     case containsAll, containsAny
     case isSet, isNotSet
-    /// Nothing satisfies an operand that nobody knows.
+    /// An unknown operand never matches.
     case never
   }
 
@@ -24,7 +24,7 @@ struct Condition {
     left = Target(constraint.left)
     right = Target(constraint.right)
     text = "\(constraint.left) \(constraint.operand) \(constraint.right)"
-    // What stands on the right is nearly always a literal.
+    // The right-hand side is nearly always a literal.
     let literal: String? = if case .literal(let text) = right { text } else { nil }
     switch constraint.operand {
     case "=", "==", "is": comparison = .equal
@@ -48,7 +48,7 @@ struct Condition {
 
   var isUnique: Bool { left.isUnique || right.isUnique }
 
-  /// `left` and `right` are what a node has in the places of the targets; nil: it has none.
+  /// `left` and `right` are the node's values for the targets; nil if missing.
   func holds(_ left: String?, _ right: String?) -> Bool {
     switch comparison {
     case .different: return left != right || left == nil
@@ -74,7 +74,7 @@ struct Condition {
     }
   }
 
-  /// Numbers by value if both are, else texts by bytes.
+  /// Compares numerically if both are numbers, otherwise bytewise.
   private static func isLess(_ a: String, _ b: String) -> Bool {
     if let x = Int64(a), let y = Int64(b) { return x < y }
     if let x = Double(a), let y = Double(b) { return x < y }

@@ -1,29 +1,29 @@
 import Base
 import Workload
 
-/// What an allocation is for its group, before counts and updates are looked at.
+/// The classification of an allocation, before counts and updates are considered.
 enum CopyFate {
-  /// It plays no part any more: stopped, or ended and to be made anew.
+  /// No longer relevant: stopped, or finished and due to be recreated.
   case gone
-  /// A batch copy that has done its work; its name stays taken.
+  /// A batch allocation that has done its work; its name stays taken.
   case done
   /// It runs, or will soon.
   case steady
-  /// It was marked to run elsewhere.
+  /// Marked for migration.
   case moves
   /// It was marked to end; its name stays taken.
   case ends
-  /// Its node is gone, and the copy with it.
+  /// Its node is gone, and the allocation with it.
   case lost
   /// The same, but told to stop before.
   case lostWhileStopping
-  /// Its client may still run it, and will end it by itself; a successor comes after that.
+  /// Its client may still run it, and will end it by itself; a replacement comes after that.
   case lostForLater(WallTime)
-  /// Nobody hears from its node; it may come back.
+  /// Its node is disconnected; it may come back.
   case disconnects
-  /// It has been away since then.
+  /// Disconnected since that time.
   case away(since: WallTime)
-  /// It was away, and its client reports again.
+  /// Its client has reconnected.
   case returned
   /// It has failed; the name stays taken, nothing else happens.
   case failed
@@ -33,7 +33,7 @@ enum CopyFate {
   case dueLater(WallTime)
 }
 
-/// Finds the fate of each allocation of a job that has a fixed number of copies.
+/// Finds the fate of each allocation of a job that has a fixed number of allocations.
 struct FateFinder {
   let job: Job
   let now: WallTime
@@ -42,13 +42,13 @@ struct FateFinder {
   let deployment: Deployment?
   let status: (Allocation) -> NodeProfile.Status?
   let isPending: (EvaluationID) -> Bool
-  /// Allocations that have been succeeded by one that lives.
+  /// Allocations that have a live replacement.
   let succeeded: Set<AllocationID>
   let changes: VersionChanges
 
-  /// Attempts that are due so soon are made at once.
+  /// Attempts due within this window are made immediately.
   static let patience = Interval.seconds(1)
-  /// Clients need at least that long to end a copy.
+  /// Clients need at least that long to end an allocation.
   static let shortestKill = Interval.seconds(5)
 
   init<Snapshot: SchedulerSnapshot>(
@@ -92,7 +92,7 @@ struct FateFinder {
   private func fate(ofStopped copy: Allocation, isLost: Bool) -> CopyFate {
     if isLost, !copy.clientStatus.hasEnded { return .lostWhileStopping }
     if copy.clientStatus == .lost, let followUp = copy.followUpEvaluation, !succeeded.contains(copy.id) {
-      // Its successor comes with the evaluation that was made for it.
+      // Its replacement comes with the evaluation that was made for it.
       return followUp == evaluation.id ? .due(delay: .zero) : isPending(followUp) ? .failed : .gone
     }
     return isDone(copy) ? .done : .gone
@@ -129,7 +129,7 @@ struct FateFinder {
 }
 
 extension FateFinder {
-  /// How many copies of a group may be replaced now. `present` are those that live, `placing` those that this pass
+  /// How many allocations of a group may be replaced now. `present` are the live ones, `placing` those that this pass
   /// adds.
   func pace(of group: JobGroup, _ present: [Allocation], placing: Int) -> Int {
     guard !job.type.ends, let limit = group.update?.maxParallel, limit > 0 else { return .max }

@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// Plans service and batch jobs: a number of copies for each group, wherever they fit.
+/// Plans service and batch jobs: a number of allocations for each group, wherever they fit.
 struct CountedPlanner<Snapshot: SchedulerSnapshot> {
   var draft: PlanDraft<Snapshot>
   private let evaluation: Evaluation
@@ -32,7 +32,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
       reviews.map { DeploymentPlan.Wish(group: $0.group, total: $0.wantedTotal, canaries: $0.wantedCanaries) },
       priority: evaluation.priority, at: draft.now, using: &draft.random,
       isFirst: !copies.contains(where: fates.runsCurrentVersion))
-    // All stops first: what they free is there for all groups.
+    // Stops come first, so that all groups can use the freed capacity.
     for review in reviews {
       for (copy, order) in review.orders { carryOut(order, copy) }
       updates[review.group.name] = review.updates
@@ -44,7 +44,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
     draft.finish(updates, queued, groups: groups)
   }
 
-  /// Those of the job, and those that only copies still have, with a count of 0.
+  /// The job's groups, plus removed groups that still have allocations, with a count of 0.
   private func allGroups(_ groups: [JobGroup]) -> [JobGroup] {
     let names = Set(copies.map(\.groupName)).subtracting(groups.map(\.name))
     return groups + names.sorted().map { JobGroup(name: $0, count: 0) }
@@ -75,7 +75,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
     var missing = 0
     let evicted = draft.plan.evicted.count
     for request in review.requests {
-      // An older version may know the group otherwise.
+      // An older version may define the group differently.
       guard let group = request.job.specification.group(review.group.name) else { continue }
       if !draft.place(request, of: group) { missing += 1 }
     }

@@ -1,23 +1,23 @@
 import Base
 import Workload
 
-/// What one copy of a group takes, and how a node gives it.
+/// The resources that one allocation needs, and how they are assigned on a node.
 struct Demand {
   struct Grant {
     var resources: AllocatedResources
-    /// From -1 to 1: how far the devices are those that the tasks prefer.
+    /// Device affinity score, from -1 to 1.
     var devicePreference = 0.0
   }
 
   private let group: JobGroup
   private let allowsOversubscription: Bool
   private let devices: [[DeviceDemand]]
-  /// Without whole cores, which count as much as the node's cores are worth.
+  /// Excludes reserved cores, whose MHz depend on the node.
   private let amounts: Amounts
   private let cores: Int
-  /// Asks for nothing but amounts, so that numbers tell whether a node has room.
+  /// Requests only scalar resources, so comparing totals is enough.
   private let isPlain: Bool
-  /// Beside amounts for nothing but ports on the usual address.
+  /// Requests only scalar resources and ports on the default address.
   private let needsOnlyPorts: Bool
   private let staticPorts: [Int]
   private let dynamicPorts: Int
@@ -56,14 +56,14 @@ struct Demand {
     cores == 0 ? amounts : fleet.kind(at: place).map(amounts(on:)) ?? amounts
   }
 
-  /// A quick look: true when the node surely has all that is more than an amount. Ports are nearly always free.
+  /// Fast path: true if the node certainly has all non-scalar resources. Ports are nearly always free.
   func isEasy(at place: Int, in fleet: Fleet) -> Bool {
     if isPlain { return true }
     guard needsOnlyPorts, fleet.hasAddress(at: place) else { return false }
     return fleet.hasPorts(staticPorts, others: dynamicPorts, at: place)
   }
 
-  /// What the node has too little of, the first in the order that peers report; nil: there is room.
+  /// The first exhausted resource, in the order that peers report; nil if the allocation fits.
   func shortage(at place: Int, in draft: DraftFleet) -> Shortage? {
     let sum = draft.used(at: place) + amounts(at: place, in: draft.fleet)
     let capacity = draft.fleet.capacities[place]
@@ -78,13 +78,13 @@ struct Demand {
     return nil
   }
 
-  /// From -1 to 1: how far the free devices are those that the tasks prefer.
+  /// Affinity score of the free devices, from -1 to 1.
   func devicePreference(at place: Int, in draft: DraftFleet) -> Double {
     var random = RandomSource(seed: 0)
     return (try? grant(at: place, in: draft, using: &random))?.devicePreference ?? 0
   }
 
-  /// What the copy gets on this node. The amounts are not checked.
+  /// What the allocation gets on this node. The amounts are not checked.
   func grant(
     at place: Int, in draft: DraftFleet, using random: inout RandomSource
   ) throws(Shortage) -> Grant {

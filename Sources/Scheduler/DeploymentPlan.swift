@@ -4,7 +4,7 @@ import Workload
 /// What an evaluation does to the deployments of its job.
 struct DeploymentPlan {
   private let job: Job
-  /// The one about this version of the job, finished or not.
+  /// The deployment for this version of the job, finished or not.
   private(set) var current: Deployment?
   private(set) var created: Deployment?
   private(set) var updates: [Plan.DeploymentUpdate] = []
@@ -23,15 +23,16 @@ struct DeploymentPlan {
   /// What a group wants of a new deployment.
   struct Wish {
     let group: JobGroup
-    /// Copies to place, replace or change.
+    /// Allocations to place, replace or change.
     let total: Int
     let canaries: Int
   }
 
-  /// How far the groups are, also of a deployment that has just been made.
+  /// The progress of each group, including in a newly created deployment.
   var groups: NameMap<DeploymentGroup> { (created ?? current)?.groups ?? [:] }
 
-  /// Makes a deployment when this version places or changes its first copies. Returns the one that copies belong to.
+  /// Makes a deployment when this version places or changes its first allocations. Returns the one that allocations
+  /// belong to.
   mutating func start(
     _ wishes: [Wish], priority: Int, at now: WallTime, using random: inout RandomSource, isFirst: Bool
   ) -> DeploymentID? {

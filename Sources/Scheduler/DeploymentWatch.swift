@@ -1,14 +1,14 @@
 import Base
 import Workload
 
-/// What the leader does about one running deployment when its allocations or the time have moved on.
+/// Decides the leader's next step for a running deployment as allocations change and time passes.
 public struct DeploymentWatch: Sendable {
   public enum Action: Hashable, Sendable {
-    /// Look at the job again: a copy has become healthy, the next ones may follow.
+    /// Re-evaluate the job: an allocation became healthy, so the rollout can continue.
     case evaluate
-    /// These copies are bad, and may be replaced: mark them, and evaluate.
+    /// These allocations are unhealthy and may be replaced: mark them, and evaluate.
     case reschedule([AllocationID])
-    /// All canaries are healthy, and nobody wants to be asked.
+    /// All canaries are healthy, and promotion is automatic.
     case promote
     /// Give up; `revertTo`: register this older version of the job again.
     case fail(description: String, revertTo: UInt64?)
@@ -41,7 +41,7 @@ public struct DeploymentWatch: Sendable {
     return actions
   }
 
-  /// When to look again if nothing happens.
+  /// When to check again if nothing happens.
   public func deadline(_ deployment: Deployment) -> WallTime? {
     guard deployment.status == .running else { return nil }
     return deployment.groups.values.filter { !$0.isComplete && !$0.requireProgressBy.isZero }
@@ -60,7 +60,7 @@ public struct DeploymentWatch: Sendable {
     return "Failed due to progress deadline"
   }
 
-  /// Ends a deployment; where a group wants it, with the newest version that is known to be good.
+  /// Fails a deployment, reverting to the latest stable version if a group asks for that.
   public static func fail(_ description: String, _ deployment: Deployment, _ versions: [Job]) -> Action {
     guard deployment.groups.values.contains(where: \.autoRevert) else {
       return .fail(description: description, revertTo: nil)

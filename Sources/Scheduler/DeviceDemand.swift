@@ -22,7 +22,7 @@ struct DeviceDemand {
     kind.matches(name) && constraints.allSatisfy { DeviceCondition($0, kind, attributes).holds }
   }
 
-  /// From -1 to 1: how far the kind is what the task prefers.
+  /// Affinity score of this kind of device, from -1 to 1.
   func preference(for kind: DeviceKind, _ attributes: NameMap<DeviceAttribute>) -> Double {
     let weights = affinities.reduce(0) { $0 + abs($1.weight) }
     guard weights > 0 else { return 0 }
@@ -44,7 +44,7 @@ private struct DeviceCondition {
     case "<", "<=", ">", ">=", "=", "==", "is", "!=", "not":
       holds = Self.compare(left, constraint.operand, right)
     default:
-      // Patterns, versions and sets are about texts.
+      // Patterns, versions and sets apply to strings.
       holds = Condition(constraint).holds(Self.text(left), Self.text(right))
     }
   }
@@ -100,7 +100,7 @@ private struct DeviceCondition {
 }
 
 extension DeviceAttribute {
-  /// As a job says it: `10 GiB`, `true`, `x`.
+  /// As written in a job: `10 GiB`, `true`, `x`.
   fileprivate init(_ text: String) {
     let number = text.prefix { "0123456789.-+eE".contains($0) }
     let unit = text.dropFirst(number.count).trimmingBlanks

@@ -1,6 +1,6 @@
 import Workload
 
-/// Gives out the devices of one node, for one copy.
+/// Assigns the devices of one node, for one allocation.
 struct DeviceShelf {
   private let machine: Machine
   private var occupancy: Occupancy
@@ -11,10 +11,10 @@ struct DeviceShelf {
     self.occupancy = occupancy
   }
 
-  /// The mean of what was asked for with affinities.
+  /// The mean score of the requests that have affinities.
   var preference: Double { preferences.isEmpty ? 0 : preferences.reduce(0, +) / Double(preferences.count) }
 
-  /// All instances are of one kind: of those that have enough the one that the task prefers.
+  /// All instances are of one kind: the task's preferred kind among those with enough free.
   mutating func take(_ demand: DeviceDemand) throws(Shortage) -> AllocatedDevice {
     var best: (device: AllocatedDevice, preference: Double)?
     for stock in machine.devices where demand.accepts(stock.kind, stock.attributes) {

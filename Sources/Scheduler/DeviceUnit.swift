@@ -14,7 +14,7 @@ struct DeviceUnit {
     ("Ki", 0x1p10), ("Mi", 0x1p20), ("Gi", 0x1p30), ("Ti", 0x1p40), ("Pi", 0x1p50), ("Ei", 0x1p60),
   ]
 
-  /// Nil for a unit that nobody knows; the empty one counts things.
+  /// Nil for an unknown unit; the empty unit is a plain count.
   init?(_ text: String) {
     guard !text.isEmpty else {
       self.init(.count, 1)

@@ -1,13 +1,13 @@
 import Workload
 
 /// The constraints `distinct_hosts` and `distinct_property`: what a node must not have in common with those that
-/// already run copies.
+/// already run allocations.
 struct DistinctRules {
   private struct Property {
     let target: Target
     let name: String
     let limit: Int
-    /// Nil: copies of all groups count.
+    /// Nil: allocations of all groups count.
     let group: String?
     var counts: [String: Int] = [:]
   }
@@ -39,10 +39,10 @@ struct DistinctRules {
 
   var isEmpty: Bool { !separatesJob && !separatesGroup && properties.isEmpty }
 
-  /// A copy changes what is allowed on other nodes too.
+  /// An allocation changes what is allowed on other nodes too.
   var reachesOtherNodes: Bool { !properties.isEmpty }
 
-  /// Counts anew; to be called before `obstacle` after copies came or went.
+  /// Recounts. Call before `obstacle` after adding or removing allocations.
   mutating func update(_ presence: Presence, in fleet: Fleet) {
     for index in properties.indices {
       let target = properties[index].target
@@ -50,7 +50,7 @@ struct DistinctRules {
     }
   }
 
-  /// Why no further copy may run there.
+  /// Why no further allocation may run there.
   func obstacle(at place: Int, _ presence: Presence, in fleet: Fleet) -> Obstacle? {
     if separatesJob, presence.count(at: place) > 0 { return .otherCopy }
     if separatesGroup, presence.count(group, at: place) > 0 { return .otherCopy }
@@ -66,7 +66,7 @@ struct DistinctRules {
 }
 
 extension Fleet {
-  /// What the node at a place has for a target.
+  /// The value of a target for the node at an index.
   func value(of target: Target, at place: Int) -> String? {
     guard place < count, let kind = kinds[kindNumbers[place]] else { return nil }
     return target.isUnique ? machine(at: place).value(of: target, kind.value) : kind.value.value(of: target)

@@ -1,6 +1,6 @@
 import Workload
 
-/// The fleet with what the plan at hand has already taken and freed.
+/// The fleet with what the plan in progress has already taken and freed.
 struct DraftFleet {
   struct Site {
     var used: Amounts
@@ -28,7 +28,7 @@ struct DraftFleet {
     }
   }
 
-  /// Precondition: somebody held it.
+  /// Precondition: the resources were claimed.
   mutating func free(_ claim: ResourceClaim, at place: Int) {
     change(place) {
       $0.used = $0.used - Amounts(claim)

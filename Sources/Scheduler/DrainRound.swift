@@ -1,12 +1,12 @@
 import Base
 import Workload
 
-/// One look of the leader at all draining nodes: which copies leave now. Copies are only marked; the evaluation of
-/// their job moves them.
+/// One pass over all draining nodes that picks the allocations to migrate now. Allocations are only marked; the
+/// evaluation of their job moves them.
 public struct DrainRound: Sendable {
   public struct Decision: Hashable, Sendable {
     public var marks: [AllocationID: DesiredTransition] = [:]
-    /// Nothing has to leave any more.
+    /// Nothing is left to migrate.
     public var isDone = false
     public var hasReachedDeadline = false
   }
@@ -17,7 +17,7 @@ public struct DrainRound: Sendable {
 
   public init(at now: WallTime) { self.now = now }
 
-  /// `copies` are those on the node; `group` gives all copies of a group, on any node.
+  /// `copies` are those on the node; `group` gives all allocations of a group, on any node.
   public mutating func decide(
     _ node: NodeProfile, copies: [Allocation], group: (JobKey, String) -> [Allocation]
   ) -> Decision {
@@ -31,7 +31,7 @@ public struct DrainRound: Sendable {
       decision.hasReachedDeadline = drain.deadline > .zero
       return decision
     }
-    // System copies serve the others, and go last.
+    // System allocations serve the others, and go last.
     if counted.isEmpty {
       for copy in left where !copy.isLeaving { mark(copy, in: &decision, isReplaced: true) }
       decision.isDone = left.isEmpty
@@ -45,7 +45,7 @@ public struct DrainRound: Sendable {
 
   private func isLeaving(_ copy: Allocation) -> Bool { copy.isLeaving || marked.contains(copy.id) }
 
-  /// Copies that run and have said how they are must not fall below what `migrate` wants.
+  /// The number of running allocations with known health must not fall below what `migrate` requires.
   private func mayLeave(_ copy: Allocation, _ others: [Allocation]) -> Bool {
     guard let group = copy.group, copy.health?.isHealthy != nil else { return false }
     let steady = others.filter {

@@ -1,10 +1,10 @@
 import Workload
 
-/// How empty a node is: 10 to the power of the share that is free, of processor and memory.
+/// How empty a node is: 10 to the power of the free fraction, for CPU and memory.
 ///
-/// The score `binpack` of a node is made of these two numbers as they would be with a further copy. Powers multiply:
-/// the fleet keeps them for each node as it is, and a copy is one factor for all nodes of equal size. So thousands of
-/// nodes are scored without computing a power for each.
+/// The score `binpack` of a node is made of these two numbers as they would be with another allocation. Powers
+/// multiply: the fleet keeps them for each node as it is, and an allocation is one factor for all nodes of equal size.
+/// So thousands of nodes are scored without computing a power for each.
 struct Emptiness: Hashable, Sendable {
   var cpu: Double
   var memory: Double
@@ -14,7 +14,7 @@ struct Emptiness: Hashable, Sendable {
     memory = Self.power(1 - Self.share(used.memory, of: capacity.memory))
   }
 
-  /// The factor by which a further copy changes nodes of this size.
+  /// The factor by which another allocation changes nodes of this size.
   init(adding amounts: Amounts, to capacity: Amounts) {
     cpu = Self.power(-Self.share(amounts.cpu, of: capacity.cpu))
     memory = Self.power(-Self.share(amounts.memory, of: capacity.memory))

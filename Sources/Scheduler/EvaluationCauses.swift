@@ -1,9 +1,9 @@
 import Base
 import Workload
 
-/// Which jobs are looked at again when something happened.
+/// Decides which jobs to re-evaluate after an event.
 public enum EvaluationCauses {
-  /// A work order for a job, not yet written.
+  /// An evaluation for a job, not yet written.
   public static func evaluation(
     of job: Job, _ trigger: String, at now: WallTime, using random: inout RandomSource
   ) -> Evaluation {
@@ -16,7 +16,7 @@ public enum EvaluationCauses {
     return evaluation
   }
 
-  /// A node came, went, or takes work again. `copies` are those on it; `systemJobs` all jobs that run everywhere.
+  /// A node joined, left, or became eligible. `copies` are those on it; `systemJobs` all jobs that run everywhere.
   public static func nodeChanged(
     _ node: NodeProfile, index: UInt64, copies: [Allocation], systemJobs: [Job], at now: WallTime,
     using random: inout RandomSource

@@ -1,8 +1,7 @@
 import Base
 import Workload
 
-/// Work orders in the order in which they are carried out: one at a time for each job, the most important first, the
-/// oldest first among equals.
+/// Evaluations in processing order: one at a time per job, highest priority first, then oldest first.
 ///
 /// Only the leader has one; it is filled from the state when a server becomes leader.
 public struct EvaluationQueue: Sendable {
@@ -10,11 +9,11 @@ public struct EvaluationQueue: Sendable {
     let evaluation: Evaluation
     let notBefore: WallTime
     let number: UInt64
-    /// Whether one of the heaps names it.
+    /// Whether a heap refers to it.
     var isListed = true
   }
 
-  /// Names an order in a heap. It is void when the order is gone.
+  /// A heap entry. It is stale once its evaluation is gone.
   private struct Entry: Comparable, Sendable {
     let rank: Int64
     let age: UInt64
@@ -39,7 +38,7 @@ public struct EvaluationQueue: Sendable {
 
   /// By job, in the order of their arrival.
   private var orders: [JobKey: [Order]] = [:]
-  /// By importance.
+  /// By priority.
   private var due = Heap<Entry>()
   /// By time.
   private var delayed = Heap<Entry>()
@@ -72,8 +71,8 @@ public struct EvaluationQueue: Sendable {
     if orders[job]?.isEmpty == true { orders[job] = nil }
   }
 
-  /// What to do next, and which other orders for the same job are done with it: one pass looks at everything. The job
-  /// is busy until `finish`.
+  /// Returns the next evaluation, and the job's other evaluations that the same pass covers. The job is busy until
+  /// `finish`.
   public mutating func next(at now: WallTime) -> (evaluation: Evaluation, others: [Evaluation])? {
     while let first = delayed.first, first.rank <= now.unixNanoseconds {
       _ = delayed.popFirst()
@@ -92,7 +91,7 @@ public struct EvaluationQueue: Sendable {
   private mutating func take(_ job: JobKey, at now: WallTime) -> (evaluation: Evaluation, others: [Evaluation])? {
     let all = orders[job] ?? []
     guard let chosen = all.filter({ $0.notBefore <= now }).max(by: Self.isLessTelling) else { return nil }
-    // An order that is about one node does not do the work of others.
+    // An evaluation for a single node does not cover the others.
     let done = all.filter {
       $0.number != chosen.number && $0.notBefore <= now && !chosen.evaluation.isAboutOneNode
     }
@@ -103,7 +102,7 @@ public struct EvaluationQueue: Sendable {
     return (chosen.evaluation, done.map(\.evaluation))
   }
 
-  /// Of the orders for one job that one is kept which people look at: the most important, then the newest.
+  /// Keep the evaluation that users will look at: highest priority, then newest.
   private static func isLessTelling(_ a: Order, _ b: Order) -> Bool {
     if a.evaluation.isAboutOneNode != b.evaluation.isAboutOneNode { return a.evaluation.isAboutOneNode }
     return (a.evaluation.priority, a.evaluation.modifyIndex, a.number)
@@ -119,14 +118,14 @@ public struct EvaluationQueue: Sendable {
     }
   }
 
-  /// When to ask again; can be earlier than the truth, never later. Nil: nothing waits, or only for jobs that are busy.
+  /// When to poll again; may be early, never late. Nil if nothing is waiting, or only for busy jobs.
   public var deadline: WallTime? {
     due.count > 0 ? .distantPast : delayed.first.map { WallTime(unixNanoseconds: $0.rank) }
   }
 }
 
 extension Evaluation {
-  /// It waits for room on one node, for a job that runs on all.
+  /// A system job's evaluation that waits for capacity on one node.
   var isAboutOneNode: Bool { triggeredBy == Trigger.queuedAllocations && nodeID != nil }
 
   fileprivate var delayedUntil: WallTime { wait > .zero ? createTime + wait : .distantPast }

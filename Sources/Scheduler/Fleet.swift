@@ -1,9 +1,9 @@
 import Workload
 
-/// All nodes as the scheduler reads them: flat arrays with one entry a node, sorted by id.
+/// All nodes as the scheduler reads them: flat arrays with one entry per node, sorted by ID.
 ///
-/// Whoever owns the state keeps it up to date with every change of a node or an allocation, so that an evaluation
-/// starts with what is free and adds nothing up. A copy costs a few references.
+/// The state's owner updates it on every node or allocation change, so evaluations never have to sum up usage. Copying
+/// it costs a few references.
 public struct Fleet: Sendable {
   private(set) var ids: [RecordID<NodeProfile>] = []
   private var machines: [Box<Machine>] = []
@@ -31,7 +31,7 @@ public struct Fleet: Sendable {
   /// Whether there is an address for jobs that ask for none by name.
   func hasAddress(at place: Int) -> Bool { machines[place].value.addresses.contains { $0.alias == "default" } }
 
-  /// True when these ports and so many others are surely free.
+  /// True if these ports, and the given number of others, are certainly free.
   func hasPorts(_ ports: [Int], others: Int, at place: Int) -> Bool {
     let held = occupancies[place].ports.count
     if others > 0, machines[place].value.dynamicPortCount < held + ports.count + others { return false }
@@ -93,8 +93,8 @@ public struct Fleet: Sendable {
     occupancies.remove(at: place)
   }
 
-  /// An allocation was written. It holds its resources until its client has said that it ended, also when it was told
-  /// to stop long ago.
+  /// Records an allocation write. Resources are held until the client reports it terminal, even if it was stopped long
+  /// ago.
   public mutating func note(_ new: Allocation?, insteadOf old: Allocation?) {
     if let old, !old.clientStatus.hasEnded, let place = old.nodeID.flatMap(place(of:)) {
       if let new, !new.clientStatus.hasEnded, new.nodeID == old.nodeID, new.claim == old.claim { return }

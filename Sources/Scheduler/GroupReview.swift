@@ -1,18 +1,18 @@
 import Base
 import Workload
 
-/// Compares what a group shall have with the copies that there are, for jobs with a number of copies.
+/// Reconciles a group's desired state with its existing allocations, for service and batch jobs.
 ///
-/// The result is a list of wishes; whether nodes have room is found out later.
+/// The result is a list of desired changes; capacity is checked later.
 struct GroupReview {
-  /// What a copy is told, in any case.
+  /// An unconditional change to an allocation.
   enum Order {
     case stop(String)
-    /// Its node is gone: servers speak for the client.
+    /// Its node is gone: servers set the client status.
     case lose(followUp: WallTime?)
     case disconnect(until: WallTime?, replacement: WallTime?)
     case welcomeBack
-    /// It goes on with the new version.
+    /// It continues with the new version.
     case update
     /// Another attempt at that time.
     case retry(WallTime)
@@ -21,19 +21,19 @@ struct GroupReview {
   let group: JobGroup
   private let fates: FateFinder
   private var job: Job { fates.job }
-  /// What the deployment of this version says of the group; nil: there is none.
+  /// The group's state in this version's deployment, if any.
   private var progress: DeploymentGroup? { fates.deployment?.groups[group.name] }
 
   private(set) var orders: [(copy: Allocation, order: Order)] = []
   private(set) var requests: [PlacementRequest] = []
   private(set) var updates = DesiredUpdates()
-  /// Copies that do not run this version yet.
+  /// Allocations that do not run this version yet.
   private(set) var wantedTotal = 0
   private(set) var wantedCanaries = 0
-  /// Some copies wait for their turn to be replaced.
+  /// Some allocations wait for their turn to be replaced.
   private(set) var isDeferring = false
 
-  /// A copy that holds one of the group's names.
+  /// An allocation that holds one of the group's names.
   private struct Holder {
     var copy: Allocation
     var fate: CopyFate
@@ -50,12 +50,13 @@ struct GroupReview {
 
   private var holders: [Holder] = []
   private var canaries: [Allocation] = []
-  /// Copies that are away while others do their work.
+  /// Disconnected allocations that have been replaced.
   private var replaced: [Allocation] = []
-  /// Set while the new version is on trial, or has failed: older copies are followed by copies of this version.
+  /// Set while the new version is unpromoted or has failed: older allocations are replaced by allocations of this
+  /// version.
   private var fallback: Job?
 
-  /// `mayStay`: whether the copy's node still is what the new version asks for.
+  /// `mayStay`: whether the allocation's node is still feasible for the new version.
   init(_ group: JobGroup, _ copies: [Allocation], _ fates: FateFinder, mayStay: (Allocation) -> Bool) {
     self.group = group
     self.fates = fates
@@ -72,7 +73,7 @@ struct GroupReview {
     separateNames()
   }
 
-  /// Copies that are tried before the others follow.
+  /// Canary allocations.
   private var canaryCount: Int {
     guard job.type == .service, let update = group.update, update.maxParallel > 0 else { return 0 }
     return progress?.desiredCanaries ?? update.canary
@@ -87,17 +88,17 @@ struct GroupReview {
     return deployment.status != .running || (canaryCount > 0 && progress?.isPromoted == false)
   }
 
-  /// Whether copies of an older version go on with the new one, so that there is nothing to try.
+  /// Whether older allocations are updated in place, so that no canaries are needed.
   private func isTakenOver(_ older: Job) -> Bool {
     job.specification.change(of: group.name, since: older.specification) == .inPlace
   }
 
-  /// Whether only a new copy can run the new version.
+  /// Whether only a new allocation can run the new version.
   private func needsSuccessor(_ copy: Allocation, _ mayStay: (Allocation) -> Bool) -> Bool {
     copy.isTerminal || fates.changes.change(of: copy) == .replacement || !mayStay(copy)
   }
 
-  // MARK: Who is there
+  // MARK: Existing allocations
 
   private mutating func sort(_ copies: [Allocation]) {
     for copy in Self.inOrder(copies) {
@@ -116,7 +117,7 @@ struct GroupReview {
     }
   }
 
-  /// Canaries belong to one deployment; of any other they are in the way. One that is lost is followed by a new one.
+  /// Canaries of other deployments are stopped. A lost canary is replaced.
   private mutating func sort(canary copy: Allocation, _ fate: CopyFate) {
     guard copy.deploymentID == fates.activeDeployment?.id else { return stop(copy, Reason.notNeeded) }
     switch fate {
@@ -148,7 +149,7 @@ struct GroupReview {
     updates.stop += 1
   }
 
-  /// Of a copy that came back and its replacement one stays.
+  /// Keeps either a reconnected allocation or its replacement.
   private mutating func settleReturned() {
     let returned = holders.filter { if case .returned = $0.fate { true } else { false } }.map(\.copy)
     let rivals = returned.isEmpty ? [:] : Dictionary(grouping: holders.map(\.copy), by: \.name)
@@ -167,17 +168,17 @@ struct GroupReview {
       }
     }
     if !losers.isEmpty { holders.removeAll { losers.contains($0.copy.id) } }
-    // While a copy is away its replacement holds the name.
+    // While an allocation is disconnected, its replacement holds the name.
     let present = Set(holders.filter { !$0.isAway }.map(\.copy.name))
     replaced = holders.filter { $0.isAway && present.contains($0.copy.name) }.map(\.copy)
     let ids = Set(replaced.map(\.id))
     holders.removeAll { ids.contains($0.copy.id) }
   }
 
-  // MARK: How many
+  // MARK: Count
 
   private mutating func stopSurplus() {
-    // A promoted canary takes the place of the old copy with its name.
+    // A promoted canary takes the place of the old allocation with its name.
     let names = Set(holders.filter { fates.runsCurrentVersion($0.copy) }.map(\.copy.name))
     dismiss(
       holders.indices.filter {
@@ -192,7 +193,7 @@ struct GroupReview {
     for copy in replaced where !left.contains(copy.name) { stop(copy, Reason.notNeeded) }
   }
 
-  /// Who goes first when there are too many: those that must go anyway, then the highest numbers.
+  /// The order for scaling down: allocations that must stop anyway, then the highest indexes.
   private func worth(_ holder: Holder) -> Int { !holder.isLeaving ? 2 : fates.runsCurrentVersion(holder.copy) ? 1 : 0 }
 
   private mutating func dismiss(_ places: [Int]) {
@@ -212,10 +213,10 @@ struct GroupReview {
     }
   }
 
-  // MARK: What becomes of each
+  // MARK: Per-allocation decisions
 
-  /// Settles all that does not depend on the pace of an update. Returns the copies that have to be replaced because of
-  /// the new version.
+  /// Settles all that does not depend on the pace of an update. Returns the allocations that have to be replaced
+  /// because of the new version.
   private mutating func settleHolders(_ mayStay: (Allocation) -> Bool) -> [Allocation] {
     var changed: [Allocation] = []
     for holder in holders {
@@ -248,7 +249,7 @@ struct GroupReview {
       case .ends:
         orders.append((copy, .stop(Reason.migrating)))
         updates.migrate += 1
-        // Its work is done only if it was the present one.
+        // It only counts as done if it ran the current version.
         if isOutdated(copy) { request(after: copy, .follows) }
       case .lost:
         orders.append((copy, .lose(followUp: nil)))
@@ -261,7 +262,7 @@ struct GroupReview {
       case .disconnects: disconnect(copy)
       case .away(let since): settleAway(copy, since: since)
       case .due where isOutdated(copy), .dueLater where isOutdated(copy):
-        // The new version may be the cure.
+        // The new version may fix the failure.
         changed.append(copy)
       case .due(let delay):
         updates.place += 1
@@ -275,7 +276,7 @@ struct GroupReview {
     return changed
   }
 
-  /// A copy that has ended, and would be followed by one of the new version.
+  /// An allocation that has ended, and would be followed by one of the new version.
   private func isOutdated(_ copy: Allocation) -> Bool {
     copy.desiredStatus == .run && !fates.runsCurrentVersion(copy) && fallback == nil
   }
@@ -362,7 +363,7 @@ struct GroupReview {
     updates.canary += count
   }
 
-  /// Two old copies can have one name, as after canaries; their successors have not.
+  /// Old allocations can share a name, for example after canaries; their replacements must not.
   private mutating func separateNames() {
     let replaced = Set(requests.compactMap(\.previous?.id))
     var taken = Set(holders.filter { !replaced.contains($0.copy.id) }.map(\.copy.name))
@@ -374,7 +375,7 @@ struct GroupReview {
     }
   }
 
-  /// The lowest names that nobody has, beyond the count if need be.
+  /// The lowest unused names, beyond the count if necessary.
   private func freeNames(_ count: Int, avoiding others: Set<String> = []) -> [String] {
     let taken = others.union(holders.map(\.copy.name))
     var names: [String] = []

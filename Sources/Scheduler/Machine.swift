@@ -1,6 +1,6 @@
 import Workload
 
-/// What one node has for itself: looked at when it is a candidate, or when a job asks for special things.
+/// Per-node details, read only for candidates or when a job has special requirements.
 struct Machine: Sendable {
   let id: RecordID<NodeProfile>
   let name: String
@@ -9,10 +9,10 @@ struct Machine: Sendable {
   let addresses: [NodeResources.Address]
   let reservedPorts: PortRanges
   let dynamicPorts: ClosedRange<Int>
-  /// Of those, so many are not reserved.
+  /// How many of those are not reserved.
   let dynamicPortCount: Int
   let megabits: Int64
-  /// Cores that tasks may have for themselves.
+  /// Cores that tasks can reserve.
   let cores: [UInt16]
   let devices: [NodeResources.Devices]
 

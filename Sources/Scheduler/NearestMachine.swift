@@ -1,11 +1,11 @@
 import Workload
 
-/// Looks for the machine that comes nearest to what a group asks for, when none will do.
+/// Finds the closest match for a group when no node fits.
 struct NearestMachine {
   private struct Distance: Comparable {
     /// Higher is nearer.
     let rank: Int
-    /// What is missing of what is needed, of the scarcest thing.
+    /// The shortfall of the scarcest resource, relative to the need.
     var share = 0.0
 
     static func < (a: Distance, b: Distance) -> Bool { a.rank != b.rank ? a.rank > b.rank : a.share < b.share }
@@ -25,7 +25,7 @@ struct NearestMachine {
     demand = Demand(group, settings)
   }
 
-  /// `busy`: what is in the way on nodes that fit, because of copies that are there.
+  /// `busy`: the obstacles that existing allocations cause on feasible nodes.
   func reason(_ presence: Presence) -> PlacementAnswer.Reason {
     let fleet = draft.fleet
     var distinct = DistinctRules(group, of: job)
@@ -54,7 +54,7 @@ struct NearestMachine {
     _ obstacle: Obstacle?, at place: Int, _ machine: Machine
   ) -> (Distance, PlacementAnswer.Reason) {
     guard let obstacle else {
-      // Whoever takes no work and would do is one command away.
+      // An ineligible node that would otherwise fit is one command away.
       return (Distance(rank: 9), .idle(draft.fleet.idleness(at: place), machine.name))
     }
     let rank = obstacle.rank - (draft.fleet.takesWork[place] ? 0 : 10)

@@ -18,9 +18,9 @@ struct NodeKind: Hashable, Sendable {
   var addressAliases: [String]
   /// Without the names of the instances.
   var devices: [DeviceStock]
-  /// What copies can have: the node without what it keeps for itself.
+  /// Allocatable resources: total minus reserved.
   var capacity: Amounts
-  /// What a core for a task alone is worth.
+  /// MHz per reserved core.
   var megahertzPerCore: Int64
 
   struct DeviceStock: Hashable, Sendable {

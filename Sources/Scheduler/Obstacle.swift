@@ -1,6 +1,6 @@
-/// What a node lacks to run a copy of a group.
+/// What a node lacks to run an allocation of a group.
 public enum Obstacle: Hashable, Sendable {
-  /// A constraint as the job says it, and what the node has instead.
+  /// A constraint as written in the job, and what the node has instead.
   case condition(String, found: String?)
   case driver(String)
   case device(String)
@@ -9,12 +9,12 @@ public enum Obstacle: Hashable, Sendable {
   case hostVolume(String)
   /// Volumes of storage plugins, which this server does not attach.
   case storage([String])
-  /// Another copy is there, and the job wants them apart.
+  /// Another allocation is there, and the job requires distinct hosts.
   case otherCopy
-  /// So many copies run on nodes that have the same value, and the job wants no more there.
+  /// This many allocations run on nodes with the same value, and the job allows no more.
   case sameProperty(String, value: String, copies: Int)
   case missingProperty(String)
-  /// It has everything, but not enough.
+  /// The node is feasible, but a resource is exhausted.
   case shortage(Shortage)
 
   /// The key under which peers count such nodes.
@@ -36,7 +36,7 @@ public enum Obstacle: Hashable, Sendable {
 
   var isShortage: Bool { if case .shortage = self { true } else { false } }
 
-  /// How far a node came before this was in its way.
+  /// How far through the checks a node got before failing this one.
   var rank: Int {
     switch self {
     case .condition: 0

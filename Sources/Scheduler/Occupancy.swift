@@ -1,6 +1,6 @@
 import Workload
 
-/// What the copies on one node hold, beyond the amounts that are added up.
+/// What the allocations on one node hold, beyond the amounts that are added up.
 struct Occupancy: Hashable, Sendable {
   var megabits: Int64 = 0
   var ports: [ResourceClaim.Port] = []

@@ -1,12 +1,12 @@
 import Workload
 
-/// Why copies of a group found no place, in one sentence for people: the nearest machine, and what it lacks.
+/// A one-sentence explanation of a placement failure: the closest node, and what it lacks.
 public struct PlacementAnswer: Hashable, Sendable {
   public enum Reason: Hashable, Sendable {
     /// Amounts that are short: what is needed and what is free.
     case amounts([Amount], on: String)
     case obstacle(Obstacle, on: String)
-    /// It would do, but takes no work.
+    /// The node would fit, but is not accepting work.
     case idle(Idleness, String)
     case noMachine(datacenters: [String], pool: String)
     case allDown
@@ -19,7 +19,7 @@ public struct PlacementAnswer: Hashable, Sendable {
     public var unit: String
   }
 
-  /// Why a machine takes no work.
+  /// Why a node is not accepting work.
   public enum Idleness: String, Sendable {
     case draining = "is draining"
     case ineligible = "is marked as ineligible"

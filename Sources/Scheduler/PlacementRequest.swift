@@ -1,14 +1,14 @@
 import Workload
 
-/// A copy that wants a place.
+/// An allocation to place.
 struct PlacementRequest {
-  /// What becomes of the copy that it follows.
+  /// What happens to the allocation that it replaces.
   enum Succession {
-    /// It has ended, or is told to end in any case.
+    /// It has ended, or is stopped regardless.
     case follows
-    /// It ends only if the new one finds a place; what it holds is free for the new one.
+    /// It is stopped only if the new one is placed, which may reuse its resources.
     case replaces(String)
-    /// It may come back and goes on.
+    /// It may reconnect, so it is not stopped.
     case doubles
   }
 
@@ -19,6 +19,6 @@ struct PlacementRequest {
   var succession = Succession.follows
   var isCanary = false
   var tracker: RescheduleTracker?
-  /// The only node that will do, by its place in the fleet; nil: any.
+  /// The fleet index of the required node; nil for any node.
   var place: Int?
 }

@@ -4,16 +4,16 @@ import Workload
 /// What an evaluation has decided, ready to be written: first `followUps`, then allocations and deployment in one
 /// entry, then `evaluation`.
 public struct Plan: Hashable, Sendable {
-  /// An allocation that is told to end.
+  /// An allocation to stop.
   public struct Stop: Hashable, Sendable {
     public var id: AllocationID
     public var description: String
-    /// Set when a server speaks for the client.
+    /// Set when the server overrides the client status.
     public var clientStatus: ClientStatus?
     public var followUpEvaluation: EvaluationID?
   }
 
-  /// An allocation that makes room for a more important one.
+  /// An allocation preempted by one of higher priority.
   public struct Eviction: Hashable, Sendable {
     public var id: AllocationID
     public var by: AllocationID
@@ -31,18 +31,18 @@ public struct Plan: Hashable, Sendable {
   public var isVoid = false
   public var job: Job?
   public var placed: [Allocation] = []
-  /// Allocations that go on, changed: the complete records.
+  /// The complete records of allocations updated in place.
   public var updated: [Allocation] = []
   public var stopped: [Stop] = []
   public var evicted: [Eviction] = []
   /// A new one.
   public var deployment: Deployment?
   public var deploymentUpdates: [DeploymentUpdate] = []
-  /// Evaluations that look at the job again: blocked ones, and those with a time.
+  /// Follow-up evaluations, blocked or delayed.
   public var followUps: [Evaluation] = []
   /// For the jobs of evicted allocations.
   public var evictionEvaluations: [Evaluation] = []
-  /// In one sentence for people: why copies of a group found no place.
+  /// A one-sentence explanation of each group's placement failure.
   public var answers: [PlacementAnswer] = []
 
   init(_ evaluation: Evaluation, _ job: Job?) {

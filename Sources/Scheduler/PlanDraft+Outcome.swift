@@ -3,7 +3,7 @@ import Wire
 import Workload
 
 extension PlanDraft {
-  /// An evaluation that looks at the job again at `time`. Those that are due within a few seconds are one.
+  /// A follow-up evaluation at `time`. Those due within a few seconds of each other are merged.
   mutating func followUp(_ trigger: String, _ text: String, at time: WallTime) -> EvaluationID {
     let known = plan.followUps.first {
       $0.triggeredBy == trigger && $0.waitUntil.wall <= time && time <= $0.waitUntil.wall + Self.joinedWithin
@@ -32,7 +32,7 @@ extension PlanDraft {
     return next
   }
 
-  /// Writes down what came of the evaluation. `blockedNodes`: the nodes that lack room, for jobs that run on all.
+  /// Records the evaluation's outcome. `blockedNodes`: the nodes that lack capacity, for system jobs.
   mutating func finish(
     _ updates: NameMap<DesiredUpdates>, _ queued: NameMap<Int>, groups: [JobGroup],
     blockedNodes: [RecordID<NodeProfile>]? = nil
@@ -49,7 +49,7 @@ extension PlanDraft {
     plan.evaluation.snapshotIndex = snapshot.index
     plan.evaluation.modifyTime = now
     if wasBlocked, !failed.isEmpty {
-      // It goes on waiting, and says so only when something is new.
+      // It stays blocked, and is only written if something changed.
       plan.isVoid = !plan.changesSomething && plan.followUps.isEmpty
       if !plan.isVoid { answer(groups, queued, &failed) }
       plan.evaluation.failedGroups = failed
@@ -91,7 +91,7 @@ extension PlanDraft {
 
   // MARK: Failures
 
-  /// Further copies of a group that fail are counted with the first one; those that want one node are added up.
+  /// Further allocations of a group that fail are counted with the first one; those that want one node are added up.
   mutating func noteFailure(_ search: Search, _ group: JobGroup, at place: Int?) {
     if let place {
       failures[group.name] = search.failure(at: place, after: failures[group.name], in: fleet.fleet)
@@ -102,7 +102,7 @@ extension PlanDraft {
     }
   }
 
-  /// No node at all is what a job for all nodes asks for: people want to know why.
+  /// No node is feasible for a system job: report why.
   mutating func noteExclusion(of group: JobGroup, _ job: Job) {
     guard failures[group.name] == nil, !plan.placed.contains(where: { $0.groupName == group.name }) else { return }
     let search = Search(group, of: job, in: fleet, presence, snapshot.settings)
@@ -113,7 +113,7 @@ extension PlanDraft {
     failures[group.name] = metric
   }
 
-  /// What all copies of a group that found no room asked for.
+  /// What all allocations of a group that found no room asked for.
   private func failedGroups(_ groups: [JobGroup]) -> NameMap<PlacementMetric> {
     var result = failures
     for group in groups {

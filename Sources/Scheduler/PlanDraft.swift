@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// A plan in the making: what has been decided, and what the fleet looks like with it.
+/// A plan under construction: what has been decided, and what the fleet looks like with it.
 struct PlanDraft<Snapshot: SchedulerSnapshot> {
   let snapshot: Snapshot
   let now: WallTime
@@ -9,21 +9,21 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   var fleet: DraftFleet
   var presence = Presence()
   var random: RandomSource
-  /// The deployment that new and changed copies belong to.
+  /// The deployment that new and changed allocations belong to.
   var deploymentID: DeploymentID?
-  /// For the group at hand.
+  /// For the current group.
   private var searches: [SearchKey: Search] = [:]
-  /// Those that found nothing, since when nothing has become free.
+  /// Those that failed, with no capacity freed since.
   private var exhausted: Set<SearchKey> = []
-  /// Where revised copies are in the plan.
+  /// Where revised allocations are in the plan.
   private var revisions: [AllocationID: Int] = [:]
-  /// By group: how many of its copies the plan evicts.
+  /// By group: how many of its allocations the plan evicts.
   private var losses: [String: Int] = [:]
   private(set) var evictedJobs: [JobKey: Job] = [:]
   private var evictedCopies: Set<AllocationID> = []
   var failures: NameMap<PlacementMetric> = [:]
 
-  /// Copies may follow with an older version of the job, and some volumes are made for one copy each.
+  /// Replacements may use an older job version, and some volumes are per allocation.
   private struct SearchKey: Hashable {
     let version: UInt64
     let copy: Int
@@ -42,14 +42,14 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     fleet = DraftFleet(snapshot.fleet)
   }
 
-  /// Counts a copy of the job that is there already. One that was told to stop counts until it has ended.
+  /// Counts an allocation of the job that is there already. One that was told to stop counts until it has ended.
   mutating func notePresent(_ copy: Allocation) {
     if let place = place(of: copy), !copy.clientStatus.hasEnded { presence.add(copy.groupName, at: place) }
   }
 
   func place(of copy: Allocation) -> Int? { copy.nodeID.flatMap(fleet.fleet.place(of:)) }
 
-  // MARK: Copies that are there
+  // MARK: Existing allocations
 
   mutating func stop(
     _ copy: Allocation, _ reason: String, clientStatus: ClientStatus? = nil, followUp: EvaluationID? = nil
@@ -61,7 +61,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   private mutating func noteStop(
     _ copy: Allocation, _ reason: String, clientStatus: ClientStatus? = nil, followUp: EvaluationID? = nil
   ) {
-    // Whatever else was to change, it ends.
+    // A stop overrides any other change.
     if revisions[copy.id] != nil {
       plan.updated.removeAll { $0.id == copy.id }
       revisions = Dictionary(uniqueKeysWithValues: plan.updated.enumerated().map { ($1.id, $0) })
@@ -72,7 +72,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
         followUpEvaluation: followUp ?? copy.followUpEvaluation))
   }
 
-  /// Changes the record of a copy that goes on.
+  /// Updates the record of an allocation that is kept.
   mutating func revise(_ copy: Allocation, _ change: (inout Allocation) -> Void) {
     let place = revisions[copy.id] ?? plan.updated.count
     if place == plan.updated.count {
@@ -83,7 +83,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     plan.updated[place].modifyTime = now
   }
 
-  /// What a copy holds is free for this plan: its successor waits for its end.
+  /// The plan may reuse an allocation's resources, because its replacement waits for it to stop.
   private mutating func release(_ copy: Allocation) {
     guard !copy.clientStatus.hasEnded, let place = place(of: copy) else { return }
     fleet.free(copy.claim, at: place)
@@ -102,7 +102,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     noteCopy(1, at: place, &search)
   }
 
-  /// Tells all searches of a copy that came (1) or went (-1).
+  /// Notifies all searches that an allocation was added (1) or removed (-1).
   private mutating func noteCopy(_ change: Int, at place: Int, _ search: inout Search) {
     search.noteCopy(change, at: place, in: fleet.fleet)
     search.update(at: place, fleet, presence)
@@ -112,7 +112,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     }
   }
 
-  /// The copy goes on with the present version of the job.
+  /// The allocation continues with the current version of the job.
   mutating func update(_ copy: Allocation) {
     let (job, evaluation, deployment) = (plan.job, plan.evaluation.id, deploymentID)
     revise(copy) {
@@ -123,7 +123,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     }
   }
 
-  /// Nobody hears from its node: it may come back until then.
+  /// Its node is disconnected: it may come back until then.
   mutating func disconnect(_ copy: Allocation, until end: WallTime?, replacement: WallTime?) {
     var followUp = replacement.map { self.followUp(Trigger.allocationReschedule, Reason.rescheduling, at: $0) }
     if let end { followUp = self.followUp(Trigger.disconnectTimeout, Reason.disconnectTimeout, at: end) }
@@ -144,7 +144,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     }
   }
 
-  // MARK: New copies
+  // MARK: New allocations
 
   /// Ends the work on a group: the next one begins with what is free then.
   mutating func finishGroup() {
@@ -152,7 +152,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     exhausted = []
   }
 
-  /// Finds a place for a copy and writes down what follows. False: none has room.
+  /// Places an allocation and records the result. Returns false if no node has capacity.
   mutating func place(_ request: PlacementRequest, of group: JobGroup) -> Bool {
     let replaced: Allocation? = if case .replaces = request.succession { request.previous } else { nil }
     let key = SearchKey(request, group)
@@ -189,7 +189,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
       ?? search.best(avoiding: failedPlaces(request), in: fleet)
   }
 
-  /// Makes room by ending what is less important, where operators allow it.
+  /// Preempts lower-priority allocations, if enabled.
   private mutating func evict(
     for request: PlacementRequest, _ group: JobGroup, _ search: inout Search, _ victims: inout [Allocation]
   ) -> Search.Choice? {
@@ -201,7 +201,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
       search.evictionScores[place] = score ?? -.infinity
       if let score, score > best?.score ?? -.infinity { best = (place, score) }
     }
-    // Looked at again: what has been evicted elsewhere since may have changed who is spared.
+    // Recomputed, because preemptions elsewhere may have changed the choice of victims.
     guard let best, let (choice, evicted) = eviction(preemption, request, search, at: best.place) else { return nil }
     for victim in evicted {
       fleet.free(victim.claim, at: choice.place)
@@ -213,7 +213,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     return choice
   }
 
-  /// Whose end gives a copy room at a place, and what the place is worth then.
+  /// The allocations to preempt on a node, and the node's resulting score.
   private func eviction(
     _ preemption: Preemption, _ request: PlacementRequest, _ search: Search, at place: Int
   ) -> (choice: Search.Choice, victims: [Allocation])? {
@@ -226,13 +226,13 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     return (choice, eviction.victims)
   }
 
-  /// Where the data of the copy before are.
+  /// The node that has the previous allocation's data.
   private func stickyPlace(_ request: PlacementRequest, _ group: JobGroup) -> Int? {
     guard group.disk.isSticky || group.disk.migrates else { return nil }
     return request.previous.flatMap(place(of:))
   }
 
-  /// Nodes on which this copy has failed.
+  /// Nodes on which this allocation has failed.
   private func failedPlaces(_ request: PlacementRequest) -> [Int] {
     (request.tracker?.events ?? []).compactMap { $0.previousNode.flatMap(fleet.fleet.place(of:)) }
   }

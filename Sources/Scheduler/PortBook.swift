@@ -1,14 +1,14 @@
 import Base
 import Workload
 
-/// Gives out the ports of one node, for one copy.
+/// Assigns the ports of one node, for one allocation.
 struct PortBook {
   private let machine: Machine
   private let kind: NodeKind?
   /// Held by others, and given out here.
   private var taken: [ResourceClaim.Port]
-  /// Never given out as dynamic ports: those that somebody holds, on any address, and those that the group wants by
-  /// number. People read ports without the address.
+  /// Never assigned as dynamic ports: those in use on any address, and the group's static ports. Users tend to read
+  /// ports without the address.
   private var avoided: Set<Int>
 
   init(_ machine: Machine, _ kind: NodeKind?, _ occupancy: Occupancy, wanted: [PortRequest]) {
@@ -18,7 +18,7 @@ struct PortBook {
     avoided = Set(wanted.map(\.value)).union(taken.map(\.number))
   }
 
-  /// Binds a port that was asked for by number to the first address of its network on which it is free.
+  /// Binds a static port to the first address of its network on which it is free.
   mutating func take(_ request: PortRequest) throws(Shortage) -> AllocatedPort {
     let addresses = try addresses(for: request)
     guard let address = addresses.first(where: { isFree(request, on: $0) }) else {

@@ -1,12 +1,12 @@
 import Workload
 
-/// Finds less important copies that can make room on a node.
+/// Finds lower-priority allocations to preempt on a node.
 struct Preemption {
   struct Choice {
     let victims: [Allocation]
     /// Those that are in the way by more than their port: peers count them as if they stayed.
     let countedAsStaying: Amounts
-    /// Close to 1 for unimportant victims.
+    /// Close to 1 for low-priority victims.
     let score: Double
   }
 
@@ -14,9 +14,9 @@ struct Preemption {
   private let priority: Int
   private let demand: Demand
 
-  /// Victims are at least so much less important.
+  /// The minimum priority difference to a victim.
   static let margin = 10
-  /// So much worse is a copy whose group has lost enough.
+  /// The penalty for a victim whose group has already lost enough allocations.
   private static let burdenWeight = 50.0
 
   private struct Candidate {
@@ -31,8 +31,8 @@ struct Preemption {
     self.demand = demand
   }
 
-  /// The fewest and least important copies whose end gives the group room at a place; nil: that is not enough.
-  /// `burden` says how much of its group a copy has seen evicted already.
+  /// The smallest, lowest-priority set of victims that makes the group fit on a node; nil if there is none. `burden`
+  /// reflects how much of an allocation's group has already been preempted.
   func choice(
     at place: Int, in draft: DraftFleet, copies: [Allocation], burden: (Allocation) -> Int
   ) -> Choice? {
@@ -53,7 +53,7 @@ struct Preemption {
       missing = missing - Amounts(claim)
       if case .port = shortage {} else { staying = staying + Amounts(claim) }
     }
-    // Whoever is not needed after all stays, the most important first.
+    // Spare victims that turn out to be unnecessary, highest priority first.
     for victim in victims.sorted(by: { $0.priority > $1.priority }) where victims.count > 1 {
       draft.take(victim.copy.claim, at: place)
       if demand.shortage(at: place, in: draft) == nil {
@@ -67,7 +67,7 @@ struct Preemption {
       victims: victims.map(\.copy), countedAsStaying: staying, score: Self.score(victims.map(\.priority)))
   }
 
-  /// Of those with the lowest priority the one that comes nearest to what is missing.
+  /// Among those with the lowest priority, the closest match for the shortfall.
   private func nextVictim(_ shortage: Shortage, _ left: [Candidate], _ missing: Amounts) -> Int? {
     var best: (index: Int, distance: Double)?
     for index in left.indices where left[index].copy.holds(shortage) {
@@ -100,7 +100,7 @@ struct Preemption {
 }
 
 extension Allocation {
-  /// Whether its end helps against the shortage.
+  /// Whether preempting it reduces the shortage.
   fileprivate func holds(_ shortage: Shortage) -> Bool {
     switch shortage {
     case .copies: true

@@ -1,6 +1,6 @@
-/// Where the copies of a job are, with those that the plan at hand places and without those that it stops.
+/// Where the allocations of a job are, with those that the plan in progress places and without those that it stops.
 struct Presence {
-  /// By group, by place in the fleet.
+  /// By group, by fleet index.
   private var copies: [String: [Int: Int]] = [:]
 
   mutating func add(_ group: String, at place: Int) { copies[group, default: [:]][place, default: 0] += 1 }
@@ -10,7 +10,7 @@ struct Presence {
     copies[group]?[place] = count > 1 ? count - 1 : nil
   }
 
-  /// By place.
+  /// By fleet index.
   func places(of group: String) -> [Int: Int] { copies[group] ?? [:] }
 
   func count(_ group: String, at place: Int) -> Int { copies[group]?[place] ?? 0 }
@@ -18,7 +18,7 @@ struct Presence {
   /// Of all groups.
   func count(at place: Int) -> Int { copies.values.reduce(0) { $0 + ($1[place] ?? 0) } }
 
-  /// Copies by what `value` says of their node; nil: of no interest. `group` nil: of all groups.
+  /// Counts allocations by their node's `value`, skipping nil. A nil `group` counts all groups.
   func counts(_ group: String?, by value: (Int) -> String?) -> [String: Int] {
     var counts: [String: Int] = [:]
     for (name, places) in copies where group == nil || group == name {

@@ -1,6 +1,6 @@
 import Workload
 
-/// A copy came back from a node that nobody had heard from, and has been replaced meanwhile: which of the two stays?
+/// Chooses between a reconnected allocation and its replacement.
 struct Reconnection {
   let original: Allocation
   let replacement: Allocation

@@ -1,6 +1,6 @@
 import Workload
 
-/// What the nodes of one group must be and have, as far as it does not depend on who is there already.
+/// A group's node requirements that do not depend on existing allocations.
 struct Requirements {
   /// Of the job, of the group, of its tasks, in this order.
   private let conditions: [Condition]
@@ -12,10 +12,10 @@ struct Requirements {
   private let devices: [DeviceDemand]
   private let datacenters: [String]
   private let pool: String
-  /// Some volumes are made for one copy each: what holds for one copy says nothing of the others.
+  /// Some volumes are per allocation, so the result for one allocation does not apply to the others.
   let dependOnCopy: Bool
 
-  /// Operands that are no conditions on one node; `DistinctRules` knows them.
+  /// Operands that do not apply to a single node; `DistinctRules` handles them.
   static let distinctOperands: Set<String> = ["distinct_hosts", "distinct_property"]
 
   init(_ group: JobGroup, of job: Job) {
@@ -34,13 +34,13 @@ struct Requirements {
     pool = job.nodePool.isEmpty ? "default" : job.nodePool
   }
 
-  /// Whether nodes of the kind are asked at all.
+  /// Whether nodes of the kind are considered at all.
   func concerns(_ kind: NodeKind) -> Bool {
     (pool == "all" || pool == kind.pool)
       && (datacenters.isEmpty || datacenters.contains { Self.matches(kind.datacenter[...], $0[...]) })
   }
 
-  /// `*` in the pattern stands for any text. Takes time in proportion to both lengths' product at worst.
+  /// `*` matches any string. The worst case is O(pattern length * string length).
   static func matches(_ name: Substring, _ pattern: Substring) -> Bool {
     let parts = pattern.split(separator: "*", omittingEmptySubsequences: false)
     guard parts.count > 1, let first = parts.first, let last = parts.last else { return name == pattern }
@@ -53,7 +53,7 @@ struct Requirements {
     return rest.hasSuffix(last)
   }
 
-  /// Why no node of this kind can run the group; nil: some may. `copy` is the number in the copy's name.
+  /// Why no node of this kind can run the group; nil: some may. `copy` is the number in the allocation's name.
   func obstacle(on kind: NodeKind, copy: Int = 0) -> Obstacle? {
     for condition in conditions {
       let left = kind.value(of: condition.left)
@@ -103,7 +103,7 @@ struct Requirements {
 }
 
 extension Requirements {
-  /// Whether the node at a place is what the group asks for; its room is another question.
+  /// Whether the node at an index is feasible for the group, ignoring capacity.
   func fits(_ place: Int, in fleet: Fleet, copy: Int = 0) -> Bool {
     guard let kind = fleet.kind(at: place), concerns(kind), obstacle(on: kind, copy: copy) == nil else { return false }
     return !hasUniqueConditions || obstacle(on: fleet.machine(at: place), kind) == nil

@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// When a copy that failed gets another attempt.
+/// When an allocation that failed gets another attempt.
 struct RescheduleRules {
   let policy: ReschedulePolicy
 
@@ -39,7 +39,7 @@ struct RescheduleRules {
     return ended - last.time > policy.maxDelay ? policy.delay : policy.maxDelay
   }
 
-  /// What the successor remembers.
+  /// The history passed on to the replacement.
   func tracker(after allocation: Allocation, at now: WallTime, delay: Interval) -> RescheduleTracker {
     var tracker = allocation.rescheduleTracker ?? RescheduleTracker()
     if policy.isUnlimited {

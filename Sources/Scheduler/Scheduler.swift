@@ -1,10 +1,9 @@
 import Base
 import Workload
 
-/// Decides where work runs: from the state, one evaluation and the time to a plan, with the reasons. It reads nothing
-/// else and writes nothing.
+/// Decides where work runs: a pure function from the state, an evaluation and the time to a plan with its reasons.
 public enum Scheduler {
-  /// `random` makes ids and picks free ports; equal arguments give equal plans.
+  /// `random` makes IDs and picks free ports; equal arguments give equal plans.
   public static func plan(
     _ evaluation: Evaluation, on snapshot: some SchedulerSnapshot, at now: WallTime, using random: inout RandomSource
   ) -> Plan {

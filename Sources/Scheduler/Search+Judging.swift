@@ -1,7 +1,7 @@
 import Workload
 
 extension Search {
-  /// What is free at this place has changed, or copies of the job came or went.
+  /// The node's free capacity, or the job's allocations on it, changed.
   mutating func update(at place: Int, _ draft: DraftFleet, _ presence: Presence) {
     evictionScores[place] = nil
     if distinct.reachesOtherNodes {
@@ -21,7 +21,7 @@ extension Search {
     averages = [Double](repeating: 0, count: places.count)
     parts = [Double](repeating: 1, count: places.count)
     obstacleNumbers = [Int](repeating: -1, count: places.count)
-    // Nearly always a few numbers say all.
+    // Comparing a few totals is nearly always enough.
     let isSimple = distinct.isEmpty && !demand.hasDeviceAffinities && affinities.isEmpty
     let outlooks = isSimple ? draft.fleet.kinds.map { $0.map { Outlook($0.value, demand) } } : []
     for index in places.indices {
@@ -37,9 +37,9 @@ extension Search {
     }
   }
 
-  /// What a copy means for nodes of one kind.
+  /// What an allocation means for nodes of one kind.
   private struct Outlook {
-    /// A node must not hold more than this before.
+    /// The highest usage at which the allocation still fits.
     let limit: Amounts
     let factor: Emptiness
 
@@ -100,7 +100,7 @@ extension Search {
     return Emptiness(used, of: draft.fleet.capacities[place]).fitness(algorithm)
   }
 
-  /// Copies of one group avoid each other.
+  /// Allocations of one group avoid each other.
   func antiAffinity(at place: Int) -> Double {
     guard let count = copies[place] else { return 0 }
     return -Double(count + 1) / Double(max(group.count, 1))
@@ -108,13 +108,13 @@ extension Search {
 
   // MARK: Counting
 
-  /// Counts a candidate that was refused, or takes it back.
+  /// Adds a rejected candidate to the counts, or removes it.
   private mutating func note(_ index: Int, _ count: Int, in fleet: Fleet) {
     guard obstacleNumbers[index] >= 0 else { return }
     metric.note(obstacles[obstacleNumbers[index]], fleet.nodeClass(at: places[index]), count)
   }
 
-  /// Why one node alone will not do, added to what other nodes have said.
+  /// Adds the reason that one node was rejected to those of the other nodes.
   func failure(at place: Int, after others: PlacementMetric?, in fleet: Fleet) -> PlacementMetric {
     var result = others ?? emptyMetric
     result.nodesEvaluated += 1
@@ -133,7 +133,7 @@ extension Search {
     return result
   }
 
-  /// Nodes that fit but have no room.
+  /// Feasible nodes without capacity.
   var exhaustedPlaces: [Int] {
     zip(places, obstacleNumbers).compactMap { place, number in
       number >= 0 && obstacles[number].isShortage ? place : nil
@@ -146,7 +146,7 @@ extension Fleet {
 }
 
 extension PlacementMetric {
-  /// Adds nodes that cannot have a copy, or takes them back.
+  /// Adds nodes that cannot have an allocation, or takes them back.
   mutating func note(_ obstacle: Obstacle, _ nodeClass: String, _ count: Int) {
     if obstacle.isShortage {
       nodesExhausted += count
@@ -161,7 +161,7 @@ extension PlacementMetric {
 }
 
 extension NameMap<Int> {
-  /// Nothing is listed with 0.
+  /// Zero counts are omitted.
   fileprivate mutating func count(_ name: String, _ change: Int) {
     let sum = (self[name] ?? 0) + change
     self[name] = sum == 0 ? nil : sum

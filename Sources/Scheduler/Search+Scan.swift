@@ -8,9 +8,9 @@ extension Search {
     var score: Double { metric.scores.first?.final ?? 0 }
   }
 
-  /// The node with the highest score; of equals the one with the lowest id. Nil when none has room.
+  /// The node with the highest score; the lowest ID breaks ties. Nil if none has capacity.
   ///
-  /// `avoided` are places where earlier attempts of the same copy failed. O(number of candidates).
+  /// `avoided` are nodes where earlier attempts of the same allocation failed. O(number of candidates).
   func best(avoiding avoided: [Int] = [], in draft: DraftFleet) -> Choice? {
     var averages = averages
     var parts = parts
@@ -47,8 +47,8 @@ extension Search {
     return Choice(place: place, metric: metric)
   }
 
-  /// A node whose room is made by evicting others. Peers see how full it would be if they stayed, and who is evicted
-  /// only where there was a choice of nodes.
+  /// A node that needs preemption. Peers see its usage including the victims, and the preemption only if there was a
+  /// choice of nodes.
   func choice(of place: Int, evicting eviction: Preemption.Choice, in draft: DraftFleet, isOnlyOne: Bool) -> Choice {
     var used = draft.used(at: place) + demand.amounts(at: place, in: draft.fleet)
     used = used - eviction.victims.reduce(Amounts()) { $0 + Amounts($1.claim) } + eviction.countedAsStaying
@@ -69,7 +69,7 @@ extension Search {
     return Choice(place: place, metric: metric)
   }
 
-  /// What all spreads together say about a candidate.
+  /// A candidate's combined spread score.
   private func boost(of index: Int) -> Double {
     var sum = 0.0
     for (spread, numbers) in zip(spreads, values) {
@@ -102,7 +102,7 @@ extension Search {
     private(set) var lowest = -Double.infinity
 
     mutating func add(_ index: Int, _ score: Double) {
-      // Behind equals: the first of them has the lowest id.
+      // Insert after equal scores, so that the lowest ID stays first.
       let rank = places.firstIndex { $0.score < score } ?? places.count
       places.insert((index, score), at: rank)
       if places.count > PlacementMetric.maximumScores { places.removeLast() }

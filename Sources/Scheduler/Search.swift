@@ -1,11 +1,11 @@
 import Base
 import Workload
 
-/// The search for places for the copies of one group.
+/// The placement search for one group.
 ///
-/// What does not depend on the copies is found out once: conditions for each kind of node, then one entry for each node
-/// that passes, in flat arrays. A copy costs one scan over the scores; afterwards only the node that got it is judged
-/// anew.
+/// What does not depend on the allocations is found out once: conditions for each kind of node, then one entry for each
+/// node that passes, in flat arrays. An allocation costs one scan over the scores; afterwards only the node that got it
+/// is rescored.
 struct Search {
   let group: JobGroup
   let demand: Demand
@@ -17,19 +17,18 @@ struct Search {
   /// From -1 to 1, of each candidate; empty: the job has no affinities.
   private(set) var affinities: [Double] = []
 
-  /// Candidates: where in the fleet the nodes that fit are, ascending.
+  /// Candidates: the fleet indexes of feasible nodes, ascending.
   private(set) var places: [Int] = []
-  // Of each candidate, spreads left out: the average of the scores that count, minus infinity when there is no room,
-  // and how many they are.
+  // For each candidate, excluding spreads: the mean of the applicable scores (minus infinity if full), and their
+  // number.
   var averages: [Double] = []
   var parts: [Double] = []
   /// Of each candidate: which of `obstacles` is in the way now; -1: none.
   var obstacleNumbers: [Int] = []
   var obstacles: [Obstacle] = []
-  /// Of the group, by place.
+  /// Of the group, by fleet index.
   var copies: [Int: Int] = [:]
-  /// By place, of nodes that are full: what they would be worth after an eviction. Forgotten when something changes
-  /// there.
+  /// The scores of full nodes after preemption, by fleet index. Invalidated when the node changes.
   var evictionScores: [Int: Double] = [:]
   /// Counts how the nodes were judged.
   var metric = PlacementMetric()
@@ -94,7 +93,7 @@ struct Search {
     }
   }
 
-  /// A copy of this group came (1) or went (-1).
+  /// An allocation of this group was added (1) or removed (-1).
   mutating func noteCopy(_ change: Int, at place: Int, in fleet: Fleet) {
     for number in spreads.indices { spreads[number].note(change, at: place, in: fleet) }
   }

@@ -1,4 +1,4 @@
-/// What a node that fits has too little of. The text is the key under which peers count such nodes.
+/// The resource that is exhausted on a feasible node. The text is the key under which peers count such nodes.
 public enum Shortage: Error, Hashable, Sendable {
   case copies, cpu, memory, disk, cores, devices, bandwidth, dynamicPorts
   case port(label: String, number: Int)

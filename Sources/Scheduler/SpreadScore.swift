@@ -1,22 +1,22 @@
 import Workload
 
-/// How much one `spread` likes each value of its attribute. It is the same for all nodes with that value, so that a
-/// copy changes a few numbers and not one for each node.
+/// The score that one `spread` gives each value of its attribute. It is the same for all nodes with that value, so that
+/// an allocation changes a few numbers and not one for each node.
 struct SpreadScore {
   private let target: Target
   private let weight: Double
-  /// No percentages: all values shall have as many copies.
+  /// No percentages: spread evenly over all values.
   private let isEven: Bool
-  /// Of copies that are wanted where there is no percentage, for all such values together; nil: none are.
+  /// The desired total for all values without a percentage; nil if none.
   private let rest: Double?
 
   private var numbers: [String: Int] = [:]
-  // By number of the value: how many copies are wanted, if that was said, how many there are, and the score.
+  // By value index: the desired count if specified, the actual count, and the score.
   private var wanted: [Double?] = []
   private var counts: [Int] = []
   private var scores: [Double] = []
   private var lowest = -1.0
-  /// Of an even spread: the score by the number of copies, and how many values have so many.
+  /// For an even spread: the score for each allocation count, and how many values have that count.
   private var levels: [Double] = [0]
   private var valuesWithCount: [Int] = [0]
 
@@ -42,14 +42,14 @@ struct SpreadScore {
     return counts.count - 1
   }
 
-  /// The number of the value at a place; nil: the node has none.
+  /// The number of the value on a node; nil: the node has none.
   mutating func number(at place: Int, in fleet: Fleet) -> Int? {
     fleet.value(of: target, at: place).map { number(of: $0) }
   }
 
   func score(of number: Int) -> Double { isEven ? levels[counts[number]] : scores[number] }
 
-  /// Counts all copies of the group.
+  /// Counts all allocations of the group.
   mutating func count(_ group: String, _ presence: Presence, in fleet: Fleet) {
     for (value, count) in presence.counts(group, by: { fleet.value(of: target, at: $0) }) {
       change(number(of: value), to: count)
@@ -57,7 +57,7 @@ struct SpreadScore {
     rate()
   }
 
-  /// A copy came (1) or went (-1) at a place.
+  /// An allocation was added (1) or removed (-1) on a node.
   mutating func note(_ change: Int, at place: Int, in fleet: Fleet) {
     guard let number = number(at: place, in: fleet) else { return }
     self.change(number, to: max(0, counts[number] + change))
@@ -89,12 +89,12 @@ struct SpreadScore {
         unwanted.append(number)
       }
     }
-    // Where nothing is wanted is as bad as the worst that there was.
+    // A value with a target of zero gets the lowest score seen so far.
     for number in unwanted { scores[number] = lowest }
   }
 
   private mutating func rateLevels() {
-    // Only values that have copies are compared.
+    // Only values that have allocations are compared.
     guard let low = valuesWithCount.firstIndex(where: { $0 > 0 }),
       let high = valuesWithCount.lastIndex(where: { $0 > 0 })
     else {

@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// Plans system and sysbatch jobs: one copy of each group on every node that fits.
+/// Plans system and sysbatch jobs: one allocation of each group on every node that fits.
 struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   var draft: PlanDraft<Snapshot>
   private let job: Job
@@ -28,12 +28,12 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   private struct Work {
     let group: JobGroup
     var updates = DesiredUpdates()
-    /// Copies of older versions on nodes that still fit.
+    /// Allocations of older versions on nodes that still fit.
     var changed: [Allocation] = []
     var requests: [PlacementRequest] = []
     var wantedTotal = 0
     var wantedCanaries = 0
-    /// Some copies wait for their turn to be replaced.
+    /// Some allocations wait for their turn to be replaced.
     var isDeferring = false
   }
 
@@ -66,12 +66,12 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     }
   }
 
-  // MARK: What is there
+  // MARK: Existing allocations
 
   private mutating func review(_ group: JobGroup) -> Work {
     var work = Work(group: group)
     let requirements = Requirements(group, of: job)
-    // By place in the fleet: nothing is placed there.
+    // By fleet index: nothing is placed there.
     var taken: Set<Int> = []
     var ended: [Int: Allocation] = [:]
     for copy in copies.filter({ $0.groupName == group.name }).sorted(by: { $0.createIndex < $1.createIndex }) {
@@ -133,7 +133,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   /// Updated when it is known which deployment they belong to.
   private var inPlace: [Allocation] = []
 
-  /// New copies for nodes that have none.
+  /// New allocations for nodes that have none.
   private mutating func request(
     _ requirements: Requirements, _ taken: Set<Int>, _ ended: [Int: Allocation], _ work: inout Work
   ) {
@@ -151,7 +151,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     work.wantedCanaries = min(share, update.maxParallel)
   }
 
-  // MARK: What follows
+  // MARK: Changes
 
   private mutating func place(_ work: inout Work) {
     for copy in inPlace where copy.groupName == work.group.name { draft.update(copy) }

@@ -1,6 +1,6 @@
 import Workload
 
-/// One side of a condition: a text, or a value that each node has for itself.
+/// One side of a condition: a literal, or a per-node value.
 enum Target: Hashable {
   case literal(String)
   case nodeID, nodeName, datacenter, nodeClass, pool

@@ -1,6 +1,6 @@
 import Workload
 
-/// How copies of older versions come to the present version of their job: found out once for each version.
+/// How older allocations are updated to the current job version, computed once per version.
 struct VersionChanges {
   private struct Origin: Hashable {
     let group: String

@@ -1,4 +1,4 @@
-/// A version as software names itself: `v1.2.3-beta1+ent`.
+/// A version such as `v1.2.3-beta1+ent`.
 struct VersionNumber {
   /// Missing ones are 0.
   private(set) var numbers: [UInt64] = []

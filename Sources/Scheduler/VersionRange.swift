@@ -1,7 +1,7 @@
-/// Conditions on a version between commas: `>= 1.2, < 1.4`.
+/// Comma-separated version constraints: `>= 1.2, < 1.4`.
 struct VersionRange {
   private enum Comparison: String, CaseIterable {
-    // Longer signs first.
+    // Longer operators first.
     case notEqual = "!="
     case atLeast = ">="
     case atMost = "<="
@@ -15,7 +15,7 @@ struct VersionRange {
   /// The rules of semantic versions: pre-releases take part in the order like others, and there is no `~>`.
   private let isSemantic: Bool
 
-  /// Nil when a part is no condition.
+  /// Nil if any part is invalid.
   init?(_ text: String, isSemantic: Bool) {
     var parts: [(Comparison, VersionNumber)] = []
     for part in text.split(separator: ",", omittingEmptySubsequences: false) {
@@ -37,7 +37,7 @@ struct VersionRange {
     case .notEqual: return version != limit
     default: break
     }
-    // Who asks for `>= 1.1` does not mean a beta of 1.2.
+    // `>= 1.1` should not match a beta of 1.2.
     if !isSemantic, !version.prerelease.isEmpty {
       guard !limit.prerelease.isEmpty, version.hasSameNumbers(as: limit) else { return false }
     }

@@ -21,11 +21,11 @@ final class Cluster: SchedulerSnapshot {
   private var queue = EvaluationQueue()
   private var blocked = BlockedEvaluations()
   private var watches: [DeploymentID: DeploymentWatch] = [:]
-  /// Something went on without end.
+  /// Processing did not terminate.
   private(set) var isRestless = false
   /// Evaluations whose plan changed nothing.
   private(set) var idle: Set<EvaluationID> = []
-  /// What clients last said of their copies.
+  /// What clients last said of their allocations.
   private var reports: [AllocationID: ClientStatus] = [:]
 
   // MARK: What the scheduler reads
@@ -162,7 +162,7 @@ final class Cluster: SchedulerSnapshot {
     if node.takesWork { wake() }
   }
 
-  /// A client says how a copy is.
+  /// A client reports an allocation's status.
   func report(_ id: AllocationID, _ status: ClientStatus, isHealthy: Bool? = nil) {
     guard let old = allocations[id] else { return }
     commit()
@@ -193,7 +193,7 @@ final class Cluster: SchedulerSnapshot {
     if let trigger, let job = jobs[copy.jobKey] { evaluate(job, trigger) }
   }
 
-  /// A client that was away tells how its copies are.
+  /// A reconnected client reports its allocations.
   func reportAgain(on node: NodeProfile) {
     for copy in allocations(on: node.id) where copy.clientStatus == .unknown {
       report(copy.id, reports[copy.id] ?? .running)

@@ -22,7 +22,7 @@ enum Comparison {
   private static func compare(_ wanted: JSONObject, _ found: JSONObject, at path: String) -> String? {
     let names = wanted.members.map(\.name) + found.members.map(\.name).filter { wanted[$0] == nil }
     if path.hasSuffix(".constraints"), wanted[hidden] != nil {
-      // The original hides the reason of all but one node of a class; we tell each.
+      // Nomad hides the reason of all but one node of a class; we report each.
       let sums = [wanted, found].map { $0.members.compactMap(\.value.integer).reduce(0, +) }
       return sums[0] == sums[1] ? nil : "\(path): \(sums[1]) nodes instead of \(sums[0])"
     }
@@ -52,7 +52,7 @@ enum Comparison {
   private static func compareSets(_ wanted: [JSONValue], _ found: [JSONValue], at path: String) -> String? {
     var left = found
     if match(wanted[...], &left) { return left.isEmpty ? nil : "\(path): unexpected \(text(left[0]))" }
-    // The difference to whatever is nearest tells most.
+    // The difference from the closest match is the most useful.
     for value in wanted where !found.contains(where: { difference(value, $0) == nil }) {
       let names = ["job", "by", "status", "name", "node", "want", "version", "new"]
       let nearest = found.max { a, b in likeness(a, value, names) < likeness(b, value, names) }

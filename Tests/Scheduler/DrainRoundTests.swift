@@ -4,7 +4,7 @@ import Testing
 import Workload
 
 @Suite struct DrainRoundTests {
-  /// Four copies on two nodes, all healthy.
+  /// Four allocations on two nodes, all healthy.
   private func player(_ job: JSONValue = [:]) throws -> Player {
     let player = try Player(["nodes": ["a": [:], "b": [:]]])
     var whole = job

@@ -5,7 +5,7 @@ import Workload
 
 @testable import Scheduler
 
-/// What the fleet keeps with every change must be what a look at everything would find.
+/// The fleet's incremental state must match a full recomputation.
 @Suite struct FleetTests {
   @Test(arguments: 1...8) func `keeping up is as good as counting again`(_ seed: UInt64) throws {
     var history = try History(seed: seed)

@@ -3,7 +3,7 @@ import JSON
 import Wire
 import Workload
 
-/// Fills in what the API gives to a job that does not say it, as far as the scheduler looks at it.
+/// Applies the API's job defaults that matter to the scheduler.
 enum JobDefaults {
   private static let second: Int64 = 1_000_000_000
 
@@ -97,7 +97,7 @@ extension JSONValue {
 }
 
 extension Job {
-  /// A job as people write it; what is absent has its default.
+  /// A job as users write it; what is absent has its default.
   init(_ given: JSONValue) throws {
     var bytes: [UInt8] = []
     JobDefaults.fill(given).pack(into: &bytes)

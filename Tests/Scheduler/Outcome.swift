@@ -3,13 +3,13 @@ import JSON
 import Scheduler
 import Workload
 
-/// Writes what has changed since an index in the words of the recorded scenarios.
+/// Writes what has changed since an index in the format of the recorded scenarios.
 struct Outcome {
   let cluster: Cluster
   /// The index before the event.
   let start: UInt64
 
-  /// Empty, false and 0 are left out.
+  /// Empty, false and 0 are omitted.
   private func object(_ members: [(String, JSONValue?)]) -> JSONValue {
     .object(
       JSONObject(
@@ -63,7 +63,7 @@ struct Outcome {
     cluster.evaluations.values.filter { $0.modifyIndex > start && !isIdle($0) }.map(evaluation)
   }
 
-  /// Completed ones that the server made by itself and that changed nothing are left out of the recordings.
+  /// Completed ones that the server made by itself and that changed nothing are omitted of the recordings.
   private func isIdle(_ evaluation: Evaluation) -> Bool {
     let own = [
       Trigger.deploymentWatcher, Trigger.nodeUpdate, Trigger.nodeDrain, Trigger.reconnect, Trigger.allocationReschedule,
@@ -80,7 +80,7 @@ struct Outcome {
       ("job", .string(evaluation.jobKey.id)),
       ("by", .string(evaluation.triggeredBy)),
       ("status", .string(evaluation.status.rawValue)),
-      // The original leaves it empty where we say what is missing.
+      // Nomad leaves it empty where we say what is missing.
       ("text", evaluation.status == .complete ? nil : .string(withoutIDs(evaluation.statusDescription))),
       ("type", evaluation.type == .service ? nil : .string(evaluation.type.rawValue)),
       ("priority", evaluation.priority == 50 ? nil : .integer(Int64(evaluation.priority))),
@@ -99,7 +99,7 @@ struct Outcome {
     object(
       (updates ?? [:]).map { name, updates in
         var updates = updates
-        // The original counts all nodes of a system job there, whether or not they have a copy.
+        // Nomad counts all nodes of a system job there, whether or not they have an allocation.
         if type == .system { updates.place = 0 }
         return (name, counts(updates.counts))
       })
@@ -121,7 +121,7 @@ struct Outcome {
     cluster.nodes.values.first { $0.id == id }?.name ?? cluster.allocations.values.first { $0.nodeID == id }?.nodeName
   }
 
-  // MARK: Copies
+  // MARK: Allocations
 
   func copy(_ copy: Allocation, isAfter: Bool) -> JSONValue {
     let isNew = copy.createIndex > start

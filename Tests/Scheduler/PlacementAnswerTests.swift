@@ -4,7 +4,7 @@ import Scheduler
 import Testing
 import Workload
 
-/// What people read when a group finds no place.
+/// What users read when a group finds no place.
 @Suite struct PlacementAnswerTests {
   private func answer(_ nodes: JSONValue, _ group: JSONValue, job: JSONValue = [:]) throws -> String? {
     var task: JSONValue = ["Name": "t", "Driver": "exec", "Resources": ["CPU": 100, "MemoryMB": 4096]]

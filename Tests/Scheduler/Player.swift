@@ -159,9 +159,9 @@ struct Player {
         && (node == nil || copy.nodeID == node) && !copy.clientStatus.hasEnded
         && (copy.desiredStatus == .run) != isStopping
         && (event["version"] == nil || copy.job?.version == event["version"]?.unsigned)
-        // Servers take no reports of a node that nobody hears from.
+        // Servers take no reports of a disconnected node.
         && copy.nodeID.map { id in cluster.nodes.values.contains { $0.id == id && $0.status == .ready } } == true
-      // Clients count a copy that fails before it was healthy as bad.
+      // Clients count an allocation that fails before it was healthy as unhealthy.
       let isBad = status == .failed && copy.deploymentID != nil && copy.health?.isHealthy == nil
       if isMeant { cluster.report(copy.id, status, isHealthy: isBad ? false : event["healthy"]?.bool) }
     }

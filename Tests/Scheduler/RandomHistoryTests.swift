@@ -66,7 +66,7 @@ struct History {
       return ["node": node, "drain": ["Deadline": .integer(deadline)]]
     case 9: return ["join": .object(JSONObject(members: [.init(name: "N\(cluster.nodes.count)", value: [:])]))]
     case 10: return ["wait": .integer(Int64(1 + random.below(100)))]
-    // As in the original nothing follows at once when a service or system copy ends by itself without a failure.
+    // As in Nomad nothing follows at once when a service or system allocation ends by itself without a failure.
     case 11 where id.string == "sys": return ["of": id, "status": "running", "healthy": true]
     case 11: return ["of": id, "status": .string(id.string == "calc" && random.chance(0.5) ? "complete" : "failed")]
     case 12: return ["of": id, "status": "complete", "stopping": true]
@@ -100,7 +100,7 @@ struct History {
     return job
   }
 
-  // MARK: What must hold
+  // MARK: Invariants
 
   func problems() -> [String] {
     if cluster.isRestless { return ["the leader does not come to rest"] }
@@ -110,7 +110,7 @@ struct History {
 
   private func live(_ key: JobKey) -> [Allocation] { cluster.allocations(of: key).filter { !$0.isTerminal } }
 
-  /// Nobody promises what a node does not have.
+  /// No node is overcommitted.
   private func overload(_ node: NodeProfile) -> [String] {
     let copies = cluster.allocations(on: node.id).filter { !$0.isTerminal }
     let cpu = copies.reduce(0) { $0 + $1.claim.cpu }
@@ -121,7 +121,7 @@ struct History {
     return problems
   }
 
-  /// A name belongs to one copy; canaries and copies that are away are guests.
+  /// Names are unique, except for canaries and disconnected allocations.
   private func namesakes(_ job: Job) -> [String] {
     let copies = live(job.key).filter { $0.health?.isCanary != true && $0.clientStatus != .unknown }
     let names = copies.map { job.type == .system ? $0.name + $0.nodeName : $0.name }
@@ -132,19 +132,19 @@ struct History {
     return problems
   }
 
-  /// When everything is done, looking again changes nothing.
+  /// Once settled, another evaluation changes nothing.
   private func unrest(_ job: Job) -> [String] {
     var random = RandomSource(seed: 1)
     let evaluation = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: cluster.now, using: &random)
     let plan = Scheduler.plan(evaluation, on: cluster, at: cluster.now, using: &random)
     guard plan.changesSomething else { return [] }
-    // What is due in a moment is done at once when somebody asks.
+    // An evaluation also does the work that is almost due.
     let soon = cluster.evaluations.values.contains {
       $0.jobKey == job.key && $0.status == .pending && $0.waitUntil.wall <= cluster.now + .seconds(1)
     }
     // The end of a deployment is noticed with the next report.
     let isJudged = live(job.key).allSatisfy { $0.deploymentID == nil || $0.health?.isHealthy != nil }
-    // Old copies on nodes that take no more work stop with the next evaluation.
+    // Old allocations on nodes that take no more work stop with the next evaluation.
     let isLeftOver =
       plan.placed.isEmpty && plan.updated.isEmpty
       && plan.stopped.allSatisfy { stop in
@@ -158,7 +158,7 @@ struct History {
     return ["\(job.key.id) is not at rest: \(all) \(plan.deploymentUpdates)"]
   }
 
-  /// Whoever lacks copies is waited for.
+  /// Missing allocations must have an evaluation waiting.
   private func neglect(_ job: Job) -> [String] {
     guard !job.isStopped, job.type == .service else { return [] }
     let missing = job.groups[0].count - live(job.key).filter { $0.health?.isCanary != true }.count

@@ -31,7 +31,7 @@ import Workload
 
   private static func prepared(_ expected: JSONValue) -> JSONValue {
     var expected = expected
-    // What a job's text changes is the business of the API.
+    // The job diff is the API's responsibility.
     expected[member: "plan"]?[member: "diff"] = nil
     expected[member: "plan"]?[member: "warnings"] = nil
     // See `Outcome.updates`.

@@ -26,7 +26,7 @@ import Workload
     #expect(player.dryRun(try Job(Self.job)) == player.dryRun(try Job(Self.job)))
   }
 
-  /// Example 8 of the specification that the recordings were made for.
+  /// A worked example with known results.
   @Test func `a node where the copy has failed counts one less`() throws {
     let player = try Player(["nodes": ["a": [:], "b": ["cpu": 8000, "mem": 16384]]])
     try player.play([
