@@ -5,7 +5,7 @@ import Workload
 /// All allocations of this node: those the servers list, and those whose tasks have yet to end.
 struct AllocationKeeper: Sendable {
   enum Output: Hashable {
-    /// Nil: the record goes.
+    /// Nil deletes the record.
     case store(AllocationID, [UInt8]?)
     case task(TaskDirective)
   }
@@ -20,22 +20,22 @@ struct AllocationKeeper: Sendable {
   private(set) var refused: [AllocationID: (index: UInt64, report: AllocationReport)] = [:]
   private(set) var hasServerAnswered = false
   var lastContact = Instant.start
-  /// What servers have not heard yet.
+  /// Changes not yet reported to the servers.
   private(set) var unreported: Set<AllocationID> = []
 
   /// Ended allocations whose directories were removed to make room, with the index at which that was.
   private(set) var collected: [AllocationID: UInt64] = [:]
 
   static let maximumCount = 10_000
-  /// More allocations than this, live ones included, and the oldest that have ended go (`gc_max_allocs`).
+  /// Above this many allocations, live ones included, the oldest terminal ones are removed (`gc_max_allocs`).
   static let comfortableCount = 50
-  /// People look at the logs of what has just failed.
+  /// Users look at the logs of what has just failed.
   static let shortestStay = Interval.minutes(1)
 
   // MARK: Lists
 
-  /// Takes over a list from a server. False: the list is older than what is known, as from a server that has just
-  /// started or follows behind; tasks must not end because of it.
+  /// Applies a list from a server. Returns false if it is stale, as from a new or lagging server; a stale list must not
+  /// stop tasks.
   mutating func take(list: [AllocationID: UInt64], index: UInt64) -> Bool {
     guard index >= highestIndex else { return false }
     highestIndex = index
@@ -91,7 +91,7 @@ struct AllocationKeeper: Sendable {
     return body(&machine)
   }
 
-  /// Lets every allocation do what its rules ask for. What must be on disk comes before what follows from it.
+  /// Advances every allocation. Disk writes come before the actions that depend on them.
   mutating func settle(at now: Moment, _ effects: inout Effects) -> [Output] {
     var outputs: [Output] = []
     for id in machines.keys.sorted() {
@@ -141,7 +141,7 @@ struct AllocationKeeper: Sendable {
 
   // MARK: Reports
 
-  /// Everything is told again: after a registration, servers may have marked it as lost.
+  /// Reports everything again: after a registration, servers may have marked it as lost.
   mutating func reportAll() { unreported = Set(machines.keys) }
 
   mutating func takeReports(maximum: Int) -> [AllocationReport] {
@@ -150,14 +150,14 @@ struct AllocationKeeper: Sendable {
     return ids.compactMap { machines[$0]?.report(nodeID: host.nodeID) ?? refused[$0]?.report }
   }
 
-  /// They did not arrive. What has changed meanwhile is reported with them.
+  /// The reports were not delivered. They are resent with any later changes.
   mutating func returnReports(_ ids: [AllocationID]) {
     unreported.formUnion(ids.filter { machines[$0] != nil || refused[$0] != nil })
   }
 
-  // MARK: The next run of the agent
+  // MARK: Restoring
 
-  /// Takes back what `.store` wrote. Call it before anything else.
+  /// Restores what `.store` wrote. Call it before anything else.
   mutating func restore(_ record: [UInt8], at now: Moment) throws(WireError) -> [Output] {
     var machine = try AllocationMachine(decoding: record, at: now)
     highestIndex = max(highestIndex, machine.allocation.allocModifyIndex)

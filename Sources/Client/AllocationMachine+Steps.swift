@@ -118,7 +118,7 @@ extension AllocationMachine {
         moveData(into: &out)
         tasks[index].note("Task Setup", "Building Task Directory", ["message": "Building Task Directory"], at: now)
       case .delayed(let until) where now.instant >= until: break
-      // Tasks of system jobs are wanted on every node, whatever a server says later.
+      // System job tasks belong on every node, so they need not wait for a server.
       case .lost where context.hasServerAnswered || job.type.runsEverywhere: break
       case .starting, .running, .recovering, .delayed, .lost, .dead: continue
       }

@@ -5,7 +5,7 @@ import Workload
 /// One allocation on this node: decides which of its tasks run, and what servers are told.
 ///
 /// Every `handle...` method changes what is known and then calls `advance`, which carries out whatever the rules now
-/// ask for. So the order of events never matters, and a restored allocation goes on like any other.
+/// ask for. So the order of events never matters, and a restored allocation continues like any other.
 struct AllocationMachine: Sendable {
   /// What an allocation needs to know of the rest of the client.
   struct Context {
@@ -18,9 +18,9 @@ struct AllocationMachine: Sendable {
     var isPlaceFree: Bool
   }
 
-  /// Why all tasks must end.
+  /// Why all tasks must stop.
   enum Cause: Hashable {
-    /// The servers want it, or have forgotten the allocation.
+    /// The servers stopped the allocation, or no longer know it.
     case stopped
     case siblingFailed
     case leaderDead
@@ -62,7 +62,7 @@ struct AllocationMachine: Sendable {
     self.group = group
     tasks = group.tasks.map { TaskRun($0, at: now.instant) }
     guard !allocation.isTerminal else {
-      // It ended in an earlier life of this node.
+      // It ended in an earlier run of the agent.
       for index in tasks.indices { tasks[index].end(at: now) }
       ending = Ending(cause: .stopped, startsAt: now.instant)
       return
@@ -92,7 +92,7 @@ struct AllocationMachine: Sendable {
     return earliest(due, earliest(health?.deadline, ending == nil ? earliest(expiresAt, abandonedAt) : nil))
   }
 
-  /// The status as servers compute with it, and the sentence that goes with it.
+  /// The client status and its description.
   var status: (ClientStatus, String) {
     if ending?.cause == .expired { return (.complete, "allocation exceeded max_run_duration") }
     if tasks.contains(where: \.hasFailed) { return (.failed, "Failed tasks") }
@@ -109,7 +109,7 @@ struct AllocationMachine: Sendable {
     return report
   }
 
-  // MARK: The outside happened
+  // MARK: Input
 
   /// The servers have changed the allocation.
   mutating func handleUpdate(_ fresh: Allocation, at now: Moment) {
@@ -150,7 +150,7 @@ struct AllocationMachine: Sendable {
       tasks[index].note("Started", "Task started by client", at: now)
     case .recovered:
       tasks[index].phase = .running
-      // The agent ended between the start and the report of it.
+      // The agent exited after starting the task but before recording that.
       if tasks[index].state.state != .running {
         tasks[index].state.state = .running
         tasks[index].state.startedAt = GoTime(now.wall)
@@ -210,7 +210,7 @@ struct AllocationMachine: Sendable {
 
   // MARK: Commands
 
-  /// Ends a task and starts it again at once, whatever the restart policy says. False: it does not run.
+  /// Restarts a task immediately, ignoring the restart policy. Returns false if it is not running.
   mutating func restart(_ name: String, reason: String, at now: Moment, into out: inout [TaskDirective]) -> Bool {
     guard ending == nil, let index = tasks.firstIndex(where: { $0.task.name == name }),
       tasks[index].phase == .running, tasks[index].stop == nil

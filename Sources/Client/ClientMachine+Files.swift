@@ -3,9 +3,9 @@ import RPC
 import Wire
 import Workload
 
-/// What servers ask about allocations that run here: files, logs and usage, and restarts and signals.
+/// Server requests for local allocations: files, logs, usage, restarts and signals.
 extension ClientMachine {
-  // MARK: Questions
+  // MARK: Requests
 
   mutating func answerAllocationRequest(
     _ id: RequestID, _ method: RPCMethod, _ body: RawSpan, at now: Instant, effects: inout Effects

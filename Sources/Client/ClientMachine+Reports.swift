@@ -3,7 +3,7 @@ import RPC
 import Wire
 import Workload
 
-/// What the client tells its servers about allocations, collected for a moment so that a burst is one request.
+/// Allocation updates for the servers, batched briefly so that a burst becomes one request.
 struct AllocationReports: Sendable {
   var call: CallID?
   var address: SocketAddress?
@@ -62,7 +62,7 @@ extension ClientMachine {
     effects.log.log(.warn, Self.logModule, "error updating allocations", ["error": answer.errorText])
   }
 
-  /// The session or the registration has gone: what was on its way is told again.
+  /// The session or registration was lost: resend the updates that were in flight.
   mutating func endReports(at now: Instant, effects: inout Effects) {
     if let call = reports.call { rpc.cancel(call, at: now, effects: &effects) }
     keeper.returnReports(reports.ids)

@@ -19,7 +19,7 @@ struct ClientStream: Sendable {
   var isPaused = false
 }
 
-/// Someone who reads this agent's log, or files of an allocation, through a server.
+/// A reader of this agent's log, or files of an allocation, through a server.
 struct ClientFollower: Sendable {
   let handle: StreamHandle
   let method: RPCMethod
@@ -50,7 +50,7 @@ extension ClientMachine {
     return id
   }
 
-  /// Closes a stream whose caller has gone; no event follows.
+  /// Closes a stream whose caller is gone; no event follows.
   public mutating func closeStream(_ id: ForwardID, at now: Instant, effects: inout Effects) {
     guard let position = streams.firstIndex(where: { $0.id == id }) else { return }
     let stream = streams.remove(at: position)
@@ -67,7 +67,7 @@ extension ClientMachine {
     takeRPCEvents(at: now, effects: &effects)
   }
 
-  /// Lets the sender of a stream wait, or go on. What is under way still arrives.
+  /// Pauses or resumes the sender of a stream. Data in flight still arrives.
   public mutating func pauseStream(_ id: ForwardID, _ isPaused: Bool, at now: Instant, effects: inout Effects) {
     guard let position = streams.firstIndex(where: { $0.id == id }) else { return }
     streams[position].isPaused = isPaused
@@ -219,7 +219,7 @@ extension ClientMachine {
     }
   }
 
-  /// What a person types into a program, as far as it is complete.
+  /// The complete input frames received for an exec session.
   private mutating func takeInput(_ position: Int, at now: Instant, effects: inout Effects) {
     guard position < followers.count, followers[position].method == .allocationsExec else { return }
     let bytes = followers[position].request

@@ -5,14 +5,14 @@ import Workload
 
 /// Allocations and their tasks.
 extension ClientMachine {
-  /// Tells the machine both clocks: events of tasks carry the time of day. Call it once a turn.
+  /// Updates both clocks, since task events carry wall-clock time. Call it once per turn.
   public mutating func synchronise(_ now: Moment) { clock = now }
 
   func moment(at now: Instant) -> Moment {
     Moment(instant: now, wall: clock.wall + (now - clock.instant))
   }
 
-  /// Takes back what `.storeAllocation` wrote in the agent's former life. Call it once, right after `init`.
+  /// Restores what `.storeAllocation` wrote in the agent's previous run. Call it once, right after `init`.
   public mutating func restore(allocations records: [[UInt8]], at now: Moment, effects: inout Effects) {
     clock = now
     for record in records {
@@ -30,7 +30,7 @@ extension ClientMachine {
     settle(at: now, effects: &effects)
   }
 
-  /// Ends a running task and starts it again at once. False: it does not run.
+  /// Restarts a task immediately. Returns false if it is not running.
   public mutating func restartTask(
     _ id: TaskID, reason: String, at now: Instant, effects: inout Effects
   ) -> Bool {
@@ -44,7 +44,7 @@ extension ClientMachine {
     return isRunning ?? false
   }
 
-  /// Sends a signal to a running task. False: it does not run.
+  /// Sends a signal to a running task. Returns false if it is not running.
   public mutating func signalTask(
     _ id: TaskID, _ signal: String, at now: Instant, effects: inout Effects
   ) -> Bool {
@@ -58,7 +58,7 @@ extension ClientMachine {
     return isRunning ?? false
   }
 
-  /// The drivers were looked at again. Registers the node anew if anything has changed.
+  /// Handles a new driver fingerprint. Re-registers the node if anything changed.
   public mutating func setDrivers(_ list: [NodeDriver], at now: Instant, effects: inout Effects) {
     guard list != drivers, !isStopped else { return }
     drivers = list

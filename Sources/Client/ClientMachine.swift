@@ -28,7 +28,7 @@ public struct ClientMachine: Sendable {
   var nextResolve: Instant
   var isStopped = false
 
-  /// What tasks can run with here, and how often that has changed.
+  /// The available drivers, and their revision.
   var drivers: [NodeDriver]
   var nodeRevision = 0
   /// The revision that the servers have.

@@ -25,7 +25,7 @@ public struct ClientPersistedState: Hashable, Sendable {
     self.servers = servers
   }
 
-  /// Decodes what `encoded` wrote. Addresses that cannot be parsed are left out.
+  /// Decodes what `encoded` wrote. Addresses that cannot be parsed are omitted.
   public init(decoding bytes: RawSpan) throws(WireError) {
     var reader = MessagePackReader(bytes)
     var node = ""

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// A program to run in a task, beside what runs there.
+/// An additional program to run inside a task.
 public struct ExecRequest: Hashable, Sendable {
   public var task: TaskID
   /// The program and its arguments; not empty.
@@ -9,7 +9,7 @@ public struct ExecRequest: Hashable, Sendable {
   public var hasTerminal: Bool
 }
 
-/// What a person sends to a program.
+/// What a user sends to a program.
 public struct ExecInput: Hashable, Sendable {
   public var data: [UInt8] = []
   /// Nothing more follows.

@@ -3,12 +3,12 @@ import RPC
 import Wire
 import Workload
 
-/// Names someone who reads files of an allocation through a server.
+/// Identifies a reader of an allocation's files.
 public struct FileReaderID: Hashable, Sendable {
   let handle: StreamHandle
 }
 
-/// Names a question of a server about an allocation.
+/// Identifies a server's request about an allocation.
 public struct FileQuestionID: Hashable, Sendable {
   let request: RequestID
 }
@@ -24,7 +24,7 @@ public enum FileDirective: Hashable, Sendable {
   case input(FileReaderID, ExecInput)
   /// The reader has caught up after `sendFile` returned false.
   case resume(FileReaderID)
-  /// The reader has gone.
+  /// The reader is gone.
   case close(FileReaderID)
 }
 
@@ -69,7 +69,7 @@ public struct FileRequest: Hashable, Sendable {
   public var limit: Int64
   /// Send the content itself instead of JSON frames.
   public var isPlain: Bool
-  /// Go on at the end, as the file grows.
+  /// Continue at the end, as the file grows.
   public var follows: Bool
 
   public init(_ allocation: AllocationID, _ content: Content, offset: Int64 = 0, isFromEnd: Bool = false) {
@@ -122,7 +122,7 @@ struct AllocationRequest {
 }
 
 extension RPCMethod {
-  /// A plain call by which a server asks for something of one allocation.
+  /// A non-streaming call from a server about one allocation.
   var isAboutAllocation: Bool {
     switch self {
     case .fileSystemList, .fileSystemStat, .allocationsStats, .allocationsRestart, .allocationsSignal: true

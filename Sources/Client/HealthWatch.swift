@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// Watches whether the tasks of an allocation stay up, so that a deployment or a drain can go on. Decides once.
+/// Watches whether the tasks of an allocation stay up, so that a deployment or a drain can continue. Decides once.
 struct HealthWatch: Hashable, Sendable {
   enum Decision: Hashable {
     case healthy
@@ -11,7 +11,7 @@ struct HealthWatch: Hashable, Sendable {
   private let minimum: Interval
   private let limit: Interval
   private let end: Instant
-  /// Since when every task is as it should be.
+  /// When all tasks became healthy.
   private var since: Instant?
 
   /// Nil when the operator decides.
@@ -33,7 +33,7 @@ struct HealthWatch: Hashable, Sendable {
 
   var deadline: Instant? { earliest(end, since.map { $0 + minimum }) }
 
-  /// A restart makes the time begin anew, because a task is pending between two runs.
+  /// A restart resets the timer, because a task is pending between two runs.
   mutating func decide(_ tasks: [TaskRun], at now: Instant) -> Decision? {
     let watched = tasks.filter { $0.kind != .poststop }
     if watched.contains(where: \.hasFailed) { return .unhealthy("Unhealthy because of failed task") }

@@ -1,6 +1,6 @@
 import Workload
 
-/// Replaces `${name}` in the texts of a job, as far as clients do it.
+/// Replaces `${name}` in the strings of a job, as far as clients do it.
 struct Interpolation {
   let variables: NameMap<String>
   let host: TaskHost
@@ -36,7 +36,7 @@ struct Interpolation {
     return result + rest
   }
 
-  /// The texts of a driver's `config` are templates: an unknown name is an error, and `$${` stands for `${`.
+  /// The strings of a driver's `config` are templates: an unknown name is an error, and `$${` stands for `${`.
   func evaluating(_ text: String) throws(TaskFailure) -> String {
     guard text.contains("$") else { return text }
     var result = ""
@@ -78,7 +78,7 @@ struct Interpolation {
     return result
   }
 
-  /// `env["odd-name"]` is the way to names that are not plain words.
+  /// `env["odd-name"]` accesses names that are not plain words.
   private static func member(_ name: Substring) -> Substring {
     let opening = "env[\""
     return name.hasPrefix(opening) && name.hasSuffix("\"]") ? name.dropFirst(opening.count).dropLast(2) : name

@@ -12,7 +12,7 @@ struct RestartTracker: Hashable, Sendable {
 
   enum Decision: Hashable {
     case restart(after: Interval, reason: String)
-    /// Ended well.
+    /// Exited successfully.
     case done
     case fail(reason: String)
   }
@@ -35,7 +35,7 @@ struct RestartTracker: Hashable, Sendable {
     return policy
   }
 
-  /// `isRepeated`: the task must run on, so that even a success is followed by a restart.
+  /// `isRepeated`: the task must keep running, so that even a success is followed by a restart.
   mutating func next(
     _ ending: Ending, _ policy: RestartPolicy, isRepeated: Bool, at now: Instant, using random: inout RandomSource
   ) -> Decision {

@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// Names one task of one allocation.
+/// Identifies one task of one allocation.
 public struct TaskID: Hashable, Comparable, Sendable {
   public var allocation: AllocationID
   public var task: String

@@ -15,7 +15,7 @@ public struct TaskFailure: Error, Hashable, Sendable {
     self.isFinal = isFinal
   }
 
-  /// A mistake in the task's `config` block, in the words that people know from Nomad.
+  /// An error in the task's `config` block, worded as in Nomad.
   public static func config(_ mistake: String) -> TaskFailure {
     TaskFailure(.validation, "2 errors occurred:\n\t* failed to parse config: \n\t* \(mistake)\n\n")
   }

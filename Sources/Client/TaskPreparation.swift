@@ -149,7 +149,7 @@ struct TaskPreparation {
     }
   }
 
-  /// Names of variables hold no characters that shells refuse.
+  /// Variable names must not contain characters that shells reject.
   private static func word(_ text: String) -> String {
     String(text.map { $0 == "." || $0 == "_" || ($0.isASCII && ($0.isLetter || $0.isNumber)) ? $0 : "_" })
   }
@@ -221,7 +221,7 @@ struct TaskPreparation {
     return destination.hasPrefix(own) ? String(destination.dropFirst(own.count)) : destination
   }
 
-  /// Lines of `NAME=value`; a `#` outside of quotes begins a comment.
+  /// Lines of `NAME=value`; a `#` outside quotes begins a comment.
   private static func read(_ text: String, into environment: inout NameMap<String>) {
     for line in text.split(separator: "\n") {
       guard let equals = line.firstIndex(of: "="), !line.hasPrefix("#") else { continue }

@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// One task of an allocation: where it is between waiting for its turn and its end.
+/// One task of an allocation, and its lifecycle state.
 struct TaskRun: Hashable, Sendable {
   enum Phase: Hashable {
     /// Its turn has not come. -> starting, dead
@@ -32,12 +32,12 @@ struct TaskRun: Hashable, Sendable {
 
   var task: JobTask
   var phase = Phase.waiting
-  /// Nil: it may run on.
+  /// Nil: it may keep running.
   var stop: Stop?
-  /// What servers and people see.
+  /// What servers and users see.
   var state = TaskState(.pending)
   var tracker: RestartTracker
-  /// Somebody asked for a restart: it follows at once and does not count.
+  /// A manual restart: immediate, and not counted against the policy.
   var isRestartWanted = false
 
   init(_ task: JobTask, at now: Instant) {

@@ -37,7 +37,7 @@ struct AllocationPlayer {
 
   mutating func advance() { machine.advance(context, at: now, &effects, into: &directives) }
 
-  /// What the machine wanted since the last call, in short words.
+  /// The machine's directives since the last call, abbreviated.
   mutating func take() -> [String] {
     defer { directives = [] }
     return directives.map {

@@ -214,7 +214,7 @@ final class FakeServer {
   var ttl = Interval.seconds(10)
   /// Whether the region knows the node.
   var knowsNode = false
-  /// Error texts to answer with, by method.
+  /// Error strings to answer with, by method.
   var errors: [RPCMethod: String] = [:]
   /// Whether answers are values that are not valid responses.
   var garbles = false
@@ -230,7 +230,7 @@ final class FakeServer {
   private(set) var requests: [(method: RPCMethod, at: Instant, body: [UInt8])] = []
   private(set) var session: SessionID?
   private(set) var pushAnswers = 0
-  /// The error texts of what the client answered; empty for a reply.
+  /// The error strings of what the client answered; empty for a reply.
   private(set) var answers: [String] = []
   private(set) var streamBytes: [UInt8] = []
   private var batch = RPCEventBatch()
