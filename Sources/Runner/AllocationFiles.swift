@@ -13,8 +13,8 @@ public protocol FileReceiver: AnyObject {
   func endFile(_ id: FileReaderID, _ failure: FileFailure?)
 }
 
-/// Files and logs of allocations for people. Reads on threads of the loop's pool, one piece of each file at a time, and
-/// only as fast as the readers take it.
+/// Serves allocation files and logs. Reads on threads of the loop's pool, one piece of each file at a time, and only as
+/// fast as the readers take it.
 public final class AllocationFiles {
   private let loop: Loop
   private let allocations: String
@@ -22,7 +22,7 @@ public final class AllocationFiles {
   /// Of one core.
   private let megahertz: Int64
   private unowned let receiver: any FileReceiver
-  /// What was measured last of each allocation that was asked for, so that the next answer is about the time since.
+  /// The last sample of each queried allocation, so that the next reply covers the time since.
   private var usages: [AllocationID: [String: TaskUsage]] = [:]
   private var sessions: [FileReaderID: ExecSession] = [:]
   private let settings: RunnerSettings
@@ -34,11 +34,11 @@ public final class AllocationFiles {
     var file: FileReader?
     var isPaused = false
     var timer: DelayedCall?
-    /// When a follower that hears nothing gets a sign of life.
+    /// When an idle follower gets a heartbeat.
     var heartbeatAt: Instant
   }
 
-  /// How often the end of a file is looked at again.
+  /// How often a followed file is polled.
   static let pollInterval = Interval.milliseconds(200)
   static let heartbeatInterval = Interval.seconds(1)
 
@@ -96,7 +96,7 @@ public final class AllocationFiles {
     }
   }
 
-  /// The agent ends.
+  /// The agent is shutting down.
   public func close() {
     for reader in readers.values { reader.timer?.cancel() }
     readers = [:]

@@ -4,8 +4,8 @@ import Workload
 
 /// What the client keeps of its allocations for the next run of the agent: a small file for each.
 ///
-/// Replaced at once, but not forced to the disk: when the machine goes down, its tasks are gone too, and the loop
-/// should not wait for a disk at every event of a task.
+/// Replaced atomically, but not synced: when the machine goes down, its tasks are gone too, and the loop should not
+/// wait for a disk at every event of a task.
 public struct AllocationRecords {
   private let directory: String
 
@@ -14,7 +14,7 @@ public struct AllocationRecords {
     if unsafe mkdir(directory, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("make \(directory)") }
   }
 
-  /// In the order of their ids.
+  /// In the order of their IDs.
   public func load() -> [[UInt8]] {
     LogFile.names(in: directory).sorted().compactMap { name in
       AllocationID(name) == nil ? nil : FileBytes.readAll("\(directory)/\(name)")

@@ -2,7 +2,7 @@ import Client
 import Glibc
 import Workload
 
-/// The directory of one allocation as people may look at it: never at anything outside, and not at secrets.
+/// The user-visible view of an allocation directory: nothing outside it, and no secrets.
 struct AllocationTree: Sendable {
   let root: String
 
@@ -23,7 +23,7 @@ struct AllocationTree: Sendable {
 
   private static let escape = FileFailure(500, "Path escapes the alloc directory")
 
-  /// Opens a file or a folder to be described. Tasks can put links anywhere, so what counts is where the path has led.
+  /// Opens a file or directory for its metadata. Tasks can create symlinks anywhere, so the resolved path is checked.
   func find(_ path: String, for purpose: String) throws(FileFailure) -> FoundFile {
     let full = ([root[...]] + (try Self.parts(path))).joined(separator: "/")
     let descriptor = unsafe Glibc.open(full, FoundFile.pathOnly | O_CLOEXEC)
@@ -72,7 +72,7 @@ struct FoundFile: ~Copyable {
 
   var link: String { "/proc/self/fd/\(descriptor)" }
 
-  /// Where it really is.
+  /// The resolved path.
   var place: String? {
     var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
     let count = unsafe buffer.withUnsafeMutableBytes { bytes in

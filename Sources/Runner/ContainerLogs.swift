@@ -4,8 +4,8 @@ import Glibc
 import HTTP
 import Reactor
 
-/// Copies a container's output from the engine into the task's log files, and notes how far it came, so that an agent
-/// reads on after a restart without losing or repeating a line.
+/// Copies a container's output from the engine into the task's log files, and records its position, so that the agent
+/// resumes after a restart without losing or repeating a line.
 final class ContainerLogs {
   private let sink: Sink
   private let mark: String
@@ -14,8 +14,8 @@ final class ContainerLogs {
   private var waiter: (() -> Void)?
   private var timer: DelayedCall?
 
-  /// Takes the engine's frames apart: one byte for the stream, three unused, four for the length, then a time, a space
-  /// and the output. Output of a terminal has no frames and no times.
+  /// Parses the engine's frames: one byte for the stream, three unused, four for the length, then a time, a space and
+  /// the output. Output of a terminal has no frames and no times.
   private final class Sink {
     var output: LogFile
     var errors: LogFile
@@ -83,7 +83,7 @@ final class ContainerLogs {
     waiter = nil
   }
 
-  /// Calls when the log has been read to its end, or the time is over.
+  /// Calls back at the end of the log, or on timeout.
   func whenRead(within limit: Interval, on loop: Loop, _ body: @escaping () -> Void) {
     guard !hasEnded else { return body() }
     waiter = body

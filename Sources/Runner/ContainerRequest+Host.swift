@@ -46,7 +46,7 @@ extension ContainerRequest {
     return "\(path):\(parts[1])\(options)"
   }
 
-  /// Relative to the task's directory; nil when it lies outside of the allocation and that is not allowed.
+  /// Relative to the task's directory; nil when it lies outside the allocation and that is not allowed.
   private func path(_ source: String) -> String? {
     let path = Self.clean(source.hasPrefix("/") ? source : "\(directory.task)/\(source)")
     let isInside = path == directory.allocation || path.hasPrefix(directory.allocation + "/")
@@ -115,7 +115,7 @@ extension ContainerRequest {
     ]
   }
 
-  // MARK: Rights
+  // MARK: Privileges
 
   func addSecurity(to host: inout Members) throws(TaskFailure) {
     if config.flags.contains("privileged") {

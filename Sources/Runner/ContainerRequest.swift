@@ -14,12 +14,12 @@ struct ContainerRequest {
 
   static let label = "com.hashicorp.nomad.alloc_id"
 
-  /// Scripts and people rely on it.
+  /// Scripts and users rely on it.
   static func name(_ id: TaskID) -> String {
     "\(String(id.task.map { $0 == "/" ? "_" : $0 }))-\(id.allocation)"
   }
 
-  /// Members without a value are left out: for the engine that is the same.
+  /// Members without a value are omitted: for the engine that is the same.
   func body() throws(TaskFailure) -> JSONValue {
     var body = Members()
     body.add("Image", image)
@@ -172,7 +172,7 @@ struct ContainerRequest {
   private func addRest(to host: inout Members) {
     host.add("NetworkMode", networkMode)
     if !specification.hasResolver {
-      // What is no address is left out, as Nomad does.
+      // Invalid addresses are skipped, as in Nomad.
       host.add("Dns", config.dnsServers.filter { IPAddress($0) != nil })
       host.add("DnsSearch", config.dnsSearches)
       host.add("DnsOptions", config.dnsOptions)

@@ -2,13 +2,13 @@ import Base
 import HTTP
 import Reactor
 
-/// Why the engine did not do what it was asked.
+/// Why an engine request failed.
 struct EngineFailure: Error {
   /// 0: no answer.
   var status: Int
   var text: String
 
-  /// The engine cannot be reached, or broke off: what it does with the request is not known.
+  /// The engine is unreachable or closed the connection, so the outcome is unknown.
   var isSilence: Bool { status == 0 }
 }
 
@@ -65,7 +65,7 @@ final class EngineRequest {
   }
 
   fileprivate func begin(_ socket: String, _ bytes: [UInt8], within limit: Interval?) {
-    // These closures keep the request; ending it lets go of them.
+    // These closures retain the request; ending it releases them.
     let connection = PipeEndpoint(on: loop) {
       self.received($0)
     } ended: {
@@ -81,7 +81,7 @@ final class EngineRequest {
     }
   }
 
-  /// Nothing is called any more.
+  /// No callbacks follow.
   func cancel() {
     completion = nil
     connection?.close()

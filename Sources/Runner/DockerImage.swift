@@ -1,6 +1,6 @@
-/// The name of an image, taken apart as the engine wants it.
+/// An image name, split as the engine expects.
 struct DockerImage: Hashable {
-  /// As the job says it, without `https://`.
+  /// As written in the job, without `https://`.
   var name: String
   /// With its registry.
   var repository: String

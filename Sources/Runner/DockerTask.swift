@@ -54,7 +54,7 @@ final class DockerTask: DriverTask {
   }
 
   private func findImage(_ image: DockerImage, _ config: DockerConfig) {
-    // A tag that moves is looked up at every start.
+    // A mutable tag is looked up at every start.
     if image.isLatest || config.flags.contains("force_pull") { return pull(image, config, orUseLocal: true) }
     engine.ask("GET", "/images/\(image.name)/json") { [self] result in
       switch result {
@@ -91,7 +91,7 @@ final class DockerTask: DriverTask {
         switch (result, failure) {
         case (.success(let response), nil): create(image: response.body)
         case (.success(let response), _?) where orUseLocal:
-          // A registry that is away must not stop what is already here.
+          // An unreachable registry must not prevent using a local image.
           report(.message("Image could not be updated; using the local one", details: ["image": config.image]))
           create(image: response.body)
         default:
@@ -160,7 +160,7 @@ final class DockerTask: DriverTask {
         if state?["State"]?["Running"]?.bool == true { report(.recovered) }
         follow(resuming: true)
       case .failure(let failure) where failure.status == 404: end(.lost)
-      // The container may well run: it is not given up while the engine is away.
+      // The container may still be running, so keep it while the engine is unreachable.
       case .failure: later(.seconds(2)) { $0.recover() }
       }
     }
@@ -183,7 +183,7 @@ final class DockerTask: DriverTask {
       case .success(let response):
         inspect(code: EngineRequest.json(response.body)?["StatusCode"]?.integer.map { Int($0) })
       case .failure(let failure) where failure.status == 404: inspect(code: nil)
-      // The engine has gone, not the container.
+      // The engine is gone, not the container.
       case .failure: later(.seconds(1)) { $0.awaitEnd() }
       }
     }
@@ -226,7 +226,7 @@ final class DockerTask: DriverTask {
 
   // MARK: Stopping
 
-  /// Came before the container ran.
+  /// The stop arrived before the container started.
   private var pendingStop: (signal: String, limit: Interval)?
 
   func stop(signal: String, within limit: Interval) {
@@ -257,7 +257,7 @@ final class DockerTask: DriverTask {
     engine.ask("POST", "/containers/\(container)/kill?signal=\(name.percentEncoded())") { _ in }
   }
 
-  /// The engine carries it out after the agent has gone.
+  /// The engine carries it out after the agent is gone.
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand {
     throw TaskFailure(.driver, "this version of nomadd cannot run programs in tasks of the driver docker")
   }

@@ -4,7 +4,7 @@ import HTTP
 import Reactor
 import Wire
 
-/// Looks every half minute what tasks can run with, and tells what has changed.
+/// Fingerprints the drivers every 30 seconds and reports changes.
 final class DriverProbe {
   private let loop: Loop
   private let engine: DockerEngine?

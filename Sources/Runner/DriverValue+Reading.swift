@@ -1,7 +1,7 @@
 import Client
 import Workload
 
-/// Conversions where the meaning is clear: numbers and booleans for texts, `"true"` for a boolean.
+/// Conversions where the meaning is clear: numbers and booleans for strings, `"true"` for a boolean.
 extension DriverValue {
   static func unknown(_ name: String) -> TaskFailure {
     TaskFailure.config("Invalid label: No argument or block type is named \"\(name)\".")
@@ -72,7 +72,7 @@ extension DriverValue {
 }
 
 extension DriverValue {
-  /// Texts by name; several maps in a list are merged, and the last one wins.
+  /// Strings by name; several maps in a list are merged, and the last one wins.
   func textMap(_ name: String) throws(TaskFailure) -> NameMap<String> {
     var result: NameMap<String> = [:]
     for block in try blocks(name) {

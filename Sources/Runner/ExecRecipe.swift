@@ -29,7 +29,7 @@ struct ExecRecipe: ProcessRecipe {
     [runtime, "--root", state, "kill", name(task), "KILL"]
   }
 
-  /// The runtime says 128 + signal, as shells do.
+  /// The runtime reports 128 + signal, as shells do.
   func exit(code: Int, signal: Int) -> TaskExit {
     TaskExit(code: code, signal: signal == 0 && (129..<193).contains(code) ? code - 128 : signal)
   }
@@ -198,7 +198,7 @@ struct ExecConfig {
     return Set(kept + added.map(plain)).sorted().map { "CAP_" + $0.uppercased() }
   }
 
-  /// The path inside of the container: below the task's directory, else in one of the host's.
+  /// The path inside the container: below the task's directory, else in one of the host's.
   func program(in directory: TaskDirectory) throws(TaskFailure) -> String {
     let inside = ["/local/\(command)", "/\(command)"].map { (ContainerRequest.clean($0), directory.task) }
     let places = ["/usr/local/bin", "/usr/bin", "/bin"].map { "\($0)/\(command)" }

@@ -4,9 +4,9 @@ import Glibc
 import HTTP
 import Reactor
 
-/// A program that a person runs in a task. Output becomes the JSON objects of Nomad's `alloc exec`.
+/// A program that a user runs in a task. Output becomes the JSON objects of Nomad's `alloc exec`.
 ///
-/// Its streams are looked at every few milliseconds instead of being watched: then one that nobody reads simply waits.
+/// Its streams are polled every few milliseconds instead of being watched: then one that nobody reads simply waits.
 /// Without a terminal, input and output are one socket, and errors come through a pipe.
 final class ExecSession {
   private let loop: Loop
@@ -112,7 +112,7 @@ final class ExecSession {
     return Streams(main: main, output: output, errorOutput: errors, name: path)
   }
 
-  // MARK: Life
+  // MARK: Lifecycle
 
   private func started(_ line: String) {
     guard case .running(let id, let start, let parent, let parentStart) = ProcessRecord(line) else {
@@ -143,7 +143,7 @@ final class ExecSession {
     lookSoon()
   }
 
-  /// The reader has gone.
+  /// The reader is gone.
   func close() {
     isClosed = true
     timer?.cancel()
@@ -161,10 +161,10 @@ final class ExecSession {
     timer = DelayedCall(on: loop, after: delay) { [weak self] in self?.look() }
   }
 
-  /// Moves what can be moved, and looks whether the program has ended.
+  /// Transfers pending data, and checks whether the program has exited.
   private func look() {
     guard !isClosed, let process else { return }
-    // Asked first, so that nothing is left unread after the end.
+    // Checked first, so that nothing is left unread after the end.
     let ending = ProcessRecord(FileBytes.read(record) ?? "")
     let isParentAlive = HostSystem.signal(process.parent, start: process.parentStart, 0)
     var hasMoved = writeInput()
@@ -202,7 +202,7 @@ final class ExecSession {
       HostSystem.signal(process.id, start: process.start, SIGKILL, wholeGroup: true)
       HostSystem.signal(process.parent, start: process.parentStart, SIGKILL)
       unsafe unlink(record)
-      // It keeps itself until here.
+      // The session retains itself until here.
       if grace != nil { grace = nil }
     }
   }
@@ -216,7 +216,7 @@ final class ExecSession {
       let count = unsafe input.withUnsafeBytes {
         let start = unsafe $0.baseAddress.map { unsafe $0 + offset }
         let count = min(Self.pieceBytes, $0.count - offset)
-        // A socket without a reader must not end the agent.
+        // A socket without a reader must not kill the agent.
         return hasTerminal
           ? unsafe write(main, start, count) : unsafe Glibc.send(main, start, count, Int32(MSG_NOSIGNAL))
       }

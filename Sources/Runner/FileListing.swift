@@ -3,7 +3,7 @@ import Client
 import Glibc
 import Wire
 
-/// What people see of a file, in the form of Nomad's `AllocFileInfo`.
+/// What users see of a file, in the form of Nomad's `AllocFileInfo`.
 struct FileListing {
   private(set) var bytes: [UInt8] = []
 

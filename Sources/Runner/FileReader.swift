@@ -2,7 +2,7 @@ import Base
 import Client
 import HTTP
 
-/// Reads one file, or the numbered log files of a task as if they were one, piece by piece. It opens the file anew for
+/// Reads one file, or the numbered log files of a task as if they were one, piece by piece. It opens the file again for
 /// each piece, so it holds nothing open while a reader is slow, and it can move between threads.
 struct FileReader: Sendable {
   enum Step: Sendable {
@@ -29,7 +29,7 @@ struct FileReader: Sendable {
     remaining = request.limit > 0 ? request.limit : .max
   }
 
-  /// Blocks while the disk does.
+  /// Blocks on disk IO.
   mutating func next() -> Step {
     do throws(FileFailure) {
       if !hasBegun {

@@ -1,7 +1,8 @@
 import Base
 import Glibc
 
-/// The output of a task in numbered files, `<task>.stdout.0` and so on: numbers only grow, and the oldest files go.
+/// The output of a task in numbered files, `<task>.stdout.0` and so on: numbers only grow, and the oldest files are
+/// deleted.
 ///
 /// Writes go to the page cache from the loop's thread; a write takes some microseconds.
 struct LogFile: ~Copyable {
@@ -15,7 +16,7 @@ struct LogFile: ~Copyable {
   /// A line that is longer is cut.
   private static let lineMax = 64 << 10
 
-  /// Goes on in the newest file.
+  /// Continues in the newest file.
   init(directory: String, name: String, filesMax: Int, megabytesMax: Int) {
     prefix = "\(directory)/\(name)."
     self.filesMax = max(1, filesMax)
@@ -26,7 +27,7 @@ struct LogFile: ~Copyable {
 
   deinit { if descriptor >= 0 { close(descriptor) } }
 
-  /// Lost when the disk is full: a task must not stand still because of its log.
+  /// Output is dropped when the disk is full: logging must not block a task.
   mutating func append(_ bytes: [UInt8]) {
     var rest = bytes[...]
     while !rest.isEmpty {

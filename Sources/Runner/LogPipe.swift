@@ -5,8 +5,8 @@ import Reactor
 
 /// One output stream of a process, on its way into its log files.
 ///
-/// The pipe has a name, and the process holds it for reading too: so it never sees a closed pipe while the agent is
-/// away, and the next agent reads on. The kernel keeps 64 KiB meanwhile; then the writer waits.
+/// It is a named pipe that the process also holds open for reading, so it stays open while the agent is down and the
+/// next agent can resume. The kernel buffers 64 KiB; then the writer blocks.
 final class LogPipe {
   private let path: String
   private let loop: Loop
@@ -33,7 +33,7 @@ final class LogPipe {
     return writer
   }
 
-  /// Reads on; without a writer there is nothing to read.
+  /// Resumes reading; without a writer there is nothing to read.
   func resume() {
     let sink = Sink(makeFile())
     let reader = unsafe Glibc.open(path, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC)
@@ -52,7 +52,7 @@ final class LogPipe {
     unsafe unlink(path)
   }
 
-  /// The process goes on without a reader.
+  /// The process continues without a reader.
   func close() {
     endpoint?.close()
     endpoint = nil

@@ -8,9 +8,9 @@ protocol ProcessRecipe {
   /// A program that joins the running task.
   func command(_ words: [String], hasTerminal: Bool, beside task: TaskSpecification, in directory: TaskDirectory)
     throws(TaskFailure) -> ProcessCommand
-  /// Ends it for good where a signal to the process does not reach the task.
+  /// Force-kills the task when a signal to the process would not reach it.
   func killCommand(_ task: TaskSpecification) -> [String]?
-  /// What the process's exit code says of the task.
+  /// Maps the process's exit code to the task's.
   func exit(code: Int, signal: Int) -> TaskExit
 }
 

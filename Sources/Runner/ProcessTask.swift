@@ -118,7 +118,8 @@ final class ProcessTask: DriverTask {
     if case .exited(let code, let signal) = ProcessRecord(FileBytes.read(record) ?? "") {
       return end(.exited(recipe.exit(code: code, signal: signal)))
     }
-    // Somebody killed the parent. Nobody could tell how the task ends, and a second one must not run beside it.
+    // The parent was killed. The task's exit can no longer be observed, and a second instance must not run alongside
+    // it.
     if let process { HostSystem.signal(process.id, start: process.start, SIGKILL, wholeGroup: true) }
     end(.exited(TaskExit(code: -1, message: "the exit code is lost: the parent of the task was killed")))
   }
@@ -133,7 +134,7 @@ final class ProcessTask: DriverTask {
     report(outcome)
   }
 
-  /// Came before the process was there.
+  /// The stop arrived before the process started.
   private var pendingStop: (signal: String, limit: Interval)?
 
   func stop(signal: String, within limit: Interval) {

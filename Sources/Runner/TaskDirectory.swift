@@ -28,13 +28,13 @@ struct TaskDirectory {
     for file in files { try write(file) }
   }
 
-  /// Any user may be the task's: the directory above keeps strangers out.
+  /// The task may run as any user; the parent directory restricts access.
   private static func make(_ path: String, mode: mode_t = 0o777, isShared: Bool = true) throws(TaskFailure) {
     if unsafe mkdir(path, mode) != 0 {
       guard errno == EEXIST else { throw failure("make \(path)") }
       return
     }
-    // The process's mask has taken bits away.
+    // Restore the bits that the umask cleared.
     guard unsafe chmod(path, mode) == 0 else { throw failure("make \(path)") }
     if isShared, getuid() == 0 { _ = unsafe chown(path, nobody, nobody) }
   }

@@ -39,9 +39,9 @@ protocol DriverTask: AnyObject {
   func recover()
   func stop(signal: String, within: Interval)
   func signal(_ name: String)
-  /// Ends it at once, without a report.
+  /// Kills it immediately, without a report.
   func kill()
-  /// The agent ends; the task goes on.
+  /// The agent is shutting down; the task continues.
   func leave()
   /// Nil: none runs.
   var processes: TaskProcesses? { get }
@@ -64,7 +64,7 @@ public final class TaskRunner {
     self.loop = loop
     self.settings = settings
     self.report = report
-    // Users of tasks pass through, but cannot look around.
+    // Task users can traverse it but not list it.
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
       if unsafe mkdir(path, mode) != 0, errno != EEXIST { throw TaskDirectory.failure("make \(path)") }
     }
@@ -99,13 +99,13 @@ public final class TaskRunner {
 
   func processes(of id: TaskID) -> TaskProcesses? { tasks[id]?.processes }
 
-  /// Looks at the drivers now and every half minute; `report` gets all of them when something has changed.
+  /// Fingerprints the drivers now and every 30 seconds; `report` gets all of them when something has changed.
   public func watchDrivers(_ report: @escaping ([NodeDriver]) -> Void) {
     probe = DriverProbe(settings, on: loop, report: report)
     probe?.begin()
   }
 
-  /// The agent ends. Tasks go on without it, unless nobody could find them again.
+  /// The agent is shutting down. Tasks keep running, unless they could not be recovered later.
   public func close(endingTasks: Bool = false) {
     probe?.close()
     for task in tasks.values {

@@ -5,7 +5,7 @@ import Workload
 
 @testable import Runner
 
-/// Reading files of an allocation, and keeping people inside of it.
+/// Reading an allocation's files without escaping its directory.
 @Suite struct FileReaderTests {
   private static let id = AllocationID(high: 1, low: 2)
 
