@@ -1,7 +1,7 @@
 import Base
 import JSON
 
-/// Consul Connect: the proxies that a job does not write down.
+/// Consul Connect: implicit proxies.
 extension Admission {
   /// A service with a sidecar gets a port for it and a task that runs Envoy.
   func addConnectSidecars(_ job: inout JSONObject) {
@@ -55,7 +55,7 @@ extension Admission {
 
   private static func addPort(_ label: String, to group: inout JSONObject) {
     var networks = group["Networks"]?.array ?? []
-    // Anything but one network is refused later.
+    // Anything but one network is rejected later.
     guard var network = networks.first?.object else { return }
     network.append(Schema.port.stored(["Label": .string(label), "To": -1]), to: "DynamicPorts")
     networks[0] = .object(network.sorted)

@@ -1,7 +1,7 @@
 import JSON
 
-/// Constraints that follow from what a job uses, so that it only comes to nodes that can do it. They are part of the
-/// stored job and show up when it is compared (jobs.md 2.2).
+/// Implicit constraints, which restrict a job to nodes that support the features it uses. They are stored with the job
+/// and appear in diffs.
 extension Admission {
   func addImpliedConstraints(_ job: inout JSONObject) {
     let secretProviders = Set(job.objects("TaskGroups").flatMap(Self.tasks).flatMap(Self.secretProviders)).sorted()

@@ -12,7 +12,7 @@ extension Admission {
     if ["", "global"].contains(job.text("Region")) { job.put("Region", .string(settings.region)) }
     if job.text("Namespace").isEmpty { job.put("Namespace", "default") }
     job.fill("NodePool", "")
-    // An unknown type is refused later; until then it is treated like a service.
+    // An unknown type is rejected later; until then it is treated like a service.
     let type = JobDefaults(rawValue: job.text("Type")) ?? .service
 
     var update = job.object("Update")
@@ -63,8 +63,7 @@ extension Admission {
     return result
   }
 
-  /// A block of the group over that of the job. Where nobody wrote one it only appears if jobs of this type have it by
-  /// default.
+  /// Merges the group's block over the job's. If neither exists, it is only added when the job type has a default.
   private static func merge(
     _ name: String, _ outer: JSONObject?, into group: inout JSONObject, defaults: JSONObject?, _ rest: JSONObject?
   ) {

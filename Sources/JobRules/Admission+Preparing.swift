@@ -59,7 +59,7 @@ extension Admission {
     }
   }
 
-  /// Volumes of other types vanish without a word; a task that mounts one is then refused.
+  /// Volumes of other types are silently dropped; a task that mounts one is then rejected.
   private static func dropStrangeVolumes(_ group: inout JSONObject) {
     guard let volumes = group.object("Volumes") else { return }
     let kept = volumes.members.filter { ["host", "csi"].contains($0.value["Type"]?.string ?? "") }
@@ -79,7 +79,7 @@ extension Admission {
 struct NameParts {
   var job: String
   var group = ""
-  /// In a service of the group the word `group` stands here.
+  /// Group services use the word `group` here.
   var task = "group"
 
   func filled(into name: String) -> String {

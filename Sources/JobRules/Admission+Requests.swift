@@ -1,8 +1,8 @@
 import JSON
 
 extension Admission {
-  /// Why a registration is refused before anybody looks at the rules; `name` is the identifier in the path, if there is
-  /// one. `job` is what the body has under `Job`.
+  /// Why a registration is rejected before validation; `name` is the identifier in the path, if there is one. `job` is
+  /// what the body has under `Job`.
   public static func refusal(ofRegistering job: JSONObject?, at name: String? = nil) -> JobRefusal? {
     func refusal(_ text: String) -> JobRefusal { JobRefusal(text, status: 400) }
     guard let job else { return refusal("Job must be specified") }

@@ -14,10 +14,10 @@ public struct Admission: Sendable {
     Schema.job.posted(merged(try Schema.job.read(posted)))
   }
 
-  /// The job as it is stored and as `GET /v1/job/:id` answers it, but for what only the state knows: indexes, version,
-  /// status and times.
+  /// The job as it is stored and as `GET /v1/job/:id` returns it, except for what only the state knows: indexes,
+  /// version, status and times.
   ///
-  /// Doing it twice changes nothing, so it may also be used for jobs that other servers have already prepared.
+  /// Idempotent, so it may also be used for jobs that other servers have already prepared.
   public func canonicalize(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
     var job = Schema.job.stored(prepared(merged(try Schema.job.read(posted))))
     addConnectSidecars(&job)

@@ -1,6 +1,6 @@
 import JSON
 
-/// Typed access to a job's tree. What is absent, null or of another type reads as empty, as in a Go structure.
+/// Typed access to a job's tree. What is absent, null or of another type reads as empty, as in a Go struct.
 extension JSONObject {
   func text(_ name: String) -> String { self[name]?.string ?? "" }
   func integer(_ name: String) -> Int64 { self[name]?.integer ?? 0 }
@@ -11,7 +11,7 @@ extension JSONObject {
   /// Neither absent nor null.
   func has(_ name: String) -> Bool { self[name].map { !$0.isNull } ?? false }
 
-  /// Replaces a value where it stands, or appends it: the order of the members stays.
+  /// Replaces a value in place, or appends it, preserving member order.
   mutating func put(_ name: String, _ value: JSONValue) {
     if let index = members.lastIndex(where: { $0.name == name }) {
       members[index].value = value

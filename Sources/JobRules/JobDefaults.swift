@@ -1,13 +1,13 @@
 import Base
 import JSON
 
-/// The types of jobs, and what differs between them when a job does not say (jobs.md 1.3).
+/// Job types and their defaults.
 enum JobDefaults: String, Sendable {
   case service, batch, system, sysbatch
 
   /// Runs until it is stopped; only such jobs are updated step by step.
   var isLasting: Bool { self == .service || self == .system }
-  /// Runs once on every node, so there is nothing to place anew.
+  /// Runs once on every node, so there is nothing to reschedule.
   var isEverywhere: Bool { self == .system || self == .sysbatch }
 
   var restart: JSONObject {

@@ -14,7 +14,7 @@ extension JSONObject {
 }
 
 extension JSONValue {
-  /// A job's payload is bytes. That of its rules for dispatching is a word.
+  /// A job's payload is binary; the payload field of its dispatch settings is a string.
   private static let bytesField = "Payload"
   private static let rulesField = "ParameterizedJob"
 

@@ -12,8 +12,7 @@ extension Schema {
     return finished(members, object)
   }
 
-  /// The object as it is stored: every field is there, in the order of the names; lists and maps without elements are
-  /// null.
+  /// The object as it is stored: every field is there, sorted by name; lists and maps without elements are null.
   func stored(_ object: JSONObject) -> JSONObject { stored(object, isDraft: false) }
 
   /// A draft lacks the values that only the leader fills in.
@@ -69,7 +68,7 @@ extension Field {
 }
 
 extension Field.Kind {
-  /// Changes the objects that the table describes, wherever they stand in this value; free trees have floats.
+  /// Changes the objects that the table describes, wherever they stand in this value; free-form trees have floats.
   fileprivate func mapObjects(_ value: JSONValue, _ change: (Schema, JSONObject) -> JSONObject) -> JSONValue {
     switch (self, value) {
     case (.object(let schema), .object(let object)), (.part(let schema), .object(let object)):
@@ -89,7 +88,7 @@ extension Field.Kind {
 }
 
 extension JSONValue {
-  /// What a Go structure holds when nothing was put into it.
+  /// What a Go struct holds when nothing was put into it.
   var isZero: Bool {
     switch self {
     case .null: true

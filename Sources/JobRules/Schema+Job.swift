@@ -1,5 +1,5 @@
 extension Schema {
-  /// The fields of a job (jobs.md 1.2), and below those of its smaller parts.
+  /// The fields of a job, and below those of its smaller parts.
   static let job = Schema(
     "Job",
     [

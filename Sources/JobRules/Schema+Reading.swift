@@ -1,6 +1,6 @@
 import JSON
 
-/// Why a posted object is no job at all. Go's decoder says the same words, and clients show them.
+/// Why a posted object cannot be decoded as a job. Worded as in Go's decoder, since clients show it.
 public struct JobShapeError: Error, Hashable, Sendable {
   public let text: String
 
@@ -11,7 +11,7 @@ extension Schema {
   /// A posted object with the names as we spell them and without what is null, so that "not given" looks the same
   /// everywhere. What the table does not know is kept as it is.
   ///
-  /// The depth of the recursion is that of the table, inside of free trees that of the text, which its reader limits.
+  /// The depth of the recursion is that of the table, inside free-form trees that of the text, which its reader limits.
   func read(_ object: JSONObject, at path: String = "Job") throws(JobShapeError) -> JSONObject {
     // The exact spelling wins over another one, whatever their order.
     var isExact = [Bool](repeating: false, count: fields.count)
@@ -39,7 +39,7 @@ extension Schema {
   }
 }
 
-/// Where a value of a wrong type stands, as messages name it.
+/// The location of a type mismatch, for error messages.
 struct Place {
   let schema: String
   let path: String
@@ -117,7 +117,7 @@ extension Field.Kind {
     return result
   }
 
-  /// An element that is null makes a real server drop the connection; here it is a refusal like others.
+  /// Nomad drops the connection on a null element; we return an ordinary error.
   private static func object(
     _ value: JSONValue, _ schema: Schema, at place: Place
   ) throws(JobShapeError) -> JSONObject {

@@ -7,12 +7,11 @@ import JSON
 struct Schema: Sendable {
   /// What messages about wrong types call it.
   let name: String
-  /// In the order of their names, which is the order in which a job is answered and stored.
+  /// Sorted by name, which is the order in which a job is answered and stored.
   let fields: [Field]
-  /// Empty fields are left out of a stored object instead of being written as empty.
+  /// Empty fields are omitted of a stored object instead of being written as empty.
   let omitsEmpty: Bool
-  /// Where each field stands, by its name and by its name in lower case. Jobs come from strangers, who may send a
-  /// million members.
+  /// Field indexes by exact and lowercase name. An untrusted job may have a million members.
   private let places: [String: Int]
 
   init(_ name: String, omitsEmpty: Bool = false, _ fields: [Field]) {
@@ -27,7 +26,7 @@ struct Schema: Sendable {
     self.places = places
   }
 
-  /// Where the field stands that a member of a posted object means: the exact name, else one that differs in case only.
+  /// The index of the field for a posted member: an exact match, or else a case-insensitive one.
   func index(of name: String) -> Int? { places[name] ?? places[name.lowercased()] }
 
   func field(_ name: String) -> Field? { index(of: name).map { fields[$0] } }
@@ -36,7 +35,7 @@ struct Schema: Sendable {
   func has(_ name: String) -> Bool { places[name].map { fields[$0].name == name } ?? false }
 }
 
-/// One field: its name, what it holds, and what stands there when nothing was given.
+/// One field: its name, type and default.
 struct Field: Sendable {
   indirect enum Kind: Sendable {
     case text
@@ -44,14 +43,14 @@ struct Field: Sendable {
     /// Nanoseconds.
     case duration
     case flag
-    /// A list of texts.
+    /// A list of strings.
     case texts
-    /// From text to text.
+    /// A map of strings.
     case map
-    /// From text to a list of texts.
+    /// A map of string lists.
     case lists
     /// Anything. Its numbers are floats, as Go's decoder makes them: jobs are compared by value, and a 7 that is once
-    /// an integer and once a float would be a new version of the job (jobs.md 9, first rule).
+    /// an integer and once a float would be a new version of the job.
     case tree
     /// Kept as it is, whatever it is: blocks that only clients, Consul or Vault understand.
     case any
@@ -71,9 +70,9 @@ struct Field: Sendable {
     case late
     /// Only in posted jobs: it is merged into other fields, or dropped.
     case posted
-    /// For the server to say: what was posted is forgotten.
+    /// Set by the server; the posted value is discarded.
     case managed
-    /// Accepted and forgotten, for jobs of the old days.
+    /// Accepted and ignored, for legacy jobs.
     case obsolete
   }
 
@@ -81,7 +80,7 @@ struct Field: Sendable {
   let kind: Kind
   /// What a stored job has when nothing was given.
   let initial: JSONValue
-  /// An empty text or a 0 counts as nothing given.
+  /// An empty string or a 0 counts as nothing given.
   let replacesEmpty: Bool
   let stage: Stage
 

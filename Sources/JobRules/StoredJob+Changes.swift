@@ -19,7 +19,7 @@ extension StoredJob {
     return StoredJob(version).fresh
   }
 
-  /// Another number of allocations for a group. The result is registered like any job.
+  /// Changes a group's count. The result is registered like any job.
   public func scaled(group name: String, to count: Int64, hasActiveDeployment: Bool) throws(JobRefusal) -> JSONObject {
     func refusal(_ text: String) -> JobRefusal { JobRefusal(text, status: 400) }
     guard let group = job.objects("TaskGroups").first(where: { $0.text("Name") == name }) else {
@@ -43,7 +43,7 @@ extension StoredJob {
   }
 }
 
-/// What a client wants of a group's number of allocations, or only says about it: autoscalers leave notes.
+/// A request to change a group's count, or only to record a message, as autoscalers do.
 public struct ScalingRequest: Sendable {
   public let group: String
   /// `nil`: nothing changes, the message is kept.

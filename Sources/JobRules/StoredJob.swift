@@ -21,8 +21,8 @@ public struct StoredJob: Sendable {
     return job.flag("Dispatched") != new.flag("Dispatched") ? "field 'Dispatched' is read-only" : nil
   }
 
-  /// Why a registration that asks for a certain `JobModifyIndex` is refused; 0 asks for a job that does not exist. The
-  /// `nomad` command takes these texts apart.
+  /// Why a registration that asks for a certain `JobModifyIndex` is rejected; 0 asks for a job that does not exist. The
+  /// `nomad` command parses these messages.
   public static func refusal(of wanted: UInt64, stored: UInt64?) -> String? {
     let start = "Enforcing job modify index \(wanted): job "
     guard let stored else { return wanted == 0 ? nil : start + "does not exist" }
@@ -30,7 +30,7 @@ public struct StoredJob: Sendable {
     return wanted == stored ? nil : start + "exists with conflicting job modify index: \(stored)"
   }
 
-  /// Whether two jobs ask for the same, so that registering the second one makes no new version.
+  /// Whether two jobs are equivalent, so that registering the second one makes no new version.
   public func hasSameSpecification(as other: JSONObject) -> Bool {
     Self.specification(job) == Self.specification(other)
   }

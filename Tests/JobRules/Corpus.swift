@@ -2,7 +2,7 @@ import Foundation
 import JSON
 import Testing
 
-/// Recorded answers of a running Nomad 2.0.5 (Corpus/README.md), one JSON object a line.
+/// Recorded answers of a running Nomad 2.0.5 (Corpus/README.md), one JSON object per line.
 enum Corpus {
   static func lines(_ name: String) -> [JSONObject] {
     let file = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "Corpus/" + name)

@@ -4,8 +4,8 @@ import JobRules
 import Testing
 
 @Suite struct DifferenceTests {
-  /// The real server gives blocks without an identity, such as constraints, in random order. So they are compared in
-  /// the order of their texts, those of other names between them staying where they are.
+  /// Nomad gives blocks without an identity, such as constraints, in random order. So they are compared in the order of
+  /// their strings, those of other names between them staying where they are.
   static func ordered(_ value: JSONValue, list: String = "Objects") -> JSONValue {
     switch value {
     case .object(let object):
@@ -60,7 +60,7 @@ import Testing
     Corpus.check("changes of a job", results)
   }
 
-  /// The recorded short form: what is unchanged or empty is left out, a field is a list.
+  /// The recorded short form: what is unchanged or empty is omitted, a field is a list.
   static func brief(_ value: JSONValue) -> JSONValue {
     let names = [
       "Annotations": "notes", "Fields": "fields", "ID": "name", "Name": "name", "Objects": "objects",

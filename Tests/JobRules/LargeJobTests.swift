@@ -3,7 +3,7 @@ import JobRules
 import Testing
 
 @Suite struct LargeJobTests {
-  /// Whoever may post a job may also post one with very many members; the work must grow with their number only.
+  /// A posted job may have very many members; the work must stay linear.
   @Test func `many members cost time in proportion`() throws {
     var members: [JSONObject.Member] = [.init(name: "ID", value: "x")]
     for index in 0..<10_000 {

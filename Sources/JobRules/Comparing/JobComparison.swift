@@ -14,7 +14,7 @@ extension JobDiff {
     change = old == nil ? .added : isSame ? .none : .edited
   }
 
-  /// Objects of the same name, in the order of the names.
+  /// Objects of the same name, sorted by name.
   fileprivate static func pairs(_ old: [JSONObject], _ new: [JSONObject]) -> [(old: JSONObject?, new: JSONObject?)] {
     let names = Set((old + new).map { $0.text("Name") }).sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
     return names.map { name in (old.first { $0.text("Name") == name }, new.first { $0.text("Name") == name }) }
@@ -50,7 +50,7 @@ struct ObjectComparer {
 
   var change: JobDiff.Change { old == new ? .none : old == nil ? .added : new == nil ? .deleted : .edited }
 
-  /// Plain values, and texts by name as `Env[A]`.
+  /// Plain values, and strings by name as `Env[A]`.
   var fields: [JobDiff.Field] {
     let comparison = schema.comparison
     var fields: [JobDiff.Field] = []
@@ -123,7 +123,7 @@ struct ObjectComparer {
     return (pairs + rest.map { (nil, $0) }).filter { $0.old != $0.new }
   }
 
-  /// A list of texts as an object whose fields all bear its name. The order of the texts does not count.
+  /// A list of strings as an object whose fields all bear its name. The order of the strings does not count.
   private static func texts(_ old: JSONValue, _ new: JSONValue, as name: String) -> [JobDiff.Object] {
     let before = Set((old.array ?? []).compactMap(\.string))
     let after = Set((new.array ?? []).compactMap(\.string))
@@ -160,7 +160,7 @@ struct ObjectComparer {
     }
   }
 
-  /// Where empty fields are left out, a missing one has its initial value.
+  /// Where empty fields are omitted, a missing one has its initial value.
   private func value(of field: Field, in object: JSONObject?) -> JSONValue {
     guard let object else { return nil }
     return object[field.name] ?? (schema.omitsEmpty ? field.initial : nil)

@@ -1,8 +1,8 @@
 import JSON
 
 extension JobDiff {
-  /// Says what the changes mean for the running allocations. `updates` is `DesiredTGUpdates` of the scheduler's trial:
-  /// for each group, how many allocations are placed, stopped and so on.
+  /// Says what the changes mean for the running allocations. `updates` is `DesiredTGUpdates` of the scheduler's dry
+  /// run: for each group, how many allocations are placed, stopped and so on.
   public mutating func annotate(with updates: JSONObject) {
     for index in groups.indices { groups[index].annotate(with: updates.object(groups[index].name) ?? JSONObject()) }
   }
@@ -35,7 +35,7 @@ extension JobDiff.Group {
 }
 
 extension JobDiff.Task {
-  /// All that changed can be given to a running task.
+  /// All changes can be applied in place.
   fileprivate var isChangedInPlace: Bool {
     change == .edited && fields.allSatisfy { $0.name == "KillTimeout" }
       && objects.allSatisfy { ["Service", "Constraint", "Affinity"].contains($0.name) }

@@ -1,6 +1,6 @@
 import JSON
 
-/// How two jobs differ, as `/v1/job/:id/plan` and `/v1/job/:id/versions` answer it (jobs.md 4.1).
+/// How two jobs differ, as `/v1/job/:id/plan` and `/v1/job/:id/versions` answer it.
 public struct JobDiff: Hashable, Sendable {
   public enum Change: String, Sendable {
     case none = "None"
@@ -22,7 +22,7 @@ public struct JobDiff: Hashable, Sendable {
     }
   }
 
-  /// A block inside of a job, a group, a task or another block.
+  /// A block inside a job, a group, a task or another block.
   public struct Object: Hashable, Sendable {
     public var name: String
     public var change: Change
@@ -44,7 +44,7 @@ public struct JobDiff: Hashable, Sendable {
     public var fields: [Field]
     public var objects: [Object]
     public var tasks: [Task]
-    /// How many allocations will be touched in which way; `nil` when nobody asked the scheduler.
+    /// How many allocations will be touched in which way; `nil` when the scheduler was not run.
     public var updates: [Update]?
   }
 

@@ -4,8 +4,7 @@ struct Comparison: Sendable {
   struct Part: Sendable {
     var field: String
     var name: String
-    /// Elements with an equal value here are the same one, changed. Without it a changed element is one that went and
-    /// one that came.
+    /// The key that pairs old and new elements. Without it, a change appears as a deletion and an addition.
     var key: String?
 
     init(_ field: String, as name: String? = nil, by key: String? = nil) {
@@ -16,7 +15,7 @@ struct Comparison: Sendable {
   }
 
   var parts: [Part] = []
-  /// Changes there count, but are not shown: the real server does not show them either.
+  /// Changes there count, but are not shown: Nomad does not show them either.
   var hidden: Set<String> = []
   /// Unchanged fields are shown beside changed ones.
   var showsContext = true

@@ -16,13 +16,13 @@ struct CivilTime: Hashable, Sendable {
     self.second = second
   }
 
-  /// From seconds since 1970 on a clock that shows this time; far-away values count as year 9999 or -9999.
+  /// From wall-clock seconds since 1970, clamped to the years -9999 to 9999.
   init(seconds: Int64) {
     let limit: Int64 = 253_402_300_799
     let seconds = min(max(seconds, -limit), limit)
     let dayNumber = Self.floorDivide(seconds, 86_400)
     let rest = Int(seconds - dayNumber * 86_400)
-    // Days are counted from 1 March of year 0, so that the day that may be missing is the last of a year.
+    // Days are counted from 1 March of year 0, so that the leap day is the last of a year.
     let shifted = dayNumber + 719_468
     let era = Self.floorDivide(shifted, 146_097)
     let dayOfEra = Int(shifted - era * 146_097)
@@ -36,7 +36,7 @@ struct CivilTime: Hashable, Sendable {
       second: rest % 60)
   }
 
-  /// Seconds since 1970 on a clock that shows this time.
+  /// Wall-clock seconds since 1970.
   var seconds: Int64 {
     Self.dayNumber(year, month, day) * 86_400 + Int64(hour * 3_600 + minute * 60 + second)
   }

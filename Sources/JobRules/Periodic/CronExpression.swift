@@ -1,5 +1,5 @@
 /// A cron expression: 5 fields are minute, hour, day, month and weekday; a sixth is a year; with seven the first one is
-/// seconds. More are ignored (jobs.md 5.6).
+/// seconds. More are ignored.
 public struct CronExpression: Sendable {
   private let seconds: CronField
   private let minutes: CronField
@@ -26,7 +26,7 @@ public struct CronExpression: Sendable {
     years = try CronField(.year, fields[6])
   }
 
-  /// The first chosen second after this one, both as a clock shows them; `nil` = never.
+  /// The next matching second, in wall-clock time; `nil` if there is none.
   func next(after clock: Int64) -> Int64? {
     guard clock < .max, let first = firstTime(from: nil) else { return nil }
     let start = CivilTime(seconds: clock + 1)

@@ -35,7 +35,7 @@ struct CronField: Sendable {
 
   let kind: Kind
   private(set) var allowed: [Bool]
-  /// Something else than `*` or `?` was written.
+  /// Something other than `*` or `?` was written.
   private(set) var isRestricted = false
 
   /// Everything is allowed.
@@ -44,7 +44,7 @@ struct CronField: Sendable {
     allowed = Array(repeating: true, count: kind.range.count)
   }
 
-  /// Lists, ranges and steps. `special` may take elements that are no numbers; empty elements are passed over.
+  /// Lists, ranges and steps. `special` may handle non-numeric elements; empty ones are skipped.
   init(_ kind: Kind, _ text: Substring, special: (Substring) -> Bool = { _ in false }) throws(CronError) {
     self.init(kind)
     if text == "*" || text == "?" { return }
@@ -87,7 +87,7 @@ struct CronField: Sendable {
   }
 }
 
-/// Why a text is no cron expression, in the words that people know.
+/// Why a cron expression is invalid, worded as in Nomad.
 public enum CronError: Error, Hashable, Sendable {
   case missingFields
   case syntax(field: String, element: String)

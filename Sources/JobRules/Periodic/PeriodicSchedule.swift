@@ -7,7 +7,7 @@ public struct TimeZones: Sendable {
 
   public init(read: @escaping @Sendable (String) -> [UInt8]?) { self.read = read }
 
-  /// `nil` when there is no such zone. Names never lead out of the folder of zones.
+  /// `nil` when there is no such zone. Names never lead out of the directory of zones.
   func rules(_ name: String) -> ZoneRules? {
     if ["", "UTC"].contains(name) { return .utc }
     let isPath = name.hasPrefix("/") || name.hasPrefix("\\") || name.split(separator: "/").contains("..")
@@ -18,7 +18,7 @@ public struct TimeZones: Sendable {
 
 /// When a periodic job is launched.
 public struct PeriodicSchedule: Sendable {
-  /// A launch with the clock of the job's zone.
+  /// A launch time in the job's time zone.
   public struct Launch: Hashable, Sendable {
     public let unixSeconds: Int64
     /// Seconds that the clock is ahead of UTC.
@@ -52,8 +52,8 @@ public struct PeriodicSchedule: Sendable {
     expressions.compactMap { next($0, after: moment.unixSeconds) }.min { $0.unixSeconds < $1.unixSeconds }
   }
 
-  /// Looks at each time between two changes of the clocks for itself. So a time that a change leaves out is not
-  /// launched, and one that comes twice is launched twice.
+  /// Searches each period between clock changes separately, so a skipped time never launches and a repeated time
+  /// launches twice.
   private func next(_ expression: CronExpression, after moment: Int64) -> Launch? {
     var moment = moment
     var period = zone.period(at: moment)
@@ -71,7 +71,7 @@ public struct PeriodicSchedule: Sendable {
     return several.isEmpty && periodic.has("Spec") && !periodic.text("Spec").isEmpty ? [periodic.text("Spec")] : several
   }
 
-  /// What is wrong with a stored job's `Periodic`, in the words of the real server.
+  /// What is wrong with a stored job's `Periodic`, worded as in Nomad.
   public static func mistakes(in periodic: JSONObject, zones: TimeZones) -> [String] {
     guard periodic.flag("Enabled") else { return [] }
     var mistakes: [String] = []

@@ -1,5 +1,5 @@
-/// What the zone database says about years that it does not list, in the words of POSIX:
-/// `CET-1CEST,M3.5.0,M10.5.0/3` is one hour ahead, and two between the last Sundays of March and October.
+/// The POSIX TZ rule for years that the zone database does not list: `CET-1CEST,M3.5.0,M10.5.0/3` is one hour ahead,
+/// and two between the last Sundays of March and October.
 struct YearlyClockChange: Sendable {
   struct Moment: Sendable {
     enum Day: Sendable {
@@ -34,7 +34,7 @@ struct YearlyClockChange: Sendable {
   }
 
   var standard: Int64
-  /// Nil when the clocks are never touched.
+  /// Nil without daylight saving time.
   var summer: (offset: Int64, start: Moment, end: Moment)?
 
   func period(at time: Int64) -> ZoneRules.Period {

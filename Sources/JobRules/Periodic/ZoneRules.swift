@@ -9,7 +9,7 @@ struct ZoneRules: Sendable {
     var offset: Int64
   }
 
-  /// A time in which the clocks are not touched.
+  /// A period with a constant offset.
   struct Period: Sendable {
     var offset: Int64
     /// The first second that no longer belongs to it.
@@ -48,7 +48,7 @@ extension Array {
 }
 
 extension ZoneRules {
-  /// Reads a compiled file of the zone database (RFC 8536); `nil` when it is none.
+  /// Reads a compiled file of the zone database (RFC 8536); `nil` if it is invalid.
   init?(file: [UInt8]) {
     let bytes = file.bytes
     guard let rules = try? Self.read(bytes) else { return nil }
@@ -77,7 +77,7 @@ extension ZoneRules {
     }
   }
 
-  /// Since version 2 the data is there twice; the second time with times of 64 bits and a rule for the future behind.
+  /// From version 2 on, the data is repeated with 64-bit times and followed by a rule for the future.
   private static func read(_ bytes: RawSpan) throws(ByteError) -> ZoneRules? {
     var reader = ByteReader(bytes)
     guard var header = try Header(&reader) else { return nil }

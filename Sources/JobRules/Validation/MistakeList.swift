@@ -1,5 +1,5 @@
-/// Several mistakes as one text, in the shape that scripts look for: a count, then a bullet for each. Lists inside of
-/// lists keep their newlines, which pile up at the end (jobs.md 2.5).
+/// Several errors as one string, in the shape that scripts look for: a count, then a bullet for each. Lists inside
+/// lists keep their newlines, which pile up at the end.
 struct MistakeList {
   private(set) var texts: [String] = []
 
@@ -15,11 +15,11 @@ struct MistakeList {
   mutating func add(_ text: String, if condition: Bool) { if condition { texts.append(text) } }
   mutating func add(_ others: [String]) { texts += others }
 
-  /// The mistakes of a part as one that names the part; none if the part has none.
+  /// Wraps a part's errors in one error that names the part; none if there are none.
   mutating func add(_ prefix: String, _ list: MistakeList) {
     if !list.isEmpty { texts.append("\(prefix): \(list.text)") }
   }
 
-  /// The mistakes of a part as one without a name.
+  /// Wraps a part's errors in one unnamed error.
   mutating func nest(_ list: MistakeList) { if !list.isEmpty { texts.append(list.text) } }
 }

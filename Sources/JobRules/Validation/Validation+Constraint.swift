@@ -86,7 +86,7 @@ extension Validation {
     return mistake.map { [$0] } ?? []
   }
 
-  /// Only what a node can tell about itself is compared; a plain text stands for itself.
+  /// Only node properties can be referenced; a plain string is a literal.
   private static func isKnown(_ attribute: String) -> Bool {
     guard attribute.hasPrefix("$") else { return true }
     let names = ["unique.id", "unique.name", "datacenter", "class", "pool"]
@@ -95,10 +95,10 @@ extension Validation {
   }
 }
 
-/// The form of texts like `>= 1.2, < 2`.
+/// The form of strings like `>= 1.2, < 2`.
 enum VersionConstraint {
-  /// The first part of a list that is no comparison with a version. `isStrict`: by the rules of semantic versions,
-  /// without `~>`.
+  /// The first part of a list that is not a version constraint. `isStrict`: by the rules of semantic versions, without
+  /// `~>`.
   static func malformedPart(of text: String, isStrict: Bool) -> String? {
     text.split(separator: ",", omittingEmptySubsequences: false).lazy
       .map { $0.drop(while: \.isWhitespace) }

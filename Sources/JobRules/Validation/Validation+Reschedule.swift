@@ -55,7 +55,7 @@ private struct RescheduleDelays {
   }
 
   /// The length of an interval that this many attempts need: the delay before the last of them while delays grow, and
-  /// the ceiling for each one more. The real server goes on doubling until its number overflows.
+  /// the ceiling for each one more. Nomad continues doubling until its number overflows.
   func needed(for count: Int64) -> Interval {
     guard count > 0, first > .zero else { return .zero }
     if function == "constant" { return first * Int(count) }

@@ -116,7 +116,7 @@ extension Validation {
   }
 
   private static func mistake(inChecksum text: String) -> String? {
-    // What only the client can fill in is not judged.
+    // Values that the client interpolates are not validated.
     guard !text.contains("${") else { return nil }
     let parts = text.split(separator: ":", omittingEmptySubsequences: false)
     guard parts.count == 2 else { return "checksum must be given as \"type:value\"; got \(text.quoted)" }
@@ -192,8 +192,8 @@ extension Validation {
     return list
   }
 
-  /// Whether a path that begins this many folders below the allocation's leads out of it. Absolute paths begin there
-  /// as well.
+  /// Whether a path that begins this many directories below the allocation's leads out of it. Absolute paths begin
+  /// there as well.
   static func escapes(_ path: String, depth: Int) -> Bool {
     var depth = depth
     for part in path.split(separator: "/") where part != "." {

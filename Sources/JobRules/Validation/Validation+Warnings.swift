@@ -33,7 +33,7 @@ extension Validation {
     }
   }
 
-  /// Services that are still asked while their task already ends.
+  /// Services that still receive traffic while their task shuts down.
   private static func hastyServices(in group: JSONObject) -> [String] {
     let name = group.text("Name").quoted
     let tasks = Admission.tasks(group)

@@ -2,15 +2,15 @@ import Base
 import JSON
 
 extension Admission {
-  /// Judges a job that `canonicalize` has prepared. All rules run; nothing stops at the first mistake.
+  /// Validates a job that `canonicalize` has prepared. All rules run; nothing stops at the first error.
   public func verdict(on job: JSONObject, in surroundings: Surroundings) -> Verdict {
     let validation = Validation(settings: settings, surroundings: surroundings, type: job.text("Type"))
     return Verdict(errors: validation.mistakes(in: job).texts, warnings: validation.warnings(about: job))
   }
 }
 
-/// The rules for jobs (jobs.md 2.3), with their texts, which people search for. Where no answer of a real server was
-/// recorded the words are ours.
+/// The job validation rules. Messages match Nomad's, since users search for them; where none was recorded, the wording
+/// is ours.
 struct Validation {
   let settings: AdmissionSettings
   let surroundings: Surroundings
@@ -121,7 +121,7 @@ struct Validation {
     return list
   }
 
-  /// What depends on the configuration, on the state, or on a licence that nobody can have here.
+  /// What depends on the configuration, on the state, or on an Enterprise licence.
   private func surroundings(of job: JSONObject) -> MistakeList {
     var list = MistakeList()
     let id = job.text("ID").quoted

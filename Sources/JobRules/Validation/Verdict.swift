@@ -1,10 +1,10 @@
-/// What a server has to say about a job.
+/// The result of validating a job.
 public struct Verdict: Hashable, Sendable {
   /// A job with errors is not stored.
   public let errors: [String]
   public let warnings: [String]
 
-  /// All errors as one text: the body of an answer 500 to a registration, `Error` in that of a validation.
+  /// All errors as one string: the body of a registration's 500 response, or `Error` in a validation response.
   public var errorText: String { errors.isEmpty ? "" : MistakeList(errors).text }
 
   /// `Warnings` of the answers.
@@ -14,12 +14,12 @@ public struct Verdict: Hashable, Sendable {
   }
 }
 
-/// What a job is judged by besides itself and the configuration.
+/// The inputs to validation besides the job and the configuration.
 public struct Surroundings: Sendable {
   public var hasNamespace: @Sendable (String) -> Bool
   public var hasNodePool: @Sendable (String) -> Bool
   public var zones: TimeZones
-  /// Why a text is no regular expression; `nil` when it is one.
+  /// Why a regular expression is invalid; `nil` if it is valid.
   public var regularExpressionMistake: @Sendable (String) -> String?
 
   public init(
