@@ -13,7 +13,7 @@ enum Corpus {
     return try text.utf8.split(separator: 0x0A).map { try JSONValue(parsing: Array($0)) }
   }
 
-  /// `text`, or `base64` for what is none.
+  /// `text`, or `base64` if it is not UTF-8.
   static func bytes(_ value: JSONValue?) -> [UInt8] {
     if let text = value?["text"]?.string { return Array(text.utf8) }
     return (try? Base64.decode(value?["base64"]?.string ?? "")) ?? []
@@ -37,7 +37,7 @@ enum Corpus {
         : files.keys.filter { $0.hasPrefix(path + "/") }.map { String($0.dropFirst(path.count + 1)) }
     })
 
-  /// A whole number is equal to the same number with a point.
+  /// An integer is equal to the same number with a point.
   static func comparable(_ value: JSONValue) -> JSONValue {
     switch value {
     case .integer(let number): .number(Double(number))

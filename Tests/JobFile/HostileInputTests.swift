@@ -4,7 +4,7 @@ import Testing
 
 @testable import JobFile
 
-/// Job files of strangers cost little and end in a message.
+/// Hostile job files are cheap to process and produce an error.
 @Suite struct HostileInputTests {
   private func error(_ text: String) -> String {
     switch JobFileRequest("x.hcl", text).parse() {
@@ -83,7 +83,7 @@ import Testing
     "slice([1], 9223372036854775807, 1)", #"format("%[99999999999999999999]d", 1)"#, #"uuidv5("é", "x")"#,
   ])
   func `functions survive any argument`(_ expression: String) {
-    // Only that it ends, and soon.
+    // Only checks that it finishes quickly.
     _ = error(config(expression))
   }
 

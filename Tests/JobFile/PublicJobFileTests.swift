@@ -5,18 +5,18 @@ import Testing
 
 @testable import JobFile
 
-/// Job files of other people are not part of this repository. Who has a folder with `N.nomad.hcl`, the output
-/// `N.json` of `nomad job run -output`, `N.error` and `N.vars` names it in NOMADD_JOB_FILES.
+/// Third-party job files are not in this repository. Set NOMADD_JOB_FILES to a directory with `N.nomad.hcl`, `N.json`
+/// (from `nomad job run -output`), `N.error` and `N.vars`.
 ///
 /// With both `N.error` and `N.json` the error is the answer alone, and the output the answer with `N.vars`, in the
-/// folder `cwd` beside.
+/// directory `cwd` beside.
 @Suite struct PublicJobFileTests {
   static let folder = ProcessInfo.processInfo.environment["NOMADD_JOB_FILES"]
 
-  /// What belongs to others, or has names of their own: there every member counts.
+  /// Free-form content and user-defined names, where every member counts.
   private static let free: Set<String> = ["Config", "Policy", "Env", "Meta"]
 
-  /// Elsewhere null, absent and empty are one.
+  /// Elsewhere null, absent and empty are equivalent.
   private func comparable(_ value: JSONValue, isFree: Bool = false) -> JSONValue? {
     switch value {
     case .null where !isFree: nil

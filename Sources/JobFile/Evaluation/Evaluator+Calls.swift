@@ -79,7 +79,7 @@ extension Evaluator {
       call.nameRange)
   }
 
-  /// The arguments, with the elements of the last one if `...` stands behind it.
+  /// The arguments, with the last one expanded if `...` follows it.
   private mutating func arguments(of call: Expression.Call, in scope: Scope) -> [Argument]? {
     var arguments = call.arguments.map { Argument(value: value(of: $0, in: scope), place: $0.startRange) }
     guard call.expandsLast, let last = arguments.popLast(), let expression = call.arguments.last else {
@@ -122,9 +122,9 @@ extension Evaluator {
     return true
   }
 
-  // MARK: Functions that see their arguments first
+  // MARK: Functions with unevaluated arguments
 
-  /// The value and what was noted for it.
+  /// The value and its diagnostics.
   private mutating func attempt(_ expression: Expression, in scope: Scope) -> (value: Value, notes: [Diagnostic]) {
     let before = diagnostics
     diagnostics = []
@@ -163,7 +163,7 @@ extension Evaluator {
 }
 
 extension Value {
-  /// How much there is of it, up to a limit; `nil` when it is nested deeper than allowed.
+  /// Its size, up to a limit; `nil` when it is nested deeper than allowed.
   func weight(limit: Int, depth: Int) -> Int? {
     guard depth > 0 else { return nil }
     var total = 1

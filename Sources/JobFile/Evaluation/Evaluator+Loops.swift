@@ -1,6 +1,6 @@
 extension Evaluator {
   /// The keys and values that a loop goes through: positions of lists, names of maps, and for a set each element is its
-  /// own key. `nil` when there are none to go through, which is noted.
+  /// own key. `nil` when there are none to go through, which is reported.
   mutating func iterate(_ collection: Expression, in scope: Scope) -> [(key: Value, value: Value)]? {
     let value = value(of: collection, in: scope)
     switch value {
@@ -83,7 +83,7 @@ extension Evaluator {
     return isKnown ? .string(text.normalized) : .unknown
   }
 
-  /// False when the value of a part is unknown. A part that is no text is noted, and left out.
+  /// False when the value of a part is unknown. A part that is not a string is reported, and omitted.
   private mutating func append(_ parts: [TemplatePart], in scope: Scope, to text: inout String) -> Bool {
     var isKnown = true
     for part in parts {
@@ -127,7 +127,7 @@ extension Evaluator {
 }
 
 extension Value {
-  /// What a loop goes through; `nil` when it is no collection.
+  /// What a loop iterates over; `nil` if it is not a collection.
   var pairs: [(key: Value, value: Value)]? {
     switch self {
     case .list(let elements, _), .tuple(let elements):

@@ -15,7 +15,7 @@ extension Evaluator {
     fail("Operation failed", "Error during operation: argument must not be null.", range)
   }
 
-  /// `nil` when it is unknown or has no such value, which is noted.
+  /// `nil` when it is unknown or has no such value, which is reported.
   private mutating func operand(_ value: Value, _ type: ValueType, _ side: String, _ range: Range<Int>) -> Value? {
     if case .unknown = value { return nil }
     do {
@@ -33,7 +33,7 @@ extension Evaluator {
     let b = value(of: right, in: scope)
     if sign == .isEqual || sign == .isNotEqual {
       guard a.isKnown, b.isKnown else { return .unknown }
-      // Nothing is converted: a text never equals a number.
+      // Nothing is converted: a string never equals a number.
       return .bool((a == b) == (sign == .isEqual))
     }
     let type: ValueType = sign == .and || sign == .or ? .bool : .number
@@ -72,7 +72,7 @@ extension Evaluator {
     return .number(result)
   }
 
-  /// Both results are computed, as their types have to agree; mistakes count only in the one that is taken.
+  /// Both results are computed, as their types have to agree; errors count only in the one that is taken.
   mutating func conditional(
     _ condition: Expression, _ yes: Expression, _ no: Expression, in scope: Scope
   ) -> Value {
@@ -101,7 +101,7 @@ extension Evaluator {
     }
   }
 
-  /// `nil` when it is neither true nor false, which is noted.
+  /// `nil` when it is neither true nor false, which is reported.
   mutating func condition(_ condition: Expression, in scope: Scope) -> Bool? {
     let value = value(of: condition, in: scope)
     switch try? value.converted(to: .bool) {

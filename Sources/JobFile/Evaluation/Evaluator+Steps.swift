@@ -13,9 +13,9 @@ extension Evaluator {
 
   /// The text that a client will replace: the reference within `${` and `}`.
   ///
-  /// When it already stands so in a string the signs around it are taken from there, blanks included. The original
-  /// looks for the closing brace from the character *after* the next one, and copies what stands before each further
-  /// brace. So braces behind `${...}` come twice, and jobs depend on what they get.
+  /// If it is already written that way in a string, the delimiters are taken from there, spaces included. Nomad looks
+  /// for the closing brace from the character *after* the next one, and copies what precedes each further brace. So
+  /// braces after `${...}` come twice, and jobs depend on what they get.
   private func clientReference(_ range: Range<Int>) -> String {
     func isBlank(_ offset: Int) -> Bool { [0x20, 0x09, 0x0A, 0x0D].contains(source[offset]) }
     var start = range.lowerBound - 1

@@ -1,5 +1,5 @@
 extension Evaluator {
-  /// Reads an expression as a type, such as `list(string)`; `nil` when it is none, which is noted.
+  /// Reads an expression as a type, such as `list(string)`; `nil` if it is invalid, which is reported.
   mutating func type(from expression: Expression, allowsAny: Bool) -> ValueType? {
     func invalid(_ evaluator: inout Evaluator, _ detail: String, _ range: Range<Int>) -> ValueType? {
       evaluator.note("Invalid type specification", detail, range)
@@ -34,7 +34,7 @@ extension Evaluator {
       }
     case .call(let call): return type(from: call, allowsAny: allowsAny)
     case .embedded(_, let text):
-      // In a JSON document a type stands in quotes.
+      // In a JSON document a type is quoted.
       let outer = source
       source = text
       defer { source = outer }
@@ -111,7 +111,7 @@ extension Evaluator {
     }
   }
 
-  /// `optional(T)` is read, and means T: a value without the attribute is refused all the same.
+  /// `optional(T)` is read, and means T: a value without the attribute is rejected all the same.
   private mutating func attributeType(_ expression: Expression, allowsAny: Bool) -> ValueType? {
     guard case .call(let call) = expression.kind, call.name == "optional" else {
       return type(from: expression, allowsAny: allowsAny)

@@ -1,8 +1,8 @@
 import Base
 
-/// Computes expressions. What is wrong is noted, and the value is then unknown, so that one run finds all mistakes.
+/// Evaluates expressions. An error is recorded and yields an unknown value, so that one run finds all errors.
 struct Evaluator {
-  /// What a name means that nobody has declared.
+  /// How undeclared names are treated.
   enum UnknownNames {
     /// The client will know it: it stays in the text, as `${name}`.
     case stay
@@ -18,9 +18,9 @@ struct Evaluator {
   /// Why the rest was not computed. Kept apart from what `try` may forgive.
   private(set) var excess: Diagnostic?
 
-  /// A few nested loops can ask for more work than anybody wants to wait for, and jobs to parse come from strangers.
+  /// Limits the work: a few nested loops can take very long, and job files are untrusted.
   static let maximumSteps = 2_000_000
-  /// Lists in lists; what handles values recurses once a level.
+  /// Lists in lists; what handles values recurses once per level.
   static let maximumDepth = 200
 
   var allDiagnostics: [Diagnostic] { excess.map { diagnostics + [$0] } ?? diagnostics }
@@ -31,7 +31,7 @@ struct Evaluator {
   }
 
   mutating func note(_ summary: String, _ detail: String, _ range: Range<Int>) {
-    // Counting columns takes time, and mistakes in a loop take memory.
+    // Counting columns takes time, and errors in a loop take memory.
     steps += 100
     guard steps <= Self.maximumSteps || diagnostics.isEmpty else { return }
     diagnostics.append(Diagnostic(summary, detail, at: source.place(range)))
@@ -105,7 +105,7 @@ struct Evaluator {
     return isKnown ? .object(Value.members(members)) : .unknown
   }
 
-  /// A plain word is a name itself; a reference has to stand in parentheses.
+  /// A bare word is a literal key; a reference must be in parentheses.
   private mutating func objectKey(_ item: Expression.Item, in scope: Scope) -> String? {
     if case .reference(let name, let steps) = item.key.kind {
       if steps.isEmpty { return name }
@@ -120,7 +120,7 @@ struct Evaluator {
     }
     let key = value(of: item.key, in: scope)
     if case .null = key {
-      // The original blames the value.
+      // Nomad blames the value.
       note("Null value as key", "Can't use a null value as a key.", item.value.range)
       return nil
     }

@@ -21,7 +21,7 @@ enum CSVText {
     var fields: [String]
   }
 
-  /// Empty lines are none.
+  /// Empty lines are skipped.
   private static func rows(_ text: String) throws(FunctionError) -> [Row] {
     var rest = Array(text.utf8)[...]
     var rows: [Row] = []
@@ -40,7 +40,7 @@ enum CSVText {
     return rows
   }
 
-  /// Takes a field and the comma or line end behind it.
+  /// Takes a field and the comma or newline after it.
   private static func field(
     _ rest: inout ArraySlice<UInt8>, _ line: inout Int, _ isLast: inout Bool
   ) throws(FunctionError) -> String {

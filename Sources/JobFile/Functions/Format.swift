@@ -8,7 +8,7 @@ struct Format {
   private var text = ""
   private var offset = 0
 
-  /// Nobody lines up columns that wide.
+  /// Wider than any real column.
   private static let maximumWidth = 1 << 16
 
   static func text(_ format: String, _ arguments: [Value]) throws(FunctionError) -> String {
@@ -161,7 +161,7 @@ struct Format {
     return padded(signed(number, digits))
   }
 
-  /// Zeros go behind the sign, blanks before it.
+  /// Zeros go after the sign, spaces before it.
   private func padded(_ text: String) -> String {
     let missing = width - text.count
     guard missing > 0 else { return text }
@@ -173,7 +173,7 @@ struct Format {
 }
 
 extension Number {
-  /// The digits of a whole number that is not negative, to base 2, 8 or 16.
+  /// The digits of an integer that is not negative, to base 2, 8 or 16.
   func digits(base: Int) -> String {
     let divisor = Number(base)
     var rest = self

@@ -35,7 +35,7 @@ struct Function: Sendable {
     return all
   }()
 
-  /// These see their arguments before they are computed.
+  /// These receive their arguments unevaluated.
   static let special = ["can", "convert", "try"]
   static let names = (Array(all.keys) + special).sorted()
 }
@@ -49,9 +49,9 @@ enum FunctionError: Error, Hashable {
   static let tooLarge = FunctionError.call("the result is too large")
 }
 
-/// What functions know of the world.
+/// The environment available to functions.
 struct FunctionEnvironment: Sendable {
-  /// `nil` where job files come from strangers.
+  /// `nil` for untrusted job files.
   var files: JobFileSystem?
   var random: RandomSource
   /// What a call costs beyond the size of its result, in steps of the evaluator.
@@ -60,7 +60,7 @@ struct FunctionEnvironment: Sendable {
   /// Each step doubles the time; 12 is a quarter of a second.
   var maximumBcryptCost: Int { files == nil ? 12 : 31 }
 
-  /// Few functions can make much of little; none may fill the memory.
+  /// A few functions produce large output from small input; none may exhaust memory.
   static let maximumTextBytes = 4 << 20
 }
 
@@ -74,7 +74,7 @@ extension Value {
   /// A list of text.
   static func strings(_ texts: [String]) -> Value { .list(texts.map { .string($0) }, of: .string) }
 
-  /// A whole number, in the words the original uses where it is none.
+  /// An integer; otherwise fails with Nomad's message.
   func whole() throws(FunctionError) -> Int {
     guard let whole = number.integer else {
       throw .call("value must be a whole number, between -9223372036854775808 and 9223372036854775807")

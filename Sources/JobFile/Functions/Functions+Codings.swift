@@ -14,7 +14,7 @@ extension Function {
         throw .call("failed to decode base64 data '\(values[0].text)'")
       }
       guard let text = String(validating: bytes, as: UTF8.self) else {
-        // Doubled in the original.
+        // Doubled in Nomad.
         throw .call("the result of decoding the the provided string is not valid UTF-8")
       }
       return .string(text.normalized)
@@ -35,7 +35,7 @@ extension Function {
     },
   ]
 
-  /// As in a query: a blank is `+`.
+  /// As in a query: a space is `+`.
   private static func urlEncoded(_ text: String) -> String {
     var result = ""
     for byte in text.utf8 {

@@ -89,7 +89,7 @@ private struct NetworkPrefix: CustomStringConvertible {
     return address((ones >> UInt128(size - bits)) << UInt128(size - bits) & ones)
   }
 
-  /// The first address behind; `nil` when there is none.
+  /// The first address after this network; `nil` when there is none.
   var end: UInt128? {
     let (sum, overflow) = first.addingReportingOverflow(size == bits ? 1 : UInt128(1) << UInt128(size - bits))
     return overflow || size == 32 && sum > UInt128(UInt32.max) ? nil : sum
@@ -112,7 +112,7 @@ private struct NetworkPrefix: CustomStringConvertible {
     return NetworkPrefix(first | (shift >= 128 ? 0 : UInt128(number) << UInt128(shift)), bits: bits + added, size: size)
   }
 
-  /// The first subnet of that size at or behind an address, within this one.
+  /// The first subnet of that size at or after an address, within this one.
   func next(at address: UInt128, bits: Int) -> NetworkPrefix? {
     var subnet = NetworkPrefix(address, bits: bits, size: size)
     if subnet.first < address {

@@ -28,7 +28,7 @@ extension Function {
       guard cost <= environment.maximumBcryptCost else {
         throw .call("a cost of \(cost) takes too long here; at most \(environment.maximumBcryptCost) is allowed")
       }
-      // What 100 steps take at most is one of the 2^cost rounds.
+      // Each of the 2^cost rounds is charged as 100 steps.
       environment.cost += 100 << min(cost, 12)
       let salt = (0..<16).map { _ in UInt8(truncatingIfNeeded: environment.random.next()) }
       guard let hash = Secrets.bcrypt(values[0].text, cost: cost, salt: salt) else { throw .noDigest }

@@ -64,7 +64,7 @@ extension Function {
       _, values throws(FunctionError) in
       let (old, new) = (values[1].text, values[2].text)
       var parts = values[0].text.parts(separatedBy: old)
-      // Nothing is found before, between and behind all characters.
+      // The empty string matches before, between and after all characters.
       if old.isEmpty { parts = [""] + parts + [""] }
       guard new.utf8.count <= FunctionEnvironment.maximumTextBytes / max(parts.count, 1) else { throw .tooLarge }
       return .string(parts.joined(separator: new))
@@ -105,7 +105,7 @@ extension Function {
     var searched = 0
     while searched <= bytes.count, let match = pattern.firstMatch(in: bytes, from: searched), let whole = match[0] {
       result += bytes[copied..<whole.lowerBound]
-      // Nothing right behind a match is no match of its own.
+      // An empty match directly after another match is ignored.
       if whole.upperBound > copied || whole.lowerBound == 0 { template.append(match, of: bytes, to: &result) }
       copied = whole.upperBound
       if copied > searched {
@@ -118,7 +118,7 @@ extension Function {
     return String(decoding: result + bytes[copied...], as: UTF8.self)
   }
 
-  /// One text for each position of the lists; whatever is no list is used again for all.
+  /// One string per list position; non-list arguments are repeated.
   private static func formatList(_ values: [Value]) throws(FunctionError) -> Value {
     var count: (length: Int, argument: Int)?
     for (index, value) in values.enumerated().dropFirst() {

@@ -2,13 +2,13 @@
 public struct JobFileSystem: Sendable {
   public enum Problem: Error, Hashable, Sendable {
     case missing
-    /// A folder, or no permission.
+    /// A directory, or no permission.
     case unreadable
   }
 
   /// Contents by path, relative to the current directory.
   public var read: @Sendable (String) -> Result<[UInt8], Problem>
-  /// All files (no folders) below a folder, relative to it, in any order.
+  /// All files (no directories) below a directory, relative to it, in any order.
   public var list: @Sendable (String) -> [String]
   public var currentDirectory: String
   public var homeDirectory: String

@@ -24,7 +24,7 @@ enum PathText {
     return clean(String(path[...slash]))
   }
 
-  /// Whether a path fits a pattern with `*`, `?`, `[a-z]`, `{a,b}`, and `**` for any folders.
+  /// Whether a path fits a pattern with `*`, `?`, `[a-z]`, `{a,b}`, and `**` for any directories.
   static func matches(_ path: String, _ pattern: String) -> Bool {
     var steps = 0
     return alternatives(Array(pattern)).contains { matches(Array(path)[...], $0[...], &steps) }
@@ -58,7 +58,7 @@ enum PathText {
     switch first {
     case "*" where rest.first == "*":
       let after = rest.dropFirst()
-      // `**/` stands for no folder as well.
+      // `**/` stands for no directory as well.
       if after.first == "/", matches(path, after.dropFirst(), &steps) { return true }
       return (path.startIndex...path.endIndex).contains { matches(path[$0...], after, &steps) }
     case "*":

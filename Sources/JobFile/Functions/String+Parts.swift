@@ -26,7 +26,7 @@ extension String {
     return String(scalars)
   }
 
-  /// Each scalar by itself, and only where one stays one: `ß` has no capital letter.
+  /// Maps each scalar separately, and only to a single scalar: `ß` is unchanged.
   func mappedOneToOne(_ mapping: (Unicode.Scalar.Properties) -> String) -> String {
     var result = String.UnicodeScalarView()
     for scalar in unicodeScalars {
@@ -36,7 +36,7 @@ extension String {
     return String(result)
   }
 
-  /// A capital letter behind blanks, and behind all signs of ASCII but `_`.
+  /// Capitalizes after spaces and ASCII punctuation other than `_`.
   var titled: String {
     var result = ""
     var isInWord = false

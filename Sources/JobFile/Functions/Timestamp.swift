@@ -87,12 +87,12 @@ struct Timestamp {
   /// 0 is Sunday.
   var weekday: Int { ((dayNumber + 4) % 7 + 7) % 7 }
 
-  /// Later by so much, in the same zone.
+  /// Adds a duration, keeping the zone.
   func adding(_ interval: Interval) -> Timestamp {
     let nanosecondsADay = 86_400 * 1_000_000_000
     let ofDay = ((hour * 60 + minute) * 60 + second) * 1_000_000_000 + nanoseconds
     let amount = Int(interval.nanoseconds)
-    // Days apart, so that nothing overflows.
+    // Days are added separately to avoid overflow.
     var days = dayNumber + amount / nanosecondsADay
     var rest = ofDay + amount % nanosecondsADay
     if rest < 0 {

@@ -18,7 +18,7 @@ struct YAMLFlow {
     return rest.isEmpty || rest.first == "#"
   }
 
-  /// Brackets and quotes are closed. Plain text always goes on.
+  /// Brackets and quotes are closed. Plain text always continues.
   var isComplete: Bool {
     guard let first = characters.first, "[{\"'".contains(first) else { return false }
     var open = 0

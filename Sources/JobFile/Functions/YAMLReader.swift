@@ -24,7 +24,7 @@ struct YAMLReader {
       let blanks = line.prefix { $0 == " " }.count
       reader.lines.append(Line(number: number + 1, indentation: blanks, text: String(line.dropFirst(blanks))))
     }
-    // Behind the last line end there is no line.
+    // After the last newline there is no line.
     if reader.lines.last?.text.isEmpty == true { reader.lines.removeLast() }
     reader.skipEmpty()
     if let line = reader.line, line.text == "---" || line.text.hasPrefix("--- ") {
@@ -40,7 +40,7 @@ struct YAMLReader {
     let value = try reader.node(above: -1, depth: 0)
     reader.skipEmpty()
     if let line = reader.line, line.text != "..." {
-      // The original counts this line from 0.
+      // Nomad counts this line from 0.
       throw .call("on line \(line.number - 1), column 1: unexpected extra content after value")
     }
     return value
@@ -102,7 +102,7 @@ struct YAMLReader {
       let rest = String(line.text[line.text.index(after: end)...].drop { $0 == " " || $0 == "\t" })
       let value: Value
       if rest.isEmpty || rest.hasPrefix("#") {
-        // A list may stand as far left as the name it belongs to.
+        // A list may have the same indentation as its key.
         skipEmpty()
         if let following = self.line, following.indentation == indentation, Self.isItem(following.text) {
           value = try sequence(at: indentation, depth: depth + 1)
@@ -129,7 +129,7 @@ struct YAMLReader {
     return name == .null ? "null" : name.text
   }
 
-  /// The colon that ends a key: outside of quotes and brackets, with a blank or nothing behind it.
+  /// The colon that ends a key: outside quotes and brackets, with a space or nothing after it.
   private static func keyEnd(_ text: String) -> String.Index? {
     var quote: Character?
     var open = 0
@@ -161,7 +161,7 @@ struct YAMLReader {
     return nil
   }
 
-  // MARK: Values behind a name or a dash
+  // MARK: Values after a name or a dash
 
   private mutating func inline(_ text: String, indentation: Int, depth: Int) throws(FunctionError) -> Value {
     guard depth < Self.maximumDepth else { throw error("nested too deeply") }
@@ -175,7 +175,7 @@ struct YAMLReader {
       anchors[name] = value
       return value
     case "*":
-      // Copies of copies grow without limit.
+      // Nested aliases can grow exponentially.
       copies += 1
       guard copies <= 1000 else { throw error("too many aliases") }
     case "!":
@@ -187,7 +187,7 @@ struct YAMLReader {
     case "|", ">": return .string(textBlock(text, above: indentation))
     default: break
     }
-    // Quoted text, brackets and plain text may go on in the next lines.
+    // Quoted text, brackets and plain text may continue in the next lines.
     var whole = text
     var flow = YAMLFlow(whole, anchors: anchors)
     while !flow.isComplete, let line = line(above: indentation) {
@@ -200,7 +200,7 @@ struct YAMLReader {
     return value
   }
 
-  /// `|` keeps line ends, `>` makes blanks of them; `-` and `+` say what becomes of those at the end.
+  /// `|` keeps newlines, `>` folds them into spaces; `-` and `+` control trailing newlines.
   private mutating func textBlock(_ header: String, above indentation: Int) -> String {
     var block: [Line] = []
     while let line, line.indentation > indentation || line.text.isEmpty {

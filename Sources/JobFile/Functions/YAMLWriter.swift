@@ -10,7 +10,7 @@ enum YAMLWriter {
 
   private struct Block {
     var text: String
-    /// It does not fit behind the name on the same line.
+    /// It does not fit after the name on the same line.
     var startsOnNewLine = false
   }
 
@@ -24,7 +24,7 @@ enum YAMLWriter {
     if let members = value.members {
       guard !members.isEmpty else { return Block(text: "{}") }
       let lines = members.map { member in
-        // Lists stand as far left as the name they belong to, and maps two blanks further right.
+        // Lists have the same indentation as their key; maps are indented by two spaces.
         let inner = member.value.elements == nil ? indentation + 2 : indentation
         let value = block(member.value, indentation: inner)
         let separator = value.startsOnNewLine ? "\n" + String(repeating: " ", count: inner) : " "

@@ -29,7 +29,7 @@ enum APIJob {
   private static func object(_ shape: BlockShape, _ given: JSONObject, path: String) throws(JobFileError) -> JSONObject
   {
     var object = JSONObject(members: shape.emptyMembers)
-    // In the order of the text, for the first mistake in it is reported.
+    // In source order, because the first error is reported.
     for member in given.members where member.value != .null {
       if let label = shape.label?.member, label.equalsIgnoringCase(member.name) {
         object.set(label, member.value)

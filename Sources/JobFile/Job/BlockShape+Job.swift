@@ -10,7 +10,7 @@ extension BlockShape {
       .blocks("group", "TaskGroups", group), .block("update", update), .block("multiregion", multiregion),
       .block("periodic", periodic), .block("parameterized", "ParameterizedJob", parameterized),
       .block("reschedule", reschedule), .block("migrate", migrate), .eitherMap("meta"), .block("ui", "UI", ui),
-      // Go to the tasks below.
+      // Inherited by the tasks.
       .blocks("task", "tasks", task), .block("vault", "vault", vault, duplicates: .refusedByType),
       .blocks("secret", "secrets", secret),
       .managed("Dispatched", .flag).zero, .managed("Stop", .flag), .managed("Stable", .flag),
@@ -25,7 +25,7 @@ extension BlockShape {
     if job["ID"] == .null { job.set("ID", label) }
     if job["Name"] == .null { job.set("Name", label) }
     var groups: [JSONValue] = []
-    // A task outside of groups has one of its own, named after it.
+    // A task outside groups has one of its own, named after it.
     for task in job["tasks"]?.array ?? [] {
       var object = JSONObject(members: group.emptyMembers)
       object.set("Name", task["Name"] ?? .null)

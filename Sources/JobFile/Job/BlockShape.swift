@@ -6,7 +6,7 @@ struct BlockShape: Sendable {
   struct Field: Sendable {
     /// The name in a job file; empty when only the API has it.
     var argument: String
-    /// The name in JSON. One that begins with a small letter is dropped once `finish` has looked at it.
+    /// The name in JSON. One that begins with a lowercase letter is dropped once `finish` has looked at it.
     var member: String
     var kind: Kind
     /// The value when nothing was given; `nil` leaves the member out.
@@ -21,9 +21,9 @@ struct BlockShape: Sendable {
   enum Kind: Sendable {
     case text, integer, flag, duration
     case texts, integers
-    /// Names and texts, as `name = { ... }`, as `name { ... }`, or as either.
+    /// Names and strings, as `name = { ... }`, as `name { ... }`, or as either.
     case textMap(isArgument: Bool, isBlock: Bool)
-    /// Names and lists of texts, as a block.
+    /// Names and lists of strings, as a block.
     case textLists
     /// A block with any content.
     case free
@@ -41,15 +41,15 @@ struct BlockShape: Sendable {
     case lastWins
   }
 
-  /// The name of the original's type, which its messages about JSON mention.
+  /// The name of Nomad's type, which its messages about JSON mention.
   var name: String
   /// The member that the label becomes, and the word for it in messages.
   var label: (member: String, word: String)?
   var fields: [Field]
-  /// Makes of the decoded members what the API has.
+  /// Converts the decoded members to the API's form.
   var finish: (@Sendable (inout JobDecoder, BodyContent.Block, inout JSONObject) -> Void)?
 
-  /// Members that begin with a small letter are only for `finish`.
+  /// Members that begin with a lowercase letter are only for `finish`.
   static func isTemporary(_ member: String) -> Bool { member.utf8.first.map { (0x61...0x7A).contains($0) } ?? true }
 
   init(
@@ -88,7 +88,7 @@ extension BlockShape.Field {
     Self(argument, member, .textMap(isArgument: false, isBlock: true))
   }
 
-  /// `env` and `meta` may also be arguments, for names that are no words.
+  /// `env` and `meta` may also be arguments, for names that are not identifiers.
   static func eitherMap(_ argument: String) -> Self {
     Self(argument, nil, .textMap(isArgument: true, isBlock: true))
   }
@@ -118,7 +118,7 @@ extension BlockShape.Field {
   /// Only in the API.
   static func managed(_ member: String, _ kind: BlockShape.Kind = .free) -> Self { Self("", member, kind) }
 
-  /// Not null when nothing was given, but an empty text, 0 or false.
+  /// Not null when nothing was given, but an empty string, 0 or false.
   var zero: Self {
     var field = self
     switch kind {

@@ -16,7 +16,7 @@ struct BodyContent {
     /// The names that its expressions may use.
     var scope: Scope
 
-    /// Where the value of an argument stands.
+    /// The location of an argument's value.
     func range(of name: String) -> Range<Int> {
       for case .argument(let argument) in body.items where argument.name == name { return argument.value.range }
       return header
@@ -38,7 +38,7 @@ struct BodySchema {
   var arguments: [String] = []
   var required: [String] = []
   var blocks: [BlockType] = []
-  /// Names are chosen by who wrote the file.
+  /// Names are user-defined.
   var takesAnyArgument = false
 
   static let anyArgument = BodySchema(takesAnyArgument: true)

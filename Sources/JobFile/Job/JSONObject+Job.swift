@@ -1,7 +1,7 @@
 import JSON
 
 extension JSONObject {
-  /// Replaces a member where it stands, or appends it.
+  /// Replaces a member in place, or appends it.
   mutating func set(_ name: String, _ value: JSONValue) {
     if let index = members.lastIndex(where: { $0.name == name }) {
       members[index].value = value

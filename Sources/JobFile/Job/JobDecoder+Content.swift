@@ -2,7 +2,7 @@ extension JobDecoder {
   /// Sorts a body, and notes what may not be there or is missing.
   mutating func content(of body: Body, _ schema: BodySchema, in scope: Scope, isJob: Bool = true) -> BodyContent {
     var content = BodyContent()
-    // What is there already was not meant by a misspelt name.
+    // Names that are already present are not suggested.
     let missing = schema.arguments.filter { name in
       !body.items.contains { if case .argument(let argument) = $0 { argument.name == name } else { false } }
     }

@@ -1,4 +1,4 @@
-/// The JSON spelling of the language: members are arguments or blocks, depending on where they stand; texts are
+/// The JSON spelling of the language: members are arguments or blocks, depending on where they stand; strings are
 /// templates.
 extension JobDecoder {
   mutating func items(of body: Body, _ schema: BodySchema) -> [Body.Item] {

@@ -71,7 +71,7 @@ extension JobDecoder {
     }
   }
 
-  // MARK: Names and texts
+  // MARK: Names and strings
 
   mutating func textMap(_ expression: Expression, in scope: Scope) -> JSONValue? {
     let value = evaluator.value(of: expression, in: scope)
@@ -92,7 +92,7 @@ extension JobDecoder {
     }
   }
 
-  /// The arguments of a block, each a text or a list of texts.
+  /// The arguments of a block, each a string or a list of strings.
   mutating func texts(in block: BodyContent.Block, listed: Bool) -> JSONValue? {
     if let node = block.body.json {
       guard !listed else { return free(block) }
@@ -122,9 +122,9 @@ extension JobDecoder {
     return .object(JSONObject(members: members).sorted)
   }
 
-  // MARK: Free content
+  // MARK: Free-form content
 
-  /// A block whose content belongs to somebody else. `nil` after a mistake, of which the first one ends the run.
+  /// A free-form block. `nil` after an error; decoding stops at the first one.
   mutating func free(_ block: BodyContent.Block) -> JSONValue? {
     let before = evaluator.diagnostics
     evaluator.diagnostics = []

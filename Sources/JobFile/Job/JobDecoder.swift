@@ -1,10 +1,10 @@
 import JSON
 
-/// Makes of blocks what the API has, by the table of shapes.
+/// Converts blocks to the API's form, using the table of shapes.
 struct JobDecoder {
   var evaluator: Evaluator
-  /// What went wrong in the first block with free content that has a mistake. The original looks into these when
-  /// everything else is right, and shows one mistake only.
+  /// What went wrong in the first block with free-form content that has an error. Nomad looks into these when
+  /// everything else is right, and shows one error only.
   var contentMistakes: [Diagnostic] = []
 
   var diagnostics: [Diagnostic] { evaluator.diagnostics }

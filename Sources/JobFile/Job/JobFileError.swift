@@ -1,7 +1,7 @@
-/// Why a job file is refused.
+/// Why a job file is rejected.
 public struct JobFileError: Error, Hashable, Sendable {
   public var diagnostics: [Diagnostic]
-  /// After a mistake in the syntax or in free content the original shows the first one and counts the others.
+  /// After an error in the syntax or in free-form content Nomad shows the first one and counts the others.
   private var showsFirstOnly: Bool
   /// What the text begins with.
   private var prefix: String
@@ -12,7 +12,7 @@ public struct JobFileError: Error, Hashable, Sendable {
     self.prefix = prefix
   }
 
-  /// A mistake without a place.
+  /// An error without a location.
   init(message: String) { self.init([], prefix: message) }
 
   /// A var file that the caller could not read; `reason` as in `open x.vars: no such file or directory`.
@@ -22,12 +22,12 @@ public struct JobFileError: Error, Hashable, Sendable {
     )
   }
 
-  /// What the command prints behind `Error getting job struct: `.
+  /// What the command prints after `Error getting job struct: `.
   public func commandText(file name: String) -> String {
     diagnostics.isEmpty ? text : "Error parsing job file from \(name):\n\(text)"
   }
 
-  /// A line for each mistake, without an end of line at the end. The server puts `Failed to parse job: ` in front.
+  /// A line for each error, without an end of line at the end. The server puts `Failed to parse job: ` in front.
   public var text: String {
     guard showsFirstOnly, diagnostics.count > 1, let first = diagnostics.first else {
       return prefix + diagnostics.map(\.description).joined(separator: "\n")

@@ -1,8 +1,7 @@
 import Base
 import JSON
 
-/// A job file with all that its content may depend on. Nothing else is looked at, so the same request always gives the
-/// same job.
+/// A job file and all its inputs. Nothing else is read, so the same request always gives the same job.
 public struct JobFileRequest: Sendable {
   public enum Format: Sendable {
     /// HCL, or its JSON spelling when the text begins with `{`.
@@ -11,7 +10,7 @@ public struct JobFileRequest: Sendable {
     case api
   }
 
-  /// For messages, without its folder.
+  /// For messages, without its directory.
   public var name: String
   public var bytes: [UInt8]
   public var format = Format.language
@@ -20,9 +19,9 @@ public struct JobFileRequest: Sendable {
   public var variableFiles: [VariableFile] = []
   /// Only `NOMAD_VAR_...` is looked at.
   public var environment: [String: String] = [:]
-  /// Values for variables that are not declared are mistakes.
+  /// Values for variables that are not declared are errors.
   public var isStrict = true
-  /// `nil` for job files of strangers: then functions on files and paths fail.
+  /// `nil` for untrusted job files, which makes file and path functions fail.
   public var files: JobFileSystem?
   /// For `uuidv4` and `bcrypt`.
   public var random: RandomSource
@@ -106,7 +105,7 @@ public struct JobFileRequest: Sendable {
 }
 
 extension Body {
-  /// A document in the native syntax, or in JSON when it begins with a brace, blanks aside.
+  /// A document in the native syntax, or in JSON when it begins with a brace, spaces aside.
   static func document(_ source: SourceText) -> (body: Body, diagnostics: [Diagnostic]) {
     guard source.bytes.count <= SourceText.maximumBytes else {
       return (Body(), [Diagnostic("File too large", "A job file may have \(SourceText.maximumBytes) bytes.")])

@@ -46,7 +46,7 @@ struct LocalTable {
       }
     }
     var ready = names.filter { open[$0]?.missing == 0 }
-    // Those that wait for each other come last: computing them says what is wrong.
+    // Locals in a cycle come last: evaluating them reports the error.
     var rest = names[...]
     while let name = ready.popLast() ?? rest.popFirst() {
       guard let local = open.removeValue(forKey: name) else { continue }

@@ -6,7 +6,7 @@ struct Variable {
     var header: Range<Int>
   }
 
-  /// Where a value comes from, in the words of the original's messages.
+  /// Where a value comes from, worded as in Nomad's messages.
   enum Origin: String {
     case declaration = "default"
     case environment = "env"

@@ -4,7 +4,7 @@ struct VariableTable {
   private var indexes: [String: Int] = [:]
   private(set) var diagnostics: [Diagnostic] = []
   private let environment: FunctionEnvironment
-  /// Whether values for unknown variables are mistakes.
+  /// Whether values for unknown variables are errors.
   let isStrict: Bool
 
   init(environment: FunctionEnvironment, isStrict: Bool) {
@@ -154,7 +154,7 @@ struct VariableTable {
     variables[index].assignment = .init(value: converted, origin: origin, place: place)
   }
 
-  /// Returns the mistakes that make the file unreadable.
+  /// Returns the errors that make the file unreadable.
   mutating func assign(file: VariableFile) -> [Diagnostic] {
     let source = SourceText(name: file.name, bytes: file.bytes)
     let (body, mistakes) = Body.document(source)
@@ -190,7 +190,7 @@ struct VariableTable {
 
   // MARK: Checks
 
-  /// All variables need a value, also those that nobody uses, and it has to pass their rules.
+  /// Every variable, even an unused one, needs a value that passes its validation rules.
   mutating func check(evaluator: inout Evaluator) {
     for variable in variables {
       guard let assignment = variable.assignment else {

@@ -1,6 +1,6 @@
-/// One complaint, with the place as it is printed.
+/// One diagnostic, with its printed location.
 public struct Diagnostic: Hashable, Sendable, CustomStringConvertible {
-  /// `FILE:LINE,COLUMN-COLUMN`, or `<nil>` when no place is to blame.
+  /// `FILE:LINE,COLUMN-COLUMN`, or `<nil>` when there is no location.
   public var place: String
   public var summary: String
   public var detail: String

@@ -28,7 +28,7 @@ extension Expression {
     case .list(let elements): elements.flatMap(\.references)
     case .object(let items):
       items.flatMap { item in
-        // A plain word before `=` is no reference.
+        // A plain word before `=` is not a reference.
         let isWord = if case .reference(_, let steps) = item.key.kind { steps.isEmpty } else { false }
         return (isWord ? [] : item.key.references) + item.value.references
       }

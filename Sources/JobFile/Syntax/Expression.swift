@@ -6,7 +6,7 @@ struct Expression: Sendable {
     case template([TemplatePart])
     /// A string that is nothing but one `${...}`: the value keeps its type.
     case wrapped(Expression)
-    /// `name.step.step`. If nobody here knows the name, the client will.
+    /// `name.step.step`. Unknown names are left for the client.
     case reference(String, [Step])
     /// Further steps into a value.
     case access(Expression, [Step])
@@ -21,7 +21,7 @@ struct Expression: Sendable {
     case object([Item])
     case parentheses(Expression)
     case comprehension(Comprehension)
-    /// An expression in a string of a JSON document, with a text of its own.
+    /// An expression in a string of a JSON document, with a string of its own.
     case embedded(Expression, SourceText)
   }
 
@@ -50,7 +50,7 @@ struct Expression: Sendable {
   struct Call: Sendable {
     var name: String
     var arguments: [Expression]
-    /// `...` behind the last argument.
+    /// `...` after the last argument.
     var expandsLast: Bool
     var nameRange: Range<Int>
     /// Name and opening parenthesis.

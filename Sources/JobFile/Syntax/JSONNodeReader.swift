@@ -1,4 +1,4 @@
-/// Why a text is not JSON.
+/// Why a string is not JSON.
 struct JSONMistake: Error {
   var summary: String
   var detail: String
@@ -7,7 +7,7 @@ struct JSONMistake: Error {
   var brief: String
 }
 
-/// Reads JSON and keeps the places.
+/// Reads JSON and keeps source ranges.
 struct JSONNodeReader {
   let source: SourceText
   private var offset = 0

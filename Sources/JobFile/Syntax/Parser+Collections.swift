@@ -18,7 +18,7 @@ extension Parser {
     }
   }
 
-  /// `{ key = value }` or `{for ...}`. Line ends separate the entries, as commas do.
+  /// `{ key = value }` or `{for ...}`. Newlines separate the entries, as commas do.
   mutating func object() throws(Failure) -> Expression {
     let open = take()
     let word = try withNewlines(false) { parser throws(Failure) in parser.forKeyword() }

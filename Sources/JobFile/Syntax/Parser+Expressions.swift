@@ -16,7 +16,7 @@ extension Parser {
     }
   }
 
-  /// What binds loosest comes first.
+  /// Lowest precedence first.
   private static let operators: [Set<Token.Kind>] = [
     [.or], [.and], [.isEqual, .isNotEqual], [.greater, .greaterOrEqual, .less, .lessOrEqual], [.plus, .minus],
     [.star, .slash, .percent],
@@ -192,7 +192,7 @@ extension Parser {
     return Expression(kind: .splat(value, steps), range: value.range.lowerBound..<last)
   }
 
-  /// Behind `.*` only names belong to each element; a bracket means the resulting list.
+  /// After `.*` only names belong to each element; a bracket means the resulting list.
   private mutating func attributeSteps() throws(Failure) -> [Expression.SplatStep] {
     var steps: [Expression.SplatStep] = []
     while peek().kind == .dot, peekSecond().kind != .star { steps.append(.step(try attributeStep())) }

@@ -143,7 +143,7 @@ extension Parser {
     return String(decoding: kept.map { bytes[$0] }, as: UTF8.self)
   }
 
-  /// The text of a quoted token, its escapes replaced. A wrong one is noted and left out.
+  /// The text of a quoted token, its escapes replaced. A wrong one is reported and omitted.
   mutating func unescaped(_ range: Range<Int>) -> String {
     var result = ""
     var start = range.lowerBound

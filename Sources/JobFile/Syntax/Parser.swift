@@ -1,23 +1,23 @@
-/// Reads the native syntax of HCL. After a mistake it goes on behind the line, because the number of mistakes is part
-/// of the message; what only follows from an earlier mistake is not counted.
+/// Parses native HCL syntax. After an error it resumes on the next line, because the message includes the error count;
+/// cascading errors are not counted.
 struct Parser {
   let source: SourceText
   private let tokens: [Token]
   private var next = 0
-  /// Whether line ends count, innermost bracket last.
+  /// Whether newlines count, innermost bracket last.
   private var newlinesCount = [true]
-  /// There was a mistake, and what follows may only follow from it.
+  /// An error occurred, so later ones may be cascading.
   var isRecovering = false
   private(set) var diagnostics: [Diagnostic] = []
   private var depth = 0
 
-  /// Blocks in blocks and brackets in brackets; the parser recurses once a level, the evaluator too.
+  /// Blocks in blocks and brackets in brackets; the parser recurses once per level, the evaluator too.
   static let maximumDepth = 100
 
-  /// Nobody mends more at once; a file that is something else has one on each line.
+  /// Caps the errors reported: a file that is not HCL has one on every line.
   static let maximumDiagnostics = 10_000
 
-  /// The mistake has been noted.
+  /// The error has been noted.
   struct Failure: Error {}
 
   static func body(of source: SourceText) -> (body: Body, diagnostics: [Diagnostic]) {
@@ -59,13 +59,13 @@ struct Parser {
 
   // MARK: Tokens
 
-  /// The token that counts here, line ends skipped where they do not.
+  /// The token that counts here, newlines skipped where they do not.
   mutating func peek() -> Token {
     if newlinesCount.last == false { while tokens[next].kind == .newline { next += 1 } }
     return tokens[next]
   }
 
-  /// The last token, the end, is never left behind.
+  /// Never advances past the end token.
   @discardableResult mutating func take() -> Token {
     let token = peek()
     if next < tokens.count - 1 { next += 1 }
@@ -74,10 +74,10 @@ struct Parser {
 
   mutating func take(_ kind: Token.Kind) -> Token? { peek().kind == kind ? take() : nil }
 
-  /// Where the token that was taken last stands.
+  /// The range of the last consumed token.
   var tokenBefore: Range<Int> { tokens[max(next - 1, 0)].range }
 
-  /// The token behind the next one.
+  /// The token after the next one.
   mutating func peekSecond() -> Token {
     _ = peek()
     return tokens[min(next + 1, tokens.count - 1)]

@@ -1,4 +1,4 @@
-/// Cuts a document into tokens. Any bytes are accepted: what has no meaning becomes a token that says so.
+/// Splits a document into tokens. Accepts any bytes: invalid input becomes an invalid token.
 struct Scanner {
   /// What the next bytes belong to; text may hold expressions, which may hold text.
   private enum Mode {
@@ -15,7 +15,7 @@ struct Scanner {
   private var modes: [Mode] = [.code(openBraces: 0)]
   private(set) var tokens: [Token] = []
 
-  /// Strings within expressions within strings; the parser recurses once a level.
+  /// Strings within expressions within strings; the parser recurses once per level.
   private static let maximumDepth = 64
 
   static func tokens(of source: SourceText) -> [Token] {
@@ -25,7 +25,7 @@ struct Scanner {
     return scanner.tokens
   }
 
-  /// The tokens of a text that is a template as a whole, without escapes and closing sign.
+  /// The tokens of a string that is a template as a whole, without escapes and closing delimiter.
   static func templateTokens(of source: SourceText) -> [Token] {
     var scanner = Scanner(source: source)
     scanner.modes = [.text]
@@ -77,7 +77,7 @@ struct Scanner {
     }
   }
 
-  /// The line end stays: it separates arguments.
+  /// The newline stays: it separates arguments.
   private mutating func skipLine() {
     while offset < source.bytes.count, source[offset] != 0x0A { offset += 1 }
   }
@@ -91,7 +91,7 @@ struct Scanner {
       }
       end += 1
     }
-    // Nobody closes it: then it is a division.
+    // If unterminated, it is a division.
     add(.slash, 1)
   }
 
@@ -148,7 +148,7 @@ struct Scanner {
     }
   }
 
-  /// A name of letters of any alphabet, or one character that is none.
+  /// An identifier in any alphabet, or one invalid character.
   private mutating func scanName() {
     var end = offset
     while let (scalar, count) = scalar(at: end) {
@@ -215,7 +215,7 @@ struct Scanner {
     return byte == UInt8(ascii: "$") ? .openInterpolation(trims: trims) : .openDirective(trims: trims)
   }
 
-  /// The end of the text that starts here, which is at a template, a line end, or where `isEnd` says.
+  /// The end of the text that starts here, which is at a template, a newline, or where `isEnd` says.
   private func textEnd(hasEscapes: Bool, isEnd: (UInt8) -> Bool) -> Int {
     var end = offset
     while end < source.bytes.count, !isEnd(source[end]) {
@@ -257,7 +257,7 @@ struct Scanner {
 
   // MARK: Heredocs
 
-  /// `<<NAME` or `<<-NAME` directly before a line end; anything else are signs.
+  /// `<<NAME` or `<<-NAME` directly before a newline; anything else is an operator.
   private mutating func openHeredoc() -> Bool {
     let isIndented = source[offset + 2] == UInt8(ascii: "-")
     let start = offset + (isIndented ? 3 : 2)
@@ -285,7 +285,7 @@ struct Scanner {
     if end > offset { add(.heredocText, end - offset) } else { scanTemplateStart() }
   }
 
-  /// The marker alone on its line, with blanks around it.
+  /// The marker alone on its line, with spaces around it.
   private func closingMarker(_ marker: [UInt8]) -> Range<Int>? {
     func isBlank(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x09 }
     var start = offset

@@ -1,13 +1,13 @@
 import Base
 
-/// A document with its name, and the places in it that messages name.
+/// A named document, and source locations for messages.
 struct SourceText: Sendable {
-  /// A job file is written by hand: a larger one is a mistake (a log, an image).
+  /// Job files are handwritten; anything larger is probably the wrong file (a log, an image).
   static let maximumBytes = 4 << 20
 
   let name: String
   let bytes: [UInt8]
-  /// Where the first byte stands, for a text that is part of a larger document.
+  /// The position of the first byte, for a string that is part of a larger document.
   private let firstLine: Int
   private let firstColumn: Int
   /// Where lines begin.
@@ -30,7 +30,7 @@ struct SourceText: Sendable {
   }
 
   /// `FILE:LINE,COLUMN-COLUMN`, or `FILE:LINE,COLUMN-LINE,COLUMN` when it spans lines. Lines and columns count from 1,
-  /// columns in characters as a reader sees them; the end is the first place behind the range.
+  /// columns in characters as a reader sees them; the end is the first place after the range.
   func place(_ range: Range<Int>) -> String {
     let start = position(range.lowerBound)
     let end = position(range.upperBound)

@@ -1,4 +1,4 @@
-/// What somebody probably meant, by the original's rule: the first word that is at most two letters away.
+/// The likely intended word, by Nomad's rule: the first within an edit distance of two.
 enum Suggestion {
   static func nearest(to word: String, among words: [String]) -> String? {
     words.first { distance(Array(word.utf8), Array($0.utf8)) <= 2 }

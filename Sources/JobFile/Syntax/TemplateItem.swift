@@ -33,7 +33,7 @@ struct TemplateItem {
 }
 
 extension Parser {
-  /// Takes away what all lines have in common. Lines of blanks alone neither count nor change.
+  /// Removes the common indentation. Whitespace-only lines are ignored and unchanged.
   static func removeIndentation(_ items: inout [TemplateItem]) {
     func indentation(_ item: TemplateItem) -> Int? {
       guard item.isAtLineStart else { return nil }
@@ -52,7 +52,7 @@ extension Parser {
     }
   }
 
-  /// `~` takes away white space up to the next piece of text, which in a heredoc ends with its line.
+  /// `~` strips whitespace up to the next piece of text, which in a heredoc ends with its line.
   static func trim(_ items: inout [TemplateItem]) {
     for index in items.indices {
       if items[index].trimsBefore, index > 0, case .text(let text) = items[index - 1].kind {
@@ -72,7 +72,7 @@ extension Parser {
 /// Puts conditions and loops together.
 struct TemplateReader {
   var items: ArraySlice<TemplateItem>
-  /// The closing sign of the template, for what is missing.
+  /// The template's closing delimiter, where missing parts are reported.
   let end: Range<Int>
 
   mutating func parts(until closings: Set<String>, parser: inout Parser) throws(Parser.Failure) -> [TemplatePart] {
@@ -106,7 +106,7 @@ struct TemplateReader {
     return parts
   }
 
-  /// Lines of a heredoc are one text again.
+  /// Lines of a heredoc are one string again.
   private mutating func takeText(from range: Range<Int>) -> TemplatePart {
     var whole = ""
     var end = range.upperBound

@@ -1,4 +1,4 @@
-/// A word, a sign or a piece of text, with the bytes it covers.
+/// A word, a symbol or a piece of text, with the bytes it covers.
 struct Token: Hashable, Sendable {
   enum Kind: Hashable, Sendable {
     case end, newline, name, number
@@ -9,16 +9,16 @@ struct Token: Hashable, Sendable {
     case openQuote, closeQuote
     /// Text between quotes, escapes as they were written.
     case quotedText
-    /// A line end between quotes, where none may be.
+    /// A newline between quotes, where none may be.
     case quotedNewline
     case openHeredoc(isIndented: Bool)
     case closeHeredoc
     /// One line of a heredoc, or what of it is text.
     case heredocText
-    /// `${` and `%{`; with `~` white space before it goes.
+    /// `${` and `%{`; `~` strips the preceding whitespace.
     case openInterpolation(trims: Bool)
     case openDirective(trims: Bool)
-    /// `}` or `~}`, which takes away white space behind it.
+    /// `}` or `~}`, which strips whitespace after it.
     case closeTemplate(trims: Bool)
     /// A character without meaning in the language.
     case invalid

@@ -1,4 +1,4 @@
-/// Why a value cannot become what is asked for, in the original's words.
+/// Why a value cannot become what is asked for, in Nomad's words.
 struct ConversionError: Error, Hashable {
   var text: String
   init(_ text: String) { self.text = text }
@@ -52,7 +52,7 @@ extension Value {
     }
   }
 
-  /// Converts a part; what is wrong with a part of another shape is said with its name.
+  /// Converts an element; a shape mismatch is reported with its name.
   private static func inside(_ name: String, _ value: Value, _ type: ValueType) throws(ConversionError) -> Value {
     do {
       return try value.converted(to: type)

@@ -1,6 +1,6 @@
 import Base
 
-/// Durations such as `1h30m`, with the reason when a text is none, in the words of Go.
+/// Parses durations such as `1h30m`, with Go's error messages.
 enum DurationText {
   static func parse(_ text: String) throws(ConversionError) -> Interval {
     if let interval = GoDuration.parse(text) { return interval }

@@ -8,13 +8,13 @@ extension Number {
     return sign + Self.plain(shortest, fraction: max(shortest.digits.count - shortest.point, 0))
   }
 
-  /// `12.50` with so many digits behind the point.
+  /// `12.50`, with the given number of decimal places.
   func fixed(_ fraction: Int) -> String {
     if isInfinite { return "Inf" }
     let point = shortestDigits.point
     let count = point + fraction
     if count > 0 { return Self.plain(digits(count), fraction: fraction) }
-    // Only the first digit that is left out decides whether anything is there.
+    // Only the first digit that is omitted decides whether anything is there.
     let first = digits(2)
     let isUp = count == 0 && !isZero && (first.digits[0] > 0x35 || first.digits[0] == 0x35 && first.digits[1] > 0x30)
     return Self.plain(

@@ -11,7 +11,7 @@ struct Number: Sendable {
   init(_ whole: Int) { value = cjobfile_from_integer(Int64(whole)) }
   init(_ double: Double) { value = cjobfile_from_double(double) }
 
-  /// Text that is nothing but a decimal number: no blanks, no other base.
+  /// Text that is nothing but a decimal number: no spaces, no other base.
   init?(_ text: String) {
     var rest = Array(text.utf8)[...]
     if rest.first == UInt8(ascii: "-") || rest.first == UInt8(ascii: "+") { rest.removeFirst() }
@@ -35,7 +35,7 @@ struct Number: Sendable {
     self.init(literal: text)
   }
 
-  /// A whole number to a base from 2 to 62; above 36 capital letters follow the small ones.
+  /// An integer to a base from 2 to 62; above 36 capital letters follow the small ones.
   init?(_ text: String, base: Int) {
     guard (2...62).contains(base) else { return nil }
     var rest = Array(text.utf8)[...]
@@ -106,7 +106,7 @@ struct Number: Sendable {
 
   var magnitude: Number { isNegative ? negated : self }
 
-  /// `nil` when the result is no number.
+  /// `nil` when the result is not a number.
   func power(_ exponent: Number) -> Number? { Self.finite(cjobfile_power(double, exponent.double)) }
   func logarithm(base: Number) -> Number? { Self.finite(cjobfile_logarithm(double, base.double)) }
 
@@ -122,7 +122,7 @@ struct Number: Sendable {
     var point: Int
   }
 
-  /// As many digits as tell the number from its neighbours. Empty for zero.
+  /// The fewest digits that distinguish the number from its neighbours. Empty for zero.
   var shortestDigits: Digits {
     if isZero || isInfinite { return Digits(digits: [], point: 0) }
     var result = digits(Int(cjobfile_shortest_digits(value)))
@@ -130,7 +130,7 @@ struct Number: Sendable {
     return result
   }
 
-  /// Rounded to so many digits.
+  /// Rounded to this many digits.
   func digits(_ count: Int) -> Digits {
     guard !isZero, !isInfinite, count > 0 else { return Digits(digits: [], point: 0) }
     var buffer = [CChar](repeating: 0, count: count + 2)

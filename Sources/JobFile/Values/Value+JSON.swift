@@ -1,8 +1,8 @@
 import JSON
 
 extension Value {
-  /// As it stands in a job: a number that is whole and fits into 64 bits is one, any other a double.
-  /// `nil` when something in it is infinite, which JSON cannot say.
+  /// The value in a job: integers that fit in 64 bits stay integers, other numbers become doubles. `nil` if it contains
+  /// an infinity, which JSON cannot represent.
   var json: JSONValue? {
     switch self {
     case .unknown, .null: return .null

@@ -1,6 +1,6 @@
 /// What an expression gives.
 indirect enum Value: Hashable, Sendable {
-  /// After a mistake that has been reported.
+  /// After an error that has been reported.
   case unknown
   case null
   case bool(Bool)
@@ -10,7 +10,7 @@ indirect enum Value: Hashable, Sendable {
   case list([Value], of: ValueType)
   /// As a list, but sorted and without repetition.
   case set([Value], of: ValueType)
-  /// Members in the order of their names.
+  /// Members sorted by name.
   case map([Member], of: ValueType)
   case tuple([Value])
   case object([Member])
@@ -50,7 +50,7 @@ indirect enum Value: Hashable, Sendable {
     }
   }
 
-  /// No part of it is missing because of a mistake.
+  /// No part of it is missing because of an error.
   var isKnown: Bool {
     switch self {
     case .unknown: false
@@ -89,7 +89,7 @@ indirect enum Value: Hashable, Sendable {
 
 extension Array where Element == Value.Member {
   subscript(name: String) -> Value? {
-    // Sorted by name, so a search by halves finds it.
+    // Sorted by name, for binary search.
     var low = 0
     var high = count
     while low < high {

@@ -1,13 +1,13 @@
 /// The type of a value, or what a variable asks for.
 indirect enum ValueType: Hashable, Sendable {
-  /// Whatever comes.
+  /// Any type.
   case any
   case bool, number, string
   case list(ValueType)
   case set(ValueType)
   case map(ValueType)
   case tuple([ValueType])
-  /// Attributes in the order of their names.
+  /// Attributes sorted by name.
   case object([Attribute])
 
   struct Attribute: Hashable, Sendable {
@@ -45,7 +45,7 @@ extension ValueType {
     if a == b || b == .any { return a }
     switch (a, b) {
     case (.any, _): return b
-    // Text takes everything; a number never becomes true.
+    // Any primitive converts to a string; a number never converts to a bool.
     case (.string, .bool), (.string, .number), (.bool, .string), (.number, .string): return .string
     case (.tuple(let left), .tuple(let right)) where left.count == right.count:
       let elements = zip(left, right).compactMap { common($0, $1) }
