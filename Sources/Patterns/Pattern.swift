@@ -1,16 +1,15 @@
 import CPatterns
 
-/// A regular expression in the syntax of Go and RE2. Matching takes time linear to the text, so patterns and texts may
-/// come from strangers.
+/// A regular expression in Go and RE2 syntax. Matching takes linear time, so patterns and input may be untrusted.
 public final class Pattern: Sendable {
-  /// A pattern longer than this is a mistake.
+  /// A pattern longer than this is an error.
   public static let maximumBytes = 64 << 10
 
   private let handle: Handle
-  /// How many pairs of parentheses capture.
+  /// The number of capture groups.
   public let groupCount: Int
 
-  /// Throws the reason in the words of Go's `regexp`, as in ``error parsing regexp: missing closing ): `(` ``.
+  /// Throws the reason worded as in Go's `regexp`, as in ``error parsing regexp: missing closing ): `(` ``.
   public init(_ text: String) throws(PatternError) {
     guard text.utf8.count <= Self.maximumBytes else { throw PatternError(reason: "expression too large", part: "") }
     let bytes = Array(text.utf8)
@@ -26,13 +25,13 @@ public final class Pattern: Sendable {
     }
   }
 
-  /// How many instructions it has become: what it costs to make, and what each byte of a text may cost.
+  /// The compiled program's size, which bounds the cost of compiling and of matching each byte.
   public var size: Int { unsafe Int(cpatterns_size(handle.pattern)) }
 
   /// Whether the pattern occurs anywhere in the text.
   public func matches(_ text: String) -> Bool { firstMatch(in: Array(text.utf8), from: 0) != nil }
 
-  /// The ranges of the first match at or after an offset: the whole, then each group, `nil` for groups without part.
+  /// The ranges of the first match at or after an offset: the whole, then each group, `nil` for unmatched groups.
   public func firstMatch(in text: [UInt8], from offset: Int) -> [Range<Int>?]? {
     guard offset >= 0, offset <= text.count else { return nil }
     var ranges = [Int64](repeating: -1, count: 2 * (groupCount + 1))

@@ -1,6 +1,6 @@
 import CPatterns
 
-/// Why a text is no regular expression.
+/// Why a regular expression is invalid.
 public struct PatternError: Error, Hashable, Sendable, CustomStringConvertible {
   public var reason: String
   /// The part of the pattern that is to blame.
