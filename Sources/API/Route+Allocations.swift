@@ -3,7 +3,7 @@ import HTTP
 
 /// Allocations and evaluations.
 extension Route {
-  /// The answer to an ID that cannot be one; servers look up 36 characters only.
+  /// The response to a malformed ID; servers look up 36 characters only.
   func checkID(_ id: String, _ prefix: String) throws(APIFailure) {
     guard id.utf8.count == 36 else { throw APIFailure(prefix + "index error: UUID must be 36 characters") }
   }
@@ -47,7 +47,7 @@ extension Route {
     }
   }
 
-  /// Health checks, which only the client knows that runs them.
+  /// Health checks, known only to the client that runs them.
   func checks(_ id: String) throws(APIFailure) -> RouteAction {
     try require(.get)
     return try read("ClientAllocations.Checks", .member("Results", .any, .none, missing: nil)) {

@@ -1,7 +1,7 @@
 import Base
 import HTTP
 
-/// Deployments. Here the operation stands before the ID.
+/// Deployments. Here the operation comes before the ID.
 extension Route {
   func deployment() throws(APIFailure) -> RouteAction {
     let operation = segments.count > 2 ? segments[1] : ""

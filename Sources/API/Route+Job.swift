@@ -255,7 +255,7 @@ extension Route {
 }
 
 extension JSONValue {
-  /// Names to texts; `nil` is null.
+  /// Names to strings; `nil` is null.
   init(map entries: [(key: String, value: String)]?) {
     guard let entries else {
       self = .null

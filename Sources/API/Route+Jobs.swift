@@ -41,7 +41,7 @@ extension Route {
     }
   }
 
-  /// The job file from which a job was made, for people to read later. The leader fills in the rest.
+  /// The job file from which a job was made, for users to read later. The leader fills in the rest.
   private func submission(_ body: RequestBody) throws(APIFailure) -> JSONValue {
     guard
       let submission = try body.structure(
@@ -62,7 +62,7 @@ extension Route {
     }
   }
 
-  /// Plans a trial run for the job in the path.
+  /// Plans a dry run for the job in the path.
   func plan(_ id: String) throws(APIFailure) -> RouteAction {
     try requireWrite()
     let posted = try PostedJob(self, type: "JobPlanRequest") { job in

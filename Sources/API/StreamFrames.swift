@@ -1,7 +1,7 @@
 import Base
 import HTTP
 
-/// The parts of endless answers: log lines and events. Send them with `HTTPMachine.stream`, one frame at a time.
+/// The frames of streaming responses: log lines and events. Send them with `HTTPMachine.stream`, one frame at a time.
 extension APIMachine {
   /// Response headers of `GET /v1/agent/monitor`.
   public func headers(for monitor: APIMonitor) -> [HTTPHeader] {
@@ -19,7 +19,7 @@ extension APIMachine {
     ] + settings.responseHeaders
   }
 
-  /// Response headers of files and logs. Nothing that a task wrote may run as a page in somebody's browser.
+  /// Response headers of files and logs. Nothing that a task wrote may run as a page in a browser.
   public func headers(for stream: APIFileStream) -> [HTTPHeader] {
     guard stream.hidesFailures else {
       return [
