@@ -1,7 +1,7 @@
 import Flags
 import HTTP
 
-/// The commands below `nomad alloc`.
+/// The subcommands of `nomad alloc`.
 enum AllocationCommands {
   static var all: [Subcommand] {
     let task = Option("task", .string, "<name>", "The task.")
@@ -146,7 +146,7 @@ enum AllocationLookup {
     .init("group", .string, "<name>", "With -job: an allocation of this group."),
   ]
 
-  /// Finds an allocation by its ID or the beginning of it. Returns `nil` after printing why there is not exactly one.
+  /// Finds an allocation by its ID or a prefix. Returns `nil` after printing why there is not exactly one.
   static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> JSONValue? {
     guard argument.count > 1 else {
       call.console.error("Identifier must contain at least two characters.")
@@ -210,7 +210,7 @@ enum AllocationLookup {
     return allocation["Job"]?.rows("TaskGroups").first { $0.text("Name") == group }?.rows("Tasks") ?? []
   }
 
-  /// Prints the names of the tasks if there is none called so. An empty name stands for all tasks.
+  /// Prints the names of the tasks if none has this name. An empty name stands for all tasks.
   static func has(_ task: String, _ allocation: JSONValue, _ call: Invocation) -> Bool {
     let names = tasks(allocation).map { $0.text("Name") }
     if task.isEmpty || names.contains(task) { return true }
@@ -231,7 +231,7 @@ enum AllocationLookup {
   }
 }
 
-/// Requests that the node of an allocation answers. It is asked itself, and through the server if it cannot be reached.
+/// Requests for an allocation's node. They are sent directly, or through the server if the node is unreachable.
 struct NodeClient {
   let server: APIClient
   private let node: APIClient?

@@ -162,7 +162,7 @@ private struct ExecSession {
 
   private static func message(_ value: JSONValue) -> String { value.text() + "\n" }
 
-  /// Tells the program the size of the terminal when it is new.
+  /// Sends the terminal size when it changes.
   private mutating func resized() -> [String] {
     guard hasTerminal, let now = system.terminalSize(), now != size else { return [] }
     size = now

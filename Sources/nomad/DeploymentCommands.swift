@@ -1,7 +1,7 @@
 import Flags
 import HTTP
 
-/// The commands below `nomad deployment`.
+/// The subcommands of `nomad deployment`.
 enum DeploymentCommands {
   static var all: [Subcommand] {
     let (detach, verbose, json) = (JobCommands.detach, JobCommands.verbose, JobCommands.json)
@@ -62,7 +62,7 @@ enum DeploymentCommands {
     }
   }
 
-  /// Finds a deployment by its ID or the beginning of it. Returns `nil` after printing why there is not exactly one.
+  /// Finds a deployment by its ID or a prefix. Returns `nil` after printing why there is not exactly one.
   private static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> JSONValue? {
     do throws(ClientError) {
       if argument.count == 36 { return try client.get("/v1/deployment/\(argument.percentEncoded())") }

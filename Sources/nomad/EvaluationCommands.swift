@@ -1,7 +1,7 @@
 import Flags
 import HTTP
 
-/// The commands below `nomad eval`.
+/// The subcommands of `nomad eval`.
 enum EvaluationCommands {
   static var all: [Subcommand] {
     let status = Subcommand(

@@ -144,7 +144,7 @@ enum JobChangeCommands {
       let answer = try match.client.json(match.client.put(match.path + "/dispatch", query, .object(body)))
       let evaluation = answer.text("EvalID")
       var pairs = [("Dispatched Job ID", answer.text("DispatchedJobID"))]
-      // A token that was used before gives the job of that time, and no evaluation.
+      // A reused token returns the existing job and no evaluation.
       if !evaluation.isEmpty {
         pairs.append(("Evaluation ID", IDLength(isVerbose: call.flags.bool("verbose"))(evaluation)))
       }

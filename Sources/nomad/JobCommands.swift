@@ -1,7 +1,7 @@
 import Flags
 import HTTP
 
-/// The commands below `nomad job`, and their short names.
+/// The subcommands of `nomad job`, and their short names.
 enum JobCommands {
   static let detach = Option("detach", help: "Do not watch; print the ID of the evaluation.")
   static let verbose = Option("verbose", help: "Print full IDs and all details.")

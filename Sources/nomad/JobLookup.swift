@@ -1,6 +1,6 @@
 import HTTP
 
-/// Finds the job that a command is about, by its ID or the beginning of it.
+/// Finds the job that a command is about, by its ID or a prefix.
 struct JobLookup {
   enum Kind {
     case any, parameterized, periodic

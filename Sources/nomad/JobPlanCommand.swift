@@ -79,7 +79,7 @@ enum JobPlanCommand {
     return (values + files).joined()
   }
 
-  /// A plan without any difference changes nothing, even if copies are still missing.
+  /// A plan without any difference changes nothing, even if allocations are still missing.
   private static func changesSomething(_ plan: JSONValue) -> Bool {
     guard plan["Diff"]?.text("Type") != "None" else { return false }
     return (plan["Annotations"]?.members("DesiredTGUpdates") ?? []).contains { group in

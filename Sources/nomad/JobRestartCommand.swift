@@ -188,7 +188,7 @@ private struct JobRestart {
     }
   }
 
-  // MARK: Questions
+  // MARK: Prompts
 
   /// Returns false when the user wants to stop here.
   private func waitBetweenBatches() -> Bool {

@@ -116,7 +116,7 @@ enum NextLaunch {
   }
 }
 
-/// Mistakes in numbers, worded as Go's `strconv` does.
+/// Errors in numbers, worded as Go's `strconv` does.
 enum NumberText {
   static func mistake(_ text: String, function: String = "ParseUint") -> String {
     let isNumber = !text.isEmpty && text.utf8.allSatisfy { (0x30...0x39).contains($0) }

@@ -2,7 +2,7 @@ import Base
 import Flags
 import HTTP
 
-/// The commands below `nomad node pool`.
+/// The subcommands of `nomad node pool`.
 enum NodePoolCommands {
   static var all: [Subcommand] {
     let json = JobCommands.json
@@ -51,7 +51,7 @@ enum NodePoolCommands {
     return .object(object)
   }
 
-  /// Finds a pool by its name or the beginning of it. Returns `nil` after printing why there is not exactly one.
+  /// Finds a pool by its name or a prefix. Returns `nil` after printing why there is not exactly one.
   private static func find(_ client: APIClient, _ call: Invocation) -> JSONValue? {
     let name = call.arguments[0]
     do throws(ClientError) {

@@ -12,7 +12,7 @@ struct NodeUse {
   private(set) var allocated = Amount()
   private(set) var used = Amount()
 
-  /// Asks the node about each allocation that has not ended. Those that it does not know are left out.
+  /// Asks the node about each allocation that has not ended. Those that it does not know are omitted.
   init(of allocations: [JSONValue], _ client: APIClient) {
     let mebibyte: UInt64 = 1 << 20
     for allocation in allocations where !["complete", "failed", "lost"].contains(allocation.text("ClientStatus")) {

@@ -37,7 +37,7 @@ enum ObjectCommands {
     ]
   }
 
-  /// The one whose name is exactly this, or the only one that begins like this.
+  /// The exact name match, or the only prefix match.
   static func pick(_ name: String, _ found: [JSONValue]) -> JSONValue? {
     found.first { $0.text("Name") == name } ?? (found.count == 1 ? found[0] : nil)
   }

@@ -75,7 +75,7 @@ func deploymentTable(_ deployments: [JSONValue], id: IDLength) -> String {
       })
 }
 
-/// One deployment: its fields and a table of its groups. Columns that no group needs are left out.
+/// One deployment: its fields and a table of its groups. Columns that no group needs are omitted.
 func deploymentText(_ deployment: JSONValue, id: IDLength, withJob: Bool = true) -> String {
   var pairs = [("ID", id(deployment.text("ID")))]
   if withJob { pairs += [("Job ID", deployment.text("JobID")), ("Job Version", deployment.text("JobVersion"))] }

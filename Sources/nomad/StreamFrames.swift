@@ -2,7 +2,7 @@ import Base
 import Flags
 import HTTP
 
-/// The frames of a followed file: JSON objects one after the other, cut anywhere. Empty ones only keep the connection.
+/// The frames of a followed file: consecutive JSON objects, split anywhere. Empty ones are keepalives.
 struct StreamFrames {
   private var buffer: [UInt8] = []
   private var depth = 0
@@ -39,7 +39,7 @@ struct StreamFrames {
   }
 }
 
-/// Keeps the last lines of a text.
+/// Keeps the last lines of a string.
 func lastLines(_ count: Int, of bytes: [UInt8]) -> [UInt8] {
   var lines = 0
   for position in bytes.indices.dropLast().reversed() where bytes[position] == UInt8(ascii: "\n") {

@@ -1,7 +1,7 @@
 import Flags
 import HTTP
 
-/// The commands below `nomad var`.
+/// The subcommands of `nomad var`.
 enum VariableCommands {
   static var all: [Subcommand] {
     let template = Option("template", .string, "<template>", "With -out go-template: the template.")
@@ -37,7 +37,7 @@ enum VariableCommands {
 
   private static let formats = ["go-template", "hcl", "json", "none", "table"]
 
-  /// The wanted format: tables for people, JSON for programs. `nil` after printing what is wrong.
+  /// The wanted format: tables for users, JSON for programs. `nil` after printing what is wrong.
   private static func format(_ call: Invocation, of formats: [String]) -> String? {
     let hasTerminal = call.system.terminalSize() != nil
     let format = call.flags.ifGiven("out", call.flags.string) ?? (hasTerminal ? "table" : "json")

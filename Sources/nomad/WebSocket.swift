@@ -80,7 +80,7 @@ enum ConversationEvent {
   case inputEnded
   case message([UInt8])
   case closed(reason: String)
-  /// Now and then.
+  /// A periodic tick.
   case tick
 }
 

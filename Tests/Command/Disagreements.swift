@@ -1,4 +1,4 @@
-/// Recordings that our command does not repeat, with the reason. The list must shrink, never grow.
+/// Recordings that our command does not reproduce, with the reason. The list must shrink, never grow.
 enum Disagreements {
   private static let reasons: [(String, [Int])] = [
     ("it does not advertise a web page after its output", [26, 645, 646, 647, 648, 649, 650]),

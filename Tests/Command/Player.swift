@@ -126,7 +126,7 @@ final class Player {
 }
 
 extension JSONValue {
-  /// Without members that have the zero value of their type: Go's programs leave these out, or not.
+  /// Without members that have the zero value of their type: Go programs leave these out, or not.
   var significant: JSONValue {
     switch self {
     case .object(let object):

@@ -42,7 +42,7 @@ import Testing
 
   private static func agree(_ real: String, _ ours: String, isOrdered: Bool) -> Bool {
     if real == ours { return true }
-    // Maps of Go's programs are printed in any order.
+    // Maps of Go programs are printed in any order.
     if real.hasPrefix("{") || real.hasPrefix("["), let a = try? JSONValue(parsing: Array(real.utf8)),
       let b = try? JSONValue(parsing: Array(ours.utf8))
     {
