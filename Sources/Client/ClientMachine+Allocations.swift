@@ -79,7 +79,7 @@ extension ClientMachine {
     guard let allocations = list.allocations else { return }
     guard keeper.take(list: allocations, index: list.meta.index) else {
       return effects.log.logSparingly(
-        .warn, Self.logModule, "ignoring a list of allocations that is older than what is known",
+        .warn, Self.logModule, "ignoring a stale allocation list",
         ["index": "\(list.meta.index)", "known": "\(keeper.highestIndex)"], at: now)
     }
     if pull.call == nil { pull.nextAt = now }

@@ -66,7 +66,7 @@ struct TaskPreparation {
       throw TaskFailure(.validation, "volume_mount \"\(mount.volume)\": this client cannot mount volumes yet")
     }
     if let mode = group.networks.first?.mode, !mode.isEmpty, mode != "host" {
-      throw TaskFailure(.setup, "network mode \"\(mode)\": this client only has host networks yet")
+      throw TaskFailure(.setup, "network mode \"\(mode)\": this client only supports host networking")
     }
   }
 
@@ -202,7 +202,7 @@ struct TaskPreparation {
       guard words.count == 2, words[0] == "env", words[1].count > 2, words[1].hasPrefix("\""), words[1].hasSuffix("\"")
       else {
         throw TaskFailure(
-          .validation, "template \"\(destination)\": this client does not know {{\(action)}} yet, only env")
+          .validation, "template \"\(destination)\": this client does not support {{\(action)}} yet, only env")
       }
       text += result.environment[String(words[1].dropFirst().dropLast())] ?? ""
       rest = rest[closing.upperBound...]

@@ -108,7 +108,7 @@ public final class AllocationFiles {
     switch question {
     case .list(let id, let path): FileListing.list(path, in: AllocationTree(allocations, id))
     case .stat(let id, let path): FileListing.describe(path, in: AllocationTree(allocations, id))
-    case .usage: .failure(FileFailure(500, "not a question about files"))
+    case .usage: .failure(FileFailure(500, "not a file request"))
     }
   }
 

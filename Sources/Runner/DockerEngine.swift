@@ -97,7 +97,7 @@ final class EngineRequest {
       if let stream, response == nil, let part = parser.takePartialBody(), !part.isEmpty { stream(part) }
       if let response { deliver(response) }
     } catch {
-      finish(.failure(EngineFailure(status: 0, text: "the answer is not valid HTTP")))
+      finish(.failure(EngineFailure(status: 0, text: "the response is not valid HTTP")))
     }
   }
 

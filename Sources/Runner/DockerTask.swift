@@ -95,7 +95,7 @@ final class DockerTask: DriverTask {
           report(.message("Image could not be updated; using the local one", details: ["image": config.image]))
           create(image: response.body)
         default:
-          let text = failure?.text ?? "the image is not there after the download"
+          let text = failure?.text ?? "image not found after the download"
           fail("Failed to pull `\(config.image)`: \(text)", isFinal: false)
         }
       }
@@ -259,7 +259,7 @@ final class DockerTask: DriverTask {
 
   /// The engine carries it out after the agent is gone.
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand {
-    throw TaskFailure(.driver, "this version of nomadd cannot run programs in tasks of the driver docker")
+    throw TaskFailure(.driver, "this version of nomadd cannot exec into Docker tasks")
   }
 
   var processes: TaskProcesses? { isRunning && !container.isEmpty ? .inGroup(container) : nil }

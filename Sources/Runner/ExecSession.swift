@@ -116,7 +116,7 @@ final class ExecSession {
 
   private func started(_ line: String) {
     guard case .running(let id, let start, let parent, let parentStart) = ProcessRecord(line) else {
-      let reason = line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "its parent has ended"
+      let reason = line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "its parent exited"
       return finish(FileFailure(500, "failed to start command: \(reason)"))
     }
     process = (id, start, parent, parentStart)
@@ -172,7 +172,7 @@ final class ExecSession {
     guard !isClosed else { return }
     if isPaused { return }
     if case .exited(let code, _) = ending { return exit(code) }
-    if !isParentAlive { return finish(FileFailure(500, "the exit code is lost")) }
+    if !isParentAlive { return finish(FileFailure(500, "exit code unknown")) }
     delay = hasMoved ? Self.shortest : min(delay + delay, Self.longest)
     schedule()
   }

@@ -81,7 +81,7 @@ final class ProcessTask: DriverTask {
   private func started(_ line: String) {
     guard !hasEnded else { return }
     guard case .running(let id, let start, let parent, let parentStart) = ProcessRecord(line) else {
-      let reason = line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "its parent has ended"
+      let reason = line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "its parent exited"
       return end(.failed(TaskFailure(.driver, "failed to launch command: \(reason)")))
     }
     process = (id, start)
@@ -121,7 +121,7 @@ final class ProcessTask: DriverTask {
     // The parent was killed. The task's exit can no longer be observed, and a second instance must not run alongside
     // it.
     if let process { HostSystem.signal(process.id, start: process.start, SIGKILL, wholeGroup: true) }
-    end(.exited(TaskExit(code: -1, message: "the exit code is lost: the parent of the task was killed")))
+    end(.exited(TaskExit(code: -1, message: "exit code unknown: the task's parent process was killed")))
   }
 
   private func end(_ outcome: TaskReport) {

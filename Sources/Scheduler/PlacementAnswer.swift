@@ -23,7 +23,7 @@ public struct PlacementAnswer: Hashable, Sendable {
   public enum Idleness: String, Sendable {
     case draining = "is draining"
     case ineligible = "is marked as ineligible"
-    case initializing = "has only just come and is not ready yet"
+    case initializing = "is still initializing"
   }
 
   public var group: String
@@ -77,22 +77,22 @@ extension PlacementAnswer.Reason: CustomStringConvertible {
     case .device(let name): return "needs the device \"\(name)\", \(nearest) does not have it or not enough of them"
     case .networkMode(let mode): return "needs a network of mode \"\(mode)\", \(nearest) offers none"
     case .hostNetwork(let name, let port):
-      return "port \"\(port)\" needs the host network \"\(name)\", \(nearest) has none of this name"
+      return "port \"\(port)\" needs the host network \"\(name)\", \(nearest) does not have it"
     case .hostVolume(let name):
-      return "needs the host volume \"\(name)\", which \(nearest) does not have or only for reading"
+      return "needs the host volume \"\(name)\", which \(nearest) lacks or offers read-only"
     case .storage(let names): return "needs storage volumes, which are not supported: \(names.joined(separator: ", "))"
-    case .otherCopy: return "wants a machine of its own for each copy, and all that fit have one"
+    case .otherCopy: return "needs distinct hosts, and every suitable machine already has an allocation"
     case .sameProperty(let name, let value, let copies):
-      return "wants \(name) to differ, and \(copies) copies run where it is \"\(value)\""
-    case .missingProperty(let name): return "wants \(name) to differ, and \(nearest) does not have it"
+      return "needs distinct values of \(name), and \(copies) allocations run where it is \"\(value)\""
+    case .missingProperty(let name): return "needs distinct values of \(name), and \(nearest) does not have it"
     case .shortage(let shortage): return text(shortage, nearest)
     }
   }
 
   private static func text(_ shortage: Shortage, _ nearest: String) -> String {
     switch shortage {
-    case .copies: return "\(nearest) runs as many copies as it may"
-    case .cores: return "needs more cores of its own than are left on \(nearest)"
+    case .copies: return "\(nearest) has reached its allocation limit"
+    case .cores: return "needs more dedicated cores than are left on \(nearest)"
     case .devices: return "needs more devices than are free on \(nearest)"
     case .bandwidth: return "needs more bandwidth than \(nearest) has left"
     case .dynamicPorts: return "\(nearest) has no free port left"

@@ -21,7 +21,7 @@ enum AllocationCommands {
         words: ["alloc", "restart"], synopsis: "Restart a running allocation",
         usage: "[options] <alloc-id> <task-name>", help: "Restarts the running tasks of an allocation in place.",
         options: [
-          task, .init("all-tasks", help: "Restart all tasks, also those that have ended."), JobCommands.verbose,
+          task, .init("all-tasks", help: "Restart all tasks, including finished ones."), JobCommands.verbose,
         ],
         run: restart),
       Subcommand(

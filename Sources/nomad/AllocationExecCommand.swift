@@ -5,15 +5,15 @@ import HTTP
 /// `nomad alloc exec`.
 enum AllocationExecCommand {
   static let terminalOptions: [Option] = [
-    .init("i", .switch, "", default: "true", "Pass standard input on."),
+    .init("i", .switch, "", default: "true", "Forward standard input."),
     .init("t", help: "Give the program a terminal. Default: if this command has one."),
-    .init("e", .string, "<character>", default: "~", "Followed by a dot at the start of a line: end. none: never."),
+    .init("e", .string, "<character>", default: "~", "At line start, followed by a dot, disconnects. none disables."),
   ]
 
   static func make() -> Subcommand {
     Subcommand(
       words: ["alloc", "exec"], synopsis: "Execute commands in task", usage: "[options] <allocation> <command>",
-      help: "Runs a program where a task runs, and exits with its exit code.",
+      help: "Runs a command inside a task, and exits with its exit code.",
       options: AllocationLookup.jobOptions + [
         .init("task", .string, "<name>", "The task.")
       ] + terminalOptions, passesWordsOn: true, run: run)

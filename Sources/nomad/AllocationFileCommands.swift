@@ -6,7 +6,7 @@ enum AllocationLogsCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["alloc", "logs"], synopsis: "Streams the logs of a task",
-      usage: "[options] <allocation> <task>", help: "Prints what a task has written.",
+      usage: "[options] <allocation> <task>", help: "Prints a task's logs.",
       options: AllocationLookup.jobOptions + TailOptions.options + [
         .init("task", .string, "<name>", "The task."), .init("stdout", help: "Print its standard output. Default."),
         .init("stderr", help: "Print its standard error."), JobCommands.verbose,
@@ -88,7 +88,7 @@ enum FilesCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["alloc", "fs"], synopsis: "Inspect the contents of an allocation directory",
-      usage: "[options] <allocation> <path>", help: "Lists a folder of an allocation, or prints a file.",
+      usage: "[options] <allocation> <path>", help: "Lists a directory of an allocation, or prints a file.",
       options: AllocationLookup.jobOptions + TailOptions.options + [
         .init("H", help: "Print sizes in bytes."), .init("stat", help: "Describe the file instead of printing it."),
         JobCommands.verbose,

@@ -24,21 +24,21 @@ enum DeploymentCommands {
         usage: "[options] <deployment id>", help: "Shows a deployment, or lists all.",
         options: [.init("monitor", help: "Watch until the deployment ends."), json, verbose], run: status),
       change(
-        "promote", "Promote canaries in a deployment", "Lets a deployment go on after its canaries.",
+        "promote", "Promote canaries in a deployment", "Promotes a deployment's canaries.",
         [.init("group", .strings, "<name>", "Promote only this group. May be repeated.")], promote),
-      change("fail", "Manually fail a deployment", "Ends a deployment as failed.") { call in
+      change("fail", "Manually fail a deployment", "Marks a deployment as failed.") { call in
         run(&call, "fail", [:], failure: "failing") { answer in
           let version = answer["RevertedJobVersion"]?.integer
           return "failed" + (version.map { ". Auto-reverted to job version \($0)." } ?? "")
         }
       },
-      change("pause", "Pause a deployment", "Stops a deployment where it is.") { call in
+      change("pause", "Pause a deployment", "Pauses a deployment.") { call in
         run(&call, "pause", ["Pause": true], failure: "pausing") { _ in "paused" }
       },
-      change("resume", "Resume a paused deployment", "Lets a paused deployment go on.") { call in
+      change("resume", "Resume a paused deployment", "Resumes a paused deployment.") { call in
         run(&call, "pause", ["Pause": false], failure: "resuming") { _ in "resumed" }
       },
-      change("unblock", "Unblock a blocked deployment", "Lets a deployment go on that waits for others.") { call in
+      change("unblock", "Unblock a blocked deployment", "Unblocks a deployment that waits for others.") { call in
         run(&call, "unblock", [:], failure: "unblocking") { _ in "unblocked" }
       },
     ]

@@ -140,7 +140,7 @@ enum EvaluationCommands {
 enum Paging {
   static let options: [Option] = [
     .init("per-page", .integer(), "<number>", "Show this many at a time."),
-    .init("page-token", .string, "<token>", "Go on after an earlier page."),
+    .init("page-token", .string, "<token>", "Continue from a previous page."),
     .init("filter", .string, "<expression>", "Show only what matches."),
   ]
 

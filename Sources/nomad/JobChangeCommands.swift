@@ -13,7 +13,7 @@ enum JobChangeCommands {
         options: [detach, verbose], run: revert),
       Subcommand(
         words: ["job", "scale"], synopsis: "Change the count of a Nomad job group",
-        usage: "[options] <job> [<group>] <count>", help: "Changes the number of copies of a group.",
+        usage: "[options] <job> [<group>] <count>", help: "Changes the count of a task group.",
         options: [
           .init("check-index", .integer(), "<index>", "Scale only if the job has this modify index."), detach,
           .init("policy-override", help: ""), verbose,
@@ -33,13 +33,13 @@ enum JobChangeCommands {
         usage: "[options] <job id>", help: "Starts a periodic job now.", options: [detach, verbose], run: force),
       Subcommand(
         words: ["job", "eval"], synopsis: "Force an evaluation for the job", usage: "[options] <job>",
-        help: "Lets the scheduler look at a job again.",
+        help: "Creates a new evaluation for a job.",
         options: [
-          .init("force-reschedule", help: "Replace failed allocations that may not be replaced yet."), detach, verbose,
+          .init("force-reschedule", help: "Reschedule failed allocations even if not yet eligible."), detach, verbose,
         ], run: evaluate),
       Subcommand(
         words: ["job", "promote"], synopsis: "Promote a job's canaries", usage: "[options] <job id>",
-        help: "Lets the latest deployment of a job go on after its canaries.",
+        help: "Promotes the canaries of a job's latest deployment.",
         options: [.init("group", .strings, "<name>", "Promote only this group. May be repeated."), detach, verbose],
         run: promote),
     ]

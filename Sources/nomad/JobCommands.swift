@@ -85,7 +85,7 @@ enum JobStopCommand {
       help: "Stops jobs and watches until their tasks have stopped.",
       options: [
         JobCommands.detach, .init("purge", help: "Remove the job at once, without keeping its history."),
-        .init("global", help: "Stop the job in all its regions."), .init("yes", help: "Do not ask."),
+        .init("global", help: "Stop the job in all its regions."), .init("yes", help: "Do not ask for confirmation."),
         .init("no-shutdown-delay", help: "Ignore shutdown_delay of groups and tasks."),
         .init("eval-priority", .integer(), "<number>", default: "0", "Priority of the evaluation."),
         JobCommands.verbose,

@@ -6,12 +6,12 @@ enum JobPlanCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["job", "plan"], synopsis: "Dry-run a job update to determine its effects", usage: "[options] <path>",
-      help: "Shows what would change if the job of a file were run now. Exit codes: 0 nothing is created or\n"
+      help: "Shows what would change if the job file were run now. Exit codes: 0 nothing is created or\n"
         + "destroyed, 1 something is, 255 an error.",
       options: SubmittedJob.options + [
-        .init("diff", .switch, "", default: "true", "Show the difference to the running job."),
+        .init("diff", .switch, "", default: "true", "Show the diff against the running job."),
         .init("policy-override", help: "Ignore failed soft mandatory policies."),
-        .init("preserve-counts", help: "Keep the number of copies of each group."),
+        .init("preserve-counts", help: "Keep the current count of each group."),
         .init("preserve-resources", help: "Keep the resources of each task."),
         .init("verbose", help: "Show all fields of what is new or removed."),
       ], errorCode: 255, run: run)

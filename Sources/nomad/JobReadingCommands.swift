@@ -8,7 +8,7 @@ enum JobValidateCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["job", "validate"], synopsis: "Checks if a given job specification is valid", usage: "[options] <path>",
-      help: "Checks a job file. Without an agent it does so alone, but for the configuration of drivers.",
+      help: "Validates a job file. Without an agent, driver configuration is not checked.",
       options: SubmittedJob.options, run: run)
   }
 

@@ -9,7 +9,7 @@ enum JobRestartCommand {
       words: ["job", "restart"], synopsis: "Restart or reschedule allocations for a job", usage: "[options] <job>",
       help: "Restarts the tasks of a job, a few allocations at a time.",
       options: [
-        .init("all-tasks", help: "Restart all tasks, also those that have ended."),
+        .init("all-tasks", help: "Restart all tasks, including finished ones."),
         .init("batch-size", .string, "<number>", default: "1", "Allocations at a time: a number, or a percentage."),
         .init("batch-wait", .string, "<duration>", default: "0s", "Pause between batches, or ask."),
         .init("group", .strings, "<name>", "Restart only this group. May be repeated."),
@@ -17,7 +17,7 @@ enum JobRestartCommand {
         .init("no-shutdown-delay", help: "Ignore shutdown_delay of groups and tasks."),
         .init("on-error", .string, "<action>", default: "ask", "After an error: ask, or fail."),
         .init("reschedule", help: "Replace the allocations instead of restarting them in place."),
-        .init("yes", help: "Do not ask."), JobCommands.verbose,
+        .init("yes", help: "Do not ask for confirmation."), JobCommands.verbose,
       ], run: run)
   }
 
@@ -183,7 +183,7 @@ private struct JobRestart {
       let isBlocked = evaluations.contains {
         $0.text("Status") == "blocked" && ($0["CreateIndex"]?.unsigned ?? 0) > index
       }
-      if isBlocked { throw ClientError(text: "there is no place for its replacement") }
+      if isBlocked { throw ClientError(text: "its replacement could not be placed") }
       call.system.pause(1000)
     }
   }

@@ -8,14 +8,14 @@ enum JobRunCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["job", "run"], synopsis: "Run a new job or update an existing job", usage: "[options] <path>",
-      help: "Registers the job of a file and watches until it runs. The path - stands for standard input.",
+      help: "Submits a job file and watches until it runs. The path - stands for standard input.",
       options: SubmittedJob.options + [
         .init("detach", help: "Do not watch; print the ID of the evaluation."),
         .init("output", help: "Print the job as JSON, without registering it."),
         .init("check-index", .string, "<index>", "Register only if the job has this modify index; 0: if it is new."),
-        .init("eval-priority", .integer(), "<number>", "Priority of the evaluation, instead of that of the job."),
+        .init("eval-priority", .integer(), "<number>", "Priority of the evaluation. Default: the job's."),
         .init("policy-override", help: "Ignore failed soft mandatory policies."),
-        .init("preserve-counts", help: "Keep the number of copies of each group."),
+        .init("preserve-counts", help: "Keep the current count of each group."),
         .init("preserve-resources", help: "Keep the resources of each task."),
         .init("verbose", help: "Print full IDs."),
         .init("ui", help: ""),

@@ -12,7 +12,7 @@ enum JobVersionCommands {
         run: start),
       Subcommand(
         words: ["job", "tag", "apply"], synopsis: "Save a job version by applying a tag to it",
-        usage: "[options] -name <name> <job>", help: "Gives a version of a job a name, which also keeps it.",
+        usage: "[options] -name <name> <job>", help: "Tags a job version. Tagged versions are retained.",
         options: [
           name, .init("description", .string, "<text>", "A description."),
           .init("version", .integer(), "<number>", "The version. Default: the latest one."),
@@ -22,7 +22,7 @@ enum JobVersionCommands {
         usage: "[options] -name <name> <job>", help: "Removes a tag.", options: [name], run: removeTag),
       Subcommand(
         words: ["job", "scaling-events"], synopsis: "Display the most recent scaling events for a job",
-        usage: "[options] <job_id>", help: "Shows how the number of copies was changed.",
+        usage: "[options] <job_id>", help: "Shows recent changes to a job's group counts.",
         options: [JobCommands.verbose], run: scalingEvents),
     ]
   }

@@ -9,7 +9,7 @@ enum VariableCommands {
     return [
       Subcommand(
         words: ["var", "list"], synopsis: "List variable metadata", usage: "[options] <prefix>",
-        help: "Lists the variables whose paths begin like this.",
+        help: "Lists the variables whose paths have this prefix.",
         options: [
           .init("out", .string, "<format>", "json, table, terse or go-template."), template,
         ] + Paging.options, run: list),
@@ -31,7 +31,7 @@ enum VariableCommands {
         ], run: put),
       Subcommand(
         words: ["var", "purge"], synopsis: "Purge a variable", usage: "[options] <path>",
-        help: "Removes a variable for good.", options: [index], run: purge),
+        help: "Permanently deletes a variable.", options: [index], run: purge),
     ]
   }
 

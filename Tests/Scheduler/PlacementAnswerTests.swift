@@ -39,7 +39,7 @@ import Workload
     ),
     (
       ["Volumes": ["v": ["Name": "v", "Type": "host", "Source": "data"]]],
-      #"needs the host volume "data", which the nearest machine a does not have or only for reading"#
+      #"needs the host volume "data", which the nearest machine a lacks or offers read-only"#
     ),
     (
       ["Networks": [["Mode": "cni/x"]]],
@@ -59,7 +59,7 @@ import Workload
 
   @Test func `copies that want machines of their own run out of them`() throws {
     let text = try answer(["a": [:], "b": [:]], ["Constraints": [["Operand": "distinct_hosts", "RTarget": "true"]]])
-    #expect(text == "2 of 3 placed; wants a machine of its own for each copy, and all that fit have one")
+    #expect(text == "2 of 3 placed; needs distinct hosts, and every suitable machine already has an allocation")
   }
 
   @Test func `nobody is there`() throws {

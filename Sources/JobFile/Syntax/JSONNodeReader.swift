@@ -162,7 +162,7 @@ struct JSONNodeReader {
       if source[offset] == UInt8(ascii: "+") || source[offset] == UInt8(ascii: "-") { offset += 1 }
       isNumber = skipDigits() > 0 && isNumber
     }
-    guard isNumber else { throw mistake("Invalid JSON number", "This is no number as JSON writes it.") }
+    guard isNumber else { throw mistake("Invalid JSON number", "This is not a valid JSON number.") }
     return source.text(start..<offset)
   }
 
@@ -195,7 +195,7 @@ struct JSONNodeReader {
       return [byte]
     }
     guard letter == UInt8(ascii: "u"), var code = unit(at: offset) else {
-      throw mistake("Invalid escape sequence", "This is no escape sequence of JSON.")
+      throw mistake("Invalid escape sequence", "This is not a valid JSON escape sequence.")
     }
     offset += 6
     if (0xD800..<0xDC00).contains(code), let low = unit(at: offset), (0xDC00..<0xE000).contains(low) {

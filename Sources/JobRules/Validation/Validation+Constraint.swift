@@ -16,7 +16,7 @@ extension Validation {
         if let count = UInt64(value) {
           list.add("Distinct Property must have an allowed count of 1 or greater: \(count) < 1", if: count < 1)
         } else {
-          list.add("\(value.quoted) is no count for distinct_property; give a whole number from 1")
+          list.add("\(value.quoted) is not a valid distinct_property count; use a positive integer")
         }
       }
     case "is_set", "is_not_set":

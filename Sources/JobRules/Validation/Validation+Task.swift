@@ -121,7 +121,7 @@ extension Validation {
     let parts = text.split(separator: ":", omittingEmptySubsequences: false)
     guard parts.count == 2 else { return "checksum must be given as \"type:value\"; got \(text.quoted)" }
     if let wrong = parts[1].first(where: { $0.hexDigitValue == nil }) {
-      return "invalid checksum: '\(wrong)' is no hexadecimal digit"
+      return "invalid checksum: '\(wrong)' is not a hexadecimal digit"
     }
     guard parts[1].utf8.count % 2 == 0 else { return "invalid checksum: encoding/hex: odd length hex string" }
     let lengths = ["md5": 16, "sha1": 20, "sha256": 32, "sha512": 64]
