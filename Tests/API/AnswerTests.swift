@@ -272,7 +272,8 @@ import Wire
     configuration.serverJoin.retryJoin = ["127.0.1.2"]
     let machine = APIMachine(settings: APISettings(region: "global", isServer: true, isClient: false))
     guard case .call(.agentSelf, let context) = machine.handle(try request("GET /v1/agent/self")) else {
-      return #expect(Bool(false))
+      Issue.record("expected an agentSelf call")
+      return
     }
     let answer = AgentSelfAnswer(
       configuration: configuration.json, member: nil, stats: ["raft": ["term": "2"], "nomad": ["server": "true"]])

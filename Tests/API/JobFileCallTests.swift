@@ -10,7 +10,10 @@ import Testing
     for (isCanonical, priority) in [(false, JSONValue.null), (true, 50)] {
       let body = #"{"JobHCL":"job","Variables":"a = 1","Canonicalize":\#(isCanonical)}"#
       guard case .call(.parseJob(let file), let context) = server.handle(try request("POST /v1/jobs/parse " + body))
-      else { return #expect(Bool(false)) }
+      else {
+        Issue.record("expected a parseJob call")
+        return
+      }
       #expect(file == APIJobFile(source: Array("job".utf8), variables: Array("a = 1".utf8)))
       let job = JSONObject(members: [.init(name: "ID", value: "x"), .init(name: "Priority", value: nil)])
       let response = server.response(to: .parsedJob(job), for: context)

@@ -81,7 +81,7 @@ extension HTTPResponse {
   func oneRequestIsOneCallUnderItsRealName(line: String, method: String) throws {
     for machine in [server, client] {
       guard case .call(.rpc(let rpc), _) = machine.handle(try request(line)) else {
-        Issue.record("\(line) is no RPC")
+        Issue.record("\(line) is not an RPC")
         continue
       }
       #expect(rpc.method == method)
@@ -96,7 +96,10 @@ extension HTTPResponse {
     guard
       case .call(.rpc(let rpc), _) = server.handle(
         try request(line, headers: [HTTPHeader("X-Nomad-Token", "secret")]))
-    else { return #expect(Bool(false)) }
+    else {
+      Issue.record("expected an RPC")
+      return
+    }
     #expect(rpc.region == "west" && rpc.allowStale)
     #expect(
       try describe(rpc.body)
@@ -256,7 +259,10 @@ extension HTTPResponse {
     ("GET /v1/agent/keyring/list", 501),
   ])
   func clientsRefuseWhatOnlyServersDo(line: String, status: Int) throws {
-    guard case .respond(let response) = client.handle(try request(line)) else { return #expect(Bool(false)) }
+    guard case .respond(let response) = client.handle(try request(line)) else {
+      Issue.record("expected a response")
+      return
+    }
     #expect(response.status == status && response.text == "Invalid method")
   }
 
@@ -267,7 +273,10 @@ extension HTTPResponse {
     ("GET /?token=x", 307, "/ui/?token=x", "Temporary Redirect"), ("GET /ui", 301, "/ui/", "Moved Permanently"),
   ])
   func redirectsAsTheMultiplexerDoes(line: String, status: Int, location: String, name: String) throws {
-    guard case .respond(let response) = server.handle(try request(line)) else { return #expect(Bool(false)) }
+    guard case .respond(let response) = server.handle(try request(line)) else {
+      Issue.record("expected a response")
+      return
+    }
     #expect(response.status == status)
     #expect(response.headers.first(named: "location") == location)
     #expect(response.text == "<a href=\"\(location)\">\(name)</a>.\n\n")
@@ -279,7 +288,10 @@ extension HTTPResponse {
     }
     #expect(try call(server, "GET /v1/agent/self?region=west") == .agentSelf)
     #expect(try call(server, "GET /v1/agent/members?region=west") == .members)
-    guard case .rpc(let rpc)? = try call(client, "GET /v1/agent/members") else { return #expect(Bool(false)) }
+    guard case .rpc(let rpc)? = try call(client, "GET /v1/agent/members") else {
+      Issue.record("expected an RPC")
+      return
+    }
     #expect(rpc.method == "Status.Members")
     #expect(try call(server, "POST /v1/agent/join?address=a&address=b") == .join(["a", "b"]))
     #expect(

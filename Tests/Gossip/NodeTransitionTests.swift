@@ -7,14 +7,14 @@ import Wire
   @Test func anAliveMessageAddsAMember() {
     var bench = Bench()
     bench.alive("b", 2)
-    let got1 = bench.layer.takeLines()
-    #expect(got1 == ["joined b"])
+    let joinEvents = bench.layer.takeLines()
+    #expect(joinEvents == ["joined b"])
     bench.alive("b", 2)
-    let got2 = bench.layer.takeLines()
-    #expect(got2.isEmpty)
+    let repeatEvents = bench.layer.takeLines()
+    #expect(repeatEvents.isEmpty)
     bench.alive("b", 2, incarnation: 2, metadata: hex("ff80"))
-    let got3 = bench.layer.takeLines()
-    #expect(got3 == ["updated b"])
+    let updateEvents = bench.layer.takeLines()
+    #expect(updateEvents == ["updated b"])
     bench.alive("b", 2, incarnation: 1, metadata: [])
     #expect(bench.incarnation("b") == 2)
   }
@@ -32,8 +32,8 @@ import Wire
     #expect(bench.state("b") == .suspect)
     bench.alive("b", 2, incarnation: 2)
     #expect(bench.state("b") == .alive)
-    let got4 = bench.layer.takeLines()
-    #expect(got4.isEmpty)
+    let refutationEvents = bench.layer.takeLines()
+    #expect(refutationEvents.isEmpty)
   }
 
   @Test func aSilentSuspectDiesAfterTheMinimumTimeInASmallPool() {
@@ -45,8 +45,8 @@ import Wire
     #expect(bench.state("b") == .suspect)
     bench.advance(.milliseconds(1))
     #expect(bench.state("b") == .dead)
-    let got5 = bench.layer.takeLines()
-    #expect(got5 == ["dead b"])
+    let timeoutEvents = bench.layer.takeLines()
+    #expect(timeoutEvents == ["dead b"])
   }
 
   @Test func deathAndLeavingAreFinalUntilAHigherIncarnation() {
@@ -54,16 +54,16 @@ import Wire
     bench.alive("b", 2)
     bench.accuse(.dead, "b", incarnation: 1, from: "b")
     bench.accuse(.dead, "b", incarnation: 1, from: "c")
-    let got6 = bench.layer.takeLines()
-    #expect(got6 == ["joined b", "left b"])
+    let leaveEvents = bench.layer.takeLines()
+    #expect(leaveEvents == ["joined b", "left b"])
     bench.alive("b", 2, incarnation: 1)
     #expect(bench.state("b") == .left)
     bench.alive("b", 2, incarnation: 2)
-    let got7 = bench.layer.takeLines()
-    #expect(got7 == ["joined b"])
+    let rejoinEvents = bench.layer.takeLines()
+    #expect(rejoinEvents == ["joined b"])
     bench.accuse(.dead, "b", incarnation: 2, from: "c")
-    let got8 = bench.layer.takeLines()
-    #expect(got8 == ["dead b"])
+    let deathEvents = bench.layer.takeLines()
+    #expect(deathEvents == ["dead b"])
   }
 
   @Test(arguments: [(UInt32(1), UInt32(2)), (50, 51), (4_294_967_294, 4_294_967_295), (4_294_967_295, 4_294_967_295)])
@@ -114,13 +114,13 @@ import Wire
     #expect(bench.incarnation("us") == 1)
     bench.accuse(.dead, "b", incarnation: 1, from: "c")
     bench.alive("b", 9, incarnation: 5)
-    let got9 = bench.layer.takeLines()
-    #expect(got9 == ["dead b", "conflict b 127.0.0.9:4648"])
+    let conflictEvents = bench.layer.takeLines()
+    #expect(conflictEvents == ["dead b", "conflict b 127.0.0.9:4648"])
     bench.alive("c", 3)
     bench.accuse(.dead, "c", incarnation: 1, from: "c")
     bench.alive("c", 9, incarnation: 1)
-    let got10 = bench.layer.takeLines()
-    #expect(got10 == ["joined c", "left c", "joined c"])
+    let moveEvents = bench.layer.takeLines()
+    #expect(moveEvents == ["joined c", "left c", "joined c"])
   }
 
   @Test func forgetsTheDeadAfterAMinute() {

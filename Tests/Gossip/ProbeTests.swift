@@ -60,12 +60,12 @@ import Wire
   @Test func answersOnlyPingsToItsOwnNameOrToNone() {
     var bench = Bench()
     bench.receive(ping("other"))
-    let got1 = bench.takeDatagrams()
-    #expect(got1.isEmpty)
+    let misaddressedReplies = bench.takeDatagrams()
+    #expect(misaddressedReplies.isEmpty)
     #expect(bench.machine.statistics[.misaddressed] == 1)
     bench.receive(ping(""))
-    let got2 = bench.takeDatagrams()
-    #expect(got2.count == 1)
+    let unnamedReplies = bench.takeDatagrams()
+    #expect(unnamedReplies.count == 1)
   }
 
   /// The sender's address may be forged: its real owner must not get more than was sent.
@@ -84,13 +84,13 @@ import Wire
     var bench = Bench()
     let victim = Bench.address(99)
     bench.receive(ping("us", source: victim))
-    let got3 = bench.takeDatagrams()
-    #expect(got3.map(\.to) == [Bench.peer])
+    let repliesToSender = bench.takeDatagrams()
+    #expect(repliesToSender.map(\.to) == [Bench.peer])
     bench.alive("victim", 99)
     _ = bench.takeDatagrams()
     bench.receive(ping("us", source: victim))
-    let got4 = bench.takeDatagrams()
-    #expect(got4.map(\.to) == [victim])
+    let repliesToSource = bench.takeDatagrams()
+    #expect(repliesToSource.map(\.to) == [victim])
   }
 
   @Test func probesIndirectlyAndOverAStreamThenSuspects() throws {
@@ -171,8 +171,8 @@ import Wire
     let request = bench.takeStream(id).bytes
     #expect(request.first == GossipMessageKind.ping.rawValue)
     bench.stream(id, ack(sequence))
-    let got5 = bench.takeStream(id)
-    #expect(got5.isEnded)
+    let pingStream = bench.takeStream(id)
+    #expect(pingStream.isEnded)
     bench.advance(.seconds(2))
     #expect(bench.state("b") == .alive)
     #expect(bench.machine.statistics.probesSucceeded == 1)
@@ -228,20 +228,20 @@ import Wire
     #expect(forwarded.map(\.to) == [Bench.address(3)])
     let inner = pings(forwarded)
     bench.receive(ack(inner[0]), from: Bench.address(3))
-    let got6 = bench.takeDatagrams()
-    #expect(got6.map(\.bytes) == [ack(7)])
+    let relayedAcks = bench.takeDatagrams()
+    #expect(relayedAcks.map(\.bytes) == [ack(7)])
     bench.receive(request(8, 3))
     _ = bench.takeDatagrams()
     bench.advance(.milliseconds(2999))
-    let got7 = kinds(bench.takeDatagrams())
-    #expect(!got7.contains(.nack))
+    let kindsBeforeTimeout = kinds(bench.takeDatagrams())
+    #expect(!kindsBeforeTimeout.contains(.nack))
     bench.advance(.milliseconds(1))
-    let got8 = kinds(bench.takeDatagrams())
-    #expect(got8.contains(.nack))
+    let kindsAtTimeout = kinds(bench.takeDatagrams())
+    #expect(kindsAtTimeout.contains(.nack))
     // A non-member cannot make us probe a target outside the pool.
     bench.receive(request(9, 77))
-    let got9 = bench.takeDatagrams()
-    #expect(got9.isEmpty)
+    let relayedPings = bench.takeDatagrams()
+    #expect(relayedPings.isEmpty)
   }
 
   @Test func relayTableIsBounded() {

@@ -35,8 +35,8 @@ import Wire
     let answer = bench.takeStream(id)
     #expect(answer.isEnded)
     #expect(answer.bytes.first == GossipMessageKind.pushPull.rawValue)
-    let got1 = bench.layer.takeLines()
-    #expect(got1 == ["joined b", "joined c"])
+    let joinEvents = bench.layer.takeLines()
+    #expect(joinEvents == ["joined b", "joined c"])
     #expect(bench.layer.merged == [utf8("abcd")])
     #expect(!bench.machine.owns(id))
   }
@@ -60,10 +60,10 @@ import Wire
     let answer = server.takeStream(accepted)
     client.stream(dialled, answer.bytes)
     #expect(client.layer.outcomes == [.merged(nodes: 2)])
-    let got2 = Set(client.layer.takeLines())
-    #expect(got2 == ["joined us", "joined c"])
-    let got3 = server.layer.takeLines()
-    #expect(got3 == ["joined c", "joined b"])
+    let clientEvents = Set(client.layer.takeLines())
+    #expect(clientEvents == ["joined us", "joined c"])
+    let serverEvents = server.layer.takeLines()
+    #expect(serverEvents == ["joined c", "joined b"])
   }
 
   @Test func talkingToOurselvesIsNotAJoin() {
@@ -82,18 +82,18 @@ import Wire
     future.delegateMin = 5
     let first = bench.accept()
     bench.stream(first, state([("c", 3), ("b", 2)], versions: future))
-    let got4 = bench.takeStream(first)
-    #expect(got4.bytes.count > 0)
+    let versionReply = bench.takeStream(first)
+    #expect(versionReply.bytes.count > 0)
     bench.layer.refused = "b"
     let second = bench.accept()
     bench.stream(second, state([("c", 3), ("b", 2)]))
-    let got5 = bench.layer.takeLines()
-    #expect(got5.isEmpty)
+    let joinEvents = bench.layer.takeLines()
+    #expect(joinEvents.isEmpty)
     // Without the join flag, only the unwanted node is left out.
     let third = bench.accept()
     bench.stream(third, state([("c", 3), ("b", 2)], isJoin: false))
-    let got6 = bench.layer.takeLines()
-    #expect(got6 == ["joined c"])
+    let syncEvents = bench.layer.takeLines()
+    #expect(syncEvents == ["joined c"])
   }
 
   @Test func nodesReportedDeadInAnExchangeAreOnlySuspected() {
@@ -163,8 +163,8 @@ import Wire
     #expect(bench.layer.messages.isEmpty)
     bench.stream(id, utf8("llo"))
     #expect(bench.layer.messages == [utf8("hello")])
-    let got7 = bench.takeStream(id)
-    #expect(got7.isEnded)
+    let messageStream = bench.takeStream(id)
+    #expect(messageStream.isEnded)
   }
 
   @Test(arguments: [

@@ -8,7 +8,7 @@ import Testing
   /// Where we differ on purpose. This list only shrinks.
   static let different = [
     "affinity-forms": "the original makes 44 of the weight 300; we leave it to the server to refuse it",
-    "duration-bool": "the original prints a structure of its own as the type",
+    "duration-bool": "Nomad prints an internal struct as the type",
   ]
 
   /// `nil` when we agree.
@@ -21,7 +21,7 @@ import Testing
     let early = request.apply(line["arguments"]?.array ?? [])
     switch early.map({ .failure($0) }) ?? request.parse() {
     case .success(let job):
-      guard let theirs = line["job"] else { return "is no mistake to us: \(line["error"]?.string ?? "")" }
+      guard let theirs = line["job"] else { return "is accepted, but should fail: \(line["error"]?.string ?? "")" }
       return Corpus.difference(Corpus.comparable(.object(job)), Corpus.comparable(theirs))
     case .failure(let error):
       guard let theirs = line["error"]?.string else { return "fails: \(error.text)" }

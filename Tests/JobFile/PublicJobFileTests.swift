@@ -61,7 +61,7 @@ import Testing
         count += 1
         let lines = error.split(separator: "\n", maxSplits: 1)
         guard case .failure(let ours) = request.parse() else {
-          Issue.record("\(file) is no mistake to us: \(error)")
+          Issue.record("\(file) is accepted, but should fail: \(error)")
           continue
         }
         #expect(Corpus.sortedLines(ours.text) == Corpus.sortedLines(String(lines.last ?? "")), "\(file)")

@@ -45,7 +45,7 @@ enum Corpus {
     case (.array(let a), .array(let b)):
       guard a.count == b.count else { return ["\(path): \(text(real)) | \(text(ours))"] }
       return zip(a, b).enumerated().flatMap { differences($1.0, $1.1, at: "\(path)[\($0)]") }
-    case (.string("UUID"), .string(let id)): return id.utf8.count == 36 ? [] : ["\(path): \(id) is no UUID"]
+    case (.string("UUID"), .string(let id)): return id.utf8.count == 36 ? [] : ["\(path): \(id) is not a UUID"]
     default:
       if let a = real.number, let b = ours.number, a == b { return [] }
       return real == ours ? [] : ["\(path): \(text(real)) | \(text(ours))"]

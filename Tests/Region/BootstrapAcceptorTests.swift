@@ -38,7 +38,10 @@ import Testing
     var machine = BootstrapNetwork.machine(1, expect: 3, disk: BootstrapRecord(), view: Self.view, at: .start)
     machine.handle(
       request: request(.accept, from: 0, counter: 1), token: BootstrapRequestToken(number: 1), at: .start)
-    guard case .persist(let record)? = machine.directives.first else { return #expect(Bool(false)) }
+    guard case .persist(let record)? = machine.directives.first else {
+      Issue.record("expected a persist directive")
+      return
+    }
     #expect(machine.directives.count == 1 && record.promise?.servers == Self.servers)
     machine.directives.removeAll()
     machine.persisted(at: .start)
@@ -80,7 +83,8 @@ import Testing
         request: request(.accept, from: 0, counter: 1), token: BootstrapRequestToken(number: 1), isFromSender: false,
         at: .start)
       guard case .call(let id, let server, let question)? = machine.directives.first else {
-        return #expect(Bool(false), "\(machine.directives)")
+        Issue.record("\(machine.directives)")
+        return
       }
       #expect(server == BootstrapNetwork.server(0) && question.kind == .query && machine.promisedServers.isEmpty)
       machine.handle(reply: BootstrapReply(word), to: id, at: .start, random: &random)

@@ -34,7 +34,10 @@ import Testing
     var pauses: [Interval] = []
     while now < .start + .minutes(5) {
       #expect(round(&loop, at: now, &random) == nil)
-      guard let next = loop.deadline else { return #expect(Bool(false), "the loop must go on") }
+      guard let next = loop.deadline else {
+        Issue.record("the loop must go on")
+        return
+      }
       pauses.append(next - now)
       if now < .start + .seconds(59) { #expect(next - now <= .milliseconds(500)) }
       now = next
@@ -79,14 +82,15 @@ import Testing
       guard let next = loop.deadline else { break }
       now = next
     }
-    #expect(Bool(false), "it must give up")
+    Issue.record("it must give up")
   }
 
   @Test func aFailedStartJoinEndsTheAgentAtOnce() {
     var random = RandomSource(seed: 1)
     var loop = loop { $0.firstRoundIsFatal = true }
     guard case .giveUp(let sentence)? = round(&loop, at: .start, &random) else {
-      return #expect(Bool(false), "it must give up")
+      Issue.record("it must give up")
+      return
     }
     #expect(sentence.contains("start_join"))
   }

@@ -57,9 +57,9 @@ import Workload
   static let known: [String: String] = [
     "where-pool-missing": refused, "job-dispatch-meta": refused, "system-count": refused, "job-type": refused,
     "preempt-two": "two victims are enough; the original evicts three",
-    "preempt-port": "a copy that is told to stop holds its port, but is no reason to avoid its node",
+    "preempt-port": "a stopping allocation holds its port, but is no reason to avoid its node",
     "preempt-port-after": "the same: the original places nothing on the node until the victim has ended",
-    "system-canary": "we say that somebody must promote, and do not count waiting copies as queued",
+    "system-canary": "we report that promotion is needed, and do not count waiting allocations as queued",
   ]
   private static let refused = "registration refuses it; the scheduler is never asked"
 
