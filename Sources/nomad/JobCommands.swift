@@ -1,7 +1,7 @@
 import Flags
 import HTTP
 
-/// The commands below `nomad job`, and their short names.
+/// The subcommands of `nomad job`, and their short names.
 enum JobCommands {
   static let detach = Option("detach", help: "Do not watch; print the ID of the evaluation.")
   static let verbose = Option("verbose", help: "Print full IDs and all details.")
@@ -85,7 +85,7 @@ enum JobStopCommand {
       help: "Stops jobs and watches until their tasks have stopped.",
       options: [
         JobCommands.detach, .init("purge", help: "Remove the job at once, without keeping its history."),
-        .init("global", help: "Stop the job in all its regions."), .init("yes", help: "Do not ask."),
+        .init("global", help: "Stop the job in all its regions."), .init("yes", help: "Do not ask for confirmation."),
         .init("no-shutdown-delay", help: "Ignore shutdown_delay of groups and tasks."),
         .init("eval-priority", .integer(), "<number>", default: "0", "Priority of the evaluation."),
         JobCommands.verbose,

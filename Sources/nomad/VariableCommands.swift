@@ -1,7 +1,7 @@
 import Flags
 import HTTP
 
-/// The commands below `nomad var`.
+/// The subcommands of `nomad var`.
 enum VariableCommands {
   static var all: [Subcommand] {
     let template = Option("template", .string, "<template>", "With -out go-template: the template.")
@@ -9,7 +9,7 @@ enum VariableCommands {
     return [
       Subcommand(
         words: ["var", "list"], synopsis: "List variable metadata", usage: "[options] <prefix>",
-        help: "Lists the variables whose paths begin like this.",
+        help: "Lists the variables whose paths have this prefix.",
         options: [
           .init("out", .string, "<format>", "json, table, terse or go-template."), template,
         ] + Paging.options, run: list),
@@ -31,13 +31,13 @@ enum VariableCommands {
         ], run: put),
       Subcommand(
         words: ["var", "purge"], synopsis: "Purge a variable", usage: "[options] <path>",
-        help: "Removes a variable for good.", options: [index], run: purge),
+        help: "Permanently deletes a variable.", options: [index], run: purge),
     ]
   }
 
   private static let formats = ["go-template", "hcl", "json", "none", "table"]
 
-  /// The wanted format: tables for people, JSON for programs. `nil` after printing what is wrong.
+  /// The wanted format: tables for users, JSON for programs. `nil` after printing what is wrong.
   private static func format(_ call: Invocation, of formats: [String]) -> String? {
     let hasTerminal = call.system.terminalSize() != nil
     let format = call.flags.ifGiven("out", call.flags.string) ?? (hasTerminal ? "table" : "json")
