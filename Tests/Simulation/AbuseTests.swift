@@ -26,7 +26,8 @@ import Wire
     try story.form()
     let request = try #require(story.simulation.request(client, method, "/v1/operator/snapshot", "x"))
     try story.wait("an answer") { client.responses[request] != nil }
-    #expect(String(decoding: client.responses[request]?.body ?? [], as: UTF8.self).contains("trusted_networks"))
+    let body = try #require(client.responses[request]).body
+    #expect(String(decoding: body, as: UTF8.self).contains("trusted_networks"))
   }
 
   @Test func `a host that is refused as a node cannot stop jobs`() throws {

@@ -8,6 +8,7 @@ import Glibc
     (RPCCommand.command, { try RPCCommand(flags: $0).run() }),
     (WriteCommand.command, { try WriteCommand(flags: $0).run() }),
     (HeartbeatsCommand.command, { try HeartbeatsCommand(flags: $0).run() }),
+    (PlacementBench.command, { try PlacementBench.run($0) }),
     (PushCommand.command, { try PushCommand(flags: $0).run() }),
     (GossipCommand.command, { try GossipCommand(flags: $0).run() }),
     (GossipPeerCommand.command, { try GossipPeerCommand(flags: $0).run() }),

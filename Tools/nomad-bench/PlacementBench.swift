@@ -1,3 +1,5 @@
+import Harness
+import Flags
 import Base
 import Scheduler
 import Wire
@@ -5,6 +7,22 @@ import Workload
 
 /// How many copies the scheduler places in a second: it alone, without log and clients.
 struct PlacementBench {
+  static let command = Command(
+    "nomad-bench scheduler", synopsis: "Measure how fast the scheduler alone places allocations",
+    help: "Plans jobs in memory, without the log, the network or clients.",
+    options: [
+      Option("nodes", .integer(1...100_000), "<n>", default: "1000", "Number of nodes."),
+      Option("allocations", .integer(1...1_000_000), "<n>", default: "5000", "Number of allocations."),
+    ])
+
+  static func run(_ flags: Flags) throws {
+    let bench = PlacementBench(nodes: flags.integer("nodes"), allocations: flags.integer("allocations"))
+    for kind in Kind.allCases {
+      let result = try bench.run(kind, clock: MonotonicClock.now)
+      print("\(kind.rawValue): \(result.placed) placed, \(Int(result.perSecond)) per second")
+    }
+  }
+
   /// One evaluation for all copies, or one for each.
   enum Kind: String, CaseIterable {
     case oneJob = "one job"
@@ -21,16 +39,16 @@ struct PlacementBench {
   }
 
   let nodes: Int
-  let copies: Int
+  let allocations: Int
 
   /// `clock` tells the monotonic time.
   func run(_ kind: Kind, clock: () -> Instant) throws -> Result {
     var state = BenchState(nodes: nodes)
     var random = RandomSource(seed: 1)
     var result = Result()
-    let count = kind == .manyJobs ? copies : 1
+    let count = kind == .manyJobs ? allocations : 1
     for number in 0..<count {
-      let job = try Self.job("job\(number)", count: copies / count, kind)
+      let job = try Self.job("job\(number)", count: allocations / count, kind)
       state.job = job
       let now = WallTime(unixNanoseconds: 1_800_000_000_000_000_000)
       let evaluation = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: now, using: &random)
@@ -38,7 +56,7 @@ struct PlacementBench {
       let plan = Scheduler.plan(evaluation, on: state, at: now, using: &random)
       result.time = result.time + (clock() - start)
       result.placed += plan.placed.count
-      for copy in plan.placed { state.fleet.note(copy, insteadOf: nil) }
+      for allocation in plan.placed { state.fleet.note(allocation, insteadOf: nil) }
     }
     return result
   }
