@@ -8,6 +8,9 @@ extension RaftMachine {
     _ reply: RaftReply, from id: String, to exchange: RaftExchange, at now: Instant, effects: inout Effects
   ) {
     guard !isHalted else { return }
+    if isFromReplacement(reply, of: id) {
+      return handleFailure(of: exchange, with: id, closed: false, at: now, effects: &effects)
+    }
     noteIdentity(reply.response?.header)
     switch exchange {
     case .heartbeat(let asked):
@@ -25,6 +28,18 @@ extension RaftMachine {
     case .timeoutNow(let asked):
       handleTimeoutNowEnd(reply, term: asked)
     }
+  }
+
+  /// Whether another server has answered at the address of the one that was asked. A machine with a new disk knows
+  /// nothing of its predecessor's entries and votes, so with its vote a server that lacks committed entries could win.
+  ///
+  /// Of two voters, each has every committed entry, and the one that is left could never admit the replacement alone.
+  private func isFromReplacement(_ reply: RaftReply, of id: String) -> Bool {
+    guard let sender = reply.response?.header.identity, sender.id != id, history.latest.voterCount > 2 else {
+      return false
+    }
+    // Raft protocol 2 names servers by their addresses.
+    return sender.id != sender.address && history.latest.server(id: id)?.address != id
   }
 
   /// No reply will come. `closed` means that the peer ended an open connection; otherwise it was never reached.

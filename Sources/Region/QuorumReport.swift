@@ -57,6 +57,10 @@ extension RegionMachine {
         "There is no quorum: \(reachable.count) of \(configuration.voterCount) voters are reachable, "
         + "\(configuration.quorum) are needed; missing: \(missing.joined(separator: ", "))."
       report.remedy = "Start enough of the missing servers that \(configuration.quorum) voters are reachable."
+      if configuration.servers.contains(where: isReplaced) {
+        report.remedy +=
+          " A server that lost its data cannot vote; if a majority did, use 'nomadd operator raft recover'."
+      }
     } else {
       report.summary =
         "An election is under way (term \(raft.term)); \(reachable.count) of "
@@ -66,6 +70,11 @@ extension RegionMachine {
     return report
   }
 
+  private func isReplaced(_ server: RaftServer) -> Bool {
+    server.id != server.address
+      && directory.localAlive.contains { "\($0.address)" == server.address && $0.raftID != server.id }
+  }
+
   /// How long a Raft reply counts as recent.
   static let contactMemory = Interval.seconds(10)
 
@@ -73,6 +82,7 @@ extension RegionMachine {
   /// silent server failed.
   private func isReachable(_ server: RaftServer) -> Bool {
     if server.id == configuration.raftID { return true }
+    if isReplaced(server) { return false }
     let contact = raft.contacts[server.id] ?? RaftContact()
     let answered = contact.answeredAt ?? .start
     let failed = contact.failedAt ?? .start

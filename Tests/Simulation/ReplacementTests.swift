@@ -36,6 +36,25 @@ import Testing
     try expectQuiet(story, newcomer: "new")
   }
 
+  /// A write is on the leader and one follower. The leader is wiped, and that follower is slow to answer.
+  @Test func anEmptyDiskDoesNotVoteForItsPredecessor() throws {
+    let story = Story()
+    try story.form()
+    let (leader, behind, current) = (try #require(story.leader), story.followers[0], story.followers[1])
+    story.simulation.crash(behind)
+    try story.register(1)
+    story.simulation.crash(current)
+    story.simulation.crash(leader)
+    story.simulation.wipe(leader)
+    for server in [leader, behind] { story.simulation.start(server) }
+    story.run(.seconds(30))
+    #expect(story.leader == nil)
+    #expect(behind.server?.region.quorumReport.remedy.contains("lost its data") == true)
+    story.simulation.start(current)
+    try expectQuiet(story, newcomer: "wiped")
+    #expect(story.servers.allSatisfy { $0.server?.state.nodeCount == 1 })
+  }
+
   @Test func anEmptyDiskUnderAnOldNameIsTakenInOnce() throws {
     let story = Story()
     try story.form()

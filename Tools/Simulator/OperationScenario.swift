@@ -39,7 +39,8 @@ public final class OperationScenario: Scenario {
   static let convergenceTime = Interval.seconds(150)
   /// A client may wait a whole blocking query for a server that has vanished.
   static let jobTime = Interval.minutes(7)
-  static let serviceTime = Interval.seconds(10)
+  /// After a cut, TCP may wait 13 s to retransmit, and a writer waits 12 s for a server that has died.
+  static let serviceTime = Interval.seconds(30)
 
   public convenience init(seed: UInt64) { self.init(seed: seed, flaw: nil) }
 
@@ -60,6 +61,8 @@ public final class OperationScenario: Scenario {
     let keepsHistory = simulation.random.chance(0.5)
     plan.adjust = {
       if !keepsHistory { $0.retention = .nothing }
+      // The writers' nodes are down and must stay, however far the clocks jump.
+      $0.nodeGCThreshold = .hours(1_000_000)
       $0.retention.interval = collectionInterval
       $0.region.rehearsal = Rehearsal(flaw: flaw)
       $0.stateCheckInterval = stateCheckInterval
@@ -153,7 +156,7 @@ public final class OperationScenario: Scenario {
       simulation.isolate([simulation.random.chance(0.5) ? leader.number : victim.number], oneWay: step == .cutOneWay)
       simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(100), .seconds(15)))
       simulation.heal()
-    case .renew, .wipe: replace(victim, isRenamed: step == .renew)
+    case .renew, .wipe: replace(simulation.random.chance(0.5) ? leader : victim, isRenamed: step == .renew)
     case .comeBack: comeBack()
     case .clone: clone(victim)
     case .leave: leave(victim)
@@ -186,7 +189,9 @@ public final class OperationScenario: Scenario {
     guard servers.count > 2 else { return }
     demandHealthy()
     simulation.crash(agent, .power)
-    simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(10), .seconds(30)))
+    // A replacement that is there before the next election is asked for its vote.
+    let longest = Interval.seconds(simulation.random.chance(0.5) ? 1 : 30)
+    simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(10), longest))
     if isRenamed { retired.append(agent) }
     var successor = newcomer
     // With `bootstrap_expect` 1 it would form its own cluster.
