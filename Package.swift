@@ -65,7 +65,7 @@ let package = Package(
     module("Archive", ["HTTP", "Security", "CZlib"]),
 
     module("Region", ["Membership", "Raft", "Security"]),
-    module("Server", ["JobRules", "RPC", "Region", "Scheduler", "State"]),
+    module("Server", ["JobRules", "RPC", "Region", "Scheduler", "Security", "State"]),
     module("Client", ["RPC", "Workload"]),
     module("Configuration", ["Flags"]),
     module("API", ["HTTP", "JobRules"]),

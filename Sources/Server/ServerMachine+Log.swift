@@ -72,6 +72,7 @@ extension ServerMachine {
     switch proposal.answer {
     case .node(let answer): nodes.respond(caller, answer, index: index, &core, &effects)
     case .job(let answer): core.respond(answer, index: index, to: caller, &effects)
+    case .variable(let answer): answer.send(to: caller, isApplied: isChecked, index: index, &core, &effects)
     case .writeMeta: core.respond(caller, &effects) { WriteMeta(index: index).encode(into: &$0) }
     case .bool: core.respond(caller, &effects) { $0.pack(isChecked) }
     case .updated:

@@ -77,6 +77,7 @@ extension ServerMachine {
     case .node(let endpoint): nodes.answer(endpoint, request, &core, &effects)
     case .operators(let endpoint): operators.answer(endpoint, request, &nodes, &core, &effects)
     case .job(let endpoint): JobService().answer(endpoint, request, &core, &effects)
+    case .catalog(let endpoint): core.write(catalog: endpoint, request, &effects)
     case .jobPlan: planning.tryOut(request, &core, &effects)
     case .allocationReport:
       core.rememberClient(request)

@@ -28,6 +28,15 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
   public static let jobStability = MessageType(rawValue: 18)
   public static let jobBatchDeregister = MessageType(rawValue: 26)
   public static let allocationTransition = MessageType(rawValue: 27)
+  public static let scalingEvent = MessageType(rawValue: 38)
+  public static let serviceUpsert = MessageType(rawValue: 47)
+  public static let serviceDelete = MessageType(rawValue: 48)
+  public static let serviceDeleteByNode = MessageType(rawValue: 49)
+  public static let variable = MessageType(rawValue: 50)
+  public static let rootKeyDelete = MessageType(rawValue: 52)
+  public static let nodePoolUpsert = MessageType(rawValue: 59)
+  public static let nodePoolDelete = MessageType(rawValue: 60)
+  public static let rootKeyUpsert = MessageType(rawValue: 62)
   public static let namespaceUpsert = MessageType(rawValue: 64)
   public static let namespaceDelete = MessageType(rawValue: 65)
 
@@ -45,17 +54,19 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
     case unknown
   }
 
-  /// Precondition: not one of the named types above.
+  /// For an entry that `StateStore` has not applied, or only in part.
   var foreign: Foreign {
     switch rawValue {
     case 41...43, 127: .noEffect
     // Deletions and expiry.
-    case 12, 20, 22, 34, 36, 40, 45, 46, 48, 49, 52, 54, 56, 58, 60, 76, 77: .shrinks
+    case 12, 20, 22, 34, 36, 40, 45, 46, 52, 54, 56, 58, 76, 77: .shrinks
     // Of very old plans.
     case 8: .grows(.allocations)
-    // Scaling events, services, version tags.
-    case 38, 47, 61: .grows(.work)
-    case 11, 19, 21, 23, 33, 35, 37, 39, 44, 50, 51, 53, 55, 57, 59, 62, 63, 66...75: .grows(.other)
+    // Version tags.
+    case 61: .grows(.work)
+    case 50, 51: .grows(.variables)
+    case 62: .grows(.identities)
+    case 11, 19, 21, 23, 33, 35, 37, 39, 44, 53, 55, 57, 63, 66...75: .grows(.other)
     default: .unknown
     }
   }

@@ -21,6 +21,8 @@ public enum RequestError: Error, Hashable, Sendable {
   case noAllocations
   /// The region holds work that `StateStore` does not model.
   case notModelled
+  /// Any other reason, as the caller reads it.
+  case refused(String)
 
   public enum Missing: Hashable, Sendable {
     case node, registrationID, datacenter, name, attributes, secretID
@@ -32,6 +34,7 @@ public enum RequestError: Error, Hashable, Sendable {
     switch self {
     case .undecodable(let error): "msgpack decode error: \(error)"
     case .missing(let what): what.text
+    case .refused(let text): text
     case .invalidStatus: "invalid status for node"
     case .invalidEligibility(let value): "invalid scheduling eligibility \"\(value)\""
     case .invalidAlgorithm(let value): "invalid scheduler algorithm: \(value)"

@@ -91,11 +91,9 @@ public struct SnapshotDecoder: Sendable {
         var reader = MessagePackReader(record.encoded.bytes)
         return try ClusterMetadata(&reader)
       }
-    case SnapshotRecord.namespace:
-      state.namespaces.store(
-        try SnapshotError.decoding { () throws(WireError) in try NamespaceTable.Row(record.encoded.bytes) })
     default:
       if try SnapshotError.decoding({ () throws(WireError) in try state.work.restore(record) }) { return }
+      if try SnapshotError.decoding({ () throws(WireError) in try state.restoreCatalog(record) }) { return }
       state.foreignRecords.append(record)
       state.foreignTables.formUnion(record.foreignTables)
     }

@@ -19,6 +19,8 @@ public struct SnapshotEncoder: Sendable {
     case nodes(Int)
     /// Which table, and the position of its next record.
     case work(WorkRecord, Int)
+    /// Positions of the table and of its next record.
+    case catalog(Int, Int)
     case settings
     /// Position of the next record.
     case foreign(Int)
@@ -60,8 +62,14 @@ public struct SnapshotEncoder: Sendable {
       if state.work.pack(record, at: position, into: &out) {
         stage = .work(record, position + 1)
       } else {
-        stage = WorkRecord(rawValue: record.rawValue + 1).map { .work($0, 0) } ?? .settings
+        stage = WorkRecord(rawValue: record.rawValue + 1).map { .work($0, 0) } ?? .catalog(0, 0)
       }
+    case .catalog(let number, let position):
+      guard let table = CatalogTable.allCases.dropFirst(number).first else { return stage = .settings }
+      guard let fields = state.catalog.fields(of: table, at: position) else { return stage = .catalog(number + 1, 0) }
+      out.append(table.snapshotType)
+      out += fields.encoded
+      stage = .catalog(number, position + 1)
     case .settings:
       packSettings(&out)
       stage = .foreign(0)
@@ -92,10 +100,6 @@ public struct SnapshotEncoder: Sendable {
   }
 
   private func packSettings(_ out: inout [UInt8]) {
-    for row in state.namespaces.rows {
-      out.append(SnapshotRecord.namespace)
-      out.append(contentsOf: row.encoded)
-    }
     if let scheduler = state.scheduler {
       out.append(SnapshotRecord.scheduler)
       scheduler.pack(into: &out)

@@ -17,15 +17,15 @@ public struct SnapshotRecord: Hashable, Sendable {
   static let deployment: UInt8 = 10
   static let scheduler: UInt8 = 13
   static let cluster: UInt8 = 14
-  static let namespace: UInt8 = 64
 
-  /// Which tables the record says are in use. Precondition: not one of the types above, but for the time table.
+  /// Which tables the record says are in use. Precondition: of a type that is not modelled.
   var foreignTables: ForeignTables {
     switch type {
     case Self.timeTable: []
-    // Scaling, services, submissions.
-    case 16, 19, 21, 29: .work
-    case 8, 11, 12, 15, 17, 18, 20, 22...28, 30, 31: .other
+    // Scaling policies, submissions.
+    case 16, 29: .work
+    case 24: .variables
+    case 8, 11, 12, 15, 17, 18, 20, 25...27, 31: .other
     default: .all
     }
   }

@@ -80,6 +80,7 @@ extension StateStore {
     work.histories.remove(key)
     work.summaries.remove(key)
     work.launches.remove(key)
+    catalog.scalingEvents.remove(ScopedName(key.id, in: key.namespace))
     noteChild(job, from: JobStatus(rawValue: job.status), to: nil, change.index)
     indexes[TableIndexes.jobs] = change.index
     indexes[TableIndexes.jobSummary] = change.index
@@ -150,6 +151,7 @@ extension StateStore {
 
   mutating func store(_ new: Allocation, insteadOf old: Allocation?, _ change: inout Change) {
     work.store(new)
+    if new.clientStatus.hasEnded { removeServices(of: new.id, &change) }
     indexes[TableIndexes.allocations] = change.index
     if let id = new.deploymentID, var deployment = work.deployments[id] {
       deployment.note(new, insteadOf: old, at: change.index)
@@ -170,6 +172,7 @@ extension StateStore {
 
   private mutating func delete(_ allocation: Allocation, _ change: inout Change) {
     work.removeAllocation(allocation.id)
+    removeServices(of: allocation.id, &change)
     indexes[TableIndexes.allocations] = change.index
     indexes[TableIndexes.deletedAllocations] = change.index
     change.touch(nil, insteadOf: allocation)

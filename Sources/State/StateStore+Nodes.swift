@@ -6,9 +6,11 @@ extension StateStore {
   mutating func registerNode(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
     var node: Node?
     var event: [UInt8]?
+    var createsPool = false
     try Self.pairs(of: body) { key, values throws(ApplyError) in
       switch key {
       case "Node": node = try Self.node(&values)
+      case "CreateNodePool": createsPool = try ApplyError.decoding { () throws(WireError) in try values.readBool() }
       case "NodeEvent": event = try ApplyError.decoding { () throws(WireError) in try values.readEncoded() }
       default: try ApplyError.decoding { () throws(WireError) in _ = try values.skip() }
       }
@@ -26,6 +28,7 @@ extension StateStore {
     }
     try node.append(event, index: change.index)
     store(node, &change)
+    if createsPool { ensureNodePool(node.nodePool, &change) }
     indexes[TableIndexes.csiPlugins] = change.index
   }
 

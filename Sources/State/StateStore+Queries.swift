@@ -34,8 +34,6 @@ extension StateStore {
   /// Index of `Node.GetNode`: of the node, or of the table while the node is unknown.
   public func index(ofNode id: NodeID) -> UInt64 { nodes[id]?.modifyIndex ?? nodesIndex }
 
-  public var namespacesIndex: UInt64 { indexes[TableIndexes.namespaces] }
-
   /// Appends the reply of `Node.GetNode`; an unknown node is nil. The index of `meta` is replaced.
   public func packGetNode(_ id: NodeID, _ meta: QueryMeta, into out: inout [UInt8]) {
     var meta = meta
@@ -72,30 +70,6 @@ extension StateStore {
   public func nodeIDs(_ prefix: NodeIDPrefix, maximum: Int) -> (ids: [NodeID], truncated: Bool) {
     let positions = nodes.positions(prefix)
     return (positions.prefix(maximum).map { nodes[at: $0].id }, positions.count > maximum)
-  }
-
-  public func hasNamespace(_ name: String) -> Bool { namespaces[name] != nil }
-
-  /// Appends the reply of `Namespace.ListNamespaces`.
-  public func packNamespaces(prefix: String, _ meta: QueryMeta, into out: inout [UInt8]) {
-    var meta = meta
-    meta.index = namespacesIndex
-    let rows = namespaces.rows.filter { $0.name.hasPrefix(prefix) }
-    out.packMapHeader(1 + meta.fieldCount)
-    meta.encodeFields(into: &out)
-    out.pack("Namespaces")
-    out.packArrayHeader(rows.count)
-    for row in rows { out.append(contentsOf: row.encoded) }
-  }
-
-  /// Appends the reply of `Namespace.GetNamespace`; an unknown one is nil.
-  public func packNamespace(_ name: String, _ meta: QueryMeta, into out: inout [UInt8]) {
-    var meta = meta
-    meta.index = namespacesIndex
-    out.packMapHeader(1 + meta.fieldCount)
-    meta.encodeFields(into: &out)
-    out.pack("Namespace")
-    out.pack(encoded: namespaces[name]?.encoded)
   }
 
   /// Appends the reply of `Operator.SchedulerGetConfiguration`.

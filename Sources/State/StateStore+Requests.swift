@@ -63,7 +63,11 @@ extension StateStore {
         patch.set("StatusUpdatedAt", signed: now.unixSeconds)
         patch.set("ComputedClass", text: computedClass)
       }
-      return try Self.entry(.nodeRegister, body) { $0.set("Node", encoded: node) }
+      let pool = try FieldMap(encoded.bytes).text("NodePool")
+      return try Self.entry(.nodeRegister, body) { patch in
+        patch.set("Node", encoded: node)
+        if !pool.isEmpty, nodePool(pool) == nil { patch.set("CreateNodePool") { $0.pack(true) } }
+      }
     }
     let registrant = Registrant(name: fields.name, httpAddress: fields.httpAddress, bootID: fields.bootID)
     let stored = nodes[id].map { Registrant($0) }

@@ -39,51 +39,6 @@ extension StateStore {
     }
   }
 
-  mutating func upsertNamespaces(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    var rows: [NamespaceTable.Row] = []
-    do throws(WireError) {
-      var reader = MessagePackReader(body)
-      try reader.readPairs { key, values throws(WireError) in
-        guard key.equals("Namespaces") else { return _ = try values.skip() }
-        for _ in 0..<(try values.readArrayHeader()) {
-          if try values.readNil() { continue }
-          rows.append(try NamespaceTable.Row(try values.skip()))
-        }
-      }
-      for position in rows.indices {
-        let create = namespaces[rows[position].name]?.createIndex ?? change.index
-        rows[position].createIndex = create
-        let encoded = rows[position].encoded
-        rows[position].encoded = try .patched(encoded.bytes) { patch in
-          patch.set("CreateIndex", unsigned: create)
-          patch.set("ModifyIndex", unsigned: change.index)
-        }
-      }
-    } catch {
-      throw .undecodable(error)
-    }
-    for row in rows { namespaces.store(row) }
-    indexes[TableIndexes.namespaces] = change.index
-    change.touch(.namespaces)
-  }
-
-  mutating func deleteNamespaces(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    var names: [String] = []
-    do throws(WireError) {
-      var reader = MessagePackReader(body)
-      try reader.readPairs { key, values throws(WireError) in
-        guard key.equals("Namespaces") else { return _ = try values.skip() }
-        for _ in 0..<(try values.readArrayHeader()) { names.append(try values.readString()) }
-      }
-    } catch {
-      throw .undecodable(error)
-    }
-    if names.contains(NamespaceTable.defaultName) { throw .defaultNamespace }
-    for name in names { namespaces.remove(name) }
-    indexes[TableIndexes.namespaces] = change.index
-    change.touch(.namespaces)
-  }
-
   /// Reads `{Config, CAS, ...}`; true when the write is a check-and-set.
   private static func setting(
     _ body: RawSpan, _ read: (inout MessagePackReader) throws(WireError) -> Void

@@ -14,7 +14,7 @@ public struct StateStore: Hashable, Sendable {
   var nodes = NodeTable()
   var work = WorkTables()
   var indexes = TableIndexes()
-  var namespaces = NamespaceTable()
+  var catalog = CatalogTables()
   /// Nil until the first leader has written it.
   public internal(set) var autopilot: AutopilotConfiguration?
   /// Nil until the first leader has written it.
@@ -89,8 +89,6 @@ public struct StateStore: Hashable, Sendable {
     case .autopilot: return .checked(try applyAutopilot(body, &change))
     case .schedulerConfiguration: return .checked(try applyScheduler(body, &change))
     case .clusterMetadata: try applyClusterMetadata(body)
-    case .namespaceUpsert: try upsertNamespaces(body, &change)
-    case .namespaceDelete: try deleteNamespaces(body, &change)
     case .jobRegister: try registerJob(body, &change)
     case .jobDeregister:
       deregisterJobs(try ApplyError.decoding { () throws(WireError) in try JobDeregistration(one: body) }, &change)
@@ -109,7 +107,8 @@ public struct StateStore: Hashable, Sendable {
     case .jobStability: try setStability(body, &change)
     // Every server counts the same all the time.
     case .reconcileSummaries: break
-    default: return nil
+    default:
+      do throws(WireError) { return try applyCatalog(type, body, &change) } catch { throw .undecodable(error) }
     }
     refreshJobs(&change)
     return .done

@@ -24,7 +24,7 @@ public enum WatchTopic: Hashable, Sendable {
   case evaluations
   case deployment(DeploymentID)
   case deployments
-  case namespaces
+  case catalog(CatalogTable)
   case scheduler
   case autopilot
 }

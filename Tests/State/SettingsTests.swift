@@ -67,15 +67,13 @@ import Wire
     }
     #expect(state.apply(3, upsert("web")) == .done)
     #expect(state.apply(4, upsert("web")) == .done)
-    var out: [UInt8] = []
-    state.packNamespaces(prefix: "", QueryMeta(index: 0, knownLeader: true), into: &out)
-    let list = try #require(try Value(out)["Namespaces"]).items
+    let list = try state.namespaces.map { try Value($0.fields.encoded) }
     #expect(list.map { $0["Name"]?.string } == ["default", "web"])
     #expect(list[1]["CreateIndex"] == .number(3))
     #expect(list[1]["ModifyIndex"] == .number(4))
     #expect(state.apply(5, delete("default")) == .failed(.defaultNamespace))
     #expect(state.apply(6, delete("web")) == .done)
-    #expect(state.namespacesIndex == 6)
+    #expect(state.index(ofCatalog: .namespaces) == 6)
   }
 
   @Test func unmodelledMessagesNeverFailAndAreCounted() {

@@ -31,8 +31,10 @@ import Testing
       // Its metadata is JSON, which the HTTP module reads and writes.
       "Archive": foundations.union(["HTTP", "Security", "CZlib"]),
       "Region": foundations.union(["Gossip", "Membership", "Raft", "Security"]),
-      "Server": foundations.union(machines).union(["JSON", "JobRules", "Patterns", "Region", "Scheduler", "Workload"])
-        .subtracting(["HTTP"]),
+      "Server": foundations.union(machines).union([
+        "JSON", "JobRules", "Patterns", "Region", "Scheduler", "Security", "Workload",
+      ])
+      .subtracting(["HTTP"]),
       "Client": foundations.union(["RPC", "Workload"]),
       "Configuration": ["Base", "Flags"],
       "API": foundations.union(machines).union(roles).union(["JobRules"]),

@@ -55,9 +55,8 @@ enum ReadEndpoint: Hashable {
   case leader, peers
   case nodes, node, clientAllocations
   case work(WorkRead)
-  case namespaces, namespace
+  case catalog(CatalogRead)
   case raftConfiguration, autopilot, scheduler
-  case search
   /// Data that nomadd does not model: an empty answer is right as long as the region has none.
   case empty(String, index: UInt64, of: ForeignTables)
 
@@ -66,8 +65,8 @@ enum ReadEndpoint: Hashable {
     switch self {
     case .clientAllocations, .work: .allocations
     case .empty(_, _, let tables): tables
-    case .leader, .peers, .nodes, .node, .namespaces, .namespace, .raftConfiguration, .autopilot, .scheduler, .search:
-      []
+    case .catalog(let endpoint): endpoint.foreignTables
+    case .leader, .peers, .nodes, .node, .raftConfiguration, .autopilot, .scheduler: []
     }
   }
 }
@@ -76,7 +75,7 @@ extension ReadEndpoint {
   /// An incomplete reply is harmful: a client stops every allocation not listed.
   var needsCurrentState: Bool {
     switch self {
-    case .clientAllocations, .work: true
+    case .clientAllocations, .work, .catalog(.prefixSearch), .catalog(.fuzzySearch): true
     default: !foreignTables.isEmpty
     }
   }
@@ -85,13 +84,14 @@ extension ReadEndpoint {
 enum WorkRead {
   case jobs, job, jobVersions, jobSummary, jobAllocations, jobEvaluations, jobDeployments, latestDeployment
   case allocations, allocation, allocationsByID, nodeAllocations
-  case evaluations, evaluation, evaluationAllocations
+  case evaluations, evaluation, evaluationAllocations, evaluationCount
   case deployments, deployment, deploymentAllocations
 }
 
 enum WriteEndpoint {
   case node(NodeWrite)
   case job(JobWrite)
+  case catalog(CatalogWrite)
   /// A dry run of a registration.
   case jobPlan
   case allocationReport, allocationStop
@@ -105,7 +105,7 @@ enum NodeWrite {
 }
 
 enum JobWrite {
-  case register, validate, deregister, evaluate, revert, scale, dispatch
+  case register, validate, deregister, evaluate, revert, scale, dispatch, markStable, forceLaunch
 }
 
 enum DeploymentWrite: String {
@@ -166,9 +166,16 @@ extension RPCMethod {
     case .operatorSnapshotSave, .operatorSnapshotRestore: MethodRow(.stream, .management)
     case .agentMonitor: MethodRow(.stream, .agentRead)
 
-    case .namespaceListNamespaces: MethodRow(.anyReplica(.namespaces), .anyone)
-    case .namespaceGetNamespace: MethodRow(.anyReplica(.namespace), .namespaceRead)
-    case .searchPrefixSearch: MethodRow(.anyReplica(.search), .anyone)
+    case .namespaceListNamespaces: MethodRow(.anyReplica(.catalog(.namespaces)), .anyone)
+    case .namespaceGetNamespace: MethodRow(.anyReplica(.catalog(.namespace)), .namespaceRead)
+    case .namespaceUpsertNamespaces: MethodRow(.leader(.catalog(.upsertNamespaces)), .management)
+    case .namespaceDeleteNamespaces: MethodRow(.leader(.catalog(.deleteNamespaces)), .management)
+    case .nodePoolList: MethodRow(.anyReplica(.catalog(.nodePools)), .nodeRead)
+    case .nodePoolGetNodePool: MethodRow(.anyReplica(.catalog(.nodePool)), .nodeRead)
+    case .nodePoolUpsertNodePools: MethodRow(.leader(.catalog(.upsertNodePools)), .nodeWrite)
+    case .nodePoolDeleteNodePools: MethodRow(.leader(.catalog(.deleteNodePools)), .nodeWrite)
+    case .searchPrefixSearch: MethodRow(.anyReplica(.catalog(.prefixSearch)), .anyone)
+    case .searchFuzzySearch: MethodRow(.anyReplica(.catalog(.fuzzySearch)), .anyone)
     case .evalDequeue: MethodRow(.leader(.dequeueEvaluation), .server)
 
     case .jobList: Self.read(.jobs)
@@ -187,11 +194,14 @@ extension RPCMethod {
     case .jobRevert: MethodRow(.leader(.job(.revert)), .namespaceWrite)
     case .jobScale: MethodRow(.leader(.job(.scale)), .namespaceWrite)
     case .jobDispatch: MethodRow(.leader(.job(.dispatch)), .namespaceWrite)
+    case .jobStable: MethodRow(.leader(.job(.markStable)), .namespaceWrite)
+    case .periodicForce: MethodRow(.leader(.job(.forceLaunch)), .namespaceWrite)
     case .allocationList: Self.read(.allocations)
     case .allocationGetAllocation: Self.read(.allocation)
     case .allocationGetAllocations: MethodRow(.anyReplica(.work(.allocationsByID)), .node)
     case .allocationStop: MethodRow(.leader(.allocationStop), .namespaceWrite)
     case .evalList: Self.read(.evaluations)
+    case .evalCount: Self.read(.evaluationCount)
     case .evalGetEval: Self.read(.evaluation)
     case .evalAllocations: Self.read(.evaluationAllocations)
     case .deploymentList: Self.read(.deployments)
@@ -201,9 +211,19 @@ extension RPCMethod {
     case .deploymentPause: MethodRow(.leader(.deployment(.pause)), .namespaceWrite)
     case .deploymentFail: MethodRow(.leader(.deployment(.fail)), .namespaceWrite)
     case .deploymentSetAllocationHealth: MethodRow(.leader(.deployment(.setHealth)), .namespaceWrite)
-    case .scalingListPolicies: Self.empty("Policies", index: 0)
-    case .serviceRegistrationList, .serviceRegistrationGetService: Self.empty("Services")
-    case .variablesList, .variablesRead: Self.empty("Data", of: .other)
+    case .jobScaleStatus: MethodRow(.anyReplica(.catalog(.scaleStatus)), .namespaceRead)
+    case .scalingListPolicies: MethodRow(.anyReplica(.catalog(.scalingPolicies)), .namespaceRead)
+    case .scalingGetPolicy: MethodRow(.anyReplica(.catalog(.scalingPolicy)), .namespaceRead)
+    case .serviceRegistrationList: MethodRow(.anyReplica(.catalog(.services)), .namespaceRead)
+    case .serviceRegistrationGetService: MethodRow(.anyReplica(.catalog(.service)), .namespaceRead)
+    case .jobGetServiceRegistrations: MethodRow(.anyReplica(.catalog(.jobServices)), .namespaceRead)
+    case .allocationGetServiceRegistrations: MethodRow(.anyReplica(.catalog(.allocationServices)), .namespaceRead)
+    case .serviceRegistrationUpsert: MethodRow(.leader(.catalog(.upsertServices)), .node)
+    case .serviceRegistrationDeleteByID: MethodRow(.leader(.catalog(.deleteService)), .namespaceWrite)
+    case .variablesList: MethodRow(.anyReplica(.catalog(.variables)), .namespaceRead)
+    case .variablesRead: MethodRow(.anyReplica(.catalog(.variable)), .namespaceRead)
+    case .variablesApply: MethodRow(.leader(.catalog(.variable)), .namespaceWrite)
+    case .aclWhoAmI: MethodRow(.anyReplica(.catalog(.identity)), .anyone)
     case .csiVolumeList: Self.empty("Volumes", index: 0, of: .other)
     case .csiPluginList: Self.empty("Plugins", index: 0, of: .other)
 
@@ -214,7 +234,7 @@ extension RPCMethod {
       .keyringGet:
       MethodRow(.nomad, .server)
     case .jobBatchDeregister: MethodRow(.nomad, .namespaceWrite)
-    case .namespaceGetNamespaces, .searchFuzzySearch, .agentHost, .agentProfile, .eventStream, .unrecognized:
+    case .namespaceGetNamespaces, .agentHost, .agentProfile, .eventStream, .unrecognized:
       MethodRow(.nomad, .management)
 
     case .nomaddBootstrap: MethodRow(.everyServer(.bootstrap), .server)
@@ -228,7 +248,7 @@ extension RPCMethod {
     MethodRow(.anyReplica(.work(endpoint)), .namespaceRead)
   }
 
-  private static func empty(_ field: String, index: UInt64 = 1, of tables: ForeignTables = .work) -> MethodRow {
+  private static func empty(_ field: String, index: UInt64, of tables: ForeignTables) -> MethodRow {
     MethodRow(.anyReplica(.empty(field, index: index, of: tables)), .namespaceRead)
   }
 

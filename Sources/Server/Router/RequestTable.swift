@@ -170,6 +170,7 @@ struct RequestTable: Sendable {
 enum ProposalAnswer: Hashable, Sendable {
   case node(NodeAnswer)
   case job(JobAnswer)
+  case variable(VariableAnswer)
   /// `{Index}`
   case writeMeta
   /// A bare bool: check-and-set of the autopilot configuration.

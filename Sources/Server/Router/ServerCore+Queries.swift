@@ -64,7 +64,7 @@ extension StateStore {
     case .nodes: nodesIndex
     case .node(let id): index(ofNode: id)
     case .allocations(let id): index(ofAllocationsOf: id)
-    case .namespaces: namespacesIndex
+    case .catalog(let table): index(ofCatalog: table)
     case .scheduler: scheduler?.modifyIndex ?? 0
     case .autopilot: autopilot?.modifyIndex ?? 0
     case .allocation, .allocationList, .job, .jobs, .evaluation, .evaluations, .deployment, .deployments: lastIndex

@@ -15,12 +15,12 @@ extension ServerCore {
     case .nodes: topic = .nodes
     case .node: topic = .node(try replica.state.checkNodeQuery(request.body))
     case .clientAllocations: topic = .allocations(try replica.state.checkAllocationQuery(request.body))
-    case .namespaces, .namespace: topic = .namespaces
+    case .catalog(let endpoint): return watch(catalog: endpoint, request)
     case .scheduler: topic = .scheduler
     case .work(let endpoint):
       let read = try WorkReads(endpoint, request, replica.state)
       return (read.topic, read.index)
-    case .leader, .peers, .raftConfiguration, .autopilot, .search, .empty: return nil
+    case .leader, .peers, .raftConfiguration, .autopilot, .empty: return nil
     }
     return (topic, replica.state.index(of: topic))
   }
@@ -34,6 +34,7 @@ extension ServerCore {
     case .leader: out.pack(region.raft.leader?.address ?? "")
     case .peers: out.pack(region.statusPeers)
     case .nodes:
+      try options.refuseFilter()
       state.packNodeList(
         try Self.prefix(options.prefix), fields: try StateStore.stubFields(of: request.body),
         from: try Self.firstNode(options.nextToken), limit: Int(max(0, options.perPage)), queryMeta, into: &out)
@@ -41,12 +42,10 @@ extension ServerCore {
     case .clientAllocations:
       state.packClientAllocations(of: try state.checkAllocationQuery(request.body), queryMeta, into: &out)
     case .work(let endpoint): try WorkReads(endpoint, request, state).pack(queryMeta, into: &out)
-    case .namespaces: state.packNamespaces(prefix: options.prefix, queryMeta, into: &out)
-    case .namespace: state.packNamespace(request.text("Name"), queryMeta, into: &out)
+    case .catalog(let endpoint): try pack(catalog: endpoint, request, into: &out)
     case .raftConfiguration: packRaftConfiguration(into: &out)
     case .autopilot: (state.autopilot ?? configuration.region.autopilot).pack(into: &out)
     case .scheduler: state.packScheduler(queryMeta, into: &out)
-    case .search: packSearch(options.prefix, context: request.text("Context"), into: &out)
     case .empty(let field, let index, _): packEmpty(field, index: index, into: &out)
     }
     return out
@@ -67,32 +66,6 @@ extension ServerCore {
     out.packMapHeader(1 + meta.fieldCount)
     out.pack(field)
     out.packNil()
-    meta.encodeFields(into: &out)
-  }
-
-  /// `Search.PrefixSearch`. Only nodes can be found so far.
-  private func packSearch(_ prefix: String, context: String, into out: inout [UInt8]) {
-    let all = ["allocs", "deployment", "evals", "jobs", "namespaces", "nodes"]
-    let wanted = context.isEmpty || context == "all" ? all : [context]
-    var nodes: (ids: [NodeID], truncated: Bool) = ([], false)
-    if wanted.contains("nodes"), let prefix = try? NodeIDPrefix(prefix) {
-      nodes = replica.state.nodeIDs(prefix, maximum: 20)
-    }
-    var meta = queryMeta
-    meta.index = replica.state.nodesIndex
-    out.packMapHeader(2 + meta.fieldCount)
-    out.pack("Matches")
-    out.packMapHeader(wanted.count)
-    for name in wanted {
-      out.pack(name)
-      if name == "nodes" { out.pack(nodes.ids.map(\.description)) } else { out.packArrayHeader(0) }
-    }
-    out.pack("Truncations")
-    out.packMapHeader(wanted.count)
-    for name in wanted {
-      out.pack(name)
-      out.pack(name == "nodes" && nodes.truncated)
-    }
     meta.encodeFields(into: &out)
   }
 

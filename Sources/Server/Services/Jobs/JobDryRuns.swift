@@ -32,7 +32,8 @@ struct JobDryRuns {
     do throws(JobRefusal) {
       let body = try JobRequest(request.body)
       guard let posted = body.job else { throw JobRefusal("Job required for plan") }
-      let (object, warnings) = try JobService().admit(posted, core)
+      let (admitted, warnings) = try JobService().admit(posted, core)
+      let object = JobService().identifyingPolicies(admitted, core.replica.state, &effects.random)
       guard var job = Job(object) else { throw JobRefusal("the job cannot be encoded") }
       let stored = core.replica.state.job(job.key)
       if let stored, stored.specification.isSame(as: job.specification) {

@@ -24,6 +24,8 @@ struct JobService {
       case .evaluate: try evaluate(body, caller, &core, &effects)
       case .revert: try revert(body, caller, &core, &effects)
       case .scale: try scale(body, caller, &core, &effects)
+      case .markStable: try markStable(body, caller, &core, &effects)
+      case .forceLaunch: try forceLaunch(body, caller, &core, &effects)
       case .dispatch: try dispatch(body, caller, &core, &effects)
       }
     } catch {
@@ -66,7 +68,7 @@ struct JobService {
     }
     let state = core.replica.state
     let surroundings = Surroundings(
-      hasNamespace: { state.hasNamespace($0) }, hasNodePool: { ["default", "all", ""].contains($0) },
+      hasNamespace: { state.hasNamespace($0) }, hasNodePool: { $0.isEmpty || state.nodePool($0) != nil },
       zones: core.configuration.timeZones, regularExpressionMistake: { Pattern.mistake(in: $0) })
     let verdict = admission.verdict(on: job, in: surroundings)
     if !verdict.errors.isEmpty { throw JobRefusal(verdict.errorText) }
@@ -74,11 +76,14 @@ struct JobService {
   }
 
   /// Writes a job and its evaluation. An unchanged job is not rewritten.
+  @discardableResult
   func store(
     _ object: JSONObject, _ trigger: String, for caller: Caller?, priority: Int64 = 0, warnings: String = "",
     _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRefusal) {
-    guard var job = Job(object) else { throw JobRefusal("the job cannot be encoded") }
+  ) throws(JobRefusal) -> EvaluationID? {
+    guard var job = Job(identifyingPolicies(object, core.replica.state, &effects.random)) else {
+      throw JobRefusal("the job cannot be encoded")
+    }
     job.submitTime = core.now.wall
     let stored = core.replica.state.job(job.key)
     let isKnown = stored.map { $0.specification.isSame(as: job.specification) } ?? false
@@ -93,11 +98,24 @@ struct JobService {
     answer.dispatchedID = job.isDispatched ? job.key.id : ""
     if isKnown {
       answer.jobModifyIndex = stored?.jobModifyIndex
-      guard let evaluation else { return core.respond(answer, index: 0, to: caller, &effects) }
+      guard let evaluation else {
+        core.respond(answer, index: 0, to: caller, &effects)
+        return nil
+      }
       core.write(.evaluationUpdate, answer, caller, &effects) { EvaluationUpdate([evaluation]).pack($0, into: &$1) }
     } else {
       core.write(.jobRegister, answer, caller, &effects) { JobRegistration(job, evaluation).pack($0, into: &$1) }
     }
+    return evaluation?.id
+  }
+
+  /// Gives the job's scaling policies their IDs, which stay the same from version to version.
+  func identifyingPolicies(_ job: JSONObject, _ state: StateStore, _ random: inout RandomSource) -> JSONObject {
+    if ScalingPolicies.policies(of: job).isEmpty { return job }
+    let key = JobKey(namespace: job["Namespace"]?.string ?? "default", id: job["ID"]?.string ?? "")
+    var job = job
+    ScalingPolicies.identify(in: &job, like: state.job(key)?.json, using: &random)
+    return job
   }
 
   private func validate(
@@ -190,12 +208,16 @@ struct JobService {
   ) throws(JobRefusal) {
     let (job, stored) = try stored(request, core)
     let wanted = try ScalingRequest(request.fields, job: job.key.id)
+    if let meta = request.fields["Meta"], !meta.isNull, meta.object == nil {
+      throw JobRefusal("the Meta of a scaling action must be an object", status: 400)
+    }
     guard let count = wanted.count else {
-      return core.respond(JobAnswer(evaluation: nil), index: core.replica.state.lastIndex, to: caller, &effects)
+      return try record(wanted, of: job, evaluation: nil, for: caller, &core, &effects)
     }
     let isDeploying = core.replica.state.latestDeployment(of: job.key).map { !$0.status.isFinal } ?? false
     let scaled = try stored.scaled(group: wanted.group, to: count, hasActiveDeployment: isDeploying)
-    try store(scaled, Trigger.jobScaling, for: caller, &core, &effects)
+    let evaluation = try store(scaled, Trigger.jobScaling, for: caller, &core, &effects)
+    try record(wanted, of: job, evaluation: evaluation, for: nil, &core, &effects)
   }
 
   private func dispatch(

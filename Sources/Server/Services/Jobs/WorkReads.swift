@@ -13,13 +13,18 @@ struct WorkReads {
   private let jobID: String
   private let id: String
   private let ids: [AllocationID]
+  private let options: QueryOptions
+  private let evaluationStatus: String
+  private var differences: [FieldMap]?
 
   init(_ endpoint: WorkRead, _ request: borrowing Request, _ state: StateStore) throws(RequestError) {
     self.endpoint = endpoint
     self.state = state
     namespace = request.options.namespace.isEmpty ? "default" : request.options.namespace
     prefix = request.options.prefix
-    jobID = request.text("JobID")
+    options = request.options
+    jobID = request.text(endpoint == .evaluations ? "FilterJobID" : "JobID")
+    evaluationStatus = endpoint == .evaluations ? request.text("FilterEvalStatus") : ""
     switch endpoint {
     case .allocation: id = request.text("AllocID")
     case .evaluation, .evaluationAllocations: id = request.text("EvalID")
@@ -27,6 +32,11 @@ struct WorkReads {
     default: id = request.text("NodeID")
     }
     ids = endpoint == .allocationsByID ? try Self.ids(request.body) : []
+    if ![.jobs, .allocations, .evaluations, .evaluationCount, .deployments].contains(endpoint) {
+      try options.refuseFilter()
+    }
+    guard endpoint == .jobVersions else { return }
+    do { differences = try JobService.differences(try Query(request, state)) } catch { throw RequestError(error) }
   }
 
   private static func ids(_ body: RawSpan) throws(RequestError) -> [AllocationID] {
@@ -56,7 +66,7 @@ struct WorkReads {
     case .allocations, .allocationsByID, .evaluationAllocations, .deploymentAllocations: .allocationList
     case .allocation: AllocationID(id).map { .allocation($0) } ?? .allocationList
     case .nodeAllocations: nodeID.map { .allocations($0) } ?? .allocationList
-    case .evaluations: .evaluations
+    case .evaluations, .evaluationCount: .evaluations
     case .evaluation: EvaluationID(id).map { .evaluation($0) } ?? .evaluations
     case .deployments: .deployments
     case .deployment: DeploymentID(id).map { .deployment($0) } ?? .deployments
@@ -80,7 +90,7 @@ struct WorkReads {
       case .allocation: AllocationID(id).flatMap { state.allocation($0)?.modifyIndex } ?? state.allocationsIndex
       case .allocationsByID: ids.compactMap { state.allocation($0)?.modifyIndex }.max()
       case .nodeAllocations: nodeID.map { state.index(ofAllocationsOf: $0) }
-      case .evaluations: state.evaluationsIndex
+      case .evaluations, .evaluationCount: state.evaluationsIndex
       case .evaluation: EvaluationID(id).flatMap { state.evaluation($0)?.modifyIndex } ?? state.evaluationsIndex
       case .deployments: state.deploymentsIndex
       case .deployment: DeploymentID(id).flatMap { state.deployment($0)?.modifyIndex } ?? state.deploymentsIndex
@@ -93,18 +103,31 @@ struct WorkReads {
   func pack(_ meta: QueryMeta, into out: inout [UInt8]) throws(RequestError) {
     var meta = meta
     meta.index = index
-    out.packMapHeader(1 + meta.fieldCount)
-    meta.encodeFields(into: &out)
+    func page<T>(_ listing: Listing<T>, _ all: [T]) throws(RequestError) -> [T] {
+      let page = try listing.page(all, options)
+      meta.nextToken = page.next
+      return page.records
+    }
+    // The header is a single byte, corrected below: only the page tells whether there is a next token.
+    let header = out.count
+    out.packMapHeader(0)
+    defer {
+      meta.encodeFields(into: &out)
+      out[header] += UInt8(meta.fieldCount + (endpoint == .jobVersions ? 2 : 1))
+    }
     switch endpoint {
-    case .jobs: pack("Jobs", jobs, into: &out) { $1.packStub(state.summary(of: $1.key), into: &$0) }
+    case .jobs: pack("Jobs", try page(.jobs, jobs), into: &out) { $1.packStub(state.summary(of: $1.key), into: &$0) }
     case .job: pack("Job", state.job(key), into: &out) { $1.pack(into: &$0) }
-    case .jobVersions: pack("Versions", state.versions(of: key), into: &out) { $1.pack(into: &$0) }
+    case .jobVersions:
+      FieldMap("Diffs", maps: differences).packFields(into: &out)
+      pack("Versions", state.versions(of: key), into: &out) { $1.pack(into: &$0) }
     case .jobSummary: pack("JobSummary", state.summary(of: key), into: &out) { $1.pack(into: &$0) }
     case .jobAllocations: packStubs("Allocations", state.allocations(of: key), into: &out)
     case .jobEvaluations: pack("Evaluations", state.evaluations(of: key), into: &out) { $1.pack(into: &$0) }
     case .jobDeployments: pack("Deployments", state.deployments(of: key), into: &out) { $1.pack(into: &$0) }
     case .latestDeployment: pack("Deployment", state.latestDeployment(of: key), into: &out) { $1.pack(into: &$0) }
-    case .allocations: packStubs("Allocations", allocations { _ in true }, into: &out)
+    case .allocations:
+      pack("Allocations", try page(.allocations, allocations { _ in true }), into: &out) { $1.packStub(into: &$0) }
     case .allocation: pack("Alloc", try allocation(), into: &out) { $1.pack(into: &$0) }
     case .allocationsByID:
       // An allocation without its job would crash the client.
@@ -113,14 +136,17 @@ struct WorkReads {
       }
     case .nodeAllocations:
       pack("Allocs", nodeID.map { state.allocations(on: $0) } ?? [], into: &out) { $1.pack(into: &$0) }
-    case .evaluations: pack("Evaluations", evaluations, into: &out) { $1.pack(into: &$0) }
+    case .evaluations: pack("Evaluations", try page(.evaluations, evaluations), into: &out) { $1.pack(into: &$0) }
+    case .evaluationCount:
+      out.pack("Count")
+      out.pack(signed: Int64(try Listing.evaluations.filter(evaluations, options).count))
     case .evaluation: pack("Eval", EvaluationID(id).flatMap { state.evaluation($0) }, into: &out) { $1.pack(into: &$0) }
     case .evaluationAllocations:
       let wanted = EvaluationID(id)
       let key = wanted.flatMap { state.evaluation($0)?.jobKey }
       let copies = key.map { state.allocations(of: $0) } ?? []
       packStubs("Allocations", copies.filter { $0.evaluationID == wanted }, into: &out)
-    case .deployments: pack("Deployments", deployments, into: &out) { $1.pack(into: &$0) }
+    case .deployments: pack("Deployments", try page(.deployments, deployments), into: &out) { $1.pack(into: &$0) }
     case .deployment:
       pack("Deployment", DeploymentID(id).flatMap { state.deployment($0) }, into: &out) { $1.pack(into: &$0) }
     case .deploymentAllocations:
@@ -159,13 +185,15 @@ struct WorkReads {
   private var evaluations: [Evaluation] {
     var evaluations: [Evaluation] = []
     state.forEachEvaluation { if isWanted($0.jobKey), "\($0.id)".hasPrefix(prefix) { evaluations.append($0) } }
-    return evaluations.sorted { ($0.createIndex, $0.id) < ($1.createIndex, $1.id) }
+    return evaluations.filter {
+      (jobID.isEmpty || $0.jobKey.id == jobID) && (evaluationStatus.isEmpty || $0.status.rawValue == evaluationStatus)
+    }
   }
 
   private var deployments: [Deployment] {
     var deployments: [Deployment] = []
     state.forEachDeployment { if isWanted($0.jobKey), "\($0.id)".hasPrefix(prefix) { deployments.append($0) } }
-    return deployments.sorted { ($0.createIndex, $0.id) < ($1.createIndex, $1.id) }
+    return deployments
   }
 
   private func allocations(where isIncluded: (Allocation) -> Bool) -> [Allocation] {

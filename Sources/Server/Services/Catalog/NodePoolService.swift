@@ -1,0 +1,64 @@
+import Base
+import State
+import Wire
+import Workload
+
+/// Node pools. The writes check a request and return its log message.
+struct NodePoolService {
+  let query: Query
+
+  func list() throws -> FieldMap {
+    let pools = query.state.nodePools.filter { $0.key.hasPrefix(query.options.prefix) }
+    let page = try Listing.named.page(pools, query.options)
+    return FieldMap("NodePools", maps: page.records.map(\.fields), nextToken: page.next)
+  }
+
+  func upsert() throws -> FieldMap {
+    let posted = try query.fields.maps("NodePools")
+    if posted.isEmpty { throw RequestError.invalid("must specify at least one node pool") }
+    return FieldMap("NodePools", maps: try posted.map(checked))
+  }
+
+  private func checked(_ posted: FieldMap) throws -> FieldMap {
+    let name = try posted.text("Name")
+    var reasons: [String] = []
+    if !name.isName(allowing: "-_") {
+      reasons.append("invalid name \(name.quoted), must match regex ^[a-zA-Z0-9-_]{1,128}$")
+    }
+    if try posted.text("Description").utf8.count > 256 { reasons.append("description longer than 256") }
+    guard reasons.isEmpty else {
+      throw RequestError.invalid("invalid node pool \(name.quoted): \(RequestError.list(reasons))")
+    }
+    if isBuiltIn(name) { throw RequestError.invalid("modifying node pool \(name.quoted) is not allowed") }
+    var pool = posted
+    if try pool.signed("NodeIdentityTTL") == 0 {
+      pool.set("NodeIdentityTTL", signed: NamedRecord.defaultIdentityLifetime.nanoseconds)
+    }
+    return try FieldMap(describing: pool, noun: "node pool", alsoKnown: "NodeIdentityTTL")
+  }
+
+  func delete() throws -> FieldMap {
+    let names = Set(try query.fields.texts("Names")).sorted()
+    if names.isEmpty { throw RequestError.invalid("must specify at least one node pool to delete") }
+    for name in names {
+      if isBuiltIn(name) { throw RequestError.refused("deleting node pool \(name.quoted) is not allowed") }
+      guard query.state.nodePool(name) != nil else { throw RequestError.refused("node pool \(name) not found") }
+      let reasons = contents(of: name).map {
+        "node pool \(name.quoted) has \($0) in regions: [\(query.options.region)]"
+      }
+      guard reasons.isEmpty else { throw RequestError.refused(RequestError.list(reasons)) }
+    }
+    var message = FieldMap()
+    message.set("Names", texts: names)
+    return message
+  }
+
+  private func isBuiltIn(_ name: String) -> Bool { NamedRecord.builtInPools.contains { $0.key == name } }
+
+  private func contents(of name: String) -> [String] {
+    var (hasJobs, hasNodes) = (false, false)
+    query.state.forEachJob { if $0.nodePool == name, $0.status != JobStatus.dead.rawValue { hasJobs = true } }
+    query.state.forEachNode { if $0.nodePool == name { hasNodes = true } }
+    return (hasJobs ? ["non-terminal jobs"] : []) + (hasNodes ? ["nodes"] : [])
+  }
+}

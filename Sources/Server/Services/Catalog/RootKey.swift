@@ -1,0 +1,80 @@
+import Base
+import Security
+import State
+import Wire
+
+/// A key that encrypts variables. As with Nomad's default provider, the log holds it next to the key that wraps it, so
+/// logs and snapshots are as secret as the variables.
+struct RootKey {
+  private static let algorithm = "aes256-gcm"
+
+  let id: String
+  private let cipher: AESGCM
+
+  /// A new key.
+  init() throws(RequestError) {
+    guard let id = SecureRandom.uuid() else { throw .noEntropy }
+    self.id = id
+    cipher = try AESGCM.generate()
+  }
+
+  /// Fails for a key that only an external key service can unwrap.
+  init(_ stored: WrappedRootKey?) throws {
+    guard let stored, try stored.fields.text("Algorithm") == Self.algorithm else { throw RequestError.notModelled }
+    for wrapped in try stored.fields.maps("WrappedKeys") {
+      let sealed = try wrapped.map("WrappedDataEncryptionKey").bytes("Ciphertext")
+      if let key = AESGCM(key: try wrapped.bytes("KeyEncryptionKey"))?.decrypt(sealed), let cipher = AESGCM(key: key) {
+        id = stored.key
+        self.cipher = cipher
+        return
+      }
+    }
+    throw RequestError.notModelled
+  }
+
+  /// The log message that makes this the active key. It has no RSA key; Nomad servers then sign with Ed25519.
+  func message(at now: WallTime) throws(RequestError) -> FieldMap {
+    let wrapper = try AESGCM.generate()
+    var sealed = FieldMap("KeyInfo", map: FieldMap(texts: ["KeyId": id]))
+    sealed.set("Ciphertext", bytes: try wrapper.encrypt(cipher.key))
+    var wrapped = FieldMap(texts: ["Provider": "aead", "ProviderID": "aead"])
+    wrapped.set("KeyEncryptionKey", bytes: wrapper.key)
+    wrapped.set("WrappedDataEncryptionKey", map: sealed)
+    var key = FieldMap(texts: ["KeyID": id, "Algorithm": Self.algorithm, "State": "active"])
+    key.set("CreateTime", signed: now.unixNanoseconds)
+    key.set("WrappedKeys", maps: [wrapped])
+    return FieldMap("WrappedRootKeys", map: key)
+  }
+
+  func encrypt(_ plain: [UInt8]) throws(RequestError) -> [UInt8] { try cipher.encrypt(plain, label: Array(id.utf8)) }
+  func decrypt(_ sealed: [UInt8]) -> [UInt8]? { cipher.decrypt(sealed, label: Array(id.utf8)) }
+}
+
+extension RequestError {
+  fileprivate static let noEntropy = RequestError.refused("the system provides no secure random numbers")
+}
+
+/// Messages of the form nonce, ciphertext, tag.
+extension AESGCM {
+  fileprivate static func generate() throws(RequestError) -> AESGCM {
+    guard let key = SecureRandom.bytes(32), let cipher = AESGCM(key: key) else { throw .noEntropy }
+    return cipher
+  }
+
+  fileprivate func encrypt(_ plain: [UInt8], label: [UInt8] = []) throws(RequestError) -> [UInt8] {
+    guard let nonce = SecureRandom.bytes(Self.nonceBytes) else { throw .noEntropy }
+    var out = nonce
+    let isSealed = seal(plain.bytes, nonce: nonce, authenticated: (label.bytes, nonce.bytes(0..<0)), into: &out)
+    guard isSealed else { throw .refused("encryption failed") }
+    return out
+  }
+
+  fileprivate func decrypt(_ sealed: [UInt8], label: [UInt8] = []) -> [UInt8]? {
+    guard sealed.count >= Self.nonceBytes else { return nil }
+    var out: [UInt8] = []
+    let isOpen = open(
+      sealed.bytes(Self.nonceBytes..<sealed.count), nonce: sealed.bytes(0..<Self.nonceBytes),
+      authenticated: (label.bytes, sealed.bytes(0..<0)), into: &out)
+    return isOpen ? out : nil
+  }
+}

@@ -1,0 +1,85 @@
+import Base
+import JSON
+import JobRules
+import State
+import Wire
+import Workload
+
+/// What autoscalers read. Policies have no table of their own: listing them decodes every job of the namespace.
+struct ScalingService {
+  let query: Query
+
+  func status() throws -> FieldMap {
+    let key = try query.jobKey()
+    guard let job = query.state.job(key) else { return FieldMap("JobScaleStatus", map: nil) }
+    let live = query.state.allocations(of: key).filter { !$0.isTerminal && $0.health?.isCanary != true }
+    let events = try query.state.scalingEvents(of: key)
+    var groups = FieldMap()
+    for group in job.groups {
+      let placed = live.filter { $0.groupName == group.name }
+      var counts = FieldMap("Events", maps: events.has(group.name) ? try events.maps(group.name) : nil)
+      counts.set("Desired", signed: Int64(group.count))
+      counts.set("Placed", signed: Int64(placed.count))
+      counts.set("Running", signed: Int64(placed.count { $0.clientStatus == .running }))
+      counts.set("Healthy", signed: Int64(placed.count { $0.health?.isHealthy == true }))
+      counts.set("Unhealthy", signed: Int64(placed.count { $0.health?.isHealthy == false }))
+      groups.set(group.name, map: counts)
+    }
+    var status = FieldMap(texts: ["JobID": key.id, "Namespace": key.namespace])
+    status.set("JobCreateIndex", unsigned: job.createIndex)
+    status.set("JobModifyIndex", unsigned: job.modifyIndex)
+    status.set("JobStopped", flag: job.isStopped)
+    status.set("TaskGroups", map: groups)
+    return FieldMap("JobScaleStatus", map: status)
+  }
+
+  func list() throws -> FieldMap {
+    try query.options.refuseFilter()
+    let (job, type) = (try query.fields.text("Job"), try query.fields.text("Type"))
+    var stubs: [FieldMap] = []
+    for policy in try policies(where: { query.covers($0.namespace) && (job.isEmpty || $0.id == job) }) {
+      guard try policy.text("Type").hasPrefix(type), try policy.text("ID").hasPrefix(query.options.prefix) else {
+        continue
+      }
+      var stub = FieldMap()
+      stub.adopt("ID", "Enabled", "Type", "Target", "CreateIndex", "ModifyIndex", from: policy)
+      stubs.append(stub)
+    }
+    return FieldMap("Policies", maps: stubs)
+  }
+
+  func policy() throws -> FieldMap {
+    let id = try query.fields.text("ID")
+    return FieldMap("Policy", map: try policies { _ in true }.first { try $0.text("ID") == id })
+  }
+
+  func policies(where isWanted: (JobKey) -> Bool) throws -> [FieldMap] {
+    var jobs: [Job] = []
+    query.state.forEachJob { if isWanted($0.key) { jobs.append($0) } }
+    return try jobs.flatMap { job in
+      try ScalingPolicies.policies(of: try job.decoded()).map { object in
+        var policy = try FieldMap(json: object)
+        policy.set("CreateIndex", unsigned: job.createIndex)
+        policy.set("ModifyIndex", unsigned: job.jobModifyIndex)
+        // Otherwise an autoscaler would keep acting on a stopped job.
+        if job.isStopped { policy.set("Enabled", flag: false) }
+        return policy
+      }
+    }
+  }
+}
+
+extension FieldMap {
+  init(json: JSONObject) throws(WireError) {
+    var bytes: [UInt8] = []
+    json.packJob(into: &bytes)
+    try self.init(bytes.bytes)
+  }
+}
+
+extension Job {
+  func decoded() throws(RequestError) -> JSONObject {
+    guard let json else { throw .refused("the stored job \(specification.key.id.quoted) cannot be decoded") }
+    return json
+  }
+}

@@ -1,0 +1,157 @@
+import Base
+import JSON
+import State
+import Wire
+import Workload
+
+/// Finds objects by the start of their ID or by a part of their name. Scans each table that it is asked about.
+struct SearchService {
+  private static let maximumMatches = 20
+
+  private enum Context: String, CaseIterable {
+    case allocations = "allocs"
+    case jobs, nodes
+    case nodePools = "node_pools"
+    case evaluations = "evals"
+    case deployment, plugins, volumes
+    case scalingPolicy = "scaling_policy"
+    case variables = "vars"
+    case namespaces
+    case hostVolumes = "host_volumes"
+
+    var foreignTables: ForeignTables {
+      switch self {
+      case .nodes, .nodePools, .namespaces: []
+      case .allocations, .jobs, .evaluations, .deployment, .scalingPolicy: .allocations
+      case .variables: CatalogRead.variables.foreignTables
+      case .plugins, .volumes, .hostVolumes: .other
+      }
+    }
+
+    /// Objects without names are matched by prefix even in a fuzzy search.
+    var hasNames: Bool { ![.evaluations, .deployment, .volumes, .hostVolumes, .scalingPolicy].contains(self) }
+  }
+
+  private struct Match {
+    let position: Int
+    let name: String
+    let scope: [String]
+
+    var fields: FieldMap {
+      var fields = FieldMap(texts: ["ID": name])
+      if !scope.isEmpty { fields.set("Scope", texts: scope) }
+      return fields
+    }
+  }
+
+  let query: Query
+
+  func byPrefix() throws -> FieldMap {
+    var (matches, truncations) = (FieldMap(), FieldMap())
+    for context in try contexts() {
+      var ids: [String] = []
+      try forEach(in: context) { id, _, _ in
+        if ids.count <= Self.maximumMatches, id.hasPrefix(query.options.prefix) { ids.append(id) }
+      }
+      matches.set(context.rawValue, texts: ids.isEmpty ? nil : Array(ids.prefix(Self.maximumMatches)))
+      truncations.set(context.rawValue, flag: ids.count > Self.maximumMatches)
+    }
+    return reply(matches, truncations)
+  }
+
+  func fuzzily() throws -> FieldMap {
+    let text = try query.fields.text("Text").lowercased()
+    guard text.utf8.count >= 2 else {
+      throw RequestError.refused("fuzzy search query must be at least 2 characters, got \(text.utf8.count)")
+    }
+    var found: [String: [Match]] = [:]
+    func consider(_ kind: String, _ name: String, _ scope: [String]) {
+      let bytes = Array(name.lowercased().utf8)
+      guard let position = bytes.indices.first(where: { bytes[$0...].starts(with: text.utf8) }) else { return }
+      found[kind, default: []].append(Match(position: position, name: name, scope: scope))
+    }
+    var (matches, truncations) = (FieldMap(), FieldMap())
+    for context in try contexts() {
+      let (kind, hasNames) = (context.rawValue, context.hasNames)
+      truncations.set(kind, flag: false)
+      if !hasNames { found[kind] = [] }
+      try forEach(in: context) { id, name, namespace in
+        if hasNames {
+          consider(kind, name, context == .namespaces ? [] : [namespace, id].compactMap(\.self))
+        } else if id.hasPrefix(text) {
+          consider(kind, id, [])
+        }
+      }
+      if context == .jobs { try forEachPartOfJobs(consider) }
+    }
+    for (kind, all) in found {
+      let best = all.sorted { ($0.position, $0.name) < ($1.position, $1.name) }.prefix(Self.maximumMatches)
+      matches.set(kind, maps: best.map(\.fields))
+      if all.count > best.count { truncations.set(kind, flag: true) }
+    }
+    return reply(matches, truncations)
+  }
+
+  private func reply(_ matches: FieldMap, _ truncations: FieldMap) -> FieldMap {
+    var reply = FieldMap("Matches", map: matches)
+    reply.set("Truncations", map: truncations)
+    return reply
+  }
+
+  private func contexts() throws -> [Context] {
+    let name = try query.fields.text("Context")
+    let contexts = Context.allCases.filter { name == "all" || name == $0.rawValue }
+    if contexts.isEmpty {
+      let names = Context.allCases.map(\.rawValue).joined(separator: " ")
+      throw RequestError.refused("context must be one of [\(names)] or 'all' for all contexts; got \(name.quoted)")
+    }
+    for context in contexts { try query.require(context.foreignTables) }
+    return contexts
+  }
+
+  private func forEach(in context: Context, _ body: (_ id: String, _ name: String, _ namespace: String?) -> Void) throws
+  {
+    let state = query.state
+    func visit(_ id: String, _ name: String, _ namespace: String) {
+      if query.covers(namespace) { body(id, name, namespace) }
+    }
+    switch context {
+    case .allocations: state.forEachAllocation { visit("\($0.id)", $0.name, $0.jobKey.namespace) }
+    case .jobs: state.forEachJob { visit($0.key.id, $0.name, $0.key.namespace) }
+    case .evaluations: state.forEachEvaluation { visit("\($0.id)", "", $0.jobKey.namespace) }
+    case .deployment: state.forEachDeployment { visit("\($0.id)", "", $0.jobKey.namespace) }
+    case .variables: for one in state.variables { visit(one.key.name, one.key.name, one.key.namespace) }
+    case .nodes: state.forEachNode { body("\($0.id)", $0.name, nil) }
+    case .nodePools: for one in state.nodePools { body(one.key, one.key, nil) }
+    case .namespaces: for one in state.namespaces { body(one.key, one.key, nil) }
+    case .scalingPolicy:
+      let policies = try ScalingService(query: query).policies { query.covers($0.namespace) }
+      for policy in policies { body(try policy.text("ID"), "", nil) }
+    // `contexts` has made sure that the region has none.
+    case .plugins, .volumes, .hostVolumes: break
+    }
+  }
+
+  private func forEachPartOfJobs(_ body: (_ kind: String, _ name: String, _ scope: [String]) -> Void) throws {
+    /// Reports a group or task and its services, and returns the scope of what is inside it.
+    func visit(_ kind: String, _ part: JSONValue, _ scope: [String]) -> [String] {
+      let name = part["Name"]?.string ?? ""
+      body(kind, name, scope)
+      for service in part["Services"]?.array ?? [] { body("services", service["Name"]?.string ?? "", scope + [name]) }
+      return scope + [name]
+    }
+    var jobs: [Job] = []
+    query.state.forEachJob { if query.covers($0.key.namespace) { jobs.append($0) } }
+    for job in jobs {
+      for group in try job.decoded()["TaskGroups"]?.array ?? [] {
+        let groupScope = visit("groups", group, [job.key.namespace, job.key.id])
+        for task in group["Tasks"]?.array ?? [] {
+          let scope = visit("tasks", task, groupScope)
+          for (kind, setting) in [("images", "image"), ("commands", "command"), ("classes", "class")] {
+            if let value = task["Config"]?[setting]?.string { body(kind, value, scope) }
+          }
+        }
+      }
+    }
+  }
+}

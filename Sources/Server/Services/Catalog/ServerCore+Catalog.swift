@@ -1,0 +1,128 @@
+import Base
+import Region
+import State
+import Wire
+import Workload
+
+enum CatalogRead {
+  case namespaces, namespace, nodePools, nodePool
+  case services, service, jobServices, allocationServices
+  case variables, variable, identity
+  case scaleStatus, scalingPolicies, scalingPolicy
+  case prefixSearch, fuzzySearch
+
+  var foreignTables: ForeignTables {
+    switch self {
+    case .namespaces, .namespace, .nodePools, .nodePool: []
+    case .services, .service, .jobServices, .allocationServices, .scaleStatus, .scalingPolicies, .scalingPolicy:
+      .allocations
+    // Where there may be tokens, only a server that checks them may hand out secrets.
+    case .variables, .variable: [.variables, .other]
+    case .identity: .other
+    // A search checks the tables of its own contexts.
+    case .prefixSearch, .fuzzySearch: []
+    }
+  }
+}
+
+enum CatalogWrite {
+  case upsertNamespaces, deleteNamespaces, upsertNodePools, deleteNodePools, upsertServices, deleteService, variable
+}
+
+/// Dispatch to the services of namespaces, node pools, service registrations, variables, scaling and search.
+extension ServerCore {
+  func watch(catalog endpoint: CatalogRead, _ request: borrowing Request) -> (topic: WatchTopic, index: UInt64) {
+    let state = replica.state
+    let table: CatalogTable
+    switch endpoint {
+    case .namespaces, .namespace: table = .namespaces
+    case .nodePools, .nodePool: table = .nodePools
+    case .services, .service, .jobServices, .allocationServices: table = .services
+    case .variables, .variable: table = .variables
+    case .identity, .prefixSearch, .fuzzySearch: return (.jobs, max(1, state.lastIndex))
+    case .scalingPolicies, .scalingPolicy:
+      var index = max(1, state.index(ofTable: "jobs"))
+      state.forEachJob { index = max(index, $0.jobModifyIndex) }
+      return (.jobs, index)
+    case .scaleStatus:
+      let namespace = request.options.namespace
+      let key = JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: request.text("JobID"))
+      return (.job(key), max(state.index(ofJob: key), state.allocationsIndex, state.index(ofCatalog: .scalingEvents)))
+    }
+    return (.catalog(table), state.index(ofCatalog: table))
+  }
+
+  func pack(catalog endpoint: CatalogRead, _ request: borrowing Request, into out: inout [UInt8]) throws(RequestError) {
+    let reply: FieldMap
+    do { reply = try Self.read(endpoint, try Query(request, replica.state)) } catch { throw RequestError(error) }
+    var meta = queryMeta
+    meta.index = watch(catalog: endpoint, request).index
+    out.packMapHeader(reply.names.count + meta.fieldCount)
+    reply.packFields(into: &out)
+    meta.encodeFields(into: &out)
+  }
+
+  private static func read(_ endpoint: CatalogRead, _ query: Query) throws -> FieldMap {
+    switch endpoint {
+    case .namespaces: try NamespaceService(query: query).list()
+    case .namespace: FieldMap("Namespace", map: query.state.namespace(try query.fields.text("Name"))?.fields)
+    case .nodePools: try NodePoolService(query: query).list()
+    case .nodePool: FieldMap("NodePool", map: query.state.nodePool(try query.fields.text("Name"))?.fields)
+    case .services: try DiscoveryService(query: query).list()
+    case .service: try DiscoveryService(query: query).instances()
+    case .jobServices: try DiscoveryService(query: query).ofJob()
+    case .allocationServices: try DiscoveryService(query: query).ofAllocation()
+    case .variables: try VariableService(query: query).list()
+    case .variable: try VariableService(query: query).read()
+    case .identity: FieldMap("Identity", map: FieldMap("ACLToken", map: tokenWithoutACLs))
+    case .scaleStatus: try ScalingService(query: query).status()
+    case .scalingPolicies: try ScalingService(query: query).list()
+    case .scalingPolicy: try ScalingService(query: query).policy()
+    case .prefixSearch: try SearchService(query: query).byPrefix()
+    case .fuzzySearch: try SearchService(query: query).fuzzily()
+    }
+  }
+
+  /// A Nomad client renders no template until a server has named the caller. This token grants nothing.
+  private static let tokenWithoutACLs = FieldMap(texts: [
+    "AccessorID": "acls-disabled", "Name": "ACLs disabled token", "Type": "client",
+  ])
+
+  mutating func write(catalog endpoint: CatalogWrite, _ request: borrowing Request, _ effects: inout Effects) {
+    do {
+      let query = try Query(request, replica.state)
+      let data: [UInt8]
+      switch endpoint {
+      case .upsertNamespaces: data = try entry(.namespaceUpsert, NamespaceService(query: query).upsert())
+      case .deleteNamespaces: data = try entry(.namespaceDelete, NamespaceService(query: query).delete())
+      case .upsertNodePools: data = try entry(.nodePoolUpsert, NodePoolService(query: query).upsert())
+      case .deleteNodePools: data = try entry(.nodePoolDelete, NodePoolService(query: query).delete())
+      case .upsertServices: data = try entry(.serviceUpsert, DiscoveryService(query: query).upsert())
+      case .deleteService: data = try entry(.serviceDelete, DiscoveryService(query: query).delete())
+      case .variable: return try VariableService(query: query).apply(for: request.caller, &self, &effects)
+      }
+      propose(data, .writeMeta, request.caller, &effects)
+    } catch {
+      fail(request.caller, RequestError(error).text, &effects)
+    }
+  }
+
+  /// A log entry, unless a server of the region is too old for it: Nomad crashes on a type that it does not know.
+  func entry(_ type: MessageType, _ message: FieldMap) throws(RequestError) -> [UInt8] {
+    if let release = Self.firstReleases[type], let needed = BuildNumber(release) {
+      for server in region.directory.local where server.nomaddVersion == 0 && server.status != .left {
+        if let build = BuildNumber(server.build), build >= needed { continue }
+        throw .refused(
+          "all servers should be running version \(release) or later; \(server.gossipName) runs \(server.build)")
+      }
+    }
+    var message = message
+    message.set("Region", configuration.region.name)
+    return [type.rawValue] + message.encoded
+  }
+
+  private static let firstReleases: [MessageType: String] = [
+    .serviceUpsert: "1.3.0", .serviceDelete: "1.3.0", .nodePoolUpsert: "1.6.0", .nodePoolDelete: "1.6.0",
+    .variable: "1.9.0", .rootKeyUpsert: "1.9.0",
+  ]
+}

@@ -1,0 +1,144 @@
+import Base
+import JSON
+import Raft
+import Region
+import State
+import Wire
+
+/// Variables: the leader encrypts their items, and whichever server answers a read decrypts them.
+struct VariableService {
+  private static let maximumBytes = 64 << 10
+
+  let query: Query
+
+  func list() throws -> FieldMap {
+    let all = query.state.variables.filter {
+      query.covers($0.key.namespace) && $0.key.name.hasPrefix(query.options.prefix)
+    }
+    let page = try Listing.variables.page(all, query.options)
+    return FieldMap("Data", maps: page.records.map(\.metadata), nextToken: page.next)
+  }
+
+  func read() throws -> FieldMap {
+    FieldMap("Data", map: try query.state.decrypted(ScopedName(try query.fields.text("Path"), in: query.namespace)))
+  }
+
+  func apply(for caller: Caller, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    try query.require(CatalogRead.variable.foreignTables)
+    let posted = try query.fields.map("Var")
+    let name = try query.fields.text("Op")
+    if name.hasPrefix("lock-") || posted.has("Lock") { throw RequestError.unsupported("locks on variables") }
+    guard let operation = VariableOperation(rawValue: name) else {
+      throw RequestError.invalid("unknown variable operation \(name.quoted)")
+    }
+    let namespace = try posted.text("Namespace")
+    let key = ScopedName(try posted.text("Path"), in: namespace.isEmpty ? query.namespace : namespace)
+    try Self.check(key)
+    var variable = FieldMap(texts: ["Namespace": key.namespace, "Path": key.name])
+    variable.set("ModifyIndex", unsigned: try posted.unsigned("ModifyIndex"))
+    if !operation.deletes {
+      let plain = try Self.encode(try posted.textMap("Items"))
+      let root = try activeKey(&core, &effects)
+      variable.set("KeyID", root.id)
+      variable.set("Data", bytes: try root.encrypt(plain))
+      for name in ["CreateTime", "ModifyTime"] { variable.set(name, signed: core.now.wall.unixNanoseconds) }
+    }
+    var message = FieldMap(texts: ["Op": name, "Namespace": key.namespace])
+    message.set("Var", map: variable)
+    let entry = try core.entry(.variable, message)
+    core.propose(entry, .variable(VariableAnswer(operation: operation, key: key)), caller, &effects)
+  }
+
+  /// The first variable brings the first key, so a region without variables stays open to older Nomad servers. The key
+  /// precedes the variable in the log. Writes that race for it each make a key, and all of them stay readable.
+  private func activeKey(_ core: inout ServerCore, _ effects: inout Effects) throws -> RootKey {
+    let stored = query.state.rootKeys
+    guard stored.isEmpty else { return try RootKey(stored.first(where: \.isActive)) }
+    let key = try RootKey()
+    let entry = try core.entry(.rootKeyUpsert, try key.message(at: core.now.wall))
+    do throws(RaftError) {
+      _ = try core.region.raft.proposeLater(entry, at: core.now.instant, effects: &effects)
+    } catch {
+      throw RequestError.refused(error.text)
+    }
+    return key
+  }
+
+  private static func encode(_ items: [String: String]) throws(RequestError) -> [UInt8] {
+    if items.isEmpty { throw .invalid("empty variables are invalid") }
+    var size = 0
+    var object = JSONObject()
+    for (name, value) in items.sorted(by: { $0.key < $1.key }) {
+      size += name.utf8.count + value.utf8.count
+      object.members.append(.init(name: name, value: .string(value)))
+    }
+    guard size <= maximumBytes else { throw .invalid("variables are limited to 64KiB in total size") }
+    return Array(JSONValue.object(object).text().utf8)
+  }
+
+  private static func check(_ key: ScopedName) throws(RequestError) {
+    if key.namespace == "*" { throw .invalid(#"can not target wildcard ("*")namespace"#) }
+    guard key.namespace.isName(allowing: "-") else { throw .invalid("invalid namespace \(key.namespace.quoted)") }
+    guard key.name.isName(allowing: "-_~/") else { throw .invalid("invalid path \(key.name.quoted)") }
+    let parts = key.name.split(separator: "/", omittingEmptySubsequences: false)
+    guard parts.first == "nomad" else { return }
+    switch parts.dropFirst().first {
+    case "jobs", "sentinel": return
+    case "job-templates" where parts.count == 3: return
+    case nil:
+      throw .invalid(
+        #""nomad" is a reserved top-level directory path, but you may write variables to "nomad/jobs", "#
+          + #""nomad/job-templates", "nomad/sentinel", or below"#)
+    default:
+      throw .invalid(
+        #"only paths at "nomad/jobs" or "nomad/job-templates" and below are valid paths under the top-level "#
+          + #""nomad" directory"#)
+    }
+  }
+}
+
+/// What the caller of `Variables.Apply` is told, from the state right after its entry.
+struct VariableAnswer: Hashable, Sendable {
+  let operation: VariableOperation
+  let key: ScopedName
+
+  func send(to caller: Caller, isApplied: Bool, index: UInt64, _ core: inout ServerCore, _ effects: inout Effects) {
+    let current: FieldMap?
+    do { current = try core.replica.state.decrypted(key) } catch {
+      return core.fail(caller, RequestError(error).text, &effects)
+    }
+    var absent = FieldMap(texts: ["Namespace": key.namespace, "Path": key.name])
+    for name in ["CreateIndex", "CreateTime", "ModifyIndex", "ModifyTime"] { absent.set(name, unsigned: 0) }
+    var reply = FieldMap(texts: ["Op": operation.rawValue, "Result": isApplied ? "ok" : "conflict"])
+    reply.set("Index", unsigned: index)
+    reply.set("Output", map: isApplied ? current : nil)
+    reply.set("Conflict", map: isApplied ? nil : current ?? absent)
+    core.respond(caller, &effects) { $0 += reply.encoded }
+  }
+}
+
+extension ScopedRecord {
+  fileprivate var metadata: FieldMap {
+    var metadata = fields
+    metadata.remove("Data")
+    metadata.remove("KeyID")
+    return metadata
+  }
+}
+
+extension StateStore {
+  fileprivate func decrypted(_ key: ScopedName) throws -> FieldMap? {
+    guard let stored = variable(key) else { return nil }
+    let root = try RootKey(rootKey(try stored.fields.text("KeyID")))
+    let damaged = RequestError.refused("variable \(key.name.quoted) cannot be decrypted")
+    guard let plain = root.decrypt(try stored.fields.bytes("Data")) else { throw damaged }
+    var items = FieldMap()
+    for member in try JSONValue(parsing: plain).object?.members ?? [] {
+      guard let text = member.value.string else { throw damaged }
+      items.set(member.name, text)
+    }
+    var variable = stored.metadata
+    variable.set("Items", map: items)
+    return variable
+  }
+}

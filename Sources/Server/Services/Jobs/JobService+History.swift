@@ -1,0 +1,71 @@
+import Base
+import JSON
+import JobRules
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// Stability marks, forced launches, scaling events and differences between versions.
+extension JobService {
+  func markStable(
+    _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws(JobRefusal) {
+    let (key, version) = (request.key, request.unsigned("JobVersion"))
+    guard core.replica.state.versions(of: key).contains(where: { $0.version == version }) else {
+      throw JobRefusal("job \(key.id.quoted) in namespace \(key.namespace.quoted) at version \(version) not found")
+    }
+    var message = FieldMap(texts: ["JobID": key.id, "Namespace": key.namespace])
+    message.set("JobVersion", unsigned: version)
+    message.set("Stable", flag: request.flag("Stable"))
+    core.propose([MessageType.jobStability.rawValue] + message.encoded, .writeMeta, caller, &effects)
+  }
+
+  func forceLaunch(
+    _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws(JobRefusal) {
+    guard let job = core.replica.state.job(request.key), let object = job.json else {
+      throw JobRefusal("job not found")
+    }
+    guard job.isPeriodic else { throw JobRefusal("can't force launch non-periodic job") }
+    guard !job.isStopped, !job.isParameterized || job.isDispatched, object["Periodic"]?["Enabled"]?.bool ?? true else {
+      throw JobRefusal("can't force launch a periodic job that is stopped, disabled or not yet dispatched")
+    }
+    let child = StoredJob(object).launched(at: core.now.wall.unixSeconds, now: core.now.wall)
+    try store(child, Trigger.periodicJob, for: caller, &core, &effects)
+  }
+
+  /// Records a scaling request. `caller` nil: it gets its answer from the new version of the job.
+  func record(
+    _ request: ScalingRequest, of job: Job, evaluation: EvaluationID?, for caller: Caller?, _ core: inout ServerCore,
+    _ effects: inout Effects
+  ) throws(JobRefusal) {
+    guard let group = job.specification.group(request.group) else {
+      throw JobRefusal("task group \(request.group.quoted) specified for scaling does not exist in job", status: 400)
+    }
+    let event = request.event(
+      previousCount: Int64(group.count), evaluation: evaluation?.description, now: core.now.wall)
+    var message = FieldMap(texts: ["JobID": job.key.id, "Namespace": job.key.namespace, "TaskGroup": group.name])
+    message.set("ScalingEvent") { event.packJob(into: &$0) }
+    var answer = JobAnswer(evaluation: nil)
+    answer.jobModifyIndex = job.jobModifyIndex
+    core.write(.scalingEvent, answer, caller, &effects) { $1 += message.encoded }
+  }
+
+  /// Compares each version with the one before it, or with the one that the request names. Nil: not asked for.
+  static func differences(_ query: Query) throws -> [FieldMap]? {
+    let versions = query.state.versions(of: try query.jobKey())
+    guard try query.fields.flag("Diffs"), !versions.isEmpty else { return nil }
+    guard try query.fields.text("DiffTagName").isEmpty else { throw RequestError.unsupported("version tags") }
+    var bases = Array(versions.dropFirst())
+    if query.fields.has("DiffVersion") {
+      let number = try query.fields.unsigned("DiffVersion")
+      guard let base = versions.first(where: { $0.version == number }) else {
+        throw RequestError.refused("version \(number) not found")
+      }
+      bases = versions.map { _ in base }
+    }
+    if bases.isEmpty { return nil }
+    return try zip(bases, versions).map { try FieldMap(json: JobDiff(from: $0.decoded(), to: $1.decoded()).json) }
+  }
+}
