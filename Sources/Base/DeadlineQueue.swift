@@ -6,47 +6,53 @@
 /// whose entries know their positions would need no stale entries, but was three times slower with 100,000 keys. The
 /// order of equal deadlines depends only on the calls.
 public struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
-  private struct Timer: Sendable {
-    var deadline: Instant
+  @usableFromInline struct Timer: Sendable {
+    @usableFromInline var deadline: Instant
     /// The number of the current heap entry, and the time it is sorted by, which is never after the deadline.
-    var entry: UInt64
-    var at: Instant
+    @usableFromInline var entry: UInt64
+    @usableFromInline var at: Instant
+
+    @inlinable init(deadline: Instant, entry: UInt64, at: Instant) {
+      (self.deadline, self.entry, self.at) = (deadline, entry, at)
+    }
   }
 
-  private struct Entry: Comparable, Sendable {
-    var at: Instant
-    var number: UInt64
-    var key: Key
+  @usableFromInline struct Entry: Comparable, Sendable {
+    @usableFromInline var at: Instant
+    @usableFromInline var number: UInt64
+    @usableFromInline var key: Key
 
-    static func < (a: Entry, b: Entry) -> Bool { a.at != b.at ? a.at < b.at : a.number < b.number }
+    @inlinable init(at: Instant, number: UInt64, key: Key) { (self.at, self.number, self.key) = (at, number, key) }
+
+    @inlinable static func < (a: Entry, b: Entry) -> Bool { a.at != b.at ? a.at < b.at : a.number < b.number }
   }
 
-  private var timers: [Key: Timer] = [:]
-  private var heap = Heap<Entry>()
-  private var nextNumber: UInt64 = 0
+  @usableFromInline var timers: [Key: Timer] = [:]
+  @usableFromInline var heap = Heap<Entry>()
+  @usableFromInline var nextNumber: UInt64 = 0
 
   public init() {}
 
-  public var count: Int { timers.count }
-  public var isEmpty: Bool { timers.isEmpty }
+  @inlinable public var count: Int { timers.count }
+  @inlinable public var isEmpty: Bool { timers.isEmpty }
 
   /// Entries in memory, stale ones included: at most twice `count` plus `spare`.
-  public var entryCount: Int { heap.count }
+  @inlinable public var entryCount: Int { heap.count }
   public static var spare: Int { 64 }
 
   /// When to call `popDue` next. May be earlier than the first deadline, never later.
-  public var next: Instant? { heap.first?.at }
+  @inlinable public var next: Instant? { heap.first?.at }
 
-  public subscript(key: Key) -> Instant? { timers[key]?.deadline }
+  @inlinable public subscript(key: Key) -> Instant? { timers[key]?.deadline }
 
   /// Reserves memory for `count` keys, so that no later call has to move them all.
-  public mutating func reserve(_ count: Int) {
+  @inlinable public mutating func reserve(_ count: Int) {
     timers.reserveCapacity(count)
     heap.reserve(2 * count + Self.spare)
   }
 
   /// Sets or moves the deadline of a key. O(1) when it moves later.
-  public mutating func set(_ key: Key, at deadline: Instant) {
+  @inlinable public mutating func set(_ key: Key, at deadline: Instant) {
     if let index = timers.index(forKey: key) {
       timers.values[index].deadline = deadline
       guard deadline < timers.values[index].at else { return }
@@ -60,12 +66,12 @@ public struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     removeStaleEntries()
   }
 
-  public mutating func remove(_ key: Key) {
+  @inlinable public mutating func remove(_ key: Key) {
     if timers.removeValue(forKey: key) != nil { removeStaleEntries() }
   }
 
   /// Removes and returns a key whose deadline is `now` or earlier, the earliest first.
-  public mutating func popDue(at now: Instant) -> Key? {
+  @inlinable public mutating func popDue(at now: Instant) -> Key? {
     while let first = heap.first, first.at <= now {
       heap.popFirst()
       guard let index = timers.index(forKey: first.key), timers.values[index].entry == first.number else { continue }
@@ -77,7 +83,7 @@ public struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     return nil
   }
 
-  private mutating func removeStaleEntries() {
+  @inlinable mutating func removeStaleEntries() {
     guard heap.count > 2 * timers.count + Self.spare else { return }
     heap.removeAll { timers[$0.key]?.entry != $0.number }
   }

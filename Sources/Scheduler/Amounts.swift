@@ -5,15 +5,15 @@ struct Amounts: Hashable, Sendable {
   var cpu: Int64 = 0
   var memory: Int64 = 0
   var disk: Int64 = 0
-  var copies: Int64 = 0
+  var allocations: Int64 = 0
 
   init() {}
 
-  init(cpu: Int64, memory: Int64, disk: Int64, copies: Int64 = 1) {
+  init(cpu: Int64, memory: Int64, disk: Int64, allocations: Int64 = 1) {
     self.cpu = cpu
     self.memory = memory
     self.disk = disk
-    self.copies = copies
+    self.allocations = allocations
   }
 
   init(_ claim: ResourceClaim) { self.init(cpu: claim.cpu, memory: claim.memoryMB, disk: claim.diskMB) }
@@ -22,15 +22,17 @@ struct Amounts: Hashable, Sendable {
 
   static func + (a: Amounts, b: Amounts) -> Amounts {
     Amounts(
-      cpu: a.cpu &+ b.cpu, memory: a.memory &+ b.memory, disk: a.disk &+ b.disk, copies: a.copies &+ b.copies)
+      cpu: a.cpu &+ b.cpu, memory: a.memory &+ b.memory, disk: a.disk &+ b.disk,
+      allocations: a.allocations &+ b.allocations)
   }
 
   static func - (a: Amounts, b: Amounts) -> Amounts {
     Amounts(
-      cpu: a.cpu &- b.cpu, memory: a.memory &- b.memory, disk: a.disk &- b.disk, copies: a.copies &- b.copies)
+      cpu: a.cpu &- b.cpu, memory: a.memory &- b.memory, disk: a.disk &- b.disk,
+      allocations: a.allocations &- b.allocations)
   }
 
   func fits(into limit: Amounts) -> Bool {
-    cpu <= limit.cpu && memory <= limit.memory && disk <= limit.disk && copies <= limit.copies
+    cpu <= limit.cpu && memory <= limit.memory && disk <= limit.disk && allocations <= limit.allocations
   }
 }

@@ -5,36 +5,38 @@ import Workload
 struct CountedPlanner<Snapshot: SchedulerSnapshot> {
   var draft: PlanDraft<Snapshot>
   private let evaluation: Evaluation
-  private let copies: [Allocation]
+  private let allocations: [Allocation]
   private var updates: NameMap<DesiredUpdates> = [:]
   private var queued: NameMap<Int> = [:]
 
   init(_ draft: PlanDraft<Snapshot>) {
     self.draft = draft
     evaluation = draft.plan.evaluation
-    copies = draft.snapshot.allocations(of: evaluation.jobKey)
+    allocations = draft.snapshot.allocations(of: evaluation.jobKey)
   }
 
   mutating func run() {
-    guard let job = draft.plan.job ?? copies.first?.job else { return draft.finish([:], [:], groups: []) }
+    guard let job = draft.plan.job ?? allocations.first?.job else { return draft.finish([:], [:], groups: []) }
     let isStopped = draft.plan.job == nil || job.isStopped
     var deployments = DeploymentPlan(job, draft.snapshot.latestDeployment(of: job.key), isStopped: isStopped)
-    let fates = FateFinder(job, copies, deployments.current, draft)
+    let fates = FateFinder(job, allocations, deployments.current, draft)
     let groups = isStopped ? [] : job.groups
-    for copy in copies { draft.notePresent(copy) }
+    for allocation in allocations { draft.notePresent(allocation) }
     let reviews = allGroups(groups).map { group in
       let requirements = Requirements(group, of: job)
-      return GroupReview(group, copies.filter { $0.groupName == group.name }, fates) { copy in
-        draft.place(of: copy).map { requirements.fits($0, in: draft.fleet.fleet, copy: copy.index ?? 0) } ?? false
+      return GroupReview(group, allocations.filter { $0.groupName == group.name }, fates) { allocation in
+        draft.place(of: allocation).map {
+          requirements.fits($0, in: draft.fleet.fleet, allocation: allocation.index ?? 0)
+        } ?? false
       }
     }
     draft.deploymentID = deployments.start(
       reviews.map { DeploymentPlan.Wish(group: $0.group, total: $0.wantedTotal, canaries: $0.wantedCanaries) },
       priority: evaluation.priority, at: draft.now, using: &draft.random,
-      isFirst: !copies.contains(where: fates.runsCurrentVersion))
+      isFirst: !allocations.contains(where: fates.runsCurrentVersion))
     // Stops come first, so that all groups can use the freed capacity.
     for review in reviews {
-      for (copy, order) in review.orders { carryOut(order, copy) }
+      for (allocation, order) in review.orders { carryOut(order, allocation) }
       updates[review.group.name] = review.updates
     }
     for review in reviews { place(review) }
@@ -46,28 +48,28 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
 
   /// The job's groups, plus removed groups that still have allocations, with a count of 0.
   private func allGroups(_ groups: [JobGroup]) -> [JobGroup] {
-    let names = Set(copies.map(\.groupName)).subtracting(groups.map(\.name))
+    let names = Set(allocations.map(\.groupName)).subtracting(groups.map(\.name))
     return groups + names.sorted().map { JobGroup(name: $0, count: 0) }
   }
 
-  private mutating func carryOut(_ order: GroupReview.Order, _ copy: Allocation) {
+  private mutating func carryOut(_ order: GroupReview.Order, _ allocation: Allocation) {
     switch order {
-    case .stop(let reason): draft.stop(copy, reason)
+    case .stop(let reason): draft.stop(allocation, reason)
     case .lose(let time):
       let followUp = time.map { draft.followUp(Trigger.allocationFailure, Reason.rescheduling, at: $0) }
-      draft.stop(copy, Reason.lost, clientStatus: .lost, followUp: followUp)
-    case .update: draft.update(copy)
+      draft.stop(allocation, Reason.lost, clientStatus: .lost, followUp: followUp)
+    case .update: draft.update(allocation)
     case .retry(let time):
       // Another pass has made one already.
-      if let id = copy.followUpEvaluation, id != evaluation.id,
+      if let id = allocation.followUpEvaluation, id != evaluation.id,
         draft.snapshot.evaluation(id)?.status == .pending
       {
         return
       }
       let followUp = draft.followUp(Trigger.allocationReschedule, Reason.rescheduling, at: time)
-      draft.revise(copy) { $0.followUpEvaluation = followUp }
-    case .disconnect(let end, let replacement): draft.disconnect(copy, until: end, replacement: replacement)
-    case .welcomeBack: draft.welcomeBack(copy)
+      draft.revise(allocation) { $0.followUpEvaluation = followUp }
+    case .disconnect(let end, let replacement): draft.disconnect(allocation, until: end, replacement: replacement)
+    case .welcomeBack: draft.welcomeBack(allocation)
     }
   }
 

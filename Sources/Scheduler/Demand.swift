@@ -49,7 +49,7 @@ struct Demand {
 
   /// On nodes of a kind.
   func amounts(on kind: NodeKind) -> Amounts {
-    amounts + Amounts(cpu: Int64(cores) &* kind.megahertzPerCore, memory: 0, disk: 0, copies: 0)
+    amounts + Amounts(cpu: Int64(cores) &* kind.megahertzPerCore, memory: 0, disk: 0, allocations: 0)
   }
 
   func amounts(at place: Int, in fleet: Fleet) -> Amounts {
@@ -67,7 +67,7 @@ struct Demand {
   func shortage(at place: Int, in draft: DraftFleet) -> Shortage? {
     let sum = draft.used(at: place) + amounts(at: place, in: draft.fleet)
     let capacity = draft.fleet.capacities[place]
-    if sum.copies > capacity.copies { return .copies }
+    if sum.allocations > capacity.allocations { return .allocations }
     if !isPlain {
       var random = RandomSource(seed: 0)
       do throws(Shortage) { _ = try grant(at: place, in: draft, using: &random) } catch { return error }

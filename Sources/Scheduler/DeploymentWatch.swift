@@ -21,10 +21,10 @@ public struct DeploymentWatch: Sendable {
 
   /// What is to be done now. `copies` are those of the deployment, `versions` all versions of its job that are kept.
   public mutating func review(
-    _ deployment: Deployment, copies: [Allocation], versions: [Job], at now: WallTime
+    _ deployment: Deployment, allocations: [Allocation], versions: [Job], at now: WallTime
   ) -> [Action] {
     guard !deployment.status.isFinal else { return [] }
-    let bad = copies.filter { $0.health?.isHealthy == false && $0.desiredStatus == .run }
+    let bad = allocations.filter { $0.health?.isHealthy == false && $0.desiredStatus == .run }
     if let failure = failure(deployment, bad, at: now) {
       return [Self.fail(failure, deployment, versions)]
     }
@@ -33,8 +33,8 @@ public struct DeploymentWatch: Sendable {
     var actions: [Action] = []
     let unmarked = bad.filter { $0.transition.reschedules != true }.map(\.id)
     if !unmarked.isEmpty { actions.append(.reschedule(unmarked)) }
-    let newest = copies.compactMap { $0.health?.isHealthy == nil ? nil : $0.health?.modifyIndex }.max() ?? 0
-    if newest > evaluatedIndex, copies.contains(where: { $0.health?.isHealthy == true }) {
+    let newest = allocations.compactMap { $0.health?.isHealthy == nil ? nil : $0.health?.modifyIndex }.max() ?? 0
+    if newest > evaluatedIndex, allocations.contains(where: { $0.health?.isHealthy == true }) {
       if unmarked.isEmpty { actions.append(.evaluate) }
       evaluatedIndex = newest
     }
@@ -49,10 +49,10 @@ public struct DeploymentWatch: Sendable {
   }
 
   private func failure(_ deployment: Deployment, _ bad: [Allocation], at now: WallTime) -> String? {
-    for copy in bad {
-      let group = deployment.groups[copy.groupName]
-      let policy = copy.group?.reschedulePolicy.map(RescheduleRules.init)
-      if group?.progressDeadline == .zero || policy?.next(after: copy) == nil {
+    for allocation in bad {
+      let group = deployment.groups[allocation.groupName]
+      let policy = allocation.group?.reschedulePolicy.map(RescheduleRules.init)
+      if group?.progressDeadline == .zero || policy?.next(after: allocation) == nil {
         return "Failed due to unhealthy allocations"
       }
     }

@@ -59,7 +59,7 @@ struct DistinctRules {
         return .missingProperty(property.name)
       }
       let count = property.counts[value] ?? 0
-      if count >= property.limit { return .sameProperty(property.name, value: value, copies: count) }
+      if count >= property.limit { return .sameProperty(property.name, value: value, allocations: count) }
     }
     return nil
   }

@@ -19,47 +19,51 @@ public struct DrainRound: Sendable {
 
   /// `copies` are those on the node; `group` gives all allocations of a group, on any node.
   public mutating func decide(
-    _ node: NodeProfile, copies: [Allocation], group: (JobKey, String) -> [Allocation]
+    _ node: NodeProfile, allocations: [Allocation], group: (JobKey, String) -> [Allocation]
   ) -> Decision {
     var decision = Decision()
     guard let drain = node.drain else { return decision }
-    let left = copies.filter { !$0.isTerminal && !(drain.ignoresSystemJobs && $0.type.runsEverywhere) }
+    let left = allocations.filter { !$0.isTerminal && !(drain.ignoresSystemJobs && $0.type.runsEverywhere) }
     let counted = left.filter { !$0.type.runsEverywhere }
     if drain.isForced(at: now) {
-      for copy in left where !copy.isLeaving { mark(copy, in: &decision, isReplaced: copy.type == .service) }
+      for allocation in left where !allocation.isLeaving {
+        mark(allocation, in: &decision, isReplaced: allocation.type == .service)
+      }
       decision.isDone = true
       decision.hasReachedDeadline = drain.deadline > .zero
       return decision
     }
     // System allocations serve the others, and go last.
     if counted.isEmpty {
-      for copy in left where !copy.isLeaving { mark(copy, in: &decision, isReplaced: true) }
+      for allocation in left where !allocation.isLeaving { mark(allocation, in: &decision, isReplaced: true) }
       decision.isDone = left.isEmpty
       return decision
     }
-    for copy in counted where copy.type == .service && !isLeaving(copy) {
-      if mayLeave(copy, group(copy.jobKey, copy.groupName)) { mark(copy, in: &decision, isReplaced: true) }
+    for allocation in counted where allocation.type == .service && !isLeaving(allocation) {
+      if mayLeave(allocation, group(allocation.jobKey, allocation.groupName)) {
+        mark(allocation, in: &decision, isReplaced: true)
+      }
     }
     return decision
   }
 
-  private func isLeaving(_ copy: Allocation) -> Bool { copy.isLeaving || marked.contains(copy.id) }
+  private func isLeaving(_ allocation: Allocation) -> Bool { allocation.isLeaving || marked.contains(allocation.id) }
 
   /// The number of running allocations with known health must not fall below what `migrate` requires.
-  private func mayLeave(_ copy: Allocation, _ others: [Allocation]) -> Bool {
-    guard let group = copy.group, copy.health?.isHealthy != nil else { return false }
+  private func mayLeave(_ allocation: Allocation, _ others: [Allocation]) -> Bool {
+    guard let group = allocation.group, allocation.health?.isHealthy != nil else { return false }
     let steady = others.filter {
       !$0.isTerminal && $0.clientStatus == .running && $0.health?.isHealthy != nil && !isLeaving($0)
     }
     return steady.count > group.count - (group.migrate?.maxParallel ?? 1)
   }
 
-  private mutating func mark(_ copy: Allocation, in decision: inout Decision, isReplaced: Bool) {
+  private mutating func mark(_ allocation: Allocation, in decision: inout Decision, isReplaced: Bool) {
     var transition = DesiredTransition()
     transition.migrates = true
-    if !isReplaced, copy.type == .batch { transition.isNotReplaced = true }
-    decision.marks[copy.id] = transition
-    marked.insert(copy.id)
+    if !isReplaced, allocation.type == .batch { transition.isNotReplaced = true }
+    decision.marks[allocation.id] = transition
+    marked.insert(allocation.id)
   }
 }
 

@@ -18,14 +18,16 @@ public enum EvaluationCauses {
 
   /// A node joined, left, or became eligible. `copies` are those on it; `systemJobs` all jobs that run everywhere.
   public static func nodeChanged(
-    _ node: NodeProfile, index: UInt64, copies: [Allocation], systemJobs: [Job], at now: WallTime,
+    _ node: NodeProfile, index: UInt64, allocations: [Allocation], systemJobs: [Job], at now: WallTime,
     using random: inout RandomSource
   ) -> [Evaluation] {
     var jobs: [JobKey: Job] = [:]
-    for copy in copies {
-      guard let job = copy.job, job.type != .sysbatch else { continue }
-      let isOver = job.type == .batch ? copy.clientStatus.hasEnded : copy.isTerminal && copy.clientStatus.hasEnded
-      if !isOver { jobs[copy.jobKey] = job }
+    for allocation in allocations {
+      guard let job = allocation.job, job.type != .sysbatch else { continue }
+      let isOver =
+        job.type == .batch
+        ? allocation.clientStatus.hasEnded : allocation.isTerminal && allocation.clientStatus.hasEnded
+      if !isOver { jobs[allocation.jobKey] = job }
     }
     let kind = NodeKind(node)
     for job in systemJobs where job.type == .system && !job.isStopped && node.status == .ready {

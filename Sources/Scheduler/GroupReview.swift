@@ -24,7 +24,7 @@ struct GroupReview {
   /// The group's state in this version's deployment, if any.
   private var progress: DeploymentGroup? { fates.deployment?.groups[group.name] }
 
-  private(set) var orders: [(copy: Allocation, order: Order)] = []
+  private(set) var orders: [(allocation: Allocation, order: Order)] = []
   private(set) var requests: [PlacementRequest] = []
   private(set) var updates = DesiredUpdates()
   /// Allocations that do not run this version yet.
@@ -35,8 +35,8 @@ struct GroupReview {
 
   /// An allocation that holds one of the group's names.
   private struct Holder {
-    var copy: Allocation
-    var fate: CopyFate
+    var allocation: Allocation
+    var fate: AllocationFate
 
     var isAway: Bool { if case .away = fate { true } else { false } }
     var isLeaving: Bool {
@@ -57,17 +57,17 @@ struct GroupReview {
   private var fallback: Job?
 
   /// `mayStay`: whether the allocation's node is still feasible for the new version.
-  init(_ group: JobGroup, _ copies: [Allocation], _ fates: FateFinder, mayStay: (Allocation) -> Bool) {
+  init(_ group: JobGroup, _ allocations: [Allocation], _ fates: FateFinder, mayStay: (Allocation) -> Bool) {
     self.group = group
     self.fates = fates
-    sort(copies)
+    sort(allocations)
     settleReturned()
     stopSurplus()
     if isOnTrial(mayStay) {
-      let older = copies.compactMap(\.job).filter { $0.createIndex == job.createIndex && $0.version < job.version }
+      let older = allocations.compactMap(\.job).filter { $0.createIndex == job.createIndex && $0.version < job.version }
       fallback = older.max { $0.version < $1.version }.map { isTakenOver($0) ? job : $0 }
     }
-    wantedTotal = group.count - holders.count { fates.runsCurrentVersion($0.copy) }
+    wantedTotal = group.count - holders.count { fates.runsCurrentVersion($0.allocation) }
     let changed = settleHolders(mayStay)
     replace(changed, missing: max(0, group.count - holders.count))
     separateNames()
@@ -82,7 +82,7 @@ struct GroupReview {
   private func isOnTrial(_ mayStay: (Allocation) -> Bool) -> Bool {
     guard let deployment = fates.deployment else {
       return canaryCount > 0
-        && holders.contains { !fates.runsCurrentVersion($0.copy) && needsSuccessor($0.copy, mayStay) }
+        && holders.contains { !fates.runsCurrentVersion($0.allocation) && needsSuccessor($0.allocation, mayStay) }
     }
     if deployment.status == .successful { return false }
     return deployment.status != .running || (canaryCount > 0 && progress?.isPromoted == false)
@@ -94,65 +94,68 @@ struct GroupReview {
   }
 
   /// Whether only a new allocation can run the new version.
-  private func needsSuccessor(_ copy: Allocation, _ mayStay: (Allocation) -> Bool) -> Bool {
-    copy.isTerminal || fates.changes.change(of: copy) == .replacement || !mayStay(copy)
+  private func needsSuccessor(_ allocation: Allocation, _ mayStay: (Allocation) -> Bool) -> Bool {
+    allocation.isTerminal || fates.changes.change(of: allocation) == .replacement || !mayStay(allocation)
   }
 
   // MARK: Existing allocations
 
-  private mutating func sort(_ copies: [Allocation]) {
-    for copy in Self.inOrder(copies) {
-      let fate = fates.fate(of: copy)
-      if copy.health?.isCanary == true, !copy.isTerminal || copy.desiredStatus == .run {
-        sort(canary: copy, fate)
+  private mutating func sort(_ allocations: [Allocation]) {
+    for allocation in Self.inOrder(allocations) {
+      let fate = fates.fate(of: allocation)
+      if allocation.health?.isCanary == true, !allocation.isTerminal || allocation.desiredStatus == .run {
+        sort(canary: allocation, fate)
         continue
       }
       switch fate {
       case .gone: if job.type.ends { updates.ignore += 1 }
       case .lostWhileStopping:
-        orders.append((copy, .lose(followUp: nil)))
-        if fates.isDone(copy) { holders.append(Holder(copy: copy, fate: .done)) }
-      default: holders.append(Holder(copy: copy, fate: fate))
+        orders.append((allocation, .lose(followUp: nil)))
+        if fates.isDone(allocation) { holders.append(Holder(allocation: allocation, fate: .done)) }
+      default: holders.append(Holder(allocation: allocation, fate: fate))
       }
     }
   }
 
   /// Canaries of other deployments are stopped. A lost canary is replaced.
-  private mutating func sort(canary copy: Allocation, _ fate: CopyFate) {
-    guard copy.deploymentID == fates.activeDeployment?.id else { return stop(copy, Reason.notNeeded) }
+  private mutating func sort(canary allocation: Allocation, _ fate: AllocationFate) {
+    guard allocation.deploymentID == fates.activeDeployment?.id else { return stop(allocation, Reason.notNeeded) }
     switch fate {
     case .lost, .lostForLater, .disconnects:
-      orders.append((copy, .lose(followUp: nil)))
+      orders.append((allocation, .lose(followUp: nil)))
       updates.stop += 1
     case .moves, .ends:
-      orders.append((copy, .stop(Reason.migrating)))
+      orders.append((allocation, .stop(Reason.migrating)))
       updates.migrate += 1
-    case .due: stop(copy, "")
+    case .due: stop(allocation, "")
     case .gone, .done, .lostWhileStopping: break
     case .steady, .failed, .dueLater, .away, .returned:
-      canaries.append(copy)
+      canaries.append(allocation)
       updates.ignore += 1
-      if case .dueLater(let time) = fate { orders.append((copy, .retry(time))) }
+      if case .dueLater(let time) = fate { orders.append((allocation, .retry(time))) }
     }
   }
 
   /// By the numbers in their names, then by age.
-  private static func inOrder(_ copies: [Allocation]) -> [Allocation] {
-    let keys = copies.indices.map { place in
-      (index: copies[place].index ?? 0, age: copies[place].createIndex, id: copies[place].id, place: place)
+  private static func inOrder(_ allocations: [Allocation]) -> [Allocation] {
+    let keys = allocations.indices.map { place in
+      (
+        index: allocations[place].index ?? 0, age: allocations[place].createIndex, id: allocations[place].id,
+        place: place
+      )
     }
-    return keys.sorted { ($0.index, $0.age, $0.id) < ($1.index, $1.age, $1.id) }.map { copies[$0.place] }
+    return keys.sorted { ($0.index, $0.age, $0.id) < ($1.index, $1.age, $1.id) }.map { allocations[$0.place] }
   }
 
-  private mutating func stop(_ copy: Allocation, _ reason: String) {
-    orders.append((copy, .stop(reason)))
+  private mutating func stop(_ allocation: Allocation, _ reason: String) {
+    orders.append((allocation, .stop(reason)))
     updates.stop += 1
   }
 
   /// Keeps either a reconnected allocation or its replacement.
   private mutating func settleReturned() {
-    let returned = holders.filter { if case .returned = $0.fate { true } else { false } }.map(\.copy)
-    let rivals = returned.isEmpty ? [:] : Dictionary(grouping: holders.map(\.copy), by: \.name)
+    let returned = holders.filter { if case .returned = $0.fate { true } else { false } }.map(\.allocation)
+    let rivals = returned.isEmpty ? [:] : Dictionary(grouping: holders.map(\.allocation), by: \.name)
     var losers: Set<AllocationID> = []
     for original in returned where !losers.contains(original.id) {
       let rival = rivals[original.name]?.first { $0.id != original.id && !losers.contains($0.id) }
@@ -167,34 +170,36 @@ struct GroupReview {
         losers.insert(original.id)
       }
     }
-    if !losers.isEmpty { holders.removeAll { losers.contains($0.copy.id) } }
+    if !losers.isEmpty { holders.removeAll { losers.contains($0.allocation.id) } }
     // While an allocation is disconnected, its replacement holds the name.
-    let present = Set(holders.filter { !$0.isAway }.map(\.copy.name))
-    replaced = holders.filter { $0.isAway && present.contains($0.copy.name) }.map(\.copy)
+    let present = Set(holders.filter { !$0.isAway }.map(\.allocation.name))
+    replaced = holders.filter { $0.isAway && present.contains($0.allocation.name) }.map(\.allocation)
     let ids = Set(replaced.map(\.id))
-    holders.removeAll { ids.contains($0.copy.id) }
+    holders.removeAll { ids.contains($0.allocation.id) }
   }
 
   // MARK: Count
 
   private mutating func stopSurplus() {
     // A promoted canary takes the place of the old allocation with its name.
-    let names = Set(holders.filter { fates.runsCurrentVersion($0.copy) }.map(\.copy.name))
+    let names = Set(holders.filter { fates.runsCurrentVersion($0.allocation) }.map(\.allocation.name))
     dismiss(
       holders.indices.filter {
-        !fates.runsCurrentVersion(holders[$0].copy) && names.contains(holders[$0].copy.name)
+        !fates.runsCurrentVersion(holders[$0].allocation) && names.contains(holders[$0].allocation.name)
       })
     if holders.count > group.count {
       let worths = holders.map(worth)
       let places = (0...2).flatMap { worth in worths.indices.reversed().filter { worths[$0] == worth } }
       dismiss(Array(places.prefix(holders.count - max(group.count, 0))))
     }
-    let left = Set(holders.map(\.copy.name))
-    for copy in replaced where !left.contains(copy.name) { stop(copy, Reason.notNeeded) }
+    let left = Set(holders.map(\.allocation.name))
+    for allocation in replaced where !left.contains(allocation.name) { stop(allocation, Reason.notNeeded) }
   }
 
   /// The order for scaling down: allocations that must stop anyway, then the highest indexes.
-  private func worth(_ holder: Holder) -> Int { !holder.isLeaving ? 2 : fates.runsCurrentVersion(holder.copy) ? 1 : 0 }
+  private func worth(_ holder: Holder) -> Int {
+    !holder.isLeaving ? 2 : fates.runsCurrentVersion(holder.allocation) ? 1 : 0
+  }
 
   private mutating func dismiss(_ places: [Int]) {
     for place in places { dismiss(holders[place]) }
@@ -203,13 +208,13 @@ struct GroupReview {
   }
 
   private mutating func dismiss(_ holder: Holder) {
-    if holder.copy.desiredStatus != .run { return }
+    if holder.allocation.desiredStatus != .run { return }
     switch holder.fate {
     case .lost, .lostForLater:
-      orders.append((holder.copy, .lose(followUp: nil)))
+      orders.append((holder.allocation, .lose(followUp: nil)))
       updates.stop += 1
     case .done: updates.ignore += 1
-    default: stop(holder.copy, Reason.notNeeded)
+    default: stop(holder.allocation, Reason.notNeeded)
     }
   }
 
@@ -220,105 +225,106 @@ struct GroupReview {
   private mutating func settleHolders(_ mayStay: (Allocation) -> Bool) -> [Allocation] {
     var changed: [Allocation] = []
     for holder in holders {
-      let copy = holder.copy
+      let allocation = holder.allocation
       switch holder.fate {
       case .gone, .lostWhileStopping: break
       case .done, .failed:
-        if isOutdated(copy) {
-          changed.append(copy)
-        } else if copy.desiredStatus == .run {
+        if isOutdated(allocation) {
+          changed.append(allocation)
+        } else if allocation.desiredStatus == .run {
           updates.ignore += 1
           // Its deployment has yet to say what becomes of it.
-          if let id = copy.deploymentID, id == fates.activeDeployment?.id, copy.clientStatus == .failed {
+          if let id = allocation.deploymentID, id == fates.activeDeployment?.id, allocation.clientStatus == .failed {
             isDeferring = true
           }
         }
       case .steady, .returned:
-        if fates.runsCurrentVersion(copy) {
+        if fates.runsCurrentVersion(allocation) {
           updates.ignore += 1
-        } else if needsSuccessor(copy, mayStay) {
-          changed.append(copy)
+        } else if needsSuccessor(allocation, mayStay) {
+          changed.append(allocation)
         } else {
-          orders.append((copy, .update))
+          orders.append((allocation, .update))
           updates.inPlaceUpdate += 1
         }
       case .moves:
-        orders.append((copy, .stop(Reason.migrating)))
+        orders.append((allocation, .stop(Reason.migrating)))
         updates.migrate += 1
-        request(after: copy, .follows)
+        request(after: allocation, .follows)
       case .ends:
-        orders.append((copy, .stop(Reason.migrating)))
+        orders.append((allocation, .stop(Reason.migrating)))
         updates.migrate += 1
         // It only counts as done if it ran the current version.
-        if isOutdated(copy) { request(after: copy, .follows) }
+        if isOutdated(allocation) { request(after: allocation, .follows) }
       case .lost:
-        orders.append((copy, .lose(followUp: nil)))
+        orders.append((allocation, .lose(followUp: nil)))
         updates.stop += 1
         updates.place += 1
-        request(after: copy, .follows)
+        request(after: allocation, .follows)
       case .lostForLater(let time):
-        orders.append((copy, .lose(followUp: time)))
+        orders.append((allocation, .lose(followUp: time)))
         updates.stop += 1
-      case .disconnects: disconnect(copy)
-      case .away(let since): settleAway(copy, since: since)
-      case .due where isOutdated(copy), .dueLater where isOutdated(copy):
+      case .disconnects: disconnect(allocation)
+      case .away(let since): settleAway(allocation, since: since)
+      case .due where isOutdated(allocation), .dueLater where isOutdated(allocation):
         // The new version may fix the failure.
-        changed.append(copy)
+        changed.append(allocation)
       case .due(let delay):
         updates.place += 1
-        retry(copy, delay: delay)
+        retry(allocation, delay: delay)
       case .dueLater(let time):
         updates.ignore += 1
         updates.rescheduleLater += 1
-        orders.append((copy, .retry(time)))
+        orders.append((allocation, .retry(time)))
       }
     }
     return changed
   }
 
   /// An allocation that has ended, and would be followed by one of the new version.
-  private func isOutdated(_ copy: Allocation) -> Bool {
-    copy.desiredStatus == .run && !fates.runsCurrentVersion(copy) && fallback == nil
+  private func isOutdated(_ allocation: Allocation) -> Bool {
+    allocation.desiredStatus == .run && !fates.runsCurrentVersion(allocation) && fallback == nil
   }
 
-  private mutating func retry(_ copy: Allocation, delay: Interval) {
-    let rules = copy.group?.reschedulePolicy.map(RescheduleRules.init)
-    let tracker = rules?.tracker(after: copy, at: fates.now, delay: delay)
-    let hasStopped = copy.desiredStatus != .run
+  private mutating func retry(_ allocation: Allocation, delay: Interval) {
+    let rules = allocation.group?.reschedulePolicy.map(RescheduleRules.init)
+    let tracker = rules?.tracker(after: allocation, at: fates.now, delay: delay)
+    let hasStopped = allocation.desiredStatus != .run
     if !hasStopped { updates.stop += 1 }
-    request(after: copy, hasStopped ? .follows : .replaces(""), tracker: tracker)
+    request(after: allocation, hasStopped ? .follows : .replaces(""), tracker: tracker)
   }
 
-  private mutating func disconnect(_ copy: Allocation) {
+  private mutating func disconnect(_ allocation: Allocation) {
     updates.disconnect += 1
     updates.ignore += 1
-    guard let strategy = copy.group?.disconnect else { return }
-    let policy = copy.group?.reschedulePolicy.map(RescheduleRules.init)
-    let attempt = strategy.replaces ? policy?.next(after: copy, at: fates.now) : nil
+    guard let strategy = allocation.group?.disconnect else { return }
+    let policy = allocation.group?.reschedulePolicy.map(RescheduleRules.init)
+    let attempt = strategy.replaces ? policy?.next(after: allocation, at: fates.now) : nil
     if attempt != nil { updates.rescheduleLater += 1 }
-    orders.append((copy, .disconnect(until: fates.now + strategy.lostAfter, replacement: attempt?.due)))
+    orders.append((allocation, .disconnect(until: fates.now + strategy.lostAfter, replacement: attempt?.due)))
   }
 
-  private mutating func settleAway(_ copy: Allocation, since: WallTime) {
-    let policy = copy.group?.reschedulePolicy.map(RescheduleRules.init)
-    guard copy.group?.disconnect?.replaces == true, let attempt = policy?.next(after: copy, at: since),
+  private mutating func settleAway(_ allocation: Allocation, since: WallTime) {
+    let policy = allocation.group?.reschedulePolicy.map(RescheduleRules.init)
+    guard allocation.group?.disconnect?.replaces == true, let attempt = policy?.next(after: allocation, at: since),
       attempt.due <= fates.now + FateFinder.patience
     else {
       updates.ignore += 1
       return
     }
     updates.place += 1
-    request(after: copy, .doubles, tracker: policy?.tracker(after: copy, at: fates.now, delay: attempt.delay))
+    request(
+      after: allocation, .doubles, tracker: policy?.tracker(after: allocation, at: fates.now, delay: attempt.delay))
   }
 
   private mutating func request(
-    after copy: Allocation, _ succession: PlacementRequest.Succession, tracker: RescheduleTracker? = nil
+    after allocation: Allocation, _ succession: PlacementRequest.Succession, tracker: RescheduleTracker? = nil
   ) {
-    let isCurrent = fates.runsCurrentVersion(copy)
+    let isCurrent = fates.runsCurrentVersion(allocation)
     requests.append(
       PlacementRequest(
-        name: copy.name, job: isCurrent ? job : fallback ?? job, previous: copy, succession: succession,
-        tracker: tracker ?? copy.rescheduleTracker))
+        name: allocation.name, job: isCurrent ? job : fallback ?? job, previous: allocation, succession: succession,
+        tracker: tracker ?? allocation.rescheduleTracker))
   }
 
   // MARK: The new version
@@ -337,12 +343,12 @@ struct GroupReview {
       return
     }
     place(missing, of: job)
-    let staying = holders.filter(\.isSteady).map(\.copy)
+    let staying = holders.filter(\.isSteady).map(\.allocation)
     let count = min(changed.count, fates.pace(of: group, staying, placing: requests.count))
-    for copy in changed.prefix(count) {
+    for allocation in changed.prefix(count) {
       requests.append(
         PlacementRequest(
-          name: copy.name, job: job, previous: copy, succession: .replaces(Reason.updating)))
+          name: allocation.name, job: job, previous: allocation, succession: .replaces(Reason.updating)))
     }
     if changed.count > count { isDeferring = true }
     updates.destructiveUpdate += count
@@ -366,7 +372,7 @@ struct GroupReview {
   /// Old allocations can share a name, for example after canaries; their replacements must not.
   private mutating func separateNames() {
     let replaced = Set(requests.compactMap(\.previous?.id))
-    var taken = Set(holders.filter { !replaced.contains($0.copy.id) }.map(\.copy.name))
+    var taken = Set(holders.filter { !replaced.contains($0.allocation.id) }.map(\.allocation.name))
     for place in requests.indices where !requests[place].isCanary {
       if taken.contains(requests[place].name) {
         requests[place].name = freeNames(1, avoiding: taken.union(requests.map(\.name)))[0]
@@ -377,7 +383,7 @@ struct GroupReview {
 
   /// The lowest unused names, beyond the count if necessary.
   private func freeNames(_ count: Int, avoiding others: Set<String> = []) -> [String] {
-    let taken = others.union(holders.map(\.copy.name))
+    let taken = others.union(holders.map(\.allocation.name))
     var names: [String] = []
     var number = 0
     while names.count < count {

@@ -46,7 +46,7 @@ struct NodeKind: Hashable, Sendable {
     let limit = resources.maximumAllocations
     capacity = Amounts(
       cpu: resources.cpu &- resources.reservedCPU, memory: resources.memoryMB &- resources.reservedMemoryMB,
-      disk: resources.diskMB &- resources.reservedDiskMB, copies: limit > 0 ? Int64(limit) : .max)
+      disk: resources.diskMB &- resources.reservedDiskMB, allocations: limit > 0 ? Int64(limit) : .max)
     megahertzPerCore = resources.coreCount > 0 ? resources.cpu / Int64(resources.coreCount) : 0
   }
 }

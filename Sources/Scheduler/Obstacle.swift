@@ -12,7 +12,7 @@ public enum Obstacle: Hashable, Sendable {
   /// Another allocation is there, and the job requires distinct hosts.
   case otherCopy
   /// This many allocations run on nodes with the same value, and the job allows no more.
-  case sameProperty(String, value: String, copies: Int)
+  case sameProperty(String, value: String, allocations: Int)
   case missingProperty(String)
   /// The node is feasible, but a resource is exhausted.
   case shortage(Shortage)
@@ -28,7 +28,8 @@ public enum Obstacle: Hashable, Sendable {
     case .hostVolume: "missing compatible host volumes"
     case .storage(let names): "missing CSI volume(s) \(names.joined(separator: ", "))"
     case .otherCopy: "distinct_hosts"
-    case .sameProperty(let name, let value, let copies): "distinct_property: \(name)=\(value) used by \(copies) allocs"
+    case .sameProperty(let name, let value, let allocations):
+      "distinct_property: \(name)=\(value) used by \(allocations) allocs"
     case .missingProperty(let name): "missing property \"\(name)\""
     case .shortage(let shortage): shortage.text
     }

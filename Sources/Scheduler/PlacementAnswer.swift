@@ -82,8 +82,8 @@ extension PlacementAnswer.Reason: CustomStringConvertible {
       return "needs the host volume \"\(name)\", which \(nearest) lacks or offers read-only"
     case .storage(let names): return "needs storage volumes, which are not supported: \(names.joined(separator: ", "))"
     case .otherCopy: return "needs distinct hosts, and every suitable machine already has an allocation"
-    case .sameProperty(let name, let value, let copies):
-      return "needs distinct values of \(name), and \(copies) allocations run where it is \"\(value)\""
+    case .sameProperty(let name, let value, let allocations):
+      return "needs distinct values of \(name), and \(allocations) allocations run where it is \"\(value)\""
     case .missingProperty(let name): return "needs distinct values of \(name), and \(nearest) does not have it"
     case .shortage(let shortage): return text(shortage, nearest)
     }
@@ -91,7 +91,7 @@ extension PlacementAnswer.Reason: CustomStringConvertible {
 
   private static func text(_ shortage: Shortage, _ nearest: String) -> String {
     switch shortage {
-    case .copies: return "\(nearest) has reached its allocation limit"
+    case .allocations: return "\(nearest) has reached its allocation limit"
     case .cores: return "needs more dedicated cores than are left on \(nearest)"
     case .devices: return "needs more devices than are free on \(nearest)"
     case .bandwidth: return "needs more bandwidth than \(nearest) has left"

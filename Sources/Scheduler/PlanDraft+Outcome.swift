@@ -118,11 +118,11 @@ extension PlanDraft {
     var result = failures
     for group in groups {
       guard var metric = result[group.name], metric.nodesExhausted > 0 else { continue }
-      let copies = metric.coalescedFailures + 1
+      let allocations = metric.coalescedFailures + 1
       for task in group.tasks {
         metric.resourcesExhausted[task.name] = ExhaustedResources(
-          cpu: metric.dimensionExhausted["cpu"] == nil ? 0 : task.resources.cpu &* copies,
-          memoryMB: metric.dimensionExhausted["memory"] == nil ? 0 : task.resources.memoryMB &* copies)
+          cpu: metric.dimensionExhausted["cpu"] == nil ? 0 : task.resources.cpu &* allocations,
+          memoryMB: metric.dimensionExhausted["memory"] == nil ? 0 : task.resources.memoryMB &* allocations)
       }
       result[group.name] = metric
     }

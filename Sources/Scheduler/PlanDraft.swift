@@ -20,17 +20,17 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   /// By group: how many of its allocations the plan evicts.
   private var losses: [String: Int] = [:]
   private(set) var evictedJobs: [JobKey: Job] = [:]
-  private var evictedCopies: Set<AllocationID> = []
+  private var evictedAllocations: Set<AllocationID> = []
   var failures: NameMap<PlacementMetric> = [:]
 
   /// Replacements may use an older job version, and some volumes are per allocation.
   private struct SearchKey: Hashable {
     let version: UInt64
-    let copy: Int
+    let allocation: Int
 
     init(_ request: PlacementRequest, _ group: JobGroup) {
       version = request.job.version
-      copy = group.volumes.contains(where: \.isPerCopy) ? Allocation.index(in: request.name) ?? 0 : 0
+      allocation = group.volumes.contains(where: \.isPerCopy) ? Allocation.index(in: request.name) ?? 0 : 0
     }
   }
 
@@ -43,56 +43,58 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   }
 
   /// Counts an allocation of the job that is there already. One that was told to stop counts until it has ended.
-  mutating func notePresent(_ copy: Allocation) {
-    if let place = place(of: copy), !copy.clientStatus.hasEnded { presence.add(copy.groupName, at: place) }
+  mutating func notePresent(_ allocation: Allocation) {
+    if let place = place(of: allocation), !allocation.clientStatus.hasEnded {
+      presence.add(allocation.groupName, at: place)
+    }
   }
 
-  func place(of copy: Allocation) -> Int? { copy.nodeID.flatMap(fleet.fleet.place(of:)) }
+  func place(of allocation: Allocation) -> Int? { allocation.nodeID.flatMap(fleet.fleet.place(of:)) }
 
   // MARK: Existing allocations
 
   mutating func stop(
-    _ copy: Allocation, _ reason: String, clientStatus: ClientStatus? = nil, followUp: EvaluationID? = nil
+    _ allocation: Allocation, _ reason: String, clientStatus: ClientStatus? = nil, followUp: EvaluationID? = nil
   ) {
-    noteStop(copy, reason, clientStatus: clientStatus, followUp: followUp)
-    release(copy)
+    noteStop(allocation, reason, clientStatus: clientStatus, followUp: followUp)
+    release(allocation)
   }
 
   private mutating func noteStop(
-    _ copy: Allocation, _ reason: String, clientStatus: ClientStatus? = nil, followUp: EvaluationID? = nil
+    _ allocation: Allocation, _ reason: String, clientStatus: ClientStatus? = nil, followUp: EvaluationID? = nil
   ) {
     // A stop overrides any other change.
-    if revisions[copy.id] != nil {
-      plan.updated.removeAll { $0.id == copy.id }
+    if revisions[allocation.id] != nil {
+      plan.updated.removeAll { $0.id == allocation.id }
       revisions = Dictionary(uniqueKeysWithValues: plan.updated.enumerated().map { ($1.id, $0) })
     }
     plan.stopped.append(
       Plan.Stop(
-        id: copy.id, description: reason, clientStatus: clientStatus,
-        followUpEvaluation: followUp ?? copy.followUpEvaluation))
+        id: allocation.id, description: reason, clientStatus: clientStatus,
+        followUpEvaluation: followUp ?? allocation.followUpEvaluation))
   }
 
   /// Updates the record of an allocation that is kept.
-  mutating func revise(_ copy: Allocation, _ change: (inout Allocation) -> Void) {
-    let place = revisions[copy.id] ?? plan.updated.count
+  mutating func revise(_ allocation: Allocation, _ change: (inout Allocation) -> Void) {
+    let place = revisions[allocation.id] ?? plan.updated.count
     if place == plan.updated.count {
-      plan.updated.append(copy)
-      revisions[copy.id] = place
+      plan.updated.append(allocation)
+      revisions[allocation.id] = place
     }
     change(&plan.updated[place])
     plan.updated[place].modifyTime = now
   }
 
   /// The plan may reuse an allocation's resources, because its replacement waits for it to stop.
-  private mutating func release(_ copy: Allocation) {
-    guard !copy.clientStatus.hasEnded, let place = place(of: copy) else { return }
-    fleet.free(copy.claim, at: place)
-    presence.remove(copy.groupName, at: place)
+  private mutating func release(_ allocation: Allocation) {
+    guard !allocation.clientStatus.hasEnded, let place = place(of: allocation) else { return }
+    fleet.free(allocation.claim, at: place)
+    presence.remove(allocation.groupName, at: place)
   }
 
-  private mutating func release(_ copy: Allocation, _ search: inout Search) {
-    guard !copy.clientStatus.hasEnded, let place = place(of: copy) else { return }
-    release(copy)
+  private mutating func release(_ allocation: Allocation, _ search: inout Search) {
+    guard !allocation.clientStatus.hasEnded, let place = place(of: allocation) else { return }
+    release(allocation)
     noteCopy(-1, at: place, &search)
   }
 
@@ -113,9 +115,9 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   }
 
   /// The allocation continues with the current version of the job.
-  mutating func update(_ copy: Allocation) {
+  mutating func update(_ allocation: Allocation) {
     let (job, evaluation, deployment) = (plan.job, plan.evaluation.id, deploymentID)
-    revise(copy) {
+    revise(allocation) {
       $0.job = job
       $0.evaluationID = evaluation
       $0.deploymentID = deployment
@@ -124,11 +126,11 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   }
 
   /// Its node is disconnected: it may come back until then.
-  mutating func disconnect(_ copy: Allocation, until end: WallTime?, replacement: WallTime?) {
+  mutating func disconnect(_ allocation: Allocation, until end: WallTime?, replacement: WallTime?) {
     var followUp = replacement.map { self.followUp(Trigger.allocationReschedule, Reason.rescheduling, at: $0) }
     if let end { followUp = self.followUp(Trigger.disconnectTimeout, Reason.disconnectTimeout, at: end) }
     let change = StatusChange(.unknown, at: now)
-    revise(copy) {
+    revise(allocation) {
       $0.clientStatus = .unknown
       $0.clientDescription = Reason.unknown
       $0.statusChanges.append(change)
@@ -136,9 +138,9 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     }
   }
 
-  mutating func welcomeBack(_ copy: Allocation) {
-    let change = StatusChange(copy.clientStatus, at: now)
-    revise(copy) {
+  mutating func welcomeBack(_ allocation: Allocation) {
+    let change = StatusChange(allocation.clientStatus, at: now)
+    revise(allocation) {
       $0.statusChanges.append(change)
       $0.followUpEvaluation = nil
     }
@@ -163,12 +165,12 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     // Taken out, so that changing it copies nothing.
     var search =
       searches.removeValue(forKey: key)
-      ?? Search(group, of: request.job, copy: key.copy, in: fleet, presence, snapshot.settings)
+      ?? Search(group, of: request.job, allocation: key.allocation, in: fleet, presence, snapshot.settings)
     defer { searches[key] = search }
     if let replaced { release(replaced, &search) }
     var victims: [Allocation] = []
     let choice = choose(request, group, search) ?? evict(for: request, group, &search, &victims)
-    guard let choice, let copy = allocation(request, group, choice, search, evicting: victims) else {
+    guard let choice, let allocation = makeAllocation(request, group, choice, search, evicting: victims) else {
       noteFailure(search, group, at: request.place)
       if let replaced, !replaced.clientStatus.hasEnded, let place = place(of: replaced) {
         take(replaced.claim, group.name, at: place, &search)
@@ -178,8 +180,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     }
     if case .replaces(let reason) = request.succession, let replaced { noteStop(replaced, reason) }
     if replaced != nil || !victims.isEmpty { exhausted = [] }
-    take(copy.claim, group.name, at: choice.place, &search)
-    plan.placed.append(copy)
+    take(allocation.claim, group.name, at: choice.place, &search)
+    plan.placed.append(allocation)
     return true
   }
 
@@ -207,7 +209,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
       fleet.free(victim.claim, at: choice.place)
       losses[victim.groupKey, default: 0] += 1
       evictedJobs[victim.jobKey] = victim.job
-      evictedCopies.insert(victim.id)
+      evictedAllocations.insert(victim.id)
     }
     victims = evicted
     return choice
@@ -217,8 +219,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   private func eviction(
     _ preemption: Preemption, _ request: PlacementRequest, _ search: Search, at place: Int
   ) -> (choice: Search.Choice, victims: [Allocation])? {
-    let copies = snapshot.allocations(on: fleet.fleet.ids[place]).filter { !evictedCopies.contains($0.id) }
-    let eviction = preemption.choice(at: place, in: fleet, copies: copies) {
+    let allocations = snapshot.allocations(on: fleet.fleet.ids[place]).filter { !evictedAllocations.contains($0.id) }
+    let eviction = preemption.choice(at: place, in: fleet, allocations: allocations) {
       max(0, losses[$0.groupKey, default: 0] + 1 - ($0.group?.migrate?.maxParallel ?? 1))
     }
     guard let eviction else { return nil }
@@ -237,28 +239,28 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     (request.tracker?.events ?? []).compactMap { $0.previousNode.flatMap(fleet.fleet.place(of:)) }
   }
 
-  private mutating func allocation(
+  private mutating func makeAllocation(
     _ request: PlacementRequest, _ group: JobGroup, _ choice: Search.Choice, _ search: Search,
     evicting victims: [Allocation]
   ) -> Allocation? {
     guard let grant = try? search.demand.grant(at: choice.place, in: fleet, using: &random) else { return nil }
-    var copy = Allocation(id: AllocationID(using: &random), resources: grant.resources, metric: choice.metric)
-    copy.jobKey = request.job.key
-    copy.groupName = group.name
-    copy.name = request.name
-    copy.nodeID = fleet.fleet.ids[choice.place]
-    copy.nodeName = fleet.fleet.machine(at: choice.place).name
-    copy.job = request.job
-    copy.evaluationID = plan.evaluation.id
-    copy.deploymentID = request.job.version == plan.job?.version ? deploymentID : nil
-    if request.isCanary { copy.health = AllocationHealth(isCanary: true) }
-    copy.previousAllocation = request.previous?.id
-    copy.rescheduleTracker = request.tracker
-    copy.preemptedAllocations = victims.map(\.id)
-    for victim in victims { plan.evicted.append(Plan.Eviction(id: victim.id, by: copy.id)) }
-    copy.createTime = now
-    copy.modifyTime = now
-    return copy
+    var allocation = Allocation(id: AllocationID(using: &random), resources: grant.resources, metric: choice.metric)
+    allocation.jobKey = request.job.key
+    allocation.groupName = group.name
+    allocation.name = request.name
+    allocation.nodeID = fleet.fleet.ids[choice.place]
+    allocation.nodeName = fleet.fleet.machine(at: choice.place).name
+    allocation.job = request.job
+    allocation.evaluationID = plan.evaluation.id
+    allocation.deploymentID = request.job.version == plan.job?.version ? deploymentID : nil
+    if request.isCanary { allocation.health = AllocationHealth(isCanary: true) }
+    allocation.previousAllocation = request.previous?.id
+    allocation.rescheduleTracker = request.tracker
+    allocation.preemptedAllocations = victims.map(\.id)
+    for victim in victims { plan.evicted.append(Plan.Eviction(id: victim.id, by: allocation.id)) }
+    allocation.createTime = now
+    allocation.modifyTime = now
+    return allocation
   }
 }
 

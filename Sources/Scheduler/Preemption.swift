@@ -20,7 +20,7 @@ struct Preemption {
   private static let burdenWeight = 50.0
 
   private struct Candidate {
-    let copy: Allocation
+    let allocation: Allocation
     let priority: Int
     let burden: Double
   }
@@ -34,11 +34,11 @@ struct Preemption {
   /// The smallest, lowest-priority set of victims that makes the group fit on a node; nil if there is none. `burden`
   /// reflects how much of an allocation's group has already been preempted.
   func choice(
-    at place: Int, in draft: DraftFleet, copies: [Allocation], burden: (Allocation) -> Int
+    at place: Int, in draft: DraftFleet, allocations: [Allocation], burden: (Allocation) -> Int
   ) -> Choice? {
     var draft = draft
-    var left = copies.filter { !$0.isTerminal && $0.jobKey != key }.map {
-      Candidate(copy: $0, priority: $0.job?.priority ?? 50, burden: Double(burden($0)) * Self.burdenWeight)
+    var left = allocations.filter { !$0.isTerminal && $0.jobKey != key }.map {
+      Candidate(allocation: $0, priority: $0.job?.priority ?? 50, burden: Double(burden($0)) * Self.burdenWeight)
     }
     left.removeAll { $0.priority > priority - Self.margin }
     var victims: [Candidate] = []
@@ -47,7 +47,7 @@ struct Preemption {
     while let shortage = demand.shortage(at: place, in: draft) {
       guard let index = nextVictim(shortage, left, missing) else { return nil }
       let victim = left.remove(at: index)
-      let claim = victim.copy.claim
+      let claim = victim.allocation.claim
       victims.append(victim)
       draft.free(claim, at: place)
       missing = missing - Amounts(claim)
@@ -55,26 +55,26 @@ struct Preemption {
     }
     // Spare victims that turn out to be unnecessary, highest priority first.
     for victim in victims.sorted(by: { $0.priority > $1.priority }) where victims.count > 1 {
-      draft.take(victim.copy.claim, at: place)
+      draft.take(victim.allocation.claim, at: place)
       if demand.shortage(at: place, in: draft) == nil {
-        victims.removeAll { $0.copy.id == victim.copy.id }
-        staying = staying - Amounts(victim.copy.claim)
+        victims.removeAll { $0.allocation.id == victim.allocation.id }
+        staying = staying - Amounts(victim.allocation.claim)
       } else {
-        draft.free(victim.copy.claim, at: place)
+        draft.free(victim.allocation.claim, at: place)
       }
     }
     return Choice(
-      victims: victims.map(\.copy), countedAsStaying: staying, score: Self.score(victims.map(\.priority)))
+      victims: victims.map(\.allocation), countedAsStaying: staying, score: Self.score(victims.map(\.priority)))
   }
 
   /// Among those with the lowest priority, the closest match for the shortfall.
   private func nextVictim(_ shortage: Shortage, _ left: [Candidate], _ missing: Amounts) -> Int? {
     var best: (index: Int, distance: Double)?
-    for index in left.indices where left[index].copy.holds(shortage) {
-      let distance = left[index].burden + Self.distance(left[index].copy.claim, missing)
+    for index in left.indices where left[index].allocation.holds(shortage) {
+      let distance = left[index].burden + Self.distance(left[index].allocation.claim, missing)
       if let best {
         let (a, b) = (left[index], left[best.index])
-        guard (a.priority, distance, a.copy.id) < (b.priority, best.distance, b.copy.id) else { continue }
+        guard (a.priority, distance, a.allocation.id) < (b.priority, best.distance, b.allocation.id) else { continue }
       }
       best = (index, distance)
     }
@@ -103,7 +103,7 @@ extension Allocation {
   /// Whether preempting it reduces the shortage.
   fileprivate func holds(_ shortage: Shortage) -> Bool {
     switch shortage {
-    case .copies: true
+    case .allocations: true
     case .cpu: claim.cpu > 0
     case .memory: claim.memoryMB > 0
     case .disk: claim.diskMB > 0

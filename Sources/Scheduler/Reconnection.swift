@@ -19,13 +19,13 @@ struct Reconnection {
     }
   }
 
-  private func score(_ copy: Allocation) -> Double {
-    copy.metric()?.scores.first { $0.node == copy.nodeID }?.final ?? 0
+  private func score(_ allocation: Allocation) -> Double {
+    allocation.metric()?.scores.first { $0.node == allocation.nodeID }?.final ?? 0
   }
 
   /// Nil: it does not run.
-  private func startedAt(_ copy: Allocation) -> Int64? {
-    let times = copy.taskStates().values.filter { $0.state == .running }.map(\.startedAt.wall.unixNanoseconds)
+  private func startedAt(_ allocation: Allocation) -> Int64? {
+    let times = allocation.taskStates().values.filter { $0.state == .running }.map(\.startedAt.wall.unixNanoseconds)
     return times.max()
   }
 }

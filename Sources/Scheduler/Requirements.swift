@@ -54,7 +54,7 @@ struct Requirements {
   }
 
   /// Why no node of this kind can run the group; nil: some may. `copy` is the number in the allocation's name.
-  func obstacle(on kind: NodeKind, copy: Int = 0) -> Obstacle? {
+  func obstacle(on kind: NodeKind, allocation: Int = 0) -> Obstacle? {
     for condition in conditions {
       let left = kind.value(of: condition.left)
       if !condition.holds(left, kind.value(of: condition.right)) { return .condition(condition.text, found: left) }
@@ -63,7 +63,7 @@ struct Requirements {
     for demand in devices where !kind.devices.contains(where: { demand.accepts($0) && $0.count >= demand.count }) {
       return .device(demand.name)
     }
-    return networkObstacle(on: kind) ?? volumeObstacle(on: kind, copy)
+    return networkObstacle(on: kind) ?? volumeObstacle(on: kind, allocation)
   }
 
   private func networkObstacle(on kind: NodeKind) -> Obstacle? {
@@ -76,11 +76,11 @@ struct Requirements {
     return nil
   }
 
-  private func volumeObstacle(on kind: NodeKind, _ copy: Int) -> Obstacle? {
+  private func volumeObstacle(on kind: NodeKind, _ allocation: Int) -> Obstacle? {
     let storage = volumes.filter { $0.type == "csi" }.map(\.source)
     if !storage.isEmpty { return .storage(storage) }
     for volume in volumes where volume.type == "host" {
-      let name = volume.isPerCopy ? "\(volume.source)[\(copy)]" : volume.source
+      let name = volume.isPerCopy ? "\(volume.source)[\(allocation)]" : volume.source
       guard let isReadOnly = kind.hostVolumes[name], volume.isReadOnly || !isReadOnly else {
         return .hostVolume(name)
       }
@@ -104,8 +104,10 @@ struct Requirements {
 
 extension Requirements {
   /// Whether the node at an index is feasible for the group, ignoring capacity.
-  func fits(_ place: Int, in fleet: Fleet, copy: Int = 0) -> Bool {
-    guard let kind = fleet.kind(at: place), concerns(kind), obstacle(on: kind, copy: copy) == nil else { return false }
+  func fits(_ place: Int, in fleet: Fleet, allocation: Int = 0) -> Bool {
+    guard let kind = fleet.kind(at: place), concerns(kind), obstacle(on: kind, allocation: allocation) == nil else {
+      return false
+    }
     return !hasUniqueConditions || obstacle(on: fleet.machine(at: place), kind) == nil
   }
 }

@@ -10,14 +10,14 @@ extension Search {
     } else if let index = index(of: place) {
       note(index, -1, in: draft.fleet)
       let count = presence.count(group.name, at: place)
-      copies[place] = count > 0 ? count : nil
+      allocations[place] = count > 0 ? count : nil
       judge(index, draft, presence)
     }
   }
 
   mutating func judgeAll(_ draft: DraftFleet, _ presence: Presence) {
     distinct.update(presence, in: draft.fleet)
-    copies = presence.places(of: group.name)
+    allocations = presence.places(of: group.name)
     averages = [Double](repeating: 0, count: places.count)
     parts = [Double](repeating: 1, count: places.count)
     obstacleNumbers = [Int](repeating: -1, count: places.count)
@@ -26,7 +26,7 @@ extension Search {
     let outlooks = isSimple ? draft.fleet.kinds.map { $0.map { Outlook($0.value, demand) } } : []
     for index in places.indices {
       let place = places[index]
-      if isSimple, !draft.hasChanged(place), copies.isEmpty || copies[place] == nil,
+      if isSimple, !draft.hasChanged(place), allocations.isEmpty || allocations[place] == nil,
         let outlook = outlooks[draft.fleet.kindNumbers[place]], draft.fleet.used[place].fits(into: outlook.limit),
         demand.isEasy(at: place, in: draft.fleet)
       {
@@ -78,7 +78,7 @@ extension Search {
     let place = places[index]
     var sum = fitness(at: place, draft)
     var count = 1.0
-    if copies[place] != nil {
+    if allocations[place] != nil {
       sum += antiAffinity(at: place)
       count += 1
     }
@@ -102,7 +102,7 @@ extension Search {
 
   /// Allocations of one group avoid each other.
   func antiAffinity(at place: Int) -> Double {
-    guard let count = copies[place] else { return 0 }
+    guard let count = allocations[place] else { return 0 }
     return -Double(count + 1) / Double(max(group.count, 1))
   }
 

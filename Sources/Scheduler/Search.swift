@@ -27,14 +27,14 @@ struct Search {
   var obstacleNumbers: [Int] = []
   var obstacles: [Obstacle] = []
   /// Of the group, by fleet index.
-  var copies: [Int: Int] = [:]
+  var allocations: [Int: Int] = [:]
   /// The scores of full nodes after preemption, by fleet index. Invalidated when the node changes.
   var evictionScores: [Int: Double] = [:]
   /// Counts how the nodes were judged.
   var metric = PlacementMetric()
 
   init(
-    _ group: JobGroup, of job: Job, copy: Int = 0, in draft: DraftFleet, _ presence: Presence,
+    _ group: JobGroup, of job: Job, allocation: Int = 0, in draft: DraftFleet, _ presence: Presence,
     _ settings: SchedulerSettings
   ) {
     self.group = group
@@ -43,9 +43,9 @@ struct Search {
     distinct = DistinctRules(group, of: job)
     let wishes = job.spreads + group.spreads
     let weights = wishes.reduce(0) { $0 + $1.weight }
-    spreads = wishes.map { SpreadScore($0, weights: weights, copies: group.count) }
+    spreads = wishes.map { SpreadScore($0, weights: weights, allocations: group.count) }
     metric.nodePool = job.nodePool.isEmpty ? "default" : job.nodePool
-    findCandidates(Requirements(group, of: job), copy, in: draft.fleet)
+    findCandidates(Requirements(group, of: job), allocation, in: draft.fleet)
     let wanted = job.affinities + group.affinities + group.tasks.flatMap(\.affinities)
     if !wanted.isEmpty {
       let score = AffinityScore(wanted)
@@ -58,7 +58,7 @@ struct Search {
     }
   }
 
-  private mutating func findCandidates(_ requirements: Requirements, _ copy: Int, in fleet: Fleet) {
+  private mutating func findCandidates(_ requirements: Requirements, _ allocation: Int, in fleet: Fleet) {
     struct Finding {
       var obstacle: Obstacle?
       var isAsked = false
@@ -67,7 +67,7 @@ struct Search {
     }
     var findings = fleet.kinds.map { kind in
       guard let kind, requirements.concerns(kind.value) else { return Finding() }
-      let obstacle = requirements.obstacle(on: kind.value, copy: copy)
+      let obstacle = requirements.obstacle(on: kind.value, allocation: allocation)
       return Finding(obstacle: obstacle, isAsked: true, fits: obstacle == nil)
     }
     places.reserveCapacity(fleet.count)

@@ -1,12 +1,12 @@
 /// The resource that is exhausted on a feasible node. The text is the key under which peers count such nodes.
 public enum Shortage: Error, Hashable, Sendable {
-  case copies, cpu, memory, disk, cores, devices, bandwidth, dynamicPorts
+  case allocations, cpu, memory, disk, cores, devices, bandwidth, dynamicPorts
   case port(label: String, number: Int)
   case address(network: String)
 
   var text: String {
     switch self {
-    case .copies: "max allocation exceeded"
+    case .allocations: "max allocation exceeded"
     case .cpu: "cpu"
     case .memory: "memory"
     case .disk: "disk"

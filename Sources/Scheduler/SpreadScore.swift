@@ -24,13 +24,13 @@ struct SpreadScore {
   static let missing = -1.0
 
   /// `weights` is the sum over all spreads of the group and its job.
-  init(_ spread: Spread, weights: Int, copies: Int) {
+  init(_ spread: Spread, weights: Int, allocations: Int) {
     target = Target(spread.attribute)
     weight = weights > 0 ? Double(spread.weight) / Double(weights) : 0
     isEven = spread.targets.isEmpty
     let percent = spread.targets.reduce(0) { $0 + $1.percent }
-    rest = percent < 100 ? Double(100 - percent) / 100 * Double(copies) : nil
-    for wish in spread.targets { wanted[number(of: wish.value)] = Double(wish.percent) / 100 * Double(copies) }
+    rest = percent < 100 ? Double(100 - percent) / 100 * Double(allocations) : nil
+    for wish in spread.targets { wanted[number(of: wish.value)] = Double(wish.percent) / 100 * Double(allocations) }
   }
 
   private mutating func number(of value: String) -> Int {

@@ -5,7 +5,7 @@ import Workload
 struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   var draft: PlanDraft<Snapshot>
   private let job: Job
-  private let copies: [Allocation]
+  private let allocations: [Allocation]
   private let fates: FateFinder
   /// Set when the evaluation waits for room on one node: the others are as they were.
   private let onlyNode: RecordID<NodeProfile>?
@@ -17,9 +17,9 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   init(_ draft: PlanDraft<Snapshot>, _ job: Job) {
     self.draft = draft
     self.job = job
-    copies = draft.snapshot.allocations(of: job.key)
+    allocations = draft.snapshot.allocations(of: job.key)
     deployments = DeploymentPlan(job, draft.snapshot.latestDeployment(of: job.key), isStopped: false)
-    fates = FateFinder(job, copies, deployments.current, draft)
+    fates = FateFinder(job, allocations, deployments.current, draft)
     let evaluation = draft.plan.evaluation
     onlyNode = evaluation.isAboutOneNode ? evaluation.nodeID : nil
   }
@@ -38,7 +38,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   }
 
   mutating func run() {
-    for copy in copies { draft.notePresent(copy) }
+    for allocation in allocations { draft.notePresent(allocation) }
     var works = job.groups.map { review($0) }
     stopRemovedGroups()
     draft.deploymentID = deployments.start(
@@ -46,7 +46,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
         DeploymentPlan.Wish(group: $0.group, total: $0.wantedTotal, canaries: $0.wantedCanaries)
       },
       priority: draft.plan.evaluation.priority, at: draft.now, using: &draft.random,
-      isFirst: !copies.contains(where: fates.runsCurrentVersion))
+      isFirst: !allocations.contains(where: fates.runsCurrentVersion))
     for index in works.indices { place(&works[index]) }
     deployments.finish(isIdle: draft.plan.placed.isEmpty && !works.contains(where: \.isDeferring))
     draft.plan.deployment = deployments.created
@@ -55,11 +55,11 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   }
 
   private mutating func stopRemovedGroups() {
-    let names = Set(copies.map(\.groupName)).subtracting(job.groups.map(\.name))
+    let names = Set(allocations.map(\.groupName)).subtracting(job.groups.map(\.name))
     for name in names.sorted() {
       var counts = DesiredUpdates()
-      for copy in copies where copy.groupName == name && !copy.isTerminal {
-        draft.stop(copy, Reason.notNeeded)
+      for allocation in allocations where allocation.groupName == name && !allocation.isTerminal {
+        draft.stop(allocation, Reason.notNeeded)
         counts.stop += 1
       }
       updates[name] = counts
@@ -74,59 +74,63 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     // By fleet index: nothing is placed there.
     var taken: Set<Int> = []
     var ended: [Int: Allocation] = [:]
-    for copy in copies.filter({ $0.groupName == group.name }).sorted(by: { $0.createIndex < $1.createIndex }) {
-      if let onlyNode, copy.nodeID != onlyNode { continue }
-      let place = draft.place(of: copy)
-      switch fates.fate(of: copy) {
+    for allocation in allocations.filter({ $0.groupName == group.name }).sorted(by: { $0.createIndex < $1.createIndex })
+    {
+      if let onlyNode, allocation.nodeID != onlyNode { continue }
+      let place = draft.place(of: allocation)
+      switch fates.fate(of: allocation) {
       case .gone, .failed, .due, .dueLater:
         guard let place else { break }
-        if job.type == .sysbatch, copy.desiredStatus == .run, copy.clientStatus.hasEnded {
-          if fates.runsCurrentVersion(copy) {
+        if job.type == .sysbatch, allocation.desiredStatus == .run, allocation.clientStatus.hasEnded {
+          if fates.runsCurrentVersion(allocation) {
             work.updates.ignore += 1
           } else {
-            work.changed.append(copy)
+            work.changed.append(allocation)
           }
           taken.insert(place)
         } else {
-          ended[place] = copy
+          ended[place] = allocation
         }
       case .done:
         work.updates.ignore += 1
         if let place { taken.insert(place) }
-      case .lost, .lostForLater, .lostWhileStopping: draft.stop(copy, Reason.lost, clientStatus: .lost)
+      case .lost, .lostForLater, .lostWhileStopping: draft.stop(allocation, Reason.lost, clientStatus: .lost)
       case .moves, .ends:
-        draft.stop(copy, Reason.tainted)
+        draft.stop(allocation, Reason.tainted)
         work.updates.migrate += 1
       case .disconnects:
-        draft.disconnect(copy, until: copy.group?.disconnect.map { draft.now + $0.lostAfter }, replacement: nil)
+        draft.disconnect(
+          allocation, until: allocation.group?.disconnect.map { draft.now + $0.lostAfter }, replacement: nil)
         work.updates.disconnect += 1
       case .away: work.updates.ignore += 1
       case .steady, .returned:
-        if copy.wasUnknown { draft.welcomeBack(copy) }
+        if allocation.wasUnknown { draft.welcomeBack(allocation) }
         if let place { taken.insert(place) }
-        settle(copy, at: place, requirements, &work)
+        settle(allocation, at: place, requirements, &work)
       }
     }
     request(requirements, taken, ended, &work)
     return work
   }
 
-  private mutating func settle(_ copy: Allocation, at place: Int?, _ requirements: Requirements, _ work: inout Work) {
-    if fates.runsCurrentVersion(copy) {
+  private mutating func settle(
+    _ allocation: Allocation, at place: Int?, _ requirements: Requirements, _ work: inout Work
+  ) {
+    if fates.runsCurrentVersion(allocation) {
       work.updates.ignore += 1
       return
     }
     guard let place, draft.fleet.fleet.takesWork[place], requirements.fits(place, in: draft.fleet.fleet) else {
-      draft.stop(copy, Reason.notNeeded)
+      draft.stop(allocation, Reason.notNeeded)
       work.updates.stop += 1
       return
     }
-    if fates.changes.change(of: copy) == .inPlace {
+    if fates.changes.change(of: allocation) == .inPlace {
       work.updates.inPlaceUpdate += 1
       work.wantedTotal += 1
-      inPlace.append(copy)
+      inPlace.append(allocation)
     } else {
-      work.changed.append(copy)
+      work.changed.append(allocation)
     }
   }
 
@@ -154,7 +158,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   // MARK: Changes
 
   private mutating func place(_ work: inout Work) {
-    for copy in inPlace where copy.groupName == work.group.name { draft.update(copy) }
+    for allocation in inPlace where allocation.groupName == work.group.name { draft.update(allocation) }
     var missing = 0
     for request in work.requests where !draft.place(request, of: work.group) {
       missing += 1
@@ -165,7 +169,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     let progress = deployments.groups[work.group.name]
     let isTrial = (progress?.desiredCanaries ?? 0) > 0 && progress?.isPromoted != true
     let stopped = Set(draft.plan.stopped.map(\.id))
-    let present = copies.filter { $0.groupName == work.group.name && !$0.isTerminal && !stopped.contains($0.id) }
+    let present = allocations.filter { $0.groupName == work.group.name && !$0.isTerminal && !stopped.contains($0.id) }
     let limit: Int
     if isTrial {
       let placed = present.count { $0.health?.isCanary == true && $0.deploymentID == draft.deploymentID }
@@ -175,19 +179,20 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
       limit = fates.pace(of: work.group, present, placing: 0)
     }
     var successors = 0
-    for copy in work.changed {
+    for allocation in work.changed {
       guard successors < limit else {
         work.isDeferring = true
         break
       }
       let request = PlacementRequest(
-        name: copy.name, job: job, previous: copy, succession: .replaces(Reason.updating), isCanary: isTrial,
-        place: draft.place(of: copy))
+        name: allocation.name, job: job, previous: allocation, succession: .replaces(Reason.updating),
+        isCanary: isTrial,
+        place: draft.place(of: allocation))
       if draft.place(request, of: work.group) {
         successors += 1
       } else {
         missing += 1
-        if let id = copy.nodeID { fullNodes.insert(id) }
+        if let id = allocation.nodeID { fullNodes.insert(id) }
       }
     }
     draft.finishGroup()

@@ -7,9 +7,9 @@ struct VersionChanges {
     let jobCreateIndex: UInt64
     let version: UInt64
 
-    init?(_ copy: Allocation) {
-      guard let job = copy.job else { return nil }
-      group = copy.groupName
+    init?(_ allocation: Allocation) {
+      guard let job = allocation.job else { return nil }
+      group = allocation.groupName
       jobCreateIndex = job.createIndex
       version = job.version
     }
@@ -17,12 +17,14 @@ struct VersionChanges {
 
   private var changes: [Origin: JobSpecification.Change] = [:]
 
-  init(to job: Job, from copies: [Allocation]) {
-    for copy in copies {
-      guard let old = copy.job, let origin = Origin(copy), changes[origin] == nil else { continue }
-      changes[origin] = job.specification.change(of: copy.groupName, since: old.specification)
+  init(to job: Job, from allocations: [Allocation]) {
+    for allocation in allocations {
+      guard let old = allocation.job, let origin = Origin(allocation), changes[origin] == nil else { continue }
+      changes[origin] = job.specification.change(of: allocation.groupName, since: old.specification)
     }
   }
 
-  func change(of copy: Allocation) -> JobSpecification.Change { Origin(copy).flatMap { changes[$0] } ?? .replacement }
+  func change(of allocation: Allocation) -> JobSpecification.Change {
+    Origin(allocation).flatMap { changes[$0] } ?? .replacement
+  }
 }

@@ -17,6 +17,8 @@ struct ServerCore: ~Copyable {
   var requests = RequestTable()
   /// Outstanding calls to other agents and their purposes. Replies to any other call are ignored.
   var calls: [CallID: CallPurpose] = [:]
+  /// Saves parsing the leader's address for every forwarded request.
+  var parsedLeader: (text: String, address: SocketAddress?)?
   var surveys = ConnectionSurveys()
   var clients = ClientSessions()
 

@@ -133,6 +133,11 @@ extension ServerMachine {
 
   // MARK: For simulations
 
+  /// What the checker reads in every turn. Through `region` each read would copy Raft's machine.
+  package var raftPosition: (isLeader: Bool, term: Term, commitIndex: LogIndex) {
+    (core.region.raft.role == .leader, core.region.raft.term, core.region.raft.commitIndex)
+  }
+
   /// Sizes of the tables that peers can grow. They are bounded, and shrink when the server is idle.
   public var tableSizes: [(name: String, count: Int)] {
     [

@@ -16,6 +16,7 @@ extension ServerMachine {
       case .leadershipGained(_, let first): awaitBarrier(first, &effects)
       case .leadershipLost: leadershipLost(&effects)
       case .leaderChanged(let leader):
+        core.parsedLeader = leader.map { ($0.address, SocketAddress($0.address)) }
         core.events.append(.leaderChanged(leader?.address))
         operators.leaderChanged(&core, &effects)
         retryHeld(&effects)

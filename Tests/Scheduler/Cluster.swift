@@ -157,7 +157,7 @@ final class Cluster: SchedulerSnapshot {
     commit()
     let system = jobs.values.filter { $0.type == .system }.sorted { $0.key < $1.key }
     let causes = EvaluationCauses.nodeChanged(
-      node, index: index, copies: allocations(on: node.id), systemJobs: system, at: now, using: &random)
+      node, index: index, allocations: allocations(on: node.id), systemJobs: system, at: now, using: &random)
     for evaluation in causes { store(evaluation) }
     if node.takesWork { wake() }
   }
@@ -301,7 +301,7 @@ extension Cluster {
     for deployment in deployments.values.sorted(by: { $0.createIndex < $1.createIndex }) {
       let copies = allocations(of: deployment.jobKey).filter { $0.deploymentID == deployment.id }
       let list = versions[deployment.jobKey] ?? []
-      let actions = watches[deployment.id]?.review(deployment, copies: copies, versions: list, at: now) ?? []
+      let actions = watches[deployment.id]?.review(deployment, allocations: copies, versions: list, at: now) ?? []
       for action in actions { carryOut(action, deployment) }
       if !actions.isEmpty { return true }
     }
@@ -338,7 +338,7 @@ extension Cluster {
     var moved: Set<JobKey> = []
     var hasChanged = false
     for node in nodes.values.sorted(by: { $0.id < $1.id }) where node.drain != nil {
-      let decision = round.decide(node, copies: allocations(on: node.id)) { key, group in
+      let decision = round.decide(node, allocations: allocations(on: node.id)) { key, group in
         allocations(of: key).filter { $0.groupName == group }
       }
       commit()

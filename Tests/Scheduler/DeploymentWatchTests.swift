@@ -30,7 +30,7 @@ import Workload
   @Test func `nothing is done before the deadline`() throws {
     var watch = DeploymentWatch()
     let deployment = deployment(of: try version(0, isStable: false))
-    #expect(watch.review(deployment, copies: [], versions: [], at: now).isEmpty)
+    #expect(watch.review(deployment, allocations: [], versions: [], at: now).isEmpty)
     #expect(watch.deadline(deployment) == now + .seconds(10))
   }
 
@@ -41,13 +41,13 @@ import Workload
     let late = now + .seconds(10)
     let text = "Failed due to progress deadline"
     #expect(
-      watch.review(deployment(of: new), copies: [], versions: versions, at: late)
+      watch.review(deployment(of: new), allocations: [], versions: versions, at: late)
         == [.fail(description: text + " - rolling back to job version 1", revertTo: 1)])
     #expect(
-      watch.review(deployment(of: new, reverts: false), copies: [], versions: versions, at: late)
+      watch.review(deployment(of: new, reverts: false), allocations: [], versions: versions, at: late)
         == [.fail(description: text, revertTo: nil)])
     #expect(
-      watch.review(deployment(of: new), copies: [], versions: [new], at: late)
+      watch.review(deployment(of: new), allocations: [], versions: [new], at: late)
         == [.fail(description: text + " - no stable job version to auto revert to", revertTo: nil)])
   }
 }

@@ -19,7 +19,7 @@ import Workload
     var node = try #require(player.cluster.nodes[name])
     node.drain = drain
     var round = DrainRound(at: player.cluster.now)
-    let decision = round.decide(node, copies: player.cluster.allocations(on: node.id)) { key, _ in
+    let decision = round.decide(node, allocations: player.cluster.allocations(on: node.id)) { key, _ in
       player.cluster.allocations(of: key)
     }
     return (decision.marks.count, decision.isDone)

@@ -64,23 +64,23 @@ import Workload
     let evaluation = try #require(server.state.evaluation(evaluationID))
     #expect(evaluation.status == .complete && evaluation.failedGroups.isEmpty)
     let key = JobKey(id: "web")
-    let copies = server.state.allocations(of: key)
-    #expect(copies.count == 2 && copies.allSatisfy { $0.evaluationID == evaluationID })
+    let allocations = server.state.allocations(of: key)
+    #expect(allocations.count == 2 && allocations.allSatisfy { $0.evaluationID == evaluationID })
     #expect(server.state.job(key)?.status == "running")
 
     let list = try server.call(
       .nodeGetClientAllocations,
       ["NodeID": .string(Self.nodeID), "SecretID": "99999999-2222-4333-8444-555555555555"])
     #expect(list["Allocs"]?.object?.members.count == 2)
-    let whole = try server.call(.allocationGetAllocations, ["AllocIDs": [.string("\(copies[0].id)")]])
+    let whole = try server.call(.allocationGetAllocations, ["AllocIDs": [.string("\(allocations[0].id)")]])
     #expect(whole["Allocs"]?.array?.first?["Job"]?["ID"] == "web")
 
-    for copy in copies { try Self.report(server, copy.id, "running") }
+    for allocation in allocations { try Self.report(server, allocation.id, "running") }
     #expect(server.state.summary(of: key)?.groups["g"]?.running == 2)
     _ = try server.call(.jobDeregister, ["JobID": "web"])
     server.pass(.seconds(1))
     #expect(server.state.allocations(of: key).allSatisfy { $0.desiredStatus == .stop })
-    for copy in copies { try Self.report(server, copy.id, "complete") }
+    for allocation in allocations { try Self.report(server, allocation.id, "complete") }
     #expect(server.state.job(key)?.status == "dead")
   }
 
@@ -96,11 +96,11 @@ import Workload
     let reason = plan["FailedTGAllocs"]?["g"]?["Reason"]?.string ?? ""
     #expect(reason.contains("600 MB") && reason.contains("box"), "\(reason)")
 
-    let copy = try #require(server.state.allocations(of: key).first)
+    let allocation = try #require(server.state.allocations(of: key).first)
     _ = try server.call(.jobRegister, ["Job": .object(Self.job(1, memory: 100))])
     server.pass(.seconds(1))
     #expect(server.state.evaluations(of: key).allSatisfy { $0.status != .blocked })
-    #expect(server.state.allocation(copy.id)?.desiredStatus == .stop)
+    #expect(server.state.allocation(allocation.id)?.desiredStatus == .stop)
   }
 
   @Test func `a periodic job is launched again and again`() throws {
@@ -201,7 +201,9 @@ import Workload
     try Self.register(server)
     _ = try server.call(.jobRegister, ["Job": .object(Self.job(3))])
     server.pass(.seconds(1))
-    for copy in server.state.allocations(of: JobKey(id: "web")) { try Self.report(server, copy.id, "running") }
+    for allocation in server.state.allocations(of: JobKey(id: "web")) {
+      try Self.report(server, allocation.id, "running")
+    }
     let state = server.state
     let restored = try StateStore(snapshot: state.encodedSnapshot().bytes, index: state.lastIndex)
     #expect(restored == state && restored.digest() == state.digest())

@@ -68,9 +68,10 @@ public struct Checker {
       violation("\(agent.plan.name) exited unexpectedly: \(fatal)")
     }
     process.machine.readServer { server in
-      if server.region.raft.role == .leader { observeLeader(agent, server.region.raft.term) }
-      if server.region.raft.commitIndex > compared[agent.number] ?? .none {
-        compareLog(agent, server, through: server.region.raft.commitIndex)
+      let raft = server.raftPosition
+      if raft.isLeader { observeLeader(agent, raft.term) }
+      if raft.commitIndex > compared[agent.number] ?? .none {
+        compareLog(agent, server, through: raft.commitIndex)
       }
       examineState(agent, server)
     }

@@ -19,6 +19,8 @@ public final class Load {
   private let region: String
   private var records: [Record] = []
   private var isOn = false
+  private var burstLeft = 0
+  private var surplusWriters = 0
   private let pause: Interval
   /// Longer than a server keeps a request.
   private static let patience = Interval.seconds(12)
@@ -42,7 +44,7 @@ public final class Load {
   /// What is in progress runs its course.
   public func end() { isOn = false }
 
-  /// One node is alive and says so twenty times a second, which changes nothing.
+  /// One node is alive and says so five times a second, which changes nothing.
   public func beat(until end: Instant) {
     guard simulation.now < end, let node = records.first?.node, let server = simulation.servers(of: region).first else {
       return
@@ -56,7 +58,34 @@ public final class Load {
       out.pack("ready")
       write.encodeFields(into: &out)
     }
-    simulation.after(.milliseconds(50)) { [self] in beat(until: end) }
+    simulation.after(.milliseconds(200)) { [self] in beat(until: end) }
+  }
+
+  /// The writers make no pause for the next `count` writes, so that queues are full when a fault strikes. Returns when
+  /// half of them are done.
+  func burst(_ count: Int, writers: Int) {
+    burstLeft = count
+    surplusWriters += writers
+    begin(writers: writers)
+    _ = simulation.run(for: .seconds(2), step: .milliseconds(1)) { burstLeft <= count / 2 }
+  }
+
+  /// Lets a writer go on after its pause, unless it was only there for a burst.
+  private func proceed(_ next: @escaping () -> Void) {
+    if burstLeft > 0 {
+      burstLeft -= 1
+      simulation.after(simulation.random.interval(.zero, .milliseconds(2)), next)
+    } else if surplusWriters > 0 {
+      surplusWriters -= 1
+    } else {
+      simulation.after(simulation.random.interval(.zero, pause * 2), next)
+    }
+  }
+
+  /// Whether the servers have noticed that none of these nodes sends heartbeats.
+  var areNodesDown: Bool {
+    guard let server = simulation.servers(of: region).first else { return false }
+    return records.allSatisfy { server.status(ofNode: $0.node.id) ?? Node.down == Node.down }
   }
 
   private func startWriter() {
@@ -89,12 +118,12 @@ public final class Load {
       case .success:
         records[number].acknowledged = value
         acknowledgedCount += 1
-        simulation.after(simulation.random.interval(.zero, pause * 2)) { [self] in write(number) }
+        proceed { [self] in write(number) }
       // Refused for load, so it is not in the log and never will be.
       case .failure(let error) where error.text.contains(RaftError.busy.text):
-        simulation.after(simulation.random.interval(.zero, pause * 2)) { [self] in write(number) }
+        proceed { [self] in write(number) }
       // It may have been written, or be written later still: the node is left alone.
-      case .failure: simulation.after(simulation.random.interval(.zero, pause * 2)) { [self] in startWriter() }
+      case .failure: proceed { [self] in startWriter() }
       }
     }
     simulation.after(Self.patience) { [self] in

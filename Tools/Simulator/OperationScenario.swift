@@ -18,6 +18,7 @@ public final class OperationScenario: Scenario {
   private var clients: [VirtualAgent] = []
   /// Machines that others have taken the place of.
   private var retired: [VirtualAgent] = []
+  private var lostClients: [VirtualAgent] = []
   private var nextHost = 20
 
   enum Step: String, CaseIterable {
@@ -74,11 +75,9 @@ public final class OperationScenario: Scenario {
         simulation.add(
           AgentPlan(name: "client-\(number)", host: AgentPlan.host(100 + number), client: .init(servers: given))))
     }
-    writers = 1 + simulation.random.below(12)
-    // One write every 5 to 200 ms across all writers; occasionally as fast as possible.
-    let isFlatOut = simulation.random.chance(0.1)
-    let pause =
-      isFlatOut ? .milliseconds(1) : simulation.random.interval(.milliseconds(5), .milliseconds(200)) * writers
+    writers = 1 + simulation.random.below(4)
+    // Between the bursts, all together write every 50 to 400 ms.
+    let pause = simulation.random.interval(.milliseconds(50), .milliseconds(400)) * writers
     load = Load(simulation, pause: pause)
     jobs = JobLoad(simulation)
     var steps: [Step] = []
@@ -109,6 +108,7 @@ public final class OperationScenario: Scenario {
       }
       simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(100), .seconds(5)))
       guard simulation.checker.violations.isEmpty else { return }
+      load.burst(simulation.random.below(128), writers: 1 + simulation.random.below(12))
       simulation.note("step \(step.rawValue)")
       take(step)
     }
@@ -125,7 +125,12 @@ public final class OperationScenario: Scenario {
       jobs.defect(clients: clients)
     }
     // The nodes of the load send no heartbeats, and are all down a while later.
-    simulation.run(until: simulation.now + .seconds(60) + .milliseconds(50) * load.nodeCount)
+    simulation.demand(
+      "silent nodes are down", within: .seconds(60) + .milliseconds(50) * load.nodeCount, step: .seconds(1)
+    ) {
+      load.areNodesDown && lostClients.allSatisfy { servers[0].status(ofNode: $0.nodeID) ?? "down" == "down" }
+        ? nil : "some are not"
+    }
     // One comes back permanently. The states are compared once more for it.
     load.beat(until: simulation.now + .seconds(25) + Silence.length)
     simulation.run(until: simulation.now + .seconds(25))
@@ -243,6 +248,7 @@ public final class OperationScenario: Scenario {
   private func loseClient(_ leader: VirtualAgent) {
     guard clients.count > 1, let client = clients.popLast() else { return }
     simulation.crash(client, .power)
+    lostClients.append(client)
     guard simulation.random.chance(0.5) else { return }
     // A power cut between two entries: the node is down, and what follows from that is not written yet.
     simulation.beforeSending = { [unowned simulation] agent in

@@ -21,16 +21,16 @@ struct PlacementBench {
   }
 
   let nodes: Int
-  let copies: Int
+  let allocations: Int
 
   /// `clock` tells the monotonic time.
   func run(_ kind: Kind, clock: () -> Instant) throws -> Result {
     var state = BenchState(nodes: nodes)
     var random = RandomSource(seed: 1)
     var result = Result()
-    let count = kind == .manyJobs ? copies : 1
+    let count = kind == .manyJobs ? allocations : 1
     for number in 0..<count {
-      let job = try Self.job("job\(number)", count: copies / count, kind)
+      let job = try Self.job("job\(number)", count: allocations / count, kind)
       state.job = job
       let now = WallTime(unixNanoseconds: 1_800_000_000_000_000_000)
       let evaluation = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: now, using: &random)
@@ -38,7 +38,7 @@ struct PlacementBench {
       let plan = Scheduler.plan(evaluation, on: state, at: now, using: &random)
       result.time = result.time + (clock() - start)
       result.placed += plan.placed.count
-      for copy in plan.placed { state.fleet.note(copy, insteadOf: nil) }
+      for allocation in plan.placed { state.fleet.note(allocation, insteadOf: nil) }
     }
     return result
   }

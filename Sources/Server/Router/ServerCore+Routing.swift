@@ -29,8 +29,8 @@ extension ServerCore {
   /// Who answers consistent requests now.
   var route: Route {
     if region.raft.role == .leader { return region.isEstablished ? .here : .notReady }
-    guard let leader = region.raft.leader, let address = SocketAddress(leader.address) else { return .nobody }
-    return .leader(address)
+    guard let text = region.raft.leader?.address else { return .nobody }
+    return (text == parsedLeader?.text ? parsedLeader?.address : SocketAddress(text)).map { .leader($0) } ?? .nobody
   }
 
   var noLeaderText: String {

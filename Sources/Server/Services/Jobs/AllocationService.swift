@@ -49,10 +49,10 @@ struct AllocationService {
   func stop(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
     let caller = request.caller
     let text = request.text("AllocID")
-    guard let id = AllocationID(text), let copy = core.replica.state.allocation(id) else {
+    guard let id = AllocationID(text), let allocation = core.replica.state.allocation(id) else {
       return core.fail(caller, RPCErrorText.coded(404, "Unknown allocation \"\(text)\""), &effects)
     }
-    guard let job = core.replica.state.job(copy.jobKey) ?? copy.job else {
+    guard let job = core.replica.state.job(allocation.jobKey) ?? allocation.job else {
       return core.fail(caller, RPCErrorText.coded(404, "job not found"), &effects)
     }
     let order = EvaluationCauses.evaluation(

@@ -17,9 +17,9 @@ extension PlanningService {
     restlessDeployments.remove(id)
     let state = core.replica.state
     guard let deployment = state.deployment(id), var watch = watches[id] else { return true }
-    let copies = state.allocations(of: deployment.jobKey).filter { $0.deploymentID == id }
+    let allocations = state.allocations(of: deployment.jobKey).filter { $0.deploymentID == id }
     let versions = state.versions(of: deployment.jobKey)
-    let actions = watch.review(deployment, copies: copies, versions: versions, at: core.now.wall)
+    let actions = watch.review(deployment, allocations: allocations, versions: versions, at: core.now.wall)
     watches[id] = watch
     for action in actions { carryOut(action, deployment, versions, &core, &effects) }
     if !actions.isEmpty { awaitWrites(core) }
@@ -36,11 +36,11 @@ extension PlanningService {
     evaluation.deploymentID = deployment.id
     switch action {
     case .evaluate: write([evaluation], &core, &effects)
-    case .reschedule(let copies):
+    case .reschedule(let allocations):
       var transition = DesiredTransition()
       transition.reschedules = true
       core.writeOwn(.allocationTransition, &effects) {
-        TransitionOrder(copies.map { ($0, transition) }, [evaluation]).pack($0, into: &$1)
+        TransitionOrder(allocations.map { ($0, transition) }, [evaluation]).pack($0, into: &$1)
       }
     case .promote:
       var order = DeploymentOrder(deployment.id)
@@ -73,8 +73,8 @@ extension PlanningService {
     var done: [NodeID] = []
     for id in draining.sorted() {
       guard let profile = profiles[id] else { continue }
-      let copies = state.allocations(on: id)
-      let decision = round.decide(profile, copies: copies) { key, group in
+      let allocations = state.allocations(on: id)
+      let decision = round.decide(profile, allocations: allocations) { key, group in
         state.allocations(of: key).filter { $0.groupName == group }
       }
       for (mark, transition) in decision.marks.sorted(by: { $0.key < $1.key }) {

@@ -25,6 +25,11 @@ struct PlanningService {
   private var blocked = BlockedEvaluations()
   private var fleet = Fleet()
   var profiles: [NodeID: NodeProfile] = [:]
+  /// Nodes whose changes are not in `fleet` yet. Decoding a node costs more than registering it, so it waits until a
+  /// plan needs it.
+  private var staleNodes: Set<NodeID> = []
+  private static let refreshesPerTurn = 1024
+  private var systemJobs: Set<JobKey> = []
   var watches: [DeploymentID: DeploymentWatch] = [:]
   /// Deployments to look at, and when to look at others.
   var restlessDeployments: Set<DeploymentID> = []
@@ -45,6 +50,7 @@ struct PlanningService {
 
   /// `Job.Plan`: what a registration would do.
   mutating func tryOut(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
+    for id in staleNodes.sorted() { refresh(id, core.replica.state) }
     trials.begin(request, fleet, &core, &effects)
   }
 
@@ -55,10 +61,7 @@ struct PlanningService {
     core.replica.watches.gatherChanges(true)
     let state = core.replica.state
     state.forEachNode { node in
-      guard let profile = NodeProfile(node) else { return }
-      profiles[node.id] = profile
-      if profile.drain != nil { draining.insert(node.id) }
-      fleet.set(profile, allocations: state.allocations(on: node.id))
+      if node.isDraining { refresh(node.id, state) } else { staleNodes.insert(node.id) }
     }
     var superfluous: [Evaluation] = []
     state.forEachEvaluation { evaluation in
@@ -71,7 +74,10 @@ struct PlanningService {
     state.forEachDeployment { deployment in
       if !deployment.status.isFinal { watch(deployment.id) }
     }
-    state.forEachJob { job in planLaunch(of: job, core) }
+    state.forEachJob { job in
+      planLaunch(of: job, core)
+      if job.type == .system, !job.isStopped { systemJobs.insert(job.key) }
+    }
     isDrainDue = !draining.isEmpty
     collectAt = core.now.instant + core.configuration.retention.interval
     write(superfluous + evaluationsAfterFailover(core, &effects.random), &core, &effects)
@@ -83,15 +89,14 @@ struct PlanningService {
   /// between them.
   private func evaluationsAfterFailover(_ core: borrowing ServerCore, _ random: inout RandomSource) -> [Evaluation] {
     guard !core.leavesSchedulingToNomad else { return [] }
-    var keys: Set<JobKey> = []
-    core.replica.state.forEachJob { if $0.type == .system, !$0.isStopped { keys.insert($0.key) } }
-    core.replica.state.forEachAllocation { if isStranded($0) { keys.insert($0.jobKey) } }
+    var keys = systemJobs
+    core.replica.state.forEachAllocation { if isStranded($0, core) { keys.insert($0.jobKey) } }
     return evaluations(of: keys, core, &random)
   }
 
-  private func isStranded(_ allocation: Allocation) -> Bool {
+  private func isStranded(_ allocation: Allocation, _ core: borrowing ServerCore) -> Bool {
     guard !allocation.clientStatus.hasEnded, let node = allocation.nodeID else { return false }
-    return profiles[NodeID(node)]?.status != .ready
+    return core.replica.state.node(NodeID(node))?.status != Node.ready
   }
 
   private func evaluations(
@@ -115,13 +120,15 @@ struct PlanningService {
   mutating func follow(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
     var orders: [Evaluation] = []
     var stranded: Set<JobKey> = []
+    var nodes: [NodeID] = []
     for change in core.replica.watches.takeChanges() {
       switch change {
-      case .node(let id): orders += noteNode(id, core, &effects.random)
+      case .node(let id): nodes.append(id)
       case .job(let key):
         launches[key] = nil
         // A child that was launched moves the next launch of its parent.
         let job = core.replica.state.job(key)
+        if job?.type == .system, job?.isStopped == false { systemJobs.insert(key) } else { systemJobs.remove(key) }
         for one in [job, job?.parentKey.flatMap { core.replica.state.job($0) }] {
           if let one { planLaunch(of: one, core) }
         }
@@ -130,11 +137,13 @@ struct PlanningService {
       case .allocation(let old, let new):
         note(new, insteadOf: old)
         // Its node went down while the plan was made.
-        if old == nil, let new, isStranded(new) { stranded.insert(new.jobKey) }
+        if old == nil, let new, isStranded(new, core) { stranded.insert(new.jobKey) }
       case .deployment(let id):
         if core.replica.state.deployment(id)?.status.isFinal ?? true { watches[id] = nil } else { watch(id) }
       }
     }
+    // Last, because a node that is new to the fleet brings all its allocations along.
+    for id in nodes { orders += noteNode(id, core, &effects.random) }
     if !stranded.isEmpty { orders += evaluations(of: stranded, core, &effects.random) }
     write(orders, &core, &effects)
     if case .writing(let last, let job) = stage, last <= index, !core.hasPostponed { finish(job) }
@@ -192,27 +201,32 @@ struct PlanningService {
   private mutating func noteNode(
     _ id: NodeID, _ core: borrowing ServerCore, _ random: inout RandomSource
   ) -> [Evaluation] {
-    let old = profiles[id]
-    let state = core.replica.state
-    let new = state.node(id).flatMap { NodeProfile($0) }
-    profiles[id] = new
-    if let new {
-      fleet.set(new, allocations: state.allocations(on: id))
-    } else {
-      fleet.remove(id.record)
+    let allocations = core.replica.state.allocations(on: id)
+    if case .idle = stage, allocations.isEmpty, blocked.isEmpty, systemJobs.isEmpty, !draining.contains(id),
+      core.replica.state.node(id)?.isDraining == false
+    {
+      staleNodes.insert(id)
+      return []
     }
-    if new?.drain != nil { draining.insert(id) } else { draining.remove(id) }
-    if new?.drain != old?.drain { isDrainDue = true }
-    guard var node = new ?? old else { return [] }
-    if new == nil { node.status = .down }
-    let isNews = old?.status != node.status || (old?.takesWork == false && node.takesWork) || new == nil
+    let old = staleNodes.contains(id) ? nil : profiles[id]
+    refresh(id, core.replica.state)
+    guard let node = profiles[id] else { return evaluations(of: Set(allocations.map(\.jobKey)), core, &random) }
+    if node.drain != old?.drain { isDrainDue = true }
     if node.takesWork, old != node { wake() }
+    let isNews = old?.status != node.status || (old?.takesWork == false && node.takesWork)
     guard isNews, node.status != .initializing else { return [] }
-    var systemJobs: [Job] = []
-    if node.takesWork { state.forEachJob { if $0.type == .system { systemJobs.append($0) } } }
+    let jobs = node.takesWork ? systemJobs.compactMap { core.replica.state.job($0) } : []
     return EvaluationCauses.nodeChanged(
-      node, index: state.lastIndex, copies: state.allocations(on: id), systemJobs: systemJobs, at: core.now.wall,
+      node, index: core.replica.state.lastIndex, allocations: allocations, systemJobs: jobs, at: core.now.wall,
       using: &random)
+  }
+
+  private mutating func refresh(_ id: NodeID, _ state: StateStore) {
+    staleNodes.remove(id)
+    let profile = state.node(id).flatMap { NodeProfile($0) }
+    profiles[id] = profile
+    if let profile { fleet.set(profile, allocations: state.allocations(on: id)) } else { fleet.remove(id.record) }
+    if profile?.drain != nil { draining.insert(id) } else { draining.remove(id) }
   }
 
   func write(_ evaluations: [Evaluation], _ core: inout ServerCore, _ effects: inout Effects) {
@@ -262,7 +276,10 @@ struct PlanningService {
   }
 
   private mutating func plan(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
-    guard let (evaluation, others) = queue.next(at: core.now.wall) else { return false }
+    guard queue.deadline != nil else { return false }
+    // The queue's deadline brings us back for the rest.
+    for id in staleNodes.sorted().prefix(Self.refreshesPerTurn) { refresh(id, core.replica.state) }
+    guard staleNodes.isEmpty, let (evaluation, others) = queue.next(at: core.now.wall) else { return false }
     write(
       others.map { other in
         var other = other

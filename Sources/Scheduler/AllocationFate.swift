@@ -2,7 +2,7 @@ import Base
 import Workload
 
 /// The classification of an allocation, before counts and updates are considered.
-enum CopyFate {
+enum AllocationFate {
   /// No longer relevant: stopped, or finished and due to be recreated.
   case gone
   /// A batch allocation that has done its work; its name stays taken.
@@ -52,7 +52,7 @@ struct FateFinder {
   static let shortestKill = Interval.seconds(5)
 
   init<Snapshot: SchedulerSnapshot>(
-    _ job: Job, _ copies: [Allocation], _ deployment: Deployment?, _ draft: PlanDraft<Snapshot>
+    _ job: Job, _ allocations: [Allocation], _ deployment: Deployment?, _ draft: PlanDraft<Snapshot>
   ) {
     self.job = job
     self.deployment = deployment
@@ -60,70 +60,78 @@ struct FateFinder {
     evaluation = draft.plan.evaluation
     let snapshot = draft.snapshot
     let fleet = draft.fleet.fleet
-    status = { copy in copy.nodeID.flatMap(fleet.place(of:)).map { fleet.statuses[$0] } }
+    status = { allocation in allocation.nodeID.flatMap(fleet.place(of:)).map { fleet.statuses[$0] } }
     isPending = { id in snapshot.evaluation(id)?.status == .pending }
-    succeeded = Set(copies.filter { !$0.isTerminal }.compactMap(\.previousAllocation))
-    changes = VersionChanges(to: job, from: copies)
+    succeeded = Set(allocations.filter { !$0.isTerminal }.compactMap(\.previousAllocation))
+    changes = VersionChanges(to: job, from: allocations)
   }
 
   var activeDeployment: Deployment? { deployment?.status.isFinal == false ? deployment : nil }
 
-  func fate(of copy: Allocation) -> CopyFate {
-    let status = status(copy)
+  func fate(of allocation: Allocation) -> AllocationFate {
+    let status = status(allocation)
     let isAway = status == nil || status == .down || status == .disconnected
-    if copy.desiredStatus != .run { return fate(ofStopped: copy, isLost: status == nil || status == .down) }
-    switch copy.clientStatus {
-    case .unknown: return fate(ofUnknown: copy)
-    case .complete: return job.type.ends ? (runsCurrentVersion(copy) ? .done : .gone) : .gone
-    case .failed: return fate(ofFailed: copy)
+    if allocation.desiredStatus != .run { return fate(ofStopped: allocation, isLost: status == nil || status == .down) }
+    switch allocation.clientStatus {
+    case .unknown: return fate(ofUnknown: allocation)
+    case .complete: return job.type.ends ? (runsCurrentVersion(allocation) ? .done : .gone) : .gone
+    case .failed: return fate(ofFailed: allocation)
     case .lost: return .gone
     case .pending, .running: break
     }
-    if isAway { return fate(ofAway: copy, isDown: status != .disconnected) }
-    if copy.wasUnknown { return .returned }
-    guard copy.transition.migrates == true else { return .steady }
-    return copy.transition.isNotReplaced == true ? .ends : .moves
+    if isAway { return fate(ofAway: allocation, isDown: status != .disconnected) }
+    if allocation.wasUnknown { return .returned }
+    guard allocation.transition.migrates == true else { return .steady }
+    return allocation.transition.isNotReplaced == true ? .ends : .moves
   }
 
-  func runsCurrentVersion(_ copy: Allocation) -> Bool {
-    copy.job?.version == job.version && copy.job?.createIndex == job.createIndex
+  func runsCurrentVersion(_ allocation: Allocation) -> Bool {
+    allocation.job?.version == job.version && allocation.job?.createIndex == job.createIndex
   }
 
-  private func fate(ofStopped copy: Allocation, isLost: Bool) -> CopyFate {
-    if isLost, !copy.clientStatus.hasEnded { return .lostWhileStopping }
-    if copy.clientStatus == .lost, let followUp = copy.followUpEvaluation, !succeeded.contains(copy.id) {
+  private func fate(ofStopped allocation: Allocation, isLost: Bool) -> AllocationFate {
+    if isLost, !allocation.clientStatus.hasEnded { return .lostWhileStopping }
+    if allocation.clientStatus == .lost, let followUp = allocation.followUpEvaluation,
+      !succeeded.contains(allocation.id)
+    {
       // Its replacement comes with the evaluation that was made for it.
       return followUp == evaluation.id ? .due(delay: .zero) : isPending(followUp) ? .failed : .gone
     }
-    return isDone(copy) ? .done : .gone
+    return isDone(allocation) ? .done : .gone
   }
 
   /// It was ended for good at the deadline of a drain.
-  func isDone(_ copy: Allocation) -> Bool { copy.transition.isNotReplaced == true && runsCurrentVersion(copy) }
+  func isDone(_ allocation: Allocation) -> Bool {
+    allocation.transition.isNotReplaced == true && runsCurrentVersion(allocation)
+  }
 
-  private func fate(ofAway copy: Allocation, isDown: Bool) -> CopyFate {
-    guard let strategy = copy.group?.disconnect else { return .lost }
+  private func fate(ofAway allocation: Allocation, isDown: Bool) -> AllocationFate {
+    guard let strategy = allocation.group?.disconnect else { return .lost }
     if let time = strategy.stopOnClientAfter {
-      return .lostForLater(now + time + max(copy.group?.longestKillTimeout ?? .zero, Self.shortestKill))
+      return .lostForLater(now + time + max(allocation.group?.longestKillTimeout ?? .zero, Self.shortestKill))
     }
-    let mayReturn = strategy.lostAfter > .zero && copy.clientStatus == .running && !(isDown && strategy.replaces)
+    let mayReturn = strategy.lostAfter > .zero && allocation.clientStatus == .running && !(isDown && strategy.replaces)
     return mayReturn ? .disconnects : .lost
   }
 
-  private func fate(ofUnknown copy: Allocation) -> CopyFate {
-    guard let strategy = copy.group?.disconnect, let since = copy.statusChanges.last?.time.wall else { return .lost }
+  private func fate(ofUnknown allocation: Allocation) -> AllocationFate {
+    guard let strategy = allocation.group?.disconnect, let since = allocation.statusChanges.last?.time.wall else {
+      return .lost
+    }
     return strategy.replaces && now >= since + strategy.lostAfter ? .lost : .away(since: since)
   }
 
-  private func fate(ofFailed copy: Allocation) -> CopyFate {
-    if succeeded.contains(copy.id) { return .gone }
-    if !runsCurrentVersion(copy), job.type.ends { return .gone }
-    guard let policy = copy.group?.reschedulePolicy else { return .failed }
-    if copy.transition.forcesReschedule == true { return .due(delay: .zero) }
-    if let deployment = activeDeployment, copy.deploymentID == deployment.id, copy.transition.reschedules != true {
+  private func fate(ofFailed allocation: Allocation) -> AllocationFate {
+    if succeeded.contains(allocation.id) { return .gone }
+    if !runsCurrentVersion(allocation), job.type.ends { return .gone }
+    guard let policy = allocation.group?.reschedulePolicy else { return .failed }
+    if allocation.transition.forcesReschedule == true { return .due(delay: .zero) }
+    if let deployment = activeDeployment, allocation.deploymentID == deployment.id,
+      allocation.transition.reschedules != true
+    {
       return .failed
     }
-    guard let attempt = RescheduleRules(policy: policy).next(after: copy) else { return .failed }
+    guard let attempt = RescheduleRules(policy: policy).next(after: allocation) else { return .failed }
     return attempt.due <= now + Self.patience ? .due(delay: attempt.delay) : .dueLater(attempt.due)
   }
 }
