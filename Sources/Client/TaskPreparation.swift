@@ -66,7 +66,7 @@ struct TaskPreparation {
       throw TaskFailure(.validation, "volume_mount \"\(mount.volume)\": this client cannot mount volumes yet")
     }
     if let mode = group.networks.first?.mode, !mode.isEmpty, mode != "host" {
-      throw TaskFailure(.setup, "network mode \"\(mode)\": this client only has host networks yet")
+      throw TaskFailure(.setup, "network mode \"\(mode)\": this client only supports host networking")
     }
   }
 
@@ -149,7 +149,7 @@ struct TaskPreparation {
     }
   }
 
-  /// Names of variables hold no characters that shells refuse.
+  /// Variable names must not contain characters that shells reject.
   private static func word(_ text: String) -> String {
     String(text.map { $0 == "." || $0 == "_" || ($0.isASCII && ($0.isLetter || $0.isNumber)) ? $0 : "_" })
   }
@@ -202,7 +202,7 @@ struct TaskPreparation {
       guard words.count == 2, words[0] == "env", words[1].count > 2, words[1].hasPrefix("\""), words[1].hasSuffix("\"")
       else {
         throw TaskFailure(
-          .validation, "template \"\(destination)\": this client does not know {{\(action)}} yet, only env")
+          .validation, "template \"\(destination)\": this client does not support {{\(action)}} yet, only env")
       }
       text += result.environment[String(words[1].dropFirst().dropLast())] ?? ""
       rest = rest[closing.upperBound...]
@@ -221,7 +221,7 @@ struct TaskPreparation {
     return destination.hasPrefix(own) ? String(destination.dropFirst(own.count)) : destination
   }
 
-  /// Lines of `NAME=value`; a `#` outside of quotes begins a comment.
+  /// Lines of `NAME=value`; a `#` outside quotes begins a comment.
   private static func read(_ text: String, into environment: inout NameMap<String>) {
     for line in text.split(separator: "\n") {
       guard let equals = line.firstIndex(of: "="), !line.hasPrefix("#") else { continue }

@@ -1,14 +1,14 @@
 import Base
 import Workload
 
-/// What the leader does about one running deployment when its allocations or the time have moved on.
+/// Decides the leader's next step for a running deployment as allocations change and time passes.
 public struct DeploymentWatch: Sendable {
   public enum Action: Hashable, Sendable {
-    /// Look at the job again: a copy has become healthy, the next ones may follow.
+    /// Re-evaluate the job: an allocation became healthy, so the rollout can continue.
     case evaluate
-    /// These copies are bad, and may be replaced: mark them, and evaluate.
+    /// These allocations are unhealthy and may be replaced: mark them, and evaluate.
     case reschedule([AllocationID])
-    /// All canaries are healthy, and nobody wants to be asked.
+    /// All canaries are healthy, and promotion is automatic.
     case promote
     /// Give up; `revertTo`: register this older version of the job again.
     case fail(description: String, revertTo: UInt64?)
@@ -21,10 +21,10 @@ public struct DeploymentWatch: Sendable {
 
   /// What is to be done now. `copies` are those of the deployment, `versions` all versions of its job that are kept.
   public mutating func review(
-    _ deployment: Deployment, copies: [Allocation], versions: [Job], at now: WallTime
+    _ deployment: Deployment, allocations: [Allocation], versions: [Job], at now: WallTime
   ) -> [Action] {
     guard !deployment.status.isFinal else { return [] }
-    let bad = copies.filter { $0.health?.isHealthy == false && $0.desiredStatus == .run }
+    let bad = allocations.filter { $0.health?.isHealthy == false && $0.desiredStatus == .run }
     if let failure = failure(deployment, bad, at: now) {
       return [Self.fail(failure, deployment, versions)]
     }
@@ -33,15 +33,15 @@ public struct DeploymentWatch: Sendable {
     var actions: [Action] = []
     let unmarked = bad.filter { $0.transition.reschedules != true }.map(\.id)
     if !unmarked.isEmpty { actions.append(.reschedule(unmarked)) }
-    let newest = copies.compactMap { $0.health?.isHealthy == nil ? nil : $0.health?.modifyIndex }.max() ?? 0
-    if newest > evaluatedIndex, copies.contains(where: { $0.health?.isHealthy == true }) {
+    let newest = allocations.compactMap { $0.health?.isHealthy == nil ? nil : $0.health?.modifyIndex }.max() ?? 0
+    if newest > evaluatedIndex, allocations.contains(where: { $0.health?.isHealthy == true }) {
       if unmarked.isEmpty { actions.append(.evaluate) }
       evaluatedIndex = newest
     }
     return actions
   }
 
-  /// When to look again if nothing happens.
+  /// When to check again if nothing happens.
   public func deadline(_ deployment: Deployment) -> WallTime? {
     guard deployment.status == .running else { return nil }
     return deployment.groups.values.filter { !$0.isComplete && !$0.requireProgressBy.isZero }
@@ -49,10 +49,10 @@ public struct DeploymentWatch: Sendable {
   }
 
   private func failure(_ deployment: Deployment, _ bad: [Allocation], at now: WallTime) -> String? {
-    for copy in bad {
-      let group = deployment.groups[copy.groupName]
-      let policy = copy.group?.reschedulePolicy.map(RescheduleRules.init)
-      if group?.progressDeadline == .zero || policy?.next(after: copy) == nil {
+    for allocation in bad {
+      let group = deployment.groups[allocation.groupName]
+      let policy = allocation.group?.reschedulePolicy.map(RescheduleRules.init)
+      if group?.progressDeadline == .zero || policy?.next(after: allocation) == nil {
         return "Failed due to unhealthy allocations"
       }
     }
@@ -60,7 +60,7 @@ public struct DeploymentWatch: Sendable {
     return "Failed due to progress deadline"
   }
 
-  /// Ends a deployment; where a group wants it, with the newest version that is known to be good.
+  /// Fails a deployment, reverting to the latest stable version if a group asks for that.
   public static func fail(_ description: String, _ deployment: Deployment, _ versions: [Job]) -> Action {
     guard deployment.groups.values.contains(where: \.autoRevert) else {
       return .fail(description: description, revertTo: nil)

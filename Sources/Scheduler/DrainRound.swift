@@ -1,12 +1,12 @@
 import Base
 import Workload
 
-/// One look of the leader at all draining nodes: which copies leave now. Copies are only marked; the evaluation of
-/// their job moves them.
+/// One pass over all draining nodes that picks the allocations to migrate now. Allocations are only marked; the
+/// evaluation of their job moves them.
 public struct DrainRound: Sendable {
   public struct Decision: Hashable, Sendable {
     public var marks: [AllocationID: DesiredTransition] = [:]
-    /// Nothing has to leave any more.
+    /// Nothing is left to migrate.
     public var isDone = false
     public var hasReachedDeadline = false
   }
@@ -17,49 +17,53 @@ public struct DrainRound: Sendable {
 
   public init(at now: WallTime) { self.now = now }
 
-  /// `copies` are those on the node; `group` gives all copies of a group, on any node.
+  /// `copies` are those on the node; `group` gives all allocations of a group, on any node.
   public mutating func decide(
-    _ node: NodeProfile, copies: [Allocation], group: (JobKey, String) -> [Allocation]
+    _ node: NodeProfile, allocations: [Allocation], group: (JobKey, String) -> [Allocation]
   ) -> Decision {
     var decision = Decision()
     guard let drain = node.drain else { return decision }
-    let left = copies.filter { !$0.isTerminal && !(drain.ignoresSystemJobs && $0.type.runsEverywhere) }
+    let left = allocations.filter { !$0.isTerminal && !(drain.ignoresSystemJobs && $0.type.runsEverywhere) }
     let counted = left.filter { !$0.type.runsEverywhere }
     if drain.isForced(at: now) {
-      for copy in left where !copy.isLeaving { mark(copy, in: &decision, isReplaced: copy.type == .service) }
+      for allocation in left where !allocation.isLeaving {
+        mark(allocation, in: &decision, isReplaced: allocation.type == .service)
+      }
       decision.isDone = true
       decision.hasReachedDeadline = drain.deadline > .zero
       return decision
     }
-    // System copies serve the others, and go last.
+    // System allocations serve the others, and go last.
     if counted.isEmpty {
-      for copy in left where !copy.isLeaving { mark(copy, in: &decision, isReplaced: true) }
+      for allocation in left where !allocation.isLeaving { mark(allocation, in: &decision, isReplaced: true) }
       decision.isDone = left.isEmpty
       return decision
     }
-    for copy in counted where copy.type == .service && !isLeaving(copy) {
-      if mayLeave(copy, group(copy.jobKey, copy.groupName)) { mark(copy, in: &decision, isReplaced: true) }
+    for allocation in counted where allocation.type == .service && !isLeaving(allocation) {
+      if mayLeave(allocation, group(allocation.jobKey, allocation.groupName)) {
+        mark(allocation, in: &decision, isReplaced: true)
+      }
     }
     return decision
   }
 
-  private func isLeaving(_ copy: Allocation) -> Bool { copy.isLeaving || marked.contains(copy.id) }
+  private func isLeaving(_ allocation: Allocation) -> Bool { allocation.isLeaving || marked.contains(allocation.id) }
 
-  /// Copies that run and have said how they are must not fall below what `migrate` wants.
-  private func mayLeave(_ copy: Allocation, _ others: [Allocation]) -> Bool {
-    guard let group = copy.group, copy.health?.isHealthy != nil else { return false }
+  /// The number of running allocations with known health must not fall below what `migrate` requires.
+  private func mayLeave(_ allocation: Allocation, _ others: [Allocation]) -> Bool {
+    guard let group = allocation.group, allocation.health?.isHealthy != nil else { return false }
     let steady = others.filter {
       !$0.isTerminal && $0.clientStatus == .running && $0.health?.isHealthy != nil && !isLeaving($0)
     }
     return steady.count > group.count - (group.migrate?.maxParallel ?? 1)
   }
 
-  private mutating func mark(_ copy: Allocation, in decision: inout Decision, isReplaced: Bool) {
+  private mutating func mark(_ allocation: Allocation, in decision: inout Decision, isReplaced: Bool) {
     var transition = DesiredTransition()
     transition.migrates = true
-    if !isReplaced, copy.type == .batch { transition.isNotReplaced = true }
-    decision.marks[copy.id] = transition
-    marked.insert(copy.id)
+    if !isReplaced, allocation.type == .batch { transition.isNotReplaced = true }
+    decision.marks[allocation.id] = transition
+    marked.insert(allocation.id)
   }
 }
 

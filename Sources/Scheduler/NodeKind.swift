@@ -18,9 +18,9 @@ struct NodeKind: Hashable, Sendable {
   var addressAliases: [String]
   /// Without the names of the instances.
   var devices: [DeviceStock]
-  /// What copies can have: the node without what it keeps for itself.
+  /// Allocatable resources: total minus reserved.
   var capacity: Amounts
-  /// What a core for a task alone is worth.
+  /// MHz per reserved core.
   var megahertzPerCore: Int64
 
   struct DeviceStock: Hashable, Sendable {
@@ -46,7 +46,7 @@ struct NodeKind: Hashable, Sendable {
     let limit = resources.maximumAllocations
     capacity = Amounts(
       cpu: resources.cpu &- resources.reservedCPU, memory: resources.memoryMB &- resources.reservedMemoryMB,
-      disk: resources.diskMB &- resources.reservedDiskMB, copies: limit > 0 ? Int64(limit) : .max)
+      disk: resources.diskMB &- resources.reservedDiskMB, allocations: limit > 0 ? Int64(limit) : .max)
     megahertzPerCore = resources.coreCount > 0 ? resources.cpu / Int64(resources.coreCount) : 0
   }
 }

@@ -1,11 +1,11 @@
 import Base
 import Workload
 
-/// The search for places for the copies of one group.
+/// The placement search for one group.
 ///
-/// What does not depend on the copies is found out once: conditions for each kind of node, then one entry for each node
-/// that passes, in flat arrays. A copy costs one scan over the scores; afterwards only the node that got it is judged
-/// anew.
+/// What does not depend on the allocations is found out once: conditions for each kind of node, then one entry for each
+/// node that passes, in flat arrays. An allocation costs one scan over the scores; afterwards only the node that got it
+/// is rescored.
 struct Search {
   let group: JobGroup
   let demand: Demand
@@ -17,25 +17,24 @@ struct Search {
   /// From -1 to 1, of each candidate; empty: the job has no affinities.
   private(set) var affinities: [Double] = []
 
-  /// Candidates: where in the fleet the nodes that fit are, ascending.
+  /// Candidates: the fleet indexes of feasible nodes, ascending.
   private(set) var places: [Int] = []
-  // Of each candidate, spreads left out: the average of the scores that count, minus infinity when there is no room,
-  // and how many they are.
+  // For each candidate, excluding spreads: the mean of the applicable scores (minus infinity if full), and their
+  // number.
   var averages: [Double] = []
   var parts: [Double] = []
   /// Of each candidate: which of `obstacles` is in the way now; -1: none.
   var obstacleNumbers: [Int] = []
   var obstacles: [Obstacle] = []
-  /// Of the group, by place.
-  var copies: [Int: Int] = [:]
-  /// By place, of nodes that are full: what they would be worth after an eviction. Forgotten when something changes
-  /// there.
+  /// Of the group, by fleet index.
+  var allocations: [Int: Int] = [:]
+  /// The scores of full nodes after preemption, by fleet index. Invalidated when the node changes.
   var evictionScores: [Int: Double] = [:]
   /// Counts how the nodes were judged.
   var metric = PlacementMetric()
 
   init(
-    _ group: JobGroup, of job: Job, copy: Int = 0, in draft: DraftFleet, _ presence: Presence,
+    _ group: JobGroup, of job: Job, allocation: Int = 0, in draft: DraftFleet, _ presence: Presence,
     _ settings: SchedulerSettings
   ) {
     self.group = group
@@ -44,9 +43,9 @@ struct Search {
     distinct = DistinctRules(group, of: job)
     let wishes = job.spreads + group.spreads
     let weights = wishes.reduce(0) { $0 + $1.weight }
-    spreads = wishes.map { SpreadScore($0, weights: weights, copies: group.count) }
+    spreads = wishes.map { SpreadScore($0, weights: weights, allocations: group.count) }
     metric.nodePool = job.nodePool.isEmpty ? "default" : job.nodePool
-    findCandidates(Requirements(group, of: job), copy, in: draft.fleet)
+    findCandidates(Requirements(group, of: job), allocation, in: draft.fleet)
     let wanted = job.affinities + group.affinities + group.tasks.flatMap(\.affinities)
     if !wanted.isEmpty {
       let score = AffinityScore(wanted)
@@ -59,7 +58,7 @@ struct Search {
     }
   }
 
-  private mutating func findCandidates(_ requirements: Requirements, _ copy: Int, in fleet: Fleet) {
+  private mutating func findCandidates(_ requirements: Requirements, _ allocation: Int, in fleet: Fleet) {
     struct Finding {
       var obstacle: Obstacle?
       var isAsked = false
@@ -68,7 +67,7 @@ struct Search {
     }
     var findings = fleet.kinds.map { kind in
       guard let kind, requirements.concerns(kind.value) else { return Finding() }
-      let obstacle = requirements.obstacle(on: kind.value, copy: copy)
+      let obstacle = requirements.obstacle(on: kind.value, allocation: allocation)
       return Finding(obstacle: obstacle, isAsked: true, fits: obstacle == nil)
     }
     places.reserveCapacity(fleet.count)
@@ -94,7 +93,7 @@ struct Search {
     }
   }
 
-  /// A copy of this group came (1) or went (-1).
+  /// An allocation of this group was added (1) or removed (-1).
   mutating func noteCopy(_ change: Int, at place: Int, in fleet: Fleet) {
     for number in spreads.indices { spreads[number].note(change, at: place, in: fleet) }
   }

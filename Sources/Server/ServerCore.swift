@@ -17,6 +17,8 @@ struct ServerCore: ~Copyable {
   var requests = RequestTable()
   /// Outstanding calls to other agents and their purposes. Replies to any other call are ignored.
   var calls: [CallID: CallPurpose] = [:]
+  /// Saves parsing the leader's address for every forwarded request.
+  var parsedLeader: (text: String, address: SocketAddress?)?
   var surveys = ConnectionSurveys()
   var clients = ClientSessions()
 
@@ -37,6 +39,14 @@ struct ServerCore: ~Copyable {
   mutating func advance(to now: Moment) {
     self.now = now
     region.now = now
+  }
+
+  var hasPostponed: Bool { !postponed.isEmpty }
+
+  /// Nomad servers sign identities and claim volumes when they place work, which nomadd cannot do for them. So it
+  /// leaves their jobs alone until the last of them has left the region.
+  var leavesSchedulingToNomad: Bool {
+    replica.state.hasForeignData && region.directory.local.contains { $0.isNomad && $0.status != .left }
   }
 
   func rehearses(_ flaw: PlantedFlaw) -> Bool { configuration.region.rehearsal.flaw == flaw }

@@ -16,6 +16,7 @@ extension ServerMachine {
       case .leadershipGained(_, let first): awaitBarrier(first, &effects)
       case .leadershipLost: leadershipLost(&effects)
       case .leaderChanged(let leader):
+        core.parsedLeader = leader.map { ($0.address, SocketAddress($0.address)) }
         core.events.append(.leaderChanged(leader?.address))
         operators.leaderChanged(&core, &effects)
         retryHeld(&effects)
@@ -26,6 +27,7 @@ extension ServerMachine {
         if core.restore(metadata, bytes, &effects), core.region.isEstablished { takeOverState(&effects) }
       case .transferFailed:
         core.proposePostponed(&effects)
+        planning.postponedWritten(core)
         operators.transferEnded(&core, &effects)
       case .configurationChanged, .storageFailed: break
       }

@@ -1,7 +1,7 @@
 import Flags
 import HTTP
 
-/// The commands below `nomad deployment`.
+/// The subcommands of `nomad deployment`.
 enum DeploymentCommands {
   static var all: [Subcommand] {
     let (detach, verbose, json) = (JobCommands.detach, JobCommands.verbose, JobCommands.json)
@@ -24,21 +24,21 @@ enum DeploymentCommands {
         usage: "[options] <deployment id>", help: "Shows a deployment, or lists all.",
         options: [.init("monitor", help: "Watch until the deployment ends."), json, verbose], run: status),
       change(
-        "promote", "Promote canaries in a deployment", "Lets a deployment go on after its canaries.",
+        "promote", "Promote canaries in a deployment", "Promotes a deployment's canaries.",
         [.init("group", .strings, "<name>", "Promote only this group. May be repeated.")], promote),
-      change("fail", "Manually fail a deployment", "Ends a deployment as failed.") { call in
+      change("fail", "Manually fail a deployment", "Marks a deployment as failed.") { call in
         run(&call, "fail", [:], failure: "failing") { answer in
           let version = answer["RevertedJobVersion"]?.integer
           return "failed" + (version.map { ". Auto-reverted to job version \($0)." } ?? "")
         }
       },
-      change("pause", "Pause a deployment", "Stops a deployment where it is.") { call in
+      change("pause", "Pause a deployment", "Pauses a deployment.") { call in
         run(&call, "pause", ["Pause": true], failure: "pausing") { _ in "paused" }
       },
-      change("resume", "Resume a paused deployment", "Lets a paused deployment go on.") { call in
+      change("resume", "Resume a paused deployment", "Resumes a paused deployment.") { call in
         run(&call, "pause", ["Pause": false], failure: "resuming") { _ in "resumed" }
       },
-      change("unblock", "Unblock a blocked deployment", "Lets a deployment go on that waits for others.") { call in
+      change("unblock", "Unblock a blocked deployment", "Unblocks a deployment that waits for others.") { call in
         run(&call, "unblock", [:], failure: "unblocking") { _ in "unblocked" }
       },
     ]
@@ -62,7 +62,7 @@ enum DeploymentCommands {
     }
   }
 
-  /// Finds a deployment by its ID or the beginning of it. Returns `nil` after printing why there is not exactly one.
+  /// Finds a deployment by its ID or a prefix. Returns `nil` after printing why there is not exactly one.
   private static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> JSONValue? {
     do throws(ClientError) {
       if argument.count == 36 { return try client.get("/v1/deployment/\(argument.percentEncoded())") }

@@ -64,23 +64,23 @@ import Workload
     let evaluation = try #require(server.state.evaluation(evaluationID))
     #expect(evaluation.status == .complete && evaluation.failedGroups.isEmpty)
     let key = JobKey(id: "web")
-    let copies = server.state.allocations(of: key)
-    #expect(copies.count == 2 && copies.allSatisfy { $0.evaluationID == evaluationID })
+    let allocations = server.state.allocations(of: key)
+    #expect(allocations.count == 2 && allocations.allSatisfy { $0.evaluationID == evaluationID })
     #expect(server.state.job(key)?.status == "running")
 
     let list = try server.call(
       .nodeGetClientAllocations,
       ["NodeID": .string(Self.nodeID), "SecretID": "99999999-2222-4333-8444-555555555555"])
     #expect(list["Allocs"]?.object?.members.count == 2)
-    let whole = try server.call(.allocationGetAllocations, ["AllocIDs": [.string("\(copies[0].id)")]])
+    let whole = try server.call(.allocationGetAllocations, ["AllocIDs": [.string("\(allocations[0].id)")]])
     #expect(whole["Allocs"]?.array?.first?["Job"]?["ID"] == "web")
 
-    for copy in copies { try Self.report(server, copy.id, "running") }
+    for allocation in allocations { try Self.report(server, allocation.id, "running") }
     #expect(server.state.summary(of: key)?.groups["g"]?.running == 2)
     _ = try server.call(.jobDeregister, ["JobID": "web"])
     server.pass(.seconds(1))
     #expect(server.state.allocations(of: key).allSatisfy { $0.desiredStatus == .stop })
-    for copy in copies { try Self.report(server, copy.id, "complete") }
+    for allocation in allocations { try Self.report(server, allocation.id, "complete") }
     #expect(server.state.job(key)?.status == "dead")
   }
 
@@ -96,11 +96,11 @@ import Workload
     let reason = plan["FailedTGAllocs"]?["g"]?["Reason"]?.string ?? ""
     #expect(reason.contains("600 MB") && reason.contains("box"), "\(reason)")
 
-    let copy = try #require(server.state.allocations(of: key).first)
+    let allocation = try #require(server.state.allocations(of: key).first)
     _ = try server.call(.jobRegister, ["Job": .object(Self.job(1, memory: 100))])
     server.pass(.seconds(1))
     #expect(server.state.evaluations(of: key).allSatisfy { $0.status != .blocked })
-    #expect(server.state.allocation(copy.id)?.desiredStatus == .stop)
+    #expect(server.state.allocation(allocation.id)?.desiredStatus == .stop)
   }
 
   @Test func `a periodic job is launched again and again`() throws {
@@ -117,6 +117,10 @@ import Workload
     var children = 0
     server.state.forEachJob { if $0.parentKey == JobKey(id: "web") { children += 1 } }
     #expect(children == 3)
+    // An hour of missed launches is made up for once.
+    server.sleep(.hours(1))
+    server.pass(.seconds(10))
+    #expect(server.state.summary(of: JobKey(id: "web")).map { $0.children.pending + $0.children.running } == 4)
   }
 
   @Test func `a job's rules for dispatching arrive as they were written`() throws {
@@ -141,12 +145,65 @@ import Workload
     #expect(throws: RPCErrorMessage.self) { _ = try server.call(.jobRegister, ["Job": .object(job)]) }
   }
 
+  @Test func `a stopped job is collected, but not before its allocations have ended`() throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    _ = try server.call(.jobRegister, ["Job": .object(Self.job())])
+    _ = try server.call(.jobDeregister, ["JobID": "web"])
+    _ = try server.call(.systemGarbageCollect, [:])
+    let key = JobKey(id: "web")
+    try Self.report(server, try #require(server.state.allocations(of: key).first).id, "complete")
+    server.sleep(.hours(2))
+    server.pass(.seconds(1))
+    #expect(server.state.job(key) != nil && server.state.allocations(of: key).isEmpty)
+    server.sleep(.hours(3))
+    server.pass(.seconds(1))
+    #expect(server.state.job(key) == nil && server.state.evaluations(of: key).isEmpty)
+  }
+
+  @Test func `finished work of a running batch job is not collected and run again`() throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    var job = Self.job(2)
+    job.members.removeAll { $0.name == "Type" }
+    job.members.append(.init(name: "Type", value: "batch"))
+    _ = try server.call(.jobRegister, ["Job": .object(job)])
+    let ids = server.state.allocations(of: JobKey(id: "web")).map(\.id)
+    try Self.report(server, try #require(ids.first), "complete")
+    _ = try server.call(.systemGarbageCollect, [:])
+    _ = try server.call(.jobEvaluate, ["JobID": "web"])
+    #expect(server.state.allocations(of: JobKey(id: "web")).map(\.id) == ids)
+  }
+
+  @Test func `an allocation has the sums that HashiCorp's command reads`() throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    _ = try server.call(.jobRegister, ["Job": .object(Self.job())])
+    let allocation = try server.call(.nodeGetAllocations, ["NodeID": .string(Self.nodeID)])["Allocs"]?.array?.first
+    #expect(allocation?["Resources"]?["MemoryMB"]?.integer == 64)
+    #expect(allocation?["Resources"]?["DiskMB"]?.integer == 300)
+    #expect(allocation?["TaskResources"]?["t"]?["CPU"]?.integer == 100)
+  }
+
+  @Test func `a large plan is split with its stops first`() {
+    var random = RandomSource(seed: 1)
+    var plan = PlanResult()
+    plan.stopped = (0..<3).map { _ in PlanResult.Ending(AllocationID(using: &random)) }
+    plan.updated = (0..<2).map { _ in
+      Allocation(id: AllocationID(using: &random), resources: AllocatedResources(), metric: PlacementMetric())
+    }
+    #expect(
+      plan.split(allocationsEach: 2).map { [$0.stopped.count, $0.updated.count] } == [[2, 0], [1, 1], [0, 1]])
+  }
+
   @Test func `the state survives a snapshot`() throws {
     let server = try LoneServer()
     try Self.register(server)
     _ = try server.call(.jobRegister, ["Job": .object(Self.job(3))])
     server.pass(.seconds(1))
-    for copy in server.state.allocations(of: JobKey(id: "web")) { try Self.report(server, copy.id, "running") }
+    for allocation in server.state.allocations(of: JobKey(id: "web")) {
+      try Self.report(server, allocation.id, "running")
+    }
     let state = server.state
     let restored = try StateStore(snapshot: state.encodedSnapshot().bytes, index: state.lastIndex)
     #expect(restored == state && restored.digest() == state.digest())
