@@ -66,12 +66,6 @@ extension StateStore {
     for position in positions { nodes[at: position].packStub(into: &out, fields: fields) }
   }
 
-  /// IDs with a prefix for `Search.PrefixSearch`, at most `maximum`.
-  public func nodeIDs(_ prefix: NodeIDPrefix, maximum: Int) -> (ids: [NodeID], truncated: Bool) {
-    let positions = nodes.positions(prefix)
-    return (positions.prefix(maximum).map { nodes[at: $0].id }, positions.count > maximum)
-  }
-
   /// Appends the reply of `Operator.SchedulerGetConfiguration`.
   public func packScheduler(_ meta: QueryMeta, into out: inout [UInt8]) {
     var meta = meta

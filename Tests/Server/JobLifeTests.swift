@@ -55,6 +55,24 @@ import Workload
       ])
   }
 
+  @Test(arguments: [false, true]) func `services end with their allocation`(isNodeLost: Bool) throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    _ = try server.call(.jobRegister, ["Job": .object(Self.job())])
+    server.pass(.seconds(1))
+    let id = try #require(server.state.allocations(of: JobKey(id: "web")).first?.id)
+    let service: JSONValue = [
+      "ID": "1", "ServiceName": "web", "Namespace": "default", "JobID": "web", "AllocID": .string("\(id)"),
+      "NodeID": .string(Self.nodeID), "Tags": ["traefik.enable=true"],
+    ]
+    _ = try server.call(.serviceRegistrationUpsert, ["Services": [service]])
+    let query: JSONObject = ["ServiceName": "web", "Filter": #"Tags contains "traefik.enable=true""#]
+    #expect(try server.call(.serviceRegistrationGetService, query)["Services"]?.array?.count == 1)
+    if isNodeLost { server.pass(.minutes(2)) } else { try Self.report(server, id, "failed") }
+    _ = try server.call(.serviceRegistrationUpsert, ["Services": [service]])
+    #expect(server.state.services.isEmpty)
+  }
+
   @Test func `a job is placed, runs, and is stopped`() throws {
     let server = try LoneServer()
     try Self.register(server)

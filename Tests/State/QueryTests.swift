@@ -78,8 +78,6 @@ import Wire
     #expect(try ids(state, "", from: NodeID(all[3]), limit: 3) == Array(all[3..<6]))
     #expect(try ids(state, "f71", from: NodeID(all[5])).isEmpty)
     #expect(try ids(state, "f71", from: NodeID(all[0])) == Array(all[3...4]))
-    let found = try state.nodeIDs(NodeIDPrefix("f"), maximum: 2)
-    #expect(found.ids.map(\.description) == Array(all[2...3]) && found.truncated)
   }
 
   @Test func nextTokenNamesTheFirstNodeOfTheNextPage() throws {

@@ -45,7 +45,7 @@ import Wire
 
   @Test func namespacesComeAndGo() throws {
     var state = StateStore()
-    #expect(state.namespacesIndex == 1)
+    #expect(state.index(ofCatalog: .namespaces) == 1)
     func upsert(_ name: String) -> [UInt8] {
       var body: [UInt8] = [MessageType.namespaceUpsert.rawValue]
       body.packMapHeader(1)

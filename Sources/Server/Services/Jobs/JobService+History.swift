@@ -1,6 +1,7 @@
 import Base
 import JSON
 import JobRules
+import Region
 import Scheduler
 import State
 import Wire
@@ -14,6 +15,12 @@ extension JobService {
     let (key, version) = (request.key, request.unsigned("JobVersion"))
     guard core.replica.state.versions(of: key).contains(where: { $0.version == version }) else {
       throw JobRefusal("job \(key.id.quoted) in namespace \(key.namespace.quoted) at version \(version) not found")
+    }
+    // Nomad makes the marked version the current one, so the servers would disagree about the job.
+    if version != core.replica.state.job(key)?.version,
+      core.region.directory.local.contains(where: { $0.nomaddVersion == 0 && $0.status != .left })
+    {
+      throw JobRefusal("only the current version can be marked while the region has Nomad servers", status: 400)
     }
     var message = FieldMap(texts: ["JobID": key.id, "Namespace": key.namespace])
     message.set("JobVersion", unsigned: version)

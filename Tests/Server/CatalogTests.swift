@@ -1,0 +1,90 @@
+import Base
+import JSON
+import Server
+import State
+import Testing
+import Wire
+
+/// Namespaces, node pools, variables, scaling, search and lists, through their RPCs.
+@Suite struct CatalogTests {
+  private let server: LoneServer
+
+  init() throws { server = try LoneServer() }
+
+  private func refusal(_ method: RPCMethod, _ fields: JSONObject) throws -> String {
+    try #require(throws: RPCErrorMessage.self) { try server.call(method, fields) }.text
+  }
+
+  private func register(_ id: JSONValue, pool: JSONValue = "default") throws {
+    let task: JSONValue = ["Name": "t", "Driver": "raw_exec", "Config": ["command": "/bin/true"]]
+    let group: JSONValue = ["Name": "front", "Count": 1, "Scaling": ["Min": 1, "Max": 5], "Tasks": [task]]
+    let job: JSONValue = ["ID": id, "Name": id, "Type": "batch", "NodePool": pool, "TaskGroups": [group]]
+    _ = try server.call(.jobRegister, ["Job": job])
+  }
+
+  private func apply(_ operation: JSONValue, _ value: JSONValue, at index: JSONValue = 0) throws -> JSONObject {
+    try server.call(
+      .variablesApply, ["Op": operation, "Var": ["Path": "a/b", "ModifyIndex": index, "Items": ["x": value]]])
+  }
+
+  @Test func `a variable is encrypted and only changes at the index that the caller has seen`() throws {
+    let index = try #require(try apply("cas", "first secret")["Index"])
+    #expect(try apply("cas", "lost")["Conflict"]?["Items"]?["x"] == "first secret")
+    #expect(try apply("cas", "second secret", at: index)["Output"]?["CreateIndex"] == index)
+    #expect(try apply("delete-cas", "", at: index)["Result"] == "conflict")
+    #expect(try server.call(.variablesRead, ["Path": "a/b"])["Data"]?["Items"]?["x"] == "second secret")
+    let snapshot = server.state.encodedSnapshot()
+    #expect(!String(decoding: snapshot, as: UTF8.self).contains("second secret"))
+    let restored = try StateStore(snapshot: snapshot.bytes, index: server.state.lastIndex)
+    #expect(restored == server.state && restored.rootKeys.count == 1 && !restored.hasForeignData)
+    #expect(try apply("delete", "")["Result"] == "ok")
+    #expect(server.state.variables.isEmpty)
+  }
+
+  @Test func `what nothing would enforce is refused`() throws {
+    #expect(try refusal(.variablesApply, ["Op": "lock-acquire"]).contains("locks"))
+    let namespace: JSONValue = ["Name": "team", "Capabilities": ["DisabledTaskDrivers": ["raw_exec"]]]
+    #expect(try refusal(.namespaceUpsertNamespaces, ["Namespaces": [namespace]]).contains("Capabilities"))
+  }
+
+  @Test func `namespaces and pools that are in use cannot be deleted`() throws {
+    _ = try server.call(.namespaceUpsertNamespaces, ["Namespaces": [["Name": "team"]]])
+    _ = try server.call(
+      .variablesApply, ["Op": "set", "Var": ["Namespace": "team", "Path": "a", "Items": ["x": "1"]]])
+    #expect(try refusal(.namespaceDeleteNamespaces, ["Namespaces": ["team"]]).contains("has variables"))
+    _ = try server.call(.nodePoolUpsertNodePools, ["NodePools": [["Name": "edge"], ["Name": "spare"]]])
+    try register("web", pool: "edge")
+    #expect(try refusal(.nodePoolDeleteNodePools, ["Names": ["edge"]]).contains("non-terminal jobs"))
+    _ = try server.call(.nodePoolDeleteNodePools, ["Names": ["spare"]])
+    #expect(server.state.nodePools.map(\.key) == ["all", "default", "edge"])
+  }
+
+  @Test func `scaling keeps the policy's ID and the newest twenty events`() throws {
+    try register("web")
+    let id = try #require(try server.call(.scalingListPolicies, [:])["Policies"]?.array?.first?["ID"])
+    for _ in 0..<20 { _ = try server.call(.jobScale, ["JobID": "web", "Target": ["Group": "front"]]) }
+    _ = try server.call(.jobScale, ["JobID": "web", "Target": ["Group": "front"], "Count": 3])
+    let group = try server.call(.jobScaleStatus, ["JobID": "web"])["JobScaleStatus"]?["TaskGroups"]?["front"]
+    #expect(group?["Desired"] == 3)
+    #expect(group?["Events"]?.array?.count == 20)
+    #expect(try server.call(.scalingGetPolicy, ["ID": id])["Policy"]?["Max"] == 5)
+    #expect(try server.call(.jobGetJobVersions, ["JobID": "web", "Diffs": true])["Diffs"]?.array?.count == 1)
+  }
+
+  @Test func `jobs are searched, filtered and paged`() throws {
+    for id: JSONValue in ["api", "web", "worker"] { try register(id) }
+    #expect(
+      try server.call(.searchPrefixSearch, ["Prefix": "w", "Context": "all"])["Matches"]?["jobs"] == ["web", "worker"])
+    #expect(
+      try server.call(.searchFuzzySearch, ["Text": "RON", "Context": "jobs"])["Matches"]?["groups"]?.array?.count == 3)
+    let first = try server.call(.jobList, ["Filter": #"ID!="api" and Periodic is nil"#, "PerPage": 1])
+    #expect(first["Jobs"]?.array?.compactMap { $0["ID"]?.string } == ["web"])
+    let rest = try server.call(.jobList, ["NextToken": try #require(first["NextToken"])])
+    #expect(rest["Jobs"]?.array?.compactMap { $0["ID"]?.string } == ["worker"])
+  }
+
+  @Test(arguments: ["bogus", " ", "\"", #"Nope == "x""#, #"ID == "a" or ID == "b""#, #"ID == "a" and"#])
+  func `a filter that is not understood is refused`(filter: String) throws {
+    #expect(try refusal(.jobList, ["Filter": .string(filter)]).contains("does not support this filter"))
+  }
+}
