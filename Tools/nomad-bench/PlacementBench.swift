@@ -1,3 +1,5 @@
+import Harness
+import Flags
 import Base
 import Scheduler
 import Wire
@@ -5,6 +7,22 @@ import Workload
 
 /// How many copies the scheduler places in a second: it alone, without log and clients.
 struct PlacementBench {
+  static let command = Command(
+    "nomad-bench scheduler", synopsis: "Measure how fast the scheduler alone places allocations",
+    help: "Plans jobs in memory, without the log, the network or clients.",
+    options: [
+      Option("nodes", .integer(1...100_000), "<n>", default: "1000", "Number of nodes."),
+      Option("allocations", .integer(1...1_000_000), "<n>", default: "5000", "Number of allocations."),
+    ])
+
+  static func run(_ flags: Flags) throws {
+    let bench = PlacementBench(nodes: flags.integer("nodes"), allocations: flags.integer("allocations"))
+    for kind in Kind.allCases {
+      let result = try bench.run(kind, clock: MonotonicClock.now)
+      print("\(kind.rawValue): \(result.placed) placed, \(Int(result.perSecond)) per second")
+    }
+  }
+
   /// One evaluation for all copies, or one for each.
   enum Kind: String, CaseIterable {
     case oneJob = "one job"
