@@ -110,7 +110,7 @@ enum JobWrite {
 
 enum DeploymentWrite: String {
   case promote, pause, fail
-  case setHealth = "set health for allocations for a"
+  case setHealth = "set health of allocations for a"
 }
 
 enum OperatorWrite {

@@ -37,7 +37,7 @@ struct DiscoveryService {
     return FieldMap("Services", maps: chosen.map(\.fields), nextToken: page.next)
   }
 
-  /// Rendezvous hashing over the same bytes as in Nomad, so that a template gets the same choice from every server.
+  /// Rendezvous hashing as in Nomad 2.0 (1.11 uses MD5), so that a template gets the same choice from every server.
   private func choose(_ choice: String, from all: [ServiceRegistration]) throws -> [ServiceRegistration] {
     if choice.isEmpty { return all }
     let parts = choice.split(separator: "|", maxSplits: 1)
