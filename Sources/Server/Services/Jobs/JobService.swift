@@ -88,6 +88,8 @@ struct JobService {
       throw JobRefusal("the job cannot be encoded")
     }
     job.submitTime = core.now.wall
+    // A scaled or reverted job is copied from a version that may be stable, and Nomad servers would keep the mark.
+    job.isStable = false
     let stored = core.replica.state.job(job.key)
     let isKnown = stored.map { $0.specification.isSame(as: job.specification) } ?? false
     var evaluation: Evaluation?
