@@ -82,6 +82,7 @@ extension ServerMachine {
       if endpoint == .collectGarbage { planning.forceCollection(&core, &effects) }
       operators.answer(endpoint, request, &nodes, &core, &effects)
     case .job(let endpoint): JobService().answer(endpoint, request, &core, &effects)
+    case .catalog(let endpoint): core.write(catalog: endpoint, request, &effects)
     case .jobPlan: planning.tryOut(request, &core, &effects)
     case .allocationReport:
       core.rememberClient(request)
