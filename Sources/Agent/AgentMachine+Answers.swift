@@ -36,7 +36,7 @@ extension AgentMachine {
 
   var agentSelf: AgentSelfAnswer {
     var description = settings.description
-    // As gossip has it: beside servers of the original it follows theirs.
+    // As gossip has it: beside Nomad servers it follows theirs.
     readServer { server in description.version = server.region.build }
     return AgentSelfAnswer(
       configuration: description.json, member: readServer { Self.answer($0.region.membership.local) },

@@ -24,7 +24,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
     for allocation in allocations { draft.notePresent(allocation) }
     let reviews = allGroups(groups).map { group in
       let requirements = Requirements(group, of: job)
-      return GroupReview(group, allocations.filter { $0.groupName == group.name }, fates) { allocation in
+      return GroupReconciler(group, allocations.filter { $0.groupName == group.name }, fates) { allocation in
         draft.place(of: allocation).map {
           requirements.fits($0, in: draft.fleet.fleet, allocation: allocation.index ?? 0)
         } ?? false
@@ -52,7 +52,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
     return groups + names.sorted().map { JobGroup(name: $0, count: 0) }
   }
 
-  private mutating func carryOut(_ order: GroupReview.Order, _ allocation: Allocation) {
+  private mutating func carryOut(_ order: GroupReconciler.Order, _ allocation: Allocation) {
     switch order {
     case .stop(let reason): draft.stop(allocation, reason)
     case .lose(let time):
@@ -73,7 +73,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
     }
   }
 
-  private mutating func place(_ review: GroupReview) {
+  private mutating func place(_ review: GroupReconciler) {
     var missing = 0
     let evicted = draft.plan.evicted.count
     for request in review.requests {

@@ -94,7 +94,7 @@ struct Demand {
     grant.resources.diskMB = Int64(group.disk.megabytes)
     let taskNetworks = group.tasks.flatMap(\.resources.networks)
     let wanted = (group.networks.prefix(1) + taskNetworks).flatMap(\.reservedPorts)
-    var book = PortBook(machine, draft.fleet.kind(at: place), occupancy, wanted: wanted)
+    var book = PortAllocator(machine, draft.fleet.kind(at: place), occupancy, wanted: wanted)
     if let network = group.networks.first {
       let ports = try grantPorts(of: network, from: &book, using: &random)
       grant.resources.ports = ports.reserved + ports.dynamic
@@ -104,7 +104,7 @@ struct Demand {
       let megabits = taskNetworks.reduce(occupancy.megabits) { $0 &+ Int64($1.megabits) }
       if megabits > machine.megabits { throw .bandwidth }
     }
-    var shelf = DeviceShelf(machine, occupancy)
+    var shelf = DeviceAllocator(machine, occupancy)
     var freeCores = machine.cores.filter { !occupancy.cores.contains($0) }
     for (task, devices) in zip(group.tasks, devices) {
       var given = AllocatedResources.Task()
@@ -132,7 +132,7 @@ struct Demand {
   private typealias Ports = (reserved: [AllocatedPort], dynamic: [AllocatedPort])
 
   private func grantPorts(
-    of network: NetworkResource, from book: inout PortBook, using random: inout RandomSource
+    of network: NetworkResource, from book: inout PortAllocator, using random: inout RandomSource
   ) throws(Shortage) -> Ports {
     var ports: Ports = ([], [])
     for request in network.reservedPorts { ports.reserved.append(try book.take(request)) }

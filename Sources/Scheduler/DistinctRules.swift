@@ -52,8 +52,8 @@ struct DistinctRules {
 
   /// Why no further allocation may run there.
   func obstacle(at place: Int, _ presence: Presence, in fleet: Fleet) -> Obstacle? {
-    if separatesJob, presence.count(at: place) > 0 { return .otherCopy }
-    if separatesGroup, presence.count(group, at: place) > 0 { return .otherCopy }
+    if separatesJob, presence.count(at: place) > 0 { return .otherAllocation }
+    if separatesGroup, presence.count(group, at: place) > 0 { return .otherAllocation }
     for property in properties {
       guard let value = fleet.value(of: property.target, at: place) else {
         return .missingProperty(property.name)

@@ -10,7 +10,7 @@ public enum Obstacle: Hashable, Sendable {
   /// Volumes of storage plugins, which this server does not attach.
   case storage([String])
   /// Another allocation is there, and the job requires distinct hosts.
-  case otherCopy
+  case otherAllocation
   /// This many allocations run on nodes with the same value, and the job allows no more.
   case sameProperty(String, value: String, allocations: Int)
   case missingProperty(String)
@@ -27,7 +27,7 @@ public enum Obstacle: Hashable, Sendable {
     case .hostNetwork(let name, let port): "missing host network \"\(name)\" for port \"\(port)\""
     case .hostVolume: "missing compatible host volumes"
     case .storage(let names): "missing CSI volume(s) \(names.joined(separator: ", "))"
-    case .otherCopy: "distinct_hosts"
+    case .otherAllocation: "distinct_hosts"
     case .sameProperty(let name, let value, let allocations):
       "distinct_property: \(name)=\(value) used by \(allocations) allocs"
     case .missingProperty(let name): "missing property \"\(name)\""
@@ -43,7 +43,7 @@ public enum Obstacle: Hashable, Sendable {
     case .condition: 0
     case .driver: 1
     case .device, .networkMode, .hostNetwork, .hostVolume, .storage: 2
-    case .missingProperty, .sameProperty, .otherCopy: 3
+    case .missingProperty, .sameProperty, .otherAllocation: 3
     case .shortage(.cpu), .shortage(.memory), .shortage(.disk): 5
     case .shortage: 4
     }

@@ -81,7 +81,7 @@ extension PlacementAnswer.Reason: CustomStringConvertible {
     case .hostVolume(let name):
       return "needs the host volume \"\(name)\", which \(nearest) lacks or offers read-only"
     case .storage(let names): return "needs storage volumes, which are not supported: \(names.joined(separator: ", "))"
-    case .otherCopy: return "needs distinct hosts, and every suitable machine already has an allocation"
+    case .otherAllocation: return "needs distinct hosts, and every suitable machine already has an allocation"
     case .sameProperty(let name, let value, let allocations):
       return "needs distinct values of \(name), and \(allocations) allocations run where it is \"\(value)\""
     case .missingProperty(let name): return "needs distinct values of \(name), and \(nearest) does not have it"

@@ -73,7 +73,10 @@ extension ServerMachine {
   }
 
   private mutating func write(_ endpoint: WriteEndpoint, _ request: borrowing Request, _ effects: inout Effects) {
-    if request.method.row.permission == .namespaceWrite, core.leavesSchedulingToNomad {
+    // Clients must still be able to take out their services.
+    if request.method.row.permission == .namespaceWrite, request.method != .serviceRegistrationDeleteByID,
+      core.leavesSchedulingToNomad
+    {
       return core.fail(request.caller, RequestError.notModelled.text, &effects)
     }
     switch endpoint {

@@ -69,6 +69,11 @@ public struct StateStore: Hashable, Sendable {
       if foreignTables != known { watches.wakeAll() }
       return outcome
     } catch {
+      // Its author may have placed allocations, and a list without them would make their clients stop them.
+      if type == .plan {
+        countForeignEntry()
+        watches.wakeAll()
+      }
       return .failed(error)
     }
   }

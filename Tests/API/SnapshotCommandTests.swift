@@ -25,7 +25,7 @@ import Wire
     try body(path)
   }
 
-  @Test func inspectHasTheLayoutOfTheOriginal() throws {
+  @Test func inspectHasTheLayoutOfNomad() throws {
     try withFile(try archive()) { path in
       var bench = CommandBench()
       #expect(bench.run("operator snapshot inspect \(path)") == 0)

@@ -18,7 +18,7 @@ extension EndToEnd {
 
         for (number, victim) in servers.enumerated() {
           let attacker = Attacker(from: 0x7F00_4200 + UInt32(number))
-          for message in HostileMessage.all(against: victim, of: servers) where !message.isOpen {
+          for message in HostileMessage.all(against: victim, of: servers) {
             attacker.fire(message, at: victim)
             #expect(victim.isRunning, "\(message.name) ended \(victim.name): \(victim.errorText)")
           }

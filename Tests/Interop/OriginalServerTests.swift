@@ -116,7 +116,7 @@ struct OriginalServerTests {
   }
 
   /// The stand-in alone, with a log that starts after a snapshot; then one of our servers without bootstrap_expect.
-  @Test func theOriginalAdmitsPromotesAndCallsUsHealthy() throws {
+  @Test func nomadAdmitsPromotesAndCallsUsHealthy() throws {
     let region = try MixedRegion()
     let original = try region.add(.original, expect: 1, options: ["-trailing", "1"])
     try region.start(original)
@@ -156,7 +156,7 @@ struct OriginalServerTests {
   }
 
   /// Our server alone, with a log that starts after a snapshot; then the stand-in.
-  @Test func weAdmitAndPromoteTheOriginal() throws {
+  @Test func weAdmitAndPromoteNomad() throws {
     let region = try MixedRegion()
     let ours = try region.add(
       .nomadd, expect: 1, extra: "raft_snapshot_threshold = 50\n  raft_trailing_logs = 10")
@@ -180,11 +180,11 @@ struct OriginalServerTests {
     try region.awaitOneConfiguration(within: .seconds(40))
     try region.awaitOnePool()
     // It can do more than ours, so it leads as soon as it is a voter.
-    try region.wait("leadership of the original") { try region.awaitLeader() === original }
+    try region.wait("leadership of Nomad") { try region.awaitLeader() === original }
   }
 
   /// Drains and eligibility changes through our server while the stand-in leads.
-  @Test func ordersAreForwardedToTheOriginal() throws {
+  @Test func ordersAreForwardedToNomad() throws {
     let region = try MixedRegion()
     let original = try region.add(.original, expect: 1)
     try region.start(original)

@@ -7,7 +7,7 @@ import Testing
 @Suite struct ExpressionTests {
   /// Where we differ on purpose. This list only shrinks.
   static let different = [
-    "log(-1, 2)": "the original crashes within the function and shows where",
+    "log(-1, 2)": "Nomad crashes within the function and shows where",
     #"indent(-1, "a\nb")"#: "the same",
   ]
 

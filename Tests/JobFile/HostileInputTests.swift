@@ -33,7 +33,7 @@ import Testing
     #expect(error(config("yamldecode(\"\(String(repeating: "[", count: 5000))\")")).contains("too deeply"))
   }
 
-  @Test func `values that refer to each other cannot grow for ever`() {
+  @Test func `values that refer to each other cannot grow forever`() {
     var locals = "locals {\n a0 = [1]\n"
     for index in 1...5000 { locals += " a\(index) = [local.a\(index - 1)]\n" }
     #expect(error(locals + "}\njob \"x\" {}\n").contains("Nested too deeply"))

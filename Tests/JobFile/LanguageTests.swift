@@ -7,7 +7,7 @@ import Testing
 @Suite struct LanguageTests {
   /// Where we differ on purpose. This list only shrinks.
   static let different = [
-    "affinity-forms": "the original makes 44 of the weight 300; we leave it to the server to refuse it",
+    "affinity-forms": "Nomad makes 44 of the weight 300; we leave it to the server to refuse it",
     "duration-bool": "Nomad prints an internal struct as the type",
   ]
 

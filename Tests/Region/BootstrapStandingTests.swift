@@ -54,7 +54,7 @@ import Testing
   }
 
   /// Nomad writes the first configuration by itself, under its own rules; a proposal of ours could meet it.
-  @Test func leavesItToAServerOfTheOriginal() {
+  @Test func leavesItToANomadServer() {
     #expect(standing([peer(2), peer(3, speaks: false)]) == .leftToPeer(name: "s3"))
     #expect(standing([peer(2, speaks: false)]) == .tooFew(have: 2, need: 3))
   }

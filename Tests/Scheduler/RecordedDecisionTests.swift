@@ -56,9 +56,9 @@ import Workload
   /// Where we do not agree, and why. This list may only become shorter.
   static let known: [String: String] = [
     "where-pool-missing": refused, "job-dispatch-meta": refused, "system-count": refused, "job-type": refused,
-    "preempt-two": "two victims are enough; the original evicts three",
+    "preempt-two": "two victims are enough; Nomad evicts three",
     "preempt-port": "a stopping allocation holds its port, but is no reason to avoid its node",
-    "preempt-port-after": "the same: the original places nothing on the node until the victim has ended",
+    "preempt-port-after": "the same: Nomad places nothing on the node until the victim has ended",
     "system-canary": "we report that promotion is needed, and do not count waiting allocations as queued",
   ]
   private static let refused = "registration refuses it; the scheduler is never asked"

@@ -136,7 +136,7 @@ import Wire
   }
 
   /// The rule by which Nomad's own leader calls a server healthy, applied to what each of ours answers.
-  @Test func theOriginalsAutopilotWouldCallEveryServerHealthy() throws {
+  @Test func nomadsAutopilotWouldCallEveryServerHealthy() throws {
     let story = Story()
     story.addClient()
     try story.form()

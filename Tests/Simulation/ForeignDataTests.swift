@@ -61,6 +61,15 @@ import Wire
     #expect(follower.answers[id]?.errorText?.contains("501,") == true)
   }
 
+  @Test func aPlanThatCannotBeReadIsNotTakenForAnEmptyOne() throws {
+    let story = Story(servers: 1)
+    story.addClient()
+    try story.form()
+    story.simulation.write([MessageType.plan.rawValue, 0x81], at: story.servers[0])
+    story.run(.seconds(1))
+    try expectRefusals(story, at: story.servers[0])
+  }
+
   // MARK: Beside Nomad servers
 
   private func mixed(originals: Int, seed: UInt64 = 1) throws -> Story {
@@ -76,7 +85,7 @@ import Wire
     return story
   }
 
-  @Test(arguments: [UInt64(1), 2, 3, 4]) func aServerOfTheOriginalLeadsWheneverOneCan(seed: UInt64) throws {
+  @Test(arguments: [UInt64(1), 2, 3, 4]) func aNomadServerLeadsWheneverOneCan(seed: UInt64) throws {
     let story = try mixed(originals: 2, seed: seed)
     let ours = story.servers[2]
     for _ in 0..<4 {
@@ -103,6 +112,7 @@ import Wire
     try story.wait("one of ours leads") { story.servers[1...].contains { $0.server?.region.raft.role == .leader } }
     // Nobody waits for the one that died.
     #expect(story.simulation.now - died < .seconds(4))
+    #expect(try story.ask(story.servers[1], .jobDeregister, ("JobID", "web")).errorText?.contains("501,") == true)
     let sentence = "with jobs, variables or keys that nomadd does not model"
     try story.wait("it says what is missing") { !story.logs(sentence).isEmpty }
     story.run(.minutes(1))

@@ -11,7 +11,11 @@ extension ServerCore {
     let audience = method.row.audience
     if audience == .anyone || host.isLoopback || region.directory.hasServer(at: host) { return nil }
     if configuration.trustedNetworks.contains(where: { $0.contains(host) }) { return nil }
-    if audience == .members, clients.hasAcceptedSession(where: { rpc.peer(of: $0)?.host == host }) { return nil }
+    if audience == .members,
+      clients.hasSession(where: { rpc.peer(of: $0)?.host == host && replica.state.node($1) != nil })
+    {
+      return nil
+    }
     return RPCErrorText.coded(
       403, "\(method.name) is not allowed from \(host): run this on one of the servers, or set trusted_networks there")
   }

@@ -35,8 +35,8 @@ struct ClientSessions: Sendable {
   }
 
   /// O(n).
-  func hasAcceptedSession(where isWanted: (SessionID) -> Bool) -> Bool {
-    clients.contains { $0.value.standing == .accepted && isWanted($0.key) }
+  func hasSession(where isWanted: (SessionID, NodeID) -> Bool) -> Bool {
+    clients.contains { $0.value.standing != .refused && isWanted($0.key, $0.value.node) }
   }
 
   func knows(_ session: SessionID) -> Bool { clients[session] != nil }

@@ -60,6 +60,8 @@ extension ServerCore {
     guard endpoint.needsCurrentState else { return true }
     guard replica.state.foreignTables.isDisjoint(with: endpoint.foreignTables) else { return false }
     if region.raft.role == .leader { return region.isEstablished }
+    // A Nomad leader knows best what its own entries mean, and may check tokens.
+    if case .leader(let address) = route, region.directory.server(address: address)?.isNomad == true { return false }
     return region.raft.leader != nil && region.raft.hasCaughtUp && region.raft.events.isEmpty
   }
 

@@ -11,10 +11,6 @@ struct HostileMessage: Sendable {
     case gossipStream, gossipDatagram
   }
 
-  /// Findings that are not fixed yet, by the name in their messages. Remove a name to send its messages: the cluster
-  /// must then keep running.
-  static let openFindings: Set<String> = []
-
   let name: String
   let port: Port
   let bytes: [UInt8]
@@ -22,10 +18,6 @@ struct HostileMessage: Sendable {
   var times = 1
   /// Connections stay open and unread until the attack is over; otherwise they are closed after sending.
   var stays = false
-  /// The finding behind this message. While it is in `openFindings`, there is no protection yet.
-  var finding = ""
-
-  var isOpen: Bool { Self.openFindings.contains(finding) }
 }
 
 extension HostileMessage {
@@ -98,8 +90,7 @@ extension HostileMessage {
         name: "thousands of blocking queries", port: .rpc, bytes: blockingQueries(region), times: 4, stays: true),
       HostileMessage(name: "noise in a session", port: .rpc, bytes: [6] + noise(64 << 10, seed: 2), times: 20),
       HostileMessage(
-        name: "promises for invented partners", port: .rpc, bytes: bootstrap(region),
-        finding: "strangers bind promises"),
+        name: "promises for invented partners", port: .rpc, bytes: bootstrap(region)),
     ]
   }
 
@@ -168,17 +159,13 @@ extension HostileMessage {
     entries += [UInt8](repeating: 0xC0, count: 4 << 20)
     return [
       HostileMessage(
-        name: "a contradiction to the log", port: .rpc, bytes: message(.appendEntries(contradiction)),
-        finding: "one AppendEntries ends a server"),
+        name: "a contradiction to the log", port: .rpc, bytes: message(.appendEntries(contradiction))),
       HostileMessage(
-        name: "a state of three bytes", port: .rpc, bytes: message(.installSnapshot(snapshot)),
-        finding: "one InstallSnapshot ends a server"),
+        name: "a state of three bytes", port: .rpc, bytes: message(.installSnapshot(snapshot))),
       HostileMessage(
-        name: "the last term", port: .rpc, bytes: message(.appendEntries(lastTerm)),
-        finding: "a term without a next one"),
+        name: "the last term", port: .rpc, bytes: message(.appendEntries(lastTerm))),
       HostileMessage(
-        name: "four million empty entries", port: .rpc, bytes: entries, times: 4,
-        finding: "empty entries multiply memory"),
+        name: "four million empty entries", port: .rpc, bytes: entries, times: 4),
       HostileMessage(
         name: "noise for Raft", port: .rpc, bytes: [RaftWire.streamByte, 9] + noise(4096, seed: 3), times: 20),
     ]
@@ -200,14 +187,14 @@ extension HostileMessage {
         .dead, incarnation: .max, node: Array(server.memberName.utf8), from: Array("evil.global".utf8), into: &dead)
       messages.append(
         HostileMessage(
-          name: "\(server.name) is dead", port: .gossipDatagram, bytes: dead, finding: "gossip moves votes"))
+          name: "\(server.name) is dead", port: .gossipDatagram, bytes: dead))
       var moved: [UInt8] = []
       AliveMessage.encode(
         incarnation: .max, node: Array(server.memberName.utf8), address: server.settings.serfAddress, metadata: [],
         versions: .nomad, into: &moved)
       messages.append(
         HostileMessage(
-          name: "\(server.name) is another", port: .gossipDatagram, bytes: moved, finding: "gossip moves votes"))
+          name: "\(server.name) is another", port: .gossipDatagram, bytes: moved))
     }
     return messages
   }

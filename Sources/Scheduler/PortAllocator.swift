@@ -2,7 +2,7 @@ import Base
 import Workload
 
 /// Assigns the ports of one node, for one allocation.
-struct PortBook {
+struct PortAllocator {
   private let machine: Machine
   private let kind: NodeKind?
   /// Held by others, and given out here.

@@ -1,7 +1,7 @@
 import Workload
 
 /// Assigns the devices of one node, for one allocation.
-struct DeviceShelf {
+struct DeviceAllocator {
   private let machine: Machine
   private var occupancy: Occupancy
   private var preferences: [Double] = []

@@ -4,7 +4,7 @@ import Workload
 /// Reconciles a group's desired state with its existing allocations, for service and batch jobs.
 ///
 /// The result is a list of desired changes; capacity is checked later.
-struct GroupReview {
+struct GroupReconciler {
   /// An unconditional change to an allocation.
   enum Order {
     case stop(String)
