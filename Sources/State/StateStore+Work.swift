@@ -7,6 +7,7 @@ extension StateStore {
   public func job(_ key: JobKey) -> Job? { work.jobs[key] }
   /// The versions that are kept, newest first.
   public func versions(of key: JobKey) -> [Job] { work.histories[key]?.versions ?? [] }
+  public func children(of key: JobKey) -> [Job] { work.childrenOfJob[key].compactMap { work.jobs[$0] } }
   public func summary(of key: JobKey) -> JobSummary? { work.summaries[key] }
   public func evaluation(_ id: EvaluationID) -> Evaluation? { work.evaluations[id] }
   public func allocation(_ id: AllocationID) -> Allocation? { work.allocations[id] }

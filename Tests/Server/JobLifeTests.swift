@@ -154,6 +154,11 @@ import Workload
       .jobDispatch, ["JobID": "web", "Payload": .string(Base64.encode(Array("hello".utf8).bytes)), "Meta": ["x": "1"]])
     let child = try #require(dispatch["DispatchedJobID"]?.string)
     #expect(server.state.job(JobKey(id: child)) != nil)
+    for _ in 0..<2 {
+      _ = try server.call(
+        .jobDispatch, ["JobID": "web", "Payload": "aGk=", "Meta": ["x": "1"], "IdempotencyToken": "a"])
+    }
+    #expect(server.state.children(of: JobKey(id: "web")).count == 2)
   }
 
   @Test func `a refused job says what is wrong with it`() throws {

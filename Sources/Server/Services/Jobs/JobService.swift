@@ -230,7 +230,16 @@ struct JobService {
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRefusal) {
     let stored = try stored(request, core).1
-    let wanted = DispatchRequest(request.fields)
+    let token = request.fields["IdempotencyToken"]?.string ?? ""
+    if !token.isEmpty {
+      let children = core.replica.state.children(of: request.key)
+      if let child = children.first(where: { $0.json?["DispatchIdempotencyToken"]?.string == token }) {
+        var answer = JobAnswer(evaluation: nil)
+        answer.dispatchedID = child.key.id
+        return core.respond(answer, index: child.createIndex, to: caller, &effects)
+      }
+    }
+    let wanted = DispatchRequest(request.fields, idempotencyToken: token)
     let child = try stored.dispatched(wanted, now: core.now.wall, using: &effects.random)
     try store(child, Trigger.jobRegister, for: caller, &core, &effects)
   }
