@@ -60,13 +60,14 @@ let package = Package(
     module("JSON", ["Base"]),
     module("HTTP", ["JSON", "Wire", "CHTTPParser"]),
     module("JobFile", ["JSON", "Patterns", "CJobFile"]),
+    module("Templates", ["JSON", "Patterns", "Security", "Wire"]),
     module("State", ["Workload"]),
     module("JobRules", ["JSON", "Wire"]),
     module("Archive", ["HTTP", "Security", "CZlib"]),
 
     module("Region", ["Membership", "Raft", "Security"]),
     module("Server", ["JobRules", "RPC", "Region", "Scheduler", "State"]),
-    module("Client", ["RPC", "Workload"]),
+    module("Client", ["RPC", "Templates", "Workload"]),
     module("Configuration", ["Flags"]),
     module("API", ["HTTP", "JobRules"]),
 
@@ -80,7 +81,7 @@ let package = Package(
       ["Agent", "Configuration", "Durable", "Flags", "JobRules", "Reactor", "Region", "Runner", "Security"]),
 
     executable("nomadd", ["Daemon"]),
-    executable("nomad", ["Archive", "Flags", "HTTP", "JobFile", "JobRules", "Patterns"]),
+    executable("nomad", ["Archive", "Flags", "HTTP", "JobFile", "JobRules", "Patterns", "Templates"]),
 
     // The baseline of the gossip bench.
     .target(name: "CBench", path: "Tools/CBench", linkerSettings: [.linkedLibrary("uv")]),
@@ -107,6 +108,7 @@ let package = Package(
     tests("HTTP", ["HTTP"]),
     tests("Patterns", ["Patterns"]),
     tests("JobFile", ["JobFile"], excluding: ["Corpus"]),
+    tests("Templates", ["Templates"], excluding: ["Corpus"]),
     tests("State", ["State"]),
     tests("JobRules", ["JSON", "JobRules"], excluding: ["Corpus"]),
     tests("Archive", ["Archive"]),

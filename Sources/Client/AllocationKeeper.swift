@@ -20,6 +20,8 @@ struct AllocationKeeper: Sendable {
   private(set) var refused: [AllocationID: (index: UInt64, report: AllocationReport)] = [:]
   private(set) var hasServerAnswered = false
   var lastContact = Instant.start
+  /// The allocations of which servers may list a service.
+  var inCatalogue: Set<AllocationID> = []
   /// Changes not yet reported to the servers.
   private(set) var unreported: Set<AllocationID> = []
 
@@ -136,7 +138,8 @@ struct AllocationKeeper: Sendable {
     let isCurrent = listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex
     return AllocationMachine.Context(
       host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
-      isPlaceFree: former.allSatisfy { machines[$0]?.hasEnded ?? true })
+      isPlaceFree: former.allSatisfy { machines[$0]?.hasEnded ?? true }, isInCatalogue: inCatalogue.contains(machine.id)
+    )
   }
 
   var deadline: Instant? { machines.values.reduce(nil) { earliest($0, $1.deadline) } }

@@ -6,16 +6,22 @@ import Workload
 extension AllocationMachine {
   /// Carries out what the rules ask for now. Call it after every change, and at `deadline`.
   mutating func advance(_ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]) {
-    guard !hasEnded || health != nil else { return }
+    guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
+    defineServices(context.host)
     abandonedAt = group.disconnect?.stopOnClientAfter.map { context.lastContact + $0 }
     var before: [TaskRun.Phase]
     // A task that dies can end others, or open the way for a later one.
     repeat {
       before = tasks.map(\.phase)
       findCause(at: now)
+      awaitWithdrawal(context, at: now.instant)
       endTasks(at: now, into: &out)
+      followTemplates(context.host, at: now, &effects, into: &out)
       startTasks(context, at: now, &effects, into: &out)
     } while before != tasks.map(\.phase)
+    restartUnhealthy(at: now, into: &out)
+    continueRestarts(at: now.instant, into: &out)
+    offerServices(at: now.instant, into: &out)
     noteEnd(at: now)
     watchHealth(at: now)
   }
@@ -59,7 +65,7 @@ extension AllocationMachine {
 
   /// First the leader, alone; then all others; then sidecars, which the others may still need.
   private mutating func endTasks(at now: Moment, into out: inout [TaskDirective]) {
-    guard let ending, now.instant >= ending.startsAt else { return }
+    guard let ending, ending.isWithdrawn, now.instant >= ending.startsAt else { return }
     self.ending?.hasBegun = true
     let live = tasks.indices.filter { !tasks[$0].isDead && tasks[$0].kind != .poststop }
     let rank = { (task: TaskRun) in task.task.isLeader ? 0 : task.isSidecar ? 2 : 1 }
@@ -117,10 +123,18 @@ extension AllocationMachine {
         }
         moveData(into: &out)
         tasks[index].note("Task Setup", "Building Task Directory", ["message": "Building Task Directory"], at: now)
+        tasks[index].phase = .rendering
+        isChanged = true
+        continue
+      case .rendering: break
       case .delayed(let until) where now.instant >= until: break
       // System job tasks belong on every node, so they need not wait for a server.
       case .lost where context.hasServerAnswered || job.type.runsEverywhere: break
       case .starting, .running, .recovering, .delayed, .lost, .dead: continue
+      }
+      guard takeNewestTexts(of: index) else {
+        tasks[index].phase = .rendering
+        continue
       }
       start(index, context, at: now, &effects, into: &out)
     }
@@ -151,6 +165,7 @@ extension AllocationMachine {
     isChanged = true
     tasks[index].phase = .starting
     do throws(TaskFailure) {
+      if let failure = services.failure { throw failure }
       out.append(.start(try specification(of: tasks[index], context.host)))
     } catch {
       handle(.failed(error), of: tasks[index].task.name, at: now, &effects)
@@ -169,7 +184,7 @@ extension AllocationMachine {
   }
 
   private func specification(of run: TaskRun, _ host: TaskHost) throws(TaskFailure) -> TaskSpecification {
-    var result = try TaskPreparation(self, run.task, host).specification()
+    var result = try TaskPreparation(self, run.task, host).specification(rendered: run.rendered)
     result.run = run.state.restarts
     return result
   }
@@ -186,7 +201,7 @@ extension AllocationMachine {
 
   private mutating func watchHealth(at now: Moment) {
     guard var watch = health else { return }
-    let decision = watch.decide(tasks, at: now.instant)
+    let decision = watch.decide(tasks, services, at: now.instant)
     health = watch
     guard let decision else { return }
     health = nil

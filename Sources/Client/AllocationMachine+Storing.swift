@@ -11,13 +11,24 @@ extension AllocationMachine {
     NameMap(tasks.map { (name: $0.task.name, value: $0.state) }).pack(into: &states)
     record.encodedTaskStates = states
     var bytes: [UInt8] = []
-    bytes.packMapHeader(3)
+    bytes.packMapHeader(4)
     bytes.pack("Allocation")
     record.pack(into: &bytes)
     bytes.pack("Held")
     bytes.pack(tasks.filter(\.isHeld).map(\.task.name))
     bytes.pack("IsDataMoved")
     bytes.pack(isDataMoved)
+    bytes.pack("Rendered")
+    bytes.packMapHeader(tasks.count)
+    for run in tasks {
+      let texts = run.isDead || run.phase == .rendering ? [] : run.rendered.sorted { $0.key < $1.key }
+      bytes.pack(run.task.name)
+      bytes.packMapHeader(texts.count)
+      for (position, text) in texts {
+        bytes.pack(String(position))
+        bytes.pack(text)
+      }
+    }
     return bytes
   }
 
@@ -26,11 +37,13 @@ extension AllocationMachine {
     var stored: Allocation?
     var held: Set<String> = []
     var isDataMoved = false
+    var rendered = DriverValue.null
     for _ in 0..<(try reader.readMapHeader()) {
       switch try reader.readRaw() {
       case "Allocation": stored = try Allocation(&reader)
       case "Held": for _ in 0..<(try reader.readArrayHeader()) { held.insert(try reader.readString()) }
       case "IsDataMoved": isDataMoved = try reader.readBool()
+      case "Rendered": rendered = try DriverValue(&reader)
       default: try reader.skip()
       }
     }
@@ -43,6 +56,10 @@ extension AllocationMachine {
     for index in tasks.indices {
       guard let state = states[tasks[index].task.name] else { continue }
       tasks[index].state = state
+      for (key, text) in rendered[tasks[index].task.name].members {
+        guard let position = Int(key) else { throw .malformed }
+        tasks[index].rendered[position] = text.string
+      }
       switch state.state {
       case .dead: tasks[index].phase = .dead
       case .running: tasks[index].phase = .recovering

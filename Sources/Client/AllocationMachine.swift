@@ -16,6 +16,8 @@ struct AllocationMachine: Sendable {
     var lastContact: Instant
     /// The allocations whose resources and data this one waits for have ended.
     var isPlaceFree: Bool
+    /// Servers may still list one of its services.
+    var isInCatalogue = false
   }
 
   /// Why all tasks must stop.
@@ -31,8 +33,13 @@ struct AllocationMachine: Sendable {
   struct Ending: Hashable {
     let cause: Cause
     /// The group's `shutdown_delay` is over.
-    let startsAt: Instant
+    var startsAt: Instant
     var hasBegun = false
+    /// Set while its services leave the catalogue, which comes first.
+    var withdrawingSince: Instant?
+    var isWithdrawn = false
+
+    var deadline: Instant { withdrawingSince.map { $0 + AllocationServices.withdrawalTimeout } ?? startsAt }
   }
 
   var allocation: Allocation
@@ -41,6 +48,8 @@ struct AllocationMachine: Sendable {
   var tasks: [TaskRun]
   var ending: Ending?
   var health: HealthWatch?
+  var services = AllocationServices()
+  var templates = NameMap<TaskTemplates>()
   /// The servers no longer list it: its directory and its record go when its tasks have ended.
   var isForgotten = false
   /// Something changed that servers or the next run of the agent must know.
@@ -87,8 +96,8 @@ struct AllocationMachine: Sendable {
 
   var deadline: Instant? {
     guard !hasEnded else { return nil }
-    var due = tasks.reduce(nil as Instant?) { earliest($0, $1.deadline) }
-    if let ending, !ending.hasBegun { due = earliest(due, ending.startsAt) }
+    var due = tasks.reduce(earliest(services.deadline, templateDeadline)) { earliest($0, $1.deadline) }
+    if let ending, !ending.hasBegun { due = earliest(due, ending.deadline) }
     return earliest(due, earliest(health?.deadline, ending == nil ? earliest(expiresAt, abandonedAt) : nil))
   }
 
@@ -116,6 +125,7 @@ struct AllocationMachine: Sendable {
     let deployment = allocation.deploymentID
     let knownHealth = allocation.health
     allocation = fresh
+    services.isStale = true
     if let job = fresh.job, let group = job.specification.group(fresh.groupName) {
       self.job = job
       self.group = group
@@ -139,11 +149,15 @@ struct AllocationMachine: Sendable {
   }
 
   mutating func handle(_ report: TaskReport, of name: String, at now: Moment, _ effects: inout Effects) {
+    if case .checked(let number, let outcome) = report { return finishCheck(number, outcome, at: now.instant) }
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), !tasks[index].isDead else { return }
     isChanged = true
     switch report {
     case .message(let text, let details): tasks[index].note("Driver", text, details, at: now)
+    case .checked: break
+    case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
     case .started:
+      renewGrace(at: now.instant)
       tasks[index].phase = .running
       tasks[index].state.state = .running
       tasks[index].state.startedAt = GoTime(now.wall)
@@ -157,7 +171,7 @@ struct AllocationMachine: Sendable {
         tasks[index].note("Started", "Task started by client", at: now)
       }
     case .lost:
-      if tasks[index].stop != nil { return tasks[index].end(at: now) }
+      if tasks[index].stop != nil || tasks[index].state.hasFailed { return tasks[index].end(at: now) }
       tasks[index].phase = .lost
       tasks[index].state.state = .pending
       tasks[index].note(
@@ -190,10 +204,12 @@ struct AllocationMachine: Sendable {
     _ index: Int, _ ending: RestartTracker.Ending, at now: Moment, _ effects: inout Effects
   ) {
     tasks[index].stop = nil
-    if tasks[index].isRestartWanted {
-      tasks[index].isRestartWanted = false
-      return tasks[index].restart(after: .zero, reason: "", at: now)
-    }
+    if tasks[index].state.hasFailed { return tasks[index].end(at: now) }
+    let ending = tasks[index].isUnhealthy ? .failure : ending
+    let isFree = tasks[index].isRestartWanted && !tasks[index].isUnhealthy
+    tasks[index].isRestartWanted = false
+    tasks[index].isUnhealthy = false
+    if isFree { return tasks[index].restart(after: .zero, reason: "", at: now) }
     let run = tasks[index]
     let isRepeated = run.kind == .main ? !job.type.ends : run.isSidecar
     let policy = RestartTracker.policy(of: run.task, in: group, job.type)
@@ -218,16 +234,23 @@ struct AllocationMachine: Sendable {
     isChanged = true
     tasks[index].isRestartWanted = true
     tasks[index].note("Restart Signaled", reason, ["restart_reason": reason], at: now)
-    sendStop(index, into: &out)
+    if services.offered.contains(where: { $0.owner.task == name }) {
+      tasks[index].stop = .delayed(until: now.instant + tasks[index].task.shutdownDelay)
+    } else {
+      sendStop(index, into: &out)
+    }
     return true
   }
 
-  mutating func signal(_ name: String, _ signal: String, at now: Moment, into out: inout [TaskDirective]) -> Bool {
+  mutating func signal(
+    _ name: String, _ signal: String, reason: String = "Task being sent a signal", at now: Moment,
+    into out: inout [TaskDirective]
+  ) -> Bool {
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), tasks[index].phase == .running else {
       return false
     }
     isChanged = true
-    tasks[index].note("Signaling", "Task being sent a signal", ["signal": signal], at: now)
+    tasks[index].note("Signaling", reason, ["signal": signal], at: now)
     out.append(.signal(TaskID(allocation: id, task: name), signal))
     return true
   }

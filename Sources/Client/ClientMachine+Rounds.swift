@@ -162,6 +162,7 @@ extension ClientMachine {
       // Servers may have given up this node's allocations meanwhile.
       keeper.reportAll()
       scheduleReport(at: now)
+      registerServicesAgain(at: now)
       emit(.registered)
       // The first heartbeat sets the status on servers that do not take it from a registration.
       nextRound = now
@@ -173,6 +174,10 @@ extension ClientMachine {
             "req_latency": "\(latency.milliseconds)ms", "heartbeat_ttl": "\(status.heartbeatPeriod.seconds)s",
             "since_last_heartbeat": "\((now - last).seconds)s",
           ])
+      }
+      // The answer that told of a change of status may have been lost, so a long silence counts too.
+      if response.index != 0 || now - keeper.lastContact > status.heartbeatPeriod + ClientTiming.callTimeout {
+        registerServicesAgain(at: now)
       }
       losses = 0
       status.lastHeartbeat = now

@@ -68,7 +68,17 @@ extension ClientMachine {
 
   mutating func settle(at now: Instant, effects: inout Effects) {
     emit(keeper.settle(at: moment(at: now), &effects))
+    renderAt = nil
+    updateWatches(at: now, effects: &effects)
+    updateCatalogue(at: now, effects: &effects)
     scheduleReport(at: now)
+  }
+
+  var settlingDeadline: Instant? {
+    // A call can fail at once, and its event must not wait for the next packet.
+    if rpc.hasEvents { return clock.instant }
+    let due = watches.values.reduce(earliest(keeper.deadline, renderAt)) { earliest($0, $1.nextAt) }
+    return catalogue.reduce(due) { earliest($0, $1.value.retryAt) }
   }
 
   private mutating func emit(_ outputs: [AllocationKeeper.Output]) {

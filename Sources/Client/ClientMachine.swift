@@ -46,6 +46,10 @@ public struct ClientMachine: Sendable {
   var pull = AllocationPull()
   var keeper = AllocationKeeper()
   var reports = AllocationReports()
+  var catalogue = NameMap<CatalogueEntry>()
+  var watches: [TemplateWatch.Key: TemplateWatch] = [:]
+  /// Set when templates have answers that they have not seen.
+  var renderAt: Instant?
   /// Both clocks as they were read last.
   var clock = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
   var sessions: [(id: SessionID, peer: SocketAddress)] = []
@@ -96,7 +100,7 @@ public struct ClientMachine: Sendable {
     due = earliest(due, earliest(nextRound, round?.hedgeAt))
     due = earliest(due, earliest(nextRebalance, poll.nextAt))
     due = earliest(due, earliest(pull.nextAt, reports.nextAt))
-    due = earliest(due, keeper.deadline)
+    due = earliest(due, settlingDeadline)
     return due
   }
 
@@ -138,7 +142,7 @@ public struct ClientMachine: Sendable {
     if let due = round?.hedgeAt, now >= due { hedge(at: now, effects: &effects) }
     if let due = poll.nextAt, now >= due { startPoll(at: now, effects: &effects) }
     if let due = pull.nextAt, now >= due { startPull(at: now, effects: &effects) }
-    if let due = keeper.deadline, now >= due { settle(at: now, effects: &effects) }
+    if let due = settlingDeadline, now >= due { settle(at: now, effects: &effects) }
     if let due = reports.nextAt, now >= due { sendReports(at: now, effects: &effects) }
     takeRPCEvents(at: now, effects: &effects)
   }
@@ -154,6 +158,10 @@ public struct ClientMachine: Sendable {
     endPoll(at: now, effects: &effects)
     endPull(at: now, effects: &effects)
     endReports(at: now, effects: &effects)
+    for call in catalogue.compactMap(\.value.call) { rpc.cancel(call, at: now, effects: &effects) }
+    catalogue = [:]
+    for call in watches.keys.sorted().compactMap({ watches[$0]?.call }) { rpc.cancel(call, at: now, effects: &effects) }
+    watches = [:]
     for forward in forwards {
       if let call = forward.call { rpc.cancel(call, at: now, effects: &effects) }
     }
@@ -224,6 +232,10 @@ public struct ClientMachine: Sendable {
         finishPull(Answer(outcome, batch, from: pull.address), at: now, effects: &effects)
       } else if reports.call == call {
         finishReports(Answer(outcome, batch, from: reports.address), at: now, effects: &effects)
+      } else if let id = catalogue.first(where: { $0.value.call == call })?.name {
+        finishServiceCall(id, Answer(outcome, batch, from: nil), at: now, effects: &effects)
+      } else if let (key, watch) = watches.first(where: { $0.value.call == call }) {
+        finishWatch(key, Answer(outcome, batch, from: watch.address), at: now, effects: &effects)
       } else {
         finishForward(call, outcome, batch, at: now, effects: &effects)
       }

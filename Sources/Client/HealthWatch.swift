@@ -11,6 +11,7 @@ struct HealthWatch: Hashable, Sendable {
   private let minimum: Interval
   private let limit: Interval
   private let end: Instant
+  private let usesChecks: Bool
   /// When all tasks became healthy.
   private var since: Instant?
 
@@ -22,6 +23,7 @@ struct HealthWatch: Hashable, Sendable {
       rule = (update.healthCheck, update.minHealthyTime, update.healthyDeadline)
     }
     guard rule.check != "manual" else { return nil }
+    usesChecks = rule.check != "task_states"
     minimum = rule.minimum
     limit = rule.limit > .zero ? rule.limit : .minutes(5)
     end = now + limit
@@ -34,7 +36,7 @@ struct HealthWatch: Hashable, Sendable {
   var deadline: Instant? { earliest(end, since.map { $0 + minimum }) }
 
   /// A restart resets the timer, because a task is pending between two runs.
-  mutating func decide(_ tasks: [TaskRun], at now: Instant) -> Decision? {
+  mutating func decide(_ tasks: [TaskRun], _ services: AllocationServices, at now: Instant) -> Decision? {
     let watched = tasks.filter { $0.kind != .poststop }
     if watched.contains(where: \.hasFailed) { return .unhealthy("Unhealthy because of failed task") }
     let mayEnd = { (task: TaskRun) in task.kind != .main && !task.isSidecar }
@@ -42,10 +44,13 @@ struct HealthWatch: Hashable, Sendable {
       return .unhealthy("Unhealthy because of dead task")
     }
     let isUp = watched.allSatisfy { $0.state.state == .running || ($0.isDead && mayEnd($0)) }
-    if isUp { since = since ?? now } else { since = nil }
+    if let failure = services.failure { return .unhealthy(failure.text) }
+    let problem = usesChecks ? services.problem : nil
+    if isUp, problem == nil { since = since ?? now } else { since = nil }
     if let since, now >= since + minimum { return .healthy }
     guard now >= end else { return nil }
     let deadline = "healthy_deadline of \(GoDuration.text(limit))"
+    if isUp, let problem { return .unhealthy("Services not healthy by \(deadline): \(problem)") }
     return .unhealthy(
       isUp
         ? "Task not running for min_healthy_time of \(GoDuration.text(minimum)) by \(deadline)"

@@ -26,6 +26,10 @@ public enum TaskDirective: Hashable, Sendable {
   /// still being started must not start. Its end follows in any case; `.lost` if it never ran.
   case stop(TaskID, signal: String, within: Interval)
   case signal(TaskID, String)
+  /// Runs a check once: `.checked`. The task is empty for a service of the group.
+  case check(TaskID, number: Int, CheckRequest)
+  /// Replaces a file of a running task. Only a failure is reported: `.notWritten`.
+  case write(TaskID, TaskSpecification.File)
   /// Moves the data of an ended allocation to one that is about to start.
   case moveData(from: AllocationID, to: AllocationID, tasks: [String])
   /// Deletes the directory of an allocation. Nothing of it runs any more.
@@ -44,6 +48,8 @@ public enum TaskReport: Hashable, Sendable {
   case exited(TaskExit)
   /// It could not be started.
   case failed(TaskFailure)
+  case checked(number: Int, CheckOutcome)
+  case notWritten(TaskFailure)
 }
 
 /// How a task ended.

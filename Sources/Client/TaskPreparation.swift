@@ -31,7 +31,9 @@ struct TaskPreparation {
   private var memoryMB: Int64 { given.memoryMB + Int64(clamping: max(0, task.resources.secretsMB)) }
   private var given: AllocatedResources.Task { resources.tasks[task.name] ?? AllocatedResources.Task() }
 
-  func specification() throws(TaskFailure) -> TaskSpecification {
+  var ports: [AllocatedPort] { resources.ports + Self.ports(of: given.networks) }
+
+  func specification(rendered: [Int: String] = [:]) throws(TaskFailure) -> TaskSpecification {
     try refuseUnsupported()
     var result = TaskSpecification(id: TaskID(allocation: allocation.id, task: task.name))
     result.driver = task.driver
@@ -51,7 +53,11 @@ struct TaskPreparation {
         TaskSpecification.File(path: "local/\(details.payloadFile)", bytes: job.specification.payload))
     }
     if let resolver { result.files.append(resolver) }
-    for template in details.templates { try render(template, into: &result) }
+    for (position, block) in try job.blocks("Templates", at: task.place).enumerated() {
+      guard let text = rendered[position] else { continue }
+      result.files.append(file(of: block, text))
+      for (name, value) in try TaskTemplate.variables(of: block, in: text) { result.environment[name] = value }
+    }
     let interpolation = Interpolation(variables: result.environment, host: host)
     result.config = try interpolation.evaluating(details.config)
     return result
@@ -76,7 +82,7 @@ struct TaskPreparation {
   private var isIsolated: Bool { task.driver != "raw_exec" }
   private var directory: String { "\(host.allocationsDirectory)/\(allocation.id)" }
 
-  private var variables: NameMap<String> {
+  var variables: NameMap<String> {
     var list = NameMap<String>()
     let own = "\(directory)/\(task.name)"
     list["NOMAD_ALLOC_DIR"] = isIsolated ? "/alloc" : "\(directory)/alloc"
@@ -123,7 +129,7 @@ struct TaskPreparation {
   }
 
   private func addPorts(to list: inout NameMap<String>) {
-    for port in resources.ports + Self.ports(of: given.networks) { Self.add(port, as: port.label, to: &list) }
+    for port in ports { Self.add(port, as: port.label, to: &list) }
     for (name, other) in resources.tasks where name != task.name {
       for port in Self.ports(of: other.networks) { Self.add(port, as: "\(name)_\(port.label)", to: &list) }
     }
@@ -179,61 +185,18 @@ struct TaskPreparation {
 
   // MARK: Templates
 
-  /// Renders plain text and `{{ env "NAME" }}`.
-  private func render(
-    _ template: TaskDetails.Template, into result: inout TaskSpecification
-  ) throws(TaskFailure) {
-    let interpolation = Interpolation(variables: result.environment, host: host)
-    let destination = interpolation.replacing(template.destination)
-    guard template.source.isEmpty else {
-      throw TaskFailure(.validation, "template \"\(destination)\": this client does not read template sources yet")
-    }
-    var text = ""
-    var rest = template.text[...]
-    let left = template.leftDelimiter.isEmpty ? "{{" : template.leftDelimiter
-    let right = template.rightDelimiter.isEmpty ? "}}" : template.rightDelimiter
-    while let opening = rest.firstRange(of: left) {
-      text += rest[..<opening.lowerBound]
-      guard let closing = rest[opening.upperBound...].firstRange(of: right) else {
-        throw TaskFailure(.validation, "template \"\(destination)\": unclosed action")
-      }
-      let action = rest[opening.upperBound..<closing.lowerBound]
-      let words = action.split(separator: " ")
-      guard words.count == 2, words[0] == "env", words[1].count > 2, words[1].hasPrefix("\""), words[1].hasSuffix("\"")
-      else {
-        throw TaskFailure(
-          .validation, "template \"\(destination)\": this client does not support {{\(action)}} yet, only env")
-      }
-      text += result.environment[String(words[1].dropFirst().dropLast())] ?? ""
-      rest = rest[closing.upperBound...]
-    }
-    text += rest
-    if template.isEnvironment { Self.read(text, into: &result.environment) }
-    result.files.append(
-      TaskSpecification.File(
-        path: path(destination), bytes: Array(text.utf8),
-        permissions: UInt32(template.permissions, radix: 8).flatMap { $0 == 0 ? nil : $0 & 0o777 } ?? 0o644))
-  }
-
-  /// Relative to the task's directory, also for the absolute paths that variables give.
-  private func path(_ destination: String) -> String {
-    let own = "\(directory)/\(task.name)/"
-    return destination.hasPrefix(own) ? String(destination.dropFirst(own.count)) : destination
-  }
-
-  /// Lines of `NAME=value`; a `#` outside quotes begins a comment.
-  private static func read(_ text: String, into environment: inout NameMap<String>) {
-    for line in text.split(separator: "\n") {
-      guard let equals = line.firstIndex(of: "="), !line.hasPrefix("#") else { continue }
-      let name = line[..<equals].filter { !$0.isWhitespace }
-      var value = line[line.index(after: equals)...].drop(while: \.isWhitespace)
-      if let quote = value.first, quote == "\"" || quote == "'", let end = value.dropFirst().firstIndex(of: quote) {
-        value = value[value.index(after: value.startIndex)..<end]
-      } else {
-        if let comment = value.firstIndex(of: "#") { value = value[..<comment] }
-        while value.last?.isWhitespace == true { value.removeLast() }
-      }
-      environment[String(name)] = String(value)
-    }
+  func file(of template: DriverValue, _ text: String) -> TaskSpecification.File {
+    // Destinations are relative to the task's directory, wherever the task itself sees these.
+    var variables = variables
+    variables["NOMAD_ALLOC_DIR"] = "../alloc"
+    variables["NOMAD_TASK_DIR"] = "local"
+    variables["NOMAD_SECRETS_DIR"] = "secrets"
+    var file = TaskSpecification.File(
+      path: Interpolation(variables: variables, host: host).replacing(template["DestPath"].string),
+      bytes: Array(text.utf8))
+    if let mode = UInt32(template["Perms"].string, radix: 8), mode != 0 { file.permissions = mode & 0o777 }
+    file.user = template["Uid"].int64.flatMap { UInt32(exactly: $0) }
+    file.group = template["Gid"].int64.flatMap { UInt32(exactly: $0) }
+    return file
   }
 }

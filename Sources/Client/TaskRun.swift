@@ -5,8 +5,10 @@ import Workload
 /// One task of an allocation, and its lifecycle state.
 struct TaskRun: Hashable, Sendable {
   enum Phase: Hashable {
-    /// Its turn has not come. -> starting, dead
+    /// Its turn has not come. -> rendering, dead
     case waiting
+    /// Its templates wait for data. -> starting, dead
+    case rendering
     /// -> running, delayed, dead
     case starting
     /// -> delayed, dead
@@ -39,6 +41,10 @@ struct TaskRun: Hashable, Sendable {
   var tracker: RestartTracker
   /// A manual restart: immediate, and not counted against the policy.
   var isRestartWanted = false
+  /// A check asked for that restart, so it counts after all.
+  var isUnhealthy = false
+  /// What the files of its templates hold, by position. Stored, so that a restarted agent needs no server.
+  var rendered: [Int: String] = [:]
 
   init(_ task: JobTask, at now: Instant) {
     self.task = task
@@ -61,6 +67,8 @@ struct TaskRun: Hashable, Sendable {
   /// Its driver has it, or is about to.
   var isHeld: Bool { phase == .starting || phase == .running || phase == .recovering }
 
+  var takesChanges: Bool { phase == .running && stop == nil }
+
   var deadline: Instant? {
     if case .delayed(let until) = stop { return until }
     if stop == nil, case .delayed(let until) = phase { return until }
@@ -77,6 +85,13 @@ struct TaskRun: Hashable, Sendable {
     state.state = .dead
     if failed { state.hasFailed = true }
     if state.finishedAt.isZero { state.finishedAt = GoTime(now.wall) }
+  }
+
+  /// Gives the task up, whatever the restart policy says. If it runs, `advance` stops it.
+  mutating func fail(_ reason: String, at now: Moment) {
+    note("Killing", reason, ["fails_task": "true", "kill_reason": reason], at: now)
+    state.hasFailed = true
+    if !isHeld { end(at: now) }
   }
 
   mutating func restart(after delay: Interval, reason: String, at now: Moment) {

@@ -5,10 +5,13 @@ import Workload
 public struct TaskSpecification: Hashable, Sendable {
   /// A file that exists before the task starts.
   public struct File: Hashable, Sendable {
-    /// Relative to the task's directory.
+    /// Relative to the task's directory. It may lead to other places in the allocation's directory.
     public var path: String
     public var bytes: [UInt8]
     public var permissions: UInt32
+    /// Nil: the agent's.
+    public var user: UInt32?
+    public var group: UInt32?
 
     public init(path: String, bytes: [UInt8], permissions: UInt32 = 0o644) {
       self.path = path

@@ -18,7 +18,8 @@ enum HostDescription {
       ("cpu.frequency", "\(megahertz)"), ("cpu.modelname", processorFields["model name"] ?? ""),
       ("cpu.numcores", "\(cores)"), ("cpu.reservablecores", "\(cores)"), ("cpu.totalcompute", "\(node.cpuShares)"),
       ("cpu.usablecompute", "\(node.cpuShares)"), ("kernel.version", line(of: "/proc/sys/kernel/osrelease")),
-      ("memory.totalbytes", "\(bytes)"), ("nomad.advertise.address", "\(advertised)"), ("os.signals", signals),
+      ("memory.totalbytes", "\(bytes)"), ("nomad.advertise.address", "\(advertised)"),
+      ("nomad.service_discovery", "true"), ("os.signals", signals),
       ("unique.network.ip-address", node.network?.addresses.first.map { "\($0)" } ?? ""),
     ]
     list += distribution

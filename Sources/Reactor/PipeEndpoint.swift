@@ -2,13 +2,14 @@ import Base
 import CLibUV
 import Glibc
 
-/// A pipe or a connection to a Unix socket. Calls back on the loop's thread until `close`.
+/// A pipe, or a connection to a Unix socket or a TCP port. Calls back on the loop's thread until `close`.
 @safe public final class PipeEndpoint {
   private let loop: Loop
-  private let handle: UnsafeMutablePointer<uv_pipe_t>
+  private let handle: UnsafeMutablePointer<uv_any_handle>
   private let receive: ([UInt8]) -> Void
   /// Called once, when the peer has finished or the stream has failed; not after `close`.
   private let ended: (String?) -> Void
+  private var whenConnected: (() -> Void)?
   private var isClosed = false
   private var isConnected = false
   private var isFinished = false
@@ -17,19 +18,21 @@ import Glibc
   private static let readBytes = 64 << 10
 
   /// `ended` gets an error text, or nil for an orderly end.
-  public init(on loop: Loop, receive: @escaping ([UInt8]) -> Void, ended: @escaping (String?) -> Void) {
+  public init(
+    on loop: Loop, isTCP: Bool = false, receive: @escaping ([UInt8]) -> Void, ended: @escaping (String?) -> Void
+  ) {
     self.loop = loop
     self.receive = receive
     self.ended = ended
-    unsafe handle = allocateHandle(uv_pipe_t.self)
+    unsafe handle = allocateHandle(uv_any_handle.self)
     // Cannot fail, because no descriptor is created yet.
-    unsafe uv_pipe_init(loop.raw, handle, 0)
-    unsafe handle.pointee.data = Unmanaged.passRetained(self).toOpaque()
+    if isTCP { unsafe uv_tcp_init(loop.raw, tcp) } else { unsafe uv_pipe_init(loop.raw, pipe, 0) }
+    unsafe stream.pointee.data = Unmanaged.passRetained(self).toOpaque()
   }
 
   /// Reads from an open descriptor, which now belongs to this value. False: libuv rejects it.
   public func adopt(_ descriptor: Int32) -> Bool {
-    guard unsafe uv_pipe_open(handle, descriptor) == 0 else {
+    guard unsafe uv_pipe_open(pipe, descriptor) == 0 else {
       Glibc.close(descriptor)
       return false
     }
@@ -41,11 +44,36 @@ import Glibc
   /// Connects to a Unix socket. A failure is reported through `ended`.
   public func connect(to path: String) {
     let request = unsafe allocateHandle(uv_connect_t.self)
-    unsafe uv_pipe_connect(request, handle, path) { request, status in
+    unsafe uv_pipe_connect(request, pipe, path) { request, status in
       let endpoint = unsafe PipeEndpoint.of(request!.pointee.handle)
       unsafe request!.deallocate()
       endpoint.connected(status)
     }
+  }
+
+  /// Connects an endpoint that was made with `isTCP`. A failure is reported through `ended`, possibly at once.
+  public func connect(to address: SocketAddress, then connected: @escaping () -> Void) {
+    whenConnected = connected
+    let storage = UnsafeMutableRawPointer.allocate(byteCount: MemoryLayout<sockaddr_storage>.size, alignment: 16)
+    defer { unsafe storage.deallocate() }
+    let (host, port) = ("\(address.host)", Int32(address.port))
+    var code =
+      if address.isIPv6 {
+        unsafe uv_ip6_addr(host, port, storage.assumingMemoryBound(to: sockaddr_in6.self))
+      } else {
+        unsafe uv_ip4_addr(host, port, storage.assumingMemoryBound(to: sockaddr_in.self))
+      }
+    guard code == 0 else { return finish(systemErrorText(code)) }
+    let request = unsafe allocateHandle(uv_connect_t.self)
+    code = unsafe uv_tcp_connect(request, tcp, storage.assumingMemoryBound(to: sockaddr.self)) { request, status in
+      guard let request = unsafe request else { return }
+      let endpoint = unsafe PipeEndpoint.of(request.pointee.handle)
+      unsafe request.deallocate()
+      endpoint.connected(status)
+    }
+    guard code != 0 else { return }
+    unsafe request.deallocate()
+    finish(systemErrorText(code))
   }
 
   private func connected(_ status: Int32) {
@@ -55,6 +83,7 @@ import Glibc
     startReading()
     for bytes in waiting { write(bytes) }
     waiting = []
+    whenConnected?()
   }
 
   /// Sends the bytes, after the connection is there.
@@ -127,6 +156,14 @@ import Glibc
           endpoint.finish(code == UV_EOF.rawValue ? nil : systemErrorText(code))
         }
       })
+  }
+
+  private var pipe: UnsafeMutablePointer<uv_pipe_t> {
+    unsafe UnsafeMutableRawPointer(handle).assumingMemoryBound(to: uv_pipe_t.self)
+  }
+
+  private var tcp: UnsafeMutablePointer<uv_tcp_t> {
+    unsafe UnsafeMutableRawPointer(handle).assumingMemoryBound(to: uv_tcp_t.self)
   }
 
   private var stream: UnsafeMutablePointer<uv_stream_t> {

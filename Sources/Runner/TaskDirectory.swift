@@ -41,34 +41,42 @@ struct TaskDirectory {
 
   private static let nobody: uid_t = 65534
 
-  /// Below the task's directory, whatever the job says.
-  private func write(_ file: TaskSpecification.File) throws(TaskFailure) {
-    let parts = file.path.split(separator: "/").filter { $0 != "." }
-    guard let name = parts.last, !parts.contains("..") else {
-      throw TaskFailure(.setup, "file \"\(file.path)\" escapes the task directory")
+  /// Replaces a file in one step, below the allocation's directory whatever the job says. A task can put a link anywhere
+  /// at any moment, so each directory is opened from the one above it, and no link is followed.
+  func write(_ file: TaskSpecification.File) throws(TaskFailure) {
+    let escape = TaskFailure(.setup, "file \"\(file.path)\" escapes the allocation directory")
+    let parts: [String]
+    do throws(FileFailure) {
+      parts = try AllocationTree.parts("\(task.dropFirst(allocation.count))/\(file.path)").map(String.init)
+    } catch {
+      throw escape
     }
-    var directory = task
+    // The system ends a name at a zero byte, which could make it "..".
+    guard let name = parts.last, !file.path.utf8.contains(0), !parts.contains(where: { $0.utf8.contains(0x2F) })
+    else { throw escape }
+    let flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC
+    var directory = unsafe open(allocation, flags)
+    guard directory >= 0 else { throw Self.failure("open \(allocation)") }
+    defer { close(directory) }
+    let operation = "write \(task)/\(file.path)"
     for part in parts.dropLast() {
-      directory += "/\(part)"
-      if unsafe mkdir(directory, 0o755) != 0, errno != EEXIST { throw Self.failure("make \(directory)") }
-      // A task that ran before could have put a link here.
-      guard !Self.isLink(directory) else {
-        throw TaskFailure(.setup, "file \"\(file.path)\" escapes the task directory")
-      }
+      let isNew = unsafe mkdirat(directory, part, 0o755) == 0
+      guard isNew || errno == EEXIST else { throw Self.failure(operation) }
+      let next = unsafe openat(directory, part, flags)
+      guard next >= 0 else { throw errno == ENOTDIR || errno == ELOOP ? escape : Self.failure(operation) }
+      close(directory)
+      directory = next
+      if isNew, fchmod(directory, 0o755) != 0 { throw Self.failure(operation) }
     }
-    let path = "\(directory)/\(name)"
-    unsafe unlink(path)
-    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, file.permissions)
-    guard descriptor >= 0 else { throw Self.failure("write \(path)") }
+    let draft = ".nomad-draft"
+    unsafe unlinkat(directory, draft, 0)
+    let descriptor = unsafe openat(directory, draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+    guard descriptor >= 0 else { throw Self.failure(operation) }
     defer { close(descriptor) }
-    guard fchmod(descriptor, file.permissions) == 0, FileBytes.write(file.bytes, to: descriptor) else {
-      throw Self.failure("write \(path)")
-    }
-  }
-
-  private static func isLink(_ path: String) -> Bool {
-    var status = stat()
-    return unsafe lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFLNK
+    guard FileBytes.write(file.bytes, to: descriptor), fchmod(descriptor, file.permissions) == 0,
+      (file.user ?? file.group) == nil || fchown(descriptor, file.user ?? .max, file.group ?? .max) == 0,
+      unsafe renameat(directory, draft, directory, name) == 0
+    else { throw Self.failure(operation) }
   }
 
   static func failure(_ operation: String) -> TaskFailure {

@@ -56,6 +56,7 @@ public final class TaskRunner {
   private let report: (TaskID, TaskReport) -> Void
   private var tasks: [TaskID: any DriverTask] = [:]
   private var probe: DriverProbe?
+  private var checks: [ObjectIdentifier: CheckProbe] = [:]
 
   /// `report` must not call back into the runner at once; it may do so in the same turn.
   public init(
@@ -78,6 +79,18 @@ public final class TaskRunner {
       guard let task = tasks[id] else { return report(id, .lost) }
       task.stop(signal: signal, within: limit)
     case .signal(let id, let name): tasks[id]?.signal(name)
+    case .check(let id, let number, let request):
+      let check = CheckProbe()
+      let key = ObjectIdentifier(check)
+      checks[key] = check
+      check.begin(request, on: loop) { [weak self] in
+        self?.checks[key] = nil
+        self?.report(id, .checked(number: number, $0))
+      }
+    case .write(let id, let file):
+      do throws(TaskFailure) { try TaskDirectory(settings.allocations, id).write(file) } catch {
+        report(id, .notWritten(error))
+      }
     case .moveData(let from, let to, let names):
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
     case .removeDirectory(let id):
@@ -108,6 +121,8 @@ public final class TaskRunner {
   /// The agent is shutting down. Tasks keep running, unless they could not be recovered later.
   public func close(endingTasks: Bool = false) {
     probe?.close()
+    for check in checks.values { check.cancel() }
+    checks = [:]
     for task in tasks.values {
       if endingTasks { task.kill() }
       task.leave()
@@ -120,7 +135,7 @@ public final class TaskRunner {
     let finish = { [unowned self] (outcome: TaskReport) in
       switch outcome {
       case .exited, .failed, .lost: tasks[id] = nil
-      case .message, .started, .recovered: break
+      case .message, .started, .recovered, .checked, .notWritten: break
       }
       report(id, outcome)
     }

@@ -1,6 +1,7 @@
 import Base
 import Flags
 import HTTP
+import Templates
 
 /// One run of a command.
 struct Invocation {
@@ -66,7 +67,7 @@ struct Invocation {
       console.print(try Template(flags.string("t")).text(value))
       return 0
     } catch {
-      return fail("template: format:1: \(error.text)")
+      return fail("template: format:\(error.line): \(error.text)")
     }
   }
 }

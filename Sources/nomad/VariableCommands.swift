@@ -1,5 +1,6 @@
 import Flags
 import HTTP
+import Templates
 
 /// The subcommands of `nomad var`.
 enum VariableCommands {
@@ -120,7 +121,7 @@ enum VariableCommands {
       call.console.print(try Template(call.flags.string("template")).text(value))
       return 0
     } catch {
-      return call.fail("template: format:1: \(error.text)")
+      return call.fail("template: format:\(error.line): \(error.text)")
     }
   }
 

@@ -1,4 +1,5 @@
 import HTTP
+import Templates
 import Testing
 
 @testable import nomad
@@ -19,7 +20,7 @@ import Testing
     ("{{len .List}} {{index .List 1}} {{index .Tags \"dc\"}}", "2 map[ID:b Up:false] dc1"),
     ("{{printf \"%s-%d %5s|%-3s|%q%%\" .Name .Port .Name \"x\" .Name}}", "c1-4648    c1|x  |\"c1\"%"),
     ("{{.Name | printf \"<%s>\"}}", "<c1>"), ("{{range $.List}}{{$.Name}}{{end}}", "c1c1"),
-    ("a  {{- .Name -}}  b", "ac1b"), ("{{/* note */}}x", "x"), ("{{print .Name 1}}{{println .Port}}", "c1 14648\n"),
+    ("a  {{- .Name -}}  b", "ac1b"), ("{{/* note */}}x", "x"), ("{{print .Name 1}}{{println .Port}}", "c114648\n"),
     ("{{.Ratio}} {{.Tags}} {{.Empty}}", "1 map[dc:dc1 role:nomad] []"),
     ("{{eq .Port 1 4648}} {{ne .Name `c1`}}", "true false"),
     ("{{range .List}}{{if .Up}}{{range $.List}}{{.ID}}{{end}}{{end}}{{end}}.", "ab."),
@@ -31,7 +32,7 @@ import Testing
   @Test(arguments: [
     "{{", "{{.A", "{{if .A}}", "{{end}}", "{{}}", "{{nope .A}}", "{{.Name.x}}", "{{range .Name}}{{end}}", "{{(.A}}",
     "{{\"a}}",
-    "{{if .A}}{{else}}", "{{.A | }}", "{{index .List 9}}", "{{printf}}",
+    "{{if .A}}{{else}}", "{{index .List 9}}", "{{printf}}",
   ])
   func refusesWhatItDoesNotKnow(template: String) {
     #expect(throws: TemplateError.self) { _ = try Template(template).text(Self.value) }

@@ -46,6 +46,8 @@ struct AllocationPlayer {
       case .recover(let specification): "recover \(specification.id.task)"
       case .stop(let id, let signal, let limit): "stop \(id.task) \(signal)\(GoDuration.text(limit))"
       case .signal(let id, let name): "signal \(id.task) \(name)"
+      case .check(_, let number, let request): "check \(number) \(request.address)"
+      case .write(_, let file): "write \(file.path) \(String(decoding: file.bytes, as: UTF8.self))"
       case .moveData: "move"
       case .removeDirectory: "remove"
       }

@@ -22,9 +22,9 @@ import Workload
   private func prepare(_ members: [(String, Tree)], driver: String = "raw_exec") throws -> TaskSpecification {
     var allocation = TestAllocation(tasks: [("web", [("Driver", .text(driver))] + members)])
     allocation.ports = [["Label": "http-api", "Value": 21251, "To": 8080, "HostIP": "10.0.0.5"]]
-    let moment = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
-    let machine = try AllocationMachine(AllocationPlayer.decode(allocation), at: moment)
-    return try TaskPreparation(machine, machine.tasks[0].task, Self.host).specification()
+    let machine = try AllocationPlayer(allocation).machine
+    let run = machine.tasks[0]
+    return try TaskPreparation(machine, run.task, Self.host).specification(rendered: run.rendered)
   }
 
   @Test func `processes find their directories and the agent's environment, without its secrets`() throws {
@@ -83,8 +83,5 @@ import Workload
 
   @Test func `what this client cannot do yet fails the task and is named`() {
     #expect(throws: TaskFailure.self) { try prepare([("Artifacts", [["GetterSource": "http://x/y"]])]) }
-    #expect(throws: TaskFailure.self) {
-      try prepare([("Templates", [["DestPath": "a", "EmbeddedTmpl": "{{ key \"x\" }}"]])])
-    }
   }
 }

@@ -128,6 +128,6 @@ import Workload
     #expect(host.text("alloc/logs/web.stdout.0") == "text\n")
     task.files = [TaskSpecification.File(path: "../../../x", bytes: [])]
     host.perform(.start(task))
-    #expect(host.failure?.text == "file \"../../../x\" escapes the task directory")
+    #expect(host.failure?.text == "file \"../../../x\" escapes the allocation directory")
   }
 }

@@ -26,6 +26,7 @@ import Testing
       // A job is a JSON tree.
       "JobFile": ["Base", "JSON", "Patterns", "CJobFile"],
       "JobRules": foundations.union(["JSON"]),
+      "Templates": foundations.union(["JSON", "Patterns", "Security"]),
       "State": foundations.union(["Workload"]),
       "Security": ["Base", "COpenSSL"],
       // Its metadata is JSON, which the HTTP module reads and writes.
@@ -33,7 +34,7 @@ import Testing
       "Region": foundations.union(["Gossip", "Membership", "Raft", "Security"]),
       "Server": foundations.union(machines).union(["JSON", "JobRules", "Patterns", "Region", "Scheduler", "Workload"])
         .subtracting(["HTTP"]),
-      "Client": foundations.union(["RPC", "Workload"]),
+      "Client": foundations.union(["JSON", "RPC", "Templates", "Workload"]),
       "Configuration": ["Base", "Flags"],
       "API": foundations.union(machines).union(roles).union(["JobRules"]),
       "Reactor": ["Base", "CLibUV", "CSystem"],
@@ -49,7 +50,7 @@ import Testing
         "Agent", "Flags", "JobRules", "Runner", "Security", "Workload",
       ]),
       "nomadd": ["Daemon"],
-      "nomad": ["Archive", "Base", "Flags", "HTTP", "JobFile", "JobRules", "Patterns"],
+      "nomad": ["Archive", "Base", "Flags", "HTTP", "JobFile", "JobRules", "Patterns", "Templates"],
       "nomad-experiments": foundations.union(["Flags", "Gossip", "Raft"]),
       "nomad-simulate": ["Flags", "Raft", "RaftSimulator", "Simulator"],
       // Real processes for the end-to-end tests and the bench.

@@ -14,7 +14,8 @@ extension Simulation {
     case .stop(let task, _, _):
       agent.tasks.remove(task)
       (id, report) = (task, .exited(TaskExit(code: 143, signal: 15)))
-    case .signal, .moveData, .removeDirectory: return
+    case .check(let task, let number, _): (id, report) = (task, .checked(number: number, .connected))
+    case .signal, .write, .moveData, .removeDirectory: return
     }
     // A fixed delay keeps the reports of a task in order.
     after(.milliseconds(20)) { [self] in

@@ -1,0 +1,140 @@
+import Base
+import Workload
+
+/// The services of one allocation and their checks.
+struct AllocationServices: Sendable {
+  var defined: [OfferedService] = []
+  /// Why they cannot be offered.
+  var failure: TaskFailure?
+  /// The job must be read again.
+  var isStale = true
+  /// What belongs in the catalogue now.
+  var offered: [OfferedService] = []
+  var checks: [CheckRun] = []
+  var nextNumber = 0
+
+  /// Tasks must also end when no server confirms that their services are gone.
+  static let withdrawalTimeout = Interval.seconds(2)
+
+  var deadline: Instant? { checks.reduce(nil) { earliest($0, $1.nextAt) } }
+
+  /// What keeps the allocation from being healthy.
+  var problem: String? {
+    for run in checks where run.check.countsForHealth {
+      if let problem = run.problem { return "\(run.check.name): \(problem)" }
+    }
+    return nil
+  }
+}
+
+extension AllocationMachine {
+  /// After an update that cannot be followed, the former services stay.
+  mutating func defineServices(_ host: TaskHost) {
+    guard services.isStale else { return }
+    services.isStale = false
+    services.failure = nil
+    var defined = NameMap<OfferedService>()
+    do throws(TaskFailure) {
+      for task in [nil] + tasks.map({ Optional($0.task) }) {
+        for block in try job.blocks("Services", at: task?.place ?? group.place)
+        where block["Provider"].string == "nomad" {
+          // A service of the group sees the variables of the task that it names, or of the first.
+          let named = group.tasks.first { $0.name == block["TaskName"].string }
+          guard let scope = task ?? named ?? group.tasks.first else { continue }
+          let service = try OfferedService(block, of: task?.name ?? "", TaskPreparation(self, scope, host))
+          defined[service.id] = service
+        }
+      }
+      services.defined = defined.values
+    } catch {
+      services.failure = error
+    }
+  }
+
+  mutating func offerServices(at now: Instant, into out: inout [TaskDirective]) {
+    let offered = services.defined.filter { isOffering($0.owner.task) }
+    if offered != services.offered {
+      services.offered = offered
+      var former = services.checks
+      services.checks = []
+      for check in offered.flatMap(\.checks) {
+        if let index = former.firstIndex(where: { $0.check == check }) {
+          services.checks.append(former.remove(at: index))
+          continue
+        }
+        services.nextNumber += 1
+        services.checks.append(
+          CheckRun(
+            check: check, number: services.nextNumber, graceEndsAt: now + check.grace, nextAt: now + check.interval / 2)
+        )
+      }
+    }
+    for (index, run) in services.checks.enumerated() {
+      guard let due = run.nextAt, now >= due else { continue }
+      services.checks[index].nextAt = nil
+      out.append(.check(TaskID(allocation: id, task: run.check.task), number: run.number, run.check.request))
+    }
+  }
+
+  private func isOffering(_ task: String) -> Bool {
+    guard let run = tasks.first(where: { $0.task.name == task }) else {
+      return ending == nil && tasks.contains { $0.kind != .poststop && $0.phase != .waiting && !$0.isDead }
+    }
+    return run.state.state == .running && run.stop == nil && (ending == nil || run.kind == .poststop)
+  }
+
+  /// Holds back the end until the services have left the catalogue; `shutdown_delay` counts from then.
+  mutating func awaitWithdrawal(_ context: Context, at now: Instant) {
+    guard var ending, !ending.isWithdrawn else { return }
+    let since = ending.withdrawingSince ?? now
+    if context.isInCatalogue, now < since + AllocationServices.withdrawalTimeout {
+      ending.withdrawingSince = since
+    } else {
+      ending.isWithdrawn = true
+      ending.withdrawingSince = nil
+      ending.startsAt += now - since
+    }
+    self.ending = ending
+  }
+
+  // MARK: Checks
+
+  mutating func finishCheck(_ number: Int, _ outcome: CheckOutcome, at now: Instant) {
+    guard let index = services.checks.firstIndex(where: { $0.number == number }) else { return }
+    var run = services.checks[index]
+    run.problem = outcome.problem
+    run.failures = run.problem != nil && now >= run.graceEndsAt ? run.failures + 1 : 0
+    run.nextAt = now + run.check.interval
+    services.checks[index] = run
+  }
+
+  /// The checks of a group outlive its tasks, and each task that starts needs its time.
+  mutating func renewGrace(at now: Instant) {
+    for (index, run) in services.checks.enumerated() where run.check.task.isEmpty {
+      services.checks[index].graceEndsAt = now + run.check.grace
+      services.checks[index].failures = 0
+    }
+  }
+
+  /// `check_restart`. Unlike other restarts on request, it counts as a failure.
+  mutating func restartUnhealthy(at now: Moment, into out: inout [TaskDirective]) {
+    for (position, run) in services.checks.enumerated() {
+      let check = run.check
+      guard check.restartLimit > 0, run.failures >= check.restartLimit else { continue }
+      services.checks[position].failures = 0
+      // Nothing can answer yet while only prestart tasks run.
+      if check.task.isEmpty, !tasks.contains(where: { $0.kind == .main && $0.phase == .running }) { continue }
+      let reason = "healthcheck: check \(check.name.quoted) unhealthy"
+      for index in tasks.indices where check.task.isEmpty || check.task == tasks[index].task.name {
+        if restart(tasks[index].task.name, reason: reason, at: now, into: &out) { tasks[index].isUnhealthy = true }
+      }
+    }
+  }
+
+  /// Sends the signal of a restart when the task's services have had their time to leave.
+  mutating func continueRestarts(at now: Instant, into out: inout [TaskDirective]) {
+    for index in tasks.indices where tasks[index].isRestartWanted {
+      if case .delayed(let until) = tasks[index].stop, now >= until { sendStop(index, into: &out) }
+    }
+  }
+}

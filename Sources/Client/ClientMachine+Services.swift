@@ -1,0 +1,101 @@
+import Base
+import RPC
+import Wire
+import Workload
+
+/// A service that the servers have, or may have. It has one call at a time, so that a removal cannot overtake its
+/// registration.
+struct CatalogueEntry: Sendable {
+  var service: OfferedService
+  var isWanted = true
+  /// The last call says what is wanted now, and has not failed.
+  var isSent = false
+  var call: CallID?
+  var retryAt: Instant?
+  var backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(10))
+
+  static let maximumCalls = 16
+  static let timeout = Interval.seconds(10)
+}
+
+/// Keeps the servers' catalogue equal to the services that are offered here.
+extension ClientMachine {
+  mutating func updateCatalogue(at now: Instant, effects: inout Effects) {
+    var offered: [String: OfferedService] = [:]
+    for service in keeper.machines.values.flatMap(\.services.offered) {
+      offered[service.id] = service
+      if catalogue[service.id] == nil { catalogue[service.id] = CatalogueEntry(service: service) }
+    }
+    var calls = catalogue.count { $0.value.call != nil }
+    for var entry in catalogue.values {
+      let wanted = offered[entry.service.id]
+      if wanted != (entry.isWanted ? entry.service : nil) {
+        entry.service = wanted ?? entry.service
+        entry.isWanted = wanted != nil
+        entry.isSent = false
+        entry.retryAt = nil
+      }
+      if let due = entry.retryAt, now >= due { entry.retryAt = nil }
+      if !entry.isSent, entry.call == nil, entry.retryAt == nil, calls < CatalogueEntry.maximumCalls,
+        keeper.hasServerAnswered, let address = servers.first
+      {
+        entry.call = send(entry, to: address, at: now, effects: &effects)
+        entry.isSent = true
+        calls += 1
+      }
+      catalogue[entry.service.id] = entry
+    }
+    keeper.inCatalogue = Set(catalogue.map(\.value.service.owner.allocation))
+  }
+
+  /// Servers delete the services of a node that is down.
+  mutating func registerServicesAgain(at now: Instant) {
+    for id in catalogue.names {
+      catalogue[id]?.isSent = false
+      catalogue[id]?.retryAt = now
+    }
+  }
+
+  private mutating func send(
+    _ entry: CatalogueEntry, to address: SocketAddress, at now: Instant, effects: inout Effects
+  ) -> CallID {
+    var write = WriteRequest(region: configuration.region)
+    write.namespace = entry.service.namespace
+    write.authToken = token
+    let host = keeper.host
+    return rpc.call(
+      named: entry.isWanted ? "ServiceRegistration.Upsert" : "ServiceRegistration.DeleteByID", to: address,
+      deadline: now + CatalogueEntry.timeout, at: now, effects: &effects
+    ) { bytes in
+      bytes.packMapHeader(write.fieldCount + 1)
+      if entry.isWanted {
+        bytes.pack("Services")
+        bytes.packArrayHeader(1)
+        entry.service.packRegistration(on: host, into: &bytes)
+      } else {
+        bytes.pack("ID")
+        bytes.pack(entry.service.id)
+      }
+      write.encodeFields(into: &bytes)
+    }
+  }
+
+  mutating func finishServiceCall(_ id: String, _ answer: Answer, at now: Instant, effects: inout Effects) {
+    guard var entry = catalogue[id] else { return }
+    entry.call = nil
+    let error = answer.errorText
+    if error.isEmpty || error.contains("service registration not found") {
+      entry.backoff.reset()
+    } else {
+      entry.isSent = false
+      entry.retryAt = now + entry.backoff.next(using: &effects.random)
+      effects.log.logSparingly(
+        .warn, Self.logModule, "error updating service", ["service": entry.service.name, "error": error], at: now)
+    }
+    // Servers delete the services of an allocation that has ended, so there is no need to try for ever.
+    let isGone = !entry.isWanted && (entry.isSent || keeper.machines[entry.service.owner.allocation] == nil)
+    catalogue[id] = isGone ? nil : entry
+    updateCatalogue(at: now, effects: &effects)
+    if isGone { settle(at: now, effects: &effects) }
+  }
+}

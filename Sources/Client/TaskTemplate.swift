@@ -1,0 +1,85 @@
+import Base
+import Templates
+import Workload
+
+/// A `template` block of a task, and what is about to become of its file.
+struct TaskTemplate: Sendable {
+  enum Action {
+    case restart, none
+    case signal(String)
+  }
+
+  /// A text that waits for further changes.
+  struct Change {
+    let text: String
+    let since: Instant
+    /// Keeps the copies of a job from restarting together. The file waits too, so that an agent that ends meanwhile
+    /// finds the change again and the action is never lost.
+    let splay: Interval
+    let dueAt: Instant
+  }
+
+  let block: DriverValue
+  private let template: Template
+  let action: Action
+  private(set) var queries: Set<TemplateQuery> = []
+  private(set) var missing: Set<TemplateQuery> = []
+  var change: Change?
+
+  init(_ block: DriverValue) throws(TaskFailure) {
+    self.block = block
+    guard block["SourcePath"].string.isEmpty else {
+      throw Self.failure(block, "this client does not read template sources yet")
+    }
+    switch block["ChangeMode"].string {
+    case "", "restart": action = .restart
+    case "noop": action = .none
+    case "signal": action = .signal(block["ChangeSignal"].string)
+    case let mode: throw Self.failure(block, "this client does not support change_mode \"\(mode)\"")
+    }
+    do throws(TemplateError) {
+      template = try Template(
+        block["EmbeddedTmpl"].string, left: block["LeftDelim"].string, right: block["RightDelim"].string)
+    } catch {
+      throw Self.failure(block, "line \(error.line): \(error.text)")
+    }
+  }
+
+  /// Nil while something is missing.
+  mutating func render(_ inputs: TemplateInputs) throws(TaskFailure) -> String? {
+    var inputs = inputs
+    inputs.failsOnMissingKey = block["ErrMissingKey"].isTrue
+    let rendering = template.render(inputs)
+    (queries, missing) = (rendering.queries, rendering.missing)
+    guard missing.isEmpty else { return nil }
+    if block["Once"].isTrue { queries = [] }
+    switch rendering.result {
+    case .success(let text):
+      _ = try Self.variables(of: block, in: text)
+      return text
+    case .failure(let error): throw Self.failure(block, "line \(error.line): \(error.text)")
+    }
+  }
+
+  /// A text is due when nothing has changed for `wait.min`, and at most `wait.max` after the first change.
+  mutating func schedule(_ text: String, at now: Instant, using random: inout RandomSource) {
+    guard text != change?.text else { return }
+    let since = change?.since ?? now
+    var splay = change?.splay ?? random.interval(.zero, block["Splay"].interval ?? .zero)
+    if case .none = action { splay = .zero }
+    let least = block["Wait"]["Min"].interval ?? .seconds(5)
+    let most = max(least, block["Wait"]["Max"].interval ?? .minutes(4))
+    change = Change(text: text, since: since, splay: splay, dueAt: min(now + least, since + most) + splay)
+  }
+
+  static func variables(of block: DriverValue, in text: String) throws(TaskFailure) -> [(name: String, value: String)] {
+    guard block["Envvars"].isTrue else { return [] }
+    do throws(TemplateError) { return try EnvironmentFile.parse(text) } catch {
+      throw failure(block, "cannot read environment variables: line \(error.line): \(error.text)")
+    }
+  }
+
+  private static func failure(_ block: DriverValue, _ text: String) -> TaskFailure {
+    TaskFailure(.setup, "\(block["DestPath"].string): \(text)")
+  }
+}

@@ -1,0 +1,143 @@
+import Base
+import JSON
+import Wire
+
+/// Functions that read the task's environment, variables and services. What has not arrived yet counts as empty, so that
+/// one pass finds as many queries as it can.
+extension TemplateFunction {
+  static let cluster: Table = [
+    "env": strings(1) { given, run throws(TemplateError) in .string(try run.task().environment(given[0]) ?? "") },
+    "envOrDefault": strings(2) { given, run throws(TemplateError) in
+      .string(try run.task().environment(given[0]) ?? given[1])
+    },
+    "mustEnv": strings(1) { given, run throws(TemplateError) in
+      guard let value = try run.task().environment(given[0]), !value.isEmpty else {
+        throw TemplateError("a required environment variable is empty")
+      }
+      return .string(value)
+    },
+    "timestamp": strings(0, to: 1) { given, run throws(TemplateError) in
+      .string(try timestamp(run.task().time, given.first))
+    },
+    "nomadVar": strings(1) { given, run throws(TemplateError) in
+      let variable = given[0].isEmpty ? .null : try run.ask(.variable, given[0], waits: true)
+      var items: [String: TemplateValue] = [:]
+      for item in variable["Items"]?.object?.members ?? [] {
+        items[item.name] = .item(item.name, item.value.string ?? "")
+      }
+      return .items(items, metadata: metadata(variable))
+    },
+    "nomadVarExists": strings(1) { given, run throws(TemplateError) in
+      .bool(given[0].isEmpty ? false : try !run.ask(.variable, given[0]).isNull)
+    },
+    "nomadVarList": variables(waits: false),
+    "nomadVarListSafe": variables(waits: true),
+    "nomadService": Self(1, to: 3, instances),
+    "nomadServices": strings(0, to: 1) { given, run throws(TemplateError) in
+      let services = (try run.ask(.services, given.first ?? "").array ?? []).flatMap { $0["Services"]?.array ?? [] }
+      return .list(sorted(services, by: "ServiceName").map { service($0, fields: [:]) })
+    },
+    "byTag": Self(1) { given, _ throws(TemplateError) in
+      var groups: [String: [TemplateValue]] = [:]
+      for service in try given[0].list() {
+        for tag in try service.field("Tags").list() { groups[tag.text, default: []].append(service) }
+      }
+      return .map(groups.mapValues { .list($0) })
+    },
+  ]
+
+  private static func variables(waits: Bool) -> Self {
+    strings(0, to: 1) { given, run throws(TemplateError) in
+      .list(sorted(try run.ask(.variables, given.first ?? "", waits: waits).array ?? [], by: "Path").map(metadata))
+    }
+  }
+
+  private static func metadata(_ variable: JSONValue) -> TemplateValue {
+    guard case .map(let fields) = TemplateValue(variable) else { return .null }
+    return .record(fields, label: variable["Path"]?.string)
+  }
+
+  /// `nomadService "tag.name@region"`, or with a count and a key before the name.
+  private static func instances(_ given: [TemplateValue], _ run: inout TemplateRun) throws(TemplateError)
+    -> TemplateValue
+  {
+    var choice = ""
+    if given.count > 1 {
+      guard given.count == 3, try given[0].integer() > 0 else {
+        throw TemplateError("expected a count, a key and a name")
+      }
+      choice = "\(given[0].text)|\(try given[1].string())"
+    }
+    var name = try given[given.count - 1].string()
+    var tag: JSONValue?
+    if let dot = name.prefix(while: { $0 != "@" }).lastIndex(of: ".") {
+      tag = .string(String(name[..<dot]))
+      name = String(name[dot...].dropFirst())
+    }
+    guard !name.isEmpty else { return .list([]) }
+    guard !name.contains(" ") else { throw TemplateError("invalid name of a service") }
+    var found = try run.ask(.service, name, choice: choice).array ?? []
+    try run.pay(TemplateRun.stepCost, times: found.count)
+    if let tag { found.removeAll { $0["Tags"]?.array?.contains(tag) != true } }
+    let fields = [
+      "ID": "ID", "Address": "Address", "Port": "Port", "JobID": "JobID", "AllocID": "AllocID", "Node": "NodeID",
+      "Datacenter": "Datacenter",
+    ]
+    return .list((choice.isEmpty ? sorted(found, by: "ID") : found).map { service($0, fields: fields) })
+  }
+
+  private static func service(_ record: JSONValue, fields: [String: String]) -> TemplateValue {
+    var result = fields.mapValues { TemplateValue(record[$0] ?? .null) }
+    result["Name"] = .string(record["ServiceName"]?.string ?? "")
+    result["Tags"] = .strings((record["Tags"]?.array ?? []).compactMap(\.string).sorted())
+    return .record(result, label: nil)
+  }
+
+  private static func sorted(_ records: [JSONValue], by field: String) -> [JSONValue] {
+    let key = { (record: JSONValue) -> String in record[field]?.string ?? "" }
+    return records.sorted { key($0) < key($1) }
+  }
+
+  /// Knows the parts of Go's layouts that are numbers of a fixed width.
+  private static func timestamp(_ time: WallTime, _ layout: String?) throws(TemplateError) -> String {
+    if layout == "unix" { return "\(time.unixSeconds)" }
+    let numbers = (GoTime(time).text ?? "").split { !$0.isNumber }.map(String.init)
+    let parts = Array(zip(["2006", "01", "02", "15", "04", "05"], numbers)) + [("Z07:00", "Z"), ("MST", "UTC")]
+    var (output, rest) = ("", (layout ?? "2006-01-02T15:04:05Z07:00")[...])
+    while let first = rest.first {
+      let part = parts.first { rest.hasPrefix($0.0) }
+      if part == nil, first.isNumber || ["Jan", "Mon", "PM", "pm"].contains(where: { rest.hasPrefix($0) }) {
+        throw TemplateError("only layouts made of 2006, 01, 02, 15, 04 and 05 are supported")
+      }
+      output += part?.1 ?? String(first)
+      rest = rest.dropFirst(part?.0.count ?? 1)
+    }
+    return output
+  }
+}
+
+extension TemplateRun {
+  /// `text` is `path@namespace.region` or `service@region`. With `waits`, an empty answer counts as missing.
+  fileprivate mutating func ask(
+    _ kind: TemplateQuery.Kind, _ text: String, choice: String = "", waits: Bool = false
+  ) throws(TemplateError) -> JSONValue {
+    let inputs = try task()
+    let parts = text.trimmed().split(separator: "@", omittingEmptySubsequences: false).map(String.init)
+    guard parts.count <= 2, text.utf8.count + choice.utf8.count <= TemplateQuery.maximumBytes else {
+      throw TemplateError("invalid format")
+    }
+    var query = TemplateQuery(
+      kind: kind, name: parts[0].trimmed { $0 == "/" }, namespace: inputs.namespace, region: inputs.region,
+      choice: choice)
+    var scope = parts.dropFirst().joined().split(separator: ".", maxSplits: 1).map(String.init)[...]
+    if kind == .variable || kind == .variables, let namespace = scope.popFirst() { query.namespace = namespace }
+    if let region = scope.first { query.region = region }
+    guard queries.contains(query) || queries.count < TemplateQuery.maximumCount else {
+      throw TemplateError("more than \(TemplateQuery.maximumCount) variables and services")
+    }
+    queries.insert(query)
+    let answer = inputs.answer(query)
+    if answer.map({ waits && ($0.isNull || $0.array?.isEmpty == true) }) ?? true { missing.insert(query) }
+    return answer ?? .null
+  }
+}

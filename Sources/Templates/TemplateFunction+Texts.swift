@@ -1,0 +1,219 @@
+import Base
+import JSON
+import Patterns
+import Security
+
+/// Functions of strings. The string to work on comes last, so that it can be piped.
+extension TemplateFunction {
+  static let texts: Table = [
+    "toLower": text { $0.lowercased() }, "sprig_lower": text { $0.lowercased() },
+    "toUpper": text { $0.uppercased() }, "sprig_upper": text { $0.uppercased() },
+    "toTitle": text(title), "sprig_title": text(title),
+    "trimSpace": text { $0.trimmed() }, "sprig_trim": text { $0.trimmed() },
+    "sprig_nospace": text { $0.filter { !$0.isWhitespace } },
+    "sprig_base": text { $0.split(separator: "/").last.map(String.init) ?? ($0.isEmpty ? "." : "/") },
+    "trim": trim, "sprig_trimAll": trim,
+    "trimPrefix": trimPrefix, "sprig_trimPrefix": trimPrefix,
+    "trimSuffix": trimSuffix, "sprig_trimSuffix": trimSuffix,
+    "replaceAll": replace, "sprig_replace": replace,
+    "regexMatch": match, "sprig_regexMatch": match,
+    "regexReplaceAll": strings(3) { given, run throws(TemplateError) in
+      try substitute(given[0], given[1], in: given[2], &run)
+    },
+    "sprig_regexReplaceAll": strings(3) { given, run throws(TemplateError) in
+      try substitute(given[0], given[2], in: given[1], &run)
+    },
+    "sprig_hasPrefix": strings(2) { given, _ in .bool(given[1].utf8.starts(with: given[0].utf8)) },
+    "sprig_hasSuffix": strings(2) { given, _ in .bool(given[1].hasSuffix(given[0])) },
+    "sprig_contains": Self(2) { given, run throws(TemplateError) in .bool(try contains(given[1], given[0], &run)) },
+    "split": strings(2) { given, run throws(TemplateError) in
+      let text = given[1].trimmed()
+      return .strings(text.isEmpty ? [] : try split(text, at: given[0], &run))
+    },
+    "sprig_splitList": strings(2) { given, run throws(TemplateError) in
+      .strings(try split(given[1], at: given[0], &run))
+    },
+    "join": join, "sprig_join": join,
+    "indent": indent(skipsEmpty: true), "sprig_indent": indent(), "sprig_nindent": indent(after: "\n"),
+    "sprig_repeat": Self(2) { given, run throws(TemplateError) in
+      .string(try repeated(given[1].string(), given[0], &run))
+    },
+    "sprig_trunc": Self(2) { given, _ throws(TemplateError) in
+      let (count, bytes) = (try given[0].integer(), try given[1].string().utf8)
+      let size = Int(clamping: count.magnitude)
+      return .string(String(bytes: count < 0 ? bytes.suffix(size) : bytes.prefix(size)))
+    },
+    "sprig_cat": words { $0 }, "sprig_quote": words { $0.quoted }, "sprig_squote": words { "'\($0)'" },
+    "sprig_toString": Self(1) { given, _ in .string(given[0].text) },
+    "base64Encode": text(base64), "sprig_b64enc": text(base64),
+    "base64Decode": text(decoded), "sprig_b64dec": text(decoded),
+    "base64URLEncode": text { String(base64($0).map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 }) },
+    "base64URLDecode": text { text throws(TemplateError) in
+      try decoded(String(text.map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 }))
+    },
+    "sha256Hex": text(sha256), "sprig_sha256sum": text(sha256),
+    "urlquery": Self(0, to: .max) { given, _ in
+      .string(GoFormat.print(given).percentEncoded().replacing("%20", with: "+"))
+    },
+    "html": Self(0, to: .max) { given, _ in
+      let entities: [Unicode.Scalar: String] = ["<": "&lt;", ">": "&gt;", "&": "&amp;", "'": "&#39;", "\"": "&#34;"]
+      return .string(GoFormat.print(given).unicodeScalars.reduce(into: "") { $0 += entities[$1] ?? String($1) })
+    },
+  ]
+
+  static func strings(
+    _ count: Int, to most: Int? = nil,
+    _ body: @escaping @Sendable ([String], inout TemplateRun) throws(TemplateError) -> TemplateValue
+  ) -> Self {
+    Self(count, to: most) { given, run throws(TemplateError) in
+      try body(given.map { value throws(TemplateError) in try value.string() }, &run)
+    }
+  }
+
+  private static func text(_ body: @escaping @Sendable (String) throws(TemplateError) -> String) -> Self {
+    strings(1) { given, _ throws(TemplateError) in .string(try body(given[0])) }
+  }
+
+  private static func words(_ body: @escaping @Sendable (String) -> String) -> Self {
+    Self(0, to: .max) { given, _ in .string(given.filter { $0 != .null }.map { body($0.text) }.joined(separator: " ")) }
+  }
+
+  private static let trim = strings(2) { given, _ in .string(given[1].trimmed(Set(given[0].unicodeScalars).contains)) }
+  private static let trimPrefix = strings(2) { given, _ in .string(String(given[1].trimmingPrefix(given[0]))) }
+  private static let trimSuffix = strings(2) { given, _ in
+    .string(given[1].hasSuffix(given[0]) ? String(given[1].dropLast(given[0].count)) : given[1])
+  }
+
+  private static let replace = strings(3) { given, run throws(TemplateError) in
+    let parts = try split(given[2], at: given[0], &run)
+    try run.pay(given[1].utf8.count, times: parts.count)
+    return .string((given[0].isEmpty ? [""] + parts + [""] : parts).joined(separator: given[1]))
+  }
+
+  private static let join = Self(2) { given, run throws(TemplateError) in
+    let (separator, parts) = (try given[0].string(), try given[1].list())
+    try run.pay(separator.utf8.count, times: parts.count)
+    return .string(parts.map(\.text).joined(separator: separator))
+  }
+
+  private static func indent(skipsEmpty: Bool = false, after start: String = "") -> Self {
+    Self(2) { given, run throws(TemplateError) in
+      let lines = try split(given[1].string(), at: "\n", &run).map { line throws(TemplateError) in
+        line.isEmpty && skipsEmpty ? "" : try repeated(" ", given[0], &run) + line
+      }
+      return .string(start + lines.joined(separator: "\n"))
+    }
+  }
+
+  private static func repeated(_ text: String, _ count: TemplateValue, _ run: inout TemplateRun) throws(TemplateError)
+    -> String
+  {
+    let count = Int(clamping: try count.integer())
+    guard count >= 0 else { throw TemplateError("the count is negative") }
+    try run.pay(text.utf8.count + 1, times: count)
+    return String(repeating: text, count: count)
+  }
+
+  /// Compares bytes, as Go does: to Swift, CR LF is one character.
+  static func split(_ text: String, at separator: String, _ run: inout TemplateRun) throws(TemplateError) -> [String] {
+    let (bytes, mark) = (Array(text.utf8), Array(separator.utf8))
+    guard !mark.isEmpty else {
+      try run.pay(TemplateRun.stepCost, times: bytes.count)
+      return text.unicodeScalars.map { String($0) }
+    }
+    var parts: [String] = []
+    var start = 0
+    for index in bytes.indices where index >= start && bytes[index] == mark[0] {
+      try run.pay(TemplateRun.stepCost + mark.count)
+      guard bytes[index...].starts(with: mark) else { continue }
+      parts.append(String(bytes: bytes[start..<index]))
+      start = index + mark.count
+    }
+    return parts + [String(bytes: bytes[start...])]
+  }
+
+  private static func title(_ text: String) -> String {
+    zip(" " + text, text).reduce(into: "") { result, pair in
+      result += pair.0.isLetter || pair.0.isNumber || pair.0 == "_" ? String(pair.1) : pair.1.uppercased()
+    }
+  }
+
+  private static func base64(_ text: String) -> String {
+    let bytes = Array(text.utf8)
+    return Base64.encode(bytes.bytes)
+  }
+
+  private static func decoded(_ text: String) throws(TemplateError) -> String {
+    let bytes: [UInt8]
+    do throws(Base64Error) { bytes = try Base64.decode(text) } catch {
+      throw TemplateError("illegal base64 data at input byte \(error.offset)")
+    }
+    guard let result = String(validating: bytes, as: UTF8.self) else {
+      throw TemplateError("data that is not UTF-8 text is not supported")
+    }
+    return result
+  }
+
+  private static func sha256(_ text: String) throws(TemplateError) -> String {
+    guard let digest = SHA256.digest(Array(text.utf8)) else { throw TemplateError("SHA-256 is not available") }
+    return GoFormat.hex(digest)
+  }
+
+  // MARK: Regular expressions
+
+  private static let match = strings(2) { given, run throws(TemplateError) in
+    .bool(try pattern(given[0], for: given[1], &run).matches(given[1]))
+  }
+
+  private static func pattern(_ source: String, for text: String, _ run: inout TemplateRun) throws(TemplateError)
+    -> Pattern
+  {
+    let pattern: Pattern
+    do throws(PatternError) { pattern = try Pattern(source) } catch {
+      throw TemplateError("error parsing regexp: \(error.reason)")
+    }
+    try run.pay(pattern.size, times: TemplateRun.stepCost + text.utf8.count)
+    return pattern
+  }
+
+  private static func substitute(
+    _ source: String, _ replacement: String, in text: String, _ run: inout TemplateRun
+  ) throws(TemplateError) -> TemplateValue {
+    let (pattern, bytes) = (try pattern(source, for: text, &run), Array(text.utf8))
+    var (output, copied, offset) = ("", 0, 0)
+    while offset <= bytes.count, let groups = pattern.firstMatch(in: bytes, from: offset), let whole = groups[0] {
+      // Each search may read all the rest.
+      try run.pay(TemplateRun.stepCost + replacement.utf8.count + (bytes.count - offset) / 16)
+      output += String(bytes: bytes[copied..<whole.lowerBound])
+      // An empty match right after another one does not count.
+      var rest = whole.upperBound > copied || whole.lowerBound == 0 ? replacement[...] : ""
+      while let character = rest.popFirst() {
+        let braces = rest.first == "{" ? 1 : 0
+        let name = character == "$" ? rest.dropFirst(braces).prefix { $0.isLetter || $0.isNumber || $0 == "_" } : ""
+        guard !name.isEmpty else {
+          if character == "$", rest.first == "$" { rest.removeFirst() }
+          output.append(character)
+          continue
+        }
+        rest = rest.dropFirst(name.count + 2 * braces)
+        if let index = Int(name) ?? pattern.group(named: String(name)), index < groups.count, let range = groups[index]
+        {
+          try run.pay(range.count)
+          output += String(bytes: bytes[range])
+        }
+      }
+      copied = whole.upperBound
+      offset = max(copied, offset + 1)
+      while offset < bytes.count, UTF8.isContinuation(bytes[offset]) { offset += 1 }
+    }
+    return .string(output + String(bytes: bytes[copied...]))
+  }
+}
+
+extension String {
+  func trimmed(_ isCut: (Unicode.Scalar) -> Bool = { $0.properties.isWhitespace }) -> String {
+    var rest = unicodeScalars.drop(while: isCut)
+    while let last = rest.last, isCut(last) { rest = rest.dropLast() }
+    return String(rest)
+  }
+}

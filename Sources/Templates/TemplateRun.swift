@@ -1,0 +1,213 @@
+/// One evaluation of a template.
+///
+/// All work is paid from one budget: a unit for each byte that a function takes or gives, and `stepCost` for each step
+/// and each element. That also limits memory, and values that share their parts cost what they would when printed.
+struct TemplateRun {
+  private let template: Template
+  /// Nil outside of a task.
+  private let inputs: TemplateInputs?
+  private var budget: Int
+  private let maximumBytes: Int
+  private var output = ""
+  private var variables: [(name: String, value: TemplateValue)] = []
+  private var line = 1
+  private var depth = 0
+  var queries: Set<TemplateQuery> = []
+  var missing: Set<TemplateQuery> = []
+
+  static let stepCost = 32
+  private static let maximumDepth = 64
+
+  init(_ template: Template, _ inputs: TemplateInputs?, budget: Int, maximumBytes: Int) {
+    self.template = template
+    self.inputs = inputs
+    self.budget = budget
+    self.maximumBytes = maximumBytes
+  }
+
+  mutating func text(of value: TemplateValue) throws(TemplateError) -> String {
+    variables = [("$", value)]
+    do throws(TemplateError) { _ = try walk(template.nodes, value) } catch {
+      throw TemplateError(error.text, line: line)
+    }
+    return output
+  }
+
+  func task() throws(TemplateError) -> TemplateInputs {
+    guard let inputs else { throw TemplateError("only the templates of a task have this function") }
+    return inputs
+  }
+
+  // MARK: Limits
+
+  /// Functions whose result can be much larger than their arguments pay before they make it.
+  mutating func pay(_ cost: Int, times: Int = 1) throws(TemplateError) {
+    let (total, isOverflow) = cost.multipliedReportingOverflow(by: max(0, times))
+    guard !isOverflow, total <= budget else { throw TemplateError("the template takes too much work") }
+    budget -= total
+  }
+
+  private mutating func pay(for value: TemplateValue, depth: Int = 0) throws(TemplateError) {
+    guard depth < Self.maximumDepth else { throw TemplateError("the template takes too much work") }
+    try pay(Self.stepCost)
+    switch value {
+    case .null, .bool, .integer, .number: break
+    case .string(let text): try pay(text.utf8.count)
+    case .list(let list): for element in list { try pay(for: element, depth: depth + 1) }
+    case .map(let map), .items(let map, _), .record(let map, _):
+      for (key, element) in map {
+        try pay(key.utf8.count)
+        try pay(for: element, depth: depth + 1)
+      }
+    }
+  }
+
+  private mutating func write(_ text: String) throws(TemplateError) {
+    guard output.utf8.count + text.utf8.count <= maximumBytes else {
+      throw TemplateError("the output is larger than \(maximumBytes >> 20) MiB")
+    }
+    output += text
+  }
+
+  // MARK: Nodes
+
+  private mutating func walk(_ nodes: [Template.Node], _ dot: TemplateValue) throws(TemplateError) -> Template.Jump? {
+    depth += 1
+    defer { depth -= 1 }
+    guard depth < Self.maximumDepth else { throw TemplateError("exceeded maximum template depth") }
+    try pay(Self.stepCost, times: nodes.count + 1)
+    for node in nodes {
+      let outer = variables.count
+      var jump: Template.Jump?
+      switch node {
+      case .text(let text): try write(text)
+      case .jump(let kind): jump = kind
+      case .value(let pipeline):
+        let value = try evaluate(pipeline, dot)
+        if pipeline.variables.isEmpty { try write(value == .null ? "<no value>" : value.text) }
+        // What it declares lives to the end of the block.
+        continue
+      case .choice(let condition, let then, let otherwise):
+        jump = try walk(evaluate(condition, dot).isTrue ? then : otherwise, dot)
+      case .with(let pipeline, let then, let otherwise):
+        let value = try evaluate(pipeline, dot)
+        jump = try value.isTrue ? walk(then, value) : walk(otherwise, dot)
+      case .range(let pipeline, let body, let otherwise):
+        if try !loop(pipeline, body, dot) { jump = try walk(otherwise, dot) }
+      case .template(let name, let pipeline):
+        let value = try evaluate(pipeline, dot)
+        try pay(name.utf8.count)
+        guard let body = template.definitions[name] else { throw TemplateError("template \"\(name)\" not defined") }
+        let saved = variables
+        variables = [("$", value)]
+        _ = try walk(body, value)
+        variables = saved
+      }
+      variables.removeSubrange(outer...)
+      if let jump { return jump }
+    }
+    return nil
+  }
+
+  /// False when there is nothing to visit.
+  private mutating func loop(
+    _ pipeline: Template.Pipeline, _ body: [Template.Node], _ dot: TemplateValue
+  ) throws(TemplateError) -> Bool {
+    let value = try evaluate(pipeline, dot)
+    let pairs: [(key: TemplateValue, element: TemplateValue)]
+    switch value {
+    case .null: pairs = []
+    case .list(let list): pairs = list.enumerated().map { (.integer(Int64($0)), $1) }
+    case .map(let map), .items(let map, _): pairs = map.ordered.map { (.string($0.key), $0.value) }
+    case .integer(let count) where pipeline.variables.count < 2: pairs = try numbers(0, count).map { ($0, $0) }
+    default: throw TemplateError("range can't iterate over \(value.kind)")
+    }
+    try pay(Self.stepCost, times: pairs.count)
+    let outer = variables.count
+    for (key, element) in pairs {
+      for (name, value) in zip(pipeline.variables.reversed(), [element, key]) {
+        variables[try place(of: name)].value = value
+      }
+      if try walk(body, element) == .break { break }
+      variables.removeSubrange(outer...)
+    }
+    return !pairs.isEmpty
+  }
+
+  mutating func numbers(_ start: Int64, _ end: Int64) throws(TemplateError) -> [TemplateValue] {
+    guard start < end else { return [] }
+    try pay(Self.stepCost, times: Int(clamping: UInt64(bitPattern: end &- start)))
+    return (start..<end).map { .integer($0) }
+  }
+
+  // MARK: Pipelines
+
+  private mutating func evaluate(
+    _ pipeline: Template.Pipeline, _ dot: TemplateValue
+  ) throws(TemplateError) -> TemplateValue {
+    line = pipeline.line
+    var last: TemplateValue?
+    for command in pipeline.commands {
+      switch command[0] {
+      case .function(let name, let function):
+        last = try call(name, function, command.dropFirst() + (last.map { [.literal($0)] } ?? []), dot)
+      case .literal(.null): throw TemplateError("nil is not a command")
+      case let operand:
+        guard command.count == 1, last == nil else { throw TemplateError("can't give argument to non-function") }
+        last = try value(of: operand, dot)
+      }
+    }
+    let value = last ?? .null
+    for name in pipeline.variables {
+      if pipeline.isAssignment { variables[try place(of: name)].value = value } else { variables.append((name, value)) }
+    }
+    return value
+  }
+
+  private mutating func value(
+    of operand: Template.Operand, _ dot: TemplateValue
+  ) throws(TemplateError) -> TemplateValue {
+    try pay(Self.stepCost + variables.count)
+    switch operand {
+    case .dot: return dot
+    case .literal(let value): return value
+    case .variable(let name): return variables[try place(of: name)].value
+    case .group(let pipeline): return try evaluate(pipeline, dot)
+    case .function(let name, let function): return try call(name, function, [], dot)
+    case .fields(let base, let names):
+      var value = try value(of: base, dot)
+      for name in names {
+        if case .items(let map, _) = value { try pay(Self.stepCost, times: map.count) }
+        value = try value.field(name, isStrict: inputs?.failsOnMissingKey == true)
+      }
+      return value
+    }
+  }
+
+  private mutating func call(
+    _ name: String, _ function: TemplateFunction, _ operands: [Template.Operand], _ dot: TemplateValue
+  ) throws(TemplateError) -> TemplateValue {
+    guard function.counts.contains(operands.count) else { throw TemplateError("wrong number of args for \(name)") }
+    var arguments: [TemplateValue] = []
+    for operand in operands {
+      let argument = try value(of: operand, dot)
+      if function.stopsAt == argument.isTrue { return argument }
+      if !function.onlyLooks { try pay(for: argument) }
+      arguments.append(argument)
+    }
+    do throws(TemplateError) {
+      let result = try function.body(arguments, &self)
+      if !function.onlyLooks { try pay(for: result) }
+      return result
+    } catch {
+      throw TemplateError("error calling \(name): \(error.text)")
+    }
+  }
+
+  private func place(of name: String) throws(TemplateError) -> Int {
+    guard let index = variables.lastIndex(where: { $0.name == name }) else {
+      throw TemplateError("undefined variable: \(name)")
+    }
+    return index
+  }
+}

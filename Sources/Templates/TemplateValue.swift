@@ -1,0 +1,135 @@
+import JSON
+
+/// What templates compute with.
+enum TemplateValue: Hashable, Sendable {
+  case null
+  case bool(Bool)
+  case integer(Int64)
+  case number(Double)
+  case string(String)
+  case list([TemplateValue])
+  case map([String: TemplateValue])
+  /// A Go struct: an unknown field is an error. With a label, it prints as that.
+  case record([String: TemplateValue], label: String?)
+  /// The items of a Nomad variable: a map that also has methods.
+  indirect case items([String: TemplateValue], metadata: TemplateValue)
+
+  /// Go reads every number of a JSON text as a float, which `hasOnlyFloats` imitates.
+  init(_ json: JSONValue, hasOnlyFloats: Bool = false) {
+    let convert = { TemplateValue($0, hasOnlyFloats: hasOnlyFloats) }
+    switch json {
+    case .null: self = .null
+    case .bool(let flag): self = .bool(flag)
+    case .string(let text): self = .string(text)
+    case .array(let elements): self = .list(elements.map(convert))
+    case .object(let object): self = .map(Dictionary(object.members.map { ($0.name, convert($0.value)) }) { $1 })
+    case .integer, .unsigned, .number:
+      self = if !hasOnlyFloats, let whole = json.integer { .integer(whole) } else { .number(json.number ?? 0) }
+    }
+  }
+
+  static func item(_ key: String, _ value: String) -> TemplateValue {
+    .record(["Key": .string(key), "Value": .string(value), "String": .string(value)], label: value)
+  }
+
+  static func strings(_ texts: [String]) -> TemplateValue { .list(texts.map { .string($0) }) }
+
+  var isTrue: Bool {
+    switch self {
+    case .null: false
+    case .bool(let flag): flag
+    case .integer(let number): number != 0
+    case .number(let number): number != 0
+    case .string(let text): !text.isEmpty
+    case .list(let list): !list.isEmpty
+    case .map(let map), .items(let map, _): !map.isEmpty
+    case .record: true
+    }
+  }
+
+  /// As Go prints it.
+  var text: String {
+    switch self {
+    case .null: "<nil>"
+    case .bool(let flag): "\(flag)"
+    case .integer(let number): "\(number)"
+    case .number(let number): GoFormat.text(number)
+    case .string(let text), .record(_, let text?): text
+    case .list(let list): "[\(list.map(\.text).joined(separator: " "))]"
+    case .map(let map), .items(let map, _):
+      "map[\(map.ordered.map { "\($0.key):\($0.value.text)" }.joined(separator: " "))]"
+    case .record(let fields, nil): "{\(fields.ordered.map(\.value.text).joined(separator: " "))}"
+    }
+  }
+
+  var kind: String {
+    switch self {
+    case .null: "nil"
+    case .bool: "bool"
+    case .integer: "int"
+    case .number: "float64"
+    case .string: "string"
+    case .list: "slice"
+    case .map, .items: "map"
+    case .record: "struct"
+    }
+  }
+
+  // MARK: As an argument
+
+  func string() throws(TemplateError) -> String {
+    guard case .string(let text) = self else { throw mismatch("string") }
+    return text
+  }
+
+  func integer() throws(TemplateError) -> Int64 {
+    guard case .integer(let number) = self else { throw mismatch("int") }
+    return number
+  }
+
+  func number() throws(TemplateError) -> Double {
+    if case .number(let number) = self { number } else { Double(try integer()) }
+  }
+
+  func list() throws(TemplateError) -> [TemplateValue] {
+    guard case .list(let list) = self else { throw mismatch("slice") }
+    return list
+  }
+
+  func map() throws(TemplateError) -> [String: TemplateValue] {
+    switch self {
+    case .map(let map), .items(let map, _): return map
+    default: throw mismatch("map")
+    }
+  }
+
+  private func mismatch(_ wanted: String) -> TemplateError {
+    TemplateError("wrong type for value; expected \(wanted); got \(kind)")
+  }
+
+  // MARK: Fields
+
+  func field(_ name: String, isStrict: Bool = false) throws(TemplateError) -> TemplateValue {
+    switch self {
+    case .null: if !isStrict { return .null }
+    case .map(let map): if let value = map[name] ?? (isStrict ? nil : .null) { return value }
+    case .record(let fields, _): if let value = fields[name] { return value }
+    case .items(let map, let metadata):
+      switch name {
+      case "Keys": return .strings(map.ordered.map(\.key))
+      case "Values": return .strings(map.ordered.map(\.value.text))
+      case "Tuples":
+        return .list(map.ordered.map { .record(["K": .string($0.key), "V": .string($0.value.text)], label: nil) })
+      case "ItemsMap": return .map(map.mapValues { .string($0.text) })
+      case "Metadata", "Parent": return metadata
+      default: if let value = map[name] ?? (isStrict ? nil : .item("", "")) { return value }
+      }
+    default: break
+    }
+    throw TemplateError("can't evaluate field \(name) in type \(kind)")
+  }
+}
+
+extension [String: TemplateValue] {
+  var ordered: [(key: String, value: TemplateValue)] { sorted { $0.key < $1.key } }
+}

@@ -1,0 +1,60 @@
+import Base
+import Testing
+
+@testable import Client
+
+@Suite struct ServiceTests {
+  private func allocation(limit: Int64 = 0, port: String = "http") -> TestAllocation {
+    let check: Tree = ["Name": "up", "Type": "tcp", "Interval": .seconds(2), "CheckRestart": ["Limit": .number(limit)]]
+    let service: Tree = ["Name": "web", "Provider": "nomad", "PortLabel": .text(port), "Checks": [check]]
+    var allocation = TestAllocation(tasks: [("main", [("Services", [service])])])
+    allocation.ports = [["Label": "http", "Value": 2000, "HostIP": "10.0.0.5"]]
+    allocation.group = [("Migrate", ["HealthCheck": "checks", "MinHealthyTime": .seconds(5)])]
+    return allocation
+  }
+
+  @Test(arguments: [true, false]) func `a service leaves before its task stops`(hasServer: Bool) throws {
+    var allocation = allocation()
+    var player = try AllocationPlayer(allocation)
+    #expect(player.machine.services.offered.isEmpty)
+    player.report("main", .started)
+    #expect(player.machine.services.offered.map(\.port) == [2000])
+    player.context.isInCatalogue = true
+    allocation.desiredStatus = "stop"
+    try player.update(allocation)
+    #expect(player.machine.services.offered.isEmpty)
+    #expect(player.take() == ["start main"])
+    if hasServer { player.context.isInCatalogue = false } else { player.wait(.seconds(2)) }
+    player.advance()
+    #expect(player.take() == ["stop main 5s"])
+  }
+
+  @Test func `health waits for the checks`() throws {
+    var player = try AllocationPlayer(allocation())
+    player.report("main", .started)
+    player.wait(.seconds(1))
+    #expect(player.take() == ["start main", "check 1 10.0.0.5:2000"])
+    player.report("main", .checked(number: 1, .answered(status: 500)))
+    player.wait(.seconds(20))
+    #expect(player.machine.allocation.health?.isHealthy == nil)
+    player.report("main", .checked(number: 1, .connected))
+    player.wait(.seconds(5))
+    #expect(player.machine.allocation.health?.isHealthy == true)
+  }
+
+  @Test func `failed checks restart the task under its restart policy`() throws {
+    var player = try AllocationPlayer(allocation(limit: 2))
+    player.report("main", .started)
+    player.report("main", .checked(number: 1, .failed("refused")))
+    #expect(player.take() == ["start main"])
+    player.report("main", .checked(number: 1, .failed("refused")))
+    player.exit("main", 0)
+    #expect(player.take() == ["stop main 5s"])
+    player.wait(.seconds(3))
+    #expect(player.take() == ["start main"])
+  }
+
+  @Test func `an unknown port fails the task`() throws {
+    #expect(try AllocationPlayer(allocation(port: "nope")).status == "failed: Failed tasks")
+  }
+}

@@ -1,0 +1,67 @@
+import Base
+import JSON
+import Testing
+
+@testable import Client
+
+@Suite struct TaskTemplateTests {
+  private func play(_ text: String = "{{(nomadVar `a`).x}}", mode: String = "restart") throws -> AllocationPlayer {
+    let block: Tree = ["DestPath": "f", "EmbeddedTmpl": .text(text), "ChangeMode": .text(mode), "ChangeSignal": "HUP"]
+    return try AllocationPlayer(TestAllocation(tasks: [("main", [("Templates", [block])])]))
+  }
+
+  private func set(_ value: String, _ player: inout AllocationPlayer) {
+    for query in player.machine.templates["main"]?.queries ?? [] {
+      player.machine.handle(.success(["Items": ["x": .string(value)]]), to: query, of: "main")
+    }
+    player.advance()
+  }
+
+  @Test(arguments: [("restart", ["stop main 5s"]), ("signal", ["signal main HUP"]), ("noop", [])])
+  func `a task waits for its variable and then follows it`(mode: String, action: [String]) throws {
+    var player = try play(mode: mode)
+    player.wait(.seconds(3))
+    #expect(player.lastMessage("main")?.hasPrefix("Missing: nomad.var.block(a@") == true)
+    #expect(player.take() == [])
+    set("1", &player)
+    player.report("main", .started)
+    set("2", &player)
+    player.wait(.seconds(4))
+    set("3", &player)
+    player.wait(.seconds(4))
+    #expect(player.take() == ["start main"])
+    player.wait(.seconds(1))
+    #expect(player.take() == ["write f 3"] + action)
+  }
+
+  @Test func `a restarted agent finds and restarts its task without a server`() throws {
+    var player = try play()
+    set("1", &player)
+    player.report("main", .started)
+    player = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now)
+    player.report("main", .recovered)
+    player.exit("main", 1)
+    player.wait(.seconds(3))
+    #expect(player.take() == ["recover main", "start main"])
+    player.report("main", .started)
+    set("1", &player)
+    player.wait(.seconds(60))
+    #expect(player.take() == [])
+  }
+
+  @Test func `an error stops the task and does not show the value`() throws {
+    var player = try play("{{(nomadVar `a`).x.Value | parseInt}}")
+    set("1", &player)
+    player.report("main", .started)
+    set("secret", &player)
+    #expect(player.lastMessage("main") == "Template failed: f: line 1: error calling parseInt: invalid syntax")
+    player.exit("main", 0)
+    #expect(player.take() == ["start main", "stop main 5s"])
+    #expect(player.status == "failed: Failed tasks")
+  }
+
+  @Test func `what is not supported fails the task and is named`() throws {
+    #expect(try play("{{key `x`}}").messages("main").contains { $0.contains("needs Consul") })
+    #expect(try play(mode: "script").status == "failed: Failed tasks")
+  }
+}

@@ -1,0 +1,93 @@
+import Foundation
+import JSON
+import Templates
+import Testing
+
+/// Templates and what Nomad 2.0.5 made of them, without those that read Consul or Vault.
+@Suite struct CorpusTests {
+  private enum Verdict { case agrees, refused, accepted, differs }
+
+  @Test func `templates render as in Nomad`() throws {
+    let url = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appending(path: "Corpus/templates.jsonl")
+    var counts: [Verdict: Int] = [:]
+    for line in Array(try Data(contentsOf: url)).split(separator: 0x0A) {
+      let example = try JSONValue(parsing: Array(line))
+      counts[judge(example), default: 0] += 1
+    }
+    // Refused: a function or a format that is not supported. Accepted: Nomad is stricter about a type.
+    #expect(counts[.agrees, default: 0] >= 976)
+    #expect(counts[.differs, default: 0] <= 26)
+  }
+
+  private func judge(_ example: JSONValue) -> Verdict {
+    let options = example["options"] ?? .null
+    let fails = example["error"]?.string != nil
+    do throws(TemplateError) {
+      let rendering = try Template(
+        example["template"]?.string ?? "", left: options["left"]?.string ?? "", right: options["right"]?.string ?? ""
+      ).render(inputs(example))
+      if let first = rendering.missing.min() {
+        return example["waits"]?.string?.hasPrefix("Missing: \(first)") == true ? .agrees : fails ? .accepted : .differs
+      }
+      let text = try rendering.result.get()
+      let variables = options["env"]?.bool == true ? try EnvironmentFile.parse(text) : []
+      if fails { return .accepted }
+      let hasVariables = (example["environment"]?.object?.members ?? []).allSatisfy { wanted in
+        variables.last { $0.name == wanted.name }?.value == wanted.value.string
+      }
+      return hasVariables && text == example["output"]?.string?.replacing("UNIXTIME", with: "0") ? .agrees : .differs
+    } catch {
+      return fails ? .agrees : .refused
+    }
+  }
+
+  private func inputs(_ example: JSONValue) -> TemplateInputs {
+    let given = example["given"] ?? .null
+    var inputs = TemplateInputs()
+    inputs.failsOnMissingKey = example["options"]?["error_on_missing_key"]?.bool == true
+    inputs.environment = { given["env"]?[$0]?.string }
+    inputs.answer = { $0.region == "global" ? .some(answer($0, given)) : .none }
+    return inputs
+  }
+
+  /// Plays the servers, except that it makes no choice among instances.
+  private func answer(_ query: TemplateQuery, _ given: JSONValue) -> JSONValue {
+    var variables: [JSONValue] = []
+    for member in given["variables"]?.object?.members ?? [] {
+      let parts = (member.name + "@default").split(separator: "@").map(String.init)
+      guard parts[1] == query.namespace, parts[0].hasPrefix(query.name) else { continue }
+      variables.append(["Path": .string(parts[0]), "Namespace": .string(parts[1]), "Items": member.value])
+    }
+    var services: [String: [JSONValue]] = [:]
+    for var record in given["services"]?.array?.compactMap(\.object) ?? [] {
+      record["ServiceName"] = record["Name"]
+      record["NodeID"] = record["Node"]
+      services[record["Name"]?.string ?? "", default: []].append(.object(record))
+    }
+    switch query.kind {
+    case .variable: return variables.first { $0["Path"]?.string == query.name } ?? .null
+    case .variables: return .array(variables)
+    case .service: return .array(services[query.name] ?? [])
+    case .services:
+      let list = services.map { name, records -> JSONValue in
+        let tags = Set(records.flatMap { $0["Tags"]?.array ?? [] })
+        return ["ServiceName": .string(name), "Tags": .array(Array(tags))]
+      }
+      return [["Services": .array(list)]]
+    }
+  }
+
+  @Test(arguments: [
+    "{{range 9223372036854775807}}{{end}}", "{{range 99999}}{{range 99999}}{{end}}{{end}}",
+    "{{loop -9223372036854775808 9223372036854775807}}", "{{printf `%999999999999d` 1}}",
+    "{{$s := `x`}}{{range 99}}{{$s = print $s $s}}{{end}}", "{{$l := 1}}{{range 99}}{{$l = sprig_list $l $l}}{{end}}",
+    "{{$l := 1}}{{range 999}}{{$l = sprig_list $l}}{{end}}", "{{indent 9223372036854775807 `x`}}",
+    "{{define `a`}}{{template `a`}}{{end}}{{template `a`}}",
+    "{{$s := sprig_repeat 9999 `x`}}{{range 999}}{{$s}}{{end}}",
+    "{{range 999}}{{nomadVar (print .)}}{{end}}",
+  ])
+  func `work and output are limited`(text: String) throws {
+    let result = try Template(text).render(TemplateInputs()).result
+    #expect(throws: TemplateError.self) { try result.get() }
+  }
+}
