@@ -41,7 +41,7 @@ struct TaskDirectory {
 
   private static let nobody: uid_t = 65534
 
-  /// Replaces a file in one step, below the allocation's directory whatever the job says. A task can put a link anywhere
+  /// Replaces a file in one step, below the allocation's directory whatever the job says. A task can make a link
   /// at any moment, so each directory is opened from the one above it, and no link is followed.
   func write(_ file: TaskSpecification.File) throws(TaskFailure) {
     let escape = TaskFailure(.setup, "file \"\(file.path)\" escapes the allocation directory")

@@ -2,7 +2,7 @@ import Base
 import JSON
 import Wire
 
-/// Functions that read the task's environment, variables and services. What has not arrived yet counts as empty, so that
+/// Functions that read the task's environment, variables and services. What has not arrived counts as empty, so that
 /// one pass finds as many queries as it can.
 extension TemplateFunction {
   static let cluster: Table = [

@@ -15,8 +15,8 @@ import Testing
       counts[judge(example), default: 0] += 1
     }
     // Refused: a function or a format that is not supported. Accepted: Nomad is stricter about a type.
-    #expect(counts[.agrees, default: 0] >= 976)
-    #expect(counts[.differs, default: 0] <= 26)
+    #expect(counts[.agrees, default: 0] == 987)
+    #expect(counts[.differs, default: 0] == 15)
   }
 
   private func judge(_ example: JSONValue) -> Verdict {
@@ -33,7 +33,8 @@ import Testing
       let variables = options["env"]?.bool == true ? try EnvironmentFile.parse(text) : []
       if fails { return .accepted }
       let hasVariables = (example["environment"]?.object?.members ?? []).allSatisfy { wanted in
-        variables.last { $0.name == wanted.name }?.value == wanted.value.string
+        // The agent that was recorded had this one in its own environment.
+        wanted.name == "FOO_AGENT" || variables.last { $0.name == wanted.name }?.value == wanted.value.string
       }
       return hasVariables && text == example["output"]?.string?.replacing("UNIXTIME", with: "0") ? .agrees : .differs
     } catch {
