@@ -130,3 +130,14 @@ let package = Package(
     tests("Tidy", []),
   ]
 )
+
+// The package manager rebuilds a target only when a direct dependency has changed, which leaves code behind that was
+// compiled for an old layout of a type further down. So every target names all that it reaches. They are listed from
+// the bottom up.
+var reached: [String: [String]] = [:]
+for target in package.targets where target.type != .system {
+  var names: [String] = []
+  for case .byNameItem(let name, _) in target.dependencies { names += [name] + reached[name, default: []] }
+  reached[target.name] = Set(names).sorted()
+  target.dependencies = Set(names).sorted().map { .byName(name: $0) }
+}

@@ -63,7 +63,7 @@ extension StateStore {
         patch.set("StatusUpdatedAt", signed: now.unixSeconds)
         patch.set("ComputedClass", text: computedClass)
       }
-      let pool = try FieldMap(encoded.bytes).text("NodePool")
+      let pool = fields.nodePool
       return try Self.entry(.nodeRegister, body) { patch in
         patch.set("Node", encoded: node)
         if !pool.isEmpty, nodePool(pool) == nil { patch.set("CreateNodePool") { $0.pack(true) } }
@@ -312,7 +312,10 @@ struct RegistrationFields {
   var eligibility = ""
   var httpAddress = ""
   var bootID = ""
+  var nodePool = ""
   var attributeCount = 0
+
+  private static let bootAttribute = Array(NodeIDTaken.bootAttribute.utf8)
 
   init(decoding node: RawSpan) throws(WireError) {
     var reader = MessagePackReader(node)
@@ -325,11 +328,12 @@ struct RegistrationFields {
       case "Datacenter": datacenter = try reader.readString()
       case "Status": status = try reader.readString()
       case "SchedulingEligibility": eligibility = try reader.readString()
+      case "NodePool": nodePool = try reader.readString()
       case "HTTPAddr": httpAddress = try reader.readString()
       case "Attributes":
         attributeCount = try reader.readMapHeader()
         for _ in 0..<attributeCount {
-          if try reader.readRaw().equals(Array(NodeIDTaken.bootAttribute.utf8)) {
+          if try reader.readRaw().equals(Self.bootAttribute) {
             bootID = try reader.readString()
           } else {
             _ = try reader.readRaw()

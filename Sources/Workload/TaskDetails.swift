@@ -3,29 +3,15 @@ import Wire
 
 /// The parts of a task that only the client that runs it needs.
 public struct TaskDetails: Hashable, Sendable {
-  /// A file that is written before the task starts.
-  public struct Template: Hashable, Sendable, DecodedRecord {
-    public var source = ""
-    public var destination = ""
-    public var text = ""
-    public var isEnvironment = false
-    public var leftDelimiter = "{{"
-    public var rightDelimiter = "}}"
-    /// Octal digits.
-    public var permissions = ""
-  }
-
   public var config: NameMap<DriverValue> = [:]
   public var environment: NameMap<String> = [:]
   public var meta: NameMap<String> = [:]
-  public var templates: [Template] = []
   public var logFiles = 10
   public var logFileMB = 10
   public var keepsLogs = true
   public var payloadFile = ""
   /// Sources of the artifacts; nothing else of them is known here yet.
   public var artifacts: [String] = []
-  public var serviceCount = 0
   public var volumeMounts: [VolumeMount] = []
 
   public struct VolumeMount: Hashable, Sendable, DecodedRecord {
@@ -45,9 +31,7 @@ extension TaskDetails: DecodedRecord {
       case "Config": config = try value.readNamed { reader throws(WireError) in try DriverValue(&reader) }
       case "Env": environment = try value.readTextMap()
       case "Meta": meta = try value.readTextMap()
-      case "Templates": templates = try value.readRecords()
       case "VolumeMounts": volumeMounts = try value.readRecords()
-      case "Services": serviceCount = try value.readList { reader throws(WireError) in _ = try reader.skip() }.count
       case "Artifacts":
         artifacts = try value.readList { reader throws(WireError) in try reader.readField("GetterSource") }
       case "DispatchPayload": payloadFile = try value.readField("File")
@@ -60,23 +44,6 @@ extension TaskDetails: DecodedRecord {
           default: try value.skip()
           }
         }
-      default: try value.skip()
-      }
-    }
-  }
-}
-
-extension TaskDetails.Template {
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "SourcePath": source = try value.readString()
-      case "DestPath": destination = try value.readString()
-      case "EmbeddedTmpl": text = try value.readString()
-      case "Envvars": isEnvironment = try value.readBool()
-      case "LeftDelim": leftDelimiter = try value.readString()
-      case "RightDelim": rightDelimiter = try value.readString()
-      case "Perms": permissions = try value.readString()
       default: try value.skip()
       }
     }

@@ -196,7 +196,7 @@ public final class OperationScenario: Scenario {
     var successor = newcomer
     // With `bootstrap_expect` 1 it would form its own cluster.
     if plan.bootstrapExpect > 1, simulation.random.chance(0.5) { successor.bootstrapExpect = plan.bootstrapExpect }
-    let name = isRenamed ? "renewed-\(retired.count)" : agent.plan.name
+    let name = isRenamed ? "renewed-\(simulation.agents.count)" : agent.plan.name
     let fresh = simulation.add(AgentPlan(name: name, host: agent.plan.host, server: successor))
     servers = servers.map { $0 === agent ? fresh : $0 }
     simulation.start(fresh)

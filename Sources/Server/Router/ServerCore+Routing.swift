@@ -178,6 +178,8 @@ extension ServerCore {
   private func mayRepeat(_ relay: Relay, after failure: RPCFailure) -> Bool {
     if relay.body.isEmpty { return false }
     if failure == .noStream { return true }
+    // The dial may have begun during a partition that has healed since, and then no change of leader follows.
+    if failure == .dial(.timedOut), relay.region.isEmpty, now.instant < relay.holdUntil { return true }
     guard failure == .ended, case .anyReplica = relay.method.row.answerer else { return false }
     return true
   }
