@@ -80,12 +80,12 @@ extension RaftMachine {
 
   /// True if the request lies below a snapshot that replaced our whole log, and does not show that the leader has that
   /// snapshot too. We do not have the entries it refers to, so we must not confirm them: if the snapshot was restored
-  /// and never reached a majority, the leader would count a copy that does not exist. A leader that has the snapshot
-  /// never sends such a request, except as a late duplicate.
+  /// and never reached a majority, the leader would count a copy that does not exist. A leader that has committed
+  /// that far counts nothing below it any more. It may have missed our answer to its snapshot, and must not be refused.
   func isUnproven(_ request: AppendEntriesRequest) -> Bool {
     let index = log.snapshotIndex
     return request.previousIndex < index && commitIndex == index && log.firstIndex > index
-      && !request.entries.contains { $0.index == index } && flaw != .restoreHidesGap
+      && request.commitIndex < index && !request.entries.contains { $0.index == index } && flaw != .restoreHidesGap
   }
 
   private func differs(_ index: LogIndex, _ term: Term) -> Bool {

@@ -7,6 +7,12 @@ import Testing
     Seeds.play(OperationScenario.self, runs: 3, test: "nothingIsLostWhileMachinesFailUnderLoad")
   }
 
+  /// 688: a dial to the leader times out after a partition has healed. 1106: a replaced server has a snapshot, and the
+  /// leader sends it older entries.
+  @Test(arguments: [UInt64(688), 1106]) func seedsThatFoundBugsStayClean(seed: UInt64) {
+    #expect(ScenarioResult.run(OperationScenario.self, seed: seed).violations == [])
+  }
+
   /// Both are complete in the buffer when the first is answered; nothing else wakes the agent up.
   @Test func pipelinedRequestsAreAnsweredInOneTurn() throws {
     let story = Story(servers: 1)
