@@ -32,7 +32,7 @@ import Wire
     _ append: AppendEntriesRequest, _ id: String, _ exchange: RaftExchange, _ node: inout MachineFixture
   ) {
     let response = AppendEntriesResponse(
-      header: MachineFixture.header(2), term: append.term, lastIndex: append.previousIndex, success: true)
+      header: MachineFixture.header(of: id), term: append.term, lastIndex: append.previousIndex, success: true)
     node.machine.handleReply(
       RaftReply(.appendEntries(response)), from: id, to: exchange, at: node.now, effects: &node.effects)
   }

@@ -138,7 +138,7 @@ import Wire
     let requests = node.takeRequests()
     for (request, id, exchange) in requests {
       guard case .appendEntries(let append) = request, !append.isHeartbeat else { continue }
-      let response = AppendEntriesResponse(header: MachineFixture.header(2), term: 2, lastIndex: 1, success: true)
+      let response = AppendEntriesResponse(header: MachineFixture.header(of: id), term: 2, lastIndex: 1, success: true)
       node.machine.handleReply(
         RaftReply(.appendEntries(response)), from: id, to: exchange, at: node.now, effects: &node.effects)
     }

@@ -22,6 +22,8 @@ struct MachineFixture {
       protocolVersion: version, identity: RaftHeader.Identity(id: "n\(number)", address: address(number)))
   }
 
+  static func header(of id: String) -> RaftHeader { header(Int(id.dropFirst()) ?? 0) }
+
   /// Server 1 of a cluster with `voters` voters, already bootstrapped unless that is zero.
   init(
     voters: Int, log: [LogEntry] = [], term: Term? = nil, version: Int64 = 3, disk: FaultyDisk = FaultyDisk(),
@@ -152,10 +154,10 @@ struct MachineFixture {
       switch request {
       case .requestPreVote(let question):
         reply = RaftReply(
-          .requestPreVote(RequestPreVoteResponse(header: question.header, term: question.term, granted: granted)))
+          .requestPreVote(RequestPreVoteResponse(header: Self.header(of: id), term: question.term, granted: granted)))
       case .requestVote(let question):
         reply = RaftReply(
-          .requestVote(RequestVoteResponse(header: question.header, term: question.term, granted: granted)))
+          .requestVote(RequestVoteResponse(header: Self.header(of: id), term: question.term, granted: granted)))
       case .appendEntries, .installSnapshot, .timeoutNow:
         continue
       }
@@ -163,12 +165,12 @@ struct MachineFixture {
     }
   }
 
-  /// Server 2 accepts all heartbeats and entries, whichever peer they were sent to.
+  /// Every peer accepts all heartbeats and entries.
   mutating func agree() {
     for (request, id, exchange) in takeRequests() {
       guard case .appendEntries(let append) = request else { continue }
       let response = AppendEntriesResponse(
-        header: Self.header(2), term: append.term, lastIndex: append.previousIndex, success: true)
+        header: Self.header(of: id), term: append.term, lastIndex: append.previousIndex, success: true)
       machine.handleReply(RaftReply(.appendEntries(response)), from: id, to: exchange, at: now, effects: &effects)
     }
   }

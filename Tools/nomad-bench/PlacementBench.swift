@@ -1,6 +1,6 @@
-import Harness
-import Flags
 import Base
+import Flags
+import Harness
 import Scheduler
 import Wire
 import Workload
