@@ -83,6 +83,10 @@ class Host:
         if not self.runs:
             return
         self.thaw()
+        # On a busy machine an agent that was just started may not have got as far as handling signals.
+        end = time.monotonic() + 10
+        while self.runs and not self.catches(number) and time.monotonic() < end:
+            time.sleep(0.01)
         self.process.send_signal(number)
         try:
             status = self.process.wait(30)
@@ -91,6 +95,11 @@ class Host:
         except subprocess.TimeoutExpired:
             self.cluster.find(f"{self.name} did not end within 30 s after signal {number}")
         self.kill()
+
+    def catches(self, number):
+        with open(f"/proc/{self.process.pid}/status") as file:
+            mask = next(int(line.split()[1], 16) for line in file if line.startswith("SigCgt:"))
+        return bool(mask >> (number - 1) & 1)
 
     def freeze(self):
         if self.runs:
