@@ -134,9 +134,9 @@ public final class OperationScenario: Scenario {
       load.areNodesDown && lostClients.allSatisfy { servers[0].status(ofNode: $0.nodeID) ?? "down" == "down" }
         ? nil : "some are not"
     }
-    // One comes back permanently. The states are compared once more for it.
-    load.beat(until: simulation.now + .seconds(25) + Silence.length)
-    simulation.run(until: simulation.now + .seconds(25))
+    // One comes back permanently. A last garbage collection (10 s) and state check (20 s) may follow.
+    load.beat(until: simulation.now + .seconds(35) + Silence.length)
+    simulation.run(until: simulation.now + .seconds(35))
     simulation.demandSilence()
   }
 
