@@ -7,13 +7,17 @@ set -euo pipefail
 
 # Jobs that still have something running, as far as the cluster answers.
 running_jobs() { "$bin/nomad" job status 2>/dev/null | awk 'NR > 1 && $4 != "dead" && NF > 4 { print $1 }'; }
+# A job is dead as soon as its allocations are told to stop, which is before their client has stopped them.
+has_tasks() {
+  [[ $("$bin/nomad" alloc status -t '{{range .}}{{.ClientStatus}} {{end}}' 2>/dev/null) =~ running|pending ]]
+}
 
 bin=${NOMADD_BIN_DIR:-$root/.build/dist}
 export NOMAD_ADDR=http://127.0.0.1:4646
 if pid_of client >/dev/null; then
   for job in $(running_jobs); do "$bin/nomad" job stop -detach "$job" >/dev/null || true; done
   deadline=$(($(date +%s) + 10))
-  while [ -n "$(running_jobs)" ] && [ "$(date +%s)" -lt "$deadline" ]; do sleep 0.1; done
+  while has_tasks && [ "$(date +%s)" -lt "$deadline" ]; do sleep 0.1; done
 fi
 
 stopped=0

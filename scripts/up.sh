@@ -60,6 +60,9 @@ echo
 echo "\$ nomad job run $job"
 "$bin/nomad" job run "$job"
 show nomad job status web
+echo
+echo "\$ curl http://127.0.0.4:4680"
+busybox wget -q -Y off -O - http://127.0.0.4:4680
 cat <<TEXT
 
 The page:      http://127.0.0.4:4680

@@ -82,6 +82,12 @@ enum HostDescription {
 
   /// The interface with the advertised address, else the one with the default route.
   private static func network(of advertised: IPAddress) -> NodeNetwork? {
+    // The loopback interface lists only one of its many addresses, and tasks must not end up on a public one instead.
+    if advertised.isLoopback {
+      var network = NodeNetwork(device: "lo")
+      network.addresses = [advertised]
+      return network
+    }
     let all = HostSystem.interfaces()
     guard let main = all.first(where: { $0.address == advertised }) ?? all.first(where: \.hasDefaultRoute) ?? all.first
     else { return nil }

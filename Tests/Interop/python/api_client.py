@@ -50,7 +50,12 @@ assert node["ID"] in api.nodes and node["ID"] in api.node
 assert [found["ID"] for found in api.nodes.get_nodes(prefix=node["ID"][:4])] == [node["ID"]]
 detail = api.node.get_node(node["ID"])
 assert detail["SecretID"] == "" and detail["Datacenter"] == "dc1"
-assert api.node.get_allocations(node["ID"]) == []
+(allocation,) = api.node.get_allocations(node["ID"])
+assert allocation["JobID"] == "web" and allocation["ClientStatus"] == "running"
+assert [job["ID"] for job in api.jobs.get_jobs()] == ["web"]
+assert api.job.get_deployment("web")["Status"] == "successful"
+api.job.deregister_job("web")
+until("stopped", lambda: api.allocation.get_allocation(allocation["ID"])["ClientStatus"] == "complete")
 assert node["ID"] in api.search.search(node["ID"][:4], "nodes")["Matches"]["nodes"]
 
 api.node.eligible_node(node["ID"], ineligible=True)
@@ -68,7 +73,7 @@ assert {gauge["Name"] for gauge in api.metrics.get_metrics()["Gauges"]}
 assert [space["Name"] for space in api.namespaces.get_namespaces()] == ["default"]
 for empty in (api.jobs.get_jobs, api.evaluations.get_evaluations, api.allocations.get_allocations,
               api.deployments.get_deployments, api.scaling.get_scaling_policies):
-    assert empty() == []
+    until("collected", lambda: empty() == [])
 
 refused(lambda: api.node.get_node("00000000-0000-0000-0000-000000000000"), 404, "node not found")
 refused(lambda: api.operator.delete_peer("127.0.0.99:4647"), 500, "was not found in the Raft configuration")
