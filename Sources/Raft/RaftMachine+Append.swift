@@ -67,7 +67,8 @@ extension RaftMachine {
       dispute("the leader's log does not contain this server's snapshot \(log.snapshotIndex)", effects: &effects)
       return answerAppend(false, lastIndex, token)
     }
-    disputes = Disputes()
+    // Entries below the snapshot cannot be compared, so they do not show that we agree.
+    if request.previousIndex + request.entries.count >= log.snapshotIndex { disputes = Disputes() }
     if let retryAfter = mismatch(request.previousIndex, request.previousTerm) {
       return answerAppend(false, retryAfter, noRetryBackoff: true, token)
     }
