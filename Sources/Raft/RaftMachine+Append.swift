@@ -67,14 +67,14 @@ extension RaftMachine {
       dispute("the leader's log does not contain this server's snapshot \(log.snapshotIndex)", effects: &effects)
       return answerAppend(false, lastIndex, token)
     }
-    // Entries below the snapshot cannot be compared, so they do not show that we agree.
-    if request.previousIndex + request.entries.count >= log.snapshotIndex { disputes = Disputes() }
     if let retryAfter = mismatch(request.previousIndex, request.previousTerm) {
       return answerAppend(false, retryAfter, noRetryBackoff: true, token)
     }
     guard let verified = store(request.entries, after: request.previousIndex, effects: &effects) else {
       return answerAppend(false, lastIndex, token)
     }
+    // Entries below the snapshot cannot be compared, so they do not show that we agree.
+    if verified >= log.snapshotIndex { disputes = Disputes() }
     // Commit only what this request has verified: entries beyond it may still be replaced.
     let limit = flaw == .commitBeyondVerified ? log.lastIndex : verified
     advanceCommit(to: min(request.commitIndex, limit), effects: &effects)
