@@ -22,6 +22,8 @@ public struct ServerConfiguration: Sendable {
   /// Nodes that have been down for this long are deregistered.
   public var nodeGCThreshold = Interval.hours(24)
   public var retention = Retention()
+  /// Plans are written in parts of this size, which bounds the time that applying one takes.
+  public var allocationsPerWrite = 256
   /// Clients in the region; more are refused.
   public var nodesMax = 250_000
 

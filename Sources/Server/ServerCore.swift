@@ -27,6 +27,8 @@ struct ServerCore: ~Copyable {
   /// Entries of this leader itself that wait for the end of a leadership transfer. If it fails, they are written.
   private var postponed: [[UInt8]] = []
   var events: [ServerEvent] = []
+  /// The server's deadline, remembered while only gossip without news arrives: finding it costs more than a ping.
+  var quietUntil: Instant?
 
   init(_ configuration: ServerConfiguration, region: RegionMachine, state: StateStore, at now: Moment) {
     self.configuration = configuration
@@ -39,6 +41,7 @@ struct ServerCore: ~Copyable {
   mutating func advance(to now: Moment) {
     self.now = now
     region.now = now
+    quietUntil = nil
   }
 
   var hasPostponed: Bool { !postponed.isEmpty }

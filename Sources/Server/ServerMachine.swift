@@ -43,9 +43,11 @@ public struct ServerMachine: ~Copyable {
   public mutating func handleDatagram(
     _ bytes: RawSpan, from: SocketAddress, at now: Moment, effects: inout Effects
   ) {
+    let known = core.quietUntil
     core.advance(to: now)
     // Most packets bring no news, and then nothing else has anything to do.
-    if core.region.handleDatagram(bytes, from: from, effects: &effects) { settle(&effects) }
+    if core.region.handleDatagram(bytes, from: from, effects: &effects) { return settle(&effects) }
+    core.quietUntil = known ?? deadline
   }
 
   public mutating func handleAccepted(
@@ -115,6 +117,7 @@ public struct ServerMachine: ~Copyable {
 
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
+    if let known = core.quietUntil { return earliest(known, core.region.membership.deadline) }
     var first: Instant?
     for timer in Timer.allCases { first = earliest(first, deadline(of: timer)) }
     return first
@@ -152,7 +155,7 @@ public struct ServerMachine: ~Copyable {
   }
 
   /// Raft's disk directives, in order; to be taken when the disk is idle, so that later writes join earlier ones.
-  public mutating func takeStorage() -> [StorageDirective] { core.region.raft.takeStorage() }
+  public mutating func takeStorage() -> [StorageDirective] { hasStorage ? core.region.raft.takeStorage() : [] }
   public var hasStorage: Bool { !core.region.raft.storage.isEmpty }
 
   public mutating func takeEvents() -> [ServerEvent] {

@@ -81,13 +81,14 @@ extension StateStore {
     let request = try Self.change(body)
     guard !request.nodeIDText.isEmpty else { throw .missing(.statusID) }
     guard Self.isValid(status: request.status) else { throw .invalidStatus }
-    let node = try knownNode(request.nodeIDText)
-    var prepared = PreparedChange(data: nil, nodeID: node.id, status: request.status)
-    if node.status == request.status, request.event == nil { return prepared }
+    let id = try Self.nodeID(request.nodeIDText)
+    guard let status = status(ofNode: id) else { throw .nodeNotFound }
+    var prepared = PreparedChange(data: nil, nodeID: id, status: request.status)
+    if status == request.status, request.event == nil { return prepared }
     prepared.data = try RequestError.decoding { () throws(WireError) in
       try Self.entry(.nodeUpdateStatus, body) { patch in
         patch.set("UpdatedAt", signed: now.unixSeconds)
-        if node.status == Node.down, request.event == nil {
+        if status == Node.down, request.event == nil {
           patch.set("NodeEvent") { NodeEvent(NodeEvent.reregisteredByHeartbeat, at: now).pack(into: &$0) }
         }
       }
@@ -228,6 +229,8 @@ extension StateStore {
   static func isValid(status: String) -> Bool {
     status == Node.ready || status == Node.initializing || status == Node.down
   }
+
+  public func status(ofNode id: NodeID) -> String? { nodes.read(id) { $0.status } }
 
   func knownNode(_ text: String) throws(RequestError) -> Node {
     guard let node = nodes[try Self.nodeID(text)] else { throw .nodeNotFound }

@@ -24,10 +24,12 @@ struct Table<Record: TableRecord>: Sendable {
   }
 
   /// Longest list; a longer one is cut in half.
-  static var maximumChunk: Int { 1024 }
+  static var maximumChunk: Int { 256 }
 
   /// None is empty.
   private var chunks: [[Entry]] = []
+  /// The position of each list's first record.
+  private var starts: [Int] = []
   private(set) var count = 0
 
   var isEmpty: Bool { count == 0 }
@@ -37,15 +39,15 @@ struct Table<Record: TableRecord>: Sendable {
     return chunks[place.chunk][place.offset].box.record
   }
 
-  /// O(n / `maximumChunk`). Precondition: `position` is inside `0 ..< count`.
+  /// A part of a record, without copying the rest.
+  func read<Part>(_ key: Key, _ part: (borrowing Record) -> Part) -> Part? {
+    find(key).map { part(chunks[$0.chunk][$0.offset].box.record) }
+  }
+
+  /// Precondition: `position` is inside `0 ..< count`.
   subscript(at position: Int) -> Record {
-    var offset = position
-    var chunk = 0
-    while offset >= chunks[chunk].count {
-      offset -= chunks[chunk].count
-      chunk += 1
-    }
-    return chunks[chunk][offset].box.record
+    let chunk = Self.first(of: starts.count) { starts[$0] > position } - 1
+    return chunks[chunk][position - starts[chunk]].box.record
   }
 
   func forEach(_ body: (Record) -> Void) {
@@ -69,25 +71,34 @@ struct Table<Record: TableRecord>: Sendable {
   mutating func store(_ record: Record) {
     let entry = Entry(key: record.key, box: Box(record))
     let place = lowerPlace(entry.key)
-    if chunks.isEmpty { chunks.append([]) }
+    if chunks.isEmpty { (chunks, starts) = ([[]], [0]) }
     if place.offset < chunks[place.chunk].count, chunks[place.chunk][place.offset].key == entry.key {
       chunks[place.chunk][place.offset] = entry
       return
     }
     chunks[place.chunk].insert(entry, at: place.offset)
-    count += 1
+    resize(place.chunk, by: 1)
     guard chunks[place.chunk].count > Self.maximumChunk else { return }
     let half = Self.maximumChunk / 2
     chunks.insert(Array(chunks[place.chunk][half...]), at: place.chunk + 1)
     chunks[place.chunk].removeSubrange(half...)
+    starts.insert(starts[place.chunk] + half, at: place.chunk + 1)
+  }
+
+  private mutating func resize(_ chunk: Int, by change: Int) {
+    count += change
+    for later in chunk + 1..<starts.count { starts[later] &+= change }
   }
 
   @discardableResult
   mutating func remove(_ key: Key) -> Record? {
     guard let place = find(key) else { return nil }
     let entry = chunks[place.chunk].remove(at: place.offset)
-    if chunks[place.chunk].isEmpty { chunks.remove(at: place.chunk) }
-    count -= 1
+    resize(place.chunk, by: -1)
+    if chunks[place.chunk].isEmpty {
+      chunks.remove(at: place.chunk)
+      starts.remove(at: place.chunk)
+    }
     return entry.box.record
   }
 
@@ -101,31 +112,27 @@ struct Table<Record: TableRecord>: Sendable {
 
   /// In the only list that may hold the key: the place of the first entry that is not below it, or the list's end.
   private func lowerPlace(_ key: Key) -> (chunk: Int, offset: Int) {
-    var low = 0
-    var high = chunks.count
-    while low < high {
-      let middle = (low + high) / 2
-      if chunks[middle][0].key <= key { low = middle + 1 } else { high = middle }
-    }
-    let chunk = max(0, low - 1)
-    guard chunk < chunks.count else { return (0, 0) }
-    return (chunk, Self.lowerBound(key, in: chunks[chunk]))
+    guard !chunks.isEmpty else { return (0, 0) }
+    let chunk = max(0, Self.first(of: chunks.count) { key < chunks[$0][0].key } - 1)
+    let entries = chunks[chunk]
+    return (chunk, Self.first(of: entries.count) { !(entries[$0].key < key) })
   }
 
-  private static func lowerBound(_ key: Key, in chunk: [Entry]) -> Int {
-    var low = 0
-    var high = chunk.count
+  /// Binary search; `count` if there is none.
+  @inline(__always)
+  private static func first(of count: Int, where isReached: (Int) -> Bool) -> Int {
+    var (low, high) = (0, count)
     while low < high {
       let middle = (low + high) / 2
-      if chunk[middle].key < key { low = middle + 1 } else { high = middle }
+      if isReached(middle) { high = middle } else { low = middle + 1 }
     }
     return low
   }
 
-  /// Position of the first record whose key is not below `key`. O(n / `maximumChunk`).
+  /// Position of the first record whose key is not below `key`.
   func lowerBound(_ key: Key) -> Int {
     let place = lowerPlace(key)
-    return chunks[..<min(place.chunk, chunks.count)].reduce(place.offset) { $0 + $1.count }
+    return isEmpty ? 0 : starts[place.chunk] + place.offset
   }
 }
 

@@ -59,7 +59,9 @@ public final class OperationScenario: Scenario {
     let stateCheckInterval = simulation.random.interval(.milliseconds(200), .seconds(20))
     let collectionInterval = simulation.random.interval(.milliseconds(500), .seconds(10))
     let keepsHistory = simulation.random.chance(0.5)
+    let allocationsPerWrite = 1 << simulation.random.below(6)
     plan.adjust = {
+      $0.allocationsPerWrite = allocationsPerWrite
       if !keepsHistory { $0.retention = .nothing }
       // The writers' nodes are down and must stay, however far the clocks jump.
       $0.nodeGCThreshold = .hours(1_000_000)

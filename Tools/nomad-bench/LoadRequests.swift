@@ -11,6 +11,8 @@ struct LoadRequests {
   let region: String
   /// Whether the nodes accept pushed server lists over their connection.
   var takesPushes = false
+  /// Whether the nodes have resources and a driver.
+  var takesWork = false
 
   init(_ method: LoadMethod, region: String) {
     firstNode = method == .idle ? 1_000_000 : 0
@@ -32,11 +34,13 @@ struct LoadRequests {
     switch method {
     case .ping: bytes.packMapHeader(0)
     case .heartbeat:
-      ClientRequest.encodeUpdateStatus(
-        nodeID: id(number), status: "ready", WriteRequest(region: region), into: &bytes)
+      var write = WriteRequest(region: region)
+      write.authToken = id(number)
+      ClientRequest.encodeUpdateStatus(nodeID: id(number), status: "ready", write, into: &bytes)
     case .register: node(number).encodeRegister(WriteRequest(region: region), into: &bytes)
     case .idle:
       var query = QueryOptions(region: region, allowStale: true)
+      query.authToken = id(number)
       query.minimumQueryIndex = Self.lateIndex
       query.maximumQueryTime = .minutes(5)
       ClientRequest.encodeGetClientAllocations(
@@ -70,6 +74,10 @@ struct LoadRequests {
       NodeAttribute("nomad.version", "1.6.0"), NodeAttribute("unique.hostname", node.name),
     ]
     if takesPushes { node.attributes.append(ServersChanged.attribute) }
+    if takesWork {
+      (node.cpuShares, node.cores, node.memoryMB, node.diskMB) = (32_000, 8, 65_536, 1_000_000)
+      node.drivers = [NodeDriver("raw_exec")]
+    }
     node.status = "ready"
     return node
   }

@@ -49,7 +49,7 @@ struct JobDryRuns {
       core.events.append(
         .plan(
           PlanningWork(
-            trial: next, evaluation: order, snapshot: PlannerSnapshot(core.replica.state, fleet), trialJob: job,
+            task: .dryRun(next, order, job), snapshot: PlannerSnapshot(core.replica.state, fleet),
             now: core.now.wall, seed: effects.random.next())))
       next += 1
     } catch {

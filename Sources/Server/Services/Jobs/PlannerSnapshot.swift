@@ -4,10 +4,10 @@ import State
 import Wire
 import Workload
 
-/// A copy of the state and of the fleet, for one evaluation. Both share their records with the originals.
+/// A copy of the state and of the fleet, for the planner. Both share their records with the originals.
 struct PlannerSnapshot: SchedulerSnapshot, Sendable {
   let state: StateStore
-  let fleet: Fleet
+  var fleet: Fleet
   let settings: SchedulerSettings
 
   init(_ state: StateStore, _ fleet: Fleet) {
@@ -42,32 +42,5 @@ extension NodeProfile {
     node.pack(into: &bytes, blankingSecret: true)
     var reader = MessagePackReader(bytes.bytes)
     do throws(WireError) { try self.init(&reader) } catch { return nil }
-  }
-}
-
-/// One evaluation to be planned off the loop.
-public struct PlanningWork: Sendable {
-  /// Identifies a dry run; nil: the plan is to be written.
-  let trial: UInt64?
-  let evaluation: Evaluation
-  let snapshot: PlannerSnapshot
-  /// The job of a dry run, which is not stored.
-  let trialJob: Job?
-  let now: WallTime
-  let seed: UInt64
-
-  public struct Outcome: Sendable {
-    let trial: UInt64?
-    let seed: UInt64
-    let plan: Plan
-  }
-
-  public func carryOut() -> Outcome {
-    var random = RandomSource(seed: seed)
-    guard let trialJob else {
-      return Outcome(trial: trial, seed: seed, plan: Scheduler.plan(evaluation, on: snapshot, at: now, using: &random))
-    }
-    let trialState = DryRunSnapshot(base: snapshot, job: trialJob)
-    return Outcome(trial: trial, seed: seed, plan: Scheduler.plan(evaluation, on: trialState, at: now, using: &random))
   }
 }

@@ -13,14 +13,8 @@ extension PlanningService {
   // MARK: Deployments
 
   mutating func reviewDeployment(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
-    guard let id = restlessDeployments.min() else { return false }
-    restlessDeployments.remove(id)
-    let state = core.replica.state
-    guard let deployment = state.deployment(id), var watch = watches[id] else { return true }
-    let allocations = state.allocations(of: deployment.jobKey).filter { $0.deploymentID == id }
-    let versions = state.versions(of: deployment.jobKey)
-    let actions = watch.review(deployment, allocations: allocations, versions: versions, at: core.now.wall)
-    watches[id] = watch
+    guard let (deployment, actions) = rollouts.review(core.replica.state, at: core.now.wall) else { return false }
+    let versions = core.replica.state.versions(of: deployment.jobKey)
     for action in actions { carryOut(action, deployment, versions, &core, &effects) }
     if !actions.isEmpty { awaitWrites(core) }
     return true

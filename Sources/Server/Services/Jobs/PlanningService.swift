@@ -15,12 +15,15 @@ struct PlanningService {
   private enum Stage {
     case idle
     /// The plan is being made, off the loop. Its seed tells it from a plan that was begun in an earlier term.
-    case planning(JobKey, seed: UInt64)
+    case planning(seed: UInt64)
     /// Written; waits until this entry is applied.
-    case writing(LogIndex, JobKey?)
+    case writing(LogIndex)
   }
 
   private var stage = Stage.idle
+  /// The jobs that are being planned, and what is left to write of their plans.
+  private var busyJobs: [JobKey] = []
+  private var unwritten: ArraySlice<[[UInt8]]> = []
   private var queue = EvaluationQueue()
   private var blocked = BlockedEvaluations()
   private var fleet = Fleet()
@@ -30,9 +33,7 @@ struct PlanningService {
   private var staleNodes: Set<NodeID> = []
   private static let refreshesPerTurn = 1024
   private var systemJobs: Set<JobKey> = []
-  var watches: [DeploymentID: DeploymentWatch] = [:]
-  /// Deployments to look at, and when to look at others.
-  var restlessDeployments: Set<DeploymentID> = []
+  var rollouts = Rollouts()
   var draining: Set<NodeID> = []
   var isDrainDue = false
   var launches: [JobKey: WallTime] = [:]
@@ -42,7 +43,7 @@ struct PlanningService {
   var isCollectionForced = false
   /// Capacity was freed after the current plan got its copy of the state.
   private var hasMissedCapacity = false
-  private static let allocationsPerEntry = 1024
+  private static let evaluationsPerBatch = 64
   private(set) var deadline: Instant?
 
   /// Queue size, for leak checks.
@@ -71,9 +72,7 @@ struct PlanningService {
       case .complete, .failed, .canceled: break
       }
     }
-    state.forEachDeployment { deployment in
-      if !deployment.status.isFinal { watch(deployment.id) }
-    }
+    rollouts = Rollouts(state)
     state.forEachJob { job in
       planLaunch(of: job, core)
       if job.type == .system, !job.isStopped { systemJobs.insert(job.key) }
@@ -96,7 +95,7 @@ struct PlanningService {
 
   private func isStranded(_ allocation: Allocation, _ core: borrowing ServerCore) -> Bool {
     guard !allocation.clientStatus.hasEnded, let node = allocation.nodeID else { return false }
-    return core.replica.state.node(NodeID(node))?.status != Node.ready
+    return core.replica.state.status(ofNode: NodeID(node)) != Node.ready
   }
 
   private func evaluations(
@@ -138,39 +137,41 @@ struct PlanningService {
         note(new, insteadOf: old)
         // Its node went down while the plan was made.
         if old == nil, let new, isStranded(new, core) { stranded.insert(new.jobKey) }
-      case .deployment(let id):
-        if core.replica.state.deployment(id)?.status.isFinal ?? true { watches[id] = nil } else { watch(id) }
+      case .deployment(let id): rollouts.note(id, core.replica.state.deployment(id))
       }
     }
     // Last, because a node that is new to the fleet brings all its allocations along.
     for id in nodes { orders += noteNode(id, core, &effects.random) }
     if !stranded.isEmpty { orders += evaluations(of: stranded, core, &effects.random) }
     write(orders, &core, &effects)
-    if case .writing(let last, let job) = stage, last <= index, !core.hasPostponed { finish(job) }
+    if case .writing(let last) = stage, last <= index, !core.hasPostponed {
+      if unwritten.isEmpty { finish() } else { writeMore(&core, &effects) }
+    }
     step(&core, &effects)
   }
 
-  private mutating func finish(_ job: JobKey?) {
+  private mutating func finish() {
     stage = .idle
-    guard let job else { return }
-    queue.finish(job)
+    guard !busyJobs.isEmpty else { return }
+    for job in busyJobs { queue.finish(job) }
+    (busyJobs, unwritten) = ([], [])
     if hasMissedCapacity { wake() }
   }
 
+  private mutating func writeMore(_ core: inout ServerCore, _ effects: inout Effects) {
+    for entry in unwritten.popFirst() ?? [] { core.proposeOwn(entry, &effects) }
+    awaitWrites(core)
+  }
+
   /// The next step waits until everything that has been written is applied.
-  mutating func awaitWrites(of job: JobKey? = nil, _ core: borrowing ServerCore) {
+  mutating func awaitWrites(_ core: borrowing ServerCore) {
     let last = core.region.raft.lastLogIndex
-    if last > core.replica.appliedIndex || core.hasPostponed { stage = .writing(last, job) } else { finish(job) }
+    if last > core.replica.appliedIndex || core.hasPostponed { stage = .writing(last) } else { finish() }
   }
 
   /// A leadership transfer has failed, and the entries that waited for it are in the log now.
   mutating func postponedWritten(_ core: borrowing ServerCore) {
-    if case .writing(_, let job) = stage { awaitWrites(of: job, core) }
-  }
-
-  private mutating func watch(_ id: DeploymentID) {
-    if watches[id] == nil { watches[id] = DeploymentWatch() }
-    restlessDeployments.insert(id)
+    if case .writing = stage { awaitWrites(core) }
   }
 
   /// Returns evaluations that are to be written.
@@ -186,7 +187,7 @@ struct PlanningService {
 
   private mutating func note(_ new: Allocation?, insteadOf old: Allocation?) {
     fleet.note(new, insteadOf: old)
-    if let id = (new ?? old)?.deploymentID, watches[id] != nil { restlessDeployments.insert(id) }
+    if let allocation = new ?? old { rollouts.note(allocation) }
     if !draining.isEmpty { isDrainDue = true }
     let hasEnded = new?.clientStatus.hasEnded ?? true
     if hasEnded, old?.clientStatus.hasEnded == false { wake() }
@@ -237,10 +238,7 @@ struct PlanningService {
   // MARK: Steps
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
-    for (id, watch) in watches {
-      guard let deployment = core.replica.state.deployment(id), let due = watch.deadline(deployment) else { continue }
-      if due <= core.now.wall { restlessDeployments.insert(id) }
-    }
+    rollouts.expire(at: core.now.wall)
     if !draining.isEmpty { isDrainDue = true }
     step(&core, &effects)
   }
@@ -266,7 +264,7 @@ struct PlanningService {
     func consider(_ time: WallTime?) {
       if let time { first = first.map { min($0, time) } ?? time }
     }
-    for (id, watch) in watches { consider(core.replica.state.deployment(id).flatMap { watch.deadline($0) }) }
+    consider(rollouts.deadline)
     for id in draining {
       if let force = profiles[id]?.drain?.forceDeadline, force.wall > drainedAt { consider(force.wall) }
     }
@@ -279,75 +277,46 @@ struct PlanningService {
     guard queue.deadline != nil else { return false }
     // The queue's deadline brings us back for the rest.
     for id in staleNodes.sorted().prefix(Self.refreshesPerTurn) { refresh(id, core.replica.state) }
-    guard staleNodes.isEmpty, let (evaluation, others) = queue.next(at: core.now.wall) else { return false }
-    write(
-      others.map { other in
-        var other = other
+    guard staleNodes.isEmpty else { return false }
+    var evaluations: [Evaluation] = []
+    var covered: [Evaluation] = []
+    while evaluations.count < Self.evaluationsPerBatch, let (evaluation, others) = queue.next(at: core.now.wall) {
+      evaluations.append(evaluation)
+      for var other in others {
         other.status = .canceled
         other.statusDescription = "canceled after more recent eval was processed"
         other.modifyTime = core.now.wall
-        return other
-      }, &core, &effects)
+        covered.append(other)
+      }
+    }
+    guard !evaluations.isEmpty else { return false }
+    write(covered, &core, &effects)
     let seed = effects.random.next()
-    stage = .planning(evaluation.jobKey, seed: seed)
-    hasMissedCapacity = false
-    core.events.append(
-      .plan(
-        PlanningWork(
-          trial: nil, evaluation: evaluation, snapshot: PlannerSnapshot(core.replica.state, fleet), trialJob: nil,
-          now: core.now.wall, seed: seed)))
+    (stage, busyJobs, hasMissedCapacity) = (.planning(seed: seed), evaluations.map(\.jobKey), false)
+    let task = PlanningWork.Task.evaluations(
+      evaluations, allocationsPerWrite: core.configuration.allocationsPerWrite, region: core.configuration.region.name)
+    let snapshot = PlannerSnapshot(core.replica.state, fleet)
+    core.events.append(.plan(PlanningWork(task: task, snapshot: snapshot, now: core.now.wall, seed: seed)))
     return true
   }
 
   /// The answer to `.plan`.
   mutating func planned(_ outcome: PlanningWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
-    if let trial = outcome.trial { return trials.finish(trial, outcome.plan, &core, &effects) }
-    guard case .planning(let job, outcome.seed) = stage else { return }
-    let plan = outcome.plan
-    if plan.isVoid {
-      _ = blocked.add(plan.evaluation)
-      finish(job)
-      return step(&core, &effects)
-    }
-    write(plan.followUps, &core, &effects)
-    if plan.changesSomething {
-      for part in PlanResult(plan, at: core.now.wall).split(allocationsEach: Self.allocationsPerEntry) {
-        core.writeOwn(.plan, &effects) { part.pack(into: &$1) }
+    switch outcome {
+    case .dryRun(let number, let plan): trials.finish(number, plan, &core, &effects)
+    case .batch(let batch, let seed):
+      guard case .planning(seed) = stage else { return }
+      for evaluation in batch.stillBlocked { _ = blocked.add(evaluation) }
+      for evaluation in batch.unplanned {
+        // One that has changed meanwhile is already where it belongs.
+        if core.replica.state.evaluation(evaluation.id)?.status == evaluation.status { queue.add(evaluation) }
       }
+      for (job, answer) in batch.answers {
+        effects.log.log(.info, "nomad.scheduler", "\(answer)", ["job": job.id, "group": answer.group])
+      }
+      unwritten = batch.writes
+      writeMore(&core, &effects)
+      step(&core, &effects)
     }
-    var evaluation = plan.evaluation
-    evaluation.modifyTime = core.now.wall
-    write([evaluation], &core, &effects)
-    for answer in plan.answers {
-      effects.log.log(.info, "nomad.scheduler", "\(answer)", ["job": job.id, "group": answer.group])
-    }
-    awaitWrites(of: job, core)
-  }
-}
-
-extension PlanResult {
-  init(_ plan: Plan, at now: WallTime) {
-    self.init()
-    updated = plan.updated + plan.placed
-    stopped = plan.stopped.map { stop in
-      var ending = Ending(stop.id)
-      ending.description = stop.description
-      ending.clientStatus = stop.clientStatus
-      ending.followUpEvaluation = stop.followUpEvaluation
-      ending.modifyTime = now
-      return ending
-    }
-    preempted = plan.evicted.map { eviction in
-      var ending = Ending(eviction.id)
-      ending.preemptedBy = eviction.by
-      ending.modifyTime = now
-      return ending
-    }
-    job = plan.job
-    deployment = plan.deployment
-    deploymentUpdates = plan.deploymentUpdates.map { DeploymentUpdate($0.id, $0.status, $0.description) }
-    evaluationID = plan.evaluation.id
-    preemptionEvaluations = plan.evictionEvaluations
-    updatedAt = now
   }
 }

@@ -5,8 +5,8 @@ import Scheduler
 import Wire
 import Workload
 
-/// How many copies the scheduler places in a second: it alone, without log and clients.
-struct PlacementBench {
+/// How many allocations the scheduler places in a second: it alone, without log and clients.
+struct SchedulerCommand {
   static let command = Command(
     "nomad-bench scheduler", synopsis: "Measure how fast the scheduler alone places allocations",
     help: "Plans jobs in memory, without the log, the network or clients.",
@@ -16,14 +16,14 @@ struct PlacementBench {
     ])
 
   static func run(_ flags: Flags) throws {
-    let bench = PlacementBench(nodes: flags.integer("nodes"), allocations: flags.integer("allocations"))
+    let bench = SchedulerCommand(nodes: flags.integer("nodes"), allocations: flags.integer("allocations"))
     for kind in Kind.allCases {
       let result = try bench.run(kind, clock: MonotonicClock.now)
       print("\(kind.rawValue): \(result.placed) placed, \(Int(result.perSecond)) per second")
     }
   }
 
-  /// One evaluation for all copies, or one for each.
+  /// One evaluation for all allocations, or one for each.
   enum Kind: String, CaseIterable {
     case oneJob = "one job"
     case spread = "one job, spread over the nodes"

@@ -1,0 +1,69 @@
+import Base
+import Scheduler
+import State
+import Workload
+
+/// The deployments that the leader watches. A review costs what has changed since the last one, however large the job.
+struct Rollouts {
+  private struct Rollout {
+    var watch = DeploymentWatch()
+    /// Allocations whose health the next review must see.
+    var judged: Set<AllocationID> = []
+    var isDue = false
+  }
+
+  private var rollouts: [DeploymentID: Rollout] = [:]
+  private var progressDeadlines: [DeploymentID: WallTime] = [:]
+  private var due: ArraySlice<DeploymentID> = []
+
+  init() {}
+
+  init(_ state: StateStore) {
+    state.forEachDeployment { note($0.id, $0) }
+    if !rollouts.isEmpty { state.forEachAllocation { note($0) } }
+  }
+
+  var deadline: WallTime? { progressDeadlines.values.min() }
+
+  mutating func note(_ id: DeploymentID, _ deployment: Deployment?) {
+    guard let deployment, !deployment.status.isFinal else { return (rollouts[id], progressDeadlines[id]) = (nil, nil) }
+    if rollouts[id] == nil { rollouts[id] = Rollout() }
+    progressDeadlines[id] = rollouts[id]?.watch.deadline(deployment)
+    markDue(id)
+  }
+
+  mutating func note(_ allocation: Allocation) {
+    guard let id = allocation.deploymentID, allocation.health?.isHealthy != nil else { return }
+    rollouts[id]?.judged.insert(allocation.id)
+    markDue(id)
+  }
+
+  mutating func expire(at now: WallTime) {
+    for id in progressDeadlines.filter({ $0.value <= now }).keys.sorted() { markDue(id) }
+  }
+
+  private mutating func markDue(_ id: DeploymentID) {
+    guard rollouts[id]?.isDue == false else { return }
+    rollouts[id]?.isDue = true
+    due.append(id)
+  }
+
+  /// Reviews the deployment that has waited longest; nil if none is due.
+  mutating func review(_ state: StateStore, at now: WallTime) -> (Deployment, [DeploymentWatch.Action])? {
+    while let id = due.popFirst() {
+      guard var rollout = rollouts[id], let deployment = state.deployment(id) else { continue }
+      let judged = rollout.judged.sorted().compactMap { state.allocation($0) }.filter { $0.deploymentID == id }
+      let actions = rollout.watch.review(
+        deployment, allocations: judged, versions: state.versions(of: deployment.jobKey), at: now)
+      // Unhealthy ones count until they are replaced. The latest healthy one stands for all of them.
+      let latest = judged.filter { $0.health?.isHealthy == true }.max {
+        ($0.health?.modifyIndex ?? 0) < ($1.health?.modifyIndex ?? 0)
+      }
+      rollout.judged = Set(judged.filter { $0.health?.isHealthy == false || $0.id == latest?.id }.map(\.id))
+      rollout.isDue = false
+      rollouts[id] = rollout
+      return (deployment, actions)
+    }
+    return nil
+  }
+}

@@ -1,0 +1,76 @@
+import Base
+import Glibc
+import HTTP
+import Harness
+
+/// Sends lists of requests over several connections, while one more measures how long the server stalls.
+final class HTTPLoad {
+  struct Request {
+    let path: String
+    let body: [UInt8]
+
+    init(_ path: String, posting body: String = "") { (self.path, self.body) = (path, Array(body.utf8)) }
+  }
+
+  var longestStall = Interval.zero
+  private let callers: [HTTPCaller]
+  private let probe: HTTPCaller
+  private var probedAt = Instant.start
+  private let end: Instant
+  private let chore: (interval: Interval, run: () throws -> Void)
+  private var choreAt: Instant
+
+  /// `chore` runs at that interval while answers are awaited.
+  init(_ address: SocketAddress, limit: Interval, every interval: Interval, chore: @escaping () throws -> Void) {
+    callers = (0..<16).map { _ in HTTPCaller(to: address) }
+    probe = HTTPCaller(to: address)
+    end = MonotonicClock.now() + limit
+    self.chore = (interval, chore)
+    choreAt = MonotonicClock.now() + interval
+  }
+
+  /// The answers, in the order of their arrival. Throws if one is an error.
+  func ask(_ requests: [Request]) throws -> [JSON] {
+    var unsent = requests[...]
+    var answers: [JSON] = []
+    while true {
+      for caller in callers {
+        if caller.awaitedEvents != 0, let body = try answer(of: caller) { answers.append(try JSON(parsing: body)) }
+        while caller.awaitedEvents == 0, let request = unsent.popFirst() {
+          caller.send(request.body.isEmpty ? "GET" : "POST", request.path, body: request.body)
+          if let body = try answer(of: caller) { answers.append(try JSON(parsing: body)) }
+        }
+      }
+      if probe.awaitedEvents != 0, try answer(of: probe) != nil {
+        longestStall = max(longestStall, MonotonicClock.now() - probedAt)
+      }
+      if probe.awaitedEvents == 0 {
+        if answers.count == requests.count { return answers }
+        try startWhatIsDue()
+      }
+      guard MonotonicClock.now() < end else { throw LoadFailure.timedOut("the run") }
+      var polled = (callers + [probe]).map { pollfd(fd: $0.descriptor, events: $0.awaitedEvents, revents: 0) }
+      unsafe poll(&polled, nfds_t(polled.count), 2)
+    }
+  }
+
+  private func startWhatIsDue() throws {
+    if choreAt <= MonotonicClock.now() {
+      try chore.run()
+      choreAt = MonotonicClock.now() + chore.interval
+    }
+    guard MonotonicClock.now() - probedAt > .milliseconds(2) else { return }
+    probedAt = MonotonicClock.now()
+    probe.send("GET", "/v1/regions")
+  }
+
+  private func answer(of caller: HTTPCaller) throws -> [UInt8]? {
+    switch caller.advance() {
+    case .waiting: return nil
+    case .failed(let error): throw error
+    case .answered(let answer):
+      guard answer.status == 200 else { throw LoadFailure.refused(answer.text) }
+      return answer.body
+    }
+  }
+}

@@ -1,0 +1,89 @@
+import Base
+import Flags
+import Harness
+
+/// `nomad-bench place`: placements per second through a server's API, its scheduler and its log.
+struct PlaceCommand {
+  static let command = Command(
+    "nomad-bench place", synopsis: "Measure how fast a server places allocations",
+    help: """
+      Registers made-up nodes, submits jobs, and waits until their evaluations are complete.
+      Meanwhile it keeps asking for the list of regions, to see how long the server stalls.
+      The nodes run nothing, so use a server that can be wiped. Exits 1 unless every
+      allocation is placed.
+      """,
+    options: [
+      Option("address", .string, "<ip:port>", default: "127.0.0.1:4647", "The server's RPC address."),
+      Option("http-port", .integer(1...65535), "<port>", default: "4646", "The server's HTTP port."),
+      Option("region", .string, "<name>", default: "global", "The server's region."),
+      Option("nodes", .integer(1...20_000), "<n>", default: "1000", "Number of nodes; above 250, rounded up to 250s."),
+      Option("jobs", .integer(1...100_000), "<n>", default: "1", "Number of jobs."),
+      Option("count", .integer(1...1_000_000), "<n>", default: "5000", "Allocations of each job."),
+      Option("spread", .string, "<attribute>", "Spread the allocations over this, such as node.unique.name."),
+      Option("name", .string, "<prefix>", default: "bench", "Prefix of the jobs' IDs; use a new one for each run."),
+      Option("limit", .duration, "<duration>", default: "10m", "Time limit."),
+    ])
+
+  let flags: Flags
+
+  func run() throws {
+    guard let target = SocketAddress(flags.string("address")) else {
+      throw FlagError.misuse("-address must be an IP address with a port")
+    }
+    var requests = LoadRequests(.register, region: flags.string("region"))
+    requests.takesWork = true
+    let nodes = try RPCLoad(target, requests: requests)
+    defer { nodes.end() }
+    let streams = min(flags.integer("nodes"), 250)
+    let connections = (flags.integer("nodes") + streams - 1) / streams
+    try nodes.open(connections: connections, streams: streams)
+    try nodes.callOnce(.register)
+    try nodes.callOnce(.heartbeat)
+    // Servers give 50 clients a second, and each at least 10 s.
+    let api = HTTPLoad(
+      SocketAddress(target.host, port: UInt16(flags.integer("http-port"))), limit: flags.duration("limit"),
+      every: .seconds(max(8, Int64(connections * streams / 60)))
+    ) { try nodes.callOnce(.heartbeat) }
+
+    let name = flags.string("name")
+    if try !api.ask([.init("/v1/jobs?prefix=\(name)-")]).allSatisfy(\.elements.isEmpty) {
+      throw FlagError.misuse("the server already has jobs named \(name)-...; choose another -name")
+    }
+    // The first evaluation after new nodes have arrived pays for reading them.
+    try place([job("\(name)-warm-up", count: 1)], api)
+    let ids = (0..<flags.integer("jobs")).map { "\(name)-\($0)" }
+    let jobs = ids.map { job($0, count: flags.integer("count")) }
+    api.longestStall = .zero
+    let start = MonotonicClock.now()
+    try place(jobs, api)
+    let (elapsed, stall) = (MonotonicClock.now() - start, api.longestStall)
+
+    let placed = try api.ask(ids.map { .init("/v1/job/\($0)/summary") })
+      .reduce(0) { $0 + ($1["Summary"]["web"]["Starting"].number ?? 0) }
+    print(
+      "\(Int(placed)) placed on \(connections * streams) nodes in \(decimal(elapsed.milliseconds, places: 1)) ms: "
+        + "\(Int(placed / elapsed.seconds)) per second, longest stall \(decimal(stall.milliseconds, places: 1)) ms")
+    guard Int(placed) == jobs.count * flags.integer("count") else { throw ExitStatus(1) }
+  }
+
+  private func place(_ jobs: [HTTPLoad.Request], _ api: HTTPLoad) throws {
+    func query(_ id: JSON, after index: JSON) -> HTTPLoad.Request {
+      .init("/v1/evaluation/\(id.text ?? "")?index=\(Int(index.number ?? 0))")
+    }
+    var waiting = try api.ask(jobs).map { query($0["EvalID"], after: $0["EvalCreateIndex"]) }
+    while !waiting.isEmpty {
+      waiting = try api.ask(waiting).filter { $0["Status"].text == "pending" }
+        .map { query($0["ID"], after: $0["ModifyIndex"]) }
+    }
+  }
+
+  private func job(_ id: String, count: Int) -> HTTPLoad.Request {
+    let spread = flags.ifGiven("spread", flags.string).map { #"{"Attribute": "${\#($0)}", "Weight": 50}"# }
+    let body = """
+      {"Job": {"ID": "\(id)", "Name": "\(id)", "Datacenters": ["dc1"], "Spreads": [\(spread ?? "")],
+      "TaskGroups": [{"Name": "web", "Count": \(count), "Tasks": [{"Name": "server", "Driver": "raw_exec",
+      "Config": {"command": "/bin/true"}, "Resources": {"CPU": 100, "MemoryMB": 128}}]}]}}
+      """
+    return .init("/v1/jobs", posting: body)
+  }
+}
