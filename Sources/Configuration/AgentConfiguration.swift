@@ -108,6 +108,12 @@ public struct ServerSettings: Hashable, Sendable {
   public var deploymentGCThreshold: Interval?
   /// Limit of client nodes in the region; registrations beyond it are refused.
   public var nodesMax: Int
+  public var jobCountMax: Int?
+  public var jobPriorityMax: Int?
+  /// `default_scheduler_config`: what the first leader of a region writes.
+  public var schedulerAlgorithm: String
+  public var allowsMemoryOversubscription: Bool
+  public var preemptingJobTypes: [String]
   public var authoritativeRegion: String
   /// Other regions that may share a gossip pool with this one; `nil` for all.
   public var federation: [String]?

@@ -31,6 +31,18 @@ extension BlockSchema {
     "start_join": .replacedList, "retry_join": .replacedList, "retry_max": .integer, "retry_interval": .duration,
   ])
 
+  static let scheduler = BlockSchema(
+    [
+      "scheduler_algorithm": .text, "memory_oversubscription_enabled": .boolean,
+      "preemption_config": .block(preemption),
+    ],
+    ignored: ["reject_job_registration", "pause_eval_broker", "node_limit_for_feasibility_checks"])
+
+  static let preemption = BlockSchema([
+    "system_scheduler_enabled": .choice, "sysbatch_scheduler_enabled": .choice, "batch_scheduler_enabled": .choice,
+    "service_scheduler_enabled": .choice,
+  ])
+
   static let server = BlockSchema(
     repeats: true,
     [
@@ -41,7 +53,8 @@ extension BlockSchema {
       "max_heartbeats_per_second": .decimal, "failover_heartbeat_ttl": .duration,
       "node_gc_threshold": .duration, "max_nodes": .integer, "job_gc_interval": .duration,
       "job_gc_threshold": .duration, "eval_gc_threshold": .duration, "batch_eval_gc_threshold": .duration,
-      "deployment_gc_threshold": .duration,
+      "deployment_gc_threshold": .duration, "job_max_priority": .integer, "job_max_count": .explicitInteger,
+      "default_scheduler_config": .block(scheduler),
       "authoritative_region": .text, "federates_with": .replacedList, "non_voting_server": .boolean,
       "witness": .boolean, "redundancy_zone": .text, "upgrade_version": .text,
       "raft_snapshot_threshold": .integer, "raft_snapshot_interval": .duration, "raft_trailing_logs": .integer,
@@ -50,9 +63,9 @@ extension BlockSchema {
     ignored: [
       "csi_volume_claim_gc_interval", "csi_volume_claim_gc_threshold", "csi_plugin_gc_threshold",
       "acl_token_gc_threshold", "root_key_gc_interval", "root_key_gc_threshold", "root_key_rotation_threshold",
-      "num_schedulers", "enabled_schedulers", "default_scheduler_config", "enable_event_broker", "event_buffer_size",
+      "num_schedulers", "enabled_schedulers", "enable_event_broker", "event_buffer_size",
       "search", "deploy_query_rate_limit", "license_path", "raft_boltdb", "raft_logstore", "plan_rejection_tracker",
-      "plan_apply_pipeline", "job_default_priority", "job_max_priority", "job_max_count", "job_max_source_size",
+      "plan_apply_pipeline", "job_default_priority", "job_max_source_size",
       "job_tracked_versions", "oidc_issuer", "client_introduction", "log_file", "non_production",
     ])
 

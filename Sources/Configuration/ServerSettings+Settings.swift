@@ -51,6 +51,17 @@ extension ServerSettings {
     deploymentGCThreshold = settings.duration("server.deployment_gc_threshold")
     nodeGCThreshold = settings.duration("server.node_gc_threshold") ?? .hours(24)
     nodesMax = settings.integer("server.max_nodes") ?? 250_000
+    jobCountMax = settings.integer("server.job_max_count")
+    jobPriorityMax = settings.integer("server.job_max_priority")
+    let scheduler = "server.default_scheduler_config."
+    schedulerAlgorithm = settings.text(scheduler + "scheduler_algorithm") ?? "binpack"
+    guard ["binpack", "spread"].contains(schedulerAlgorithm) else {
+      throw settings.refused("scheduler_algorithm must be \"binpack\" or \"spread\"", scheduler + "scheduler_algorithm")
+    }
+    allowsMemoryOversubscription = settings.boolean(scheduler + "memory_oversubscription_enabled") ?? false
+    preemptingJobTypes = ["system", "sysbatch", "batch", "service"].filter {
+      settings.boolean(scheduler + "preemption_config.\($0)_scheduler_enabled") ?? ($0 == "system")
+    }
     authoritativeRegion = settings.text("server.authoritative_region") ?? region
     isNonVoter = settings.boolean("server.non_voting_server") ?? false
     if settings.place("server.federates_with") != nil {

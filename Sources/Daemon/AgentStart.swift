@@ -258,6 +258,11 @@ private struct AgentStart {
     result.nodeGCThreshold = settings.nodeGCThreshold
     result.trustedNetworks = configuration.trustedNetworks
     result.nodesMax = settings.nodesMax
+    if let limit = settings.jobCountMax { result.admission.countMax = Int64(limit) }
+    if let limit = settings.jobPriorityMax { result.admission.priorityMax = Int64(limit) }
+    result.scheduler = .init(
+      algorithm: settings.schedulerAlgorithm, allowsMemoryOversubscription: settings.allowsMemoryOversubscription,
+      preempting: settings.preemptingJobTypes)
     result.timeZones = TimeZones { name in
       // A zone whose file cannot be read does not exist for the job that names it, and the answer says so.
       try? SmallFile(name == "Local" ? "/etc/localtime" : "/usr/share/zoneinfo/\(name)").read()

@@ -19,16 +19,8 @@ extension Search {
       averages[index] = (averages[index] * parts[index] - 1) / (parts[index] + 1)
       parts[index] += 1
     }
-    var podium = Podium()
-    if spreads.isEmpty {
-      for (index, score) in averages.enumerated() where score > podium.lowest { podium.add(index, score) }
-    } else {
-      for (index, average) in averages.enumerated() where average > -.infinity {
-        let boost = boost(of: index)
-        let score = boost == 0 ? average : (average * parts[index] + boost) / (parts[index] + 1)
-        if score > podium.lowest { podium.add(index, score) }
-      }
-    }
+    if !spreads.isEmpty { addSpreads(to: &averages, parts) }
+    let podium = Podium(averages.span)
     guard let winner = podium.places.first else { return nil }
     var choice = Choice(place: places[winner.index], metric: metric)
     choice.metric.scores = podium.places.map { place in
@@ -36,6 +28,16 @@ extension Search {
       return nodeScore(of: place.index, final: place.score, isAvoided: isAvoided, draft)
     }
     return choice
+  }
+
+  private func addSpreads(to averages: inout [Double], _ parts: [Double]) {
+    var boosts = [Double](repeating: 0, count: averages.count)
+    for (spread, numbers) in zip(spreads, values) { spread.addScores(of: numbers.span, to: &boosts) }
+    var scores = averages.mutableSpan
+    for index in scores.indices {
+      let (boost, count, average) = (boosts[index], parts[index], scores[index])
+      scores[index] = boost == 0 ? average : (average * count + boost) / (count + 1)
+    }
   }
 
   /// One node alone, if it has room; nil also without a place.
@@ -83,7 +85,9 @@ extension Search {
     of index: Int, final: Double, isAvoided: Bool, _ draft: DraftFleet
   ) -> PlacementMetric.NodeScore {
     let boost = boost(of: index)
-    var scores = boost == 0 ? [] : [(name: "allocation-spread", value: boost)]
+    var scores: [(name: String, value: Double)] = []
+    scores.reserveCapacity(6)
+    if boost != 0 { scores.append(("allocation-spread", boost)) }
     scores.append(("binpack", fitness(at: places[index], draft)))
     if demand.hasDeviceAffinities { scores.append(("devices", demand.devicePreference(at: places[index], in: draft))) }
     scores.append(("job-anti-affinity", antiAffinity(at: places[index])))
@@ -101,7 +105,17 @@ extension Search {
     /// What the next one must exceed.
     private(set) var lowest = -Double.infinity
 
-    mutating func add(_ index: Int, _ score: Double) {
+    init(_ scores: Span<Double>) {
+      places.reserveCapacity(PlacementMetric.maximumScores + 1)
+      var bar = lowest
+      for index in scores.indices where scores[index] > bar {
+        add(index, scores[index])
+        bar = lowest
+      }
+    }
+
+    @inline(never)
+    private mutating func add(_ index: Int, _ score: Double) {
       // Insert after equal scores, so that the lowest ID stays first.
       let rank = places.firstIndex { $0.score < score } ?? places.count
       places.insert((index, score), at: rank)

@@ -49,6 +49,11 @@ struct SpreadScore {
 
   func score(of number: Int) -> Double { isEven ? levels[counts[number]] : scores[number] }
 
+  func addScores(of numbers: Span<Int>, to totals: inout [Double]) {
+    var sums = totals.mutableSpan
+    for index in numbers.indices { sums[index] += numbers[index] < 0 ? Self.missing : score(of: numbers[index]) }
+  }
+
   /// Counts all allocations of the group.
   mutating func count(_ group: String, _ presence: Presence, in fleet: Fleet) {
     for (value, count) in presence.counts(group, by: { fleet.value(of: target, at: $0) }) {

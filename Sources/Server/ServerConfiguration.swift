@@ -2,6 +2,7 @@ import Base
 import JobRules
 import RPC
 import Region
+import State
 
 /// Server settings, fixed at startup.
 public struct ServerConfiguration: Sendable {
@@ -21,6 +22,9 @@ public struct ServerConfiguration: Sendable {
   public var heartbeatFailoverTTL: Interval?
   /// Nodes that have been down for this long are deregistered.
   public var nodeGCThreshold = Interval.hours(24)
+  public var admission = AdmissionSettings()
+  /// Written by the first leader of a region.
+  public var scheduler = SchedulerConfiguration()
   public var retention = Retention()
   /// Plans are written in parts of this size, which bounds the time that applying one takes.
   public var allocationsPerWrite = 256

@@ -130,7 +130,8 @@ extension ServerMachine {
       core.proposeOwn(StateMessage.autopilot(settings, checked: false, write: WriteRequest()), &effects)
     }
     if core.replica.state.scheduler == nil {
-      core.proposeOwn(StateMessage.scheduler(SchedulerConfiguration(), checked: false, write: WriteRequest()), &effects)
+      core.proposeOwn(
+        StateMessage.scheduler(core.configuration.scheduler, checked: false, write: WriteRequest()), &effects)
     }
     if core.replica.state.cluster == nil {
       let metadata = ClusterMetadata(clusterID: effects.random.uuid(), createTime: core.now.wall.unixNanoseconds)

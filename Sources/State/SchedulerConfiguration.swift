@@ -8,26 +8,28 @@ public struct SchedulerConfiguration: Hashable, Sendable {
   public private(set) var createIndex: UInt64
   public private(set) var modifyIndex: UInt64
 
-  /// Nomad's defaults, written by the first leader: bin packing, preemption for system jobs only.
-  public init() {
+  /// The defaults are Nomad's: bin packing, preemption for system jobs only.
+  public init(
+    algorithm: String = "binpack", allowsMemoryOversubscription: Bool = false, preempting types: [String] = ["system"]
+  ) {
     var bytes: [UInt8] = []
     bytes.packMapHeader(5)
     bytes.pack("CreateIndex")
     bytes.pack(unsigned: 0)
     bytes.pack("MemoryOversubscriptionEnabled")
-    bytes.pack(false)
+    bytes.pack(allowsMemoryOversubscription)
     bytes.pack("ModifyIndex")
     bytes.pack(unsigned: 0)
     bytes.pack("PreemptionConfig")
-    bytes.packMapHeader(3)
-    bytes.pack("BatchSchedulerEnabled")
-    bytes.pack(false)
-    bytes.pack("ServiceSchedulerEnabled")
-    bytes.pack(false)
-    bytes.pack("SystemSchedulerEnabled")
-    bytes.pack(true)
+    // Nomad 1.1 has no sysbatch jobs.
+    let names = ["Batch", "Service"] + (types.contains("sysbatch") ? ["SysBatch"] : []) + ["System"]
+    bytes.packMapHeader(names.count)
+    for name in names {
+      bytes.pack(name + "SchedulerEnabled")
+      bytes.pack(types.contains(name.lowercased()))
+    }
     bytes.pack("SchedulerAlgorithm")
-    bytes.pack("binpack")
+    bytes.pack(algorithm)
     encoded = bytes
     createIndex = 0
     modifyIndex = 0

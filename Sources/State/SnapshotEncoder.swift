@@ -160,7 +160,7 @@ extension WorkTables {
     switch record.type {
     case SnapshotRecord.job: store(try Job(&reader))
     case SnapshotRecord.evaluation: store(try Evaluation(&reader))
-    case SnapshotRecord.allocation: store(try Allocation(&reader))
+    case SnapshotRecord.allocation: restore(try Allocation(&reader))
     case SnapshotRecord.launch: launches.store(try PeriodicLaunch(&reader))
     case SnapshotRecord.jobSummary: summaries.store(try JobSummary(&reader))
     case SnapshotRecord.jobVersion:

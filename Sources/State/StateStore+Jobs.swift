@@ -204,7 +204,8 @@ extension StateStore {
   }
 
   mutating func applyPlan(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let plan = try ApplyError.decoding { () throws(WireError) in try PlanResult(body) }
+    var plan = try ApplyError.decoding { () throws(WireError) in try PlanResult(body) }
+    if let key = plan.job?.key { plan.job?.shareSpecification(with: work.jobs[key]) }
     if var deployment = plan.deployment, work.jobs[deployment.jobKey] != nil {
       deployment.createIndex = work.deployments[deployment.id]?.createIndex ?? change.index
       deployment.modifyIndex = change.index
@@ -230,7 +231,7 @@ extension StateStore {
     for allocation in plan.updated {
       let old = work.allocations[allocation.id]
       // The job was stopped or deleted while the plan was made.
-      if old == nil, work.jobs[allocation.jobKey]?.specification.isStopped ?? true { continue }
+      if old == nil, work.jobs.read(allocation.jobKey, { $0.isStopped }) ?? true { continue }
       store(allocation.planned(over: old, job: plan.job, at: change.index), insteadOf: old, &change)
     }
     for evaluation in plan.preemptionEvaluations { store(evaluation, &change) }

@@ -151,6 +151,9 @@ public struct StateStore: Hashable, Sendable {
     private(set) var jobs: Set<JobKey> = []
     private var topics: [WatchTopic] = []
     private var records: [RecordChange] = []
+    /// A plan touches the same job and deployment for each of its allocations.
+    private var lastJob: JobKey?
+    private var lastDeployment: DeploymentID?
 
     init(index: UInt64) { self.index = index }
 
@@ -181,13 +184,19 @@ public struct StateStore: Hashable, Sendable {
 
     mutating func touch(_ new: Allocation?, insteadOf old: Allocation?) {
       guard let one = new ?? old else { return }
-      jobs.insert(one.jobKey)
-      topics += [.allocation(one.id), .job(one.jobKey), .allocationList, .jobs]
+      if lastJob != one.jobKey {
+        lastJob = one.jobKey
+        jobs.insert(one.jobKey)
+        topics += [.job(one.jobKey), .allocationList, .jobs]
+      }
+      topics.append(.allocation(one.id))
       if let node = one.nodeID { topics.append(.allocations(NodeID(node))) }
       records.append(.allocation(old: old, new: new))
     }
 
     mutating func touch(_ deployment: Deployment, of job: JobKey) {
+      guard lastDeployment != deployment.id else { return }
+      lastDeployment = deployment.id
       jobs.insert(job)
       topics += [.deployment(deployment.id), .job(job), .deployments]
       records.append(.deployment(deployment.id))

@@ -97,6 +97,16 @@ struct WorkTables: Hashable, Sendable {
     allocations.store(allocation)
   }
 
+  /// A snapshot repeats the job in every allocation. Memory holds it once for each version.
+  mutating func restore(_ allocation: Allocation) {
+    var allocation = allocation
+    let key = allocation.jobKey
+    if allocation.job?.shareSpecification(with: jobs[key]) == false {
+      _ = allocationsOfJob.contains(in: key) { allocation.job?.shareSpecification(with: allocations[$0]?.job) == true }
+    }
+    store(allocation)
+  }
+
   @discardableResult
   mutating func removeAllocation(_ id: AllocationID) -> Allocation? {
     guard let allocation = allocations.remove(id) else { return nil }
@@ -149,9 +159,9 @@ extension NodeID {
 public enum RecordChange: Sendable {
   case node(NodeID)
   case job(JobKey)
-  case evaluation(Evaluation)
-  case evaluationDeleted(Evaluation)
+  indirect case evaluation(Evaluation)
+  indirect case evaluationDeleted(Evaluation)
   /// One of them is nil when the allocation is new or deleted.
-  case allocation(old: Allocation?, new: Allocation?)
+  indirect case allocation(old: Allocation?, new: Allocation?)
   case deployment(DeploymentID)
 }

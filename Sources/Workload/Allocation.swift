@@ -52,6 +52,7 @@ public struct Allocation: Hashable, Sendable {
   public init(id: AllocationID, resources: AllocatedResources, metric: PlacementMetric) {
     self.id = id
     claim = ResourceClaim(resources)
+    fields = EncodedFields(capacity: 600 + 200 * metric.scores.count)
     fields.append("AllocatedResources") { resources.pack(into: &$0) }
     fields.append("Metrics") { metric.pack(into: &$0) }
     fields.append("TaskResources") { out in

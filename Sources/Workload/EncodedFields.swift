@@ -12,16 +12,22 @@ public struct EncodedFields: Hashable, Sendable {
   /// The pairs of an encoded map, except those that the record decodes and writes itself.
   init(of map: RawSpan, without managed: [StaticString]) throws(WireError) {
     var reader = MessagePackReader(map)
+    var kept: [Range<Int>] = []
+    kept.reserveCapacity(8)
     for _ in 0..<(try reader.readMapHeader()) {
       let start = reader.offset
       let key = try reader.readRaw()
       let isManaged = managed.contains { key.equals($0) }
       try reader.skip()
-      if isManaged { continue }
-      bytes.append(contentsOf: map.extracting(start..<reader.offset))
-      count += 1
+      if !isManaged { kept.append(start..<reader.offset) }
     }
+    // Records live long, so no capacity is wasted. The spare bytes take an allocation's sum of resources.
+    if !kept.isEmpty { bytes.reserveCapacity(kept.reduce(48) { $0 + $1.count }) }
+    for range in kept { bytes.append(contentsOf: map.extracting(range)) }
+    count = kept.count
   }
+
+  init(capacity: Int) { bytes.reserveCapacity(capacity) }
 
   /// Where the encoded value of a field lies in `bytes`; nil when the field is absent. O(number of fields).
   public func range(of name: StaticString) -> Range<Int>? {

@@ -18,7 +18,7 @@ public struct Job: Sendable {
   /// The index of the specification: status and stability do not move it.
   public var jobModifyIndex: UInt64 = 0
 
-  private let body: Body
+  private var body: Body
 
   private final class Body: Sendable {
     let specification: JobSpecification
@@ -30,6 +30,16 @@ public struct Job: Sendable {
   public subscript<T>(dynamicMember path: KeyPath<JobSpecification, T>) -> T { body.specification[keyPath: path] }
 
   public init(_ specification: JobSpecification) { body = Body(specification) }
+
+  /// Gives up its own copy of the specification if the other job has the same. Returns whether it did.
+  @discardableResult
+  public mutating func shareSpecification(with other: Job?) -> Bool {
+    guard let other, other.version == version, other.body.specification.fields == body.specification.fields else {
+      return false
+    }
+    body = other.body
+    return true
+  }
 
   /// Reads one encoded map; its bytes are kept.
   public init(_ reader: inout MessagePackReader) throws(WireError) {

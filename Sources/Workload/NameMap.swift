@@ -70,13 +70,13 @@ extension NameMap: ExpressibleByDictionaryLiteral {
 extension NameMap: Sendable where Value: Sendable {}
 
 extension NameMap: Equatable where Value: Equatable {
-  public static func == (a: NameMap, b: NameMap) -> Bool {
+  @inlinable public static func == (a: NameMap, b: NameMap) -> Bool {
     a.count == b.count && zip(a.pairs, b.pairs).allSatisfy { $0 == $1 }
   }
 }
 
 extension NameMap: Hashable where Value: Hashable {
-  public func hash(into hasher: inout Hasher) {
+  @inlinable public func hash(into hasher: inout Hasher) {
     for pair in pairs {
       hasher.combine(pair.name)
       hasher.combine(pair.value)

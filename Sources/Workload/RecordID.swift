@@ -62,15 +62,15 @@ public struct RecordID<Record>: Hashable, Comparable, Sendable, CustomStringConv
   }
 
   func packText(into out: inout [UInt8]) {
-    var shift: UInt64 = 64
-    for position in 0..<Self.textLength {
-      if Self.isHyphen(position) {
-        out.append(UInt8(ascii: "-"))
-        continue
-      }
-      shift = shift == 0 ? 60 : shift - 4
-      let nibble = UInt8(truncatingIfNeeded: (position < 18 ? high : low) >> shift) & 15
-      out.append(nibble < 10 ? 48 + nibble : 87 + nibble)
+    let start = out.count
+    out.append(contentsOf: repeatElement(UInt8(ascii: "-"), count: Self.textLength))
+    var text = out.mutableSpan
+    var rest = high
+    for position in 0..<Self.textLength where !Self.isHyphen(position) {
+      if position == 19 { rest = low }
+      let nibble = UInt8(truncatingIfNeeded: rest >> 60)
+      text[start + position] = nibble &+ (nibble < 10 ? 48 : 87)
+      rest <<= 4
     }
   }
 }

@@ -11,9 +11,11 @@ import Workload
 @Suite struct JobLifeTests {
   private static let nodeID = "11111111-2222-4333-8444-555555555555"
 
-  private static func job(_ count: Int64 = 1, memory: Int64 = 64) -> JSONObject {
+  private static func job(_ count: Int64 = 1, memory: Int64 = 64, id: String = "web", priority: Int64 = 50)
+    -> JSONObject
+  {
     [
-      "ID": "web", "Name": "web", "Type": "service", "Datacenters": ["dc1"],
+      "ID": .string(id), "Name": .string(id), "Priority": .integer(priority), "Type": "service", "Datacenters": ["dc1"],
       "TaskGroups": [
         [
           "Name": "g", "Count": .integer(count),
@@ -53,6 +55,32 @@ import Workload
           ]
         ]
       ])
+  }
+
+  private static func running(_ id: String, _ server: LoneServer) -> Int {
+    server.state.allocations(of: JobKey(id: id)).count { !$0.isTerminal }
+  }
+
+  @Test(arguments: [1, 2, 256]) func `jobs planned together do not take the same capacity`(perWrite: Int) throws {
+    let server = try LoneServer { $0.allocationsPerWrite = perWrite }
+    try Self.register(server)
+    let ids = ["a", "b", "c", "d", "e"]
+    try server.withBusyPlanner {
+      for id in ids { _ = try server.call(.jobRegister, ["Job": .object(Self.job(3, memory: 100, id: id))]) }
+    }
+    #expect(ids.map { Self.running($0, server) } == [3, 3, 3, 1, 0])
+    server.state.forEachEvaluation { #expect($0.status != .pending) }
+  }
+
+  @Test func `jobs that wait together do not evict the same allocation`() throws {
+    let server = try LoneServer { $0.scheduler = SchedulerConfiguration(preempting: ["service"]) }
+    try Self.register(server)
+    try server.withBusyPlanner {
+      for (id, priority) in [("low", 10), ("a", 90), ("b", 90)] as [(String, Int64)] {
+        _ = try server.call(.jobRegister, ["Job": .object(Self.job(memory: 900, id: id, priority: priority))])
+      }
+    }
+    #expect(["low", "a", "b"].map { Self.running($0, server) } == [0, 1, 0])
   }
 
   @Test(arguments: [false, true]) func `services end with their allocation`(isNodeLost: Bool) throws {

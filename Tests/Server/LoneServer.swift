@@ -18,14 +18,19 @@ final class LoneServer {
   private var answers: [UInt64: Result<[UInt8], RPCErrorMessage>] = [:]
   private var nextCall: UInt64 = 1
 
-  init() throws {
+  /// While it is not nil, the planner's work waits here.
+  private var heldPlans: [PlanningWork]?
+
+  init(adjust: (inout ServerConfiguration) -> Void = { _ in }) throws {
     var region = RegionConfiguration(
       name: "global", serverName: "alone", datacenter: "dc1", id: "6e6f6d61-642d-4265-8e63-ffffffffffff",
       build: "1.6.0", gossipAdvertise: SocketAddress(.loopback, port: 4648),
       rpcAdvertise: SocketAddress(.loopback, port: 4647))
     region.bootstrapExpect = 1
+    var configuration = ServerConfiguration(region: region)
+    adjust(&configuration)
     machine = try ServerMachine(
-      configuration: ServerConfiguration(region: region), restoring: ServerRestoredState(), reader: disk, at: now,
+      configuration: configuration, restoring: ServerRestoredState(), reader: disk, at: now,
       effects: &effects)
     settle()
     for _ in 0..<1000 where machine.state.cluster == nil { pass(.milliseconds(100)) }
@@ -43,6 +48,14 @@ final class LoneServer {
       settle()
     }
     advance(to: end)
+  }
+
+  /// The planner is busy until `body` returns, so evaluations queue up.
+  func withBusyPlanner(_ body: () throws -> Void) rethrows {
+    heldPlans = []
+    try body()
+    for work in heldPlans.take() ?? [] { carryOut(.plan(work)) }
+    settle()
   }
 
   /// Time passes without any timer firing, as on a suspended machine.
@@ -93,6 +106,7 @@ final class LoneServer {
   private func carryOut(_ event: ServerEvent) {
     switch event {
     case .answered(let id, let result): answers[id.number] = result
+    case .plan(let work) where heldPlans != nil: heldPlans?.append(work)
     case .plan(let work): machine.planned(work.carryOut(), at: now, effects: &effects)
     case .region(.persistBootstrap):
       machine.withRegion(at: now, effects: &effects) { region, _ in region.bootstrapPersisted() }

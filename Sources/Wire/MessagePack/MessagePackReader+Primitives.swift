@@ -45,34 +45,42 @@ extension MessagePackReader {
   }
 
   mutating func skipValue() throws(WireError) {
-    // `pending[d]` is the number of values still to skip at depth `d`.
-    var pending = InlineArray<32, Int>(repeating: 0)
+    // Values still to skip in the current container, and in those around it.
+    var pending = 1
+    var outer = InlineArray<32, Int>(repeating: 0)
     var depth = 0
-    pending[0] = 1
     let bytes = input.bytes
     var offset = input.offset
     while true {
-      while pending[depth] == 0 {
+      while pending == 0 {
         if depth == 0 { return try skipBytes(offset - input.offset) }
         depth -= 1
+        pending = outer[depth]
       }
-      pending[depth] -= 1
+      pending -= 1
       let children = try stepOver(bytes, at: &offset)
       if children > 0 {
         guard depth + 1 < MessagePack.maximumDepth else { throw .tooDeep }
+        outer[depth] = pending
         depth += 1
-        pending[depth] = children
+        pending = children
       }
     }
   }
 
   /// Skips a scalar, or only the header of a container. Returns the number of values the container holds.
+  @inline(__always)
   private func stepOver(_ bytes: RawSpan, at offset: inout Int) throws(WireError) -> Int {
     guard offset < bytes.byteCount else { throw .truncated }
     let lead = bytes.byte(at: offset)
     offset += 1
     // Most skipped values are small numbers and short strings.
-    if lead < 0x80 || lead >= 0xE0 { return 0 }
+    if lead & 0xE0 == 0xA0 {
+      offset += Int(lead & 0x1F)
+      guard offset <= bytes.byteCount else { throw .truncated }
+      return 0
+    }
+    if lead < 0x80 || lead >= 0xE0 || lead == 0xC0 { return 0 }
     let shape = try MessagePackShape(lead: lead)
     guard shape.lengthBytes <= bytes.byteCount - offset else { throw .truncated }
     let declared: Int

@@ -62,7 +62,8 @@ struct JobService {
 
   /// The job with defaults applied, and its warnings.
   func admit(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRefusal) -> (job: JSONObject, String) {
-    var settings = AdmissionSettings()
+    var settings = core.configuration.admission
+    settings.allowsMemoryOversubscription = SchedulerSettings(core.replica.state.scheduler).allowsMemoryOversubscription
     settings.region = core.configuration.region.name
     let admission = Admission(settings: settings)
     let job: JSONObject

@@ -25,7 +25,7 @@ struct PlannerSnapshot: SchedulerSnapshot, Sendable {
 }
 
 extension SchedulerSettings {
-  fileprivate init(_ configuration: SchedulerConfiguration?) {
+  init(_ configuration: SchedulerConfiguration?) {
     self.init()
     guard let configuration else { return }
     var bytes: [UInt8] = []

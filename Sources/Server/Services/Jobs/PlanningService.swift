@@ -31,7 +31,7 @@ struct PlanningService {
   /// Nodes whose changes are not in `fleet` yet. Decoding a node costs more than registering it, so it waits until a
   /// plan needs it.
   private var staleNodes: Set<NodeID> = []
-  private static let refreshesPerTurn = 1024
+  private static let refreshesPerTurn = 512
   private var systemJobs: Set<JobKey> = []
   var rollouts = Rollouts()
   var draining: Set<NodeID> = []

@@ -76,6 +76,7 @@ public struct PlanBatch: Sendable {
         entries = []
       }
       var data = [MessageType.plan.rawValue]
+      data.reserveCapacity(part.updated.reduce(4096) { $0 + $1.fields.bytes.count + 512 })
       part.pack(into: &data)
       entries.append(data)
     }
