@@ -156,7 +156,9 @@ extension ServerMachine {
     to call: CallID, _ outcome: RPCOutcome, in batch: borrowing RPCEventBatch, _ effects: inout Effects
   ) {
     switch core.calls.removeValue(forKey: call) {
-    case .relay(let relay): relayAnswered(relay, outcome, in: batch, &effects)
+    case .relay(let relay):
+      core.requests.release(relay)
+      relayAnswered(relay, outcome, in: batch, &effects)
     case .survey(let id, let server):
       var connection: ConnectionSurveys.Connection?
       if case .reply(let range) = outcome { connection = .init(batch.bytes(range), server: server) }

@@ -54,6 +54,25 @@ import Wire
     #expect(server.answers[call]?.errorText?.contains("262144") == true)
   }
 
+  @Test func `a follower holds a bounded amount of forwarded requests`() throws {
+    let story = Story()
+    try story.form()
+    let follower = try #require(story.followers.first)
+    let padding = String(repeating: "x", count: 10 << 20)
+    var errors: [String] = []
+    for _ in 0..<7 {
+      story.simulation.call(follower, .nodeRegister) {
+        $0.packMapHeader(2)
+        for text in ["Region", "global", "Padding", padding] { $0.pack(text) }
+      } then: {
+        errors.append($0.errorText ?? "")
+      }
+    }
+    try story.wait("all answers") { errors.count == 7 }
+    #expect(errors.contains { $0.contains("too many large") })
+    #expect(try story.ask(follower, .nodeRegister, ("Padding", padding)).errorText?.contains("missing node") == true)
+  }
+
   @Test func `one address follows the log four times at most`() throws {
     let story = Story(servers: 1)
     try story.form()

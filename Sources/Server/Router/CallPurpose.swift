@@ -30,5 +30,10 @@ struct Relay: Sendable {
   /// Deadline for waiting for another leader.
   var holdUntil = Instant.start
 
+  /// Whose share the body counts against.
+  var host = IPAddress.loopback
+
+  var weight: Int { body.count / 1024 }
+
   init(for caller: Caller) { self.caller = caller }
 }

@@ -79,11 +79,26 @@ struct RequestTable: Sendable {
 
   /// Whether another request fits. Any address is admitted while a quarter of the budget is free; after that each is
   /// limited to its share, so heavy callers cannot starve others.
-  func hasRoom(for request: Kept) -> Bool {
-    let total = kept.total + request.weight
+  func hasRoom(for request: Kept) -> Bool { hasRoom(for: request.weight, of: request.host) }
+
+  /// Charges the body of a forwarded request until `release`. False when there is no room. Bodies below 1 KiB are free,
+  /// so heartbeats always pass.
+  mutating func charge(_ relay: Relay) -> Bool {
+    guard relay.weight > 0 else { return true }
+    guard hasRoom(for: relay.weight, of: relay.host) else { return false }
+    kept.add(relay.weight, to: relay.host)
+    return true
+  }
+
+  mutating func release(_ relay: Relay) {
+    if relay.weight > 0 { kept.add(-relay.weight, to: relay.host) }
+  }
+
+  private func hasRoom(for weight: Int, of host: IPAddress) -> Bool {
+    let total = kept.total + weight
     if total <= Self.maximumKept / 4 * 3 { return true }
     return total <= Self.maximumKept
-      && kept[request.host] + request.weight <= kept.share(of: Self.maximumKept, atLeast: Self.leastShare)
+      && kept[host] + weight <= kept.share(of: Self.maximumKept, atLeast: Self.leastShare)
   }
 
   /// Keeps a request until a leader is known. False when there is no room.

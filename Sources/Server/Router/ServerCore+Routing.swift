@@ -123,6 +123,7 @@ extension ServerCore {
       wait = wait + asked + asked / 16
     }
     (relay.method, relay.name, relay.region) = (request.method, request.name, region)
+    relay.host = host(of: request.caller)
     relay.deadline = now.instant + wait
     relay.holdUntil = now.instant + Self.leaderHold
     send(relay, to: address, &effects)
@@ -130,6 +131,9 @@ extension ServerCore {
   }
 
   private mutating func send(_ relay: Relay, to address: SocketAddress, _ effects: inout Effects) {
+    guard requests.charge(relay) else {
+      return fail(relay.caller, "too many large requests are being forwarded; try again", &effects)
+    }
     var relay = relay
     relay.tried.append(address)
     let call = rpc.call(
