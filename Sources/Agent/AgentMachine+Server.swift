@@ -24,6 +24,7 @@ extension AgentMachine {
     case .streamBytes(let id, let bytes): received(.server(id), bytes)
     case .streamEnded(let id, let text): ended(.server(id), text)
     case .encodeState(let state, let index): events.append(.work(.encode(state, at: index)))
+    case .decodeState(let bytes, let index): events.append(.work(.decode(bytes, at: index)))
     case .digestState(let state, let index): events.append(.work(.digest(state, at: index)))
     case .plan(let work): events.append(.work(.plan(work)))
     case .packSnapshot(let job, let metadata, let state):

@@ -11,6 +11,7 @@ import Wire
 /// Slow, self-contained work. Runs on another thread, or at a seeded time in the simulator.
 public enum LongWork: Sendable {
   case encode(StateStore, at: LogIndex)
+  case decode([UInt8], at: LogIndex)
   case digest(StateStore, at: LogIndex)
   case pack(SnapshotJob, SnapshotMetadata, StateStore, at: WallTime)
   case unpack(SnapshotJob, [UInt8])
@@ -19,6 +20,7 @@ public enum LongWork: Sendable {
 
   public enum Outcome: Sendable {
     case encoded([UInt8], at: LogIndex)
+    case decoded(Result<StateStore, SnapshotError>)
     case digested(UInt64?, at: LogIndex)
     case packed(SnapshotJob, Result<PackedSnapshot, RPCErrorMessage>)
     case unpacked(SnapshotJob, Result<UnpackedSnapshot, RPCErrorMessage>)
@@ -29,6 +31,8 @@ public enum LongWork: Sendable {
   public func carryOut() -> Outcome {
     switch self {
     case .encode(let state, let index): .encoded(state.encodedSnapshot(), at: index)
+    case .decode(let bytes, let index):
+      .decoded(Result { () throws(SnapshotError) in try StateStore(snapshot: bytes.bytes, index: index.value) })
     case .digest(let state, let index): .digested(state.digest(), at: index)
     case .pack(let job, let metadata, let state, let wall): .packed(job, Self.pack(metadata, state, at: wall))
     case .unpack(let job, let archive): .unpacked(job, Self.unpack(archive))
@@ -87,6 +91,7 @@ extension AgentMachine {
     self.now = now
     switch outcome {
     case .encoded(let bytes, let index): server?.stateEncoded(bytes, at: index, now: now, effects: &effects)
+    case .decoded(let result): server?.stateDecoded(result, at: now, effects: &effects)
     case .digested(let digest, let index): server?.stateDigested(digest, at: index, now: now, effects: &effects)
     case .packed(let job, let result): server?.snapshotPacked(job, result, at: now, effects: &effects)
     case .unpacked(let job, let result): server?.snapshotUnpacked(job, result, at: now, effects: &effects)

@@ -29,6 +29,8 @@ public struct Outbox: Sendable {
     /// Dial; answered by `connected` or `disconnected` with this ID. `within` limits the dial, not the stream.
     case connect(ConnectionID, to: SocketAddress, within: Interval)
     case send(ConnectionID, payload: Range<Int>)
+    /// A snapshot or a long list. The shell keeps the array and sends it piece by piece as the peer reads.
+    case sendLarge(ConnectionID, [UInt8])
     /// Send what is queued, then end the stream. No event follows for this ID.
     case close(ConnectionID)
     /// End at once; queued bytes may be lost. No event follows for this ID.
@@ -79,7 +81,11 @@ public struct Outbox: Sendable {
     }
   }
 
-  public mutating func send(_ id: ConnectionID, bytes: [UInt8]) { send(id) { $0.append(contentsOf: bytes) } }
+  public mutating func send(_ id: ConnectionID, bytes: [UInt8]) {
+    guard bytes.count <= Self.largeBytes else { return directives.append(.sendLarge(id, bytes)) }
+    send(id) { $0.append(contentsOf: bytes) }
+  }
+
   public mutating func close(_ id: ConnectionID) { directives.append(.close(id)) }
   public mutating func abort(_ id: ConnectionID) { directives.append(.abort(id)) }
   public mutating func pauseReading(_ id: ConnectionID) { directives.append(.pauseReading(id)) }
@@ -93,4 +99,7 @@ public struct Outbox: Sendable {
   }
 
   static let keptArenaBytes = 1 << 20
+  private static let largeBytes = 4 << 20
+  /// A stream is ended when more than this waits for its peer. `sendLarge` does not count.
+  public static let maximumQueuedBytes = 64 << 20
 }

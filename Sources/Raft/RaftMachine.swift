@@ -197,12 +197,15 @@ struct RaftMachine {
   mutating func deliver(effects: inout Effects) {
     guard deliveredIndex < commitIndex, !isHalted else { return }
     var budget = configuration.limits.entriesPerDelivery
-    while deliveredIndex < commitIndex, budget > 0 {
-      let entries = log.entries(from: deliveredIndex.next, through: commitIndex, count: budget, bytes: 4 << 20)
+    // The owner applies them in one turn of its loop.
+    var bytes = 2 << 20
+    while deliveredIndex < commitIndex, budget > 0, bytes > 0 {
+      let entries = log.entries(from: deliveredIndex.next, through: commitIndex, count: budget, bytes: bytes)
       guard let last = entries.last else {
         return halt("cannot read entry \(deliveredIndex.next) of the log", effects: &effects)
       }
       budget -= entries.count
+      for entry in entries { bytes -= entry.data.count }
       deliveredIndex = last.index
       events.append(.committed(entries: entries))
     }

@@ -97,7 +97,15 @@ extension RaftTransport {
   ) {
     channels[position].open.append(
       DialledChannel.Exchange(kind: request.kind, exchange: exchange, deadline: now + within))
-    effects.outbox.send(channels[position].connection) { request.encode(into: &$0) }
+    let connection = channels[position].connection
+    guard case .installSnapshot(var snapshot) = request else {
+      return effects.outbox.send(connection) { request.encode(into: &$0) }
+    }
+    // The state may have gigabytes, so it is never copied.
+    let state = snapshot.state
+    snapshot.state = []
+    effects.outbox.send(connection) { RaftRequest.installSnapshot(snapshot).encode(into: &$0) }
+    effects.outbox.send(connection, bytes: state)
   }
 
   mutating func receiveReplies(_ position: Int, _ bytes: RawSpan, effects: inout Effects) {

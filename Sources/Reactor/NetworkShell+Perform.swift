@@ -29,6 +29,10 @@ extension NetworkShell {
       dial(id, address, within: limit)
     case .send(let id, let payload):
       if let stream = streams[id] { link(payload, to: stream) }
+    case .sendLarge(let id, let bytes):
+      guard let stream = streams[id] else { return }
+      unsafe sendChain(of: stream, arena)
+      stream.send(large: bytes)
     case .close(let id):
       guard let stream = streams[id] else { return }
       unsafe sendChain(of: stream, arena)

@@ -15,7 +15,7 @@ import Glibc
   public let loop: Loop
   public internal(set) var counters = NetworkCounters()
   /// A stream is ended (`.local`) if its peer does not read and more than this is queued for it.
-  public var maximumQueuedBytes = 32 << 20
+  public var maximumQueuedBytes = Outbox.maximumQueuedBytes
   /// Maximum queue for all peers together. Above it, the address that holds most loses its largest stream.
   public var maximumTotalQueuedBytes = 512 << 20
   /// Maximum number of streams, accepted and dialed together. When all are in use, the address with the most makes
@@ -68,7 +68,7 @@ import Glibc
   public var closingCount: Int { closing.count }
 
   /// Bytes queued until the peer reads them; 0 for an unknown stream.
-  public func queuedBytes(of id: ConnectionID) -> Int { streams[id]?.queuedBytes ?? 0 }
+  public func queuedBytes(of id: ConnectionID) -> Int { streams[id]?.heldBytes ?? 0 }
 
   /// Ends everything at once, without events. `Loop.shutDown` calls this too.
   public func close() {
@@ -136,7 +136,7 @@ import Glibc
   func relieveQueues() {
     guard totalQueuedBytes > maximumTotalQueuedBytes else { return }
     let holdings = streams.values.map {
-      (id: $0.id, host: $0.acceptedFrom ?? .any4, amount: $0.acceptedFrom == nil ? 0 : $0.queuedBytes)
+      (id: $0.id, host: $0.acceptedFrom ?? .any4, amount: $0.acceptedFrom == nil ? 0 : $0.heldBytes)
     }
     guard let heaviest = AddressTally.heaviest(of: holdings) else { return }
     counters.streamsOverflowed += 1

@@ -13,6 +13,24 @@ import CLibUV
   private var head = 0
   private var tail = 0
   var next: SendBlock?
+  /// A large payload that passes through this block in pieces, and how much of it has entered.
+  private(set) var source: [UInt8] = []
+  private var taken = 0
+
+  convenience init(source: [UInt8]) {
+    self.init(capacity: Self.largestBytes)
+    self.source = source
+  }
+
+  /// Takes the next piece of the source. Returns its size, 0 at the end.
+  func refill() -> Int {
+    (head, tail) = (0, min(capacity, source.count - taken))
+    unsafe source[taken..<taken + tail].withUnsafeBytes {
+      unsafe UnsafeMutableRawBufferPointer(start: memory, count: tail).copyMemory(from: $0)
+    }
+    taken += tail
+    return tail
+  }
 
   init(capacity: Int) {
     self.capacity = capacity
@@ -26,7 +44,7 @@ import CLibUV
   }
 
   var count: Int { tail - head }
-  var room: Int { capacity - tail }
+  var room: Int { source.isEmpty ? capacity - tail : 0 }
   var waiting: uv_buf_t { unsafe uv_buf_init((memory + head).assumingMemoryBound(to: CChar.self), UInt32(count)) }
 
   /// Copies as much as fits and returns how much that was.

@@ -31,6 +31,11 @@ import CSystem
   private(set) var queuedBytes = 0 {
     didSet { shell.totalQueuedBytes += queuedBytes - oldValue }
   }
+  /// Large payloads that are being sent. Those for peers that we dialed must not push out callers.
+  private var largeBytes = 0 {
+    didSet { if acceptedFrom != nil { shell.totalQueuedBytes += largeBytes - oldValue } }
+  }
+  var heldBytes: Int { queuedBytes + largeBytes }
   /// The host of an accepted stream; nil for a dialed one.
   let acceptedFrom: IPAddress?
   /// If set, we stop reading from a peer that does not read our answers. Only for protocols whose peers never wait for
@@ -188,7 +193,7 @@ import CSystem
     let wasConnecting = if case .connecting = state { true } else { false }
     state = .closed
     shell.forget(self)
-    queuedBytes = 0
+    (queuedBytes, largeBytes) = (0, 0)
     first = isWriting ? first : nil
     last = nil
     if reset, !wasConnecting, unsafe uv_tcp_close_reset(handle, Self.release) == 0 { return }
@@ -228,7 +233,24 @@ import CSystem
       shell.counters.streamsOverflowed += 1
       return endLater(.local)
     }
-    if !wasCongested, queuedBytes > NetworkShell.congestedBytes {
+    startWriting()
+  }
+
+  func send(large bytes: [UInt8]) {
+    switch state {
+    case .open, .ending(.finished), .connecting: break
+    case .ending, .draining, .lingering, .closed: return
+    }
+    let block = SendBlock(source: bytes)
+    if let last { last.next = block } else { first = block }
+    last = block
+    largeBytes += bytes.count
+    queuedBytes += block.refill()
+    startWriting()
+  }
+
+  private func startWriting() {
+    if !wasCongested, heldBytes > NetworkShell.congestedBytes {
       wasCongested = true
       if mustRead, case .open = state { unsafe uv_read_stop(asStream) }
     }
@@ -257,6 +279,8 @@ import CSystem
   private func flush() {
     guard !isWriting else { return }
     while let block = first {
+      // One piece in each turn, however fast the peer reads.
+      guard block.source.isEmpty else { return submit() }
       var buffer = unsafe block.waiting
       let code = unsafe uv_try_write(asStream, &buffer, 1)
       if code == UV_EAGAIN.rawValue { return submit() }
@@ -300,6 +324,10 @@ import CSystem
       shell.counters.bytesSent += count
       queuedBytes -= count
       block.advance(count)
+      if !block.source.isEmpty {
+        queuedBytes += block.refill()
+        if block.count > 0 { return submit() }
+      }
     }
     removeFirst()
     if status == 0 { flush() } else { failWriting(status) }
@@ -315,6 +343,7 @@ import CSystem
 
   private func removeFirst() {
     guard let block = first else { return }
+    largeBytes -= block.source.count
     first = block.next
     if first == nil { last = nil }
     shell.pool.give(block)

@@ -16,6 +16,8 @@ public enum ServerEvent: Sendable {
   case streamEnded(LocalStreamID, String?)
   /// Encode the state as a snapshot, off the loop: it takes a second with many nodes. Then call `stateEncoded`.
   case encodeState(StateStore, at: LogIndex)
+  /// Decode a leader's snapshot off the loop, and call `stateDecoded`.
+  case decodeState([UInt8], at: LogIndex)
   /// Compute `StateStore.digest` off the loop, which takes as long, and call `stateDigested`.
   case digestState(StateStore, at: LogIndex)
   /// Plan an evaluation off the loop, by `carryOut`, and call `planned`.

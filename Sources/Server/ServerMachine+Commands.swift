@@ -56,6 +56,14 @@ extension ServerMachine {
     settle(&effects)
   }
 
+  /// The answer to `.decodeState`.
+  public mutating func stateDecoded(_ result: Result<StateStore, SnapshotError>, at now: Moment, effects: inout Effects)
+  {
+    core.advance(to: now)
+    core.stateDecoded(result, &effects)
+    settle(&effects)
+  }
+
   /// The answer to `.digestState`.
   public mutating func stateDigested(_ digest: UInt64?, at index: LogIndex, now: Moment, effects: inout Effects) {
     core.advance(to: now)

@@ -22,7 +22,7 @@ extension ServerMachine {
         retryHeld(&effects)
       case .proposalsFailed(let range): failProposals(range, &effects)
       case .snapshotWanted: core.snapshotWanted(&effects)
-      case .snapshotReceived(let metadata, let bytes): core.check(metadata, bytes, &effects)
+      case .snapshotReceived(let metadata, let bytes): core.events.append(.decodeState(bytes, at: metadata.index))
       case .restoreSnapshot(let metadata, let bytes):
         if core.restore(metadata, bytes, &effects), core.region.isEstablished { takeOverState(&effects) }
       case .transferFailed:

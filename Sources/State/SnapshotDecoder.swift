@@ -130,7 +130,10 @@ extension StateStore {
   /// Decodes a whole snapshot in one piece; `index` is the log index it stands for.
   public init(snapshot bytes: RawSpan, index: UInt64) throws(SnapshotError) {
     var decoder = SnapshotDecoder(index: index)
-    try decoder.feed(bytes)
+    // The decoder copies what it is fed.
+    for start in stride(from: 0, to: bytes.byteCount, by: 1 << 20) {
+      try decoder.feed(bytes.extracting(start..<min(bytes.byteCount, start + 1 << 20)))
+    }
     self = try decoder.finish()
   }
 }

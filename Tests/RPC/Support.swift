@@ -202,6 +202,7 @@ struct Pair {
           client.handleDisconnected(other, .finished, at: now, effects: &clientEffects)
         }
       case .pauseReading, .resumeReading: break
+      case .sendLarge: preconditionFailure("this network carries small messages only")
       case .datagram: Issue.record("a datagram")
       }
     }

@@ -35,6 +35,22 @@ import Testing
     }
   }
 
+  @Test func aLargePayloadKeepsItsPlaceAndIsExemptFromTheLimit() throws {
+    try Station.with { station in
+      let (client, server) = try #require(station.makeStream(to: try station.listen()))
+      station.network.maximumQueuedBytes = 1 << 20
+      var large = Array(UInt8(0)...250)
+      while large.count < 8 << 20 { large += large }
+      for piece in [[1], large, [2], large, [3]] { station.outbox.send(server, bytes: piece) }
+      station.outbox.close(server)
+      station.wait("everything") { station.receivedCount[client] == 2 * large.count + 3 }
+      let received = try #require(station.received[client])
+      let isIntact = received.bytes.equals([[1], large, [2], large, [3]].reduce([], +))
+      #expect(isIntact)
+      station.wait("nothing is held") { station.network.totalQueuedBytes == 0 }
+    }
+  }
+
   @Test func aPeerThatNeverReadsLosesOnlyItsOwnStream() throws {
     try Station.with { station in
       let address = try station.listen()

@@ -27,7 +27,12 @@ extension Simulation {
       case .datagram(let address, let payload): sendDatagram(Array(outbox.arena[payload]), agent, to: address)
       case .connect(let id, let address, let within): connect(agent, id, to: address, within)
       case .send(let id, let payload):
+        if payload.count > Outbox.maximumQueuedBytes {
+          checker.violation("\(payload.count) bytes are sent at once, which a real connection refuses")
+        }
         let bytes = Array(outbox.arena[payload])
+        if let handle = agent.streams[id] { send(.bytes(bytes), from: handle) } else { receive(bytes, id, agent) }
+      case .sendLarge(let id, let bytes):
         if let handle = agent.streams[id] { send(.bytes(bytes), from: handle) } else { receive(bytes, id, agent) }
       case .close(let id): release(agent, id, .finished)
       case .abort(let id): release(agent, id, .reset)

@@ -188,6 +188,7 @@ final class GossipNetwork {
       case .send(let id, let payload): send(number, id, Array(outbox.arena[payload]))
       case .close(let id), .abort(let id): close(number, id)
       case .pauseReading, .resumeReading: break
+      case .sendLarge: preconditionFailure("this network carries small messages only")
       }
     }
     outbox.removeAll()

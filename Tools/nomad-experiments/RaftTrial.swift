@@ -177,6 +177,7 @@ struct RaftTrial {
       push(.bytes(connection.peer, connection.peerID, Array(arena[payload])), at: arrival)
     case .close(let id), .abort(let id): servers[number].connections.removeAll { $0.id == id }
     case .datagram, .pauseReading, .resumeReading: break
+    case .sendLarge: preconditionFailure("this network carries small messages only")
     }
   }
 

@@ -45,13 +45,12 @@ extension ServerCore {
       ["entries": "\(replica.state.foreignEntries)"])
   }
 
-  /// Reads a leader's state before it replaces anything, here or on the disk.
-  mutating func check(_ metadata: SnapshotMetadata, _ bytes: [UInt8], _ effects: inout Effects) {
+  /// A leader's state is decoded before it replaces anything, here or on the disk.
+  mutating func stateDecoded(_ result: Result<StateStore, SnapshotError>, _ effects: inout Effects) {
     var defect: String?
-    do throws(SnapshotError) {
-      replica.snapshots.checked = try StateStore(snapshot: bytes.bytes, index: metadata.index.value)
-    } catch {
-      defect = "\(error)"
+    switch result {
+    case .success(let state): replica.snapshots.checked = state
+    case .failure(let error): defect = "\(error)"
     }
     region.raft.snapshotChecked(defect: defect, at: now.instant, effects: &effects)
   }

@@ -13,7 +13,7 @@ public struct InstallSnapshotRequest: Hashable, Sendable {
   public var lastTerm: Term
   public var configuration: RaftConfiguration
   public var configurationIndex: LogIndex
-  /// Left empty if the state is too large to keep; `size` still has the size the sender announced.
+  /// Left empty if the state is sent separately or is too large to keep; `size` still has its size.
   public var state: [UInt8]
   public var size: Int
 
@@ -82,7 +82,7 @@ public struct InstallSnapshotRequest: Hashable, Sendable {
     out.pack(raw: configuration.encodedPeers)
     out.packVersion(header)
     out.pack("Size" as StaticString)
-    out.pack(signed: Int64(state.count))
+    out.pack(signed: Int64(state.isEmpty ? size : state.count))
     out.pack("SnapshotVersion" as StaticString)
     out.pack(signed: snapshotVersion)
     out.pack("Term", term)

@@ -41,9 +41,8 @@ public struct RaftRequestDecoder: Sendable {
       return .installSnapshot(complete)
     }
     guard let request = try nextObject() else { return nil }
-    guard case .installSnapshot(var header) = request else { return request }
+    guard case .installSnapshot(let header) = request else { return request }
     stateBytesLeft = header.size
-    header.state.reserveCapacity(min(header.size, 1 << 20))
     snapshot = header
     return try next()
   }
@@ -71,6 +70,9 @@ public struct RaftRequestDecoder: Sendable {
   private mutating func takeState(_ bytes: RawSpan) {
     stateBytesLeft -= bytes.byteCount
     guard let size = snapshot?.size, size <= maximumSnapshotBytes else { return }
+    // Growing copies, which stalls the loop, but the announced size is only believed once much of it has come.
+    let needed = size - stateBytesLeft
+    if needed > snapshot?.state.capacity ?? 0 { snapshot?.state.reserveCapacity(needed > 8 << 20 ? size : needed * 2) }
     snapshot?.state.append(contentsOf: bytes)
   }
 }
