@@ -1,5 +1,6 @@
 import Base
 import HTTP
+import Wire
 
 /// What the client that runs an allocation answers: its tasks, files and logs. Servers pass such calls on.
 extension Route {
@@ -8,21 +9,19 @@ extension Route {
     case "stats" where segments.count == 2: return try statistics()
     case "gc" where segments.count == 2:
       let node = request.query.first("node_id") ?? ""
-      if !node.isEmpty {
-        return try read("ClientAllocations.GarbageCollectAll", .nothing(.none)) {
-          $0.add("NodeID", node)
-          $0.add("SecretID", "")
-        }
+      if node.isEmpty, !settings.isClient { throw Self.noNode }
+      return try read("ClientAllocations.GarbageCollectAll", .nothing(.none)) {
+        $0.add("NodeID", node)
+        $0.add("SecretID", "")
       }
-      if !settings.isClient { throw Self.noNode }
-      return .response(HTTPResponse(status: 200))
+    case "metadata" where segments.count == 2: return try nodeMeta()
     case "allocation" where segments.count > 2: return try clientAllocation()
     case "fs" where segments.count > 2: return try files()
     default: return nil
     }
   }
 
-  private static let noNode = APIFailure("No local Node and node_id not provided", status: 400)
+  static let noNode = APIFailure("No local Node and node_id not provided", status: 400)
 
   private func statistics() throws(APIFailure) -> RouteAction {
     let parameters = try parameters()
@@ -88,7 +87,13 @@ extension Route {
         }
       }
       throw APIFailure("Enterprise only")
-    default: throw APIFailure("node is not running a Nomad Client", status: 400)
+    default:
+      guard settings.isClient else { throw APIFailure("node is not running a Nomad Client", status: 400) }
+      return try fileStream("FileSystem.Stream", isPlain: true, hidesFailures: false) {
+        $0.add("AllocID", id)
+        $0.add("Path", diskSnapshotPath)
+        $0.add("PlainText", true)
+      }
     }
   }
 

@@ -111,6 +111,11 @@ extension AgentMachine {
 
   /// An RPC of this agent: to the local server, or through the client to one it knows.
   private mutating func start(_ method: String, _ body: [UInt8], _ call: LocalCallID) {
+    switch client?.answerOwn(method, body, at: now.instant) {
+    case .reply(let bytes): return finish(call, .success(bytes))
+    case .error(let text): return finish(call, .failure(RPCErrorMessage(text)))
+    case nil: break
+    }
     if server != nil {
       server?.call(call, method, body, at: now, effects: &effects)
     } else if let id = client?.forward(

@@ -11,7 +11,7 @@ struct AllocationKeeper: Sendable {
   }
 
   var host = TaskHost()
-  private(set) var machines: [AllocationID: AllocationMachine] = [:]
+  var machines: [AllocationID: AllocationMachine] = [:]
   /// The last valid list: the index at which each allocation last changed for its client.
   private(set) var listed: [AllocationID: UInt64] = [:]
   /// The highest index that a list was taken from, or that a stored allocation has.
@@ -26,13 +26,12 @@ struct AllocationKeeper: Sendable {
   private(set) var unreported: Set<AllocationID> = []
 
   /// Ended allocations whose directories were removed to make room, with the index at which that was.
-  private(set) var collected: [AllocationID: UInt64] = [:]
+  var collected: [AllocationID: UInt64] = [:]
+  /// When garbage is looked for; nil while no allocation has ended.
+  var collectsAt: Instant?
+  var isDiskFull = false
 
   static let maximumCount = 10_000
-  /// Above this many allocations, live ones included, the oldest terminal ones are removed (`gc_max_allocs`).
-  static let comfortableCount = 50
-  /// Users look at the logs of what has just failed.
-  static let shortestStay = Interval.minutes(1)
 
   // MARK: Lists
 
@@ -70,6 +69,11 @@ struct AllocationKeeper: Sendable {
       machines[fresh.id]?.handleUpdate(fresh, at: now)
       return
     }
+    // It was collected in an earlier run of the agent, and a report would overwrite how it ended.
+    if fresh.clientStatus.hasEnded || collected[fresh.id] != nil {
+      collected[fresh.id] = max(index, fresh.allocModifyIndex)
+      return
+    }
     guard machines.count < Self.maximumCount else { return }
     do throws(TaskFailure) { machines[fresh.id] = try AllocationMachine(fresh, at: now) } catch {
       var report = AllocationReport(id: fresh.id, nodeID: host.nodeID)
@@ -84,6 +88,9 @@ struct AllocationKeeper: Sendable {
   // MARK: Tasks
 
   mutating func handle(_ report: TaskReport, of task: TaskID, at now: Moment, _ effects: inout Effects) {
+    if case .chore(.diskMeasured(let bytes, let inodes)) = report {
+      isDiskFull = bytes > host.rules.gcDiskPercent || inodes > host.rules.gcInodePercent
+    }
     machines[task.allocation]?.handle(report, of: task.task, at: now, &effects)
   }
 
@@ -104,7 +111,7 @@ struct AllocationKeeper: Sendable {
       machine.advance(context(of: machine), at: now, &effects, into: &directives)
       if machine.isForgotten, machine.hasEnded {
         unreported.remove(id)
-        outputs += [.task(.removeDirectory(id)), .store(id, nil)]
+        outputs += directives.map { .task($0) } + Self.removal(of: machine)
         continue
       }
       if machine.isChanged {
@@ -118,31 +125,19 @@ struct AllocationKeeper: Sendable {
     return outputs + makeRoom(at: now)
   }
 
-  private mutating func makeRoom(at now: Moment) -> [Output] {
-    guard machines.count > Self.comfortableCount else { return [] }
-    let ended = machines.values.filter { $0.hasEnded && !unreported.contains($0.id) }
-      .map { (end: $0.tasks.map(\.state.finishedAt.wall).max() ?? now.wall, id: $0.id) }
-      .filter { $0.end + Self.shortestStay <= now.wall }
-      .sorted { ($0.end, $0.id) < ($1.end, $1.id) }
-    var outputs: [Output] = []
-    for (_, id) in ended.prefix(machines.count - Self.comfortableCount) {
-      collected[id] = machines.removeValue(forKey: id)?.allocation.allocModifyIndex
-      outputs += [.task(.removeDirectory(id)), .store(id, nil)]
-    }
-    return outputs
-  }
-
   private func context(of machine: AllocationMachine) -> AllocationMachine.Context {
     let former = [machine.allocation.previousAllocation].compactMap(\.self) + machine.allocation.preemptedAllocations
     // A change that is listed but not fetched yet may be a stop, so a lost task must not start again before it.
     let isCurrent = listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex
     return AllocationMachine.Context(
       host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
-      isPlaceFree: former.allSatisfy { machines[$0]?.hasEnded ?? true }, isInCatalogue: inCatalogue.contains(machine.id)
+      isPlaceFree: former.allSatisfy { machines[$0]?.hasEnded ?? true },
+      isPreviousHere: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
+      isInCatalogue: inCatalogue.contains(machine.id)
     )
   }
 
-  var deadline: Instant? { machines.values.reduce(nil) { earliest($0, $1.deadline) } }
+  var deadline: Instant? { machines.values.reduce(collectsAt) { earliest($0, $1.deadline) } }
 
   // MARK: Reports
 

@@ -8,13 +8,14 @@ struct AllocationList: Sendable {
   var meta = QueryMeta()
   /// Nil when the answer has no such field: then it says nothing about allocations.
   var allocations: [AllocationID: UInt64]?
+  var migrateTokens = DriverValue.null
 
   init(_ reader: inout MessagePackReader) throws(WireError) {
     for _ in 0..<(try reader.readMapHeader()) {
       let key = try reader.readRaw()
       if try meta.decode(field: key, from: &reader) { continue }
       guard key.equals("Allocs") else {
-        try reader.skip()
+        if key.equals("MigrateTokens") { migrateTokens = try DriverValue(&reader) } else { try reader.skip() }
         continue
       }
       var list: [AllocationID: UInt64] = [:]

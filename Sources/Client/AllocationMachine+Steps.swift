@@ -9,6 +9,8 @@ extension AllocationMachine {
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
     defineServices(context.host)
     abandonedAt = group.disconnect?.stopOnClientAfter.map { context.lastContact + $0 }
+    killTimeoutMax = context.host.rules.killTimeoutMax
+    if let due = resumesAt, now.instant >= due { resumesAt = nil }
     var before: [TaskRun.Phase]
     // A task that dies can end others, or open the way for a later one.
     repeat {
@@ -16,12 +18,15 @@ extension AllocationMachine {
       findCause(at: now)
       awaitWithdrawal(context, at: now.instant)
       endTasks(at: now, into: &out)
+      startOver(at: now, into: &out)
       followTemplates(context.host, at: now, &effects, into: &out)
       startTasks(context, at: now, &effects, into: &out)
     } while before != tasks.map(\.phase)
     restartUnhealthy(at: now, into: &out)
     continueRestarts(at: now.instant, into: &out)
     offerServices(at: now.instant, into: &out)
+    cancelFetches(into: &out)
+    followTurn(at: now)
     noteEnd(at: now)
     watchHealth(at: now)
   }
@@ -87,7 +92,7 @@ extension AllocationMachine {
     case nil: break
     }
     isChanged = true
-    let timeout = GoDuration.text(Self.killTimeout(of: task))
+    let timeout = GoDuration.text(killTimeout(of: task))
     if ending.cause == .expired {
       let reason = "allocation exceeded max_run_duration"
       tasks[index].note("Killing", reason, ["kill_reason": reason, "kill_timeout": timeout], at: now)
@@ -112,6 +117,7 @@ extension AllocationMachine {
     _ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
   ) {
     guard context.isPlaceFree || tasks.contains(where: { $0.phase != .waiting }) else { return }
+    guard !isStartingOver, ending != nil || prepareDisk(context, at: now, into: &out) else { return }
     for index in tasks.indices where tasks[index].stop == nil && (ending == nil || tasks[index].kind == .poststop) {
       switch tasks[index].phase {
       case .waiting:
@@ -121,19 +127,17 @@ extension AllocationMachine {
           tasks[index].end(at: now)
           continue
         }
-        moveData(into: &out)
         tasks[index].note("Task Setup", "Building Task Directory", ["message": "Building Task Directory"], at: now)
         tasks[index].phase = .rendering
         isChanged = true
         continue
       case .rendering: break
       case .delayed(let until) where now.instant >= until: break
-      // System job tasks belong on every node, so they need not wait for a server.
-      case .lost where context.hasServerAnswered || job.type.runsEverywhere: break
+      case .lost where mayResume(context) && isTurn(of: tasks[index]): break
       case .starting, .running, .recovering, .delayed, .lost, .dead: continue
       }
-      guard takeNewestTexts(of: index) else {
-        tasks[index].phase = .rendering
+      guard download(for: index, context.host, at: now, into: &out), takeNewestTexts(of: index) else {
+        if !tasks[index].isDead { tasks[index].phase = .rendering }
         continue
       }
       start(index, context, at: now, &effects, into: &out)
@@ -152,18 +156,12 @@ extension AllocationMachine {
     }
   }
 
-  private mutating func moveData(into out: inout [TaskDirective]) {
-    guard !isDataMoved else { return }
-    isDataMoved = true
-    guard group.disk.isSticky, let previous = allocation.previousAllocation else { return }
-    out.append(.moveData(from: previous, to: id, tasks: tasks.map(\.task.name)))
-  }
-
   private mutating func start(
     _ index: Int, _ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
   ) {
     isChanged = true
     tasks[index].phase = .starting
+    bootID = context.host.bootID
     do throws(TaskFailure) {
       if let failure = services.failure { throw failure }
       out.append(.start(try specification(of: tasks[index], context.host)))
@@ -174,11 +172,15 @@ extension AllocationMachine {
 
   /// After a restart of the agent: looks for every task that its driver may have.
   mutating func recover(_ context: Context, at now: Moment, into out: inout [TaskDirective]) {
+    hasRebooted = !bootID.isEmpty && bootID != context.host.bootID
     for index in tasks.indices where tasks[index].phase == .recovering {
       do throws(TaskFailure) {
         out.append(.recover(try specification(of: tasks[index], context.host)))
       } catch {
-        tasks[index].phase = .lost
+        // The node has changed, say by losing a volume, and the task may still run.
+        var task = TaskSpecification(id: TaskID(allocation: id, task: tasks[index].task.name))
+        (task.driver, task.run) = (tasks[index].task.driver, tasks[index].state.restarts)
+        out.append(.recover(task))
       }
     }
   }

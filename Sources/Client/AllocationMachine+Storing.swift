@@ -11,13 +11,15 @@ extension AllocationMachine {
     NameMap(tasks.map { (name: $0.task.name, value: $0.state) }).pack(into: &states)
     record.encodedTaskStates = states
     var bytes: [UInt8] = []
-    bytes.packMapHeader(4)
+    bytes.packMapHeader(5)
     bytes.pack("Allocation")
     record.pack(into: &bytes)
     bytes.pack("Held")
     bytes.pack(tasks.filter(\.isHeld).map(\.task.name))
     bytes.pack("IsDataMoved")
-    bytes.pack(isDataMoved)
+    bytes.pack(disk == .done)
+    bytes.pack("BootID")
+    bytes.pack(bootID)
     bytes.pack("Rendered")
     bytes.packMapHeader(tasks.count)
     for run in tasks {
@@ -37,11 +39,13 @@ extension AllocationMachine {
     var stored: Allocation?
     var held: Set<String> = []
     var isDataMoved = false
+    var bootID = ""
     var rendered = DriverValue.null
     for _ in 0..<(try reader.readMapHeader()) {
       switch try reader.readRaw() {
       case "Allocation": stored = try Allocation(&reader)
       case "Held": for _ in 0..<(try reader.readArrayHeader()) { held.insert(try reader.readString()) }
+      case "BootID": bootID = try reader.readString()
       case "IsDataMoved": isDataMoved = try reader.readBool()
       case "Rendered": rendered = try DriverValue(&reader)
       default: try reader.skip()
@@ -51,11 +55,14 @@ extension AllocationMachine {
     // Its client status is this client's own, and says nothing about what servers want.
     let states = stored.taskStates()
     do throws(TaskFailure) { try self.init(stored, at: now) } catch { throw .malformed }
-    self.isDataMoved = isDataMoved
+    if isDataMoved { disk = .done }
+    self.bootID = bootID
     ending = nil
     for index in tasks.indices {
       guard let state = states[tasks[index].task.name] else { continue }
       tasks[index].state = state
+      if !state.startedAt.isZero || held.contains(tasks[index].task.name) { tasks[index].artifacts = [] }
+      restoreTurn(of: index, at: now.instant)
       for (key, text) in rendered[tasks[index].task.name].members {
         guard let position = Int(key) else { throw .malformed }
         tasks[index].rendered[position] = text.string

@@ -14,6 +14,7 @@ struct TaskTemplates: Sendable {
   /// When an event tells what is missing, and what the last one told.
   var noticeAt: Instant?
   var notice = ""
+  var hasRunFirstScripts = false
 
   static let noticeDelay = Interval.seconds(3)
   static let maximumCount = 256
@@ -31,7 +32,7 @@ extension AllocationMachine {
   var templateDeadline: Instant? {
     tasks.reduce(nil) { due, run in
       guard let state = templates[run.task.name] else { return due }
-      let change = run.takesChanges ? state.list.compactMap(\.change?.dueAt).min() : nil
+      let change = run.takesChanges ? state.list.compactMap(\.change).filter { !$0.isQueued }.map(\.dueAt).min() : nil
       return earliest(due, earliest(state.noticeAt, change))
     }
   }
@@ -50,7 +51,7 @@ extension AllocationMachine {
   mutating func followTemplates(
     _ host: TaskHost, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
   ) {
-    for index in tasks.indices where tasks[index].phase != .waiting {
+    for index in tasks.indices where tasks[index].phase != .waiting && tasks[index].artifacts.isEmpty {
       let run = tasks[index]
       guard !run.isDead, !run.state.hasFailed, ending == nil || run.kind == .poststop else {
         templates[run.task.name] = nil
@@ -99,19 +100,25 @@ extension AllocationMachine {
   ) throws(TaskFailure) {
     defer { state.changed = [] }
     guard !state.list.isEmpty else { return }
-    let interpolation = Interpolation(
-      variables: try TaskPreparation(self, tasks[index].task, host).variables, host: host)
+    let task = try TaskPreparation(self, tasks[index].task, host)
+    let interpolation = Interpolation(variables: task.variables, host: host)
     var inputs = TemplateInputs()
     inputs.namespace = job.specification.key.namespace
     inputs.region = host.region
     inputs.time = now.wall
     inputs.environment = { interpolation.value($0[...]) }
-    inputs.answer = { [answers = state.answers] in answers[$0] }
+    inputs.seed = "\(id)".utf8.reduce(0) { $0 &* 31 &+ UInt64($1) }
+    inputs.place = task.place(ofAbsolute:)
+    // The payload is only written when the task starts.
+    let payload = task.details.payloadFile.isEmpty ? nil : TemplateQuery(.file, "local/\(task.details.payloadFile)")
+    inputs.answer = { [answers = state.answers] in
+      $0 == payload ? .some(.string(String(decoding: task.job.specification.payload, as: UTF8.self))) : answers[$0]
+    }
     for (position, template) in state.list.enumerated() where state.changed?.isDisjoint(with: template.queries) != true
     {
       let written = tasks[index].rendered[position]
       if written != nil, template.block["Once"].isTrue { continue }
-      guard let text = try state.list[position].render(inputs), text != written else {
+      guard let text = try state.list[position].render(inputs, task), text != written else {
         state.list[position].change = nil
         continue
       }
@@ -151,8 +158,16 @@ extension AllocationMachine {
     _ state: inout TaskTemplates, of index: Int, _ host: TaskHost, at now: Moment, into out: inout [TaskDirective]
   ) throws(TaskFailure) {
     let task = tasks[index].task
+    if tasks[index].takesChanges, !state.hasRunFirstScripts {
+      state.hasRunFirstScripts = true
+      for case .script(let script) in state.list.map(\.action) where script.runsAtStart {
+        out.append(chore(.runScript(script), of: index))
+      }
+    }
     for (position, template) in state.list.enumerated() where tasks[index].takesChanges {
       guard let change = template.change, now.instant >= change.dueAt else { continue }
+      state.list[position].change?.isQueued = true
+      guard template.action != .restart || takeTurn(for: index, at: now) else { continue }
       state.list[position].change = nil
       tasks[index].rendered[position] = change.text
       isChanged = true
@@ -160,6 +175,7 @@ extension AllocationMachine {
       out.append(.write(TaskID(allocation: id, task: task.name), file))
       switch template.action {
       case .none: break
+      case .script(let script): out.append(chore(.runScript(script), of: index))
       case .signal(let name): _ = signal(task.name, name, reason: "Template re-rendered", at: now, into: &out)
       case .restart:
         _ = restart(task.name, reason: "Template with change_mode restart re-rendered", at: now, into: &out)

@@ -16,6 +16,8 @@ struct AllocationMachine: Sendable {
     var lastContact: Instant
     /// The allocations whose resources and data this one waits for have ended.
     var isPlaceFree: Bool
+    /// The allocation before this one ran on this node.
+    var isPreviousHere = true
     /// Servers may still list one of its services.
     var isInCatalogue = false
   }
@@ -54,8 +56,16 @@ struct AllocationMachine: Sendable {
   var isForgotten = false
   /// Something changed that servers or the next run of the agent must know.
   var isChanged = true
-  /// Moved from the allocation before this one.
-  var isDataMoved = false
+  var disk = DiskMove.undecided
+  var turn = RestartTurn.none
+  /// The run of the machine in which its tasks were started or found.
+  var bootID = ""
+  var hasRebooted = false
+  /// When lost tasks start although no server has answered.
+  var resumesAt: Instant?
+  /// All tasks end, and then start again in their order.
+  var isStartingOver = false
+  var killTimeoutMax = AllocationRules().killTimeoutMax
   /// When `max_run_duration` has passed.
   var expiresAt: Instant?
   /// When the group ends by itself because no server is in reach (`stop_on_client_after`).
@@ -75,6 +85,9 @@ struct AllocationMachine: Sendable {
       for index in tasks.indices { tasks[index].end(at: now) }
       ending = Ending(cause: .stopped, startsAt: now.instant)
       return
+    }
+    for index in tasks.indices {
+      tasks[index].artifacts = try job.blocks("Artifacts", at: tasks[index].task.place)[...]
     }
     for index in tasks.indices { tasks[index].note("Received", "Task received by client", at: now) }
     if HealthWatch.isNeeded(job.type, allocation) { health = HealthWatch(allocation, group, at: now.instant) }
@@ -97,6 +110,7 @@ struct AllocationMachine: Sendable {
   var deadline: Instant? {
     guard !hasEnded else { return nil }
     var due = tasks.reduce(earliest(services.deadline, templateDeadline)) { earliest($0, $1.deadline) }
+    due = earliest(due, earliest(turn.deadline, resumesAt))
     if let ending, !ending.hasBegun { due = earliest(due, ending.deadline) }
     return earliest(due, earliest(health?.deadline, ending == nil ? earliest(expiresAt, abandonedAt) : nil))
   }
@@ -151,8 +165,10 @@ struct AllocationMachine: Sendable {
   mutating func handle(_ report: TaskReport, of name: String, at now: Moment, _ effects: inout Effects) {
     if case .checked(let number, let outcome) = report { return finishCheck(number, outcome, at: now.instant) }
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), !tasks[index].isDead else { return }
+    if case .chore(let outcome) = report { return finishChore(outcome, of: index, at: now, &effects) }
     isChanged = true
-    switch report {
+    switch isEndedByReboot(report, tasks[index]) ? .lost : report {
+    case .chore: break
     case .message(let text, let details): tasks[index].note("Driver", text, details, at: now)
     case .checked: break
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
@@ -172,10 +188,7 @@ struct AllocationMachine: Sendable {
       }
     case .lost:
       if tasks[index].stop != nil || tasks[index].state.hasFailed { return tasks[index].end(at: now) }
-      tasks[index].phase = .lost
-      tasks[index].state.state = .pending
-      tasks[index].note(
-        "Failed Restoring Task", "failed to restore task; will not run until server is contacted", at: now)
+      noteLoss(of: index, at: now)
     case .exited(let exit):
       tasks[index].note("Terminated", exit.text, exit.details, at: now)
       if tasks[index].stop != nil, !tasks[index].isRestartWanted {
@@ -200,7 +213,7 @@ struct AllocationMachine: Sendable {
     tasks[index].note(type, failure.text, [detail: failure.text], at: now)
   }
 
-  private mutating func finishRun(
+  mutating func finishRun(
     _ index: Int, _ ending: RestartTracker.Ending, at now: Moment, _ effects: inout Effects
   ) {
     tasks[index].stop = nil
@@ -259,13 +272,10 @@ struct AllocationMachine: Sendable {
     let task = tasks[index].task
     tasks[index].stop = .sent
     out.append(
-      .stop(TaskID(allocation: id, task: task.name), signal: task.killSignal, within: Self.killTimeout(of: task)))
+      .stop(TaskID(allocation: id, task: task.name), signal: task.killSignal, within: killTimeout(of: task)))
   }
 
-  /// The limit that Nomad's clients have by default (`max_kill_timeout`).
-  static let killTimeoutMax = Interval.seconds(30)
-
-  static func killTimeout(of task: JobTask) -> Interval {
+  func killTimeout(of task: JobTask) -> Interval {
     task.killTimeout > .zero ? min(task.killTimeout, killTimeoutMax) : .seconds(5)
   }
 }

@@ -100,7 +100,9 @@ extension ClientMachine {
     host.datacenter = node.datacenter
     host.region = configuration.region
     host.attributes = NameMap(node.attributes.map { (name: $0.name, value: $0.value) })
-    host.meta = NameMap(node.meta.map { (name: $0.name, value: $0.value) })
+    host.meta = meta
+    host.volumes = node.volumes
+    host.rules = configuration.rules
     host.allocationsDirectory = configuration.allocationsDirectory
     host.environment = configuration.environment
     return host

@@ -10,6 +10,7 @@ public struct ClientConfiguration: Hashable, Sendable {
   public var node: NodeDescription
   /// Distinguishes this machine from its clones; empty if nothing does.
   public var machineID = ""
+  public var rules = AllocationRules()
   /// Servers given as addresses, in the order to try them.
   public var servers: [SocketAddress] = []
   /// Servers given by name, as the operator wrote them; the shell resolves them when needed.

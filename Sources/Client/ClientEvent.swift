@@ -11,7 +11,7 @@ public enum ClientEvent: Hashable, Sendable {
   /// Another agent uses our node ID, which was created on another machine, so this disk is a copy. Call `adopt` with a
   /// new identity.
   case identityWanted
-  /// The identity changed: write `ClientMachine.persisted` to disk.
+  /// The identity or the node's metadata changed: write `ClientMachine.persisted` to disk.
   case identityChanged
   /// Resolve these names and answer each with `handleResolved`.
   case resolve([String])

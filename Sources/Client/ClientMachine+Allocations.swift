@@ -12,6 +12,10 @@ struct AllocationPoll: Sendable {
   var nextAt: Instant?
   /// Index of the last answer; 0 asks for an immediate answer.
   var index: UInt64 = 0
+  /// A list lacked one of our allocations. Any server can be wrong about that, so only the leader's answer counts.
+  var asksLeader = false
+  /// By allocation: what lets it fetch the disk of the previous one.
+  var migrateTokens = DriverValue.null
   var backoff = Backoff(minimum: ClientTiming.pollSpacing, maximum: ClientTiming.pollRetryMax)
 }
 
@@ -32,7 +36,7 @@ extension ClientMachine {
   mutating func startPoll(at now: Instant, effects: inout Effects) {
     poll.nextAt = nil
     guard poll.call == nil, let address = servers.first else { return }
-    var query = QueryOptions(region: configuration.region, allowStale: true)
+    var query = QueryOptions(region: configuration.region, allowStale: !poll.asksLeader)
     query.authToken = token
     query.minimumQueryIndex = poll.index
     let persisted = persisted
@@ -77,6 +81,14 @@ extension ClientMachine {
 
   private mutating func take(_ list: AllocationList, at now: Instant, effects: inout Effects) {
     guard let allocations = list.allocations else { return }
+    if !poll.asksLeader, list.meta.index >= keeper.highestIndex,
+      keeper.machines.contains(where: { allocations[$0.key] == nil && !$0.value.isForgotten })
+    {
+      (poll.asksLeader, poll.index, poll.nextAt) = (true, 0, now)
+      return
+    }
+    poll.asksLeader = false
+    poll.migrateTokens = list.migrateTokens
     guard keeper.take(list: allocations, index: list.meta.index) else {
       return effects.log.logSparingly(
         .warn, Self.logModule, "ignoring a stale allocation list",

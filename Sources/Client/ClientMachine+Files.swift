@@ -28,6 +28,16 @@ extension ClientMachine {
       case .allocationsStats:
         let tasks = machine.tasks.filter { request.task.isEmpty || $0.task.name == request.task }
         emit(.files(.ask(question, .usage(allocation, tasks: tasks.map(\.task.name)))))
+      case .allocationsCollect:
+        guard keeper.garbage.contains(where: { $0.id == allocation }) else {
+          throw FileFailure(500, "No such allocation on client, or allocation not eligible for GC")
+        }
+        emit(keeper.collect(allocation))
+        confirm(id, at: now, effects: &effects)
+      case .allocationsRestart where request.isAllTasks && machine.ending == nil && !machine.hasEnded:
+        keeper.change(allocation) { $0.isStartingOver = true }
+        settle(at: now, effects: &effects)
+        confirm(id, at: now, effects: &effects)
       case .allocationsRestart:
         try restart(machine, request.task, at: now, effects: &effects)
         confirm(id, at: now, effects: &effects)
@@ -53,7 +63,7 @@ extension ClientMachine {
   private mutating func restart(
     _ machine: AllocationMachine, _ task: String, at now: Instant, effects: inout Effects
   ) throws(FileFailure) {
-    let reason = "User requested task to restart"
+    let reason = "User requested \(task.isEmpty ? "running tasks" : "task") to restart"
     guard machine.ending == nil, !machine.hasEnded else {
       throw FileFailure(500, "restart of an alloc that should not run")
     }
@@ -101,11 +111,21 @@ extension ClientMachine {
     _ handle: StreamHandle, _ method: RPCMethod, _ request: AllocationRequest
   ) throws(FileFailure) {
     if request.allocation.isEmpty { throw FileFailure(400, "must provide a valid alloc id") }
+    if method == .fileSystemLogs, let id = AllocationID(request.allocation), keeper.collected[id] != nil {
+      var wanted = FileRequest(
+        id, .log(task: request.task, stream: request.logType), offset: max(0, request.offset),
+        isFromEnd: request.origin == "end")
+      (wanted.isPlain, wanted.isCollected) = (request.isPlain, true)
+      return emit(.files(.open(FileReaderID(handle: handle), wanted)))
+    }
     guard let id = AllocationID(request.allocation), let machine = keeper.machines[id] else {
       throw .unknown(request.allocation)
     }
     if method == .allocationsExec {
       return emit(.files(.execute(FileReaderID(handle: handle), try execution(request, machine))))
+    }
+    if request.path == diskSnapshotPath {
+      return emit(.files(.snapshot(FileReaderID(handle: handle), id, tasks: machine.tasks.map(\.task.name))))
     }
     guard ["", "start", "end"].contains(request.origin) else {
       throw FileFailure(400, "origin must be start or end")
@@ -128,6 +148,9 @@ extension ClientMachine {
   private func execution(
     _ request: AllocationRequest, _ machine: AllocationMachine
   ) throws(FileFailure) -> ExecRequest {
+    guard configuration.rules.allowsExec else {
+      throw FileFailure(403, "Permission denied: this node has disable_remote_exec")
+    }
     if request.command.isEmpty { throw FileFailure(400, "command is not present") }
     if request.task.isEmpty { throw FileFailure(400, "task name is not present") }
     guard let run = machine.tasks.first(where: { $0.task.name == request.task }) else {

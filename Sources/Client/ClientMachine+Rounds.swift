@@ -82,6 +82,7 @@ extension ClientMachine {
     var node = configuration.node
     node.id = persisted.nodeID
     node.secretID = persisted.secretID
+    node.meta = meta.map { NodeAttribute($0.name, $0.value) }
     node.status = status
     node.drivers = drivers
     if !node.attributes.contains(where: { $0.name == ServersChanged.attribute.name }) {
@@ -182,7 +183,7 @@ extension ClientMachine {
       losses = 0
       status.lastHeartbeat = now
       keeper.lastContact = now
-      nextRound = now + period
+      nextRound = nodeRevision == registeredRevision ? now + period : now
       effects.log.log(.trace, Self.logModule, "next heartbeat", ["period": "\(period.seconds)s"])
     }
     status.heartbeatPeriod = period

@@ -69,6 +69,7 @@ extension ClientMachine {
   mutating func settle(at now: Instant, effects: inout Effects) {
     emit(keeper.settle(at: moment(at: now), &effects))
     renderAt = nil
+    updateInquiries(at: now, effects: &effects)
     updateWatches(at: now, effects: &effects)
     updateCatalogue(at: now, effects: &effects)
     scheduleReport(at: now)
@@ -77,11 +78,12 @@ extension ClientMachine {
   var settlingDeadline: Instant? {
     // A call can fail at once, and its event must not wait for the next packet.
     if rpc.hasEvents { return clock.instant }
-    let due = watches.values.reduce(earliest(keeper.deadline, renderAt)) { earliest($0, $1.nextAt) }
+    let next = inquiries.values.reduce(earliest(keeper.deadline, renderAt)) { earliest($0, $1.nextAt) }
+    let due = watches.values.reduce(next) { earliest($0, $1.nextAt) }
     return catalogue.reduce(due) { earliest($0, $1.value.retryAt) }
   }
 
-  private mutating func emit(_ outputs: [AllocationKeeper.Output]) {
+  mutating func emit(_ outputs: [AllocationKeeper.Output]) {
     for output in outputs {
       switch output {
       case .store(let id, let bytes): emit(.storeAllocation(id, bytes))

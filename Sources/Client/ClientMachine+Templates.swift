@@ -50,6 +50,10 @@ extension ClientMachine {
   private mutating func startWatch(_ key: TemplateWatch.Key, at now: Instant, effects: inout Effects) {
     guard var watch = watches[key] else { return }
     defer { watches[key] = watch }
+    if key.query.isLocal {
+      watch.nextAt = now + (key.query.kind == .file ? .seconds(2) : TemplateWatch.wait)
+      return emit(.task(.chore(key.task, .answer(key.query))))
+    }
     watch.nextAt = now + .seconds(1)
     guard let address = servers.first else { return }
     let query = key.query
@@ -62,6 +66,7 @@ extension ClientMachine {
     if query.kind == .variables { options.prefix = query.name }
     let (method, fields): (String, [(String, String)]) =
       switch query.kind {
+      case .file, .addresses: preconditionFailure("the shell answers local queries")
       case .variable: ("Variables.Read", [("Path", query.name)])
       case .variables: ("Variables.List", [])
       case .service: ("ServiceRegistration.GetService", [("ServiceName", query.name), ("Choose", query.choice)])

@@ -44,6 +44,7 @@ public struct ClientMachine: Sendable {
   var nextRebalance: Instant
   var poll = AllocationPoll()
   var pull = AllocationPull()
+  var inquiries: [AllocationID: Inquiry] = [:]
   var keeper = AllocationKeeper()
   var reports = AllocationReports()
   var catalogue = NameMap<CatalogueEntry>()
@@ -157,6 +158,7 @@ public struct ClientMachine: Sendable {
     endRound(at: now, effects: &effects)
     endPoll(at: now, effects: &effects)
     endPull(at: now, effects: &effects)
+    endInquiries(at: now, effects: &effects)
     endReports(at: now, effects: &effects)
     for call in catalogue.compactMap(\.value.call) { rpc.cancel(call, at: now, effects: &effects) }
     catalogue = [:]
@@ -230,6 +232,8 @@ public struct ClientMachine: Sendable {
         finishPoll(Answer(outcome, batch, from: poll.address), at: now, effects: &effects)
       } else if pull.call == call {
         finishPull(Answer(outcome, batch, from: pull.address), at: now, effects: &effects)
+      } else if let id = inquiries.first(where: { $0.value.call == call })?.key {
+        finishInquiry(for: id, Answer(outcome, batch, from: nil), at: now, effects: &effects)
       } else if reports.call == call {
         finishReports(Answer(outcome, batch, from: reports.address), at: now, effects: &effects)
       } else if let id = catalogue.first(where: { $0.value.call == call })?.name {
@@ -245,6 +249,8 @@ public struct ClientMachine: Sendable {
       emit(.statisticsRequested(request))
     case .request(let request, _, let method, let body) where method.isAboutAllocation && !isStopped:
       answerAllocationRequest(request, method, batch.bytes(body), at: now, effects: &effects)
+    case .request(let request, _, let method, let body) where method.isAboutNode && !isStopped:
+      answerNodeRequest(request, method, batch.bytes(body), at: now, effects: &effects)
     case .request(let request, _, _, _):
       rpc.reject(request, at: now, effects: &effects)
     case .sessionStarted(let session, let peer, _):

@@ -1,5 +1,6 @@
 import Base
 import Wire
+import Workload
 
 /// What a client keeps across restarts: its identity, and the last known servers.
 public struct ClientPersistedState: Hashable, Sendable {
@@ -12,6 +13,8 @@ public struct ClientPersistedState: Hashable, Sendable {
   public var signedIdentity = ""
   /// The last list from a server; tried in addition to the configured ones.
   public var servers: [SocketAddress] = []
+  /// From `node meta apply`: a text, or null for a configured key that was unset.
+  var appliedMeta: NameMap<DriverValue> = [:]
 
   /// The shell creates the identity from the operating system's random source, since it contains a secret.
   public init(
@@ -32,6 +35,7 @@ public struct ClientPersistedState: Hashable, Sendable {
     var secret = ""
     var machine = ""
     var identity = ""
+    var meta = DriverValue.null
     var list: [SocketAddress] = []
     for _ in 0..<(try reader.readMapHeader()) {
       switch try reader.readRaw() {
@@ -39,6 +43,7 @@ public struct ClientPersistedState: Hashable, Sendable {
       case "SecretID": secret = try reader.readString()
       case "MachineID": machine = try reader.readString()
       case "SignedIdentity": identity = try reader.readString()
+      case "Meta": meta = try DriverValue(&reader)
       case "Servers":
         for _ in 0..<(try reader.readArrayHeader()) {
           let text = try reader.readString()
@@ -49,11 +54,12 @@ public struct ClientPersistedState: Hashable, Sendable {
     }
     guard node.utf8.count == 36, secret.utf8.count == 36 else { throw .malformed }
     self.init(nodeID: node, secretID: secret, machineID: machine, signedIdentity: identity, servers: list)
+    appliedMeta = meta.members
   }
 
   public func encoded() -> [UInt8] {
     var bytes: [UInt8] = []
-    bytes.packMapHeader(5)
+    bytes.packMapHeader(6)
     bytes.pack("NodeID")
     bytes.pack(nodeID)
     bytes.pack("SecretID")
@@ -64,6 +70,8 @@ public struct ClientPersistedState: Hashable, Sendable {
     bytes.pack(signedIdentity)
     bytes.pack("Servers")
     bytes.pack(servers.map(\.description))
+    bytes.pack("Meta")
+    bytes.pack(meta: appliedMeta)
     return bytes
   }
 }

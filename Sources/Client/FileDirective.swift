@@ -19,6 +19,8 @@ public enum FileDirective: Hashable, Sendable {
   case ask(FileQueryID, FileQuestion)
   /// Send the content with `sendFile` and end with `endFile`.
   case open(FileReaderID, FileRequest)
+  /// The same for the ephemeral disk, as a tar archive.
+  case snapshot(FileReaderID, AllocationID, tasks: [String])
   /// Run a program in a task; its output goes where the content of a file would.
   case execute(FileReaderID, ExecRequest)
   case input(FileReaderID, ExecInput)
@@ -71,6 +73,8 @@ public struct FileRequest: Hashable, Sendable {
   public var isPlain: Bool
   /// Continue at the end, as the file grows.
   public var follows: Bool
+  /// The directory is gone: read what `keepLogs` has kept.
+  public var isCollected = false
 
   public init(_ allocation: AllocationID, _ content: Content, offset: Int64 = 0, isFromEnd: Bool = false) {
     self.allocation = allocation
@@ -95,6 +99,7 @@ struct AllocationRequest {
   var limit: Int64 = 0
   var isPlain = false
   var follows = false
+  var isAllTasks = false
   var command: [String] = []
   var hasTerminal = false
 
@@ -111,6 +116,7 @@ struct AllocationRequest {
       case "Limit": limit = try reader.readInt64()
       case "PlainText": isPlain = try reader.readBool()
       case "Follow": follows = try reader.readBool()
+      case "AllTasks": isAllTasks = try reader.readBool()
       case "Tty": hasTerminal = try reader.readBool()
       case "Cmd":
         if try reader.readNil() { continue }
@@ -126,7 +132,7 @@ extension RPCMethod {
   var isAboutAllocation: Bool {
     switch self {
     case .fileSystemList, .fileSystemStat, .allocationsStats, .allocationsRestart, .allocationsSignal: true
-    default: false
+    default: self == .allocationsCollect
     }
   }
 }

@@ -29,6 +29,14 @@ struct HealthWatch: Hashable, Sendable {
     end = now + limit
   }
 
+  /// After a restart, where no operator decides.
+  init(_ update: UpdateStrategy, at now: Instant) {
+    usesChecks = update.healthCheck != "task_states"
+    minimum = max(.zero, min(update.minHealthyTime, .hours(24)))
+    limit = update.healthyDeadline > .zero ? min(update.healthyDeadline, .hours(24)) : .minutes(5)
+    end = now + limit
+  }
+
   static func isNeeded(_ type: JobType, _ allocation: Allocation) -> Bool {
     !type.ends && allocation.health?.isHealthy == nil && !allocation.isTerminal
   }
@@ -43,7 +51,7 @@ struct HealthWatch: Hashable, Sendable {
     if watched.contains(where: { $0.isDead && !mayEnd($0) }) {
       return .unhealthy("Unhealthy because of dead task")
     }
-    let isUp = watched.allSatisfy { $0.state.state == .running || ($0.isDead && mayEnd($0)) }
+    let isUp = watched.allSatisfy { ($0.state.state == .running && !$0.isRestartWanted) || ($0.isDead && mayEnd($0)) }
     if let failure = services.failure { return .unhealthy(failure.text) }
     let problem = usesChecks ? services.problem : nil
     if isUp, problem == nil { since = since ?? now } else { since = nil }

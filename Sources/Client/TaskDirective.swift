@@ -30,6 +30,7 @@ public enum TaskDirective: Hashable, Sendable {
   case check(TaskID, number: Int, CheckRequest)
   /// Replaces a file of a running task. Only a failure is reported: `.notWritten`.
   case write(TaskID, TaskSpecification.File)
+  case chore(TaskID, TaskChore)
   /// Moves the data of an ended allocation to one that is about to start.
   case moveData(from: AllocationID, to: AllocationID, tasks: [String])
   /// Deletes the directory of an allocation. Nothing of it runs any more.
@@ -40,6 +41,7 @@ public enum TaskDirective: Hashable, Sendable {
 public enum TaskReport: Hashable, Sendable {
   /// Progress worth an event: `Downloading image`.
   case message(String, details: NameMap<String>)
+  case chore(ChoreOutcome)
   case started
   /// Found again, still running: no event, no restart.
   case recovered

@@ -38,6 +38,7 @@ struct TaskPreparation {
     var result = TaskSpecification(id: TaskID(allocation: allocation.id, task: task.name))
     result.driver = task.driver
     result.user = task.user
+    result.mounts = try mounts()
     result.cpu = given.cpu
     result.cores = given.cores
     result.memoryMB = memoryMB
@@ -65,12 +66,6 @@ struct TaskPreparation {
 
   /// A task that silently lacks a part of its definition would be worse than one that does not start.
   private func refuseUnsupported() throws(TaskFailure) {
-    if let source = details.artifacts.first {
-      throw TaskFailure(.validation, "artifact \"\(source)\": this client cannot download artifacts yet")
-    }
-    if let mount = details.volumeMounts.first {
-      throw TaskFailure(.validation, "volume_mount \"\(mount.volume)\": this client cannot mount volumes yet")
-    }
     if let mode = group.networks.first?.mode, !mode.isEmpty, mode != "host" {
       throw TaskFailure(.setup, "network mode \"\(mode)\": this client only supports host networking")
     }
@@ -186,14 +181,7 @@ struct TaskPreparation {
   // MARK: Templates
 
   func file(of template: DriverValue, _ text: String) -> TaskSpecification.File {
-    // Destinations are relative to the task's directory, wherever the task itself sees these.
-    var variables = variables
-    variables["NOMAD_ALLOC_DIR"] = "../alloc"
-    variables["NOMAD_TASK_DIR"] = "local"
-    variables["NOMAD_SECRETS_DIR"] = "secrets"
-    var file = TaskSpecification.File(
-      path: Interpolation(variables: variables, host: host).replacing(template["DestPath"].string),
-      bytes: Array(text.utf8))
+    var file = TaskSpecification.File(path: place(template["DestPath"].string), bytes: Array(text.utf8))
     if let mode = UInt32(template["Perms"].string, radix: 8), mode != 0 { file.permissions = mode & 0o777 }
     file.user = template["Uid"].int64.flatMap { UInt32(exactly: $0) }
     file.group = template["Gid"].int64.flatMap { UInt32(exactly: $0) }

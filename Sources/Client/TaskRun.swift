@@ -7,7 +7,7 @@ struct TaskRun: Hashable, Sendable {
   enum Phase: Hashable {
     /// Its turn has not come. -> rendering, dead
     case waiting
-    /// Its templates wait for data. -> starting, dead
+    /// It waits for its artifacts, and then its templates for data. -> starting, delayed, dead
     case rendering
     /// -> running, delayed, dead
     case starting
@@ -15,7 +15,7 @@ struct TaskRun: Hashable, Sendable {
     case running
     /// The agent has restarted and looks for it. -> running, delayed, lost, dead
     case recovering
-    /// It was not found, and may only start again when a server has answered. -> starting, dead
+    /// It was not found, and gives the servers a moment to say that it is no longer wanted. -> starting, dead
     case lost
     /// Between two runs. -> starting, dead
     case delayed(until: Instant)
@@ -39,6 +39,9 @@ struct TaskRun: Hashable, Sendable {
   /// What servers and users see.
   var state = TaskState(.pending)
   var tracker: RestartTracker
+  /// The `artifact` blocks that are yet to be downloaded.
+  var artifacts: ArraySlice<DriverValue> = []
+  var isDownloading = false
   /// A manual restart: immediate, and not counted against the policy.
   var isRestartWanted = false
   /// A check asked for that restart, so it counts after all.

@@ -1,4 +1,5 @@
 import Base
+import Wire
 import Workload
 
 /// All that a driver needs to run a task. Variables are already replaced.
@@ -28,6 +29,7 @@ public struct TaskSpecification: Hashable, Sendable {
   public var config: NameMap<DriverValue> = [:]
   public var environment: NameMap<String> = [:]
   public var files: [File] = []
+  public var mounts: [TaskMount] = []
   /// MHz.
   public var cpu: Int64 = 0
   public var cores: [UInt16] = []
@@ -59,6 +61,8 @@ public struct TaskHost: Hashable, Sendable {
   public var region = ""
   public var attributes: NameMap<String> = [:]
   public var meta: NameMap<String> = [:]
+  public var volumes: [NodeVolume] = []
+  public var rules = AllocationRules()
   /// Holds a directory for each allocation.
   public var allocationsDirectory = ""
   /// The agent's own environment, for drivers without an isolated file system.

@@ -1,12 +1,14 @@
 import Base
+import JSON
 import Templates
 import Workload
 
 /// A `template` block of a task, and what is about to become of its file.
 struct TaskTemplate: Sendable {
-  enum Action {
+  enum Action: Equatable {
     case restart, none
     case signal(String)
+    case script(ChangeScript)
   }
 
   /// A text that waits for further changes.
@@ -17,10 +19,13 @@ struct TaskTemplate: Sendable {
     /// finds the change again and the action is never lost.
     let splay: Interval
     let dueAt: Instant
+    /// It is due, and the allocation waits for its turn to restart.
+    var isQueued = false
   }
 
   let block: DriverValue
-  private let template: Template
+  /// Nil until its `source` has been read.
+  private var template: Template?
   let action: Action
   private(set) var queries: Set<TemplateQuery> = []
   private(set) var missing: Set<TemplateQuery> = []
@@ -28,25 +33,40 @@ struct TaskTemplate: Sendable {
 
   init(_ block: DriverValue) throws(TaskFailure) {
     self.block = block
-    guard block["SourcePath"].string.isEmpty else {
-      throw Self.failure(block, "this client does not read template sources yet")
-    }
     switch block["ChangeMode"].string {
     case "", "restart": action = .restart
     case "noop": action = .none
     case "signal": action = .signal(block["ChangeSignal"].string)
+    case "script": action = .script(ChangeScript(block["ChangeScript"]))
     case let mode: throw Self.failure(block, "this client does not support change_mode \"\(mode)\"")
     }
+    if block["SourcePath"].string.isEmpty { try parse(block["EmbeddedTmpl"].string) }
+  }
+
+  private mutating func parse(_ text: String) throws(TaskFailure) {
     do throws(TemplateError) {
-      template = try Template(
-        block["EmbeddedTmpl"].string, left: block["LeftDelim"].string, right: block["RightDelim"].string)
+      template = try Template(text, left: block["LeftDelim"].string, right: block["RightDelim"].string)
     } catch {
       throw Self.failure(block, "line \(error.line): \(error.text)")
     }
   }
 
   /// Nil while something is missing.
-  mutating func render(_ inputs: TemplateInputs) throws(TaskFailure) -> String? {
+  mutating func render(_ inputs: TemplateInputs, _ task: TaskPreparation) throws(TaskFailure) -> String? {
+    if template == nil {
+      let source = TemplateQuery(.file, task.place(block["SourcePath"].string))
+      guard !source.name.hasPrefix("/") else {
+        throw Self.failure(block, "template source path escapes alloc directory")
+      }
+      (queries, missing) = ([source], [source])
+      if let answer = inputs.answer(source) {
+        guard let text = answer.string else {
+          throw Self.failure(block, "failed to read template: \(answer["Error"]?.string ?? "")")
+        }
+        try parse(text)
+      }
+    }
+    guard let template else { return nil }
     var inputs = inputs
     inputs.failsOnMissingKey = block["ErrMissingKey"].isTrue
     let rendering = template.render(inputs)

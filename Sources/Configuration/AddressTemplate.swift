@@ -118,7 +118,9 @@ struct AddressTemplate {
     case "GetPublicIPs": return .addresses(forwardable.filter { !$0.address.isPrivate })
     case "GetInterfaceIP", "GetInterfaceIPs":
       let pattern = try pattern(argument(0), for: name)
-      let found = forwardable.filter { pattern.matches($0.name) }
+      let found = (name == "GetInterfaceIP" ? forwardable : interfaces.filter(\.isUp)).filter {
+        pattern.matches($0.name)
+      }
       return .addresses(name == "GetInterfaceIP" ? Array(found.prefix(1)) : found)
     default: break
     }
@@ -198,6 +200,7 @@ struct AddressTemplate {
     case "rfc" where choices.allSatisfy({ ["1918", "6890"].contains($0) }):
       // Both lists agree on all forwardable addresses that a machine can have.
       return { $0.address.isPrivate }
+    case "rfc" where choices == ["1122"]: return { $0.isIPv4 && $0.address.isLoopback }
     case "network":
       let networks = choices.map(IPNetwork.init)
       guard networks.allSatisfy({ $0 != nil }) else {

@@ -25,6 +25,8 @@ struct BlockSchema: Sendable {
     /// One string per key, merged key by key.
     case map
     case block(BlockSchema)
+    /// Any number of blocks, each with a name.
+    case labelled(BlockSchema)
     /// Accepted whatever its value is.
     case unchecked
   }

@@ -108,6 +108,8 @@ extension ClientSettings {
       settings.warn(
         "the client knows no server and waits to be told one; set servers = [\"address:4647\"], or give --servers")
     }
+    node = try NodeSettings(settings)
+    allocations = try AllocationSettings(settings)
     nodeClass = settings.text("client.node_class") ?? ""
     nodePool = settings.text("client.node_pool") ?? "default"
     guard Self.isPoolName(nodePool) else {
@@ -121,7 +123,6 @@ extension ClientSettings {
     }
     options = settings.pairs("client.options")
     networkInterface = settings.text("client.network_interface")
-    settings.warnWithoutEffect("client.network_interface", "no network is fingerprinted; set advertise")
   }
 
   private static func isPoolName(_ name: String) -> Bool {

@@ -94,7 +94,7 @@ struct Setting: Sendable {
         pairs.append(Pair(key: item.key, text: text, place: item.place))
       }
       content = .map(pairs)
-    case .block, .unchecked:
+    case .block, .labelled, .unchecked:
       preconditionFailure("only settings are converted, not blocks")
     }
   }

@@ -4,6 +4,8 @@ import Base
 /// nothing depends on the order of the dictionary.
 struct Settings: Sendable {
   private var byPath: [String: Setting] = [:]
+  /// The names of the labelled blocks at each path.
+  private(set) var labels: [String: Set<String>] = [:]
   private(set) var warnings: [String] = []
 
   /// Merges one document. Unknown keys, repeated keys and values of the wrong type are errors.
@@ -85,6 +87,10 @@ struct Settings: Sendable {
         continue
       case .honoured: break
       }
+      if case .labelled(let schema) = key.kind {
+        try merge(labelled: item.value, as: item.labels.first?.text, schema: schema, path: inner)
+        continue
+      }
       if let label = item.labels.first {
         throw ConfigurationError("the \(inner) block takes no label; remove \(label.text.quoted)", at: label.place)
       }
@@ -97,6 +103,22 @@ struct Settings: Sendable {
       } else {
         apply(try Setting(item.value, kind: key.kind, path: inner), to: inner)
       }
+    }
+  }
+
+  /// JSON has no labels: there the names are keys, and a list may stand around any block.
+  private mutating func merge(
+    labelled value: Value, as name: String?, schema: BlockSchema, path: String
+  ) throws(ConfigurationError) {
+    switch (value.kind, name) {
+    case (.list(let values), _):
+      for value in values { try merge(labelled: value, as: name, schema: schema, path: path) }
+    case (.block(let block), nil):
+      for item in block.items { try merge(labelled: item.value, as: item.key, schema: schema, path: path) }
+    case (.block(let block), let name?):
+      labels[path, default: []].insert(name)
+      try merge(block, schema: schema, path: "\(path).\(name)")
+    default: throw ConfigurationError("\(path) must be a block with a name in quotes before its {", at: value.place)
     }
   }
 
@@ -153,7 +175,7 @@ extension BlockSchema.Key {
   fileprivate var repeats: Bool {
     switch kind {
     case .block(let schema): schema.repeats
-    case .unchecked: true
+    case .unchecked, .labelled: true
     case .map: name == "http_api_response_headers"
     default: false
     }

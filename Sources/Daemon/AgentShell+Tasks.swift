@@ -15,6 +15,8 @@ extension AgentShell {
   func runTasks(_ storage: ClientStorage) throws(StartFailure) {
     var settings = RunnerSettings(
       allocations: configuration.allocationsDirectory(storage), records: storage.taskDirectory + "/tasks")
+    configuration.client?.apply(to: &settings)
+    if let directory = configuration.dataDirectory { letTasksPass(through: directory) }
     let options = configuration.client?.options ?? []
     let isSet = { (name: String) in
       options.contains { $0.key == name && ["1", "t", "true"].contains($0.value.lowercased()) }
@@ -24,7 +26,7 @@ extension AgentShell {
     settings.docker.allowsVolumes = isSet("docker.volumes.enabled")
     settings.docker.allowsPrivileged = isSet("docker.privileged.enabled")
     settings.docker.coreCount = Int64(HostDescription.coreCount)
-    settings.docker.cpuTotal = HostDescription.megahertz * settings.docker.coreCount
+    settings.docker.cpuTotal = configuration.client?.node.cpu ?? HostDescription.megahertz * settings.docker.coreCount
     if let endpoint = options.first(where: { $0.key == "docker.endpoint" })?.value, endpoint.hasPrefix("unix://") {
       settings.docker.socket = String(endpoint.dropFirst(7))
     }
@@ -41,7 +43,9 @@ extension AgentShell {
   }
 
   func store(_ id: AllocationID, _ record: [UInt8]?) {
+    runner?.unrecorded[id] = nil
     do throws(TaskFailure) { try clientStorage?.store(id, record) } catch {
+      if record != nil { runner?.unrecorded[id] = error }
       agent.effects.log.log(.warn, "client", "cannot save an allocation", ["error": error.text])
     }
   }
@@ -60,6 +64,7 @@ extension AgentShell: FileReceiver {
 extension AgentConfiguration {
   /// Holds a directory for each allocation; beside the client's own, as people expect it.
   func allocationsDirectory(_ storage: ClientStorage) -> String {
+    if let directory = client?.allocations.directory { return directory }
     guard storage.keepsTasks, let dataDirectory else { return storage.taskDirectory + "/alloc" }
     return dataDirectory + "/alloc"
   }

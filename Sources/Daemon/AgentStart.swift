@@ -20,12 +20,7 @@ import Wire
 /// Order: configuration, listening sockets, disk, machines. A failure is reported on standard error with status 1, and
 /// nothing is left half-started.
 public func runAgent(arguments: [String]) -> Int32 {
-  let host = HostFacts(
-    hostName: HostSystem.name,
-    interfaces: HostSystem.interfaces().map {
-      InterfaceAddress(
-        name: $0.name, address: $0.address, prefixLength: $0.prefixLength, hasDefaultRoute: $0.hasDefaultRoute)
-    })
+  let host = HostFacts.current
   let resolve = { resolveCommandLine(arguments, host: host, version: NomadVersion.compatible) }
   switch resolve() {
   case .printAndExit(let text, let status):
@@ -277,9 +272,10 @@ private struct AgentStart {
       datacenter: configuration.datacenter, httpAddress: "\(resolved.advertiseHTTP)")
     node.attributes = nodeAttributes
     HostDescription.complete(
-      &node, directory: configuration.client?.stateDirectory ?? configuration.dataDirectory ?? "/",
+      &node, directory: configuration.allocationsDirectory(storage),
       advertising: resolved.advertiseHTTP)
     if let settings = configuration.client {
+      try settings.apply(to: &node, &effects)
       node.nodeClass = settings.nodeClass
       node.nodePool = settings.nodePool
       node.meta = settings.meta.map { NodeAttribute($0.key, $0.value) }
@@ -287,6 +283,7 @@ private struct AgentStart {
     var result = ClientConfiguration(node: node)
     result.region = configuration.region
     result.machineID = machine
+    configuration.client?.apply(to: &result.rules)
     result.servesStatistics = true
     if configuration.server != nil { result.servers = [resolved.advertiseRPC] }
     for endpoint in configuration.client?.servers ?? [] {

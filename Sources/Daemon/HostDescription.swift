@@ -22,9 +22,9 @@ enum HostDescription {
       ("nomad.service_discovery", "true"), ("os.signals", signals),
       ("unique.network.ip-address", node.network?.addresses.first.map { "\($0)" } ?? ""),
     ]
-    list += distribution
+    list += distribution + topology + [("unique.advertise.address", "\(advertised)")]
     if let disk = disk(of: directory) {
-      node.diskMB = Int64(clamping: disk.available >> 20)
+      node.diskMB = Int64(clamping: disk.size >> 20)
       list += [
         ("unique.storage.bytesfree", "\(disk.available)"), ("unique.storage.bytestotal", "\(disk.size)"),
         ("unique.storage.volume", disk.device),
@@ -48,6 +48,16 @@ enum HostDescription {
   /// Of the first processor.
   private static var processorFields: [Substring: String] {
     fields(of: HostStatistics.read("/proc/cpuinfo").split(separator: "\n", maxSplits: 64), separator: ":")
+  }
+
+  private static var topology: [(String, String)] {
+    let nodes = (0..<64).map { ("numa.node\($0).cores", line(of: "/sys/devices/system/node/node\($0)/cpulist")) }
+      .filter { !$0.1.isEmpty }
+    let isUnified = !line(of: "/sys/fs/cgroup/cgroup.controllers").isEmpty
+    return (nodes.isEmpty ? [("numa.node0.cores", line(of: "/sys/devices/system/cpu/online"))] : nodes) + [
+      ("numa.node.count", "\(max(1, nodes.count))"), ("os.cgroups.version", isUnified ? "2" : "1"),
+      ("kernel.arch", ["amd64": "x86_64", "arm64": "aarch64"][NomadVersion.architecture] ?? ""),
+    ]
   }
 
   // MARK: System
@@ -91,13 +101,17 @@ enum HostDescription {
     let all = HostSystem.interfaces()
     guard let main = all.first(where: { $0.address == advertised }) ?? all.first(where: \.hasDefaultRoute) ?? all.first
     else { return nil }
-    var network = NodeNetwork(device: main.name)
-    let addresses = all.filter { $0.name == main.name }.map(\.address)
+    return network(device: main.name, among: all)
+  }
+
+  static func network(device: String, among all: [HostInterface]) -> NodeNetwork {
+    var network = NodeNetwork(device: device)
+    let addresses = all.filter { $0.name == device }.map(\.address)
     let lasting = addresses.filter { !"\($0)".hasPrefix("fe80:") && !"\($0)".hasPrefix("169.254.") }
     network.addresses = lasting.isEmpty ? addresses : lasting
-    let hardware = line(of: "/sys/class/net/\(main.name)/address")
+    let hardware = line(of: "/sys/class/net/\(device)/address")
     network.hardwareAddress = hardware == "00:00:00:00:00:00" ? "" : hardware
-    if let speed = Int64(line(of: "/sys/class/net/\(main.name)/speed")), speed > 0 { network.megabits = speed }
+    if let speed = Int64(line(of: "/sys/class/net/\(device)/speed")), speed > 0 { network.megabits = speed }
     return network
   }
 

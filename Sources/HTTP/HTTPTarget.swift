@@ -63,7 +63,7 @@ public struct HTTPQuery: Hashable, Sendable {
 }
 
 /// Removes percent-encoding; `nil` if an escape is invalid. Invalid UTF-8 becomes U+FFFD.
-func percentDecoded(_ text: Substring, plusIsBlank: Bool) -> String? {
+public func percentDecoded(_ text: Substring, plusIsBlank: Bool) -> String? {
   if !text.utf8.contains(where: { $0 == 0x25 || ($0 == 0x2B && plusIsBlank) }) { return String(text) }
   var bytes: [UInt8] = []
   bytes.reserveCapacity(text.utf8.count)

@@ -1,5 +1,6 @@
 import Base
 import JSON
+import Wire
 
 /// What a client sends to start a child of a parameterized job.
 public struct DispatchRequest: Sendable {
@@ -57,7 +58,11 @@ extension StoredJob {
     var child = child(named: name, now: now)
     child.put("Dispatched", true)
     child.put("DispatchIdempotencyToken", .string(request.idempotencyToken))
-    if !request.payload.isEmpty { child.put("Payload", .string(request.payload)) }
+    if !request.payload.isEmpty {
+      guard let plain = try? Base64.decode(request.payload) else { throw JobRefusal("Payload is not valid base64") }
+      let stored = Snappy.wrap(plain)
+      child.put("Payload", .string(Base64.encode(stored.bytes)))
+    }
     if request.priority != 0 { child.put("Priority", .integer(request.priority)) }
     var meta = child.object("Meta") ?? JSONObject()
     for (key, value) in request.meta.sorted(by: { $0.key < $1.key }) { meta.put(key, .string(value)) }

@@ -27,6 +27,8 @@ public final class AllocationFiles {
   private var sessions: [FileReaderID: ExecSession] = [:]
   private let settings: RunnerSettings
   private var sessionCount = 0
+  private var snapshots: [FileReaderID: DiskSnapshot] = [:]
+  private var snapshotCount = 0
   private var readers: [FileReaderID: Reader] = [:]
 
   private struct Reader {
@@ -61,17 +63,21 @@ public final class AllocationFiles {
       } completion: { [weak self] in
         self?.receiver.answerFiles(id, $0)
       }
+    case .snapshot(let id, let allocation, let tasks): snapshot(allocation, tasks, for: id)
     case .open(let id, let request):
       readers[id] = Reader(
-        file: FileReader(request, in: allocations), heartbeatAt: loop.now + Self.heartbeatInterval)
+        file: FileReader(request, in: request.isCollected ? KeptLogs(settings).directory : allocations),
+        heartbeatAt: loop.now + Self.heartbeatInterval)
       readOn(id)
     case .execute(let id, let request): execute(request, for: id)
     case .input(let id, let input): sessions[id]?.take(input)
     case .resume(let id):
       sessions[id]?.resume()
       readers[id]?.isPaused = false
+      snapshots[id]?.resume()
       if readers[id]?.timer == nil { readOn(id) }
     case .close(let id):
+      snapshots.removeValue(forKey: id)?.close()
       readers.removeValue(forKey: id)?.timer?.cancel()
       sessions.removeValue(forKey: id)?.close()
     }
@@ -98,10 +104,27 @@ public final class AllocationFiles {
 
   /// The agent is shutting down.
   public func close() {
+    for snapshot in snapshots.values { snapshot.close() }
+    snapshots = [:]
     for reader in readers.values { reader.timer?.cancel() }
     readers = [:]
     for session in sessions.values { session.close() }
     sessions = [:]
+  }
+
+  private func snapshot(_ allocation: AllocationID, _ tasks: [String], for id: FileReaderID) {
+    snapshotCount += 1
+    do throws(TaskFailure) {
+      snapshots[id] = try DiskSnapshot(of: allocation, tasks: tasks, number: snapshotCount, settings, on: loop) {
+        [weak self] in
+        self?.receiver.sendFile(id, $0) ?? false
+      } ended: { [weak self] in
+        self?.snapshots[id] = nil
+        self?.receiver.endFile(id, $0)
+      }
+    } catch {
+      receiver.endFile(id, FileFailure(500, error.text))
+    }
   }
 
   private static func answer(_ question: FileQuestion, in allocations: String) -> Result<[UInt8], FileFailure> {

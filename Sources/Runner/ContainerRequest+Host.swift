@@ -19,6 +19,15 @@ extension ContainerRequest {
     host.add("Binds", binds)
     var mounts: [JSONValue] = []
     for mount in config.mounts { mounts.append(try self.mount(mount)) }
+    for mount in specification.mounts {
+      var result = Members()
+      result.add("Type", "bind")
+      result.add("Source", mount.source)
+      result.add("Target", mount.destination)
+      result.add("ReadOnly", mount.isReadOnly)
+      result.object["BindOptions"] = ["Propagation": .string(mount.propagation)]
+      mounts.append(.object(result.object))
+    }
     if specification.hasResolver {
       mounts.append([
         "BindOptions": ["Propagation": "private"], "ReadOnly": true,

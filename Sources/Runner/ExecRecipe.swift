@@ -96,7 +96,9 @@ struct ExecRecipe: ProcessRecipe {
     if !config.sharesMemory { namespaces.append(["type": "ipc"]) }
     let memory = max(task.memoryMB, task.memoryMaxMB) << 20
     var limits: JSONObject = JSONObject()
-    limits["cpu"] = ["shares": .integer(max(2, task.cpu))]
+    limits["cpu"] = [
+      "cpus": .string(task.cores.map { "\($0)" }.joined(separator: ",")), "shares": .integer(max(2, task.cpu)),
+    ]
     if task.memoryMaxMB >= 0, memory > 0 {
       limits["memory"] = ["limit": .integer(memory), "swap": .integer(memory)]
     }
@@ -108,12 +110,12 @@ struct ExecRecipe: ProcessRecipe {
         "readonlyPaths": ["/proc/bus", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"],
         "resources": .object(limits),
       ],
-      "mounts": .array(mounts(directory)), "ociVersion": "1.0.2", "process": process,
+      "mounts": .array(mounts(directory, volumes: task.mounts)), "ociVersion": "1.0.2", "process": process,
       "root": ["path": .string(directory.task), "readonly": false],
     ]
   }
 
-  private func mounts(_ directory: TaskDirectory) -> [JSONValue] {
+  private func mounts(_ directory: TaskDirectory, volumes: [TaskMount]) -> [JSONValue] {
     func mount(_ target: String, _ type: String, _ source: String, _ options: [String]) -> JSONValue {
       [
         "destination": .string(target), "options": .array(options.map { .string($0) }), "source": .string(source),
@@ -135,6 +137,9 @@ struct ExecRecipe: ProcessRecipe {
       list.append(mount(path, "bind", path, ["rbind", "ro"]))
     }
     return list
+      + volumes.map {
+        mount($0.destination, "bind", $0.source, ["rbind", $0.isReadOnly ? "ro" : "rw", $0.propagation])
+      }
   }
 }
 

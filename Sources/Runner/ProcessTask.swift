@@ -19,6 +19,7 @@ final class ProcessTask: DriverTask {
   private var process: (id: Int32, start: UInt64)?
   private var watch: ProcessWatch?
   private var killTimer: DelayedCall?
+  private var hasStarted = false
   private var hasEnded = false
 
   init(
@@ -85,6 +86,7 @@ final class ProcessTask: DriverTask {
       return end(.failed(TaskFailure(.driver, "failed to launch command: \(reason)")))
     }
     process = (id, start)
+    hasStarted = true
     report(.started)
     follow(parent, parentStart)
     if let stop = pendingStop { self.stop(signal: stop.signal, within: stop.limit) }
@@ -114,6 +116,7 @@ final class ProcessTask: DriverTask {
   }
 
   private func parentEnded() {
+    let wasFollowed = watch != nil || hasStarted
     watch = nil
     if case .exited(let code, let signal) = ProcessRecord(FileBytes.read(record) ?? "") {
       return end(.exited(recipe.exit(code: code, signal: signal)))
@@ -121,6 +124,7 @@ final class ProcessTask: DriverTask {
     // The parent was killed. The task's exit can no longer be observed, and a second instance must not run alongside
     // it.
     if let process { HostSystem.signal(process.id, start: process.start, SIGKILL, wholeGroup: true) }
+    guard wasFollowed else { return end(.lost) }
     end(.exited(TaskExit(code: -1, message: "exit code unknown: the task's parent process was killed")))
   }
 

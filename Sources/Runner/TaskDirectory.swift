@@ -41,24 +41,24 @@ struct TaskDirectory {
 
   private static let nobody: uid_t = 65534
 
-  /// Replaces a file in one step, below the allocation's directory whatever the job says. A task can make a link
-  /// at any moment, so each directory is opened from the one above it, and no link is followed.
-  func write(_ file: TaskSpecification.File) throws(TaskFailure) {
-    let escape = TaskFailure(.setup, "file \"\(file.path)\" escapes the allocation directory")
+  /// Calls `body` with the directory and the name of a path, below the allocation's directory whatever the job says. A
+  /// task can make a link at any moment, so each directory is opened from the one above it, and no link is followed.
+  func withParent(of path: String, _ body: (Int32, String) throws(TaskFailure) -> Void) throws(TaskFailure) {
+    let escape = TaskFailure(.setup, "file \"\(path)\" escapes the allocation directory")
     let parts: [String]
     do throws(FileFailure) {
-      parts = try AllocationTree.parts("\(task.dropFirst(allocation.count))/\(file.path)").map(String.init)
+      parts = try AllocationTree.parts("\(task.dropFirst(allocation.count))/\(path)").map(String.init)
     } catch {
       throw escape
     }
     // The system ends a name at a zero byte, which could make it "..".
-    guard let name = parts.last, !file.path.utf8.contains(0), !parts.contains(where: { $0.utf8.contains(0x2F) })
+    guard let name = parts.last, !path.utf8.contains(0), !parts.contains(where: { $0.utf8.contains(0x2F) })
     else { throw escape }
     let flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC
     var directory = unsafe open(allocation, flags)
     guard directory >= 0 else { throw Self.failure("open \(allocation)") }
     defer { close(directory) }
-    let operation = "write \(task)/\(file.path)"
+    let operation = "write \(task)/\(path)"
     for part in parts.dropLast() {
       let isNew = unsafe mkdirat(directory, part, 0o755) == 0
       guard isNew || errno == EEXIST else { throw Self.failure(operation) }
@@ -68,6 +68,16 @@ struct TaskDirectory {
       directory = next
       if isNew, fchmod(directory, 0o755) != 0 { throw Self.failure(operation) }
     }
+    try body(directory, name)
+  }
+
+  /// Replaces a file in one step.
+  func write(_ file: TaskSpecification.File) throws(TaskFailure) {
+    try withParent(of: file.path) { directory, name throws(TaskFailure) in try write(file, as: name, in: directory) }
+  }
+
+  private func write(_ file: TaskSpecification.File, as name: String, in directory: Int32) throws(TaskFailure) {
+    let operation = "write \(task)/\(file.path)"
     let draft = ".nomad-draft"
     unsafe unlinkat(directory, draft, 0)
     let descriptor = unsafe openat(directory, draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)

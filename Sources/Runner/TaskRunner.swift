@@ -14,6 +14,11 @@ public struct RunnerSettings: Sendable {
   /// The command that becomes the parent of a task; it must call `runSupervisor`.
   public var supervisor = ["/proc/self/exe", "task-supervisor"]
   public var runsProcesses = false
+  public var fetching = FetchSettings()
+  /// Evaluates the argument of `sockaddr` in a template.
+  public var addresses: @Sendable (String) -> Result<String, TaskFailure> = { _ in
+    .failure(TaskFailure(.setup, "the addresses of this machine are not known"))
+  }
   /// The path of `runc`, for isolated processes; nil: there is none.
   public var runtime = RunnerSettings.findRuntime()
   public var docker = DockerSettings()
@@ -54,6 +59,9 @@ public final class TaskRunner {
   private let loop: Loop
   private let settings: RunnerSettings
   private let report: (TaskID, TaskReport) -> Void
+  private let chores: ChoreRunner
+  /// Why the record of an allocation could not be written. The next agent would start its tasks a second time.
+  public var unrecorded: [AllocationID: TaskFailure] = [:]
   private var tasks: [TaskID: any DriverTask] = [:]
   private var probe: DriverProbe?
   private var checks: [ObjectIdentifier: CheckProbe] = [:]
@@ -65,6 +73,7 @@ public final class TaskRunner {
     self.loop = loop
     self.settings = settings
     self.report = report
+    chores = ChoreRunner(on: loop, settings: settings) { report($0, .chore($1)) }
     // Task users can traverse it but not list it.
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
       if unsafe mkdir(path, mode) != 0, errno != EEXIST { throw TaskDirectory.failure("make \(path)") }
@@ -72,6 +81,9 @@ public final class TaskRunner {
   }
 
   public func perform(_ directive: TaskDirective) {
+    if case .start(let task) = directive, let failure = unrecorded[task.id.allocation] {
+      return report(task.id, .failed(failure))
+    }
     switch directive {
     case .start(let specification): begin(specification) { $0.start() }
     case .recover(let specification): begin(specification) { $0.recover() }
@@ -91,6 +103,7 @@ public final class TaskRunner {
       do throws(TaskFailure) { try TaskDirectory(settings.allocations, id).write(file) } catch {
         report(id, .notWritten(error))
       }
+    case .chore(let id, let chore): chores.perform(chore, for: id, in: tasks[id])
     case .moveData(let from, let to, let names):
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
     case .removeDirectory(let id):
@@ -120,6 +133,7 @@ public final class TaskRunner {
 
   /// The agent is shutting down. Tasks keep running, unless they could not be recovered later.
   public func close(endingTasks: Bool = false) {
+    chores.close()
     probe?.close()
     for check in checks.values { check.cancel() }
     checks = [:]
@@ -135,7 +149,7 @@ public final class TaskRunner {
     let finish = { [unowned self] (outcome: TaskReport) in
       switch outcome {
       case .exited, .failed, .lost: tasks[id] = nil
-      case .message, .started, .recovered, .checked, .notWritten: break
+      case .message, .chore, .started, .recovered, .checked, .notWritten: break
       }
       report(id, outcome)
     }

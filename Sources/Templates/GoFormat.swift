@@ -24,72 +24,25 @@ enum GoFormat {
     }.joined()
   }
 
-  static func printf(
-    _ format: String, _ values: ArraySlice<TemplateValue>, _ run: inout TemplateRun
-  ) throws(TemplateError) -> String {
-    var (output, rest, values) = ("", format[...], values)
-    func take(_ set: String) -> Substring {
-      let taken = rest.prefix { set.contains($0) }
-      rest = rest[taken.endIndex...]
-      return taken
-    }
-    while let mark = rest.firstIndex(of: "%") {
-      output += rest[..<mark]
-      rest = rest[mark...].dropFirst()
-      let flags = take("+-0 ")
-      let width = Int(take("0123456789")) ?? 0
-      let precision = take(".").isEmpty ? nil : Int(take("0123456789")) ?? 0
-      try run.pay(max(width, precision ?? 0))
-      guard let verb = rest.popFirst() else { return output + "%!(NOVERB)" }
-      guard verb != "%", let value = values.popFirst() else {
-        output += verb == "%" ? "%" : "%!\(verb)(MISSING)"
-        continue
+  /// As `strconv.Quote`.
+  static func quoted(_ text: String, by quote: Unicode.Scalar = "\"", isASCII: Bool = false) -> String {
+    var result = String(quote)
+    for scalar in text.unicodeScalars {
+      let code = String(scalar.value, radix: 16)
+      switch scalar {
+      case quote, "\\": result += "\\\(scalar)"
+      case "\u{7}"..."\r": result += "\\\(Array("abtnvfr")[Int(scalar.value) - 7])"
+      case ..<" ", "\u{7F}": result += "\\x" + padded(code, to: 2)
+      case _ where scalar.isASCII || (!isASCII && isPrintable(scalar)): result.unicodeScalars.append(scalar)
+      default: result += code.count > 4 ? "\\U" + padded(code, to: 8) : "\\u" + padded(code, to: 4)
       }
-      var text = try text(value, verb, precision)
-      let isNumber = value.kind == "int" || value.kind == "float64"
-      if isNumber, verb != "v", !text.hasPrefix("-"), let sign = "+ ".first(where: { flags.contains($0) }) {
-        text = "\(sign)\(text)"
-      }
-      let blanks = String(repeating: " ", count: max(0, width - text.unicodeScalars.count))
-      output += flags.contains("-") ? text + blanks : flags.contains("0") ? padded(text, to: width) : blanks + text
     }
-    let extra = values.map { "\($0.kind)=\($0.text)" }.joined(separator: ", ")
-    return "\(output)\(rest)\(values.isEmpty ? "" : "%!(EXTRA \(extra))")"
+    return result + String(quote)
   }
 
-  private static func text(_ value: TemplateValue, _ verb: Character, _ precision: Int?) throws(TemplateError) -> String
-  {
-    switch (verb, value) {
-    case ("v", _), ("t", .bool): return value.text
-    case ("s", .string), ("s", .record), ("s", .map), ("s", .items): return String(value.text.prefix(precision ?? .max))
-    case ("q", .string), ("q", .record): return value.text.quoted
-    case ("x", .string(let text)): return hex(text.utf8)
-    case ("X", _): return try text(value, "x", precision).uppercased()
-    case ("d", .integer(let number)): return padded("\(number)", to: precision ?? 0)
-    case ("x", .integer(let number)): return String(number, radix: 16)
-    case ("o", .integer(let number)): return String(number, radix: 8)
-    case ("b", .integer(let number)): return String(number, radix: 2)
-    case ("c", .integer(let number)): return String(Unicode.Scalar(UInt32(clamping: number)) ?? "\u{FFFD}")
-    case ("f", .number(let number)): return try fixed(number, places: precision ?? 6)
-    case (_, .list(let list)) where verb != "T" && precision == nil:
-      let texts = try list.map { element throws(TemplateError) in try text(element, verb, nil) }
-      return "[\(texts.joined(separator: " "))]"
-    case _ where "sdtf".contains(verb): return "%!\(verb)(\(value == .null ? "" : value.kind + "=")\(value.text))"
-    default: throw TemplateError("%\(verb) of \(value.kind) is not supported")
-    }
-  }
-
-  private static func fixed(_ number: Double, places: Int) throws(TemplateError) -> String {
-    let scale = Double("1e\(places)") ?? .infinity
-    let scaled = number.magnitude * scale
-    // What the multiplication has rounded away decides what only looks like a tie.
-    let lost = (-scaled).addingProduct(number.magnitude, scale)
-    let isTie = scaled - scaled.rounded(.down) == 0.5 && lost != 0
-    guard let whole = UInt64(exactly: scaled.rounded(!isTie ? .toNearestOrEven : lost > 0 ? .up : .down)) else {
-      throw TemplateError("%f with so many digits is not supported")
-    }
-    let digits = padded("\(whole)", to: places + 1)
-    return "\(number < 0 ? "-" : "")\(digits.dropLast(places))\(places > 0 ? "." : "")\(digits.suffix(places))"
+  static func isPrintable(_ scalar: Unicode.Scalar) -> Bool {
+    let hidden: [Unicode.GeneralCategory] = [.control, .format, .privateUse, .unassigned]
+    return scalar == " " || !(scalar.properties.isWhitespace || hidden.contains(scalar.properties.generalCategory))
   }
 
   static func padded(_ text: String, to width: Int) -> String {

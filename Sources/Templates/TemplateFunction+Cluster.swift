@@ -1,6 +1,5 @@
 import Base
 import JSON
-import Wire
 
 /// Functions that read the task's environment, variables and services. What has not arrived counts as empty, so that
 /// one pass finds as many queries as it can.
@@ -16,8 +15,18 @@ extension TemplateFunction {
       }
       return .string(value)
     },
-    "timestamp": strings(0, to: 1) { given, run throws(TemplateError) in
-      .string(try timestamp(run.task().time, given.first))
+    "file": strings(1) { given, run throws(TemplateError) in
+      if given[0].isEmpty { return .string("") }
+      guard let place = try run.task().place(given[0]) else { throw TemplateError("the path is outside of sandbox") }
+      return try run.askMachine(TemplateQuery(.file, place))
+    },
+    "sockaddr": strings(1, to: .max) { given, run throws(TemplateError) in
+      try run.askMachine(TemplateQuery(.addresses, given.joined(separator: " ")))
+    },
+    "byPort": Self(1) { given, _ throws(TemplateError) in
+      var groups: [String: [TemplateValue]] = [:]
+      for service in try given[0].list() { groups[try service.field("Port").text, default: []].append(service) }
+      return .map(groups.mapValues { .list($0) })
     },
     "nomadVar": strings(1) { given, run throws(TemplateError) in
       let variable = given[0].isEmpty ? .null : try run.ask(.variable, given[0], waits: true)
@@ -97,23 +106,6 @@ extension TemplateFunction {
     let key = { (record: JSONValue) -> String in record[field]?.string ?? "" }
     return records.sorted { key($0) < key($1) }
   }
-
-  /// Knows the parts of Go's layouts that are numbers of a fixed width.
-  private static func timestamp(_ time: WallTime, _ layout: String?) throws(TemplateError) -> String {
-    if layout == "unix" { return "\(time.unixSeconds)" }
-    let numbers = (GoTime(time).text ?? "").split { !$0.isNumber }.map(String.init)
-    let parts = Array(zip(["2006", "01", "02", "15", "04", "05"], numbers)) + [("Z07:00", "Z"), ("MST", "UTC")]
-    var (output, rest) = ("", (layout ?? "2006-01-02T15:04:05Z07:00")[...])
-    while let first = rest.first {
-      let part = parts.first { rest.hasPrefix($0.0) }
-      if part == nil, first.isNumber || ["Jan", "Mon", "PM", "pm"].contains(where: { rest.hasPrefix($0) }) {
-        throw TemplateError("only layouts made of 2006, 01, 02, 15, 04 and 05 are supported")
-      }
-      output += part?.1 ?? String(first)
-      rest = rest.dropFirst(part?.0.count ?? 1)
-    }
-    return output
-  }
 }
 
 extension TemplateRun {
@@ -132,6 +124,18 @@ extension TemplateRun {
     var scope = parts.dropFirst().joined().split(separator: ".", maxSplits: 1).map(String.init)[...]
     if kind == .variable || kind == .variables, let namespace = scope.popFirst() { query.namespace = namespace }
     if let region = scope.first { query.region = region }
+    return try ask(query, waits: waits)
+  }
+
+  fileprivate mutating func askMachine(_ query: TemplateQuery) throws(TemplateError) -> TemplateValue {
+    guard query.name.utf8.count <= TemplateQuery.maximumBytes else { throw TemplateError("the argument is too long") }
+    let answer = try ask(query, waits: false)
+    if let error = answer["Error"]?.string { throw TemplateError(error) }
+    return .string(answer.string ?? "")
+  }
+
+  private mutating func ask(_ query: TemplateQuery, waits: Bool) throws(TemplateError) -> JSONValue {
+    let inputs = try task()
     guard queries.contains(query) || queries.count < TemplateQuery.maximumCount else {
       throw TemplateError("more than \(TemplateQuery.maximumCount) variables and services")
     }

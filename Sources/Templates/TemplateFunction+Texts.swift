@@ -1,7 +1,6 @@
 import Base
 import JSON
 import Patterns
-import Security
 
 /// Functions of strings. The string to work on comes last, so that it can be piped.
 extension TemplateFunction {
@@ -43,15 +42,21 @@ extension TemplateFunction {
       let size = Int(clamping: count.magnitude)
       return .string(String(bytes: count < 0 ? bytes.suffix(size) : bytes.prefix(size)))
     },
-    "sprig_cat": words { $0 }, "sprig_quote": words { $0.quoted }, "sprig_squote": words { "'\($0)'" },
+    "sprig_cat": words { $0 }, "sprig_quote": words { GoFormat.quoted($0) }, "sprig_squote": words { "'\($0)'" },
     "sprig_toString": Self(1) { given, _ in .string(given[0].text) },
     "base64Encode": text(base64), "sprig_b64enc": text(base64),
-    "base64Decode": text(decoded), "sprig_b64dec": text(decoded),
+    "base64Decode": text(decoded),
+    "sprig_b64dec": text { text throws(TemplateError) in
+      // Sprig prints the error instead of failing.
+      do throws(TemplateError) { return try decoded(text) } catch {
+        guard error.text.hasPrefix("illegal") else { throw error }
+        return error.text
+      }
+    },
     "base64URLEncode": text { String(base64($0).map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 }) },
     "base64URLDecode": text { text throws(TemplateError) in
       try decoded(String(text.map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 }))
     },
-    "sha256Hex": text(sha256), "sprig_sha256sum": text(sha256),
     "urlquery": Self(0, to: .max) { given, _ in
       .string(GoFormat.print(given).percentEncoded().replacing("%20", with: "+"))
     },
@@ -70,7 +75,7 @@ extension TemplateFunction {
     }
   }
 
-  private static func text(_ body: @escaping @Sendable (String) throws(TemplateError) -> String) -> Self {
+  static func text(_ body: @escaping @Sendable (String) throws(TemplateError) -> String) -> Self {
     strings(1) { given, _ throws(TemplateError) in .string(try body(given[0])) }
   }
 
@@ -143,7 +148,7 @@ extension TemplateFunction {
     return Base64.encode(bytes.bytes)
   }
 
-  private static func decoded(_ text: String) throws(TemplateError) -> String {
+  static func decoded(_ text: String) throws(TemplateError) -> String {
     let bytes: [UInt8]
     do throws(Base64Error) { bytes = try Base64.decode(text) } catch {
       throw TemplateError("illegal base64 data at input byte \(error.offset)")
@@ -154,18 +159,13 @@ extension TemplateFunction {
     return result
   }
 
-  private static func sha256(_ text: String) throws(TemplateError) -> String {
-    guard let digest = SHA256.digest(Array(text.utf8)) else { throw TemplateError("SHA-256 is not available") }
-    return GoFormat.hex(digest)
-  }
-
   // MARK: Regular expressions
 
   private static let match = strings(2) { given, run throws(TemplateError) in
     .bool(try pattern(given[0], for: given[1], &run).matches(given[1]))
   }
 
-  private static func pattern(_ source: String, for text: String, _ run: inout TemplateRun) throws(TemplateError)
+  static func pattern(_ source: String, for text: String, _ run: inout TemplateRun) throws(TemplateError)
     -> Pattern
   {
     let pattern: Pattern
@@ -176,7 +176,7 @@ extension TemplateFunction {
     return pattern
   }
 
-  private static func substitute(
+  static func substitute(
     _ source: String, _ replacement: String, in text: String, _ run: inout TemplateRun
   ) throws(TemplateError) -> TemplateValue {
     let (pattern, bytes) = (try pattern(source, for: text, &run), Array(text.utf8))

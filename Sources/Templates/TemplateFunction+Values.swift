@@ -24,9 +24,6 @@ extension TemplateFunction {
     "modulo": arithmetic({ $1 == 0 ? nil : $0.remainderReportingOverflow(dividingBy: $1).partialValue }, nil),
     "minimum": arithmetic({ min($0, $1) }, { min($0, $1) }),
     "maximum": arithmetic({ max($0, $1) }, { max($0, $1) }),
-    "sprig_int": integers { $1 }, "sprig_int64": integers { $1 }, "sprig_atoi": integers { $1 },
-    "sprig_add": integers { $0 &+ $1 }, "sprig_sub": integers { $0 &- $1 }, "sprig_mul": integers { $0 &* $1 },
-    "sprig_min": integers { min($0, $1) }, "sprig_max": integers { max($0, $1) },
     "loop": Self(1, to: 2) { given, run throws(TemplateError) in
       let bounds = try given.map { value throws(TemplateError) -> Int64 in
         if let number = Int64(value.text) { number } else { try value.integer() }
@@ -76,7 +73,7 @@ extension TemplateFunction {
     }
   }
 
-  private static func parser(empty: TemplateValue, _ body: @escaping @Sendable (String) -> TemplateValue?) -> Self {
+  static func parser(empty: TemplateValue, _ body: @escaping @Sendable (String) -> TemplateValue?) -> Self {
     strings(1) { given, _ throws(TemplateError) in
       guard let value = given[0].isEmpty ? empty : body(given[0]) else { throw TemplateError("invalid syntax") }
       return value
@@ -99,21 +96,6 @@ extension TemplateFunction {
         throw TemplateError("integer divide by zero")
       }
       return .integer(result)
-    }
-  }
-
-  /// Sprig takes whatever is not a number as 0.
-  private static func integers(_ combine: @escaping @Sendable (Int64, Int64) -> Int64) -> Self {
-    Self(1, to: .max) { given, _ in
-      let numbers = given.map { value -> Int64 in
-        switch value {
-        case .integer(let number): number
-        case .number(let number): Int64(exactly: number.rounded(.towardZero)) ?? 0
-        case .string(let text): Int64(text) ?? 0
-        default: value == .bool(true) ? 1 : 0
-        }
-      }
-      return .integer(numbers.dropFirst().reduce(numbers[0], combine))
     }
   }
 

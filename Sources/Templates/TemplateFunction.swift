@@ -20,15 +20,55 @@ struct TemplateFunction: Sendable {
   }
 
   static func named(_ name: String) throws(TemplateError) -> TemplateFunction {
-    if let function = builtIn[name] ?? texts[name] ?? values[name] ?? cluster[name] { return function }
+    for table in [builtIn, texts, values, cluster, wording, codings, numbers, collections, times] {
+      if let function = table[name] ?? aliases[name].flatMap({ table[$0] }) { return function }
+    }
+    // As in Nomad, these only fail when they are reached.
+    if disabled.contains(name) { return refusal("function is disabled") }
+    if unsupported.contains(name) { return refusal("this function is not supported") }
     for (source, names) in foreign where names.contains(name) {
       throw TemplateError("function \"\(name)\" needs \(source), which is not supported")
     }
     throw TemplateError("function \"\(name)\" not defined")
   }
 
+  private static func refusal(_ text: String) -> Self {
+    Self(0, to: .max) { _, _ throws(TemplateError) in throw TemplateError(text) }
+  }
+
+  private static let disabled = ["executeTemplate", "plugin", "writeToFile"]
+
+  /// Making keys and hashing passwords would stall the agent's loop, and most give a new text at each rendering.
+  private static let unsupported =
+    ["call", "spew_dump", "spew_sdump", "spew_printf"]
+    + [
+      "bcrypt", "htpasswd", "derivePassword", "encryptAES", "decryptAES", "buildCustomCert", "genPrivateKey", "genCA",
+      "genCAWithKey", "genSelfSignedCert", "genSelfSignedCertWithKey", "genSignedCert", "genSignedCertWithKey",
+    ].map { "sprig_" + $0 }
+
+  private static let aliases: [String: String] = {
+    var aliases = [
+      "spew_sprintf": "printf", "sprig_push": "sprig_append", "sprig_mustPush": "sprig_append",
+      "sprig_tuple": "sprig_list",
+      "sprig_biggest": "sprig_max", "sprig_trimall": "sprig_trimAll", "sprig_typeIsLike": "sprig_typeIs",
+      "sprig_must_date_modify": "sprig_mustDateModify", "sprig_mustFromJson": "parseJSON", "sprig_int64": "sprig_int",
+      "sprig_slice": "slice", "sprig_mustSlice": "slice",
+    ]
+    let strict = """
+      append chunk compact deepCopy first has initial last merge mergeOverwrite prepend regexFind regexFindAll \
+      regexMatch regexReplaceAll regexReplaceAllLiteral regexSplit rest reverse toJson toPrettyJson toRawJson \
+      uniq without
+      """
+    for (prefix, names) in [("must", strict), ("os", "base clean dir ext isAbs")] {
+      for name in names.split(separator: " ") {
+        aliases["sprig_\(prefix)\(name.prefix(1).uppercased())\(name.dropFirst())"] = "sprig_\(name)"
+      }
+    }
+    return aliases
+  }()
+
   private static let foreign = [
-    ("Consul", ["key", "keyExists", "keyOrDefault", "ls", "safeLs", "tree", "safeTree"]),
+    ("Consul", ["key", "keyExists", "keyOrDefault", "ls", "safeLs", "tree", "safeTree", "byKey", "explode"]),
     ("Consul", ["service", "services", "connect", "node", "nodes", "datacenters"]),
     ("Vault", ["secret", "secrets", "pkiCert"]),
   ]

@@ -7,6 +7,10 @@ public struct TemplateInputs {
   public var region = "global"
   public var time = WallTime(unixNanoseconds: 0)
   public var failsOnMissingKey = false
+  /// For `sprig_randInt` and `sprig_shuffle`. With the same seed, rendering again changes nothing.
+  public var seed: UInt64 = 0
+  /// Turns the argument of `file` into the name of a query; nil if the task may not read it.
+  public var place: (String) -> String? = { _ in nil }
   public var environment: (String) -> String? = { _ in nil }
   /// What the servers have answered, in the form that the HTTP API has; nil until they have.
   public var answer: (TemplateQuery) -> JSONValue? = { _ in nil }
@@ -14,9 +18,11 @@ public struct TemplateInputs {
   public init() {}
 }
 
-/// Something that a template wants to know from the servers.
+/// Something that a template wants to know from the servers, or from the machine.
 public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvertible {
   public enum Kind: String, Sendable {
+    case file
+    case addresses = "sockaddr"
     case variable = "nomad.var.block"
     case variables = "nomad.var.list"
     case service = "nomad.service"
@@ -35,7 +41,8 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
   static let maximumBytes = 512
 
   public var description: String {
-    "\(kind.rawValue)(\(name)@\(kind == .variable || kind == .variables ? namespace + "." : "")\(region))"
+    if isLocal { return "\(kind.rawValue)(\(name))" }
+    return "\(kind.rawValue)(\(name)@\(kind == .variable || kind == .variables ? namespace + "." : "")\(region))"
   }
 
   public static func < (a: Self, b: Self) -> Bool {
@@ -43,4 +50,11 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
       b.kind.rawValue, b.name, b.namespace, b.region, b.choice
     )
   }
+}
+
+extension TemplateQuery {
+  public init(_ kind: Kind, _ name: String) { self.init(kind: kind, name: name, namespace: "", region: "") }
+
+  /// The machine answers it: with a string, or with an object whose `Error` says why not.
+  public var isLocal: Bool { kind == .file || kind == .addresses }
 }

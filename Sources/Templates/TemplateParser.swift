@@ -157,7 +157,7 @@ struct TemplateParser {
 
   private static func isName(_ text: Substring) -> Bool { text.allSatisfy { $0.isLetter || $0.isNumber || $0 == "_" } }
 
-  private static func number(_ word: String) -> TemplateValue? {
+  static func number(_ word: String) -> TemplateValue? {
     guard word.first(where: { !"+-.".contains($0) })?.isNumber == true else { return nil }
     let sign = String(word.prefix { $0 == "-" || $0 == "+" })
     let digits = word.dropFirst(sign.count).lowercased().filter { $0 != "_" }

@@ -1,3 +1,5 @@
+import Base
+
 /// One evaluation of a template.
 ///
 /// All work is paid from one budget: a unit for each byte that a function takes or gives, and `stepCost` for each step
@@ -13,6 +15,8 @@ struct TemplateRun {
   private var line = 1
   private var depth = 0
   var queries: Set<TemplateQuery> = []
+  var scratch: [String: TemplateValue] = [:]
+  var random: RandomSource
   var missing: Set<TemplateQuery> = []
 
   static let stepCost = 32
@@ -22,6 +26,7 @@ struct TemplateRun {
     self.template = template
     self.inputs = inputs
     self.budget = budget
+    random = RandomSource(seed: inputs?.seed ?? 0)
     self.maximumBytes = maximumBytes
   }
 
@@ -47,7 +52,7 @@ struct TemplateRun {
     budget -= total
   }
 
-  private mutating func pay(for value: TemplateValue, depth: Int = 0) throws(TemplateError) {
+  mutating func pay(for value: TemplateValue, depth: Int = 0) throws(TemplateError) {
     guard depth < Self.maximumDepth else { throw TemplateError("the template takes too much work") }
     try pay(Self.stepCost)
     switch value {
@@ -151,6 +156,10 @@ struct TemplateRun {
       switch command[0] {
       case .function(let name, let function):
         last = try call(name, function, command.dropFirst() + (last.map { [.literal($0)] } ?? []), dot)
+      case .fields(let base, let names) where command.count > 1 || last != nil:
+        let (name, receiver) = (names.last ?? "", try value(of: .fields(base, names.dropLast()), dot))
+        let operands: [Template.Operand] = [.literal(receiver)] + command.dropFirst()
+        last = try call(name, .method(name, of: receiver), operands + (last.map { [.literal($0)] } ?? []), dot)
       case .literal(.null): throw TemplateError("nil is not a command")
       case let operand:
         guard command.count == 1, last == nil else { throw TemplateError("can't give argument to non-function") }
@@ -198,9 +207,23 @@ struct TemplateRun {
     do throws(TemplateError) {
       let result = try function.body(arguments, &self)
       if !function.onlyLooks { try pay(for: result) }
+      if TemplateFunction.mutators.contains(name) { try store(result, in: operands[0]) }
       return result
     } catch {
       throw TemplateError("error calling \(name): \(error.text)")
+    }
+  }
+
+  /// Go changes a map in place. Here maps are values, so the variable that was named gets the new one.
+  private mutating func store(_ value: TemplateValue, in operand: Template.Operand) throws(TemplateError) {
+    switch operand {
+    case .variable(let name): variables[try place(of: name)].value = value
+    case .fields(.variable(let name), let path):
+      let index = try place(of: name)
+      let whole = try variables[index].value.setting(value, at: path[...])
+      try pay(for: whole)
+      variables[index].value = whole
+    default: break
     }
   }
 

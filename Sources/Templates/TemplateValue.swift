@@ -75,6 +75,9 @@ enum TemplateValue: Hashable, Sendable {
     }
   }
 
+  /// As `%T` prints it. All integers have one type here, as have all lists and all maps.
+  var typeName: String { ["nil": "<nil>", "slice": "[]interface {}", "map": "map[string]interface {}"][kind] ?? kind }
+
   // MARK: As an argument
 
   func string() throws(TemplateError) -> String {

@@ -10,8 +10,6 @@ public struct TaskDetails: Hashable, Sendable {
   public var logFileMB = 10
   public var keepsLogs = true
   public var payloadFile = ""
-  /// Sources of the artifacts; nothing else of them is known here yet.
-  public var artifacts: [String] = []
   public var volumeMounts: [VolumeMount] = []
 
   public struct VolumeMount: Hashable, Sendable, DecodedRecord {
@@ -32,8 +30,6 @@ extension TaskDetails: DecodedRecord {
       case "Env": environment = try value.readTextMap()
       case "Meta": meta = try value.readTextMap()
       case "VolumeMounts": volumeMounts = try value.readRecords()
-      case "Artifacts":
-        artifacts = try value.readList { reader throws(WireError) in try reader.readField("GetterSource") }
       case "DispatchPayload": payloadFile = try value.readField("File")
       case "LogConfig":
         try value.readFields { key, value throws(WireError) in
@@ -101,7 +97,12 @@ extension JobSpecification {
   public var payload: [UInt8] {
     guard let range = fields.range(of: "Payload") else { return [] }
     var reader = MessagePackReader(fields.bytes.bytes(range))
-    do throws(WireError) { return try reader.readByteArray() } catch { return [] }
+    do throws(WireError) {
+      let stored = try reader.readByteArray()
+      return Snappy.expand(stored.bytes) ?? stored
+    } catch {
+      return []
+    }
   }
 }
 

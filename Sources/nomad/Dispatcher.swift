@@ -145,7 +145,7 @@ struct Dispatcher {
     "eval": "Interact with evaluations", "deployment": "Interact with deployments",
     "namespace": "Interact with namespaces", "service": "Interact with registered services",
     "node pool": "Interact with node pools", "job tag": "Manage job version tags", "var": "Interact with variables",
-    "server": "Interact with servers", "node": "Interact with nodes",
+    "server": "Interact with servers", "node": "Interact with nodes", "node meta": "Interact with node metadata",
     "operator": "Provides cluster-level tools for Nomad operators", "system": "Interact with the system API",
     "system reconcile": "Perform system reconciliation tasks", "operator raft": "Provides access to the Raft subsystem",
     "operator autopilot": "Provides tools for modifying Autopilot configuration",

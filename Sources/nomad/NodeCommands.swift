@@ -16,7 +16,7 @@ enum NodeCommands {
           .init("enable", help: "Allow new work on the node."), .init("disable", help: "Refuse new work on the node."),
           .init("self", help: "Use the agent's own node."),
         ], run: eligibility),
-      config, config.formerly("client-config"),
+      config, config.formerly("client-config"), NodeMetaCommands.read, NodeMetaCommands.apply,
     ]
   }
 

@@ -5,4 +5,5 @@ let words = CommandLine.arguments.dropFirst()
 if words.starts(with: ["operator", "raft", "recover"]) { exit(runRecover(arguments: words.dropFirst(3))) }
 if words.starts(with: ["operator", "discover"]) { exit(runDiscover(arguments: words.dropFirst(2))) }
 if words.first == "task-supervisor" { exit(runTaskSupervisor()) }
+if words.first == "task-fetcher" { exit(runTaskFetcher()) }
 exit(runAgent(arguments: Array(words)))

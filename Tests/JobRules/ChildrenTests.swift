@@ -49,7 +49,8 @@ import Testing
     let parent = try Self.parent(["MetaOptional": ["b", "c"]])
     let child = try Self.dispatch(["Meta": ["b": "3", "c": "4"], "Payload": "aGVsbG8="], to: parent)
     #expect(child["Meta"] == ["a": "1", "b": "3", "c": "4"])
-    #expect(child["Payload"] == "aGVsbG8=")
+    // Stored in Snappy's format, which Nomad's clients expect.
+    #expect(child["Payload"] == "BRBoZWxsbw==")
   }
 
   @Test func `requests that the parent does not allow are refused`() throws {

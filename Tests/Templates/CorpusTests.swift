@@ -1,10 +1,15 @@
+import Base
+import Configuration
 import Foundation
 import JSON
+import Security
 import Templates
 import Testing
 
 /// Templates and what Nomad 2.0.5 made of them, without those that read Consul or Vault.
 @Suite struct CorpusTests {
+  private static let now: Int64 = 1_797_492_099
+
   private enum Verdict { case agrees, refused, accepted, differs }
 
   @Test func `templates render as in Nomad`() throws {
@@ -13,6 +18,14 @@ import Testing
     for line in Array(try Data(contentsOf: url)).split(separator: 0x0A) {
       let example = try JSONValue(parsing: Array(line))
       counts[judge(example), default: 0] += 1
+      if judge(example) != .agrees {
+        print(
+          "DIS", judge(example), example["template"]?.text().prefix(230) ?? "", "WANT",
+          (example["output"] ?? example["error"] ?? example["waits"] ?? example["refused"])?.text().suffix(130) ?? "",
+          example["early"] != nil ? "EARLY" : "", "GOT",
+          "\(Result { try Template(example["template"]?.string ?? "").render(inputs(example)).result.get() })".prefix(
+            150))
+      }
     }
     // Refused: a function or a format that is not supported. Accepted: Nomad is stricter about a type.
     #expect(counts[.agrees, default: 0] == 987)
@@ -36,7 +49,8 @@ import Testing
         // The agent that was recorded had this one in its own environment.
         wanted.name == "FOO_AGENT" || variables.last { $0.name == wanted.name }?.value == wanted.value.string
       }
-      return hasVariables && text == example["output"]?.string?.replacing("UNIXTIME", with: "0") ? .agrees : .differs
+      return hasVariables && text == example["output"]?.string?.replacing("UNIXTIME", with: "\(Self.now)")
+        ? .agrees : .differs
     } catch {
       return fails ? .agrees : .refused
     }
@@ -47,11 +61,28 @@ import Testing
     var inputs = TemplateInputs()
     inputs.failsOnMissingKey = example["options"]?["error_on_missing_key"]?.bool == true
     inputs.environment = { given["env"]?[$0]?.string }
-    inputs.answer = { $0.region == "global" ? .some(answer($0, given)) : .none }
+    inputs.time = WallTime(unixNanoseconds: Self.now * 1_000_000_000)
+    inputs.place = { $0.hasPrefix("ALLOC/t/") ? $0 : nil }
+    inputs.answer = { $0.isLocal || $0.region == "global" ? .some(answer($0, given)) : .none }
     return inputs
   }
 
-  /// Plays the servers, except that it makes no choice among instances.
+  private func choose(_ choice: String, from all: [JSONValue]) -> [JSONValue] {
+    let parts = choice.split(separator: "|", maxSplits: 1, omittingEmptySubsequences: false)
+    guard let count = Int(parts[0]) else { return all }
+    func rank(_ record: JSONValue) -> [UInt8] {
+      var bytes: [UInt8] = []
+      bytes.append(bigEndian: record["Port"]?.unsigned ?? 0)
+      for name in ["AllocID", "ID", "Namespace", "Address", "Name"] {
+        bytes += (record[name]?.string ?? "default").utf8
+      }
+      for tag in record["Tags"]?.array ?? [] { bytes += (tag.string ?? "").utf8 }
+      return SHA256.digest(bytes + parts[1].utf8) ?? []
+    }
+    return Array(all.sorted { rank($0).lexicographicallyPrecedes(rank($1)) }.prefix(count))
+  }
+
+  /// Plays the servers and the machine.
   private func answer(_ query: TemplateQuery, _ given: JSONValue) -> JSONValue {
     var variables: [JSONValue] = []
     for member in given["variables"]?.object?.members ?? [] {
@@ -66,9 +97,16 @@ import Testing
       services[record["Name"]?.string ?? "", default: []].append(.object(record))
     }
     switch query.kind {
+    case .file: return given["files"]?[query.name] ?? ["Error": "no such file"]
+    case .addresses:
+      let loopback = [("127.0.0.1", 8), ("::1", 128)].compactMap { text, length in
+        IPAddress(text).map { InterfaceAddress(name: "lo", address: $0, prefixLength: length) }
+      }
+      let text = try? HostFacts(hostName: "", interfaces: loopback).evaluate("{{ \(query.name) }}")
+      return text.map(JSONValue.string) ?? ["Error": "refused"]
     case .variable: return variables.first { $0["Path"]?.string == query.name } ?? .null
     case .variables: return .array(variables)
-    case .service: return .array(services[query.name] ?? [])
+    case .service: return .array(choose(query.choice, from: services[query.name] ?? []))
     case .services:
       let list = services.map { name, records -> JSONValue in
         let tags = Set(records.flatMap { $0["Tags"]?.array ?? [] })
@@ -85,6 +123,8 @@ import Testing
     "{{$l := 1}}{{range 999}}{{$l = sprig_list $l}}{{end}}", "{{indent 9223372036854775807 `x`}}",
     "{{define `a`}}{{template `a`}}{{end}}{{template `a`}}",
     "{{$s := sprig_repeat 9999 `x`}}{{range 999}}{{$s}}{{end}}",
+    "{{sprig_seq 9223372036854775806}}", "{{printf `%.999999999999f` 1.5}}", "{{printf `%*d` -9223372036854775808 1}}",
+    "{{$m := sprig_dict}}{{range 999}}{{$_ := sprig_set $m `a` $m}}{{end}}",
     "{{range 999}}{{nomadVar (print .)}}{{end}}",
   ])
   func `work and output are limited`(text: String) throws {

@@ -26,7 +26,7 @@ import Testing
       // A job is a JSON tree.
       "JobFile": ["Base", "JSON", "Patterns", "CJobFile"],
       "JobRules": foundations.union(["JSON"]),
-      "Templates": foundations.union(["JSON", "Patterns", "Security"]),
+      "Templates": foundations.union(["JSON", "JobFile", "Patterns", "Security"]),
       "State": foundations.union(["Workload"]),
       "Security": ["Base", "COpenSSL"],
       // Its metadata is JSON, which the HTTP module reads and writes.

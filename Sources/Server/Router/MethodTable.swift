@@ -145,6 +145,10 @@ extension RPCMethod {
     case .nodeGetNode: MethodRow(.anyReplica(.node), .nodeRead)
     case .nodeGetClientAllocations: MethodRow(.anyReplica(.clientAllocations), .node)
     case .nodeGetAllocations: MethodRow(.anyReplica(.work(.nodeAllocations)), .nodeRead)
+    case .nodeMetaRead: MethodRow(.client, .nodeRead)
+    case .nodeMetaApply, .clientAllocationsCollectAll: MethodRow(.client, .nodeWrite)
+    case .clientAllocationsCollect: MethodRow(.clientOfAllocation, .namespaceWrite)
+    case .allocationsCollect, .allocationsCollectAll: MethodRow(.nobody, .server)
     case .nodeDeriveVaultToken, .nodeDeriveSIToken: MethodRow(.nomad, .node)
     case .clientStatsStats: MethodRow(.client, .nodeRead)
     case .fileSystemList, .fileSystemStat, .clientAllocationsStats: MethodRow(.clientOfAllocation, .namespaceRead)
@@ -257,6 +261,8 @@ extension RPCMethod {
     switch self {
     case .clientAllocationsStats: .allocationsStats
     case .clientAllocationsRestart: .allocationsRestart
+    case .clientAllocationsCollect: .allocationsCollect
+    case .clientAllocationsCollectAll: .allocationsCollectAll
     case .clientAllocationsSignal: .allocationsSignal
     default: self
     }

@@ -37,3 +37,6 @@ public enum ClientRequest {
     bytes.pack(secretID)
   }
 }
+
+/// The path under which a nomadd client streams the ephemeral disk of an allocation. No file can have it.
+public let diskSnapshotPath = "../snapshot.tar"

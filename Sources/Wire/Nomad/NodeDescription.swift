@@ -33,6 +33,14 @@ public struct NodeDescription: Hashable, Sendable {
   /// MHz of all cores.
   public var cpuShares: Int64 = 0
   public var cores: UInt16 = 0
+  /// Nil: all.
+  public var reservableCores: [UInt16]?
+  public var reserved = NodeReservation()
+  public var volumes: [NodeVolume] = []
+  /// Nil: the scheduler's default.
+  public var dynamicPorts: ClosedRange<Int>?
+  /// 0: no limit.
+  public var allocationsMax = 0
   public var memoryMB: Int64 = 0
   public var diskMB: Int64 = 0
   /// The interface that holds the advertised address; nil if unknown.
@@ -51,7 +59,8 @@ public struct NodeDescription: Hashable, Sendable {
 
   /// Appends the node's map, keys sorted.
   public func encode(into bytes: inout [UInt8]) {
-    bytes.packMapHeader(28 + (nodePool.isEmpty ? 0 : 1))
+    let named = network?.named ?? []
+    bytes.packMapHeader(28 + [!nodePool.isEmpty, !named.isEmpty, allocationsMax > 0].count { $0 })
     bytes.pack("Attributes")
     Self.encode(attributes + drivers.flatMap(\.nodeAttributes), into: &bytes)
     bytes.packNil("CSIControllerPlugins")
@@ -68,7 +77,13 @@ public struct NodeDescription: Hashable, Sendable {
     bytes.packNil("Events")
     bytes.pack("HTTPAddr")
     bytes.pack(httpAddress)
-    bytes.packNil("HostVolumes")
+    if !named.isEmpty {
+      bytes.pack("HostNetworks")
+      bytes.packMapHeader(named.count)
+      for network in named { network.encode(into: &bytes) }
+    }
+    bytes.pack("HostVolumes")
+    NodeVolume.encode(volumes, into: &bytes)
     bytes.pack("ID")
     bytes.pack(id)
     bytes.packNil("LastDrain")
@@ -82,13 +97,17 @@ public struct NodeDescription: Hashable, Sendable {
     bytes.pack(name)
     bytes.pack("NodeClass")
     bytes.pack(nodeClass)
+    if allocationsMax > 0 {
+      bytes.pack("NodeMaxAllocs")
+      bytes.pack(signed: Int64(allocationsMax))
+    }
     if !nodePool.isEmpty {
       bytes.pack("NodePool")
       bytes.pack(nodePool)
     }
     encodeResources(into: &bytes)
     bytes.pack("Reserved")
-    encodeLegacy(cpu: 0, memoryMB: 0, diskMB: 0, network: nil, into: &bytes)
+    encodeLegacy(cpu: reserved.cpu, memoryMB: reserved.memoryMB, diskMB: reserved.diskMB, network: nil, into: &bytes)
     encodeReserved(into: &bytes)
     bytes.pack("Resources")
     encodeLegacy(cpu: cpuShares, memoryMB: memoryMB, diskMB: diskMB, network: network, into: &bytes)
@@ -124,14 +143,19 @@ public struct NodeDescription: Hashable, Sendable {
 
   private func encodeResources(into bytes: inout [UInt8]) {
     bytes.pack("NodeResources")
-    bytes.packMapHeader(6)
+    bytes.packMapHeader(dynamicPorts == nil ? 6 : 8)
+    if let dynamicPorts {
+      bytes.pack("MinDynamicPort")
+      bytes.pack(signed: Int64(dynamicPorts.lowerBound))
+      bytes.pack("MaxDynamicPort")
+      bytes.pack(signed: Int64(dynamicPorts.upperBound))
+    }
     bytes.pack("Cpu")
     bytes.packMapHeader(3)
     bytes.pack("CpuShares")
     bytes.pack(signed: cpuShares)
     bytes.pack("ReservableCpuCores")
-    bytes.packArrayHeader(Int(cores))
-    for core in 0..<cores { bytes.pack(unsigned: UInt64(core)) }
+    Self.encode(cores: reservableCores ?? Array(0..<cores), into: &bytes)
     bytes.pack("TotalCpuCores")
     bytes.pack(unsigned: UInt64(cores))
     bytes.packNil("Devices")
@@ -171,27 +195,32 @@ public struct NodeDescription: Hashable, Sendable {
     NodeNetwork.encodeAddresses(of: network, into: &bytes)
   }
 
-  /// No resources are reserved.
+  private static func encode(cores: [UInt16], into bytes: inout [UInt8]) {
+    bytes.packArrayHeader(cores.count)
+    for core in cores { bytes.pack(unsigned: UInt64(core)) }
+  }
+
   private func encodeReserved(into bytes: inout [UInt8]) {
     bytes.pack("ReservedResources")
     bytes.packMapHeader(4)
     bytes.pack("Cpu")
     bytes.packMapHeader(2)
     bytes.pack("CpuShares")
-    bytes.pack(signed: 0)
-    bytes.packNil("ReservedCpuCores")
+    bytes.pack(signed: reserved.cpu)
+    bytes.pack("ReservedCpuCores")
+    if reserved.cores.isEmpty { bytes.packNil() } else { Self.encode(cores: reserved.cores, into: &bytes) }
     bytes.pack("Disk")
     bytes.packMapHeader(1)
     bytes.pack("DiskMB")
-    bytes.pack(signed: 0)
+    bytes.pack(signed: reserved.diskMB)
     bytes.pack("Memory")
     bytes.packMapHeader(1)
     bytes.pack("MemoryMB")
-    bytes.pack(signed: 0)
+    bytes.pack(signed: reserved.memoryMB)
     bytes.pack("Networks")
     bytes.packMapHeader(1)
     bytes.pack("ReservedHostPorts")
-    bytes.pack("")
+    bytes.pack(reserved.ports)
   }
 
   private static func encode(_ attributes: [NodeAttribute], into bytes: inout [UInt8]) {

@@ -7,6 +7,8 @@ public struct NodeNetwork: Hashable, Sendable {
   public var hardwareAddress = ""
   public var megabits: Int64 = 1000
   public var addresses: [IPAddress] = []
+  /// Further networks of the node whose main interface this is.
+  public var named: [NamedNetwork] = []
 
   public init(device: String) { self.device = device }
 
@@ -35,7 +37,14 @@ public struct NodeNetwork: Hashable, Sendable {
   /// Appends `NodeResources.NodeNetworks`.
   static func encode(_ network: NodeNetwork?, into bytes: inout [UInt8]) {
     guard let network, !network.addresses.isEmpty else { return bytes.packNil() }
-    bytes.packArrayHeader(1)
+    bytes.packArrayHeader(1 + network.named.flatMap(\.matches).count)
+    encode(network, alias: "default", reservedPorts: "", into: &bytes)
+    for named in network.named {
+      for match in named.matches { encode(match, alias: named.name, reservedPorts: named.reservedPorts, into: &bytes) }
+    }
+  }
+
+  private static func encode(_ network: NodeNetwork, alias: String, reservedPorts: String, into bytes: inout [UInt8]) {
     bytes.packMapHeader(5)
     bytes.pack("Addresses")
     bytes.packArrayHeader(network.addresses.count)
@@ -44,13 +53,13 @@ public struct NodeNetwork: Hashable, Sendable {
       bytes.pack("Address")
       bytes.pack("\(address)")
       bytes.pack("Alias")
-      bytes.pack("default")
+      bytes.pack(alias)
       bytes.pack("Family")
       bytes.pack(address.networkBytes.count == 4 ? "ipv4" : "ipv6")
       bytes.pack("Gateway")
       bytes.pack("")
       bytes.pack("ReservedPorts")
-      bytes.pack("")
+      bytes.pack(reservedPorts)
     }
     bytes.pack("Device")
     bytes.pack(network.device)

@@ -1,12 +1,29 @@
 import Base
 
-/// Expands Snappy's block format, in which servers keep the payloads of dispatched jobs.
-enum Snappy {
+/// Snappy's block format, in which servers keep the payloads of dispatched jobs.
+public enum Snappy {
   /// The largest payload is far smaller; a longer claim is a mistake or an attack.
   static let maximumBytes = 1 << 20
 
+  /// The bytes as literals: payloads are too small to be worth compressing.
+  public static func wrap(_ bytes: [UInt8]) -> [UInt8] {
+    var output: [UInt8] = []
+    var size = bytes.count
+    while size >= 0x80 {
+      output.append(UInt8(size & 0x7F | 0x80))
+      size >>= 7
+    }
+    output.append(UInt8(size))
+    for start in stride(from: 0, to: bytes.count, by: 60) {
+      let literal = bytes[start...].prefix(60)
+      output.append(UInt8((literal.count - 1) << 2))
+      output += literal
+    }
+    return output
+  }
+
   /// `nil` when the bytes are not in this format.
-  static func expand(_ input: RawSpan) -> [UInt8]? {
+  public static func expand(_ input: RawSpan) -> [UInt8]? {
     var offset = 0
     func next() -> Int? {
       guard offset < input.byteCount else { return nil }

@@ -1,0 +1,58 @@
+import Base
+import Workload
+
+/// What the operator allows allocations, and how long the directories of ended ones stay.
+public struct AllocationRules: Hashable, Sendable {
+  public var killTimeoutMax = Interval.seconds(30)
+  public var allowsExec = true
+  public var gcInterval = Interval.minutes(1)
+  /// Above this many allocations, live ones included, the oldest ended ones are removed.
+  public var gcCount = 50
+  public var gcDiskPercent = 80.0
+  public var gcInodePercent = 70.0
+
+  public init() {}
+}
+
+extension AllocationKeeper {
+  /// Users look at the logs of what has just ended, and another node may come for its disk.
+  static let shortestStay = Interval.minutes(1)
+
+  /// What may be removed, oldest first.
+  var garbage: [(end: WallTime, id: AllocationID)] {
+    let awaited = Set(
+      machines.values.filter { $0.disk != .done && !$0.hasEnded }.compactMap(\.allocation.previousAllocation))
+    return machines.values.filter { $0.hasEnded && !unreported.contains($0.id) && !awaited.contains($0.id) }
+      .map { (end: $0.tasks.map(\.state.finishedAt.wall).max() ?? $0.allocation.createTime, id: $0.id) }
+      .sorted { ($0.end, $0.id) < ($1.end, $1.id) }
+  }
+
+  mutating func collect(_ id: AllocationID) -> [Output] {
+    guard let machine = machines.removeValue(forKey: id) else { return [] }
+    collected[id] = machine.allocation.allocModifyIndex
+    return Self.removal(of: machine)
+  }
+
+  static func removal(of machine: AllocationMachine) -> [Output] {
+    machine.tasks.indices.filter { machine.tasks[$0].hasFailed }.map { .task(machine.chore(.keepLogs, of: $0)) }
+      + [.task(.removeDirectory(machine.id)), .store(machine.id, nil)]
+  }
+
+  mutating func makeRoom(at now: Moment) -> [Output] {
+    let rules = host.rules
+    if collectsAt == nil, machines.values.contains(where: \.hasEnded) { collectsAt = now.instant + rules.gcInterval }
+    guard isDiskFull || now.instant >= collectsAt ?? .distantFuture else { return [] }
+    let old = garbage.filter { $0.end + min(Self.shortestStay, rules.gcInterval) <= now.wall }.map(\.id)
+    let excess = max(isDiskFull ? 1 : 0, machines.count - rules.gcCount)
+    var outputs: [Output] = []
+    for id in old.prefix(excess) { outputs += collect(id) }
+    if !isDiskFull, let next = old.dropFirst(excess).first {
+      outputs.append(.task(.chore(TaskID(allocation: next, task: ""), .measureDisk)))
+    }
+    // A removal takes a moment to show on the disk.
+    collectsAt =
+      machines.values.contains(where: \.hasEnded) ? now.instant + (isDiskFull ? .seconds(2) : rules.gcInterval) : nil
+    isDiskFull = false
+    return outputs
+  }
+}

@@ -1,0 +1,52 @@
+import Base
+import Wire
+import Workload
+
+/// Tasks that start again for other reasons than their restart policy.
+extension AllocationMachine {
+  /// How long servers have to say that a lost task was replaced meanwhile.
+  static let resumeDelay = Interval.seconds(5)
+
+  /// What a shutdown has killed has not failed. A task that may end and did so with success stays done.
+  func isEndedByReboot(_ report: TaskReport, _ run: TaskRun) -> Bool {
+    guard hasRebooted, run.phase == .recovering, case .exited(let exit) = report else { return false }
+    return exit.code != 0 || (run.kind == .main ? !job.type.ends : run.isSidecar)
+  }
+
+  mutating func noteLoss(of index: Int, at now: Moment) {
+    tasks[index].phase = .lost
+    tasks[index].state.state = .pending
+    resumesAt = resumesAt ?? now.instant + Self.resumeDelay
+    let plan = needsServers ? "will not run until server is contacted" : "it starts again unless a server objects"
+    tasks[index].note("Failed Restoring Task", "failed to restore task; " + plan, at: now)
+  }
+
+  private var needsServers: Bool { group.disconnect?.stopOnClientAfter != nil }
+
+  /// The tasks of system jobs belong on every node, so they need not wait.
+  func mayResume(_ context: Context) -> Bool {
+    context.hasServerAnswered || (!needsServers && (job.type.runsEverywhere || resumesAt == nil))
+  }
+
+  /// `alloc restart -all-tasks`
+  mutating func startOver(at now: Moment, into out: inout [TaskDirective]) {
+    if ending != nil { isStartingOver = false }
+    guard isStartingOver else { return }
+    for index in tasks.indices {
+      _ = restart(tasks[index].task.name, reason: "User requested all tasks to restart", at: now, into: &out)
+      if case .delayed = tasks[index].phase { tasks[index].phase = .waiting }
+    }
+    guard !tasks.contains(where: \.isHeld) else { return }
+    isStartingOver = false
+    isChanged = true
+    for index in tasks.indices where tasks[index].kind != .poststop {
+      if tasks[index].isDead { tasks[index].restart(after: .zero, reason: "", at: now) }
+      tasks[index].state.finishedAt = .zero
+      tasks[index].phase = .waiting
+    }
+  }
+}
+
+extension TaskHost {
+  var bootID: String { attributes[NodeIDTaken.bootAttribute] ?? "" }
+}

@@ -1,0 +1,156 @@
+import Base
+import Workload
+
+/// The allocations of a group restart for a changed template `max_parallel` at a time.
+///
+/// They need nothing from the servers but the job's list of allocations, so this works with Nomad's servers too. An
+/// allocation joins the queue with a task event, and the index at which that was stored is its place. Whoever sees its
+/// own event therefore sees all that are ahead. Another event ends the turn when the allocation is healthy again.
+enum RestartTurn: Hashable, Sendable {
+  /// -> waiting
+  case none
+  /// `task` has the events. -> granted, none
+  case waiting(task: Int, ahead: Int?, until: Instant)
+  /// -> taken, none
+  case granted(task: Int)
+  /// -> none
+  case taken(task: Int, HealthWatch)
+
+  /// What the events of a task say.
+  enum Sign {
+    case none, waiting, taken
+
+    static let detail = "restart_turn"
+
+    init(_ state: TaskState) {
+      self = .none
+      for event in state.decodedEvents() {
+        if let mark = event.details[Self.detail] { self = mark == "waiting" ? .waiting : .none }
+        if self == .waiting, event.type == "Restart Signaled" { self = .taken }
+      }
+    }
+  }
+
+  var isWaiting: Bool { if case .waiting = self { true } else { false } }
+
+  var deadline: Instant? {
+    switch self {
+    case .none, .granted: nil
+    case .waiting(_, _, let until): until
+    case .taken(_, let watch): watch.deadline
+    }
+  }
+}
+
+extension AllocationMachine {
+  /// Nil when all may restart at once.
+  private var pace: UpdateStrategy? {
+    guard let update = group.update, update.maxParallel > 0, !job.type.ends else { return nil }
+    return group.count > update.maxParallel || job.type.runsEverywhere ? update : nil
+  }
+
+  /// Whether a template may restart the task now. If not, the allocation is in the queue.
+  mutating func takeTurn(for index: Int, at now: Moment) -> Bool {
+    // An allocation whose checks fail serves nobody, and the new text may be the cure.
+    guard let pace, services.problem == nil else { return true }
+    switch turn {
+    case .none:
+      turn = .waiting(task: index, ahead: nil, until: now.instant + patience(pace, ahead: allocation.index ?? 0))
+      announce(index, at: now)
+      return false
+    case .waiting(_, _, let until) where now.instant < until: return false
+    case .waiting(let task, _, _), .granted(let task), .taken(let task, _):
+      // The others see the turn as taken by the restart that follows the announcement.
+      if task != index {
+        endTurn(of: task, "Restarting task \(tasks[index].task.name.quoted) first", at: now)
+        announce(index, at: now)
+      }
+      turn = .taken(task: index, HealthWatch(pace, at: now.instant))
+      return true
+    }
+  }
+
+  /// Secrets expire, so a queue that stands still does not hold anybody for ever. Even then they go one by one.
+  private func patience(_ pace: UpdateStrategy, ahead: Int) -> Interval {
+    let step = max(.zero, min(pace.minHealthyTime, .hours(1))) + .seconds(30)
+    let rounds = Int64(min(max(0, ahead), 10_000) / pace.maxParallel)
+    let deadline = pace.progressDeadline > .zero ? min(pace.progressDeadline, .hours(24)) : .minutes(10)
+    return deadline + .nanoseconds(step.nanoseconds * rounds)
+  }
+
+  /// Takes the leader's list of the job's allocations.
+  mutating func handle(siblings all: [Allocation], at now: Moment) {
+    guard case .waiting(let task, let before, _) = turn, let pace else { return }
+    // Later events have pushed it out, or a restart by hand looks like the turn.
+    guard RestartTurn.Sign(tasks[task].state) == .waiting else { return announce(task, at: now) }
+    guard let own = all.first(where: { $0.id == id }), own.signs.contains(.waiting) else { return }
+    var (ahead, unavailable) = (0, 0)
+    for other in all where other.id != id && other.groupName == group.name && other.desiredStatus == .run {
+      let signs = other.clientStatus == .running ? other.signs : []
+      if signs.contains(.waiting) {
+        if (other.modifyIndex, other.id) < (own.modifyIndex, id) { ahead += 1 }
+      } else if signs.contains(.taken) || isComingUp(other, pace, at: now.wall) {
+        unavailable += 1
+      }
+    }
+    if ahead + unavailable < pace.maxParallel {
+      turn = .granted(task: task)
+    } else if ahead < before ?? .max {
+      turn = .waiting(task: task, ahead: ahead, until: now.instant + patience(pace, ahead: ahead))
+    }
+  }
+
+  /// A text that breaks the task must not reach the others while the first victim is restarted or replaced.
+  private func isComingUp(_ other: Allocation, _ pace: UpdateStrategy, at now: WallTime) -> Bool {
+    if other.clientStatus == .failed { return other.nextAllocation == nil && other.followUpEvaluation != nil }
+    guard other.clientStatus == .running else { return other.clientStatus == .pending }
+    let settled = now + (.zero - max(.zero, min(pace.minHealthyTime, .hours(1))))
+    // One that has ended its turn was healthy, whatever the clock of its node says.
+    return other.taskStates().values.contains {
+      $0.state == .running && $0.startedAt.wall > settled
+        && $0.decodedEvents().last?.details[RestartTurn.Sign.detail] == nil
+    }
+  }
+
+  mutating func followTurn(at now: Moment) {
+    if ending != nil { turn = .none }
+    switch turn {
+    case .none: break
+    case .waiting(let task, _, let until):
+      let isWanted = templates.values.contains { $0.list.contains { $0.change != nil && $0.action == .restart } }
+      if !isWanted || now.instant >= until { endTurn(of: task, "No longer waiting to restart", at: now) }
+    case .granted(let task): endTurn(of: task, "No longer waiting to restart", at: now)
+    case .taken(let task, var watch):
+      switch watch.decide(tasks, services, at: now.instant) {
+      case nil: turn = .taken(task: task, watch)
+      case .healthy: endTurn(of: task, "Healthy after the restart", at: now)
+      case .unhealthy(let reason): endTurn(of: task, "Not healthy after the restart: \(reason)", at: now)
+      }
+    }
+  }
+
+  /// One that waited leaves the queue, and joins again when its templates have found the change again.
+  mutating func restoreTurn(of index: Int, at now: Instant) {
+    switch RestartTurn.Sign(tasks[index].state) {
+    case .none: break
+    case .waiting: turn = .granted(task: index)
+    case .taken: turn = .taken(task: index, HealthWatch(group.update ?? UpdateStrategy(), at: now))
+    }
+  }
+
+  private mutating func announce(_ task: Int, at now: Moment) {
+    tasks[task].note(
+      "Template", "Changed; waiting for its turn to restart", [RestartTurn.Sign.detail: "waiting"], at: now)
+    isChanged = true
+  }
+
+  private mutating func endTurn(of task: Int, _ text: String, at now: Moment) {
+    turn = .none
+    tasks[task].note("Template", text, [RestartTurn.Sign.detail: "done"], at: now)
+    isChanged = true
+  }
+}
+
+extension Allocation {
+  fileprivate var signs: [RestartTurn.Sign] { taskStates().values.map(RestartTurn.Sign.init) }
+}

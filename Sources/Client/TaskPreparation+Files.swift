@@ -1,0 +1,68 @@
+import Base
+import Wire
+import Workload
+
+/// Artifacts, volumes, and the paths that a job names.
+extension TaskPreparation {
+  private static let directories: KeyValuePairs = [
+    "NOMAD_ALLOC_DIR": "../alloc", "NOMAD_TASK_DIR": "local", "NOMAD_SECRETS_DIR": "secrets",
+  ]
+
+  /// Sources and destinations are relative to the task's directory, wherever the task itself sees its directories.
+  func place(_ path: String) -> String {
+    var variables = variables
+    for (name, place) in Self.directories { variables[name] = place }
+    return Interpolation(variables: variables, host: host).replacing(path)
+  }
+
+  /// Turns an absolute path, as the task or the host sees it, into one relative to the task's directory.
+  func place(ofAbsolute path: String) -> String? {
+    let root = "\(host.allocationsDirectory)/\(allocation.id)/"
+    let prefixes = [
+      (root + task.name + "/", ""), (root + "alloc/", "../alloc/"), ("/alloc/", "../alloc/"), ("/local/", "local/"),
+      ("/secrets/", "secrets/"),
+    ]
+    guard !path.split(separator: "/").contains("..") else { return nil }
+    return prefixes.first { path.hasPrefix($0.0) }.map { $0.1 + path.dropFirst($0.0.count) }
+  }
+
+  func artifact(_ block: DriverValue) -> Artifact {
+    let replacing = Interpolation(variables: variables, host: host).replacing
+    let destination = block["RelativeDest"].string
+    var artifact = Artifact(
+      source: replacing(block["GetterSource"].string), destination: destination.isEmpty ? "local" : place(destination))
+    artifact.mode = block["GetterMode"].string
+    for (name, value) in block["GetterOptions"].members { artifact.options[name] = replacing(value.string) }
+    for (name, value) in block["GetterHeaders"].members { artifact.headers[name] = replacing(value.string) }
+    artifact.isInsecure = block["GetterInsecure"].isTrue
+    if block["Chown"].isTrue { artifact.owner = task.user }
+    return artifact
+  }
+
+  func mounts() throws(TaskFailure) -> [TaskMount] {
+    guard !details.volumeMounts.isEmpty else { return [] }
+    guard task.driver != "raw_exec" else {
+      throw TaskFailure(
+        .setup, "volumes: task driver \"raw_exec\" for \(task.name.quoted) does not support host volumes")
+    }
+    let replacing = Interpolation(variables: variables, host: host).replacing
+    return try details.volumeMounts.map { mount throws(TaskFailure) in
+      let name = replacing(mount.volume)
+      guard let request = group.volumes.first(where: { $0.name == name }) else {
+        throw TaskFailure(.setup, "volumes: the group has no volume \(name.quoted)")
+      }
+      guard request.type != "csi" else {
+        throw TaskFailure(.setup, "volumes: \(name.quoted) is a CSI volume, which this client does not support")
+      }
+      let source = request.source + (request.isPerCopy ? "[\(allocation.index ?? 0)]" : "")
+      guard let volume = host.volumes.first(where: { $0.name == source }) else {
+        throw TaskFailure(.setup, "volumes: host volume validation error: missing \(source)")
+      }
+      let destination = replacing(mount.destination)
+      return TaskMount(
+        source: volume.path, destination: destination.hasPrefix("/") ? destination : "/" + destination,
+        isReadOnly: volume.isReadOnly || request.isReadOnly || mount.isReadOnly,
+        propagation: ["host-to-task": "rslave", "bidirectional": "rshared"][replacing(mount.propagation)] ?? "rprivate")
+    }
+  }
+}

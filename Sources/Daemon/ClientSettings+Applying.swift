@@ -1,0 +1,126 @@
+import Base
+import Client
+import Configuration
+import Glibc
+import Reactor
+import Runner
+import Wire
+
+/// The agent starts itself with this command for each artifact.
+public func runTaskFetcher() -> Int32 { runFetcher() }
+
+/// Tasks of other users must reach their directories. Everything else in there is closed by itself.
+func letTasksPass(through directory: String) {
+  var status = stat()
+  if getuid() == 0, unsafe stat(directory, &status) == 0 { unsafe chmod(directory, status.st_mode & 0o7777 | 0o011) }
+}
+
+/// The `client` block, for the parts that do not know the configuration.
+extension ClientSettings {
+  /// Corrects and completes the fingerprint.
+  func apply(to description: inout NodeDescription, _ effects: inout Effects) throws(StartFailure) {
+    description.cpuShares = node.cpu ?? description.cpuShares
+    description.memoryMB = node.memoryMB ?? description.memoryMB
+    description.diskMB = node.diskMB ?? description.diskMB
+    let cores = description.cores
+    let reservedCores = node.reservedCores.filter { $0 < cores }
+    let reservable = (0..<cores).filter { node.reservableCores?.contains($0) != false && !reservedCores.contains($0) }
+    description.reservableCores = reservable
+    description.reserved.cores = reservedCores
+    description.reserved.cpu =
+      reservedCores.isEmpty ? node.reservedCPU : description.cpuShares / Int64(cores) * Int64(reservedCores.count)
+    description.reserved.memoryMB = node.reservedMemoryMB
+    description.reserved.diskMB = node.reservedDiskMB
+    description.reserved.ports = node.reservedPorts
+    description.dynamicPorts = node.dynamicPorts
+    description.allocationsMax = node.allocationsMax
+    for volume in node.volumes {
+      guard unsafe access(volume.path, F_OK) == 0 else {
+        throw StartFailure(sentence: "host_volume \(volume.name.quoted): \(volume.path) does not exist; create it")
+      }
+      description.volumes.append(NodeVolume(name: volume.name, path: volume.path, isReadOnly: volume.isReadOnly))
+    }
+    try applyNetworks(to: &description, &effects)
+    for (name, value) in [
+      ("cpu.totalcompute", "\(description.cpuShares)"), ("cpu.reservablecores", "\(reservable.count)"),
+      ("cpu.usablecompute", "\(max(0, description.cpuShares - description.reserved.cpu))"),
+      ("unique.network.ip-address", description.network?.addresses.first.map { "\($0)" } ?? ""),
+    ] + (node.memoryMB.map { [("memory.totalbytes", "\($0 << 20)")] } ?? []) {
+      description.attributes.removeAll { $0.name == name }
+      if !value.isEmpty { description.attributes.append(NodeAttribute(name, value)) }
+    }
+  }
+
+  /// An interface without an address is no reason to stop: the tasks must also come back while the network is down.
+  private func applyNetworks(to description: inout NodeDescription, _ effects: inout Effects) throws(StartFailure) {
+    let all = HostSystem.interfaces()
+    if let text = networkInterface {
+      let name = try Self.interface(text)
+      guard unsafe name != text || if_nametoindex(name) != 0 else {
+        throw StartFailure(sentence: "Failed to parse network-interface: invalid interface name \(name.quoted)")
+      }
+      description.network = HostDescription.network(device: name, among: all)
+    }
+    guard var network = description.network, !network.addresses.isEmpty else {
+      return effects.log.log(.warn, "client", "the network interface has no address; restart the agent when it has one")
+    }
+    let isPreferred = { (address: IPAddress) in (address.networkBytes.count > 4) == node.prefersIPv6 }
+    network.addresses = network.addresses.filter(isPreferred) + network.addresses.filter { !isPreferred($0) }
+    network.megabits = node.megabits ?? network.megabits
+    for wanted in node.networks {
+      let name = try wanted.interface.map(Self.interface)
+      let found = all.filter { $0.name == name ?? $0.name && wanted.range?.contains($0.address) != false }
+      var named = NamedNetwork(
+        name: wanted.name, range: wanted.range?.description ?? "", interface: name ?? "",
+        reservedPorts: wanted.reservedPorts)
+      named.matches = Set(found.map(\.name)).sorted().map { HostDescription.network(device: $0, among: found) }
+      if found.isEmpty { effects.log.log(.warn, "client", "no address matches a host_network", ["name": wanted.name]) }
+      network.named.append(named)
+    }
+    description.network = network
+  }
+
+  private static func interface(_ text: String) throws(StartFailure) -> String {
+    do throws(ConfigurationError) { return try HostFacts.current.evaluate(text) } catch {
+      throw StartFailure(sentence: "Failed to parse network-interface: \(error)")
+    }
+  }
+
+  func apply(to rules: inout AllocationRules) {
+    rules.killTimeoutMax = allocations.killTimeoutMax ?? rules.killTimeoutMax
+    rules.allowsExec = allocations.allowsExec
+    rules.gcInterval = max(.seconds(1), allocations.gcInterval ?? rules.gcInterval)
+    rules.gcCount = allocations.gcCount ?? rules.gcCount
+    rules.gcDiskPercent = allocations.gcDiskPercent ?? rules.gcDiskPercent
+    rules.gcInodePercent = allocations.gcInodePercent ?? rules.gcInodePercent
+  }
+
+  func apply(to runner: inout RunnerSettings) {
+    var fetching = runner.fetching
+    fetching.httpTimeout = allocations.httpTimeout ?? fetching.httpTimeout
+    fetching.gitTimeout = allocations.gitTimeout ?? fetching.gitTimeout
+    fetching.downloadBytesMax = allocations.downloadBytesMax ?? fetching.downloadBytesMax
+    fetching.unpackedBytesMax = allocations.unpackedBytesMax ?? fetching.unpackedBytesMax
+    fetching.unpackedFilesMax = allocations.unpackedFilesMax ?? fetching.unpackedFilesMax
+    for (name, value) in ProcessEnvironment.all where !TaskHost.privateVariables.contains(name) {
+      fetching.environment[name] = value
+    }
+    runner.fetching = fetching
+    runner.addresses = { text in
+      do throws(ConfigurationError) { return .success(try HostFacts.current.evaluate("{{ \(text) }}")) } catch {
+        return .failure(TaskFailure(.setup, error.message))
+      }
+    }
+  }
+}
+
+extension HostFacts {
+  static var current: HostFacts {
+    HostFacts(
+      hostName: HostSystem.name,
+      interfaces: HostSystem.interfaces().map {
+        InterfaceAddress(
+          name: $0.name, address: $0.address, prefixLength: $0.prefixLength, hasDefaultRoute: $0.hasDefaultRoute)
+      })
+  }
+}

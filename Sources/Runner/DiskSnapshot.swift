@@ -1,0 +1,73 @@
+import Base
+import Client
+import Glibc
+import Reactor
+import Workload
+
+/// The ephemeral disk of an allocation as a tar stream, made only as fast as its reader takes it.
+final class DiskSnapshot {
+  private let loop: Loop
+  private let send: ([UInt8]) -> Bool
+  private let ended: (FileFailure?) -> Void
+  private var reader: Int32
+  private var run: ProgramRun?
+  private var failure: String?
+  private var timer: DelayedCall?
+
+  init(
+    of id: AllocationID, tasks: [String], number: Int, _ settings: RunnerSettings, on loop: Loop,
+    send: @escaping ([UInt8]) -> Bool, ended: @escaping (FileFailure?) -> Void
+  ) throws(TaskFailure) {
+    self.loop = loop
+    self.send = send
+    self.ended = ended
+    guard let pipe = ProgramRun.makePipe() else { throw TaskDirectory.failure("make a pipe") }
+    reader = pipe.reader
+    let root = "\(settings.allocations)/\(id)"
+    let paths = Self.paths(tasks).filter { FileTree.isDirectory("\(root)/\($0)") }.map { "./" + $0 }
+    let command = ProcessCommand(
+      program: "bsdtar", arguments: ["-cf", "-", "--no-xattrs", "--no-read-sparse", "-s", #",^\./,,S"#] + paths,
+      directory: root, environment: ["LC_ALL": "C.UTF-8", "PATH": FetchSettings.path])
+    do throws(TaskFailure) {
+      run = try ProgramRun(
+        command, output: pipe.writer, within: settings.fetching.httpTimeout,
+        record: "\(settings.records)/\(id).snapshot.\(number).chore", settings.supervisor, on: loop
+      ) { [weak self] result, errors in
+        self?.run = nil
+        if result != .success(0) { self?.failure = "cannot archive the disk: \(errors)" }
+      }
+    } catch {
+      close()
+      throw error
+    }
+    resume()
+  }
+
+  static func paths(_ tasks: [String]) -> [String] { ["alloc/data"] + tasks.map { "\($0)/local" } }
+
+  func resume() {
+    timer?.cancel()
+    timer = DelayedCall(on: loop, after: .milliseconds(1)) { [weak self] in self?.pump() }
+  }
+
+  private func pump() {
+    var buffer = [UInt8](repeating: 0, count: FileReader.pieceBytes)
+    for _ in 0..<16 {
+      let count = unsafe read(reader, &buffer, FileReader.pieceBytes)
+      guard count > 0 else {
+        guard run == nil else { break }
+        close()
+        return ended(failure.map { FileFailure(500, $0) })
+      }
+      guard send(Array(buffer[..<count])) else { return }
+    }
+    resume()
+  }
+
+  func close() {
+    timer?.cancel()
+    run?.cancel()
+    if reader >= 0 { Glibc.close(reader) }
+    reader = -1
+  }
+}

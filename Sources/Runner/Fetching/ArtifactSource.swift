@@ -1,0 +1,84 @@
+import Base
+import Client
+import HTTP
+import Workload
+
+/// The `source` of an artifact taken apart: `[getter::]address[//subdirectory][?options]`.
+struct ArtifactSource {
+  enum Packing {
+    case none, archive
+    /// One compressed file.
+    case compressed
+  }
+
+  let url: String
+  let isGit: Bool
+  let subdirectory: String
+  /// The last part of the path.
+  let name: String
+  /// Those that are meant for the fetcher; the others are in `url`.
+  private(set) var options: NameMap<String> = [:]
+
+  private static let archives = ["tar", "tar.gz", "tgz", "tar.bz2", "tbz2", "tar.xz", "txz", "tar.zst", "tzst", "zip"]
+  private static let compressions = ["gz", "bz2", "xz", "zst"]
+  private static let forges = ["github.com/", "gitlab.com/", "bitbucket.org/"]
+
+  init(_ artifact: Artifact) throws(TaskFailure) {
+    var address = artifact.source.prefix { $0 != "?" && $0 != "#" }
+    let query = artifact.source[address.endIndex...].prefix { $0 != "#" }.dropFirst()
+    var getter = address.prefix { $0.isLetter || $0.isNumber }
+    if address[getter.endIndex...].hasPrefix("::") {
+      address = address[getter.endIndex...].dropFirst(2)
+    } else {
+      getter = ""
+    }
+    let schemeEnd = address.firstRange(of: "://")
+    let scheme = schemeEnd.map { address[..<$0.lowerBound].lowercased() } ?? ""
+    var inner: [Substring] = []
+    if let mark = address[(schemeEnd?.upperBound ?? address.startIndex)...].firstRange(of: "//") {
+      (address, inner) = (address[..<mark.lowerBound], [address[mark.upperBound...]])
+    }
+    var base = String(address)
+    let parts = address.split(separator: "/")
+    if Self.forges.contains(where: address.hasPrefix), parts.count >= 3 {
+      base = "https://" + parts[..<3].joined(separator: "/") + (parts[2].hasSuffix(".git") ? "" : ".git")
+      (getter, inner) = ("git", parts[3...] + inner)
+    }
+    isGit = getter == "git" || (getter.isEmpty && (scheme == "git" || address.hasPrefix("git@")))
+    guard isGit || (["", "http", "https"].contains(getter) && ["http", "https"].contains(scheme)) else {
+      throw TaskFailure(.setup, "this client downloads from http://, https:// and git:: sources only")
+    }
+    subdirectory = inner.joined(separator: "/")
+    name = parts.last.map { percentDecoded($0, plusIsBlank: false) ?? String($0) } ?? ""
+    let own = isGit ? ["ref", "depth", "sshkey"] : ["archive", "checksum", "filename"]
+    // The others stay as they were written, since a signature may cover them.
+    var passed: [String] = []
+    for pair in query.split(separator: "&") {
+      let key = String(pair.prefix { $0 != "=" })
+      if own.contains(key) {
+        let value = pair.dropFirst(key.count + 1)
+        options[key] = percentDecoded(value, plusIsBlank: false) ?? String(value)
+      } else if artifact.options[key] == nil {
+        passed.append(String(pair))
+      }
+    }
+    for (key, value) in artifact.options {
+      if own.contains(key) {
+        options[key] = value
+      } else {
+        passed.append("\(key.percentEncoded())=\(value.percentEncoded())")
+      }
+    }
+    if isGit, let other = passed.first {
+      throw TaskFailure(.setup, "a git source has no option \(String(other.prefix { $0 != "=" }).quoted)")
+    }
+    url = base.replacing(" ", with: "%20") + (passed.isEmpty ? "" : "?" + passed.joined(separator: "&"))
+  }
+
+  var packing: Packing {
+    let name = options["archive"].flatMap { ["", "true", "1"].contains($0) ? nil : "." + $0 } ?? name
+    let matches = { (ending: String) in name.hasSuffix("." + ending) }
+    return Self.archives.contains(where: matches)
+      ? .archive : Self.compressions.contains(where: matches) ? .compressed : .none
+  }
+}

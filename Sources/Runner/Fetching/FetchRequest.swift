@@ -1,0 +1,69 @@
+import Base
+import Client
+import HTTP
+import Workload
+
+/// How artifacts and the disks of other nodes are fetched.
+public struct FetchSettings: Sendable {
+  public var httpTimeout = Interval.minutes(30)
+  public var gitTimeout = Interval.minutes(30)
+  public var downloadBytesMax: Int64 = 100_000_000_000
+  public var unpackedBytesMax: Int64 = 100_000_000_000
+  public var unpackedFilesMax: Int64 = 4096
+  /// For proxies, certificates and the credentials in the agent's home directory.
+  public var environment: NameMap<String> = ["PATH": FetchSettings.path]
+
+  static let path = "/usr/local/bin:/usr/bin:/bin"
+}
+
+/// What the agent asks of a fetcher. It travels in the environment, which other users cannot read.
+struct FetchRequest {
+  let task: TaskID
+  let allocations: String
+  var artifact: Artifact
+  var limits = FetchSettings()
+  /// Not empty: the source is the ephemeral disk of these tasks.
+  var diskTasks: [String] = []
+
+  static let variable = "NOMADD_FETCH"
+
+  init(_ task: TaskID, _ artifact: Artifact, _ settings: RunnerSettings) {
+    self.task = task
+    self.artifact = artifact
+    allocations = settings.allocations
+    limits = settings.fetching
+  }
+
+  init?(_ text: String) {
+    guard let json = try? JSONValue(parsing: Array(text.utf8)) else { return nil }
+    let text = { (name: String) in json[name]?.string ?? "" }
+    let map = { (name: String) in NameMap((json[name]?.object?.members ?? []).map { ($0.name, $0.value.string ?? "") })
+    }
+    guard let allocation = AllocationID(text("allocation")) else { return nil }
+    task = TaskID(allocation: allocation, task: text("task"))
+    allocations = text("allocations")
+    artifact = Artifact(source: text("source"), destination: text("destination"))
+    (artifact.mode, artifact.owner) = (text("mode"), text("owner"))
+    (artifact.options, artifact.headers) = (map("options"), map("headers"))
+    artifact.isInsecure = json["insecure"]?.bool == true
+    limits.downloadBytesMax = json["downloadBytes"]?.integer ?? 0
+    limits.unpackedBytesMax = json["unpackedBytes"]?.integer ?? 0
+    limits.unpackedFilesMax = json["unpackedFiles"]?.integer ?? 0
+    diskTasks = json["disk"]?.array?.compactMap(\.string) ?? []
+  }
+
+  var text: String {
+    func map(_ map: NameMap<String>) -> JSONValue {
+      .object(JSONObject(members: map.map { .init(name: $0.name, value: .string($0.value)) }))
+    }
+    let json: JSONValue = [
+      "allocation": .string("\(task.allocation)"), "task": .string(task.task), "allocations": .string(allocations),
+      "source": .string(artifact.source), "destination": .string(artifact.destination), "mode": .string(artifact.mode),
+      "owner": .string(artifact.owner), "options": map(artifact.options), "headers": map(artifact.headers),
+      "insecure": .bool(artifact.isInsecure), "downloadBytes": .integer(limits.downloadBytesMax),
+      "unpackedBytes": .integer(limits.unpackedBytesMax), "unpackedFiles": .integer(limits.unpackedFilesMax),
+      "disk": .array(diskTasks.map(JSONValue.string)),
+    ]
+    return json.text()
+  }
+}

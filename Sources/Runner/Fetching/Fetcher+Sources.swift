@@ -1,0 +1,103 @@
+import Base
+import Client
+import Glibc
+import Workload
+
+/// HTTP, checksums and git.
+extension Fetcher {
+  /// The address and the headers are passed in a file, because everybody can read a command line.
+  func get(_ url: String, to file: String, bytesMax: Int64) throws(TaskFailure) {
+    let lines = [("url", url)] + request.artifact.headers.map { ("header", "\($0.name): \($0.value)") }
+    var configuration: [UInt8] = []
+    for (option, text) in lines {
+      // To curl, a header that begins with @ names a file.
+      guard text.utf8.allSatisfy({ $0 >= 0x20 }), text.utf8.first != UInt8(ascii: "@") else {
+        throw TaskFailure(.setup, "the \(option) has an invalid character")
+      }
+      configuration += "\(option) = \"".utf8
+      for byte in text.utf8 { configuration += byte == 0x22 || byte == 0x5C ? [0x5C, byte] : [byte] }
+      configuration += "\"\n".utf8
+    }
+    try store(configuration, as: "request")
+    var words = [
+      "curl", "--disable", "--silent", "--show-error", "--fail", "--globoff", "--location", "--max-redirs", "10",
+      "--proto", "=http,https", "--connect-timeout", "30", "--speed-limit", "1", "--speed-time", "300",
+      "--netrc-optional", "--config", "request",
+    ]
+    if request.artifact.isInsecure { words.append("--insecure") }
+    if !request.diskTasks.isEmpty { words += ["--noproxy", "*"] }
+    do throws(TaskFailure) { try FetchTool(words, output: file).run(watching: file, bytesMax: bytesMax) } catch {
+      throw TaskFailure(
+        .setup, error.text.replacing("curl: (22) The requested URL returned error", with: "bad response code"))
+    }
+  }
+
+  /// `type:hex`, hex alone, or `file:` and the address of a list.
+  func verify(_ checksum: String) throws(TaskFailure) {
+    let parts = checksum.split(separator: ":", maxSplits: 1).map(String.init)
+    let isListed = parts.count == 2 && parts[0] == "file"
+    let expected = (isListed ? try listedChecksum(at: parts[1]) : parts.last ?? "").lowercased()
+    guard let kind = Self.digests[expected.utf8.count], isListed || parts.count == 1 || parts[0].lowercased() == kind
+    else {
+      throw TaskFailure(.setup, "invalid checksum \(checksum.quoted); use md5, sha1, sha256 or sha512")
+    }
+    try FetchTool([kind + "sum", Self.download], output: "sum").run()
+    let found = FileBytes.read("sum")?.prefix { $0 != " " } ?? ""
+    guard found == expected else {
+      throw TaskFailure(.setup, "Checksums did not match for \(source.name). Expected: \(expected) Got: \(found)")
+    }
+  }
+
+  /// By the length of their hexadecimal form.
+  private static let digests = [32: "md5", 40: "sha1", 64: "sha256", 128: "sha512"]
+
+  /// Lines are `hex  name`, `TYPE (name) = hex`, or the checksum alone.
+  private func listedChecksum(at url: String) throws(TaskFailure) -> String {
+    try get(url, to: "sums", bytesMax: 1 << 20)
+    for line in (FileBytes.read("sums", maximum: 1 << 20) ?? "").split(whereSeparator: \.isNewline) {
+      let words = line.split { $0.isWhitespace || "()*/".contains($0) }
+      guard words.count == 1 || words.contains(source.name[...]) else { continue }
+      if let hex = words.first(where: { Self.digests[$0.count] != nil && $0.allSatisfy(\.isHexDigit) }) {
+        return String(hex)
+      }
+    }
+    throw TaskFailure(.setup, "the list of checksums has none for \(source.name.quoted)")
+  }
+
+  func clone(keyPath: String) throws(TaskFailure) {
+    var environment = [
+      "GIT_ALLOW_PROTOCOL": "http:https:ssh:git", "GIT_TERMINAL_PROMPT": "0", "GIT_SSH_COMMAND": "ssh -o BatchMode=yes",
+    ]
+    if request.artifact.isInsecure { environment["GIT_SSL_NO_VERIFY"] = "1" }
+    if let text = source.options["sshkey"] {
+      guard let key = try? Base64.decode(text.filter { !$0.isWhitespace }) else {
+        throw TaskFailure(.setup, "sshkey is not base64")
+      }
+      try store(key, as: keyPath)
+      environment["NOMADD_KEY"] = keyPath
+      environment["GIT_SSH_COMMAND"]? += " -i \"$NOMADD_KEY\""
+    }
+    for (name, value) in environment { unsafe setenv(name, value, 1) }
+    let reference = source.options["ref"] ?? ""
+    guard reference.utf8.first != UInt8(ascii: "-"), let depth = UInt32(source.options["depth"] ?? "0") else {
+      throw TaskFailure(.setup, "ref must name a branch, tag or commit, and depth must be a number")
+    }
+    let shallow = depth > 0 ? ["--depth=\(depth)"] : []
+    let branch = depth > 0 && !reference.isEmpty ? ["--branch=\(reference)"] : []
+    try git(["clone", "--quiet"] + shallow + branch + ["--", source.url, "."])
+    if depth == 0, !reference.isEmpty { try git(["checkout", "--quiet", reference, "--"]) }
+    if FileTree.status(Self.tree + "/.gitmodules") != nil {
+      try git(["submodule", "--quiet", "update", "--init", "--recursive"] + shallow)
+    }
+  }
+
+  private func git(_ words: [String]) throws(TaskFailure) {
+    try FetchTool(["git", "-C", Self.tree] + words).run(watching: Self.tree, bytesMax: request.limits.unpackedBytesMax)
+  }
+
+  private func store(_ bytes: [UInt8], as path: String) throws(TaskFailure) {
+    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+    defer { close(descriptor) }
+    guard descriptor >= 0, FileBytes.write(bytes, to: descriptor) else { throw TaskDirectory.failure("write \(path)") }
+  }
+}

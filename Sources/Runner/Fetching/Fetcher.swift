@@ -1,0 +1,151 @@
+import Base
+import Client
+import Glibc
+import Reactor
+import Workload
+
+/// `nomadd task-fetcher`: fetches one artifact or disk, and says on standard error why it could not.
+public func runFetcher() -> Int32 {
+  do throws(TaskFailure) {
+    guard let text = unsafe getenv(FetchRequest.variable), let request = FetchRequest(unsafe String(cString: text))
+    else {
+      throw TaskFailure(.setup, "only the agent starts this command")
+    }
+    unsafe unsetenv(FetchRequest.variable)
+    try Fetcher(request).fetch()
+    return 0
+  } catch {
+    _ = FileBytes.write(Array((error.text + "\n").utf8), to: STDERR_FILENO)
+    return 1
+  }
+}
+
+/// Has `curl`, `git` and `bsdtar` work in a directory that no task can reach, looks at the result, and moves it into
+/// place. It is a process of its own, so it may block, and the agent never loads their libraries.
+struct Fetcher {
+  let request: FetchRequest
+  let source: ArtifactSource
+  private let directory: TaskDirectory
+
+  /// Names in the working directory.
+  static let download = "download"
+  static let tree = "tree"
+
+  init(_ request: FetchRequest) throws(TaskFailure) {
+    self.request = request
+    source = try ArtifactSource(request.artifact)
+    directory = TaskDirectory(request.allocations, request.task)
+  }
+
+  func fetch() throws(TaskFailure) {
+    umask(0o022)
+    unsafe setenv("LC_ALL", "C.UTF-8", 1)
+    try directory.build([])
+    // The file API serves nothing from a directory called private.
+    let stage = "\(directory.allocation)/.fetch.\(request.task.task)"
+    HostSystem.removeTree(stage)
+    defer { HostSystem.removeTree(stage) }
+    guard unsafe mkdir(stage, 0o700) == 0, unsafe mkdir(stage + "/private", 0o700) == 0,
+      unsafe chdir(stage + "/private") == 0,
+      unsafe mkdir(Self.tree, 0o755) == 0
+    else { throw TaskDirectory.failure("make \(stage)") }
+    guard request.diskTasks.isEmpty else { return try fetchDisk() }
+    if source.isGit { try clone(keyPath: stage + "/private/key") }
+    let result = try source.isGit ? choose() : fetchFile()
+    try FileTree.inspect(result, owner: try owner())
+    try directory.withParent(of: request.artifact.destination) { parent, name throws(TaskFailure) in
+      try FileTree.move(result, to: name, in: parent)
+    }
+  }
+
+  /// Returns what belongs at the destination.
+  private func fetchFile() throws(TaskFailure) -> String {
+    let (limits, isFile) = (request.limits, request.artifact.mode == "file")
+    try get(source.url, to: Self.download, bytesMax: limits.downloadBytesMax)
+    if let checksum = source.options["checksum"], !checksum.isEmpty { try verify(checksum) }
+    switch source.packing {
+    case .none:
+      if isFile { return Self.download }
+      guard request.artifact.mode != "dir", source.subdirectory.isEmpty else {
+        throw TaskFailure(.setup, "a directory is wanted, but the source is not an archive")
+      }
+      let name = source.options["filename"] ?? source.name
+      guard !name.utf8.contains(0x2F), unsafe rename(Self.download, "\(Self.tree)/\(name)") == 0 else {
+        throw TaskFailure(.setup, "\(name.quoted) cannot be the name of a file")
+      }
+      return Self.tree
+    case .compressed:
+      guard isFile else {
+        throw TaskFailure(.setup, "compressed files can only unarchive to a single file; set mode = \"file\"")
+      }
+      try FetchTool(["bsdcat", Self.download], output: "file").run(watching: "file", bytesMax: limits.unpackedBytesMax)
+      return "file"
+    case .archive:
+      try unpack(["--no-same-owner", "--no-same-permissions"])
+        .run(watching: Self.tree, bytesMax: limits.unpackedBytesMax, filesMax: limits.unpackedFilesMax)
+      return try choose()
+    }
+  }
+
+  /// By default it refuses `..` and paths through links, and takes absolute paths as relative.
+  private func unpack(_ options: [String]) -> FetchTool {
+    FetchTool(
+      ["bsdtar", "-xf", Self.download, "-C", Self.tree] + options + ["--no-xattrs", "--no-acls", "--no-fflags"])
+  }
+
+  /// The part of the tree that the source names; each step may be a pattern.
+  private func choose() throws(TaskFailure) -> String {
+    var path = Self.tree
+    let only = { (pattern: String) -> String? in
+      let names =
+        FileTree.isDirectory(path) ? FileTree.names(in: path).filter { unsafe fnmatch(pattern, $0, 0) == 0 } : []
+      return names.count == 1 ? "\(path)/\(names[0])" : nil
+    }
+    for part in source.subdirectory.split(separator: "/") where part != "." {
+      guard let next = only(String(part)) else {
+        throw TaskFailure(.setup, "\(source.subdirectory.quoted) does not name exactly one path of the source")
+      }
+      path = next
+    }
+    while request.artifact.mode == "file", FileTree.isDirectory(path) {
+      guard let next = only("*") else {
+        throw TaskFailure(.setup, "mode is \"file\", but the source is not a single file")
+      }
+      path = next
+    }
+    return path
+  }
+
+  private func owner() throws(TaskFailure) -> (user: uid_t, group: gid_t)? {
+    let parts = request.artifact.owner.split(separator: ":").map(String.init)
+    guard let name = parts.first else { return nil }
+    let group = parts.count > 1 ? gid_t(parts[1]) : nil
+    if let number = uid_t(name) { return (number, group ?? .max) }
+    guard let entry = unsafe getpwnam(name) else { throw TaskFailure(.setup, "chown: unknown user \(name.quoted)") }
+    return unsafe (entry.pointee.pw_uid, group ?? entry.pointee.pw_gid)
+  }
+
+  /// Owners, modes and links stay as the tasks made them, but another node cannot hand out privileges here.
+  private func fetchDisk() throws(TaskFailure) {
+    try get(source.url, to: Self.download, bytesMax: request.limits.downloadBytesMax)
+    try unpack(["-p", "--numeric-owner"]).run(watching: Self.tree, bytesMax: request.limits.unpackedBytesMax)
+    if FileTree.names(in: Self.tree).contains(where: { $0.hasPrefix("NOMAD-") && $0.hasSuffix("-ERROR.log") }) {
+      throw TaskFailure(.setup, "the other node could not read all of it")
+    }
+    try FetchTool([
+      "find", Self.tree, "-type", "b,c", "-delete", "-o", "-type", "f", "-perm", "/6000", "-exec", "chmod", "ug-s",
+      "{}", "+",
+    ]).run()
+    for task in request.diskTasks {
+      try TaskDirectory(request.allocations, TaskID(allocation: request.task.allocation, task: task)).build([])
+    }
+    for path in DiskSnapshot.paths(request.diskTasks) {
+      let (fetched, target) = ("\(Self.tree)/\(path)", "\(directory.allocation)/\(path)")
+      guard FileTree.isDirectory("\(Self.tree)/\(path.prefix { $0 != "/" })"), FileTree.isDirectory(fetched) else {
+        continue
+      }
+      HostSystem.removeTree(target)
+      guard unsafe rename(fetched, target) == 0 else { throw TaskDirectory.failure("write \(target)") }
+    }
+  }
+}

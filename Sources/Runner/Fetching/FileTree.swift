@@ -1,0 +1,78 @@
+import Base
+import Client
+import Glibc
+
+/// Trees of files that only the agent can reach, so that their paths can be trusted.
+enum FileTree {
+  static func names(in path: String) -> [String] { LogFile.names(in: path).filter { $0 != "." && $0 != ".." }.sorted() }
+
+  static func status(_ path: String) -> stat? {
+    var status = stat()
+    return unsafe lstat(path, &status) == 0 ? status : nil
+  }
+
+  static func isDirectory(_ path: String) -> Bool { status(path).map { $0.st_mode & S_IFMT } == S_IFDIR }
+
+  /// Follows no link. The status is nil for what cannot be named: too deep, or not UTF-8.
+  static func walk<Failure>(
+    _ path: String, depth: Int = 0, _ visit: (String, stat?, _ depth: Int) throws(Failure) -> Void
+  ) throws(Failure) {
+    // A name that was repaired could stand for another file.
+    let status = path.unicodeScalars.contains("\u{FFFD}") ? nil : status(path)
+    try visit(path, status, depth)
+    guard status.map({ $0.st_mode & S_IFMT }) == S_IFDIR else { return }
+    for name in names(in: path) { try walk("\(path)/\(name)", depth: depth + 1, visit) }
+  }
+
+  static func measure(_ path: String) -> (bytes: Double, files: Int64) {
+    var (bytes, files) = (0.0, Int64(-1))
+    walk(path) { _, status, _ in
+      files += 1
+      if let status, status.st_mode & S_IFMT == S_IFREG { bytes += Double(status.st_size) }
+    }
+    return (bytes, files)
+  }
+
+  /// Refuses what could give a task more than its directory, and hands the rest to its owner.
+  static func inspect(_ root: String, owner: (user: uid_t, group: gid_t)?) throws(TaskFailure) {
+    try walk(root) { path, status, depth throws(TaskFailure) in
+      let name = String(path.utf8.dropFirst(root.utf8.count + 1))?.quoted ?? ""
+      guard let mode = status?.st_mode, [S_IFDIR, S_IFREG, S_IFLNK].contains(mode & S_IFMT) else {
+        throw TaskFailure(.setup, "\(name) is not a file, a directory or a link with a usable name")
+      }
+      if mode & S_IFMT == S_IFLNK, !staysInside(path, depth: depth) {
+        throw TaskFailure(.setup, "the link \(name) leads out of the artifact")
+      }
+      if let owner, unsafe lchown(path, owner.user, owner.group) != 0 {
+        throw TaskDirectory.failure("change the owner of \(name)")
+      }
+      if mode & 0o6000 != 0, unsafe chmod(path, mode & 0o777) != 0 {
+        throw TaskDirectory.failure("change the mode of \(name)")
+      }
+    }
+  }
+
+  /// `..` may only come first: after another link it could lead anywhere.
+  private static func staysInside(_ link: String, depth: Int) -> Bool {
+    var target = [CChar](repeating: 0, count: Int(PATH_MAX))
+    let count = unsafe readlink(link, &target, Int(PATH_MAX))
+    guard count > 0, target[0] != 0x2F else { return false }
+    let parts = target[..<count].split(separator: 0x2F).filter { $0 != [0x2E] }
+    let rise = parts.prefix { $0 == [0x2E, 0x2E] }.count
+    return rise < depth && !parts[rise...].contains([0x2E, 0x2E])
+  }
+
+  /// Moves a file or tree into a directory where tasks may be at work; directories that exist are merged.
+  static func move(_ path: String, to name: String, in directory: Int32) throws(TaskFailure) {
+    let existing =
+      unsafe isDirectory(path) ? openat(directory, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1
+    guard existing >= 0 else {
+      guard unsafe renameat(AT_FDCWD, path, directory, name) == 0 else {
+        throw TaskDirectory.failure("write \(name.quoted)")
+      }
+      return
+    }
+    defer { close(existing) }
+    for inner in names(in: path) { try move("\(path)/\(inner)", to: inner, in: existing) }
+  }
+}

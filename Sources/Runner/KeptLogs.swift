@@ -1,0 +1,37 @@
+import Client
+import Glibc
+import Reactor
+import Workload
+
+/// The last output of failed tasks whose directories were removed, laid out like those directories.
+struct KeptLogs {
+  let directory: String
+  private let allocations: String
+
+  static let bytesMax: Int64 = 64 << 10
+  static let allocationsMax = 200
+
+  init(_ settings: RunnerSettings) {
+    directory = settings.records + "/failed"
+    allocations = settings.allocations
+  }
+
+  /// On a full disk nothing is kept: making room comes first.
+  func keep(_ id: TaskID) {
+    let kept = TaskDirectory(directory, id)
+    for path in [directory, kept.allocation, kept.allocation + "/alloc", kept.logs] { unsafe mkdir(path, 0o700) }
+    for stream in ["stdout", "stderr"] {
+      var request = FileRequest(
+        id.allocation, .log(task: id.task, stream: stream), offset: Self.bytesMax, isFromEnd: true)
+      request.limit = Self.bytesMax
+      var reader = FileReader(request, in: allocations)
+      var bytes: [UInt8] = []
+      while case .content(let piece) = reader.next() { bytes += piece }
+      FileBytes.replace("\(kept.logs)/\(id.task).\(stream).0", with: bytes)
+    }
+    let all = FileTree.names(in: directory).map { "\(directory)/\($0)" }.map {
+      (FileTree.status($0)?.st_mtim.tv_sec ?? 0, $0)
+    }
+    for (_, path) in all.sorted(by: <).dropLast(Self.allocationsMax) { HostSystem.removeTree(path) }
+  }
+}

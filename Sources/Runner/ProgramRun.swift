@@ -1,0 +1,102 @@
+import Base
+import Client
+import Glibc
+import Reactor
+
+/// A program that runs to its end beside the loop. Whatever it has started ends with it.
+final class ProgramRun {
+  private let record: String
+  private var ended: ((Result<Int, TaskFailure>, _ errors: String) -> Void)?
+  private var errors: [UInt8] = []
+  private var pipe: PipeEndpoint?
+  private var watch: ProcessWatch?
+  private var timer: DelayedCall?
+
+  private static let errorBytesMax = 1024
+
+  /// `output` is closed here; nil discards the output. `ended` gets -1 when the time is up.
+  init(
+    _ command: ProcessCommand, output: Int32? = nil, within limit: Interval, record: String, _ supervisor: [String],
+    on loop: Loop, ended: @escaping (Result<Int, TaskFailure>, _ errors: String) -> Void
+  ) throws(TaskFailure) {
+    self.record = record
+    self.ended = ended
+    let output = unsafe output ?? open("/dev/null", O_WRONLY | O_CLOEXEC)
+    guard output >= 0, let (reader, writer) = Self.makePipe() else {
+      defer { close(output) }
+      throw TaskDirectory.failure("make a pipe")
+    }
+    pipe = PipeEndpoint(on: loop) { [weak self] in
+      guard let self else { return }
+      errors += $0.prefix(Self.errorBytesMax - errors.count)
+    } ended: { _ in
+    }
+    _ = pipe?.adopt(reader)
+    // The shell looks the program up.
+    var request = ProcessRequest(
+      record: record, program: "/bin/sh",
+      arguments: ["sh", "-c", "exec \"$@\"", "sh", command.program] + command.arguments,
+      output: output, errors: writer)
+    if command.program.hasPrefix("/") {
+      (request.program, request.arguments) = (command.program, [command.program] + command.arguments)
+    }
+    (request.user, request.directory) = (command.user, command.directory)
+    request.environment = command.environment.map { "\($0.name)=\($0.value)" }
+    do throws(LoopError) {
+      try loop.start(request, supervisor: supervisor) { self.started($0, on: loop) }
+    } catch {
+      pipe?.close()
+      throw TaskFailure(.driver, "\(error)")
+    }
+    timer = DelayedCall(on: loop, after: limit) { [weak self] in self?.finish(.success(-1)) }
+  }
+
+  /// A socket pair, because the supervisor would wait for what is left in a pipe that nobody reads any more.
+  static func makePipe() -> (reader: Int32, writer: Int32)? {
+    var ends: [Int32] = [-1, -1]
+    let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
+    guard unsafe socketpair(AF_UNIX, kind, 0, &ends) == 0 else { return nil }
+    _ = fcntl(ends[0], F_SETFL, O_NONBLOCK)
+    return (ends[0], ends[1])
+  }
+
+  private func started(_ line: String, on loop: Loop) {
+    guard ended != nil else { return Self.kill(record) }
+    guard case .running(_, _, let parent, let start) = ProcessRecord(line) else {
+      let reason = line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "its parent exited"
+      return finish(.failure(TaskFailure(.driver, reason)))
+    }
+    watch = ProcessWatch(parent, start: start, on: loop) { [weak self] in self?.parentEnded() }
+    if watch == nil { parentEnded() }
+  }
+
+  private func parentEnded() {
+    guard case .exited(let code, _) = ProcessRecord(FileBytes.read(record) ?? "") else {
+      return finish(.failure(TaskFailure(.driver, "its exit code was not recorded")))
+    }
+    finish(.success(code))
+  }
+
+  private func finish(_ result: Result<Int, TaskFailure>) {
+    let ended = ended
+    pipe?.readRest()
+    cancel()
+    ended?(result, String(decoding: errors, as: UTF8.self).split(whereSeparator: \.isNewline).joined(separator: " "))
+  }
+
+  func cancel() {
+    ended = nil
+    timer?.cancel()
+    watch?.close()
+    pipe?.close()
+    (timer, watch, pipe) = (nil, nil, nil)
+    Self.kill(record)
+  }
+
+  static func kill(_ record: String) {
+    if case .running(let process, let start, _, _) = ProcessRecord(FileBytes.read(record) ?? "") {
+      HostSystem.signal(process, start: start, SIGKILL, wholeGroup: true)
+    }
+    unsafe unlink(record)
+  }
+}

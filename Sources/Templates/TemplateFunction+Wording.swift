@@ -1,0 +1,136 @@
+import Base
+import Patterns
+
+/// Sprig's further functions of strings, paths and regular expressions.
+extension TemplateFunction {
+  static let wording: Table = [
+    "sprig_hello": Self(0) { _, _ in .string("Hello!") },
+    "sprig_fail": strings(1) { given, run throws(TemplateError) in
+      // The message is meant for the task's events, unless it could hold a secret.
+      let isSecret = run.queries.contains { $0.kind == .variable || $0.kind == .file }
+      throw TemplateError(isSecret ? "[redacted]" : String(given[0].prefix(200)))
+    },
+    "sprig_untitle": text { zip(" " + $0, $0).map { $0.isWhitespace ? $1.lowercased() : String($1) }.joined() },
+    "sprig_swapcase": text { $0.map { $0.isUppercase ? $0.lowercased() : $0.uppercased() }.joined() },
+    "sprig_initials": text { String($0.split(whereSeparator: \.isWhitespace).compactMap(\.first)) },
+    "sprig_snakecase": text { lowerWords($0).joined(separator: "_") },
+    "sprig_kebabcase": text { lowerWords($0).joined(separator: "-") },
+    "sprig_camelcase": text { lowerWords($0).map { "\($0.prefix(1).uppercased())\($0.dropFirst())" }.joined() },
+    "sprig_shuffle": strings(1) { given, run in .string(String(given[0].shuffled(using: &run.random))) },
+    "sprig_plural": Self(3) { given, _ throws(TemplateError) in try given[2].integer() == 1 ? given[0] : given[1] },
+    "sprig_substr": Self(3) { given, _ throws(TemplateError) in
+      let (start, end) = (try given[0].count(), try given[1].count())
+      return .string(String(bytes: try given[2].string().utf8.prefix(end < 0 ? .max : end).dropFirst(max(0, start))))
+    },
+    "sprig_abbrev": Self(2) { given, _ throws(TemplateError) in
+      .string(try abbreviated(given[1].string(), to: given[0].count()))
+    },
+    "sprig_abbrevboth": Self(3) { given, _ throws(TemplateError) in
+      let (offset, width, text) = (try given[0].count(), try given[1].count(), try given[2].string())
+      guard width >= (offset > 0 ? 7 : 4), text.count > width else { return given[2] }
+      let start = min(offset, text.count - (width - 3))
+      if start <= 4 { return .string(abbreviated(text, to: width)) }
+      return .string("..." + abbreviated(String(text.dropFirst(start)), to: width - 3))
+    },
+    "sprig_wrap": Self(2) { given, _ throws(TemplateError) in
+      .string(try wrapped(given[1].string(), at: given[0].count(), cutsWords: false).joined(separator: "\n"))
+    },
+    "sprig_wrapWith": Self(3) { given, run throws(TemplateError) in
+      let (lines, separator) = (
+        try wrapped(given[2].string(), at: given[0].count(), cutsWords: true), try given[1].string()
+      )
+      try run.pay(separator.utf8.count, times: lines.count)
+      return .string(lines.joined(separator: separator))
+    },
+    "sprig_clean": text(cleaned),
+    "sprig_dir": text { path in cleaned(path.lastIndex(of: "/").map { String(path[...$0]) } ?? "") },
+    "sprig_ext": text { path in
+      guard let dot = path.lastIndex(of: "."), !path[dot...].contains("/") else { return "" }
+      return String(path[dot...])
+    },
+    "sprig_isAbs": strings(1) { given, _ in .bool(given[0].hasPrefix("/")) },
+    "sprig_regexQuoteMeta": text { $0.map { #"\.+*?()|[]{}^$"#.contains($0) ? "\\\($0)" : "\($0)" }.joined() },
+    "sprig_regexReplaceAllLiteral": strings(3) { given, run throws(TemplateError) in
+      try substitute(given[0], given[2].replacing("$", with: "$$"), in: given[1], &run)
+    },
+    "sprig_regexFind": strings(2) { given, run throws(TemplateError) in
+      let bytes = Array(given[1].utf8)
+      return .string(String(bytes: bytes[try matches(given[0], in: bytes, most: 1, &run).first ?? 0..<0]))
+    },
+    "sprig_regexFindAll": Self(3) { given, run throws(TemplateError) in
+      let bytes = Array(try given[1].string().utf8)
+      return .strings(
+        try matches(given[0].string(), in: bytes, most: given[2].count(), &run).map { String(bytes: bytes[$0]) })
+    },
+    "sprig_regexSplit": Self(3) { given, run throws(TemplateError) in
+      let (bytes, most) = (Array(try given[1].string().utf8), try given[2].count())
+      var (parts, start) = ([String](), 0)
+      for range in try matches(given[0].string(), in: bytes, most: -1, &run)
+      where parts.count + 1 != most && range.upperBound > 0 && range.lowerBound < bytes.count {
+        parts.append(String(bytes: bytes[start..<range.lowerBound]))
+        start = range.upperBound
+      }
+      parts.append(String(bytes: bytes[start...]))
+      return .strings(most == 0 ? [] : parts)
+    },
+  ]
+
+  /// A negative `most` finds all.
+  private static func matches(_ source: String, in bytes: [UInt8], most: Int, _ run: inout TemplateRun)
+    throws(TemplateError) -> [Range<Int>]
+  {
+    let pattern = try pattern(source, for: String(bytes: bytes), &run)
+    var (found, offset) = ([Range<Int>](), 0)
+    while found.count != most, let range = pattern.firstMatch(in: bytes, from: offset)?[0] {
+      try run.pay(TemplateRun.stepCost + (bytes.count - offset) / 16)
+      if range.upperBound != found.last?.upperBound { found.append(range) }
+      offset = max(range.upperBound, offset + 1)
+      while offset < bytes.count, UTF8.isContinuation(bytes[offset]) { offset += 1 }
+    }
+    return found
+  }
+
+  /// `HTTPServer v2` has three.
+  private static func lowerWords(_ text: String) -> [Substring] {
+    let letters = Array(" \(text) ".unicodeScalars)
+    var spaced = ""
+    for index in letters.indices.dropFirst().dropLast() {
+      let follows = letters[index - 1].properties.isUppercase && !letters[index + 1].properties.isLowercase
+      if letters[index].properties.isUppercase, !follows { spaced += " " }
+      spaced.unicodeScalars.append(letters[index])
+    }
+    return spaced.lowercased().split { $0.isWhitespace || $0 == "-" || $0 == "_" }
+  }
+
+  private static func abbreviated(_ text: String, to width: Int) -> String {
+    width < 4 || text.count <= width ? text : "\(text.prefix(width - 3))..."
+  }
+
+  private static func wrapped(_ text: String, at width: Int, cutsWords: Bool) -> [String] {
+    var (lines, rest, width) = ([String](), ArraySlice(text), max(1, width))
+    while rest.count > width {
+      let blank = rest.prefix(width + 1).lastIndex(of: " ")
+      guard let end = blank ?? (cutsWords ? rest.startIndex + width : rest.firstIndex(of: " ")) else { break }
+      if end > rest.startIndex { lines.append(String(rest[..<end])) }
+      rest = rest[end...].drop { $0 == " " }
+    }
+    return lines + [String(rest)]
+  }
+
+  private static func cleaned(_ path: String) -> String {
+    let root = path.hasPrefix("/") ? "/" : ""
+    var parts: [Substring] = []
+    for part in path.split(separator: "/") where part != "." {
+      if part == "..", let last = parts.last, last != ".." {
+        parts.removeLast()
+      } else if part != ".." || root.isEmpty {
+        parts.append(part)
+      }
+    }
+    return root.isEmpty && parts.isEmpty ? "." : root + parts.joined(separator: "/")
+  }
+}
+
+extension TemplateValue {
+  fileprivate func count() throws(TemplateError) -> Int { Int(clamping: try integer()) }
+}

@@ -1,0 +1,67 @@
+import Base
+import Flags
+import HTTP
+
+/// `nomad node meta read|apply`.
+enum NodeMetaCommands {
+  static var read: Subcommand {
+    Subcommand(
+      words: ["node", "meta", "read"], synopsis: "Read node metadata", usage: "[options]",
+      help: "Shows the metadata of a node: all of it, what was applied, and what is configured.",
+      options: [node, JobCommands.json],
+      run: show)
+  }
+
+  static var apply: Subcommand {
+    Subcommand(
+      words: ["node", "meta", "apply"], synopsis: "Modify node metadata", usage: "[options] <key>=<value>...",
+      help: "Changes the metadata of a node. Changes survive a restart of its agent.",
+      options: [node, .init("unset", .string, "<key>,...", "Remove these keys.")], run: change)
+  }
+
+  private static var node: Option { .init("node-id", .string, "<node>", "The node. Default: the agent's own.") }
+
+  /// Nil after printing why the node was not found.
+  private static func target(_ client: APIClient, _ call: Invocation) -> [Parameter]? {
+    let prefix = call.flags.string("node-id")
+    guard !prefix.isEmpty else { return [] }
+    let outcome = NodeLookup.find(
+      prefix, noun: "prefix or id", length: 36, failure: "Error querying node", client, call)
+    guard case .found(let id) = outcome else { return nil }
+    return [("node_id", id)]
+  }
+
+  private static func show(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard let client = call.client(), let query = target(client, call) else { return 1 }
+    do throws(ClientError) {
+      let answer = try client.get("/v1/client/metadata", query)
+      if call.wantsData { return call.printData(answer) }
+      for (title, name) in [("All Meta", "Meta"), ("\nDynamic Meta", "Dynamic"), ("\nStatic Meta", "Static")] {
+        call.console.print(title)
+        call.console.print(keyValues(answer.members(name).map { ($0.name, $0.value.string ?? "<unset>") }))
+      }
+      return 0
+    } catch {
+      return call.fail("Error reading dynamic node metadata: \(error.text)")
+    }
+  }
+
+  private static func change(_ call: inout Invocation) -> Int32 {
+    var meta = JSONObject()
+    for pair in call.arguments {
+      let key = pair.prefix { $0 != "=" }
+      meta[String(key)] = .string(String(pair[key.endIndex...].dropFirst()))
+    }
+    for key in call.flags.string("unset").split(separator: ",") { meta[String(key)] = JSONValue.null }
+    guard !meta.members.isEmpty else { return call.misuse("Must specify -unset or at least 1 key=value pair") }
+    guard let client = call.client(), let query = target(client, call) else { return 1 }
+    do throws(ClientError) {
+      let body: JSONValue = ["Meta": .object(meta)]
+      _ = try client.send("POST", "/v1/client/metadata", query, body: Array(body.text().utf8))
+      return 0
+    } catch {
+      return call.fail("Error applying dynamic node metadata: \(error.text)")
+    }
+  }
+}
