@@ -20,7 +20,8 @@ struct AllocationPlayer {
     advance()
   }
 
-  init(restoring record: [UInt8], at now: Moment, hasServerAnswered: Bool = false) throws {
+  init(restoring record: [UInt8], at now: Moment, hasServerAnswered: Bool = false, host: TaskHost = TaskHost()) throws {
+    context = AllocationMachine.Context(host: host, hasServerAnswered: false, lastContact: .start, isPlaceFree: true)
     self.now = now
     context.hasServerAnswered = hasServerAnswered
     machine = try AllocationMachine(decoding: record, at: now)
@@ -48,6 +49,7 @@ struct AllocationPlayer {
       case .signal(let id, let name): "signal \(id.task) \(name)"
       case .check(_, let number, let request): "check \(number) \(request.address)"
       case .write(_, let file): "write \(file.path) \(String(decoding: file.bytes, as: UTF8.self))"
+      case .chore(_, let chore): String("\(chore)".prefix { $0 != "(" })
       case .moveData: "move"
       case .removeDirectory: "remove"
       }

@@ -99,6 +99,42 @@ import Workload
     #expect(world.events.contains(.storeAllocation(main.allocation, nil)))
   }
 
+  @Test func `only the leader is believed that an allocation is gone`() throws {
+    start()
+    server.allocations = []
+    server.allocationIndex = 50
+    world.kill(1)
+    server.isUp = true
+    world.run(.minutes(1))
+    let staleness = try server.requests.filter { $0.method == .nodeGetClientAllocations }.map { request in
+      var reader = MessagePackReader(request.body.bytes)
+      return try QueryOptions(&reader).allowStale
+    }
+    #expect(staleness.suffix(3) == [true, false, true])
+  }
+
+  @Test func `applied metadata is registered and kept`() throws {
+    world.run(.seconds(2))
+    server.call(.nodeMetaApply, ["Meta": ["rack": "r1"]], at: world.now)
+    world.run(.seconds(2))
+    #expect(server.count(.nodeRegister) == 2)
+    let stored = world.client.persisted.encoded()
+    let next = World(World.configuration([1]), restoring: try ClientPersistedState(decoding: stored.bytes))
+    #expect(next.client.keeper.host.meta == ["rack": "r1"])
+  }
+
+  @Test func `collecting a failed allocation keeps its logs`() {
+    start()
+    server.call(.allocationsCollectAll, at: world.now)
+    world.run(.seconds(1))
+    #expect(!directives.contains(.removeDirectory(main.allocation)))
+    world.client.handleTask(main, .failed(TaskFailure(.driver, "no")), at: world.now, effects: &world.clientEffects)
+    world.run(.seconds(1))
+    server.call(.allocationsCollectAll, at: world.now)
+    world.run(.seconds(1))
+    #expect(directives.suffix(2) == [.chore(main, .keepLogs), .removeDirectory(main.allocation)])
+  }
+
   @Test func `an answer without a list says nothing`() {
     start()
     server.allocations = nil

@@ -81,7 +81,7 @@ import Workload
     #expect(task.environment["C"] == "1")
   }
 
-  @Test func `what this client cannot do yet fails the task and is named`() {
-    #expect(throws: TaskFailure.self) { try prepare([("Artifacts", [["GetterSource": "http://x/y"]])]) }
+  @Test func `a plain process cannot mount a volume`() {
+    #expect(throws: TaskFailure.self) { try prepare([("VolumeMounts", [["Volume": "v"]])]) }
   }
 }

@@ -17,7 +17,9 @@ import Testing
     player.advance()
   }
 
-  @Test(arguments: [("restart", ["stop main 5s"]), ("signal", ["signal main HUP"]), ("noop", [])])
+  @Test(arguments: [
+    ("restart", ["stop main 5s"]), ("signal", ["signal main HUP"]), ("noop", []), ("script", ["runScript"]),
+  ])
   func `a task waits for its variable and then follows it`(mode: String, action: [String]) throws {
     var player = try play(mode: mode)
     player.wait(.seconds(3))
@@ -62,6 +64,6 @@ import Testing
 
   @Test func `what is not supported fails the task and is named`() throws {
     #expect(try play("{{key `x`}}").messages("main").contains { $0.contains("needs Consul") })
-    #expect(try play(mode: "script").status == "failed: Failed tasks")
+    #expect(try play(mode: "other").status == "failed: Failed tasks")
   }
 }

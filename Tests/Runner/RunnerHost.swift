@@ -29,6 +29,8 @@ final class RunnerHost: LoopDelegate {
     var settings = RunnerSettings(allocations: directory + "/alloc", records: directory + "/tasks")
     settings.supervisor = [try Self.program, "task-supervisor"]
     settings.runsProcesses = true
+    settings.fetching.environment = ["PATH": "\(directory):\(FetchSettings.path)"]
+    settings.fetching.unpackedBytesMax = 1 << 20
     settings.docker.socket = docker
     runner = try TaskRunner(on: loop, settings: settings) { [unowned self] _, report in reports.append(report) }
   }

@@ -1,0 +1,30 @@
+import Testing
+
+@testable import Configuration
+
+@Suite struct NodeSettingsTests {
+  private func client(_ lines: String) -> ClientSettings? {
+    resolve(["--data-dir", "/var/lib/nomad"], hcl: "client {\n enabled = true\n\(lines)\n}\n").configuration?.client
+  }
+
+  @Test func volumesNetworksAndReservationsAreRead() throws {
+    let lines = """
+      host_volume "b" { path = "/b" }
+      host_volume "a" { path = "/a" }
+      host_network "inner" { cidr = "10.0.0.0/8" }
+      reserved { cores = "0-1, 5" }
+      artifact { http_max_size = "1.5 KiB" }
+      """
+    let settings = try #require(client(lines))
+    #expect(settings.node.volumes.map(\.path) == ["/a", "/b"])
+    #expect(settings.node.networks.map(\.name) == ["inner"])
+    #expect(settings.node.reservedCores == [0, 1, 5])
+    #expect(settings.allocations.downloadBytesMax == 1536)
+  }
+
+  @Test(arguments: [
+    #"host_volume { path = "/a" }"#, #"host_volume "a" {}"#, #"host_network "a" { cidr = "10" }"#,
+    #"reserved { reserved_ports = "9-1" }"#, "min_dynamic_port = 40000", #"artifact { http_max_size = "much" }"#,
+  ])
+  func mistakesAreRefused(line: String) { #expect(client(line) == nil) }
+}

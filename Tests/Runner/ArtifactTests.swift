@@ -1,0 +1,61 @@
+import Client
+import Foundation
+import Testing
+
+@testable import Runner
+
+@Suite struct ArtifactTests {
+  @Test(arguments: [
+    ("https://h/a.tgz//x?checksum=md5:0&sig=a%2Fb", "https://h/a.tgz?sig=a%2Fb x archive"),
+    ("http://h/a.zip?archive=false", "http://h/a.zip  none"), ("http://h/a?archive=gz", "http://h/a  compressed"),
+    ("github.com/u/r/sub?ref=v1", "https://github.com/u/r.git sub git"),
+    ("git@h:u/r.git//a/b", "git@h:u/r.git a/b git"),
+    ("git::https://h/r", "https://h/r  git"),
+  ])
+  func `a source is taken apart`(text: String, expected: String) throws {
+    let source = try ArtifactSource(Artifact(source: text, destination: "local"))
+    #expect("\(source.url) \(source.subdirectory) \(source.isGit ? "git" : "\(source.packing)")" == expected)
+  }
+
+  @Test(arguments: ["file:///etc/shadow", "/etc/shadow", "s3::https://h/a", "", "::"])
+  func `other sources are refused`(text: String) {
+    #expect(throws: TaskFailure.self) { try ArtifactSource(Artifact(source: text, destination: "local")) }
+  }
+
+  /// Downloads `a.tgz`, which the script has made, with a `curl` that only prints it. Returns the failure.
+  private func download(_ host: RunnerHost, options: String = "", to destination: String = "local", _ script: String)
+    throws -> String?
+  {
+    let curl = "#!/bin/sh\ncd \(host.directory) && mkdir -p in && cd in && \(script) && cat a.tgz\n"
+    try curl.write(toFile: host.directory + "/curl", atomically: true, encoding: .utf8)
+    try FileManager.default.setAttributes([.posixPermissions: 0o755], ofItemAtPath: host.directory + "/curl")
+    let artifact = Artifact(source: "http://h/a.tgz" + options, destination: destination)
+    host.perform(.chore(TaskID(allocation: RunnerHost.allocation, task: "t"), .download(artifact)))
+    #expect(host.wait { !host.reports.isEmpty })
+    guard case .chore(.downloaded(let failure)) = host.reports.first else { return "no outcome" }
+    return failure
+  }
+
+  @Test func `an archive is unpacked into the task's directory`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    #expect(try download(host, "mkdir d; echo hi >f; ln -s ../f d/l; bsdtar -czf a.tgz d f") == nil)
+    #expect(host.text("t/local/d/l") == "hi\n")
+  }
+
+  @Test(arguments: [
+    ("", "local", "ln -s /etc f; bsdtar -czf a.tgz f", "leads out"),
+    ("", "local", "ln -s . l; ln -s l/.. f; bsdtar -czf a.tgz l f", "leads out"),
+    ("", "local", "touch f; bsdtar -czPf a.tgz -s ,f,../f, f", ".."),
+    ("", "local", "mkfifo f; bsdtar -czf a.tgz f", "is not a file"),
+    ("", "local", "head -c 2000000 /dev/zero >f; bsdtar -czf a.tgz f", "exceeds the limit"),
+    ("", "../../x", "touch f; bsdtar -czf a.tgz f", "escapes"),
+    ("?checksum=md5:d41d8cd98f00b204e9800998ecf8427e", "local", "echo >a.tgz", "Checksums did not match"),
+  ])
+  func `a hostile artifact is refused`(options: String, destination: String, script: String, reason: String) throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let failure = try download(host, options: options, to: destination, script)
+    #expect(failure?.contains(reason) == true, "\(failure ?? "accepted")")
+  }
+}
