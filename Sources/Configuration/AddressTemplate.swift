@@ -118,9 +118,10 @@ struct AddressTemplate {
     case "GetPublicIPs": return .addresses(forwardable.filter { !$0.address.isPrivate })
     case "GetInterfaceIP", "GetInterfaceIPs":
       let pattern = try pattern(argument(0), for: name)
-      let found = (name == "GetInterfaceIP" ? forwardable : interfaces.filter(\.isUp)).filter {
-        pattern.matches($0.name)
-      }
+      let found = (name == "GetInterfaceIP" ? forwardable : forwardable + interfaces.filter(\.address.isLoopback))
+        .filter {
+          pattern.matches($0.name)
+        }
       return .addresses(name == "GetInterfaceIP" ? Array(found.prefix(1)) : found)
     default: break
     }

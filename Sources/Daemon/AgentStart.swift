@@ -20,7 +20,7 @@ import Wire
 /// Order: configuration, listening sockets, disk, machines. A failure is reported on standard error with status 1, and
 /// nothing is left half-started.
 public func runAgent(arguments: [String]) -> Int32 {
-  let host = HostFacts.current
+  let host = HostFacts.forAgent(arguments)
   let resolve = { resolveCommandLine(arguments, host: host, version: NomadVersion.compatible) }
   switch resolve() {
   case .printAndExit(let text, let status):
@@ -271,11 +271,12 @@ private struct AgentStart {
       id: persisted.nodeID, secretID: persisted.secretID, name: configuration.name,
       datacenter: configuration.datacenter, httpAddress: "\(resolved.advertiseHTTP)")
     node.attributes = nodeAttributes
+    let host = HostFacts.forClient(in: configuration.client?.stateDirectory, &effects)
     HostDescription.complete(
-      &node, directory: configuration.allocationsDirectory(storage),
+      &node, on: host, directory: configuration.allocationsDirectory(storage),
       advertising: resolved.advertiseHTTP)
     if let settings = configuration.client {
-      try settings.apply(to: &node, &effects)
+      try settings.apply(to: &node, on: host, &effects)
       node.nodeClass = settings.nodeClass
       node.nodePool = settings.nodePool
       node.meta = settings.meta.map { NodeAttribute($0.key, $0.value) }

@@ -2,7 +2,6 @@ import Base
 import Client
 import Configuration
 import Glibc
-import Reactor
 import Runner
 import Wire
 
@@ -18,7 +17,7 @@ func letTasksPass(through directory: String) {
 /// The `client` block, for the parts that do not know the configuration.
 extension ClientSettings {
   /// Corrects and completes the fingerprint.
-  func apply(to description: inout NodeDescription, _ effects: inout Effects) throws(StartFailure) {
+  func apply(to description: inout NodeDescription, on host: HostFacts, _ effects: inout Effects) throws(StartFailure) {
     description.cpuShares = node.cpu ?? description.cpuShares
     description.memoryMB = node.memoryMB ?? description.memoryMB
     description.diskMB = node.diskMB ?? description.diskMB
@@ -40,7 +39,7 @@ extension ClientSettings {
       }
       description.volumes.append(NodeVolume(name: volume.name, path: volume.path, isReadOnly: volume.isReadOnly))
     }
-    try applyNetworks(to: &description, &effects)
+    try applyNetworks(to: &description, on: host, &effects)
     for (name, value) in [
       ("cpu.totalcompute", "\(description.cpuShares)"), ("cpu.reservablecores", "\(reservable.count)"),
       ("cpu.usablecompute", "\(max(0, description.cpuShares - description.reserved.cpu))"),
@@ -52,10 +51,12 @@ extension ClientSettings {
   }
 
   /// An interface without an address is no reason to stop: the tasks must also come back while the network is down.
-  private func applyNetworks(to description: inout NodeDescription, _ effects: inout Effects) throws(StartFailure) {
-    let all = HostSystem.interfaces()
+  private func applyNetworks(to description: inout NodeDescription, on host: HostFacts, _ effects: inout Effects)
+    throws(StartFailure)
+  {
+    let all = host.interfaces
     if let text = networkInterface {
-      let name = try Self.interface(text)
+      let name = try host.interface(text)
       guard unsafe name != text || if_nametoindex(name) != 0 else {
         throw StartFailure(sentence: "Failed to parse network-interface: invalid interface name \(name.quoted)")
       }
@@ -68,7 +69,7 @@ extension ClientSettings {
     network.addresses = network.addresses.filter(isPreferred) + network.addresses.filter { !isPreferred($0) }
     network.megabits = node.megabits ?? network.megabits
     for wanted in node.networks {
-      let name = try wanted.interface.map(Self.interface)
+      let name = try wanted.interface.map(host.interface)
       let found = all.filter { $0.name == name ?? $0.name && wanted.range?.contains($0.address) != false }
       var named = NamedNetwork(
         name: wanted.name, range: wanted.range?.description ?? "", interface: name ?? "",
@@ -78,12 +79,6 @@ extension ClientSettings {
       network.named.append(named)
     }
     description.network = network
-  }
-
-  private static func interface(_ text: String) throws(StartFailure) -> String {
-    do throws(ConfigurationError) { return try HostFacts.current.evaluate(text) } catch {
-      throw StartFailure(sentence: "Failed to parse network-interface: \(error)")
-    }
   }
 
   func apply(to rules: inout AllocationRules) {
@@ -115,12 +110,9 @@ extension ClientSettings {
 }
 
 extension HostFacts {
-  static var current: HostFacts {
-    HostFacts(
-      hostName: HostSystem.name,
-      interfaces: HostSystem.interfaces().map {
-        InterfaceAddress(
-          name: $0.name, address: $0.address, prefixLength: $0.prefixLength, hasDefaultRoute: $0.hasDefaultRoute)
-      })
+  fileprivate func interface(_ text: String) throws(StartFailure) -> String {
+    do throws(ConfigurationError) { return try evaluate(text) } catch {
+      throw StartFailure(sentence: "Failed to parse network-interface: \(error)")
+    }
   }
 }

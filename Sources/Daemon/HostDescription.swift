@@ -1,4 +1,5 @@
 import Base
+import Configuration
 import Reactor
 import Wire
 
@@ -7,13 +8,15 @@ enum HostDescription {
   static var coreCount: Int { HostSystem.processorCount }
 
   /// `directory`: where allocations are stored; `advertised`: the address of the HTTP interface.
-  static func complete(_ node: inout NodeDescription, directory: String, advertising advertised: SocketAddress) {
+  static func complete(
+    _ node: inout NodeDescription, on host: HostFacts, directory: String, advertising advertised: SocketAddress
+  ) {
     let cores = coreCount
     let bytes = HostSystem.memoryBytes
     node.cores = UInt16(clamping: cores)
     node.cpuShares = Int64(cores) * megahertz
     node.memoryMB = Int64(clamping: bytes >> 20)
-    node.network = network(of: advertised.host)
+    node.network = network(of: advertised.host, among: host.interfaces)
     var list = [
       ("cpu.frequency", "\(megahertz)"), ("cpu.modelname", processorFields["model name"] ?? ""),
       ("cpu.numcores", "\(cores)"), ("cpu.reservablecores", "\(cores)"), ("cpu.totalcompute", "\(node.cpuShares)"),
@@ -91,28 +94,31 @@ enum HostDescription {
   }
 
   /// The interface with the advertised address, else the one with the default route.
-  private static func network(of advertised: IPAddress) -> NodeNetwork? {
+  private static func network(of advertised: IPAddress, among all: [InterfaceAddress]) -> NodeNetwork? {
     // The loopback interface lists only one of its many addresses, and tasks must not end up on a public one instead.
     if advertised.isLoopback {
       var network = NodeNetwork(device: "lo")
       network.addresses = [advertised]
       return network
     }
-    let all = HostSystem.interfaces()
     guard let main = all.first(where: { $0.address == advertised }) ?? all.first(where: \.hasDefaultRoute) ?? all.first
     else { return nil }
     return network(device: main.name, among: all)
   }
 
-  static func network(device: String, among all: [HostInterface]) -> NodeNetwork {
+  static func network(device: String, among all: [InterfaceAddress]) -> NodeNetwork {
     var network = NodeNetwork(device: device)
     let addresses = all.filter { $0.name == device }.map(\.address)
-    let lasting = addresses.filter { !"\($0)".hasPrefix("fe80:") && !"\($0)".hasPrefix("169.254.") }
+    let lasting = addresses.filter(isLasting)
     network.addresses = lasting.isEmpty ? addresses : lasting
     let hardware = line(of: "/sys/class/net/\(device)/address")
     network.hardwareAddress = hardware == "00:00:00:00:00:00" ? "" : hardware
     if let speed = Int64(line(of: "/sys/class/net/\(device)/speed")), speed > 0 { network.megabits = speed }
     return network
+  }
+
+  static func isLasting(_ address: IPAddress) -> Bool {
+    !["fe80:", "169.254."].contains(where: "\(address)".hasPrefix)
   }
 
   // MARK: Files

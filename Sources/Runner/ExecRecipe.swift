@@ -48,9 +48,16 @@ struct ExecRecipe: ProcessRecipe {
     guard descriptor >= 0 else { throw TaskDirectory.failure("write \(file)") }
     defer { close(descriptor) }
     guard FileBytes.write(writer.finish(), to: descriptor) else { throw TaskDirectory.failure("write \(file)") }
-    return ProcessCommand(
+    var command = ProcessCommand(
       program: runtime, arguments: ["--root", state, "run", "--bundle", bundle, name(task)], directory: "/",
       environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"])
+    // A runtime that was killed, as by a reboot, has left the container's name taken.
+    if FileTree.isDirectory("\(state)/\(name(task))") {
+      let script = #""$0" --root "$1" delete --force "$2"; shift 2; exec "$0" "$@""#
+      command.arguments = ["-c", script, runtime, state, name(task)] + command.arguments
+      command.program = "/bin/sh"
+    }
+    return command
   }
 
   private struct User {

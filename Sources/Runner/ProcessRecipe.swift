@@ -1,4 +1,5 @@
 import Client
+import Glibc
 import Workload
 
 /// How a driver turns a task into a process of this machine.
@@ -26,10 +27,19 @@ struct ProcessCommand {
 struct RawExecRecipe: ProcessRecipe {
   func command(_ task: TaskSpecification, in directory: TaskDirectory) throws(TaskFailure) -> ProcessCommand {
     let config = try RawExecConfig(task.config)
-    return ProcessCommand(
+    var command = ProcessCommand(
       program: try config.program(in: directory, path: task.environment["PATH"]), arguments: config.arguments,
       user: task.user, directory: config.workDirectory.isEmpty ? directory.task : config.workDirectory,
       environment: task.environment)
+    for name in task.environment.names
+    where config.deniedVariables.contains(where: { unsafe fnmatch($0, name, 0) == 0 }) {
+      command.environment[name] = nil
+    }
+    if config.outOfMemoryScore > 0 {
+      command.arguments = ["-n", "\(config.outOfMemoryScore)", "--", command.program] + command.arguments
+      command.program = "/usr/bin/choom"
+    }
+    return command
   }
 
   func command(_ words: [String], hasTerminal: Bool, beside task: TaskSpecification, in directory: TaskDirectory)

@@ -7,6 +7,9 @@ struct RawExecConfig {
   var command = ""
   var arguments: [String] = []
   var workDirectory = ""
+  /// Patterns.
+  var deniedVariables: [String] = []
+  var outOfMemoryScore = 0
 
   init(_ config: NameMap<DriverValue>) throws(TaskFailure) {
     for (name, value) in config {
@@ -14,6 +17,12 @@ struct RawExecConfig {
       case "command": command = try value.text(name)
       case "args": arguments = try value.texts(name)
       case "work_dir": workDirectory = try value.text(name)
+      case "denied_envvars": deniedVariables = try value.texts(name)
+      case "oom_score_adj":
+        guard let score = Double(try value.text(name)).flatMap(Int.init(exactly:)), (0...1000).contains(score) else {
+          throw TaskFailure(.driver, "oom_score_adj must be a number from 0 to 1000")
+        }
+        outOfMemoryScore = score
       default: throw DriverValue.unknown(name)
       }
     }

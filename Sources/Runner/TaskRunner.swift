@@ -108,8 +108,12 @@ public final class TaskRunner {
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
     case .removeDirectory(let id):
       let path = "\(settings.allocations)/\(id)"
+      let bundles = "\(settings.records)/runc/bundles"
       loop.submitWork {
         HostSystem.removeTree(path)
+        for name in FileTree.names(in: bundles) where name.hasPrefix("\(id).") {
+          HostSystem.removeTree("\(bundles)/\(name)")
+        }
       } completion: { _ in
       }
       for name in LogFile.names(in: settings.records) where name.hasPrefix("\(id).") {

@@ -64,6 +64,11 @@ enum GoFormat {
     switch value {
     case .null: return "null"
     case .bool, .integer: return value.text
+    case .number(let number) where (1e16..<1e21).contains(number.magnitude):
+      let parts = text(number).split(separator: "e")
+      let digits = String(parts[0].filter(\.isNumber))
+      let zeros = max(0, (Int(parts[parts.count - 1]) ?? 0) + 1 - digits.count)
+      return "\(number < 0 ? "-" : "")\(digits)\(String(repeating: "0", count: zeros))"
     case .number(let number): return Int64(exactly: number).map { "\($0)" } ?? JSONValue.number(number).text()
     case .list(let list): return "[\(lines(list.map(write)))]"
     case .map(let map), .items(let map, _), .record(let map, nil):

@@ -48,7 +48,7 @@ extension TemplateFunction {
     },
     "byTag": Self(1) { given, _ throws(TemplateError) in
       var groups: [String: [TemplateValue]] = [:]
-      for service in try given[0].list() {
+      for service in try given[0] == .null ? [] : given[0].list() {
         for tag in try service.field("Tags").list() { groups[tag.text, default: []].append(service) }
       }
       return .map(groups.mapValues { .list($0) })
@@ -72,7 +72,7 @@ extension TemplateFunction {
   {
     var choice = ""
     if given.count > 1 {
-      guard given.count == 3, try given[0].integer() > 0 else {
+      guard given.count == 3, try given[0].integer() >= 0 else {
         throw TemplateError("expected a count, a key and a name")
       }
       choice = "\(given[0].text)|\(try given[1].string())"

@@ -6,8 +6,8 @@ import Patterns
 extension TemplateFunction {
   static let texts: Table = [
     "toLower": text { $0.lowercased() }, "sprig_lower": text { $0.lowercased() },
-    "toUpper": text { $0.uppercased() }, "sprig_upper": text { $0.uppercased() },
-    "toTitle": text(title), "sprig_title": text(title),
+    "toUpper": text(upper), "sprig_upper": text(upper),
+    "toTitle": text { title($0, inWord: "_'") }, "sprig_title": text { title($0, inWord: "_") },
     "trimSpace": text { $0.trimmed() }, "sprig_trim": text { $0.trimmed() },
     "sprig_nospace": text { $0.filter { !$0.isWhitespace } },
     "sprig_base": text { $0.split(separator: "/").last.map(String.init) ?? ($0.isEmpty ? "." : "/") },
@@ -15,7 +15,12 @@ extension TemplateFunction {
     "trimPrefix": trimPrefix, "sprig_trimPrefix": trimPrefix,
     "trimSuffix": trimSuffix, "sprig_trimSuffix": trimSuffix,
     "replaceAll": replace, "sprig_replace": replace,
-    "regexMatch": match, "sprig_regexMatch": match,
+    "regexMatch": match, "sprig_mustRegexMatch": match,
+    "sprig_regexMatch": Self(2) { given, run throws(TemplateError) in
+      // To Sprig, a wrong pattern matches nothing.
+      let source = try given[0].string()
+      return (try? Pattern(source)) == nil ? .bool(false) : try match.body(given, &run)
+    },
     "regexReplaceAll": strings(3) { given, run throws(TemplateError) in
       try substitute(given[0], given[1], in: given[2], &run)
     },
@@ -32,7 +37,11 @@ extension TemplateFunction {
     "sprig_splitList": strings(2) { given, run throws(TemplateError) in
       .strings(try split(given[1], at: given[0], &run))
     },
-    "join": join, "sprig_join": join,
+    "join": join,
+    "sprig_join": Self(2) { given, run throws(TemplateError) in
+      let list = if case .list(let list) = given[1] { list } else { [given[1]] }
+      return try join.body([given[0], .list(list.filter { $0 != .null })], &run)
+    },
     "indent": indent(skipsEmpty: true), "sprig_indent": indent(), "sprig_nindent": indent(after: "\n"),
     "sprig_repeat": Self(2) { given, run throws(TemplateError) in
       .string(try repeated(given[1].string(), given[0], &run))
@@ -61,8 +70,11 @@ extension TemplateFunction {
       .string(GoFormat.print(given).percentEncoded().replacing("%20", with: "+"))
     },
     "html": Self(0, to: .max) { given, _ in
-      let entities: [Unicode.Scalar: String] = ["<": "&lt;", ">": "&gt;", "&": "&amp;", "'": "&#39;", "\"": "&#34;"]
-      return .string(GoFormat.print(given).unicodeScalars.reduce(into: "") { $0 += entities[$1] ?? String($1) })
+      let entities: [Unicode.Scalar: String] = [
+        "\0": "\u{FFFD}", "<": "&lt;", ">": "&gt;", "&": "&amp;", "'": "&#39;", "\"": "&#34;",
+      ]
+      let text = GoFormat.print(given.map { $0 == .null ? .string("<no value>") : $0 })
+      return .string(text.unicodeScalars.reduce(into: "") { $0 += entities[$1] ?? String($1) })
     },
   ]
 
@@ -137,9 +149,14 @@ extension TemplateFunction {
     return parts + [String(bytes: bytes[start...])]
   }
 
-  private static func title(_ text: String) -> String {
+  /// Go never turns one letter into two.
+  private static func upper(_ text: String) -> String {
+    text.map { $0.uppercased().count == 1 ? $0.uppercased() : String($0) }.joined()
+  }
+
+  private static func title(_ text: String, inWord: String) -> String {
     zip(" " + text, text).reduce(into: "") { result, pair in
-      result += pair.0.isLetter || pair.0.isNumber || pair.0 == "_" ? String(pair.1) : pair.1.uppercased()
+      result += pair.0.isLetter || pair.0.isNumber || inWord.contains(pair.0) ? String(pair.1) : pair.1.uppercased()
     }
   }
 

@@ -56,7 +56,7 @@ struct TemplateFunction: Sendable {
     ]
     let strict = """
       append chunk compact deepCopy first has initial last merge mergeOverwrite prepend regexFind regexFindAll \
-      regexMatch regexReplaceAll regexReplaceAllLiteral regexSplit rest reverse toJson toPrettyJson toRawJson \
+      regexReplaceAll regexReplaceAllLiteral regexSplit rest reverse toJson toPrettyJson toRawJson \
       uniq without
       """
     for (prefix, names) in [("must", strict), ("os", "base clean dir ext isAbs")] {
@@ -95,11 +95,12 @@ struct TemplateFunction: Sendable {
       }
       return value
     },
-    "slice": Self(1, to: 3) { given, _ throws(TemplateError) in
+    "slice": Self(1, to: 4) { given, _ throws(TemplateError) in
       let count = try length(given[0])
       let start = given.count > 1 ? Int(clamping: try given[1].integer()) : 0
       let end = given.count > 2 ? Int(clamping: try given[2].integer()) : count
-      guard 0 <= start, start <= end, end <= count else { throw TemplateError("index out of range") }
+      let capacity = given.count > 3 ? min(try given[0].list().count, Int(clamping: try given[3].integer())) : count
+      guard 0 <= start, start <= end, end <= capacity else { throw TemplateError("index out of range") }
       if case .string(let text) = given[0] { return .string(String(bytes: Array(text.utf8)[start..<end])) }
       return .list(Array(try given[0].list()[start..<end]))
     },

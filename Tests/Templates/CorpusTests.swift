@@ -18,18 +18,11 @@ import Testing
     for line in Array(try Data(contentsOf: url)).split(separator: 0x0A) {
       let example = try JSONValue(parsing: Array(line))
       counts[judge(example), default: 0] += 1
-      if judge(example) != .agrees {
-        print(
-          "DIS", judge(example), example["template"]?.text().prefix(230) ?? "", "WANT",
-          (example["output"] ?? example["error"] ?? example["waits"] ?? example["refused"])?.text().suffix(130) ?? "",
-          example["early"] != nil ? "EARLY" : "", "GOT",
-          "\(Result { try Template(example["template"]?.string ?? "").render(inputs(example)).result.get() })".prefix(
-            150))
-      }
     }
-    // Refused: a function or a format that is not supported. Accepted: Nomad is stricter about a type.
-    #expect(counts[.agrees, default: 0] == 987)
-    #expect(counts[.differs, default: 0] == 15)
+    // Refused: Consul and Vault, cryptography, `spew`, complex numbers, bytes that are not text.
+    // Accepted: Nomad is stricter about a type or nil, or fails before its data have arrived.
+    // Differs: Go's types show, as in `%T`; YAML's octal numbers and dates.
+    #expect(counts == [.agrees: 1145, .refused: 14, .accepted: 19, .differs: 7])
   }
 
   private func judge(_ example: JSONValue) -> Verdict {

@@ -110,7 +110,8 @@ struct YAMLReader {
           value = try node(above: indentation, depth: depth + 1)
         }
       } else {
-        if Self.keyEnd(rest) != nil { throw error("mapping values are not allowed in this context") }
+        let unanchored = rest.hasPrefix("&") ? String(rest.drop { $0 != " " }.drop { $0 == " " }) : rest
+        if Self.keyEnd(unanchored) != nil { throw error("mapping values are not allowed in this context") }
         value = try inline(rest, indentation: indentation, depth: depth + 1)
       }
       if name == "<<" {
@@ -152,7 +153,7 @@ struct YAMLReader {
         open -= 1
       } else if character == "#", before == " " {
         return nil
-      } else if character == ":", open == 0, following == text.endIndex || text[following] == " " {
+      } else if character == ":", open == 0, following == text.endIndex || " \t".contains(text[following]) {
         return index
       }
       before = character

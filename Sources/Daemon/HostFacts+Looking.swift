@@ -1,0 +1,61 @@
+import Base
+import Configuration
+import Durable
+import Glibc
+import Reactor
+
+extension HostFacts {
+  static var current: HostFacts {
+    HostFacts(
+      hostName: HostSystem.name,
+      interfaces: HostSystem.interfaces().map {
+        InterfaceAddress(
+          name: $0.name, address: $0.address, prefixLength: $0.prefixLength, hasDefaultRoute: $0.hasDefaultRoute)
+      })
+  }
+
+  /// The facts for an agent that starts. Only its configuration knows where `recalling` must look, and that needs some
+  /// address to be read at all.
+  static func forAgent(_ arguments: [String]) -> HostFacts {
+    var trial = current
+    guard !trial.interfaces.contains(where: \.hasDefaultRoute) else { return trial }
+    trial.interfaces.append(InterfaceAddress(name: "", address: .v4(0x0A00_0001)))
+    guard case .run(let configuration, _) = resolveCommandLine(arguments, host: trial, version: "") else {
+      return current
+    }
+    return current.recalling(from: configuration.client?.stateDirectory)
+  }
+
+  /// A client whose link is down must still start its tasks, so it counts on getting its last addresses back.
+  func recalling(from directory: String?) -> HostFacts {
+    guard let directory, !interfaces.contains(where: \.hasDefaultRoute) else { return self }
+    var facts = self
+    for line in HostStatistics.read(directory + "/addresses").split(separator: "\n") {
+      let words = line.split(separator: " ").map(String.init)
+      guard words.count == 3, let address = IPAddress(words[1]), let length = Int(words[2]),
+        unsafe if_nametoindex(words[0]) != 0,
+        !interfaces.contains(where: { $0.name == words[0] && HostDescription.isLasting($0.address) })
+      else { continue }
+      facts.interfaces.append(
+        InterfaceAddress(name: words[0], address: address, prefixLength: length, hasDefaultRoute: true))
+    }
+    return facts
+  }
+
+  /// Writes what `recalling` reads, and returns what it gives.
+  static func forClient(in directory: String?, _ effects: inout Effects) -> HostFacts {
+    let present = current
+    let text = present.interfaces.filter(\.hasDefaultRoute).map { "\($0.name) \($0.address) \($0.prefixLength)\n" }
+      .joined()
+    if let directory, !text.isEmpty {
+      do throws(DurableError) { try SmallFile(directory + "/addresses").replace(Array(text.utf8)) } catch {
+        effects.log.log(.warn, "client", "cannot save the addresses", ["error": "\(error)"])
+      }
+    }
+    let facts = present.recalling(from: directory)
+    if facts.interfaces != present.interfaces {
+      effects.log.log(.warn, "client", "the network is down; going on with the addresses of the last start")
+    }
+    return facts
+  }
+}
