@@ -19,7 +19,8 @@ struct RawExecConfig {
       case "work_dir": workDirectory = try value.text(name)
       case "denied_envvars": deniedVariables = try value.texts(name)
       case "oom_score_adj":
-        guard let score = Double(try value.text(name)).flatMap(Int.init(exactly:)), (0...1000).contains(score) else {
+        let score = Int(clamping: try value.integer(name))
+        guard (0...1000).contains(score) else {
           throw TaskFailure(.driver, "oom_score_adj must be a number from 0 to 1000")
         }
         outOfMemoryScore = score

@@ -1,5 +1,6 @@
 import Client
 import Foundation
+import Reactor
 import Testing
 
 @testable import Runner
@@ -27,8 +28,9 @@ import Testing
     throws -> String?
   {
     let curl = "#!/bin/sh\ncd \(host.directory) && mkdir -p in && cd in && \(script) && cat a.tgz\n"
-    try curl.write(toFile: host.directory + "/curl", atomically: true, encoding: .utf8)
-    try FileManager.default.setAttributes([.posixPermissions: 0o755], ofItemAtPath: host.directory + "/curl")
+    try curl.write(toFile: host.directory + "/script", atomically: true, encoding: .utf8)
+    // A file that this process wrote cannot be run while the child of another test still holds it open.
+    HostSystem.run(["/usr/bin/install", host.directory + "/script", host.directory + "/curl"])
     let artifact = Artifact(source: "http://h/a.tgz" + options, destination: destination)
     host.perform(.chore(TaskID(allocation: RunnerHost.allocation, task: "t"), .download(artifact)))
     #expect(host.wait { !host.reports.isEmpty })
