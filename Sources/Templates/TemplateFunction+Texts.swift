@@ -1,14 +1,13 @@
 import Base
 import JSON
 import Patterns
-import Security
 
 /// Functions of strings. The string to work on comes last, so that it can be piped.
 extension TemplateFunction {
   static let texts: Table = [
     "toLower": text { $0.lowercased() }, "sprig_lower": text { $0.lowercased() },
-    "toUpper": text { $0.uppercased() }, "sprig_upper": text { $0.uppercased() },
-    "toTitle": text(title), "sprig_title": text(title),
+    "toUpper": text(upper), "sprig_upper": text(upper),
+    "toTitle": text { title($0, inWord: "_'") }, "sprig_title": text { title($0, inWord: "_") },
     "trimSpace": text { $0.trimmed() }, "sprig_trim": text { $0.trimmed() },
     "sprig_nospace": text { $0.filter { !$0.isWhitespace } },
     "sprig_base": text { $0.split(separator: "/").last.map(String.init) ?? ($0.isEmpty ? "." : "/") },
@@ -16,7 +15,12 @@ extension TemplateFunction {
     "trimPrefix": trimPrefix, "sprig_trimPrefix": trimPrefix,
     "trimSuffix": trimSuffix, "sprig_trimSuffix": trimSuffix,
     "replaceAll": replace, "sprig_replace": replace,
-    "regexMatch": match, "sprig_regexMatch": match,
+    "regexMatch": match, "sprig_mustRegexMatch": match,
+    "sprig_regexMatch": Self(2) { given, run throws(TemplateError) in
+      // To Sprig, a wrong pattern matches nothing.
+      let source = try given[0].string()
+      return (try? Pattern(source)) == nil ? .bool(false) : try match.body(given, &run)
+    },
     "regexReplaceAll": strings(3) { given, run throws(TemplateError) in
       try substitute(given[0], given[1], in: given[2], &run)
     },
@@ -33,7 +37,11 @@ extension TemplateFunction {
     "sprig_splitList": strings(2) { given, run throws(TemplateError) in
       .strings(try split(given[1], at: given[0], &run))
     },
-    "join": join, "sprig_join": join,
+    "join": join,
+    "sprig_join": Self(2) { given, run throws(TemplateError) in
+      let list = if case .list(let list) = given[1] { list } else { [given[1]] }
+      return try join.body([given[0], .list(list.filter { $0 != .null })], &run)
+    },
     "indent": indent(skipsEmpty: true), "sprig_indent": indent(), "sprig_nindent": indent(after: "\n"),
     "sprig_repeat": Self(2) { given, run throws(TemplateError) in
       .string(try repeated(given[1].string(), given[0], &run))
@@ -43,21 +51,30 @@ extension TemplateFunction {
       let size = Int(clamping: count.magnitude)
       return .string(String(bytes: count < 0 ? bytes.suffix(size) : bytes.prefix(size)))
     },
-    "sprig_cat": words { $0 }, "sprig_quote": words { $0.quoted }, "sprig_squote": words { "'\($0)'" },
+    "sprig_cat": words { $0 }, "sprig_quote": words { GoFormat.quoted($0) }, "sprig_squote": words { "'\($0)'" },
     "sprig_toString": Self(1) { given, _ in .string(given[0].text) },
     "base64Encode": text(base64), "sprig_b64enc": text(base64),
-    "base64Decode": text(decoded), "sprig_b64dec": text(decoded),
+    "base64Decode": text(decoded),
+    "sprig_b64dec": text { text throws(TemplateError) in
+      // Sprig prints the error instead of failing.
+      do throws(TemplateError) { return try decoded(text) } catch {
+        guard error.text.hasPrefix("illegal") else { throw error }
+        return error.text
+      }
+    },
     "base64URLEncode": text { String(base64($0).map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 }) },
     "base64URLDecode": text { text throws(TemplateError) in
       try decoded(String(text.map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 }))
     },
-    "sha256Hex": text(sha256), "sprig_sha256sum": text(sha256),
     "urlquery": Self(0, to: .max) { given, _ in
       .string(GoFormat.print(given).percentEncoded().replacing("%20", with: "+"))
     },
     "html": Self(0, to: .max) { given, _ in
-      let entities: [Unicode.Scalar: String] = ["<": "&lt;", ">": "&gt;", "&": "&amp;", "'": "&#39;", "\"": "&#34;"]
-      return .string(GoFormat.print(given).unicodeScalars.reduce(into: "") { $0 += entities[$1] ?? String($1) })
+      let entities: [Unicode.Scalar: String] = [
+        "\0": "\u{FFFD}", "<": "&lt;", ">": "&gt;", "&": "&amp;", "'": "&#39;", "\"": "&#34;",
+      ]
+      let text = GoFormat.print(given.map { $0 == .null ? .string("<no value>") : $0 })
+      return .string(text.unicodeScalars.reduce(into: "") { $0 += entities[$1] ?? String($1) })
     },
   ]
 
@@ -70,7 +87,7 @@ extension TemplateFunction {
     }
   }
 
-  private static func text(_ body: @escaping @Sendable (String) throws(TemplateError) -> String) -> Self {
+  static func text(_ body: @escaping @Sendable (String) throws(TemplateError) -> String) -> Self {
     strings(1) { given, _ throws(TemplateError) in .string(try body(given[0])) }
   }
 
@@ -132,9 +149,14 @@ extension TemplateFunction {
     return parts + [String(bytes: bytes[start...])]
   }
 
-  private static func title(_ text: String) -> String {
+  /// Go never turns one letter into two.
+  private static func upper(_ text: String) -> String {
+    text.map { $0.uppercased().count == 1 ? $0.uppercased() : String($0) }.joined()
+  }
+
+  private static func title(_ text: String, inWord: String) -> String {
     zip(" " + text, text).reduce(into: "") { result, pair in
-      result += pair.0.isLetter || pair.0.isNumber || pair.0 == "_" ? String(pair.1) : pair.1.uppercased()
+      result += pair.0.isLetter || pair.0.isNumber || inWord.contains(pair.0) ? String(pair.1) : pair.1.uppercased()
     }
   }
 
@@ -143,7 +165,7 @@ extension TemplateFunction {
     return Base64.encode(bytes.bytes)
   }
 
-  private static func decoded(_ text: String) throws(TemplateError) -> String {
+  static func decoded(_ text: String) throws(TemplateError) -> String {
     let bytes: [UInt8]
     do throws(Base64Error) { bytes = try Base64.decode(text) } catch {
       throw TemplateError("illegal base64 data at input byte \(error.offset)")
@@ -154,18 +176,13 @@ extension TemplateFunction {
     return result
   }
 
-  private static func sha256(_ text: String) throws(TemplateError) -> String {
-    guard let digest = SHA256.digest(Array(text.utf8)) else { throw TemplateError("SHA-256 is not available") }
-    return GoFormat.hex(digest)
-  }
-
   // MARK: Regular expressions
 
   private static let match = strings(2) { given, run throws(TemplateError) in
     .bool(try pattern(given[0], for: given[1], &run).matches(given[1]))
   }
 
-  private static func pattern(_ source: String, for text: String, _ run: inout TemplateRun) throws(TemplateError)
+  static func pattern(_ source: String, for text: String, _ run: inout TemplateRun) throws(TemplateError)
     -> Pattern
   {
     let pattern: Pattern
@@ -176,7 +193,7 @@ extension TemplateFunction {
     return pattern
   }
 
-  private static func substitute(
+  static func substitute(
     _ source: String, _ replacement: String, in text: String, _ run: inout TemplateRun
   ) throws(TemplateError) -> TemplateValue {
     let (pattern, bytes) = (try pattern(source, for: text, &run), Array(text.utf8))
