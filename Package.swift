@@ -48,6 +48,7 @@ let package = Package(
     module("Base"),
     module("Wire", ["Base"]),
     module("Flags", ["Base"]),
+    module("Monitoring", ["Base"]),
     module("Patterns", ["CPatterns"]),
     module("Workload", ["Wire"]),
     module("Scheduler", ["Patterns", "Workload"]),
@@ -66,8 +67,8 @@ let package = Package(
     module("Archive", ["HTTP", "Security", "CZlib"]),
 
     module("Region", ["Membership", "Raft", "Security"]),
-    module("Server", ["JobRules", "RPC", "Region", "Scheduler", "Security", "State"]),
-    module("Client", ["RPC", "Templates", "Workload"]),
+    module("Server", ["JobRules", "Monitoring", "RPC", "Region", "Scheduler", "Security", "State"]),
+    module("Client", ["Monitoring", "RPC", "Templates", "Workload"]),
     module("Configuration", ["Flags"]),
     module("API", ["HTTP", "JobRules"]),
 
@@ -121,7 +122,7 @@ let package = Package(
     tests("Reactor", ["Reactor"]),
     // The program becomes the parent of the processes that the tests start.
     tests("Runner", ["HTTP", "Runner", "nomadd"], excluding: ["Corpus"] + testsWithoutEngine),
-    tests("Telemetry", ["Telemetry"]),
+    tests("Telemetry", ["Monitoring", "Telemetry"]),
     tests("Durable", ["Durable"]),
     tests("Simulation", ["Simulator"]),
     tests("Bench", ["Base", "nomad-bench"]),

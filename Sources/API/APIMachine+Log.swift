@@ -8,7 +8,7 @@ extension APIMachine {
   public func log(_ request: HTTPRequest, _ response: HTTPResponse, took: Interval, into log: inout LogSink) {
     if response.status >= 400 {
       log.log(
-        response.status >= 500 ? .error : .debug, "http", "request failed",
+        .debug, "http", "request failed",
         [
           "method": request.method.rawValue, "path": request.target,
           "error": String(decoding: response.body, as: UTF8.self), "code": "\(response.status)",

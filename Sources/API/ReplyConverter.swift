@@ -24,7 +24,7 @@ struct ReplyConverter {
     switch shape {
     case .any: return try convertAny(bytes, at: offset, depth: depth)
     case .string: json.write(try reader.readString())
-    case .bool: json.write(try reader.readBool())
+    case .bool, .presence: json.write(try reader.readBool())
     case .integer: try writeInteger(&reader)
     case .float: json.write(try reader.readDouble())
     case .time, .timeOrNull:
@@ -62,7 +62,7 @@ struct ReplyConverter {
     switch shape {
     case .any, .timeOrNull, .base64, .compressed, .list, .map, .record, .optional: json.null()
     case .string, .blank, .hidden, .address: json.write("")
-    case .bool: json.write(false)
+    case .bool, .presence: json.write(false)
     case .integer: json.write(0)
     case .float: json.write(0.0)
     case .time: write(GoTime.zero)
@@ -110,12 +110,17 @@ struct ReplyConverter {
         try convert(bytes, at: unknown[nextUnknown].offset, as: .any, depth: depth + 1)
         nextUnknown += 1
       }
+      if case .hidden = field.shape { continue }
       if field.omitsNil {
         if offsets[index] < 0 { continue }
         if try isNil(bytes, at: offsets[index]) { continue }
       }
       json.name(field.name)
-      if offsets[index] < 0 {
+      if case .presence(let name) = field.shape, let other = fields.sorted.firstIndex(where: { $0.name == name }),
+        offsets[other] >= 0
+      {
+        json.write(try !isNil(bytes, at: offsets[other]))
+      } else if offsets[index] < 0 {
         writeZero(field.shape)
       } else {
         try convert(bytes, at: offsets[index], as: field.shape, depth: depth + 1)

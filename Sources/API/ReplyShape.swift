@@ -25,6 +25,8 @@ indirect enum ReplyShape: Sendable {
   case blank
   /// Left out of a record, for secrets.
   case hidden
+  /// In a structure: whether another of its fields is not nil.
+  case presence(of: String)
   /// nil is null.
   case list(ReplyShape)
   /// nil is `[]`, for lists that are the whole answer.

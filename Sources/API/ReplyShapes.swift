@@ -7,20 +7,20 @@ enum Shapes {
     [
       "Address": .string, "Attributes": .any, "CreateIndex": .integer, "Datacenter": .string, "Drain": .bool,
       "Drivers": drivers,
-      "HostVolumes": .map(.any), "ID": .string, "LastDrain": lastDrain, "ModifyIndex": .integer, "Name": .string,
+      "HostVolumes": .fields([:]), "ID": .string, "LastDrain": lastDrain, "ModifyIndex": .integer, "Name": .string,
       "NodeClass": .string, "NodeResources": .any, "ReservedResources": .any, "SchedulingEligibility": .string,
       "Status": .string, "StatusDescription": .string, "Version": .string,
     ], omittingNil: ["Attributes", "NodeResources", "ReservedResources"])
 
   static let node = ReplyShape.fields(
     [
-      "Attributes": .map(.string), "CSIControllerPlugins": .map(.any), "CSINodePlugins": .map(.any),
+      "Attributes": .map(.string), "CSIControllerPlugins": .fields([:]), "CSINodePlugins": .fields([:]),
       "ComputedClass": .string, "CreateIndex": .integer, "Datacenter": .string, "DrainStrategy": drainStrategy,
-      "Drivers": drivers, "Events": .list(nodeEvent), "HTTPAddr": .string, "HostVolumes": .map(.any), "ID": .string,
+      "Drivers": drivers, "Events": .list(nodeEvent), "HTTPAddr": .string, "HostVolumes": .fields([:]), "ID": .string,
       "LastDrain": lastDrain, "Links": .map(.string), "Meta": .map(.string), "ModifyIndex": .integer, "Name": .string,
       "NodeClass": .string, "NodeResources": .any, "Reserved": .any, "ReservedResources": .any, "Resources": .any,
       "SchedulingEligibility": .string, "SecretID": .blank, "Status": .string, "StatusDescription": .string,
-      "StatusUpdatedAt": .integer, "TLSEnabled": .bool,
+      "StatusUpdatedAt": .integer, "TLSEnabled": .bool, "Drain": .presence(of: "DrainStrategy"),
     ], omittingNil: ["Reserved", "Resources"])
 
   private static let drivers = ReplyShape.map(
@@ -99,12 +99,15 @@ enum Shapes {
 
   static let scheduler = ReplyShape.fields([
     "Index": .integer, "KnownLeader": .bool, "LastContact": .integer,
+    "NextToken": .string,
     "SchedulerConfig": .optional(
       .fields([
         "CreateIndex": .integer, "MemoryOversubscriptionEnabled": .bool, "ModifyIndex": .integer,
         "PreemptionConfig": .fields([
           "BatchSchedulerEnabled": .bool, "ServiceSchedulerEnabled": .bool, "SystemSchedulerEnabled": .bool,
+          "SysBatchSchedulerEnabled": .bool,
         ]),
+        "NodeLimitForFeasibilityChecks": .integer, "PauseEvalBroker": .bool, "RejectJobRegistration": .bool,
         "SchedulerAlgorithm": .string,
       ])),
   ])
@@ -124,5 +127,6 @@ enum Shapes {
 
   static let search = ReplyShape.fields([
     "Index": .integer, "KnownLeader": .bool, "LastContact": .integer, "Matches": .map(.any), "Truncations": .map(.bool),
+    "NextToken": .string,
   ])
 }

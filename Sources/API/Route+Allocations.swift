@@ -32,7 +32,7 @@ extension Route {
       let skipsDelay = try flag("no_shutdown_delay")
       let reschedules = try flag("reschedule")
       try checkID(id, "alloc lookup failed: ")
-      return try write("Alloc.Stop", .whole(.any, .index)) {
+      return try write("Alloc.Stop", .whole(Shapes.allocationStop, .index)) {
         $0.add("AllocID", id)
         $0.add("NoShutdownDelay", skipsDelay)
         $0.add("Reschedule", reschedules)
@@ -60,7 +60,7 @@ extension Route {
   func evaluations() throws(APIFailure) -> RouteAction? {
     if segments == ["evaluations", "count"] {
       try require(.get)
-      return try read("Eval.Count", .whole(.any, .all))
+      return try read("Eval.Count", .whole(Shapes.withMeta, .all))
     }
     guard segments.count == 1 else { return nil }
     if request.method == .delete { return try deleteEvaluations() }
@@ -69,7 +69,7 @@ extension Route {
     if !job.isEmpty || !status.isEmpty, request.query.first("filter")?.isEmpty == false {
       throw APIFailure("Filter expression cannot be used with other filter parameters", status: 400)
     }
-    return try list("Eval.List", "Evaluations") {
+    return try list("Eval.List", "Evaluations", of: Shapes.evaluation) {
       $0.add("FilterJobID", job)
       $0.add("FilterEvalStatus", status)
     }
@@ -97,7 +97,7 @@ extension Route {
     let id = segments.dropFirst().joined(separator: "/")
     try checkID(id, "failed to lookup eval: eval lookup failed: ")
     let includesRelated = try flag("related")
-    return try read("Eval.GetEval", .member("Eval", .any, .all, missing: "eval not found")) {
+    return try read("Eval.GetEval", .member("Eval", Shapes.evaluation, .all, missing: "eval not found")) {
       $0.add("EvalID", id)
       $0.add("IncludeRelated", includesRelated)
     }

@@ -99,12 +99,8 @@ extension Route {
 
   // MARK: Nodes
 
-  func nodes() throws(APIFailure) -> RouteAction {
+  func nodes(inPool pool: String? = nil) throws(APIFailure) -> RouteAction {
     try require(.get)
-    // Ignoring a filter would show nodes that the caller wants to exclude.
-    if let filter = request.query.first("filter"), !filter.isEmpty {
-      throw APIFailure("filter expressions are not supported by this server", status: 400)
-    }
     let resources: Bool
     let system: Bool
     do throws(APIFailure) {
@@ -113,7 +109,8 @@ extension Route {
     } catch {
       throw APIFailure("Failed to parse node list fields: " + error.text, status: 400)
     }
-    return try read("Node.List", .member("Nodes", .rows(Shapes.nodeStub), .all, missing: nil)) {
+    return try list(pool == nil ? "Node.List" : "NodePool.ListNodes", "Nodes", of: Shapes.nodeStub) {
+      if let pool { $0.add("Name", pool) }
       guard resources || system else { return }
       $0.add("Fields") {
         $0.packMapHeader(system ? 2 : 1)

@@ -37,7 +37,7 @@ extension Route {
     if whole.isEmpty { throw APIFailure("missing deployment ID") }
     try checkID(whole, "deployment lookup failed: ")
     return try read(
-      "Deployment.GetDeployment", .member("Deployment", .any, .all, missing: "deployment not found")
+      "Deployment.GetDeployment", .member("Deployment", Shapes.deployment, .all, missing: "deployment not found")
     ) { $0.add("DeploymentID", whole) }
   }
 
@@ -57,7 +57,7 @@ extension Route {
       fields = try read(body)
     }
     try checkID(id, "deployment lookup failed: ")
-    return try write(method, .whole(.any, .index)) {
+    return try write(method, .whole(Shapes.change, .index)) {
       $0.add("DeploymentID", id)
       for (name, value) in fields { $0.add(named: name) { $0.pack(json: value) } }
     }

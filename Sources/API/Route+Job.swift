@@ -11,12 +11,12 @@ extension Route {
     func id(_ operations: Int = 1) -> String { path.dropLast(operations).joined(separator: "/") }
     switch last {
     case "allocations": return try belongings("Job.Allocations", "Allocations", id(), of: Shapes.allocationStub)
-    case "evaluations": return try belongings("Job.Evaluations", "Evaluations", id())
-    case "deployments": return try belongings("Job.Deployments", "Deployments", id())
+    case "evaluations": return try belongings("Job.Evaluations", "Evaluations", id(), of: Shapes.evaluation)
+    case "deployments": return try belongings("Job.Deployments", "Deployments", id(), of: Shapes.deployment)
     case "deployment":
       try require(.get)
       let isAll = request.query.first("all").flatMap(goBool) ?? false
-      return try read("Job.LatestDeployment", .member("Deployment", .any, .all, missing: nil)) {
+      return try read("Job.LatestDeployment", .member("Deployment", Shapes.deployment, .all, missing: nil)) {
         $0.add("JobID", id())
         $0.add("All", isAll)
       }
@@ -37,7 +37,7 @@ extension Route {
     case "payload" where path.count > 2 && path[path.count - 2] == "dispatch": return try dispatchRaw(id(2))
     case "force" where path.count > 2 && path[path.count - 2] == "periodic":
       try requireWrite()
-      return try write("Periodic.Force", .whole(.any, .index)) { $0.add("JobID", id(2)) }
+      return try write("Periodic.Force", .whole(Shapes.change, .index)) { $0.add("JobID", id(2)) }
     case "revert": return try revert(id())
     case "stable": return try markStable(id())
     case "tag":
@@ -115,7 +115,7 @@ extension Route {
     }
     try check(priority: priority)
     let skipsDelay = try flag("no_shutdown_delay")
-    return try write("Job.Deregister", .whole(.any, .index)) {
+    return try write("Job.Deregister", .whole(Shapes.deregistration, .index)) {
       $0.add("JobID", id)
       $0.add("Purge", purges)
       $0.add("Global", isGlobal)
@@ -138,7 +138,7 @@ extension Route {
         "EvalOptions", type: "JobEvaluateRequest.EvalOptions", goType: "api.EvalOptions")
       isForced = try options?.bool("ForceReschedule") ?? false
     }
-    return try write("Job.Evaluate", .whole(.any, .index)) {
+    return try write("Job.Evaluate", .whole(Shapes.withMeta, .index)) {
       $0.add("JobID", id)
       $0.add("EvalOptions", ["ForceReschedule": .bool(isForced)] as JSONValue)
     }
@@ -165,7 +165,7 @@ extension Route {
   private func dispatch(
     _ id: String, _ payload: [UInt8]?, meta: [(key: String, value: String)]?, prefix: String, priority: Int64
   ) throws(APIFailure) -> RouteAction {
-    try write("Job.Dispatch", .whole(.any, .index)) {
+    try write("Job.Dispatch", .whole(Shapes.change, .index)) {
       $0.add("JobID", id)
       $0.add("Payload") { $0.pack(raw: payload) }
       $0.add("Meta", JSONValue(map: meta))
@@ -187,7 +187,7 @@ extension Route {
   private func revert(_ id: String) throws(APIFailure) -> RouteAction {
     let (body, version) = try versionBody(id, type: "JobRevertRequest")
     let prior: JSONValue = body.has("EnforcePriorVersion") ? .unsigned(try body.unsigned("EnforcePriorVersion")) : nil
-    return try write("Job.Revert", .whole(.any, .all)) {
+    return try write("Job.Revert", .whole(Shapes.withMeta, .all)) {
       $0.add("JobID", id)
       $0.add("JobVersion") { $0.pack(unsigned: version) }
       $0.add("EnforcePriorVersion", prior)
@@ -219,7 +219,7 @@ extension Route {
       ("EnforceIndex", try body.bool("EnforceIndex")), ("Error", try body.bool("Error")),
       ("PolicyOverride", try body.bool("PolicyOverride")),
     ]
-    return try write("Job.Scale", .whole(.any, .index)) {
+    return try write("Job.Scale", .whole(Shapes.withMeta, .index)) {
       $0.add("JobID", id)
       $0.add("Count", count)
       $0.add("Target", JSONValue(map: target.filter { $0.key != "Job" } + [("Job", id)]))

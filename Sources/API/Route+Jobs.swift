@@ -30,7 +30,7 @@ extension Route {
       ("PreserveCounts", try body.bool("PreserveCounts")), ("PreserveResources", try body.bool("PreserveResources")),
     ]
     let source = try submission(body)
-    return try write("Job.Register", .whole(.any, .index), with: posted.parameters) {
+    return try write("Job.Register", .whole(Shapes.withMeta, .index), with: posted.parameters) {
       $0.add("Job", posted.pack)
       for (name, value) in flags { $0.add(name, value) }
       $0.add("JobModifyIndex") { $0.pack(unsigned: index) }
@@ -73,7 +73,7 @@ extension Route {
     }
     let wantsDifference = try posted.body.bool("Diff")
     let overrides = try posted.body.bool("PolicyOverride")
-    return try write("Job.Plan", .whole(.any, .index), with: posted.parameters) {
+    return try write("Job.Plan", .whole(Shapes.plan, .index), with: posted.parameters) {
       $0.add("Job", posted.pack)
       $0.add("Diff", wantsDifference)
       $0.add("PolicyOverride", overrides)

@@ -43,7 +43,7 @@ extension Route {
       }
     }
     guard segments[1] == "pool", segments.count > 2 else { return nil }
-    guard segments.count == 3 else { throw .notModelled }
+    guard segments.count == 3 else { return try contents(ofPool: segments[2]) }
     let name = segments[2]
     switch request.method {
     case .get:
@@ -53,6 +53,19 @@ extension Route {
     case .put, .post: return try setNodePool(named: name)
     case .delete: return try write("NodePool.DeleteNodePools", .nothing(.index)) { $0.add("Names") { $0.pack([name]) } }
     default: throw .invalidMethod
+    }
+  }
+
+  private func contents(ofPool name: String) throws(APIFailure) -> RouteAction {
+    guard segments.count == 4, ["nodes", "jobs"].contains(segments[3]) else {
+      throw APIFailure("node pool not found", status: 404)
+    }
+    guard try parameters().prefix.isEmpty else { throw APIFailure("prefix argument not allowed", status: 400) }
+    if segments[3] == "nodes" { return try nodes(inPool: name) }
+    let hasMeta = try flag("meta")
+    return try list("NodePool.ListJobs", "Jobs", of: Shapes.jobStub) {
+      $0.add("Name", name)
+      $0.add("Fields", ["Meta": .bool(hasMeta)] as JSONValue)
     }
   }
 

@@ -13,7 +13,7 @@ extension Route {
     case "allocation" where !isAlone: return try allocation()
     case "evaluations": return try evaluations()
     case "evaluation" where !isAlone: return try evaluation()
-    case "deployments" where isAlone: return try list("Deployment.List", "Deployments")
+    case "deployments" where isAlone: return try list("Deployment.List", "Deployments", of: Shapes.deployment)
     case "deployment" where !isAlone: return try deployment()
     case "namespaces" where isAlone:
       return try list("Namespace.ListNamespaces", "Namespaces", of: Shapes.namespace)
@@ -28,11 +28,21 @@ extension Route {
       try require(.get)
       // Nomad sends no query metadata for this one.
       return try read("CSIVolume.List", .member("Volumes", .rows(.any), .none, missing: nil))
+    case "acl" where segments == ["acl", "token", "self"]:
+      try require(.get)
+      return .json(Self.tokenWithoutACLs)
     case "acl": throw APIFailure("ACL support disabled", status: 400)
     case "quota", "quotas", "sentinel", "recommendation", "recommendations": throw .enterprise
     default: return nil
     }
   }
+
+  /// Tools ask for their own token to learn whether ACLs are on.
+  private static let tokenWithoutACLs: JSONValue = [
+    "AccessorID": "acls-disabled", "CreateIndex": 0, "CreateTime": "0001-01-01T00:00:00Z", "ExpirationTTL": "",
+    "ExpirationTime": nil, "Global": false, "Hash": nil, "ModifyIndex": 0, "Name": "ACLs disabled token",
+    "Policies": nil, "Roles": nil, "SecretID": "", "Type": "client",
+  ]
 
   private func service() throws(APIFailure) -> RouteAction {
     guard segments.count <= 3 else { throw APIFailure("invalid URI", status: 400) }

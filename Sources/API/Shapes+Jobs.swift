@@ -5,12 +5,35 @@ extension Shapes {
   static let job = ReplyShape.record(["Payload": .compressed])
   static let jobInside = ReplyShape.record(["Payload": .base64])
 
-  static let versions = ReplyShape.record(["Versions": .list(jobInside)])
+  static let versions = ReplyShape.fields(["NextToken": .string, "Versions": .list(jobInside)])
   static let jobStub = ReplyShape.record(["Meta": .any], omittingEmpty: ["Meta"])
 
-  static let allocation = ReplyShape.record(["Job": job, "SignedIdentities": .hidden])
-  static let allocationInside = ReplyShape.record(["Job": jobInside, "SignedIdentities": .hidden])
-  static let allocationStub = ReplyShape.record(["AllocatedResources": .any], omittingEmpty: ["AllocatedResources"])
+  static let deployment = ReplyShape.optional(.fields(["IsMultiregion": .bool]))
+
+  static let evaluation = ReplyShape.record([
+    "FailedTGAllocs": failures, "PlanAnnotations": .optional(.fields(["PreemptedAllocs": .any])),
+    "RelatedEvals": .list(
+      .fields([
+        "BlockedEval": .string, "DeploymentID": .string, "NextEval": .string, "NodeID": .string,
+        "PreviousEval": .string, "StatusDescription": .string, "WaitUntil": .any,
+      ])),
+  ])
+  static let plan = ReplyShape.record(["CreatedEvals": .list(evaluation), "FailedTGAllocs": failures])
+  private static let failures = ReplyShape.map(.record(["ResourcesExhausted": .map(resources)]))
+
+  /// A reply that includes the metadata of a query.
+  static let withMeta = ReplyShape.fields(["NextToken": .string])
+  // nomadd's servers send the reply of a registration for all changes to jobs; the others have fewer fields.
+  static let deregistration = ReplyShape.fields([
+    "NextToken": .string, "VolumeEvalID": .string, "VolumeEvalIndex": .integer, "Warnings": .hidden,
+  ])
+  static let change = ReplyShape.record([
+    "JobModifyIndex": .hidden, "KnownLeader": .hidden, "LastContact": .hidden, "Warnings": .hidden,
+  ])
+  static let allocationStop = ReplyShape.record([
+    "EvalCreateIndex": .hidden, "JobModifyIndex": .hidden, "KnownLeader": .hidden, "LastContact": .hidden,
+    "Warnings": .hidden,
+  ])
 
   /// The metadata of a variable, and its items where they may be seen.
   static let variable = ReplyShape.record(

@@ -41,6 +41,8 @@ public enum AgentEvent: Sendable {
   case resolve(NameQuery)
   /// `answerStatistics`
   case statisticsWanted(StatisticsQuery)
+  /// `answerMetrics`
+  case metricsWanted(MetricsQuery)
   /// The client needs a new identity from the system's randomness: `adopt`.
   case identityWanted
   /// `reloaded`

@@ -20,6 +20,7 @@ extension AgentMachine {
       switch event {
       case .request(let id, let request): serve(id, request)
       case .abandoned(let id):
+        unlogged[id] = nil
         if let call = calls.removeValue(forKey: id) {
           waiting[call] = nil
           server?.cancel(call)
@@ -31,10 +32,15 @@ extension AgentMachine {
   }
 
   private mutating func serve(_ id: HTTPRequestID, _ request: HTTPRequest) {
+    if effects.log.minimum <= .debug { unlogged[id] = (request, now.instant) }
     switch api.handle(request, isServer: { isServer($0) }) {
     case .respond(let response) where ExecSocket.isWanted(request, response): openSocket(id, request)
-    case .respond(let response): http.respond(id, response, at: now.instant, effects: &effects)
+    case .respond(let response): send(id, response)
     case .call(let call, let context): carryOut(call, id, context)
+    }
+    // Neither answered nor waiting for an answer: a stream, which may never end.
+    if calls[id] == nil, unlogged.removeValue(forKey: id) != nil {
+      effects.log.log(.debug, "http", "stream started", ["method": request.method.rawValue, "path": request.target])
     }
   }
 
@@ -69,10 +75,7 @@ extension AgentMachine {
     case .setServers(let texts): events.append(.resolve(.setServers(expect(id, context), texts)))
     case .health(let question): health(question, id, context)
     case .quorumReport: respond(id, context, quorumReport)
-    case .metrics(let isPrometheus):
-      let text = APIAnswer.text(
-        Array(prometheusMetrics.utf8), contentType: "text/plain; version=0.0.4; charset=utf-8")
-      respond(id, context, isPrometheus ? text : .json(metrics))
+    case .metrics(let isPrometheus): askForMetrics(expect(id, context), isPrometheus: isPrometheus)
     case .host: respond(id, context, .json(["Hostname": .string(settings.name)]))
     case .keyring(let operation): changeKeyring(operation, id, context)
     case .clientStats(let node, let rpc): clientStatistics(of: node, rpc, id, context)
@@ -90,7 +93,14 @@ extension AgentMachine {
   }
 
   mutating func respond(_ id: HTTPRequestID, _ context: APIContext, _ answer: APIAnswer) {
-    http.respond(id, api.response(to: answer, for: context), at: now.instant, effects: &effects)
+    send(id, api.response(to: answer, for: context))
+  }
+
+  private mutating func send(_ id: HTTPRequestID, _ response: HTTPResponse) {
+    if let (request, since) = unlogged.removeValue(forKey: id) {
+      api.log(request, response, took: now.instant - since, into: &effects.log)
+    }
+    http.respond(id, response, at: now.instant, effects: &effects)
   }
 
   // MARK: Waiting

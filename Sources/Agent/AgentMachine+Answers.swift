@@ -54,7 +54,8 @@ extension AgentMachine {
       let status = client.status
       result["client"] = [
         "node_id": client.persisted.nodeID,
-        "known_servers": status.servers.map(\.description).joined(separator: ","), "num_allocations": "0",
+        "known_servers": status.servers.map(\.description).joined(separator: ","),
+        "num_allocations": "\(client.allocationCount)",
         "last_heartbeat": status.lastHeartbeat.map { Self.duration(now.instant - $0) } ?? "never",
         "heartbeat_ttl": Self.duration(status.heartbeatPeriod),
       ]

@@ -9,7 +9,9 @@ import Wire
 extension AgentMachine {
   mutating func openSocket(_ id: HTTPRequestID, _ request: HTTPRequest) {
     let parts = request.path.split(separator: "/")
-    let allocation = parts.count > 3 ? String(parts[3]) : ""
+    // `/v1/job/<id>/action` names a command of the job file, which the client looks up.
+    let isAction = parts.last == "action"
+    let allocation = isAction ? request.query.first("allocID") ?? "" : parts.count > 3 ? String(parts[3]) : ""
     var words: [String] = []
     if let text = request.query.first("command"), let list = try? JSONValue(parsing: Array(text.utf8)) {
       words = (list.array ?? []).compactMap(\.string)
@@ -17,7 +19,13 @@ extension AgentMachine {
     let given = request.query.first("region") ?? ""
     let options = QueryOptions(region: given.isEmpty ? settings.region : given, allowStale: true)
     var body: [UInt8] = []
-    body.packMapHeader(4 + options.fieldCount)
+    body.packMapHeader((isAction ? 6 : 4) + options.fieldCount)
+    if isAction {
+      body.pack("Action" as StaticString)
+      body.pack(request.query.first("action") ?? "")
+      body.pack("JobID" as StaticString)
+      body.pack(parts.dropFirst(2).dropLast().joined(separator: "/"))
+    }
     body.pack("AllocID" as StaticString)
     body.pack(allocation)
     body.pack("Cmd" as StaticString)

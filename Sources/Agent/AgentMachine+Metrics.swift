@@ -2,8 +2,9 @@ import API
 import Base
 import Gossip
 import HTTP
+import Monitoring
+import Region
 import Server
-import Telemetry
 
 /// Agent metrics and the quorum report.
 extension AgentMachine {
@@ -62,20 +63,30 @@ extension AgentMachine {
     return gauges
   }
 
-  var metrics: JSONValue {
-    var labels = JSONObject()
-    for label in settings.metricLabels { labels[label.key] = .string(label.value) }
-    let rows = gauges.sorted { $0.name < $1.name }.map { gauge -> JSONValue in
-      ["Labels": .object(labels), "Name": .string("nomad." + gauge.name), "Value": .integer(Int64(gauge.value))]
-    }
-    return ["Counters": [], "Gauges": .array(rows), "Points": [], "Samples": []]
+  mutating func askForMetrics(_ call: LocalCallID, isPrometheus: Bool) {
+    let query = MetricsQuery(
+      call: call, isPrometheus: isPrometheus, host: settings.metrics.publishesHost ? client?.nodeLabels : nil,
+      tasks: settings.metrics.publishesTasks ? client?.runningTasks ?? [] : [])
+    events.append(.metricsWanted(query))
   }
 
-  var prometheusMetrics: String {
-    var metrics = Metrics()
-    let labels = settings.metricLabels.map { Metrics.Label($0.key, $0.value) }
-    for gauge in gauges { metrics.set(metrics.gauge("nomad." + gauge.name, labels), to: Double(gauge.value)) }
-    return metrics.prometheusText()
+  /// The answer to `.metricsWanted`: what the shell has measured.
+  public mutating func answerMetrics(_ query: MetricsQuery, _ measured: Metrics? = nil, at now: Moment) {
+    self.now = now
+    guard waiting[query.call] != nil else { return }
+    let options = settings.metrics
+    var metrics = Metrics(at: now.instant)
+    metrics.entries = measured?.entries ?? []
+    for gauge in gauges { metrics.gauge("nomad." + gauge.name, gauge.value) }
+    server?.report(into: &metrics, withDispatchedJobs: options.publishesDispatchedJobs)
+    client?.report(into: &metrics, withTaskResources: options.publishesTasks)
+    metrics.filter(by: options.prefixFilter, keepingOthers: options.filterDefault)
+    for index in metrics.entries.indices where metrics.entries[index].name.hasPrefix("nomad.") {
+      metrics.entries[index].labels += options.labels
+    }
+    guard query.isPrometheus else { return answer(query.call, .json(metrics.json(at: now.wall))) }
+    let text = Array(metrics.prometheusText().utf8)
+    answer(query.call, .text(text, contentType: "text/plain; version=0.0.4; charset=utf-8"))
   }
 
   /// Gossip health. Counters are cumulative since agent startup.

@@ -33,6 +33,8 @@ public struct AgentMachine: ~Copyable {
   var waiting: [LocalCallID: WaitingRequest] = [:]
   /// The same by request, for callers that hang up.
   var calls: [HTTPRequestID: LocalCallID] = [:]
+  /// Requests that get a line in the log when they are answered; only at level DEBUG.
+  var unlogged: [HTTPRequestID: (request: HTTPRequest, since: Instant)] = [:]
   /// Calls of `call`.
   var ownCalls: Set<LocalCallID> = []
   var forwards: [ForwardID: LocalCallID] = [:]

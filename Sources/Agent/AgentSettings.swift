@@ -15,8 +15,7 @@ public struct AgentSettings: Sendable {
   public var description = AgentConfigurationAnswer()
   /// `stats.runtime` of `/v1/agent/self`.
   public var runtime: [String: String] = [:]
-  /// `host`, as every metric of Nomad carries it.
-  public var metricLabels: [(key: String, value: String)] = []
+  public var metrics = MetricsSettings()
   /// The service manager started this agent.
   public var isManaged = false
   public var leavesOnInterrupt = false

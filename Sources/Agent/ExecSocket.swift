@@ -20,7 +20,7 @@ struct ExecSocket {
   /// Whether the API left this request to us: it refuses a request without a WebSocket in this way after all its other
   /// checks. Browsers let every page open a WebSocket to any host, and tell its origin.
   static func isWanted(_ request: HTTPRequest, _ response: HTTPResponse) -> Bool {
-    guard request.path.hasPrefix("/v1/client/allocation/"), request.path.hasSuffix("/exec"), request.method == .get,
+    guard request.path.hasSuffix("/exec") || request.path.hasSuffix("/action"), request.method == .get,
       response.status == 500, response.body == Array("websocket connection not found in context".utf8),
       request.header("upgrade")?.lowercased() == "websocket", request.header("sec-websocket-key") != nil
     else { return false }

@@ -45,7 +45,7 @@ public enum LongWork: Sendable {
     switch request.parse() {
     case .success(let job): return .parsedJob(job)
     case .failure(let error):
-      return .failure(APIFailure("Failed to parse job: \(error.commandText(file: "input.hcl"))", status: 400))
+      return .failure(APIFailure("Failed to parse job: \(error.text)", status: 400))
     }
   }
 

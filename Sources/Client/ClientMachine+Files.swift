@@ -29,9 +29,11 @@ extension ClientMachine {
         let tasks = machine.tasks.filter { request.task.isEmpty || $0.task.name == request.task }
         emit(.files(.ask(question, .usage(allocation, tasks: tasks.map(\.task.name)))))
       case .allocationsRestart:
+        try request.checkRestart(of: machine)
         try restart(machine, request.task, at: now, effects: &effects)
         confirm(id, at: now, effects: &effects)
       case .allocationsSignal:
+        try request.checkSignal()
         try signal(machine, request.task, request.signal, at: now, effects: &effects)
         confirm(id, at: now, effects: &effects)
       default: rpc.reject(id, at: now, effects: &effects)
@@ -128,14 +130,14 @@ extension ClientMachine {
   private func execution(
     _ request: AllocationRequest, _ machine: AllocationMachine
   ) throws(FileFailure) -> ExecRequest {
-    if request.command.isEmpty { throw FileFailure(400, "command is not present") }
+    let command = try request.command(in: machine)
     if request.task.isEmpty { throw FileFailure(400, "task name is not present") }
     guard let run = machine.tasks.first(where: { $0.task.name == request.task }) else {
       throw FileFailure(500, "task not found")
     }
     guard run.phase == .running else { throw FileFailure(404, "task \"\(request.task)\" is not running.") }
     return ExecRequest(
-      task: TaskID(allocation: machine.id, task: request.task), command: request.command,
+      task: TaskID(allocation: machine.id, task: request.task), command: command,
       hasTerminal: request.hasTerminal)
   }
 

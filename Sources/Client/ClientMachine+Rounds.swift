@@ -137,6 +137,7 @@ extension ClientMachine {
     _ kind: Round.Kind, _ address: SocketAddress, _ response: NodeUpdateResponse, at now: Instant,
     effects: inout Effects
   ) {
+    if !response.schedulingEligibility.isEmpty { eligibility = response.schedulingEligibility }
     let latency = round.map { now - $0.startedAt } ?? .zero
     if kind == .registration, let round { registeredRevision = round.nodeRevision }
     endRound(at: now, effects: &effects)

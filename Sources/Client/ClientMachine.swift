@@ -27,6 +27,8 @@ public struct ClientMachine: Sendable {
   var resolved: [(name: String, addresses: [SocketAddress])] = []
   var nextResolve: Instant
   var isStopped = false
+  /// As the servers last said.
+  var eligibility = "eligible"
 
   /// The available drivers, and their revision.
   var drivers: [NodeDriver]

@@ -97,6 +97,8 @@ struct AllocationRequest {
   var follows = false
   var command: [String] = []
   var hasTerminal = false
+  var action = ""
+  var isForAllTasks = false
 
   init(_ reader: inout MessagePackReader) throws(WireError) {
     for _ in 0..<(try reader.readMapHeader()) {
@@ -111,6 +113,8 @@ struct AllocationRequest {
       case "Limit": limit = try reader.readInt64()
       case "PlainText": isPlain = try reader.readBool()
       case "Follow": follows = try reader.readBool()
+      case "Action": action = try reader.readString()
+      case "AllTasks": isForAllTasks = try reader.readBool()
       case "Tty": hasTerminal = try reader.readBool()
       case "Cmd":
         if try reader.readNil() { continue }

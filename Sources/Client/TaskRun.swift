@@ -39,6 +39,7 @@ struct TaskRun: Hashable, Sendable {
   /// What servers and users see.
   var state = TaskState(.pending)
   var tracker: RestartTracker
+  var counts = TaskCounts()
   /// A manual restart: immediate, and not counted against the policy.
   var isRestartWanted = false
   /// A check asked for that restart, so it counts after all.
@@ -76,6 +77,7 @@ struct TaskRun: Hashable, Sendable {
   }
 
   mutating func note(_ type: String, _ message: String, _ details: NameMap<String> = [:], at now: Moment) {
+    counts.note(type, details)
     state.append(TaskEvent(type, message, details, at: now.wall))
   }
 

@@ -143,10 +143,9 @@ extension Settings {
       warnWithoutEffect("autopilot.\(key)", "it is only stored, for Nomad Enterprise servers")
     }
     warnWithoutEffect("telemetry.statsd_address", "metrics are only available at /v1/metrics")
-    for key in ["in_memory_collection_interval", "in_memory_retention_period", "prefix_filter"] {
+    for key in ["in_memory_collection_interval", "in_memory_retention_period"] {
       warnWithoutEffect("telemetry.\(key)", "/v1/metrics always shows current values")
     }
-    warnWithoutEffect("telemetry.publish_node_metrics", "servers publish no metrics about nodes")
   }
 }
 
@@ -215,6 +214,8 @@ extension TelemetrySettings {
     disableHostname = settings.boolean("telemetry.disable_hostname") ?? false
     useNodeName = settings.boolean("telemetry.use_node_name") ?? false
     publishNodeMetrics = settings.boolean("telemetry.publish_node_metrics") ?? false
+    publishAllocationMetrics = settings.boolean("telemetry.publish_allocation_metrics") ?? false
+    disableDispatchedJobSummaryMetrics = settings.boolean("telemetry.disable_dispatched_job_summary_metrics") ?? false
     filterDefault = settings.boolean("telemetry.filter_default") ?? true
     retentionInterval = settings.duration("telemetry.in_memory_collection_interval") ?? retentionInterval
     retentionPeriod = settings.duration("telemetry.in_memory_retention_period") ?? retentionPeriod

@@ -171,6 +171,8 @@ public struct TelemetrySettings: Hashable, Sendable {
   public var disableHostname = false
   public var useNodeName = false
   public var publishNodeMetrics = false
+  public var publishAllocationMetrics = false
+  public var disableDispatchedJobSummaryMetrics = false
   public var filterDefault = true
   /// Each begins with `+` or `-`.
   public var prefixFilter: [String] = []

@@ -89,8 +89,8 @@ extension BlockSchema {
       "use_node_name": .boolean, "publish_node_metrics": .boolean, "filter_default": .choice,
       "prefix_filter": .replacedList, "statsd_address": .text, "in_memory_collection_interval": .duration,
       "in_memory_retention_period": .duration,
+      "publish_allocation_metrics": .boolean, "disable_dispatched_job_summary_metrics": .boolean,
     ],
-    silent: ["publish_allocation_metrics", "disable_dispatched_job_summary_metrics"],
     ignored: [
       "statsite_address", "datadog_address", "datadog_tags", "include_alloc_metadata_in_metrics",
       "allowed_metadata_keys_in_metrics", "disable_allocation_hook_metrics", "disable_quota_utilization_metrics",

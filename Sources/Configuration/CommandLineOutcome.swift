@@ -86,6 +86,7 @@ extension Settings {
       "server.enabled": .boolean(true), "client.enabled": .boolean(true), "server.bootstrap_expect": .number("1"),
       "bind_addr": .text("127.0.0.1"), "log_level": .text("DEBUG"), "enable_debug": .boolean(true),
       "telemetry.prometheus_metrics": .boolean(true), "client.network_interface": .text("lo"),
+      "telemetry.publish_node_metrics": .boolean(true), "telemetry.publish_allocation_metrics": .boolean(true),
     ]
     for (path, value) in defaults { try merge(path, value, from: .developmentMode) }
   }

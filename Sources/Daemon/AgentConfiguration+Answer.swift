@@ -30,8 +30,13 @@ extension AgentConfiguration {
       "goroutines": "1", "cpu_count": "\(HostSystem.processorCount)",
     ]
     if !telemetry.disableHostname {
-      result.metricLabels = [("host", telemetry.useNodeName ? name : HostSystem.name)]
+      result.metrics.labels = [("host", telemetry.useNodeName ? name : HostSystem.name)]
     }
+    result.metrics.publishesHost = telemetry.publishNodeMetrics
+    result.metrics.publishesTasks = telemetry.publishAllocationMetrics
+    result.metrics.publishesDispatchedJobs = !telemetry.disableDispatchedJobSummaryMetrics
+    result.metrics.prefixFilter = telemetry.prefixFilter
+    result.metrics.filterDefault = telemetry.filterDefault
     result.isManaged = isManaged
     result.leavesOnInterrupt = leaveOnInterrupt
     result.leavesOnTerminate = leaveOnTerminate

@@ -34,6 +34,7 @@ final class AgentShell: LoopDelegate {
   var committedConfiguration: RaftConfiguration?
   var isWritingPeers = false
   var host = HostStatistics()
+  let taskMeter = TaskMeter()
   var exitStatus: Int32?
   /// Printed to standard error when the loop has ended.
   var exitMessage: String?
@@ -170,6 +171,7 @@ final class AgentShell: LoopDelegate {
         agent.finished($0, at: loop.moment)
       }
     case .resolve(let question): resolve(question)
+    case .metricsWanted(let query): measure(query)
     case .statisticsWanted(let question):
       var reply: [UInt8] = []
       host.pack(directory: configuration.client?.stateDirectory, at: loop.moment, into: &reply)

@@ -1,5 +1,6 @@
 import Base
 import Glibc
+import Monitoring
 import Reactor
 import Wire
 
@@ -39,10 +40,7 @@ struct HostStatistics {
 
   /// Appends the reply of `ClientStats.Stats`. `directory` is where the agent's data is stored, if anywhere.
   mutating func pack(directory: String?, at now: Moment, into out: inout [UInt8]) {
-    if takenAt.map({ now.instant - $0 >= Self.spacing }) ?? true {
-      takenAt = now.instant
-      shares = takeShares()
-    }
+    refreshShares(at: now.instant)
     let disks = Self.disks()
     let own = directory.flatMap { Self.disk(device: "", mountPoint: $0) }
     let meta = QueryMeta(index: 0, knownLeader: false)
@@ -66,12 +64,41 @@ struct HostStatistics {
     out.pack("Timestamp" as StaticString)
     out.pack(signed: now.wall.unixNanoseconds)
     out.pack("Uptime" as StaticString)
-    let uptime = Self.read("/proc/uptime").split(separator: " ").first?.prefix { $0 != "." }
-    out.pack(unsigned: uptime.flatMap { UInt64($0) } ?? 0)
+    out.pack(unsigned: Self.uptime)
     meta.encodeFields(into: &out)
   }
 
+  mutating func report(_ labels: Metrics.Labels, into metrics: inout Metrics) {
+    func add(_ group: String, _ name: String, _ values: KeyValuePairs<String, Double>) {
+      for (key, value) in values { metrics.gauge("nomad.client.host.\(group).\(key)", value, labels + [(group, name)]) }
+    }
+    refreshShares(at: metrics.now)
+    for share in shares {
+      let busy = share.user + share.system
+      add("cpu", share.name, ["idle": share.idle, "system": share.system, "user": share.user])
+      add("cpu", share.name, ["total": busy, "total_percent": busy])
+    }
+    for disk in Self.disks() {
+      add(
+        "disk", disk.device,
+        [
+          "size": Double(disk.size), "used": Double(disk.used), "available": Double(disk.available),
+          "used_percent": disk.usedPercent, "inodes_percent": disk.inodesUsedPercent,
+        ])
+    }
+    for (name, bytes) in Self.memory() { metrics.gauge("nomad.client.host.memory." + name.lowercased(), bytes, labels) }
+    metrics.gauge("nomad.client.uptime", Self.uptime, labels)
+  }
+
+  private static var uptime: UInt64 { UInt64(read("/proc/uptime").prefix(while: \.isNumber)) ?? 0 }
+
   // MARK: Processors
+
+  private mutating func refreshShares(at now: Instant) {
+    guard takenAt.map({ now - $0 >= Self.spacing }) ?? true else { return }
+    takenAt = now
+    shares = takeShares()
+  }
 
   /// The share of each processor since the last time, or since the machine started.
   private mutating func takeShares() -> [Share] {
@@ -97,11 +124,13 @@ struct HostStatistics {
   }
 
   private static func pack(_ share: Share, into out: inout [UInt8]) {
-    out.packMapHeader(5)
+    out.packMapHeader(7)
     out.pack("CPU" as StaticString)
     out.pack(share.name)
+    let busy = share.user + share.system
     for (key, value) in [
-      ("Idle", share.idle), ("System", share.system), ("Total", share.user + share.system), ("User", share.user),
+      ("Idle", share.idle), ("System", share.system), ("Total", busy), ("User", share.user),
+      ("TotalPercent", busy), ("TotalTicks", busy * Double(HostDescription.megahertz) / 100),
     ] {
       out.pack(key)
       out.pack(value)
@@ -110,7 +139,7 @@ struct HostStatistics {
 
   // MARK: Memory and disks
 
-  private static func packMemory(into out: inout [UInt8]) {
+  private static func memory() -> [(String, UInt64)] {
     var bytes: [Substring: UInt64] = [:]
     for line in read("/proc/meminfo").split(separator: "\n") {
       let fields = line.split(whereSeparator: { $0 == " " || $0 == ":" })
@@ -119,11 +148,15 @@ struct HostStatistics {
     let total = bytes["MemTotal"] ?? HostSystem.memoryBytes
     let free = bytes["MemFree"] ?? 0
     let cached = (bytes["Buffers"] ?? 0) &+ (bytes["Cached"] ?? 0)
-    out.packMapHeader(4)
-    for (key, value) in [
+    return [
       ("Available", bytes["MemAvailable"] ?? free), ("Free", free), ("Total", total),
       ("Used", total > free &+ cached ? total - free - cached : 0),
-    ] {
+    ]
+  }
+
+  private static func packMemory(into out: inout [UInt8]) {
+    out.packMapHeader(4)
+    for (key, value) in memory() {
       out.pack(key)
       out.pack(unsigned: value)
     }

@@ -20,6 +20,7 @@ struct ServerCore: ~Copyable {
   /// Saves parsing the leader's address for every forwarded request.
   var parsedLeader: (text: String, address: SocketAddress?)?
   var surveys = ConnectionSurveys()
+  var activity = ServerActivity()
   var clients = ClientSessions()
 
   /// The entry after which everything that earlier leaders committed is applied, while this new leader waits for it.

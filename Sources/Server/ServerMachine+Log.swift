@@ -10,6 +10,7 @@ extension ServerMachine {
     let raised = core.region.raft.takeEvents()
     guard !raised.isEmpty else { return false }
     for event in raised {
+      core.activity.note(event, at: core.now.instant)
       core.region.note(event, &effects)
       switch event {
       case .committed(let entries): apply(entries, &effects)

@@ -12,6 +12,7 @@ extension ServerMachine {
   mutating func serve(_ request: Request, _ effects: inout Effects) {
     var request = request
     let row = request.method.row
+    if request.until == nil { core.activity.received(request.method, row, at: core.now.instant) }
     if case .everyServer(let endpoint) = row.answerer {
       return status.answer(endpoint, request, &core, &effects)
     }
@@ -90,6 +91,7 @@ extension ServerMachine {
     case .allocationReport:
       core.rememberClient(request)
       AllocationService().report(request, &core, &effects)
+    case .evaluationDelete: core.deleteEvaluations(request, &effects)
     case .allocationStop: AllocationService().stop(request, &core, &effects)
     case .deployment(let endpoint): DeploymentService().answer(endpoint, request, &core, &effects)
     case .dequeueEvaluation: evaluations.dequeue(request, &core, &effects)

@@ -54,7 +54,9 @@ public struct ServerMachine: ~Copyable {
     core.advance(to: now)
     switch listener {
     case .gossip: core.region.handleAccepted(id, from: from, effects: &effects)
-    case .rpc: core.rpc.handleAccepted(id, from: from, at: now.instant, effects: &effects)
+    case .rpc:
+      core.activity.count("nomad.nomad.rpc.accept_conn", at: now.instant)
+      core.rpc.handleAccepted(id, from: from, at: now.instant, effects: &effects)
     }
     settle(&effects)
   }
@@ -147,12 +149,18 @@ public struct ServerMachine: ~Copyable {
     _ ticket: StorageTicket, _ result: StorageResult, at now: Moment, effects: inout Effects
   ) {
     core.advance(to: now)
+    core.activity.writeEnded(at: now.instant)
     core.region.raft.storageCompleted(ticket, result, at: now.instant, effects: &effects)
     settle(&effects)
   }
 
   /// Raft's disk directives, in order; to be taken when the disk is idle, so that later writes join earlier ones.
-  public mutating func takeStorage() -> [StorageDirective] { core.region.raft.takeStorage() }
+  public mutating func takeStorage() -> [StorageDirective] {
+    let directives = core.region.raft.takeStorage()
+    core.activity.writeBegan(directives, isLeader: core.region.raft.role == .leader, at: core.now.instant)
+    return directives
+  }
+
   public var hasStorage: Bool { !core.region.raft.storage.isEmpty }
 
   public mutating func takeEvents() -> [ServerEvent] {

@@ -76,6 +76,9 @@ public struct SchedulerConfiguration: Hashable, Sendable {
     return found
   }
 
+  /// Whether a switch such as `PauseEvalBroker` is on. A value that is not a boolean counts as off.
+  public func isSet(_ name: String) -> Bool { (try? FieldMap(encoded.bytes).flag(name)) == true }
+
   public func pack(into out: inout [UInt8]) { out.append(contentsOf: encoded) }
 }
 

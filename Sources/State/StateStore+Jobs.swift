@@ -57,6 +57,11 @@ extension StateStore {
   mutating func deregisterJobs(_ message: JobDeregistration, _ change: inout Change) {
     for (key, purges) in message.keys {
       guard let job = work.jobs[key] else { continue }
+      if message.skipsShutdownDelay {
+        for one in work.allocations(of: key) {
+          changeAllocation(one.id, &change) { $0.transition.skipsShutdownDelay = true }
+        }
+      }
       if purges { purge(job, &change) } else if let stopped = job.stopped { storeVersion(of: stopped, &change) }
     }
     for var evaluation in message.evaluations {

@@ -2,10 +2,13 @@ import Base
 import Wire
 
 extension Allocation {
-  /// The list entry, without the job and the resources.
-  public func packStub(into out: inout [UInt8]) {
+  /// The list entry, without the job.
+  public func packStub(into out: inout [UInt8], withResources: Bool = false, withTaskStates: Bool = true) {
+    let resources = withResources ? fields.range(of: "AllocatedResources") : nil
     FieldWriter.map(into: &out) { fields in
-      fields.add("AllocatedResources") { $0.packNil() }
+      fields.add("AllocatedResources") { out in
+        if let resources { out += self.fields.bytes[resources] } else { out.packNil() }
+      }
       fields.add("ClientDescription") { $0.pack(clientDescription) }
       fields.add("ClientStatus") { $0.pack(clientStatus.rawValue) }
       fields.add("CreateIndex") { $0.pack(unsigned: createIndex) }
@@ -38,7 +41,7 @@ extension Allocation {
       }
       fields.add("TaskGroup") { $0.pack(groupName) }
       fields.add("TaskStates") { out in
-        if let encodedTaskStates { out += encodedTaskStates } else { out.packNil() }
+        if withTaskStates, let encodedTaskStates { out += encodedTaskStates } else { out.packNil() }
       }
     }
   }

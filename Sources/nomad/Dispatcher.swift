@@ -104,7 +104,7 @@ struct Dispatcher {
 
   /// Command groups of HashiCorp's program that this one does not have.
   private static let outOfScope: Set<String> = [
-    "init", "plugin", "volume", "acl", "quota", "recommendation", "scaling", "sentinel", "license",
+    "plugin", "volume", "acl", "quota", "recommendation", "sentinel", "license",
     "login", "setup", "tls", "fmt",
   ]
 
@@ -143,6 +143,7 @@ struct Dispatcher {
   private static let groupSynopses = [
     "job": "Interact with jobs", "job periodic": "Interact with periodic jobs", "alloc": "Interact with allocations",
     "eval": "Interact with evaluations", "deployment": "Interact with deployments",
+    "scaling": "Interact with the Nomad scaling endpoint", "scaling policy": "Interact with Nomad scaling policies",
     "namespace": "Interact with namespaces", "service": "Interact with registered services",
     "node pool": "Interact with node pools", "job tag": "Manage job version tags", "var": "Interact with variables",
     "server": "Interact with servers", "node": "Interact with nodes",

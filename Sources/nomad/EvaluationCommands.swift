@@ -19,7 +19,7 @@ enum EvaluationCommands {
           .init("status", .string, "<status>", "Show only those with this status."), JobCommands.json,
           JobCommands.verbose,
         ], run: list),
-    ]
+    ] + SchedulerCommands.all
   }
 
   private static func list(_ call: inout Invocation) -> Int32 {

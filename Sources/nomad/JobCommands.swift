@@ -15,7 +15,7 @@ enum JobCommands {
       action, action.also("action"), run, run.also("run", isHidden: false), plan, plan.also("plan"), status, stop,
       stop.also("stop", isHidden: false), inspect, inspect.also("inspect"), validate, validate.also("validate"),
       JobHistoryCommand.make(), JobRestartCommand.make(),
-    ] + JobChangeCommands.all + JobListCommands.all + JobVersionCommands.all
+    ] + JobChangeCommands.all + JobListCommands.all + JobVersionCommands.all + ScalingCommands.all + ExampleCommands.all
   }
 }
 

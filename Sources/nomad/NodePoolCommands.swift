@@ -23,6 +23,10 @@ enum NodePoolCommands {
       Subcommand(
         words: ["node", "pool", "delete"], synopsis: "Delete a node pool", usage: "[options] <node-pool>",
         help: "Deletes a node pool without nodes and jobs.", run: delete),
+      Subcommand(
+        words: ["node", "pool", "apply"], synopsis: "Create or update a node pool", usage: "[options] <input>",
+        help: "Creates or changes a node pool. The input is a file, or - for standard input.",
+        options: [.init("json", help: "The input is JSON.")], run: apply),
     ]
   }
 
@@ -113,6 +117,38 @@ enum NodePoolCommands {
     } catch {
       return call.fail("Error querying \(kind) in node pool: \(error.text)")
     }
+  }
+
+  private static func apply(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <input>") }
+    guard let client = call.client() else { return 1 }
+    let pool: JSONValue
+    do throws(SettingsFile.Failure) { pool = try readPool(call) } catch { return call.fail(error.text) }
+    do throws(ClientError) {
+      try client.put("/v1/node/pools", [], pool)
+      call.console.print("Successfully applied node pool \(pool.text("Name").goQuoted)!")
+      return 0
+    } catch {
+      return call.fail("Error applying node pool: \(error.text)")
+    }
+  }
+
+  private static func readPool(_ call: Invocation) throws(SettingsFile.Failure) -> JSONValue {
+    let content = try SettingsFile.content(call.arguments[0], call)
+    if call.flags.bool("json") { return content }
+    guard content.rows("node_pool").count == 1, let labeled = content.block("node_pool"),
+      let name = labeled.members.first?.name, let block = JSONValue.object(labeled).block(name)
+    else { throw SettingsFile.Failure(text: "The file must have one node_pool block with a name") }
+    var pool: JSONObject = ["Name": .string(name)]
+    for member in block.members {
+      switch member.name {
+      case "description": pool["Description"] = member.value
+      case "node_identity_ttl": pool["NodeIdentityTTL"] = member.value
+      case "meta": pool["Meta"] = member.value.array?.first ?? member.value
+      default: throw SettingsFile.Failure(text: "\(member.name.goQuoted) is not supported in a node pool")
+      }
+    }
+    return .object(pool)
   }
 
   private static func delete(_ call: inout Invocation) -> Int32 {

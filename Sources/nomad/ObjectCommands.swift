@@ -34,6 +34,10 @@ enum ObjectCommands {
         usage: "[options] <service_name>", help: "Shows where a service runs.",
         options: Paging.options + [json, verbose],
         run: service),
+      Subcommand(
+        words: ["service", "delete"], synopsis: "Deregister a registered service",
+        usage: "[options] <service_name> <service_id>", help: "Removes a registration that was left behind.",
+        run: deleteService),
     ]
   }
 
@@ -238,6 +242,20 @@ enum ObjectCommands {
       return 0
     } catch {
       return call.fail("Error listing service registrations: \(error.text)")
+    }
+  }
+
+  private static func deleteService(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count == 2 else {
+      return call.misuse("This command takes two arguments: <service_name> and <service_id>")
+    }
+    guard let client = call.client() else { return 1 }
+    do throws(ClientError) {
+      try client.delete("/v1/service/" + call.arguments.map { $0.percentEncoded() }.joined(separator: "/"), [])
+      call.console.print("Successfully deleted service registration")
+      return 0
+    } catch {
+      return call.fail("Error deleting service registration: \(error.text)")
     }
   }
 

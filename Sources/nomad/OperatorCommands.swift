@@ -258,9 +258,12 @@ enum OperatorCommands {
         keyValues([
           ("Scheduler Algorithm", settings.text("SchedulerAlgorithm")),
           ("Memory Oversubscription", "\(settings.flag("MemoryOversubscriptionEnabled"))"),
+          ("Reject Job Registration", "\(settings.flag("RejectJobRegistration"))"),
+          ("Pause Eval Broker", "\(settings.flag("PauseEvalBroker"))"),
           ("Preemption System Scheduler", "\(preemption.flag("SystemSchedulerEnabled"))"),
           ("Preemption Service Scheduler", "\(preemption.flag("ServiceSchedulerEnabled"))"),
           ("Preemption Batch Scheduler", "\(preemption.flag("BatchSchedulerEnabled"))"),
+          ("Preemption SysBatch Scheduler", "\(preemption.flag("SysBatchSchedulerEnabled"))"),
           ("Modify Index", settings.text("ModifyIndex")),
         ]))
       return 0

@@ -82,7 +82,7 @@ struct Subcommand {
   var name: String { words.joined(separator: " ") }
   var synopsis: String { commandLine.synopsis }
 
-  private static let withoutTemplate: Set<String> = ["monitor", "status"]
+  private static let withoutTemplate: Set<String> = ["monitor", "node pool apply", "status"]
 
   /// Options of every command that talks to the API.
   private static let general: [Option] = [

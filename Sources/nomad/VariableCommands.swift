@@ -33,6 +33,7 @@ enum VariableCommands {
       Subcommand(
         words: ["var", "purge"], synopsis: "Purge a variable", usage: "[options] <path>",
         help: "Permanently deletes a variable.", options: [index], run: purge),
+      VariableLockCommand.make(),
     ]
   }
 

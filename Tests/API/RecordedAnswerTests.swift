@@ -42,10 +42,6 @@ import Wire
     for parameter in ["index", "per_page", "stale", "wait"] {
       known["GET /v1/vars?\(parameter)=x"] = "the real text ends in another one without a space between them"
     }
-    for path in [
-      "all/nodes", "default/nodes", "nope/nodes", "spare/nodes", "default/nodes?os=true&resources=true",
-      "default/nodes?os=x", "default/nodes?prefix=a", "default/jobs?meta=x", "default/jobs?prefix=a", "nope/jobs",
-    ] { known["GET /v1/node/pool/" + path] = "not supported yet" }
     return known
   }()
 

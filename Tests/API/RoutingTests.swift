@@ -191,7 +191,6 @@ extension HTTPResponse {
       "json: cannot unmarshal string into Go struct field DrainSpec.DrainSpec.Deadline of type time.Duration"
     ),
     ("GET /v1/node/", 500, "missing node ID"),
-    ("GET /v1/nodes?filter=Name", 400, "filter expressions are not supported by this server"),
     ("GET /v1/client/stats", 400, "No local Node and node_id not provided"),
     // Operator
     (

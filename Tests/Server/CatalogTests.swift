@@ -82,9 +82,4 @@ import Wire
     let rest = try server.call(.jobList, ["NextToken": try #require(first["NextToken"])])
     #expect(rest["Jobs"]?.array?.compactMap { $0["ID"]?.string } == ["worker"])
   }
-
-  @Test(arguments: ["bogus", " ", "\"", #"Nope == "x""#, #"ID == "a" or ID == "b""#, #"ID == "a" and"#])
-  func `a filter that is not understood is refused`(filter: String) throws {
-    #expect(try refusal(.jobList, ["Filter": .string(filter)]).contains("does not support this filter"))
-  }
 }

@@ -1,6 +1,7 @@
 import Base
 import JSON
 import JobRules
+import Monitoring
 import Raft
 import Region
 import Server
@@ -43,6 +44,12 @@ final class LoneServer {
       settle()
     }
     advance(to: end)
+  }
+
+  func metrics() -> String {
+    var metrics = Metrics(at: now.instant)
+    machine.report(into: &metrics, withDispatchedJobs: true)
+    return metrics.prometheusText()
   }
 
   /// Time passes without any timer firing, as on a suspended machine.

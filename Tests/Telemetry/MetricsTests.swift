@@ -1,19 +1,14 @@
 import Base
+import Monitoring
 import Testing
 
-@testable import Telemetry
-
 @Suite struct MetricsTests {
-  @Test func registeringANameTwiceReturnsTheSameID() {
-    var metrics = Metrics()
-    let first = metrics.counter("nomad.raft.apply")
-    let again = metrics.counter("nomad.raft.apply")
-    let other = metrics.counter("nomad.raft.apply", [Metrics.Label("type", "x")])
-    #expect(first == again && first != other)
-    metrics.add(to: first)
-    metrics.add(2, to: again)
-    metrics.add(-5, to: again)
-    #expect(metrics.entries.map(\.value) == [.counter(3), .counter(0)])
+  @Test func aSeriesKeepsItsTotalAndTheLastFinishedInterval() {
+    var series = Series()
+    for second: Int64 in [1, 2, 11] { series.add(at: .start + .seconds(second)) }
+    let seconds: [Int64] = [12, 25, 35]
+    #expect(seconds.map { series.last(at: .start + .seconds($0)).count } == [2, 1, 0])
+    #expect(series.sum == 3)
   }
 
   @Test func aSampleHasAMeanAndADeviation() {
@@ -26,30 +21,33 @@ import Testing
   }
 
   @Test func prometheusTextIsSortedAndEscaped() {
-    var metrics = Metrics()
-    let gauge = metrics.gauge("nomad.serf.members", [Metrics.Label("status", "al\"ive\n")])
-    let timer = metrics.sample("nomad.raft.commit-time")
-    let counter = metrics.counter("nomad.gossip.sent")
-    metrics.set(gauge, to: 2.5)
-    metrics.record(.milliseconds(3), in: timer)
-    metrics.record(.microseconds(500), in: timer)
-    metrics.add(1000, to: counter)
+    var metrics = Metrics(at: .start + .minutes(2))
+    var times = Series()
+    times.record(.seconds(1), at: .start)
+    times.record(.milliseconds(3), at: metrics.now)
+    times.record(.microseconds(500), at: metrics.now)
+    metrics.gauge("nomad.serf.members", 2.5, [("status", "al\"ive\n"), ("host", "a")])
+    metrics.sample("nomad.raft.commitTime", times)
     #expect(
       metrics.prometheusText() == """
-        # TYPE nomad_gossip_sent counter
-        nomad_gossip_sent 1000
-        # TYPE nomad_raft_commit_time summary
-        nomad_raft_commit_time_sum 3.5
-        nomad_raft_commit_time_count 2
+        # HELP nomad_raft_commitTime nomad_raft_commitTime
+        # TYPE nomad_raft_commitTime summary
+        nomad_raft_commitTime{quantile="0.5"} 0.5
+        nomad_raft_commitTime{quantile="0.9"} 3
+        nomad_raft_commitTime{quantile="0.99"} 3
+        nomad_raft_commitTime_sum 1003.5
+        nomad_raft_commitTime_count 3
+        # HELP nomad_serf_members nomad_serf_members
         # TYPE nomad_serf_members gauge
-        nomad_serf_members{status="al\\"ive\\n"} 2.5
+        nomad_serf_members{host="a",status="al\\"ive\\n"} 2.5
 
         """)
   }
 
-  @Test func theNumberOfMetricsIsBounded() {
-    var metrics = Metrics()
-    for number in 0..<Metrics.maximumEntries + 10 { _ = metrics.gauge("m\(number)") }
-    #expect(metrics.entries.count == Metrics.maximumEntries)
+  @Test func theLongestPrefixDecides() {
+    var metrics = Metrics(at: .start)
+    for name in ["nomad.raft.apply", "nomad.raft.peers", "nomad.serf.members"] { metrics.gauge(name, 1) }
+    metrics.filter(by: ["+nomad.raft.apply", "-nomad.raft"], keepingOthers: true)
+    #expect(metrics.entries.map(\.name) == ["nomad.raft.apply", "nomad.serf.members"])
   }
 }

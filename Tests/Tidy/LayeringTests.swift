@@ -7,12 +7,13 @@ import Testing
   /// yet.
   static let allowed: [String: Set<String>] = {
     let machines: Set<String> = ["Gossip", "Membership", "Raft", "RPC", "HTTP", "State"]
-    let foundations: Set<String> = ["Base", "Wire"]
+    let foundations: Set<String> = ["Base", "Monitoring", "Wire"]
     let roles: Set<String> = ["Region", "Server", "Client"]
     let shells: Set<String> = ["Configuration", "API", "Reactor", "Durable", "Telemetry"]
     return [
       "Base": [],
       "Wire": ["Base"],
+      "Monitoring": ["Base"],
       "Flags": ["Base"],
       "Patterns": ["CPatterns"],
       "Workload": foundations,

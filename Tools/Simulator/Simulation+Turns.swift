@@ -86,6 +86,7 @@ extension Simulation {
         let addresses = addresses(for: question, agent)
         turn(agent, life: life) { $0.resolved(question, addresses, at: $1) }
       }
+    case .metricsWanted(let query): process.machine.answerMetrics(query, at: moment(agent))
     case .statisticsWanted(let question):
       var reply: [UInt8] = []
       reply.packMapHeader(1)

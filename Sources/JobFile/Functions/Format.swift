@@ -125,8 +125,8 @@ struct Format {
   private func general(_ value: Value) throws(FunctionError) -> String {
     if flags.contains("#") { return padded(value.jsonText) }
     switch value {
-    case .string(let text): return padded(cut(text))
-    case .number(let number): return padded(signed(number, number.magnitude.general(precision)))
+    case .string(let text): return padded(text)
+    case .number(let number): return padded((number.isNegative ? "-" : "") + number.magnitude.general(nil))
     case .bool(let flag): return padded(flag ? "true" : "false")
     default: return padded(value.jsonText)
     }
@@ -142,6 +142,7 @@ struct Format {
   private func whole(_ number: Number) -> String {
     let base = verb == "b" ? 2 : verb == "o" ? 8 : verb == "d" ? 10 : 16
     var digits = base == 10 ? number.magnitude.text : number.magnitude.digits(base: base)
+    if let precision { digits = String(repeating: "0", count: max(0, precision - digits.count)) + digits }
     if verb == "X" { digits = digits.uppercased() }
     if flags.contains("#") {
       digits = (verb == "x" ? "0x" : verb == "X" ? "0X" : verb == "o" ? "0" : verb == "b" ? "0b" : "") + digits
@@ -166,8 +167,10 @@ struct Format {
     let missing = width - text.count
     guard missing > 0 else { return text }
     if flags.contains("-") { return text + String(repeating: " ", count: missing) }
-    guard flags.contains("0") else { return String(repeating: " ", count: missing) + text }
-    let sign = verb != "s" && verb != "q" && (text.hasPrefix("-") || text.hasPrefix("+")) ? 1 : 0
+    guard flags.contains("0"), precision == nil || !"bdoxX".contains(verb) else {
+      return String(repeating: " ", count: missing) + text
+    }
+    let sign = !"sqv".contains(verb) && (text.hasPrefix("-") || text.hasPrefix("+")) ? 1 : 0
     return text.prefix(sign) + String(repeating: "0", count: missing) + text.dropFirst(sign)
   }
 }

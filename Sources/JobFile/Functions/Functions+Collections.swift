@@ -10,7 +10,12 @@ extension Function {
       for (index, value) in values.enumerated() where !value.isSequence {
         throw .argument(index, "all arguments must be lists or tuples; got \(value.type.text)")
       }
-      return sequence(values.flatMap { $0.elements ?? [] }, like: values)
+      let joined = Value.tuple(values.flatMap { $0.elements ?? [] })
+      // Lists give a list, if their elements can have one type.
+      guard values.allSatisfy({ if case .list = $0 { true } else { false } }),
+        let type = ValueType.common(values.map(\.type))
+      else { return joined }
+      do throws(ConversionError) { return try joined.converted(to: type) } catch { throw .call(error.text) }
     },
     "contains": Function([.init("list", .any), .init("value", .any, allowsNull: true)]) {
       _, values throws(FunctionError) in

@@ -10,7 +10,9 @@ extension Function {
       var size = 1
       for (index, value) in values.enumerated() {
         guard let elements = value.elements else { throw .argument(index, "a set or a list is required") }
-        lists.append(elements)
+        do throws(ConversionError) { lists.append(try value.converted(to: .list(.any)).elements ?? []) } catch {
+          throw .argument(index, "all elements must be of the same type")
+        }
         size = min(size * elements.count, maximumProduct + 1)
       }
       guard size <= maximumProduct else { throw .tooLarge }

@@ -38,6 +38,9 @@ extension ValueType {
   static func common(_ types: [ValueType]) -> ValueType? {
     let known = types.filter { $0 != .any }
     guard let first = known.first else { return .any }
+    if known.allSatisfy(\.isPrimitive), known.contains(.string) { return .string }
+    // Beside a null, the question is left open until a value is converted.
+    if known.count < types.count, known.contains(where: { $0 != first }) { return .any }
     return known.dropFirst().reduce(first) { result, type in result.flatMap { common($0, type) } }
   }
 
@@ -49,8 +52,7 @@ extension ValueType {
     case (.string, .bool), (.string, .number), (.bool, .string), (.number, .string): return .string
     case (.tuple(let left), .tuple(let right)) where left.count == right.count:
       let elements = zip(left, right).compactMap { common($0, $1) }
-      if elements.count == left.count { return .tuple(elements) }
-      return common(left + right).map { .list($0) }
+      return elements.count == left.count ? .tuple(elements) : nil
     case (.tuple(let left), .tuple(let right)): return common(left + right).map { .list($0) }
     case (.tuple(let elements), .list(let element)), (.list(let element), .tuple(let elements)):
       return common(elements + [element]).map { .list($0) }
@@ -65,9 +67,7 @@ extension ValueType {
     case (.object(let left), .object(let right)):
       if left.map(\.name) == right.map(\.name) {
         let types = zip(left, right).compactMap { common($0.type, $1.type) }
-        if types.count == left.count {
-          return .object(zip(left, types).map { Attribute(name: $0.name, type: $1) })
-        }
+        return types.count == left.count ? .object(zip(left, types).map { Attribute(name: $0.name, type: $1) }) : nil
       }
       return common((left + right).map(\.type)).map { .map($0) }
     default: return nil

@@ -35,7 +35,7 @@ struct CronField: Sendable {
 
   let kind: Kind
   private(set) var allowed: [Bool]
-  /// Something other than `*` or `?` was written.
+  /// No element is `*` or `?`.
   private(set) var isRestricted = false
 
   /// Everything is allowed.
@@ -47,8 +47,7 @@ struct CronField: Sendable {
   /// Lists, ranges and steps. `special` may handle non-numeric elements; empty ones are skipped.
   init(_ kind: Kind, _ text: Substring, special: (Substring) -> Bool = { _ in false }) throws(CronError) {
     self.init(kind)
-    if text == "*" || text == "?" { return }
-    isRestricted = true
+    isRestricted = !text.split(separator: ",").contains { $0 == "*" || $0 == "?" }
     allowed = Array(repeating: false, count: kind.range.count)
     for element in text.split(separator: ",") where !special(element) { try add(element) }
   }
@@ -64,7 +63,7 @@ struct CronField: Sendable {
   private mutating func add(_ element: Substring) throws(CronError) {
     let parts = element.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
     var numbers = kind.range
-    if parts[0] != "*" {
+    if parts[0] != "*", element != "?" {
       let ends = parts[0].split(separator: "-", maxSplits: 1, omittingEmptySubsequences: false)
       guard let first = kind.number(ends[0]), let last = ends.count == 2 ? kind.number(ends[1]) : first else {
         throw .syntax(field: kind.name, element: String(element))

@@ -54,6 +54,7 @@ enum ServerEndpoint {
 enum ReadEndpoint: Hashable {
   case leader, peers
   case nodes, node, clientAllocations
+  case overview(OverviewRead)
   case work(WorkRead)
   case catalog(CatalogRead)
   case raftConfiguration, autopilot, scheduler
@@ -64,6 +65,7 @@ enum ReadEndpoint: Hashable {
   var foreignTables: ForeignTables {
     switch self {
     case .clientAllocations, .work: .allocations
+    case .overview(let endpoint): endpoint == .poolNodes ? [] : .allocations
     case .empty(_, _, let tables): tables
     case .catalog(let endpoint): endpoint.foreignTables
     case .leader, .peers, .nodes, .node, .raftConfiguration, .autopilot, .scheduler: []
@@ -94,6 +96,7 @@ enum WriteEndpoint {
   case catalog(CatalogWrite)
   /// A dry run of a registration.
   case jobPlan
+  case evaluationDelete
   case allocationReport, allocationStop
   case deployment(DeploymentWrite)
   case operators(OperatorWrite)
@@ -109,7 +112,7 @@ enum JobWrite {
 }
 
 enum DeploymentWrite: String {
-  case promote, pause, fail
+  case promote, pause, fail, unblock
   case setHealth = "set health of allocations for a"
 }
 
@@ -171,6 +174,8 @@ extension RPCMethod {
     case .namespaceUpsertNamespaces: MethodRow(.leader(.catalog(.upsertNamespaces)), .management)
     case .namespaceDeleteNamespaces: MethodRow(.leader(.catalog(.deleteNamespaces)), .management)
     case .nodePoolList: MethodRow(.anyReplica(.catalog(.nodePools)), .nodeRead)
+    case .nodePoolListNodes: MethodRow(.anyReplica(.overview(.poolNodes)), .nodeRead)
+    case .nodePoolListJobs: MethodRow(.anyReplica(.overview(.poolJobs)), .namespaceRead)
     case .nodePoolGetNodePool: MethodRow(.anyReplica(.catalog(.nodePool)), .nodeRead)
     case .nodePoolUpsertNodePools: MethodRow(.leader(.catalog(.upsertNodePools)), .nodeWrite)
     case .nodePoolDeleteNodePools: MethodRow(.leader(.catalog(.deleteNodePools)), .nodeWrite)
@@ -183,6 +188,8 @@ extension RPCMethod {
     case .jobGetJobVersions: Self.read(.jobVersions)
     case .jobSummary: Self.read(.jobSummary)
     case .jobAllocations: Self.read(.jobAllocations)
+    case .jobStatuses: MethodRow(.anyReplica(.overview(.jobStatuses)), .namespaceRead)
+    case .jobGetActions: MethodRow(.anyReplica(.overview(.jobActions)), .namespaceRead)
     case .jobEvaluations: Self.read(.jobEvaluations)
     case .jobDeployments: Self.read(.jobDeployments)
     case .jobLatestDeployment: Self.read(.latestDeployment)
@@ -202,6 +209,7 @@ extension RPCMethod {
     case .allocationStop: MethodRow(.leader(.allocationStop), .namespaceWrite)
     case .evalList: Self.read(.evaluations)
     case .evalCount: Self.read(.evaluationCount)
+    case .evalDelete: MethodRow(.leader(.evaluationDelete), .management)
     case .evalGetEval: Self.read(.evaluation)
     case .evalAllocations: Self.read(.evaluationAllocations)
     case .deploymentList: Self.read(.deployments)
@@ -209,6 +217,7 @@ extension RPCMethod {
     case .deploymentAllocations: Self.read(.deploymentAllocations)
     case .deploymentPromote: MethodRow(.leader(.deployment(.promote)), .namespaceWrite)
     case .deploymentPause: MethodRow(.leader(.deployment(.pause)), .namespaceWrite)
+    case .deploymentUnblock: MethodRow(.leader(.deployment(.unblock)), .namespaceWrite)
     case .deploymentFail: MethodRow(.leader(.deployment(.fail)), .namespaceWrite)
     case .deploymentSetAllocationHealth: MethodRow(.leader(.deployment(.setHealth)), .namespaceWrite)
     case .jobScaleStatus: MethodRow(.anyReplica(.catalog(.scaleStatus)), .namespaceRead)

@@ -114,6 +114,7 @@ struct NodeService {
         return core.fail(caller, "failed to reset heartbeat since server is not leader", &effects)
       }
       response.heartbeatTTL = armHeartbeat(nodeID, core, &effects.random)
+      response.schedulingEligibility = core.replica.state.node(nodeID)?.eligibility ?? ""
       clones.registered(nodeID)
       if case .remote(_, let session) = caller { core.clients.noted(session, .accepted) }
     }

@@ -12,6 +12,7 @@ extension ServerCore {
   ) throws(RequestError) -> (topic: WatchTopic, index: UInt64)? {
     let topic: WatchTopic
     switch endpoint {
+    case .overview(let endpoint): return endpoint == .jobActions ? nil : endpoint.watch(replica.state)
     case .nodes: topic = .nodes
     case .node: topic = .node(try replica.state.checkNodeQuery(request.body))
     case .clientAllocations: topic = .allocations(try replica.state.checkAllocationQuery(request.body))
@@ -33,8 +34,10 @@ extension ServerCore {
     switch endpoint {
     case .leader: out.pack(region.raft.leader?.address ?? "")
     case .peers: out.pack(region.statusPeers)
+    case .overview(let endpoint): try Overviews.pack(endpoint, request, state, queryMeta, into: &out)
+    case .nodes where !options.filter.isEmpty || options.perPage < 0 || ![0, 36].contains(options.nextToken.count):
+      try Overviews.pack(.poolNodes, request, state, queryMeta, into: &out)
     case .nodes:
-      try options.refuseFilter()
       state.packNodeList(
         try Self.prefix(options.prefix), fields: try StateStore.stubFields(of: request.body),
         from: try Self.firstNode(options.nextToken), limit: Int(max(0, options.perPage)), queryMeta, into: &out)

@@ -55,7 +55,7 @@ public struct NodeUpdateResponse: Hashable, Sendable {
   }
 
   public func encode(into bytes: inout [UInt8]) {
-    bytes.packMapHeader(11)
+    bytes.packMapHeader(schedulingEligibility.isEmpty ? 11 : 12)
     bytes.pack("EvalCreateIndex")
     bytes.pack(unsigned: evalCreateIndex)
     bytes.pack("EvalIDs")
@@ -76,6 +76,10 @@ public struct NodeUpdateResponse: Hashable, Sendable {
     bytes.pack(unsigned: nodeModifyIndex)
     bytes.pack("NumNodes")
     bytes.pack(signed: Int64(numNodes))
+    if !schedulingEligibility.isEmpty {
+      bytes.pack("SchedulingEligibility")
+      bytes.pack(schedulingEligibility)
+    }
     bytes.pack("Servers")
     ServerInfo.encode(servers, into: &bytes)
   }

@@ -37,7 +37,7 @@ public struct DeploymentOrder: Sendable {
       default: try value.skip()
       }
     }
-    if promotes { promotedGroups = isForAll ? [] : groups }
+    if promotes, isForAll || !groups.isEmpty { promotedGroups = isForAll ? [] : groups }
     id = id ?? update?.id
   }
 

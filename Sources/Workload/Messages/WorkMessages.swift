@@ -38,6 +38,7 @@ public struct JobRegistration: Sendable {
 /// A job is stopped, or deleted with everything that belongs to it (types 5 and 26).
 public struct JobDeregistration: Sendable {
   public var keys: [(key: JobKey, purges: Bool)] = []
+  public var skipsShutdownDelay = false
   public var evaluations: [Evaluation] = []
 
   public init(_ key: JobKey, purges: Bool, _ evaluation: Evaluation?) {
@@ -53,6 +54,7 @@ public struct JobDeregistration: Sendable {
       switch field {
       case "JobID": key.id = try value.readString()
       case "Namespace": key.namespace = try value.readString()
+      case "NoShutdownDelay": skipsShutdownDelay = try value.readBool()
       case "Purge": purges = try value.readBool()
       case "Eval": if let evaluation: Evaluation = try value.readRecordIfPresent() { evaluations = [evaluation] }
       default: try value.skip()
@@ -94,6 +96,7 @@ public struct JobDeregistration: Sendable {
     FieldWriter.map(into: &out) { fields in
       fields.add("JobID", first.key.id)
       fields.add("Purge", first.purges)
+      fields.add("NoShutdownDelay", skipsShutdownDelay)
       if let evaluation = evaluations.first { fields.add("Eval") { evaluation.pack(into: &$0) } }
       fields.add(write, namespace: first.key.namespace)
     }

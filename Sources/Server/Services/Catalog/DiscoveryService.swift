@@ -42,7 +42,7 @@ struct DiscoveryService {
     if choice.isEmpty { return all }
     let parts = choice.split(separator: "|", maxSplits: 1)
     guard parts.count == 2, let count = Int(parts[0]), count >= 0 else {
-      throw RequestError.invalid("failed to choose services: the parameter must have the form <number>|<key>")
+      throw RequestError.invalid("failed to choose services: Parameter for choose must be in form '<number>|<key>'")
     }
     var ranked: [(hash: [UInt8], instance: ServiceRegistration)] = []
     for one in all {

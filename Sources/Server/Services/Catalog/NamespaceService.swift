@@ -34,7 +34,9 @@ struct NamespaceService {
     guard quota.isEmpty else {
       throw RequestError.refused("namespace \(name.quoted) using non-existent quota \(quota.quoted)")
     }
-    return try FieldMap(describing: posted, noun: "namespace", alsoKnown: "Quota")
+    var posted = posted
+    if posted.has("Capabilities") { posted.set("Capabilities", map: try NamespaceCapabilities(of: posted).fields) }
+    return try FieldMap(describing: posted, noun: "namespace", alsoKnown: "Quota", "Capabilities")
   }
 
   func delete() throws -> FieldMap {
@@ -73,14 +75,14 @@ struct NamespaceService {
 extension FieldMap {
   /// The fields that namespaces and node pools share. Any other setting is refused: it would be a restriction that
   /// nothing enforces, and a value of the wrong type would crash a Nomad server that applies the entry.
-  init(describing posted: FieldMap, noun: String, alsoKnown: String) throws {
-    let known = ["Name", "Description", "Meta", "Hash", "CreateIndex", "ModifyIndex", alsoKnown]
+  init(describing posted: FieldMap, noun: String, alsoKnown: String...) throws {
+    let known = ["Name", "Description", "Meta", "Hash", "CreateIndex", "ModifyIndex"] + alsoKnown
     if let other = posted.names.first(where: { posted.has($0) && !known.contains($0) }) {
       throw RequestError.unsupported("\(other.quoted) in a \(noun)")
     }
     self.init(texts: ["Name": try posted.text("Name"), "Description": try posted.text("Description")])
     set("Meta", map: posted.has("Meta") ? FieldMap(texts: try posted.textMap("Meta")) : nil)
-    adopt(alsoKnown, from: posted)
+    for name in alsoKnown { adopt(name, from: posted) }
     // Nomad compares hashes to see what it must replicate to other regions.
     guard let hash = SHA256.digest(encoded) else { throw RequestError.refused("SHA-256 is not available") }
     set("Hash", bytes: hash)

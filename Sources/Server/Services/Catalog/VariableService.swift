@@ -118,7 +118,7 @@ struct VariableAnswer: Hashable, Sendable {
 }
 
 extension ScopedRecord {
-  fileprivate var metadata: FieldMap {
+  var metadata: FieldMap {
     var metadata = fields
     metadata.remove("Data")
     metadata.remove("KeyID")

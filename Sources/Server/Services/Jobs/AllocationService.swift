@@ -50,7 +50,7 @@ struct AllocationService {
     let caller = request.caller
     let text = request.text("AllocID")
     guard let id = AllocationID(text), let allocation = core.replica.state.allocation(id) else {
-      return core.fail(caller, RPCErrorText.coded(404, "Unknown allocation \"\(text)\""), &effects)
+      return core.fail(caller, RPCErrorText.coded(404, "allocation not found"), &effects)
     }
     guard let job = core.replica.state.job(allocation.jobKey) ?? allocation.job else {
       return core.fail(caller, RPCErrorText.coded(404, "job not found"), &effects)
@@ -59,6 +59,13 @@ struct AllocationService {
       of: job, Trigger.allocationStop, at: core.now.wall, using: &effects.random)
     var transition = DesiredTransition()
     transition.migrates = true
+    do throws(WireError) {
+      let fields = try FieldMap(request.body)
+      if try fields.flag("NoShutdownDelay") { transition.skipsShutdownDelay = true }
+      if try fields.flag("Reschedule") { transition.reschedules = true }
+    } catch {
+      return core.fail(caller, "msgpack decode error: \(error)", &effects)
+    }
     core.write(.allocationTransition, JobAnswer(evaluation: order.id), caller, &effects) {
       TransitionOrder([(id, transition)], [order]).pack($0, into: &$1)
     }

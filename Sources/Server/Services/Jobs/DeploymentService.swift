@@ -19,13 +19,15 @@ struct DeploymentService {
       let body = try JobRequest(request.body)
       guard let id = DeploymentID(body.fields["DeploymentID"]?.string ?? ""),
         let deployment = core.replica.state.deployment(id)
-      else { throw JobRefusal("deployment not found", status: 404) }
+      else { throw JobRefusal("deployment not found") }
       let verb = endpoint == .pause && !body.flag("Pause") ? "resume" : endpoint.rawValue
       if deployment.status.isFinal { throw JobRefusal("can't \(verb) terminal deployment") }
       let order = try order(endpoint, body, deployment, core, &effects)
-      let type: MessageType = endpoint == .promote ? .deploymentPromotion : .deploymentStatus
+      let type: MessageType =
+        endpoint == .promote ? .deploymentPromotion : endpoint == .setHealth ? .deploymentHealth : .deploymentStatus
       var answer = JobAnswer(evaluation: order.evaluation?.id)
       answer.isAboutDeployment = true
+      answer.revertedVersion = order.job?.version
       core.write(type, answer, caller, &effects) { order.pack($0, into: &$1) }
     } catch {
       core.fail(caller, error.status == 500 ? error.text : RPCErrorText.coded(error.status, error.text), &effects)
@@ -51,6 +53,7 @@ struct DeploymentService {
       if let text = deployment.objection(toPromoting: names) { throw JobRefusal(text) }
       order.promotedGroups = names ?? []
       if names == [] { order.promotedGroups = nil }
+    case .unblock: throw JobRefusal("only multiregion deployments are blocked, and nomadd has none")
     case .pause:
       let isPaused = body.flag("Pause")
       order.update = DeploymentUpdate(
@@ -72,6 +75,12 @@ struct DeploymentService {
       order.unhealthy = ids("UnhealthyAllocationIDs")
       if order.healthy.isEmpty, order.unhealthy.isEmpty {
         throw JobRefusal("must specify at least one healthy/unhealthy allocation ID")
+      }
+      for id in order.healthy + order.unhealthy {
+        guard let allocation = state.allocation(id) else { throw JobRefusal("unknown alloc \"\(id)\"") }
+        guard allocation.deploymentID == deployment.id else {
+          throw JobRefusal("alloc \"\(id)\" is not part of deployment \"\(deployment.id)\"")
+        }
       }
     }
     return order

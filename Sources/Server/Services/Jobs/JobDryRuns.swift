@@ -12,6 +12,7 @@ import Workload
 /// Dry runs of registrations (`nomad job plan`): planned like any evaluation, and never written.
 struct JobDryRuns {
   private struct Trial {
+    var nextLaunch: GoTime?
     var caller: Caller
     var diff: JobDiff?
     var warnings: String
@@ -43,7 +44,8 @@ struct JobDryRuns {
         job.createIndex = stored?.createIndex ?? core.replica.state.lastIndex &+ 1
       }
       trials[next] = Trial(
-        caller: caller, diff: body.flag("Diff") ? JobDiff(from: stored?.json, to: object) : nil, warnings: warnings,
+        nextLaunch: Self.nextLaunch(of: object, core), caller: caller,
+        diff: body.flag("Diff") ? JobDiff(from: stored?.json, to: object) : nil, warnings: warnings,
         jobModifyIndex: stored?.jobModifyIndex ?? 0)
       let order = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
       core.events.append(
@@ -80,9 +82,25 @@ struct JobDryRuns {
       "Diff": trial.diff.map { .object($0.json) } ?? nil,
       "FailedTGAllocs": evaluation["FailedTGAllocs"] ?? .null,
       "Index": .unsigned(trial.jobModifyIndex), "JobModifyIndex": .unsigned(trial.jobModifyIndex),
-      "NextPeriodicLaunch": nil, "Warnings": .string(trial.warnings),
+      "Warnings": .string(trial.warnings),
     ]
-    core.respond(trial.caller, &effects) { answer.packJob(into: &$0) }
+    core.respond(trial.caller, &effects) { out in
+      // JSON has no form for a time, so it is added to the encoded map, whose header is a single byte.
+      let header = out.count
+      answer.packJob(into: &out)
+      out[header] += 1
+      out.pack("NextPeriodicLaunch")
+      if let time = trial.nextLaunch { out.pack(time) } else { out.packNil() }
+    }
+  }
+
+  private static func nextLaunch(of job: JSONObject, _ core: borrowing ServerCore) -> GoTime? {
+    guard let periodic = job["Periodic"]?.object, periodic["Enabled"]?.bool ?? true else { return nil }
+    return PeriodicSchedule(periodic, zones: core.configuration.timeZones)?.next(after: core.now.wall).map { launch in
+      var time = GoTime(unixSeconds: launch.unixSeconds)
+      if launch.offset != 0 { time.zoneMinutes = Int16(clamping: launch.offset / 60) }
+      return time
+    }
   }
 }
 

@@ -62,6 +62,14 @@ struct JobService {
 
   /// The job with defaults applied, and its warnings.
   func admit(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRefusal) -> (job: JSONObject, String) {
+    let (job, errors, warnings) = try judge(posted, core)
+    if !errors.isEmpty { throw JobRefusal(RequestError.list(errors)) }
+    return (job, warnings)
+  }
+
+  private func judge(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRefusal) -> (
+    job: JSONObject, errors: [String], warnings: String
+  ) {
     var settings = AdmissionSettings()
     settings.region = core.configuration.region.name
     let admission = Admission(settings: settings)
@@ -74,8 +82,15 @@ struct JobService {
       hasNamespace: { state.hasNamespace($0) }, hasNodePool: { $0.isEmpty || state.nodePool($0) != nil },
       zones: core.configuration.timeZones, regularExpressionMistake: { Pattern.mistake(in: $0) })
     let verdict = admission.verdict(on: job, in: surroundings)
-    if !verdict.errors.isEmpty { throw JobRefusal(verdict.errorText) }
-    return (job, verdict.warningText)
+    var errors = verdict.errors
+    if let namespace = state.namespace(job["Namespace"]?.string ?? "default") {
+      do throws(WireError) {
+        errors += try NamespaceCapabilities(of: namespace.fields).objections(to: job, in: namespace.key)
+      } catch {
+        throw JobRefusal("cannot read the capabilities of the namespace: \(error)")
+      }
+    }
+    return (job, errors, verdict.warningText)
   }
 
   /// Writes a job and its evaluation. An unchanged job is not rewritten.
@@ -128,17 +143,15 @@ struct JobService {
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRefusal) {
     guard let posted = request.job else { throw JobRefusal("missing job for validation") }
-    var warnings = ""
-    var mistake = ""
-    do throws(JobRefusal) { warnings = try admit(posted, core).1 } catch { mistake = error.text }
+    let (_, errors, warnings) = try judge(posted, core)
     core.respond(caller, &effects) { out in
       out.packMapHeader(4)
       out.pack("DriverConfigValidated" as StaticString)
       out.pack(true)
       out.pack("Error" as StaticString)
-      out.pack(mistake)
+      out.pack(errors.isEmpty ? "" : RequestError.list(errors))
       out.pack("ValidationErrors" as StaticString)
-      if mistake.isEmpty { out.packNil() } else { out.pack([mistake]) }
+      if errors.isEmpty { out.packNil() } else { out.pack(errors) }
       out.pack("Warnings" as StaticString)
       out.pack(warnings)
     }
@@ -158,11 +171,13 @@ struct JobService {
         of: job, Trigger.jobDeregister, at: core.now.wall, using: &effects.random)
       // Whatever the job's type, all its allocations are now surplus.
       order.type = .service
+      if request.integer("EvalPriority") > 0 { order.priority = Int(clamping: request.integer("EvalPriority")) }
       evaluation = order
     }
-    let purges = request.flag("Purge")
+    var message = JobDeregistration(job.key, purges: request.flag("Purge"), evaluation)
+    message.skipsShutdownDelay = request.flag("NoShutdownDelay")
     core.write(.jobDeregister, JobAnswer(evaluation: evaluation?.id), caller, &effects) {
-      JobDeregistration(job.key, purges: purges, evaluation).pack($0, into: &$1)
+      message.pack($0, into: &$1)
     }
   }
 
@@ -178,7 +193,7 @@ struct JobService {
   private func evaluate(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRefusal) {
-    guard let job = core.replica.state.job(request.key) else { throw JobRefusal("job not found", status: 404) }
+    guard let job = core.replica.state.job(request.key) else { throw JobRefusal("job not found") }
     if job.isPeriodic { throw JobRefusal("can't evaluate periodic job") }
     if job.isParent { throw JobRefusal("can't evaluate parameterized job") }
     let order = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
@@ -201,6 +216,7 @@ struct JobService {
   private func revert(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRefusal) {
+    if core.replica.state.job(request.key) == nil { throw JobRefusal("job \"\(request.key.id)\" not found") }
     let (job, stored) = try stored(request, core)
     let number = request.unsigned("JobVersion")
     let version = core.replica.state.versions(of: job.key).first { $0.version == number }?.json
@@ -229,6 +245,7 @@ struct JobService {
   private func dispatch(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRefusal) {
+    if core.replica.state.job(request.key) == nil { throw JobRefusal("parameterized job not found") }
     let stored = try stored(request, core).1
     let token = request.fields["IdempotencyToken"]?.string ?? ""
     if !token.isEmpty {
@@ -297,6 +314,10 @@ struct JobAnswer: Hashable, Sendable {
   /// The job that gets a new version.
   var job: JobKey?
   var isAboutDeployment = false
+  /// The version that a failed deployment goes back to.
+  var revertedVersion: UInt64?
+  /// The whole answer to a deletion of evaluations.
+  var deletedCount: Int?
 
   init(evaluation: EvaluationID?, warnings: String = "") {
     self.evaluation = evaluation
@@ -304,13 +325,17 @@ struct JobAnswer: Hashable, Sendable {
   }
 
   func pack(index: UInt64, into out: inout [UInt8]) {
+    if let deletedCount {
+      let answer: JSONObject = ["Count": .integer(Int64(deletedCount)), "Index": .unsigned(index)]
+      return answer.packJob(into: &out)
+    }
     let hasEvaluation = evaluation != nil
     out.packMapHeader((dispatchedID.isEmpty ? 7 : 9) + (isAboutDeployment ? 2 : 0))
     if isAboutDeployment {
       out.pack("DeploymentModifyIndex" as StaticString)
       out.pack(unsigned: index)
       out.pack("RevertedJobVersion" as StaticString)
-      out.packNil()
+      if let revertedVersion { out.pack(unsigned: revertedVersion) } else { out.packNil() }
     }
     if !dispatchedID.isEmpty {
       out.pack("DispatchedJobID" as StaticString)

@@ -263,6 +263,7 @@ struct PlanningService {
   private mutating func updateDeadline(_ core: borrowing ServerCore) {
     guard case .idle = stage else { return deadline = nil }
     var first = queue.deadline
+    if first != nil, core.replica.state.isSchedulingPaused { first = nil }
     func consider(_ time: WallTime?) {
       if let time { first = first.map { min($0, time) } ?? time }
     }
@@ -276,7 +277,7 @@ struct PlanningService {
   }
 
   private mutating func plan(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
-    guard queue.deadline != nil else { return false }
+    guard queue.deadline != nil, !core.replica.state.isSchedulingPaused else { return false }
     // The queue's deadline brings us back for the rest.
     for id in staleNodes.sorted().prefix(Self.refreshesPerTurn) { refresh(id, core.replica.state) }
     guard staleNodes.isEmpty, let (evaluation, others) = queue.next(at: core.now.wall) else { return false }
@@ -288,6 +289,7 @@ struct PlanningService {
         other.modifyTime = core.now.wall
         return other
       }, &core, &effects)
+    core.activity.planBegan(evaluation, at: core.now)
     let seed = effects.random.next()
     stage = .planning(evaluation.jobKey, seed: seed)
     hasMissedCapacity = false
@@ -303,6 +305,7 @@ struct PlanningService {
   mutating func planned(_ outcome: PlanningWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
     if let trial = outcome.trial { return trials.finish(trial, outcome.plan, &core, &effects) }
     guard case .planning(let job, outcome.seed) = stage else { return }
+    core.activity.planMade(at: core.now.instant)
     let plan = outcome.plan
     if plan.isVoid {
       _ = blocked.add(plan.evaluation)

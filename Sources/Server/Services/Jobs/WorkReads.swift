@@ -15,6 +15,8 @@ struct WorkReads {
   private let ids: [AllocationID]
   private let options: QueryOptions
   private let evaluationStatus: String
+  /// What the caller wants besides the usual fields.
+  private var extras = (meta: false, resources: false, taskStates: true, relatives: false)
   private var differences: [FieldMap]?
 
   init(_ endpoint: WorkRead, _ request: borrowing Request, _ state: StateStore) throws(RequestError) {
@@ -32,9 +34,19 @@ struct WorkReads {
     default: id = request.text("NodeID")
     }
     ids = endpoint == .allocationsByID ? try Self.ids(request.body) : []
-    if ![.jobs, .allocations, .evaluations, .evaluationCount, .deployments].contains(endpoint) {
-      try options.refuseFilter()
+    if [.jobs, .allocations, .evaluation].contains(endpoint) {
+      do throws(WireError) {
+        let body = try FieldMap(request.body)
+        let wanted = try body.map("Fields")
+        extras.meta = try wanted.flag("Meta")
+        extras.resources = try wanted.flag("Resources")
+        if body.has("Fields") { extras.taskStates = try wanted.flag("TaskStates") }
+        extras.relatives = try body.flag("IncludeRelated")
+      } catch {
+        throw .undecodable(error)
+      }
     }
+    if endpoint == .jobVersions { try options.refuseFilter() }
     guard endpoint == .jobVersions else { return }
     do { differences = try JobService.differences(try Query(request, state)) } catch { throw RequestError(error) }
   }
@@ -116,18 +128,29 @@ struct WorkReads {
       out[header] += UInt8(meta.fieldCount + (endpoint == .jobVersions ? 2 : 1))
     }
     switch endpoint {
-    case .jobs: pack("Jobs", try page(.jobs, jobs), into: &out) { $1.packStub(state.summary(of: $1.key), into: &$0) }
+    case .jobs:
+      pack("Jobs", try page(.jobs, jobs), into: &out) {
+        $1.packStub(state.summary(of: $1.key), withMeta: extras.meta, into: &$0)
+      }
     case .job: pack("Job", state.job(key), into: &out) { $1.pack(into: &$0) }
     case .jobVersions:
       FieldMap("Diffs", maps: differences).packFields(into: &out)
       pack("Versions", state.versions(of: key), into: &out) { $1.pack(into: &$0) }
     case .jobSummary: pack("JobSummary", state.summary(of: key), into: &out) { $1.pack(into: &$0) }
-    case .jobAllocations: packStubs("Allocations", state.allocations(of: key), into: &out)
-    case .jobEvaluations: pack("Evaluations", state.evaluations(of: key), into: &out) { $1.pack(into: &$0) }
-    case .jobDeployments: pack("Deployments", state.deployments(of: key), into: &out) { $1.pack(into: &$0) }
+    case .jobAllocations: try packStubs("Allocations", state.allocations(of: key), into: &out)
+    case .jobEvaluations:
+      pack("Evaluations", try Listing.evaluations.filter(state.evaluations(of: key), options), into: &out) {
+        $1.pack(into: &$0)
+      }
+    case .jobDeployments:
+      pack("Deployments", try Listing.deployments.filter(state.deployments(of: key), options), into: &out) {
+        $1.pack(into: &$0)
+      }
     case .latestDeployment: pack("Deployment", state.latestDeployment(of: key), into: &out) { $1.pack(into: &$0) }
     case .allocations:
-      pack("Allocations", try page(.allocations, allocations { _ in true }), into: &out) { $1.packStub(into: &$0) }
+      pack("Allocations", try page(.allocations, allocations { _ in true }), into: &out) {
+        $1.packStub(into: &$0, withResources: extras.resources, withTaskStates: extras.taskStates)
+      }
     case .allocation: pack("Alloc", try allocation(), into: &out) { $1.pack(into: &$0) }
     case .allocationsByID:
       // An allocation without its job would crash the client.
@@ -135,17 +158,22 @@ struct WorkReads {
         $1.pack(into: &$0)
       }
     case .nodeAllocations:
-      pack("Allocs", nodeID.map { state.allocations(on: $0) } ?? [], into: &out) { $1.pack(into: &$0) }
+      let all = nodeID.map { state.allocations(on: $0) } ?? []
+      pack("Allocs", try Listing.allocations.filter(all, options), into: &out) { $1.pack(into: &$0) }
     case .evaluations: pack("Evaluations", try page(.evaluations, evaluations), into: &out) { $1.pack(into: &$0) }
     case .evaluationCount:
       out.pack("Count")
       out.pack(signed: Int64(try Listing.evaluations.filter(evaluations, options).count))
-    case .evaluation: pack("Eval", EvaluationID(id).flatMap { state.evaluation($0) }, into: &out) { $1.pack(into: &$0) }
+    case .evaluation:
+      let found = EvaluationID(id).flatMap { state.evaluation($0) }
+      guard extras.relatives, let found else { return pack("Eval", found, into: &out) { $1.pack(into: &$0) } }
+      out.pack("Eval")
+      do throws(WireError) { try state.packWithRelatives(found, into: &out) } catch { throw .undecodable(error) }
     case .evaluationAllocations:
       let wanted = EvaluationID(id)
       let key = wanted.flatMap { state.evaluation($0)?.jobKey }
       let copies = key.map { state.allocations(of: $0) } ?? []
-      packStubs("Allocations", copies.filter { $0.evaluationID == wanted }, into: &out)
+      try packStubs("Allocations", copies.filter { $0.evaluationID == wanted }, into: &out)
     case .deployments: pack("Deployments", try page(.deployments, deployments), into: &out) { $1.pack(into: &$0) }
     case .deployment:
       pack("Deployment", DeploymentID(id).flatMap { state.deployment($0) }, into: &out) { $1.pack(into: &$0) }
@@ -153,7 +181,7 @@ struct WorkReads {
       let wanted = DeploymentID(id)
       let key = wanted.flatMap { state.deployment($0)?.jobKey }
       let copies = key.map { state.allocations(of: $0) } ?? []
-      packStubs("Allocations", copies.filter { $0.deploymentID == wanted }, into: &out)
+      try packStubs("Allocations", copies.filter { $0.deploymentID == wanted }, into: &out)
     }
   }
 
@@ -168,7 +196,8 @@ struct WorkReads {
     if let one { element(&out, one) } else { out.packNil() }
   }
 
-  private func packStubs(_ field: String, _ list: [Allocation], into out: inout [UInt8]) {
+  private func packStubs(_ field: String, _ all: [Allocation], into out: inout [UInt8]) throws(RequestError) {
+    let list = try Listing.allocations.filter(all, options)
     pack(field, list.sorted { ($0.createIndex, $0.id) < ($1.createIndex, $1.id) }, into: &out) {
       $1.packStub(into: &$0)
     }
@@ -208,8 +237,12 @@ struct WorkReads {
 }
 
 extension Job {
+  var encodedMeta: [UInt8] {
+    specification.fields.range(of: "Meta").map { Array(specification.fields.bytes[$0]) } ?? [0xC0]
+  }
+
   /// The entry of `Job.List`.
-  fileprivate func packStub(_ summary: JobSummary?, into out: inout [UInt8]) {
+  func packStub(_ summary: JobSummary?, withMeta: Bool, into out: inout [UInt8]) {
     out.packMapHeader(20)
     out.pack("CreateIndex")
     out.pack(unsigned: createIndex)
@@ -221,6 +254,8 @@ extension Job {
     out.pack(unsigned: jobModifyIndex)
     out.pack("JobSummary")
     if let summary { summary.pack(into: &out) } else { out.packNil() }
+    out.pack("Meta")
+    if withMeta { out += encodedMeta } else { out.packNil() }
     out.pack("ModifyIndex")
     out.pack(unsigned: modifyIndex)
     out.pack("Multiregion")
@@ -249,7 +284,5 @@ extension Job {
     out.pack(signed: submitTime.unixNanoseconds)
     out.pack("Type")
     out.pack(specification.type.rawValue)
-    out.pack("Version")
-    out.pack(unsigned: version)
   }
 }

@@ -1,67 +1,162 @@
 import Base
-import State
+import Patterns
+import Wire
 
-/// The part of Nomad's filter language that its command and Traefik rely on: simple comparisons joined by `and`.
-/// Anything else is refused.
-struct ListFilter<Record> {
-  enum Field: Sendable {
-    case text(@Sendable (Record) -> String)
-    case texts(@Sendable (Record) -> [String])
-    /// Whether an optional block is present.
-    case block(@Sendable (Record) -> Bool)
+/// Applies a filter expression to encoded records, so that it sees every field, including those of newer versions.
+struct ListFilter {
+  /// Nested loops multiply, and filters run on the event loop. So the bytes that one may look at are limited to this
+  /// allowance and a number of passes over each record.
+  private static let allowance = 8 << 20
+  private static let passes = 128
+  private static let maximumPatternSize = 20_000
+
+  private let expression: FilterExpression
+  private let omitted: OmittedFields
+  private var budget = allowance
+  private var patterns: [String: Pattern] = [:]
+  /// The names of the enclosing loops, innermost last.
+  private var bindings: [(name: String, value: FilterValue)] = []
+
+  init(_ expression: FilterExpression, omitted: OmittedFields) {
+    self.expression = expression
+    self.omitted = omitted
   }
 
-  private static var maximumBytes: Int { 4096 }
-
-  private var conditions: [(Record) -> Bool] = []
-
-  init(_ expression: String, fields: [String: Field]) throws(RequestError) {
-    let refusal = RequestError.invalid(
-      "nomadd does not support this filter. It knows ==, !=, contains and \"is nil\", joined by \"and\", with quoted "
-        + "values, on these fields: \(fields.keys.sorted().joined(separator: ", "))")
-    guard expression.utf8.count <= Self.maximumBytes, let words = Self.words(expression) else { throw refusal }
-    for clause in words.split(separator: "and", omittingEmptySubsequences: false) {
-      guard let name = clause.first, let field = fields[name], let condition = Self.condition(field, clause.dropFirst())
-      else { throw refusal }
-      conditions.append(condition)
-    }
+  /// `pack` appends the record.
+  mutating func matches(_ pack: (inout [UInt8]) -> Void) throws -> Bool {
+    var record = OmittedFields.zeros
+    record.reserveCapacity(2048)
+    pack(&record)
+    budget += record.count * Self.passes
+    return try holds(expression, record.bytes)
   }
 
-  func matches(_ record: Record) -> Bool { conditions.allSatisfy { $0(record) } }
-
-  private static func condition(_ field: Field, _ words: ArraySlice<String>) -> ((Record) -> Bool)? {
-    guard let last = words.last else { return nil }
-    let value = last.hasPrefix("\"") ? String(last.dropFirst()) : nil
-    switch (field, words.dropLast().joined(separator: " "), value) {
-    case (.text(let read), "==", let value?): return { read($0) == value }
-    case (.text(let read), "!=", let value?): return { read($0) != value }
-    case (.text(let read), "contains", let value?): return { value.isEmpty || read($0).contains(value) }
-    case (.texts(let read), "contains", let value?): return { read($0).contains(value) }
-    case (.texts(let read), "not contains", let value?): return { !read($0).contains(value) }
-    case (.block(let isPresent), "is", nil) where last == "nil": return { !isPresent($0) }
-    case (.block(let isPresent), "is not", nil) where last == "nil": return { isPresent($0) }
-    default: return nil
-    }
-  }
-
-  /// Names, operators and values. A value keeps an opening quote, which tells it from a keyword.
-  private static func words(_ expression: String) -> [String]? {
-    var words: [String] = []
-    var rest = expression.drop(while: \.isWhitespace)
-    while let first = rest.first {
-      if first == "\"" || first == "`" {
-        let value = rest.dropFirst().prefix { $0 != first }
-        guard value.endIndex < rest.endIndex, first == "`" || !value.contains("\\") else { return nil }
-        words.append("\"" + value)
-        rest = rest[value.endIndex...].dropFirst()
-      } else {
-        let word = first.isLetter ? rest.prefix(while: \.isLetter) : rest.prefix { $0 == "=" || $0 == "!" }
-        if word.isEmpty { return nil }
-        words.append(String(word))
-        rest = rest[word.endIndex...]
+  private mutating func holds(_ expression: FilterExpression, _ record: RawSpan) throws -> Bool {
+    try spend(16)
+    switch expression {
+    case .not(let inner): return try !holds(inner, record)
+    case .and(let parts):
+      for part in parts where try !holds(part, record) { return false }
+      return true
+    case .or(let parts):
+      for part in parts where try holds(part, record) { return true }
+      return false
+    case .test(let selector, let test):
+      if let value = try find(selector, record) { return try passes(test, value, selector, record) }
+      switch test {
+      case .isEmpty, .isNil: return true
+      case .equals, .contains, .matches: return false
       }
-      rest = rest.drop(while: \.isWhitespace)
+    case .each(let isAll, let selector, let names, let body):
+      guard let container = try find(selector, record) else { return isAll }
+      guard let entries = try container.entries(in: record) else {
+        throw FilterError("\(selector.joined(separator: ".")) is not a list or a map")
+      }
+      for (key, value) in entries {
+        var values = [key, value]
+        if case .list = container, names.count == 1 { values = [value] }
+        for (name, value) in zip(names, values) { bindings.append((name, value)) }
+        defer { bindings.removeLast(names.count) }
+        if try holds(body, record) != isAll { return !isAll }
+      }
+      return isAll
     }
-    return words
+  }
+
+  private mutating func passes(
+    _ test: FilterExpression.Test, _ value: FilterValue, _ selector: [String], _ record: RawSpan
+  ) throws -> Bool {
+    func unfit(_ operation: String) -> FilterError {
+      let name = selector.joined(separator: ".").quoted
+      return FilterError("cannot perform \(operation) operations on type \(value.kind) for selector: \(name)")
+    }
+    switch (test, value) {
+    case (.equals(let wanted), _):
+      if let isEqual = try value.equals(wanted) { return isEqual }
+      throw FilterError("error getting match value in expression: \(wanted.quoted) is not a valid \(value.kind)")
+    case (.contains(let part), .text(let text)):
+      try spend(text.utf8.count * (1 + part.utf8.count / 16))
+      return part.isEmpty || Array(text.utf8).firstRange(of: Array(part.utf8)) != nil
+    case (.contains(let wanted), _):
+      guard let entries = try value.entries(in: record) else { throw unfit("in/contains") }
+      if case .map = value { return try entries.contains { try $0.key.equals(wanted) == true } }
+      return try entries.contains { try $0.value.equals(wanted) == true }
+    case (.matches(let source), .text(let text)):
+      let pattern = try pattern(source)
+      try spend(text.utf8.count * (1 + pattern.size / 16))
+      return pattern.matches(text)
+    case (.matches, _): throw FilterError("value of type \(value.kind) is not convertible to []byte")
+    case (.isEmpty, .text(let text)): return text.isEmpty
+    case (.isNil, .absent): return true
+    case (.isNil, .structure): return false
+    case (.isEmpty, .list), (.isEmpty, .map), (.isNil, .list), (.isNil, .map):
+      return try value.entries(in: record)?.isEmpty == true
+    case (.isEmpty, _): throw unfit("is-empty")
+    case (.isNil, _): throw unfit("is-nil")
+    }
+  }
+
+  /// Nil if the last part is a key that its map does not have.
+  private mutating func find(_ selector: [String], _ record: RawSpan) throws -> FilterValue? {
+    let bound = bindings.last { $0.name == selector.first }?.value
+    if case .list(let offset)? = bound { try spend(record.byteCount - offset) }
+    var value = bound ?? .structure(at: OmittedFields.zeros.count)
+    for (number, part) in selector.enumerated().dropFirst(bound == nil ? 0 : 1) {
+      var place: String { "error finding value in datum: /" + selector.joined(separator: "/") }
+      func failure(_ text: String) -> FilterError { FilterError("\(place) at part \(number): \(text)") }
+      switch value {
+      case .structure(let start):
+        // A filter could spell out a secret, one question at a time.
+        guard part != "SignedIdentities", let offset = try member(part, at: start, record) ?? omitted.offsets[part]
+        else { throw failure("couldn't find key: struct field with name \(part.quoted)") }
+        value = try FilterValue(record, at: offset, field: part)
+      case .map(let start):
+        guard let offset = try member(part, at: start, record) else {
+          if number == selector.count - 1 { return nil }
+          throw failure("couldn't find key \(part.quoted)")
+        }
+        value = try FilterValue(record, at: offset)
+      case .list:
+        guard let index = Int(part) else { throw failure("couldn't convert value \(part.quoted) to type int") }
+        let entries = try value.entries(in: record) ?? []
+        guard entries.indices.contains(index) else {
+          throw failure("index \(index) is out of range (length = \(entries.count))")
+        }
+        value = entries[index].value
+      case .absent, .flag, .integer, .float, .text:
+        throw FilterError("\(place): at part \(number), invalid value kind: \(value.kind)")
+      }
+    }
+    return value
+  }
+
+  private mutating func member(_ name: String, at start: Int, _ record: RawSpan) throws -> Int? {
+    let wanted = Array(name.utf8)
+    var reader = MessagePackReader(record, at: start)
+    var found: Int?
+    for _ in 0..<(try reader.readMapHeader()) where found == nil {
+      if try reader.readRaw().equals(wanted.bytes) { found = reader.offset }
+      try reader.skip()
+    }
+    try spend(reader.offset - start)
+    return found
+  }
+
+  private mutating func pattern(_ source: String) throws(FilterError) -> Pattern {
+    if let known = patterns[source] { return known }
+    let pattern: Pattern
+    do throws(PatternError) { pattern = try Pattern(source) } catch {
+      throw FilterError("failed to compile regular expression \(source.quoted): \(error)")
+    }
+    patterns[source] = pattern
+    guard patterns.values.reduce(0, { $0 + $1.size }) <= Self.maximumPatternSize else {
+      throw FilterError("the regular expressions of this filter are too large")
+    }
+    return pattern
+  }
+
+  private mutating func spend(_ bytes: Int) throws(FilterError) {
+    budget -= bytes
+    if budget < 0 { throw FilterError("this filter takes too long; use fewer comparisons or nested loops") }
   }
 }

@@ -1,0 +1,43 @@
+import Base
+import Wire
+import Workload
+
+extension AllocationRequest {
+  private static let signals = """
+    ABRT ALRM BUS CHLD CONT FPE HUP ILL INT IO IOT KILL PIPE PROF QUIT SEGV STOP SYS TERM TRAP TSTP TTIN TTOU URG \
+    USR1 USR2 WINCH XCPU XFSZ
+    """.split(separator: " ").map { "SIG\($0)" }
+
+  /// A typing error must not reach the task as some other signal.
+  func checkSignal() throws(FileFailure) {
+    guard Self.signals.contains(signal.uppercased()) else {
+      throw FileFailure(500, "invalid signal \(signal.quoted); use a name such as SIGHUP")
+    }
+  }
+
+  func checkRestart(of machine: AllocationMachine) throws(FileFailure) {
+    guard isForAllTasks else { return }
+    guard task.isEmpty else { throw FileFailure(500, "task name cannot be set when restarting all tasks") }
+    if !machine.hasEnded, let ended = machine.tasks.first(where: \.isDead) {
+      throw FileFailure(
+        501, "nomadd cannot restart task \(ended.task.name.quoted), which has ended; stop the allocation instead")
+    }
+  }
+
+  /// What to run in the task: the caller's command, or that of an action.
+  func command(in machine: AllocationMachine) throws(FileFailure) -> [String] {
+    if action.isEmpty {
+      if command.isEmpty { throw FileFailure(400, "command is not present") }
+      return command
+    }
+    let actions: [TaskAction]
+    do throws(WireError) { actions = try machine.job.specification.actions(ofTask: task, in: machine.group.name) } catch
+    {
+      throw FileFailure(500, "cannot read the actions of the job: \(error)")
+    }
+    guard let found = actions.first(where: { $0.name == action }) else {
+      throw FileFailure(400, "action \(action) not found in task \(task)")
+    }
+    return [found.command] + found.arguments
+  }
+}

@@ -1,0 +1,47 @@
+import Agent
+import Base
+import Client
+import Glibc
+import Monitoring
+import Reactor
+import Runner
+
+/// The metrics that only the operating system knows.
+extension AgentShell {
+  func measure(_ query: MetricsQuery) {
+    var metrics = Metrics(at: loop.now)
+    Self.reportProcess(into: &metrics)
+    if let labels = query.host { host.report(labels, into: &metrics) }
+    guard let runner, !query.tasks.isEmpty else { return agent.answerMetrics(query, metrics, at: loop.moment) }
+    taskMeter.measure(query.tasks.map(\.id), of: runner, on: loop) { [unowned self] readings in
+      for (id, labels) in query.tasks {
+        guard let reading = readings[id] else { continue }
+        let percent = reading.user + reading.system
+        let values: KeyValuePairs<String, Double> = [
+          "cpu.user": reading.user, "cpu.system": reading.system, "cpu.total_percent": percent,
+          "cpu.total_ticks": percent * Double(HostDescription.megahertz) / 100,
+          "memory.rss": Double(reading.residentBytes), "memory.usage": Double(reading.residentBytes),
+        ]
+        for (name, value) in values { metrics.gauge("nomad.client.allocs." + name, value, labels) }
+      }
+      agent.answerMetrics(query, metrics, at: loop.moment)
+    }
+  }
+
+  /// The names of Go's runtime get the nearest thing that this process has.
+  private static func reportProcess(into metrics: inout Metrics) {
+    let status = HostStatistics.read("/proc/self/status").split(separator: "\n")
+    let sources: [(name: String, field: String, unit: Double)] = [
+      ("nomad.runtime.num_goroutines", "Threads:", 1), ("nomad.runtime.alloc_bytes", "RssAnon:", 1024),
+      ("nomad.runtime.sys_bytes", "VmRSS:", 1024), ("process.resident_memory_bytes", "VmRSS:", 1024),
+      ("process.virtual_memory_bytes", "VmSize:", 1024),
+    ]
+    for (name, field, unit) in sources {
+      guard let line = status.first(where: { $0.hasPrefix(field) }), let value = Double(line.filter(\.isNumber))
+      else { continue }
+      metrics.gauge(name, value * unit)
+    }
+    metrics.gauge("process.max_fds", getdtablesize())
+    metrics.counter("process.cpu_seconds_total", total: Double(Glibc.clock()) / 1_000_000)
+  }
+}

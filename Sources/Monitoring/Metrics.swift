@@ -1,0 +1,67 @@
+import Base
+
+/// The answer to one request for metrics. Gauges are read from the state when someone asks, so they cost nothing in
+/// between and leave no stale series behind.
+public struct Metrics: Sendable {
+  public typealias Labels = [(key: String, value: String)]
+
+  public enum Value: Sendable {
+    case gauge(Double)
+    case counter(total: Double, interval: Summary)
+    case sample(Series)
+  }
+
+  public struct Entry: Sendable {
+    /// Nomad's name, with dots: `nomad.raft.apply`.
+    public let name: String
+    public var labels: Labels
+    public let value: Value
+  }
+
+  public var entries: [Entry] = []
+  public let now: Instant
+
+  public init(at now: Instant) { self.now = now }
+
+  public mutating func gauge(_ name: String, _ value: Double, _ labels: Labels = []) {
+    entries.append(Entry(name: name, labels: labels, value: .gauge(value)))
+  }
+
+  public mutating func gauge(_ name: String, _ value: some BinaryInteger, _ labels: Labels = []) {
+    gauge(name, Double(value), labels)
+  }
+
+  public mutating func counter(_ name: String, _ series: Series) {
+    entries.append(Entry(name: name, labels: [], value: .counter(total: series.sum, interval: series.last(at: now))))
+  }
+
+  /// A counter of which only the total is known.
+  public mutating func counter(_ name: String, total: Double, _ labels: Labels = []) {
+    entries.append(Entry(name: name, labels: labels, value: .counter(total: total, interval: Summary())))
+  }
+
+  public mutating func sample(_ name: String, _ series: Series) {
+    entries.append(Entry(name: name, labels: [], value: .sample(series)))
+  }
+
+  /// Applies `prefix_filter`: each rule is `+` or `-` and a prefix, and the longest one that fits decides.
+  public mutating func filter(by rules: [String], keepingOthers: Bool) {
+    entries.removeAll { entry in
+      let rule = rules.filter { entry.name.hasPrefix($0.dropFirst()) }.max { ($0.count, $0) < ($1.count, $1) }
+      return rule?.hasPrefix("-") ?? !keepingOthers
+    }
+  }
+}
+
+extension Metrics {
+  /// The labels of a job. A child of a periodic or parameterized job also names its parent.
+  public static func labels(job: String, namespace: String, parent: String) -> Labels {
+    var labels: Labels = [("job", job), ("namespace", namespace)]
+    guard !parent.isEmpty else { return labels }
+    labels.append(("parent_id", parent))
+    for kind in ["dispatch", "periodic"] where job.hasPrefix("\(parent)/\(kind)-") {
+      labels.append((kind + "_id", String(job.dropFirst("\(parent)/\(kind)-".count))))
+    }
+    return labels
+  }
+}

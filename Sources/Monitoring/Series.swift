@@ -1,0 +1,86 @@
+import Base
+
+/// Events or measurements over time, in constant space. Prometheus wants totals and recent quantiles; Nomad's JSON
+/// format wants the last finished interval.
+public struct Series: Sendable {
+  public static let interval = Interval.seconds(10)
+  private static let maximumRecent = 128
+  private static let recency = Interval.minutes(1)
+
+  public private(set) var count = 0
+  public private(set) var sum = 0.0
+  private var current = Summary()
+  private var previous = Summary()
+  /// Of `current`.
+  private var number: Int64 = 0
+  /// A ring.
+  private var recent: [(value: Double, at: Instant)] = []
+
+  public init() {}
+
+  /// Counts an event.
+  public mutating func add(_ value: Double = 1, at now: Instant) {
+    if Self.number(at: now) != number { (previous, current, number) = (last(at: now), Summary(), Self.number(at: now)) }
+    current.add(value)
+    count += 1
+    sum += value
+  }
+
+  /// Records a measurement.
+  public mutating func record(value: Double, at now: Instant) {
+    if recent.count < Self.maximumRecent {
+      recent.append((value, now))
+    } else {
+      recent[count % Self.maximumRecent] = (value, now)
+    }
+    add(value, at: now)
+  }
+
+  /// Records milliseconds, the unit of Nomad's timers.
+  public mutating func record(_ time: Interval, at now: Instant) { record(value: max(0, time.milliseconds), at: now) }
+
+  /// The last finished interval.
+  public func last(at now: Instant) -> Summary {
+    switch Self.number(at: now) - number {
+    case 0: previous
+    case 1: current
+    default: Summary()
+    }
+  }
+
+  /// NaN if nothing was recorded lately.
+  func quantile(_ share: Double, at now: Instant) -> Double {
+    let values = recent.filter { now - $0.at <= Self.recency }.map(\.value).sorted()
+    return values.isEmpty ? .nan : values[Int((share * Double(values.count)).rounded(.up)) - 1]
+  }
+
+  private static func number(at now: Instant) -> Int64 { (now - Instant.start).nanoseconds / interval.nanoseconds }
+}
+
+/// Summary of a series of measurements: enough for mean and deviation, in constant space.
+public struct Summary: Hashable, Sendable {
+  public private(set) var count = 0
+  public private(set) var sum = 0.0
+  public private(set) var minimum = 0.0
+  public private(set) var maximum = 0.0
+  /// Sum of squared distances from the mean (Welford's method, which avoids cancellation).
+  private var squares = 0.0
+  public private(set) var mean = 0.0
+
+  public init() {}
+
+  /// Adds a value; infinities and NaN are ignored.
+  public mutating func add(_ value: Double) {
+    guard value.isFinite else { return }
+    minimum = count == 0 ? value : Swift.min(minimum, value)
+    maximum = count == 0 ? value : Swift.max(maximum, value)
+    count += 1
+    sum += value
+    let distance = value - mean
+    mean += distance / Double(count)
+    squares += distance * (value - mean)
+  }
+
+  /// The sample standard deviation; 0 for fewer than two values.
+  public var standardDeviation: Double { count < 2 ? 0 : (squares / Double(count - 1)).squareRoot() }
+}

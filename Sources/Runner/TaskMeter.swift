@@ -1,0 +1,44 @@
+import Client
+import Reactor
+
+/// Measures what all running tasks use, for metrics, in one pass over the processes of the machine.
+public final class TaskMeter {
+  public struct Reading: Sendable {
+    /// Percent of one core since the last measurement.
+    public let user: Double
+    public let system: Double
+    public let residentBytes: UInt64
+  }
+
+  private var last: [TaskID: TaskUsage] = [:]
+  /// Callers that come during a measurement share its result.
+  private var waiting: [([TaskID: Reading]) -> Void] = []
+
+  public init() {}
+
+  public func measure(
+    _ ids: [TaskID], of runner: TaskRunner, on loop: Loop, completion: @escaping ([TaskID: Reading]) -> Void
+  ) {
+    waiting.append(completion)
+    guard waiting.count == 1 else { return }
+    let tasks = ids.map { (name: $0.task, where: runner.processes(of: $0)) }
+    loop.submitWork {
+      TaskUsage.measure(tasks)
+    } completion: { [weak self] usages in
+      self?.finish(ids, usages)
+    }
+  }
+
+  private func finish(_ ids: [TaskID], _ usages: [TaskUsage]) {
+    let (before, callers) = (last, waiting)
+    (last, waiting) = ([:], [])
+    var readings: [TaskID: Reading] = [:]
+    for (id, usage) in zip(ids, usages) {
+      let share = usage.share(of: nil, since: before[id])
+      let memory = usage.processes.reduce(0) { $0 &+ $1.memory }
+      readings[id] = Reading(user: share.user, system: share.system, residentBytes: memory)
+      last[id] = usage
+    }
+    for caller in callers { caller(readings) }
+  }
+}

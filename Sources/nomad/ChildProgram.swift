@@ -1,0 +1,53 @@
+import Glibc
+import Synchronization
+
+/// Whom the signal handlers address: a process, or a process group if negative.
+private let target = Atomic<Int32>(0)
+
+/// A program that runs with our standard streams and gets our interrupts. One at a time.
+struct ChildProgram {
+  private var id: pid_t = 0
+
+  init(_ words: [String], environment: [String: String]) throws(SystemError) {
+    let arguments = unsafe words.map { unsafe strdup($0) } + [nil]
+    let assignments: [String] = environment.map { "\($0)=\($1)" }
+    let variables = unsafe assignments.map { unsafe strdup($0) } + [nil]
+    var attributes = posix_spawnattr_t()
+    unsafe posix_spawnattr_init(&attributes)
+    defer {
+      unsafe posix_spawnattr_destroy(&attributes)
+      unsafe (arguments + variables).forEach { unsafe free($0) }
+    }
+    // In a group of its own, signals also reach its children. But then it could not read from a terminal.
+    let hasGroup = !isTerminal(0)
+    if hasGroup { unsafe posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP)) }
+    let name = words.first ?? ""
+    let code = unsafe posix_spawnp(&id, name, nil, &attributes, arguments, variables)
+    guard code == 0 else { throw SystemError(text: "\(name): \(systemMessage(code))") }
+    target.store(hasGroup ? -id : id, ordering: .relaxed)
+    for number in Self.handled {
+      signal(number) { kill(target.load(ordering: .relaxed), $0 == SIGALRM ? SIGKILL : $0) }
+    }
+  }
+
+  private static let handled = [SIGINT, SIGTERM, SIGHUP, SIGALRM]
+
+  /// Kills the program after this time, even if we are stuck in a request by then. Replaces the previous deadline.
+  func setDeadline(seconds: Int64) { alarm(UInt32(clamping: max(1, seconds))) }
+
+  func terminate() { kill(target.load(ordering: .relaxed), SIGTERM) }
+
+  /// The exit code as a shell reports it; nil if the program still runs after this time.
+  func wait(milliseconds: Int) -> Int32? {
+    var status: Int32 = 0
+    for _ in 0...(milliseconds / 20) {
+      if unsafe waitpid(id, &status, WNOHANG) != 0 {
+        alarm(0)
+        for number in Self.handled { signal(number, SIG_DFL) }
+        return status & 0x7F == 0 ? status >> 8 & 0xFF : 128 + status & 0x7F
+      }
+      sleep(milliseconds: 20)
+    }
+    return nil
+  }
+}

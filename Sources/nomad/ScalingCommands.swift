@@ -1,0 +1,70 @@
+import Flags
+import HTTP
+
+/// The subcommands of `nomad scaling policy`.
+enum ScalingCommands {
+  static var all: [Subcommand] {
+    let shared = [JobCommands.json, JobCommands.verbose]
+    return [
+      Subcommand(
+        words: ["scaling", "policy", "list"], synopsis: "Display all Nomad scaling policies", usage: "[options]",
+        help: "Lists the scaling policies.",
+        options: shared + [
+          .init("job", .string, "<job>", "Show only those of a job."),
+          .init("type", .string, "<type>", "Show only those of a type."),
+        ], run: list),
+      Subcommand(
+        words: ["scaling", "policy", "info"], synopsis: "Display an individual Nomad scaling policy",
+        usage: "[options] <policy_id>", help: "Shows a scaling policy.", options: shared, run: info),
+    ]
+  }
+
+  private static func list(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard let client = call.client() else { return 1 }
+    do throws(ClientError) {
+      let query = Paging.parameters([("job", "job"), ("type", "type")], call)
+      let found = try client.get("/v1/scaling/policies", query).array ?? []
+      if call.wantsData { return call.printData(.array(found)) }
+      call.console.print(found.isEmpty ? "No policies found" : overview(found, call))
+      return 0
+    } catch {
+      return call.fail("Error listing scaling policies: \(error.text)")
+    }
+  }
+
+  private static func info(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <policy_id>") }
+    let prefix = call.arguments[0]
+    if prefix.count == 1 { return call.fail("Identifier must contain at least two characters.") }
+    guard let client = call.client() else { return 1 }
+    do throws(ClientError) {
+      let found = try client.get("/v1/scaling/policies", [("prefix", NodeLookup.sanitized(prefix))]).array ?? []
+      if found.isEmpty { throw ClientError(text: "no scaling policies with prefix or ID \(prefix.goQuoted) found") }
+      if found.count > 1 { return call.fail("Prefix matched multiple scaling policies\n\n" + overview(found, call)) }
+      let policy = try client.get("/v1/scaling/policy/" + found[0].text("ID").percentEncoded())
+      if call.wantsData { return call.printData(policy) }
+      let id = IDLength(isVerbose: call.flags.bool("verbose"))
+      call.console.print(
+        keyValues([
+          ("ID", id(policy.text("ID"))), ("Enabled", policy.text("Enabled")), ("Target", target(policy)),
+          ("Min", policy.text("Min")), ("Max", policy.text("Max")),
+        ]))
+      call.console.print("\nPolicy:")
+      return call.printData(policy["Policy"] ?? nil)
+    } catch {
+      return call.fail("Error querying scaling policy: \(error.text)")
+    }
+  }
+
+  private static func overview(_ policies: [JSONValue], _ call: Invocation) -> String {
+    let id = IDLength(isVerbose: call.flags.bool("verbose"))
+    let rows = policies.map { [id($0.text("ID")), $0.text("Enabled"), $0.text("Type"), target($0)] }
+    return table([["ID", "Enabled", "Type", "Target"]] + rows.sorted { $0[3] < $1[3] })
+  }
+
+  private static func target(_ policy: JSONValue) -> String {
+    ["Namespace", "Job", "Group", "Task"].compactMap { name in policy["Target"]?[name]?.string.map { "\(name):\($0)" } }
+      .joined(separator: ",")
+  }
+}

@@ -1,0 +1,102 @@
+import Flags
+import HTTP
+
+/// `nomad operator scheduler set-config`, and `nomad eval delete`, which needs a paused scheduler.
+enum SchedulerCommands {
+  private static let path = "/v1/operator/scheduler/configuration"
+  private static let switches = [
+    ("memory-oversubscription", "MemoryOversubscriptionEnabled", "Let tasks use memory up to their memory_max."),
+    ("pause-eval-broker", "PauseEvalBroker", "Schedule nothing; evaluations wait."),
+    ("reject-job-registration", "RejectJobRegistration", "With ACLs: accept jobs from management tokens only."),
+  ]
+  private static let preemptions = ["Batch", "Service", "SysBatch", "System"].map {
+    ("preempt-\($0.lowercased())-scheduler", $0 + "SchedulerEnabled", "Let \($0.lowercased()) jobs evict others.")
+  }
+
+  static var all: [Subcommand] {
+    let options: [Option] = [
+      .init("scheduler-algorithm", .choice(["binpack", "spread"]), "<name>", "binpack or spread."),
+      .init("check-index", .integer(0 ... .max), "<index>", "Only if the configuration has this modify index."),
+    ]
+    return [
+      Subcommand(
+        words: ["operator", "scheduler", "set-config"], synopsis: "Modify the current scheduler configuration",
+        usage: "[options]", help: "Changes the given settings and keeps the others.",
+        options: options + (switches + preemptions).map { Option($0.0, .bool, "<bool>", $0.2) }, run: configure),
+      Subcommand(
+        words: ["eval", "delete"], synopsis: "Delete evaluations by ID or using a filter",
+        usage: "[options] <evaluation>", help: "Deletes evaluations. The eval broker must be paused.",
+        options: [
+          .init("filter", .string, "<expression>", "Delete all that match the expression."),
+          .init("yes", help: "Do not ask for confirmation."),
+        ], run: delete),
+    ]
+  }
+
+  private static func current(_ client: APIClient, _ call: Invocation) -> JSONValue? {
+    do throws(ClientError) { return try client.get(path)["SchedulerConfig"] ?? .null } catch {
+      call.console.error("Error querying scheduler configuration: \(error.text)")
+      return .none
+    }
+  }
+
+  private static func configure(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard let client = call.client(), let old = current(client, call) else { return 1 }
+    let flags = call.flags
+    var settings = old.object ?? JSONObject()
+    var preemption = old["PreemptionConfig"]?.object ?? JSONObject()
+    for (name, field, _) in switches where flags.isGiven(name) { settings[field] = .bool(flags.bool(name)) }
+    for (name, field, _) in preemptions where flags.isGiven(name) { preemption[field] = .bool(flags.bool(name)) }
+    if let name = flags.ifGiven("scheduler-algorithm", flags.string) { settings["SchedulerAlgorithm"] = .string(name) }
+    settings["PreemptionConfig"] = .object(preemption)
+    do throws(ClientError) {
+      let index = flags.ifGiven("check-index", flags.string) ?? old.text("ModifyIndex")
+      guard try client.json(client.put(path, [("cas", index)], .object(settings))).flag("Updated") else {
+        return call.fail("Scheduler configuration could not be atomically updated, please try again")
+      }
+      call.console.print("Scheduler configuration updated!")
+      return 0
+    } catch {
+      return call.fail("Error setting scheduler configuration: \(error.text)")
+    }
+  }
+
+  private static func delete(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count == (call.flags.string("filter").isEmpty ? 1 : 0) else {
+      return call.fail("Error validating command args and flags: evaluation ID or filter flag required")
+    }
+    guard let client = call.client(), let settings = current(client, call) else { return 1 }
+    guard settings.flag("PauseEvalBroker") else {
+      let how = "the eval broker by running \"nomad operator scheduler set-config -pause-eval-broker"
+      call.console.error("Eval broker is not paused")
+      call.console.print("To delete evaluations you must first pause \(how)=true\"")
+      call.console.print("After the deletion is complete, unpause \(how)=false\"")
+      return 1
+    }
+    do throws(ClientError) {
+      let count = try deleteEvaluations(client, call)
+      call.console.print(
+        count == 0 ? "No evaluations were deleted" : "Successfully deleted \(count) evaluation\(count == 1 ? "" : "s")")
+      return 0
+    } catch {
+      return call.fail("Error deleting evaluations: \(error.text)")
+    }
+  }
+
+  private static func deleteEvaluations(_ client: APIClient, _ call: Invocation) throws(ClientError) -> Int64 {
+    let filter = call.flags.string("filter")
+    var body: JSONValue = ["Filter": .string(filter)]
+    if let id = call.arguments.first {
+      let evaluation = try client.get("/v1/evaluation/" + id.percentEncoded(), [("related", "true")])
+      body = ["EvalIDs": [.string(evaluation.text("ID"))]]
+    } else if !call.flags.bool("yes") {
+      let count = try client.get("/v1/evaluations/count", [("filter", filter)]).integer("Count")
+      call.console.print("Are you sure you want to delete \(count) evals? [y/N] ", terminator: "")
+      let isConfirmed = ["y", "yes"].contains(call.console.input()?.trimmed.lowercased() ?? "")
+      call.console.print(isConfirmed ? "" : "Cancelling eval deletion\n")
+      guard isConfirmed else { return 0 }
+    }
+    return try client.json(client.send("DELETE", "/v1/evaluations", body: Array(body.text().utf8))).integer("Count")
+  }
+}

@@ -1,0 +1,90 @@
+import Base
+import Flags
+import HTTP
+
+/// `nomad var lock`.
+struct VariableLockCommand {
+  let call: Invocation
+  let client: APIClient
+
+  static func make() -> Subcommand {
+    Subcommand(
+      words: ["var", "lock"], synopsis: "Put a lock on a variable and run a child command if operation is successful",
+      usage: "[options] <path> <command>...",
+      help: "Waits for the lock of a variable and holds it while the command runs. Losing the lock stops the command.",
+      options: [
+        .init("ttl", .duration, "<duration>", default: "15s", "How long the lock lasts unless it is renewed."),
+        .init("delay", .duration, "<duration>", default: "15s", "How long nobody gets a lock that has expired."),
+        .init("early-return", help: "Do nothing if someone else holds the lock."),
+        .init("shell", help: "Run the command with /bin/sh. On by default."), JobCommands.verbose,
+      ], passesWordsOn: true
+    ) { call in
+      guard call.arguments.count >= 2 else {
+        return call.fail("Not enough arguments (expected >2, got \(call.arguments.count))")
+      }
+      guard let client = call.client() else { return 1 }
+      do throws(ClientError) {
+        try VariableLockCommand(call: call, client: client).run()
+        return 0
+      } catch {
+        return call.fail("Lock error:1 error occurred:\n\t* locks: \(error.text)\n\n")
+      }
+    }
+  }
+
+  private var path: String { "/v1/var/" + call.arguments[0].percentEncoded(isPath: true) }
+  private var lifetimeSeconds: Int64 { call.flags.duration("ttl").nanoseconds / 1_000_000_000 }
+
+  private func say(_ text: String) { if call.flags.bool("verbose") { call.console.error(text) } }
+
+  private func run() throws(ClientError) {
+    say("Attempting to acquire lock")
+    guard let id = try acquire() else { return say("Someone else holds the lock") }
+    let lock: JSONValue = ["Lock": ["ID": .string(id)]]
+    let failure = try execute(holding: lock)
+    try client.put(path, [("lock-release", "")], lock)
+    if let failure { throw ClientError(text: "error executing protected function " + failure) }
+  }
+
+  private func acquire() throws(ClientError) -> String? {
+    let lock: JSONValue = ["TTL": .string(call.flags.string("ttl")), "LockDelay": .string(call.flags.string("delay"))]
+    let body: JSONValue = ["Path": .string(call.arguments[0]), "Lock": lock]
+    while true {
+      let response = try client.sendAny("PUT", path, [("lock-acquire", "")], body: Array(body.text().utf8))
+      if response.status == 200 { return try client.json(response)["Lock"]?.text("ID") ?? "" }
+      guard response.status == 409 else { throw ClientError(text: APIClient.refusal(response)) }
+      if call.flags.bool("early-return") { return nil }
+      call.system.pause(1000)
+    }
+  }
+
+  /// Returns why the command failed, if it did. Throws if the lock was lost.
+  private func execute(holding lock: JSONValue) throws(ClientError) -> String? {
+    var words = Array(call.arguments.dropFirst())
+    let line = words.joined(separator: " ")
+    if call.flags.bool("shell") || !call.flags.isGiven("shell") { words = ["/bin/sh", "-c", line] }
+    say("Variable locked, ready to execute: " + line)
+    let child: ChildProgram
+    do throws(SystemError) { child = try ChildProgram(words, environment: call.system.environment()) } catch {
+      return error.text
+    }
+    child.setDeadline(seconds: lifetimeSeconds)
+    var failures: [ClientError] = []
+    while true {
+      if let code = child.wait(milliseconds: Int(lifetimeSeconds) * 250) {
+        if failures.count >= 3, let last = failures.last { throw ClientError(text: "the lock was lost: " + last.text) }
+        return code == 0 ? nil : "exit status \(code)"
+      }
+      guard failures.count < 3 else { continue }
+      do throws(ClientError) {
+        try client.put(path, [("lock-renew", "")], lock)
+        child.setDeadline(seconds: lifetimeSeconds)
+        failures = []
+      } catch {
+        // An election may cost a renewal or two. The last quarter of the lock's life is for shutting down.
+        failures.append(error)
+        if failures.count == 3 { child.terminate() }
+      }
+    }
+  }
+}

@@ -1,0 +1,4 @@
+IP = "127.0.0.1"
+NOMAD_PORT = 4646
+NOMAD_TOKEN = None
+NOMAD_NAMESPACE = "admin"

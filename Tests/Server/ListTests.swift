@@ -1,0 +1,99 @@
+import JSON
+import Region
+import Server
+import Testing
+import Wire
+
+/// Two jobs on a server without nodes.
+@Suite struct ListTests {
+  let server: LoneServer
+
+  init() throws {
+    server = try LoneServer()
+    try register("api")
+    try register("web", ["Priority": 60, "Meta": ["team": "red", "x-y": "1"]])
+  }
+
+  private func register(_ id: JSONValue, _ fields: JSONObject = [:]) throws {
+    let task: JSONValue = [
+      "Name": "t", "Driver": "docker", "Config": ["image": id], "Actions": [["Name": "hi", "Command": "echo"]],
+    ]
+    var job: JSONObject = ["ID": id, "TaskGroups": [["Name": "g", "Tasks": [task]]]]
+    job.members += fields.members
+    _ = try server.call(.jobRegister, ["Job": .object(job)])
+  }
+
+  private func names(_ method: RPCMethod, _ fields: JSONObject) throws -> String {
+    (try server.call(method, fields)["Jobs"]?.array ?? []).compactMap { $0["ID"]?.string }.joined(separator: " ")
+  }
+
+  private func refusal(_ body: () throws -> Void) -> String {
+    #expect(throws: RPCErrorMessage.self, performing: body)?.text ?? ""
+  }
+
+  @Test(arguments: [
+    ("Priority == 60 or ID == api and Stop == true", "web"), ("not (ID matches `^w`)", "api"),
+    ("Meta.team != red", "api"), ("team in Meta", "web"), (#""/Meta/x-y" == 1"#, "web"), ("Meta is empty", "api"),
+    ("any TaskGroups as g { all g.Tasks as t { t.Config.image contains eb } }", "web"),
+    ("any Meta as _, v { v == red }", "web"), ("TaskGroups.0.Count == 1 and Periodic is nil", "api web"),
+  ])
+  func `a filter sees the whole stored job`(filter: String, expected: String) throws {
+    #expect(try names(.jobList, ["Filter": .string(filter)]) == expected)
+  }
+
+  @Test(arguments: [
+    ("Type ==", #"1:8 (7): no match found, expected: "-", "0", "\"", "`", [ \t\r\n], [1-9] or [a-zA-Z]"#),
+    ("Nope == 1", #"struct field with name "Nope""#), ("Stop is empty", "on type bool"),
+    (#"ID == "\"#, "invalid syntax"), ("Priority == x", "not a valid int"), ("TaskGroups.9.Name == g", "out of range"),
+  ])
+  func `a wrong filter is explained`(filter: String, expected: String) {
+    #expect(refusal { _ = try names(.jobList, ["Filter": .string(filter)]) }.contains(expected))
+  }
+
+  @Test func `hostile filters are cut short`() {
+    let loops = String(repeating: "any Meta as k {", count: 30) + "k == z" + String(repeating: "}", count: 30)
+    for (filter, expected) in [(loops, "takes too long"), (String(repeating: "(", count: 9000), "levels deep")] {
+      #expect(refusal { _ = try names(.jobList, ["Filter": .string(filter)]) }.contains(expected))
+    }
+  }
+
+  @Test func `fields that a record leaves out are empty`() throws {
+    #expect(try server.call(.evalCount, ["Filter": "PreviousEval is empty and Wait == 0"])["Count"]?.integer == 2)
+  }
+
+  @Test func `statuses are paged with the latest change first`() throws {
+    #expect(try names(.jobStatuses, [:]) == "web api")
+    let token = try #require(try server.call(.jobStatuses, ["PerPage": 1])["NextToken"])
+    #expect(try names(.jobStatuses, ["NextToken": token]) == "api")
+  }
+
+  @Test func `pools list their jobs, and jobs their actions`() throws {
+    #expect(try names(.nodePoolListJobs, ["Name": "default", "Reverse": true]) == "web api")
+    #expect(try names(.nodePoolListJobs, ["Name": "gpu"]) == "")
+    #expect(try server.call(.jobGetActions, ["JobID": "web"])["Actions"]?.array?.first?["Command"] == "echo")
+  }
+
+  @Test func `metrics show what waits for capacity`() {
+    let text = server.metrics()
+    #expect(text.contains("nomad_nomad_blocked_evals_total_blocked 2\n"))
+    #expect(text.contains(#"nomad_nomad_job_summary_queued{job="web",namespace="default",task_group="g"} 1"#))
+    #expect(text.contains("nomad_nomad_worker_invoke_scheduler_service_count 2\n"))
+  }
+
+  @Test func `while scheduling is paused evaluations wait and can be deleted`() throws {
+    let deletion: JSONObject = ["Filter": "JobID == one"]
+    #expect(refusal { _ = try server.call(.evalDelete, deletion) }.contains("must be paused"))
+    _ = try server.call(.operatorSchedulerSetConfiguration, ["Config": ["PauseEvalBroker": true]])
+    for id: JSONValue in ["one", "two"] { try register(id) }
+    #expect(try server.call(.evalDelete, deletion)["Count"]?.integer == 1)
+    #expect(server.metrics().contains("broker_total_ready 1\n"))
+    _ = try server.call(.operatorSchedulerSetConfiguration, ["Config": ["PauseEvalBroker": false]])
+    #expect(server.metrics().contains("broker_total_ready 0\n"))
+  }
+
+  @Test func `a namespace can forbid a driver`() throws {
+    let namespace: JSONValue = ["Name": "default", "Capabilities": ["EnabledTaskDrivers": ["exec"]]]
+    _ = try server.call(.namespaceUpsertNamespaces, ["Namespaces": [namespace]])
+    #expect(refusal { try register("db") }.contains(#"task driver "docker" is not allowed in namespace "default""#))
+  }
+}
