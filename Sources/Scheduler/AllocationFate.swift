@@ -137,12 +137,14 @@ struct FateFinder {
 }
 
 extension FateFinder {
-  /// How many allocations of a group may be replaced now. `present` are the live ones, `placing` those that this pass
-  /// adds.
+  /// How many allocations of a group may be replaced now. `present` are the live ones and the failed ones without a
+  /// replacement, `placing` those that this pass adds.
   func pace(of group: JobGroup, _ present: [Allocation], placing: Int) -> Int {
     guard !job.type.ends, let limit = group.update?.maxParallel, limit > 0 else { return .max }
     guard let deployment, deployment.status != .successful else { return max(0, limit - placing) }
     guard deployment.status == .running else { return 0 }
+    // Otherwise a version that crashes would replace the healthy allocations one after the other.
+    if present.contains(where: { $0.deploymentID == deployment.id && $0.clientStatus == .failed }) { return 0 }
     let part = present.filter { $0.deploymentID == deployment.id && !$0.isTerminal }
     if part.contains(where: { $0.health?.isHealthy == false }) { return 0 }
     return max(0, limit - placing - part.count { $0.health?.isHealthy != true })

@@ -343,7 +343,7 @@ struct GroupReconciler {
       return
     }
     place(missing, of: job)
-    let staying = holders.filter(\.isSteady).map(\.allocation)
+    let staying = holders.filter { $0.isSteady || $0.allocation.clientStatus == .failed }.map(\.allocation)
     let count = min(changed.count, fates.pace(of: group, staying, placing: requests.count))
     for allocation in changed.prefix(count) {
       requests.append(
