@@ -34,7 +34,8 @@ enum NodeCommands {
           ? "Node ID must be specified if -self isn't being used" : "This command takes one argument: <node>")
     }
     guard let client = call.client() else { return 1 }
-    guard case .found(let id) = target(client, call, failure: "Error updating scheduling eligibility") else { return 1 }
+    guard let node = target(client, call, failure: "Error updating scheduling eligibility") else { return 1 }
+    let id = node.text("ID")
     do throws(ClientError) {
       try client.put(
         "/v1/node/\(id.percentEncoded())/eligibility", [],
@@ -48,10 +49,15 @@ enum NodeCommands {
   }
 
   /// Finds the node named by `-self` or by the argument.
-  private static func target(_ client: APIClient, _ call: Invocation, failure: String) -> NodeLookup.Outcome {
-    call.flags.bool("self")
-      ? NodeLookup.own(client, call, failure: failure)
-      : NodeLookup.find(call.arguments[0], noun: "prefix or id", length: 36, failure: failure, client, call)
+  private static func target(_ client: APIClient, _ call: Invocation, failure: String) -> JSONValue? {
+    let named = call.flags.bool("self") ? NodeLookup.own(client, call, failure: failure) : .found(call.arguments[0])
+    guard case .found(let prefix) = named,
+      case .found(let id) = NodeLookup.find(prefix, noun: "prefix or id", length: 36, failure: failure, client, call)
+    else { return .none }
+    do throws(ClientError) { return try client.get("/v1/node/" + id.percentEncoded()) } catch {
+      call.console.error("\(failure): \(error.text)")
+      return .none
+    }
   }
 
   // MARK: Config
@@ -109,7 +115,7 @@ enum NodeCommands {
         .init("self", help: "Use the agent's own node."), .init("yes", help: "Do not ask for confirmation."),
         .init("m", .string, "<message>", "Message stored with the drain."),
         .init("meta", .strings, "<key>=<value>", "Metadata stored with the drain. Repeatable."),
-      ], isHidden: isHidden, canonicalName: "node-drain", run: drain)
+      ], isHidden: isHidden, canonicalName: "node drain", run: drain)
   }
 
   /// Returns the deadline in nanoseconds, or `nil` after printing an error.
@@ -154,28 +160,40 @@ enum NodeCommands {
           ? "Node ID must be specified if -self isn't being used" : "This command takes one argument: <node>")
     }
     guard let client = call.client() else { return 1 }
-    guard case .found(let id) = target(client, call, failure: "Error toggling drain mode") else { return 1 }
-    if onlyMonitors { return watch(id, from: 1, isSetByUs: false, client, call) }
+    guard let node = target(client, call, failure: "Error toggling drain mode") else { return 1 }
+    let id = node.text("ID")
+    if onlyMonitors {
+      guard let strategy = node["DrainStrategy"], !strategy.isNull else {
+        call.console.error("No drain strategy set")
+        return 0
+      }
+      let monitor = DrainMonitor(id: id, client: client, call: call)
+      monitor.say("Monitoring node \"\(id)\": Ctrl-C to detach monitoring")
+      return monitor.follow(ignoresSystemJobs: strategy.flag("IgnoreSystemJobs"))
+    }
     let verb = enable ? "enable" : "disable"
-    if !isSelf, call.arguments[0] != id, !flags.bool("yes"), !confirms(id, verb, call) { return 0 }
-    return change(id, enable: enable, deadline: deadline, client, call)
+    if !isSelf, call.arguments[0] != id, !flags.bool("yes"), let code = declines(id, verb, call) { return code }
+    return change(node, enable: enable, deadline: deadline, client, call)
   }
 
-  /// Asks for confirmation, since a prefix may match another node than intended.
-  private static func confirms(_ id: String, _ verb: String, _ call: Invocation) -> Bool {
+  /// Asks for confirmation, since a prefix may match another node than intended. Returns the exit code after a no.
+  private static func declines(_ id: String, _ verb: String, _ call: Invocation) -> Int32? {
     call.console.print("Are you sure you want to \(verb) drain mode for node \"\(id)\"? [y/N] ", terminator: "")
-    let answer = call.console.input() ?? ""
-    if answer == "y" { return true }
+    guard let answer = call.console.input() else { return call.fail("Failed to parse answer: EOF") }
+    if answer == "y" { return nil }
     let isNo = answer.isEmpty || answer.lowercased().hasPrefix("n")
     call.console.print(
-      isNo ? "Canceling drain toggle" : "For confirmation, an exact 'y' is required.")
-    return false
+      isNo ? "Canceling drain toggle" : "No confirmation detected. For confirmation, an exact 'y' is required.")
+    return isNo ? 0 : 1
   }
 
   private static func change(
-    _ id: String, enable: Bool, deadline: Int64, _ client: APIClient, _ call: Invocation
+    _ node: JSONValue, enable: Bool, deadline: Int64, _ client: APIClient, _ call: Invocation
   ) -> Int32 {
-    var meta = JSONObject()
+    let id = node.text("ID")
+    // A drain that is changed or canceled keeps its notes; a new one starts without.
+    let isNew = enable && node["DrainStrategy"]?.object == nil
+    var meta = (isNew ? nil : node["LastDrain"]?["Meta"]?.object) ?? JSONObject()
     let message = call.flags.string("m")
     if !message.isEmpty { meta[enable ? "message" : "cancel_message"] = .string(message) }
     for pair in call.flags.strings("meta") {
@@ -186,12 +204,11 @@ enum NodeCommands {
       enable
       ? ["Deadline": .integer(deadline), "IgnoreSystemJobs": .bool(call.flags.bool("ignore-system"))] : nil
     let body: JSONValue = [
-      "DrainSpec": specification, "MarkEligible": .bool(!enable && !call.flags.bool("keep-ineligible")),
+      "DrainSpec": specification, "MarkEligible": .bool(!call.flags.bool("keep-ineligible")),
       "Meta": .object(meta), "NodeID": .string(id),
     ]
-    let index: UInt64
     do throws(ClientError) {
-      index = client.index(try client.put("/v1/node/\(id.percentEncoded())/drain", [], body))
+      try client.put("/v1/node/\(id.percentEncoded())/drain", [], body)
     } catch {
       return call.fail("Error updating drain specification: \(error.text)")
     }
@@ -203,37 +220,9 @@ enum NodeCommands {
       call.console.print("Node \"\(id)\" drain strategy set")
       return 0
     }
-    call.console.print("\(localTime(unixNow())): Ctrl-C to stop monitoring: will not cancel the node drain")
-    call.console.print("\(localTime(unixNow())): Node \"\(id)\" drain strategy set")
-    return watch(id, from: index, isSetByUs: true, client, call)
-  }
-
-  /// Waits until the node no longer has a drain strategy.
-  private static func watch(
-    _ id: String, from start: UInt64, isSetByUs: Bool, _ client: APIClient, _ call: Invocation
-  ) -> Int32 {
-    var index = start > 0 ? start - 1 : 0
-    var isFirst = true
-    while true {
-      do throws(ClientError) {
-        let query: [Parameter] = index > 0 && !isFirst ? [("index", "\(index)")] : []
-        let (node, newIndex) = try client.getIndexed("/v1/node/\(id.percentEncoded())", query)
-        let isDraining = node["DrainStrategy"].map { !$0.isNull } ?? false
-        if isFirst, !isSetByUs, !isDraining {
-          call.console.error("No drain strategy set")
-          return 0
-        }
-        if !isDraining {
-          call.console.print("\(localTime(unixNow())): All allocations on node \"\(id)\" have stopped")
-          call.console.print("\(localTime(unixNow())): Drain complete for node \(id)")
-          return 0
-        }
-        isFirst = false
-        // At least 1, so that a server that answers at once with an old index is not asked in a tight loop.
-        index = max(newIndex, 1)
-      } catch {
-        return call.fail("Error monitoring node: \(error.text)")
-      }
-    }
+    let monitor = DrainMonitor(id: id, client: client, call: call)
+    monitor.say("Ctrl-C to stop monitoring: will not cancel the node drain")
+    monitor.say("Node \"\(id)\" drain strategy set")
+    return monitor.follow(ignoresSystemJobs: call.flags.bool("ignore-system"))
   }
 }

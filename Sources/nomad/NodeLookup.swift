@@ -36,7 +36,7 @@ enum NodeLookup {
     case 1: return .found(nodes[0].text("ID"))
     default:
       call.console.error(
-        "Prefix matched multiple nodes\n\n" + table(rows(nodes, idLength: length, verbose: false)))
+        "Prefix matched multiple nodes\n\n" + table(rows(nodes.newestFirst, idLength: length, verbose: false)))
     }
     return .failed
   }

@@ -15,9 +15,9 @@ enum NodeStatusCommand {
         .init("stats", help: "Show detailed resource statistics."),
         .init("allocs", help: "Show the number of running allocations in the list."),
         .init("quiet", help: "Print IDs only."),
-        .init("filter", .string, "<expression>", "Show only nodes that match the expression."),
+        .init("os", help: "Show the operating system in the list."),
         .init("json", help: "Print the node or nodes as JSON."),
-      ], isHidden: isHidden, canonicalName: "node-status", run: run)
+      ] + Paging.options, isHidden: isHidden, canonicalName: "node status", run: run)
   }
 
   static let shortID = 8
@@ -42,23 +42,33 @@ enum NodeStatusCommand {
   // MARK: List
 
   private static func list(_ client: APIClient, _ call: Invocation, length: Int) -> Int32 {
+    if call.flags.bool("quiet"), call.flags.bool("verbose") || call.flags.bool("json") {
+      return call.fail("-quiet cannot be used with -verbose or -json")
+    }
+    let response: HTTPResponse
     let nodes: [JSONValue]
     do throws(ClientError) {
-      let filter = call.flags.isGiven("filter") ? [("filter", call.flags.string("filter"))] : []
-      nodes = try client.get("/v1/nodes", filter).array ?? []
+      response = try client.send(
+        "GET", "/v1/nodes", Paging.query(call) + (call.flags.bool("os") ? [("os", "true")] : []))
+      nodes = (try client.json(response).array ?? []).newestFirst
     } catch {
       return call.fail("Error querying node status: \(error.text)")
     }
     if call.wantsData {
-      return call.printData(.array(nodes))
+      return call.printData(JSONValue.array(nodes).without("HostVolumes"))
     }
     // Nomad 1.1.2 prints nothing for an empty list.
     guard !nodes.isEmpty else { return 0 }
     if call.flags.bool("quiet") {
-      for node in nodes { call.console.print(String(node.text("ID").prefix(length))) }
+      for node in nodes { call.console.print(node.text("ID")) }
       return 0
     }
     var rows = NodeLookup.rows(nodes, idLength: length, verbose: call.flags.bool("verbose"))
+    func insert(_ title: String, at column: Int, _ value: (JSONValue) -> String) {
+      for (row, cell) in ([title] + nodes.map(value)).enumerated() { rows[row].insert(cell, at: column) }
+    }
+    insert("Node Pool", at: 1) { $0.text("NodePool") }
+    if call.flags.bool("os") { insert("OS", at: 5) { $0["Attributes"]?.text("os.name") ?? "" } }
     if call.flags.bool("allocs") {
       rows[0].append("Running Allocs")
       for (index, node) in nodes.enumerated() {
@@ -70,6 +80,7 @@ enum NodeStatusCommand {
       }
     }
     call.console.print(table(rows))
+    Paging.printNext(response, call)
     return 0
   }
 
@@ -116,10 +127,15 @@ enum NodeStatusCommand {
     }
     if !isVerbose {
       pairs.append(("Host Volumes", node.members("HostVolumes").map(\.name).joined(separator: ",")))
+      pairs.append(("Host Networks", node.members("HostNetworks").map(\.name).joined(separator: ",")))
       pairs.append(("CSI Volumes", ""))
       pairs.append(("Driver Status", driverStatus(node)))
     }
     call.console.print(keyValues(pairs))
+    let volumes = node.members("HostVolumes").map { [$0.name, "\($0.value.flag("ReadOnly"))", $0.value.text("Path")] }
+    if isVerbose, !volumes.isEmpty {
+      call.console.print("\nHost Volumes\n" + table([["Name", "ReadOnly", "Source"]] + volumes))
+    }
     if isVerbose { driverTable(node, call) }
     events(node, call, isVerbose: isVerbose)
     resources(node, stats, NodeUse(of: allocations, client), call)
@@ -135,7 +151,7 @@ enum NodeStatusCommand {
   private static func basics(_ node: JSONValue) -> [(key: String, value: String)] {
     [
       ("ID", node.text("ID")), ("Name", node.text("Name")),
-      ("Class", node.text("NodeClass")),
+      ("Node Pool", node.text("NodePool")), ("Class", node.text("NodeClass")),
       ("DC", node.text("Datacenter")), ("Drain", drain(node)), ("Eligibility", node.text("SchedulingEligibility")),
       ("Status", node.text("Status")),
       ("CSI Controllers", node.members("CSIControllerPlugins").map(\.name).joined(separator: ",")),
@@ -223,10 +239,10 @@ enum NodeStatusCommand {
     call.console.print("\nAllocated Resources")
     call.console.print(
       table([
-        ["CPU", "Memory", "Disk"],
+        ["CPU", "Memory", "Disk", "Alloc Count"],
         [
           "\(use.allocated.cpu)/\(cpu) MHz", binarySize(use.allocated.memory) + "/" + memory,
-          binarySize(use.allocated.disk) + "/" + disk,
+          binarySize(use.allocated.disk) + "/" + disk, String(use.count),
         ],
       ]))
     guard let stats else { return }

@@ -11,11 +11,14 @@ struct NodeUse {
 
   private(set) var allocated = Amount()
   private(set) var used = Amount()
+  private(set) var count = 0
 
   /// Asks the node about each allocation that has not ended. Those that it does not know are omitted.
   init(of allocations: [JSONValue], _ client: APIClient) {
     let mebibyte: UInt64 = 1 << 20
-    for allocation in allocations where !["complete", "failed", "lost"].contains(allocation.text("ClientStatus")) {
+    for allocation in allocations.newestFirst
+    where !["complete", "failed", "lost"].contains(allocation.text("ClientStatus")) {
+      count += 1
       let resources = allocation["AllocatedResources"] ?? nil
       for task in resources.members("Tasks") {
         allocated.cpu &+= task.value["Cpu"]?["CpuShares"]?.unsigned ?? 0

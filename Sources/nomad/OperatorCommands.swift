@@ -264,6 +264,7 @@ enum OperatorCommands {
           ("Preemption Service Scheduler", "\(preemption.flag("ServiceSchedulerEnabled"))"),
           ("Preemption Batch Scheduler", "\(preemption.flag("BatchSchedulerEnabled"))"),
           ("Preemption SysBatch Scheduler", "\(preemption.flag("SysBatchSchedulerEnabled"))"),
+          ("Node Limit For Feasibility Checks", "\(settings.integer("NodeLimitForFeasibilityChecks"))"),
           ("Modify Index", settings.text("ModifyIndex")),
         ]))
       return 0

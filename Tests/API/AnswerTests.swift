@@ -93,11 +93,12 @@ import Wire
     reply.pack("LastContact" as StaticString); reply.pack(signed: 54_736_999_999)
     let response = try answer("GET /v1/node/f717f0f9-db57-a4ed-2588-74b061d1a2c5", .reply(reply))
     #expect(
-      response.text == #"{"Attributes":null,"CSIControllerPlugins":null,"CSINodePlugins":null,"ComputedClass":"","#
-        + #""CreateIndex":0,"Datacenter":"","DrainStrategy":{"Deadline":3600000000000,"ForceDeadline":null,"#
+      response.text == #"{"Attributes":null,"CSIControllerPlugins":{},"CSINodePlugins":{},"ComputedClass":"","#
+        + #""CreateIndex":0,"Datacenter":"","Drain":true,"#
+        + #""DrainStrategy":{"Deadline":3600000000000,"ForceDeadline":null,"#
         + #""IgnoreSystemJobs":false,"StartedAt":null},"Drivers":{"raw_exec":{"Attributes":null,"Detected":true,"#
         + #""HealthDescription":"","Healthy":false,"UpdateTime":"2021-07-01T12:34:56.123456789Z"}},"Events":null,"#
-        + #""HTTPAddr":"","HostVolumes":null,"ID":"f717f0f9-db57-a4ed-2588-74b061d1a2c5","LastDrain":null,"#
+        + #""HTTPAddr":"","HostVolumes":{},"ID":"f717f0f9-db57-a4ed-2588-74b061d1a2c5","LastDrain":null,"#
         + #""Links":null,"Meta":{},"ModifyIndex":0,"Name":"c1","Newer":null,"NodeClass":"","NodePool":"default","#
         + #""NodeResources":null,"ReservedResources":null,"#
         + #""SchedulingEligibility":"","SecretID":"","Status":"","StatusDescription":"","StatusUpdatedAt":0,"#

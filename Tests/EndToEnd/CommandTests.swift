@@ -8,7 +8,7 @@ extension EndToEnd {
     static let memberHeader = [
       "Name", "Address", "Port", "Status", "Leader", "Protocol", "Build", "Datacenter", "Region",
     ]
-    static let nodeHeader = ["ID", "DC", "Name", "Class", "Drain", "Eligibility", "Status"]
+    static let nodeHeader = ["ID", "Node Pool", "DC", "Name", "Class", "Drain", "Eligibility", "Status"]
     static let peerHeader = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol"]
 
     @Test func showTheClusterInTheRealLayout() async throws {
@@ -119,8 +119,8 @@ extension EndToEnd {
       // Without the client's statistics there would be an error and no uptime.
       #expect(one.status == 0 && one.error == "")
       #expect(one.output.contains("\nUptime ") && one.output.contains("\nHost Resource Utilization\n"))
-      let keys = one.output.split(separator: "\n").prefix(7).map { $0.prefix { $0 != " " } }
-      #expect(keys == ["ID", "Name", "Class", "DC", "Drain", "Eligibility", "Status"])
+      let keys = one.output.split(separator: "\n").prefix(8).map { $0.prefix { $0 != " " } }
+      #expect(keys == ["ID", "Name", "Node", "Class", "DC", "Drain", "Eligibility", "Status"])
     }
 
     private func expectAgentInfo(_ cluster: TestCluster, _ leader: AgentProcess, _ client: AgentProcess) async throws {

@@ -23,6 +23,13 @@ import Testing
     return WallTime(unixNanoseconds: Int64(date.timeIntervalSince1970) * 1_000_000_000)
   }
 
+  @Test(arguments: [("sat-sun", 27), ("6-7", 27), ("3/2", 30), ("4,?", 27)])
+  func `unusual weekday fields mean what they do in Nomad`(weekdays: String, day: Int) throws {
+    let saturday = try Self.moment("2026-12-26T12:00:00Z")
+    let next = Self.schedule("0 0 * * " + weekdays, zone: "UTC")?.next(after: saturday)
+    #expect(next?.text == "2026-12-\(day)T00:00:00Z")
+  }
+
   @Test func `cron expressions launch when the real server does`() throws {
     let results = try Corpus.lines("cron.jsonl").map { entry in
       let specs = entry["cron"]?.array ?? [entry["cron"] ?? ""]

@@ -43,8 +43,8 @@ import Wire
 
   @Test func `what nothing would enforce is refused`() throws {
     #expect(try refusal(.variablesApply, ["Op": "lock-acquire"]).contains("locks"))
-    let namespace: JSONValue = ["Name": "team", "Capabilities": ["DisabledTaskDrivers": ["raw_exec"]]]
-    #expect(try refusal(.namespaceUpsertNamespaces, ["Namespaces": [namespace]]).contains("Capabilities"))
+    let namespace: JSONValue = ["Name": "team", "NodePoolConfiguration": ["Default": "gpu"]]
+    #expect(try refusal(.namespaceUpsertNamespaces, ["Namespaces": [namespace]]).contains("NodePoolConfiguration"))
   }
 
   @Test func `namespaces and pools that are in use cannot be deleted`() throws {

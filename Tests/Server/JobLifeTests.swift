@@ -161,6 +161,32 @@ import Workload
     #expect(server.state.children(of: JobKey(id: "web")).count == 2)
   }
 
+  @Test func `a version that crashes replaces no further allocation`() throws {
+    let server = try LoneServer()
+    let key = JobKey(id: "web")
+    try Self.register(server)
+    _ = try server.call(.jobRegister, ["Job": .object(Self.job(3))])
+    for one in server.state.allocations(of: key) { try Self.report(server, one.id, "running") }
+    _ = try server.call(.jobRegister, ["Job": .object(Self.job(3, memory: 65))])
+    let new = try #require(server.state.allocations(of: key).first { $0.job?.version == 1 })
+    try Self.report(server, new.id, "failed")
+    server.pass(.seconds(1))
+    #expect(server.state.allocations(of: key).count { $0.job?.version == 0 && !$0.isTerminal } == 2)
+  }
+
+  @Test func `evaluating a node evaluates its jobs`() throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    _ = try server.call(.jobRegister, ["Job": .object(Self.job())])
+    #expect(try server.call(.nodeEvaluate, ["NodeID": .string(Self.nodeID)])["EvalIDs"]?.array?.count == 1)
+  }
+
+  @Test func `a filter cannot guess the secret of a node`() throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    #expect(try server.call(.nodeList, ["Filter": "Name == box and SecretID is empty"])["Nodes"]?.array?.count == 1)
+  }
+
   @Test func `a refused job says what is wrong with it`() throws {
     let server = try LoneServer()
     var job = Self.job()

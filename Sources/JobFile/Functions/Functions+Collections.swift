@@ -106,10 +106,13 @@ extension Function {
       guard let members = values[0].members else {
         throw .argument(0, "lookup() requires a map as the first argument")
       }
-      if case .map(_, let type) = values[0], type != values[2].type {
-        throw .argument(2, "the default value must have the same type as the map elements")
+      var fallback = values[2]
+      if case .map(_, let type) = values[0] {
+        do throws(ConversionError) { fallback = try fallback.converted(to: type) } catch {
+          throw .argument(2, "the default value must have the same type as the map elements")
+        }
       }
-      return members[values[1].text] ?? values[2]
+      return members[values[1].text] ?? fallback
     },
     "merge": Function([], rest: .init("maps", .any, allowsNull: true)) { _, values throws(FunctionError) in
       var members: [Value.Member] = []

@@ -30,9 +30,11 @@ extension Function {
       let characters = Array(values[0].text)
       var offset = try values[1].whole()
       let length = try values[2].whole()
+      // In Nomad, a length of 0 after a negative offset also means the rest.
+      let takesRest = length < 0 || (length == 0 && offset < 0)
       if offset < 0 { offset = max(offset + characters.count, 0) }
       let part = characters.dropFirst(offset)
-      return .string(String(length < 0 ? part : part.prefix(length)))
+      return .string(String(takesRest ? part : part.prefix(length)))
     },
     "indent": Function([.init("spaces", .number), .init("str", .string)]) { _, values throws(FunctionError) in
       let spaces = try values[0].whole()

@@ -65,6 +65,9 @@ extension Value {
   /// All elements as one type, which is found first when any will do.
   private func uniform(_ type: ValueType) throws(ConversionError) -> ([Value], ValueType) {
     let elements = elements ?? []
+    if elements.isEmpty, type.isPrimitive, case .list(_, let own) = self, own != .any, !own.isPrimitive {
+      throw ConversionError("incorrect list element type: \(type.text) required")
+    }
     var target = type
     if type == .any {
       guard let common = ValueType.common(elements.map(\.type)) else {

@@ -58,8 +58,9 @@ extension ValueType {
       return common(elements + [element]).map { .list($0) }
     case (.tuple(let elements), .set(let element)), (.set(let element), .tuple(let elements)):
       return common(elements + [element]).map { .set($0) }
-    case (.list(let left), .list(let right)): return common(left, right).map { .list($0) }
-    case (.set(let left), .set(let right)), (.set(let left), .list(let right)), (.list(let left), .set(let right)):
+    case (.list(let left), .list(let right)), (.set(let left), .list(let right)), (.list(let left), .set(let right)):
+      return common(left, right).map { .list($0) }
+    case (.set(let left), .set(let right)):
       return common(left, right).map { .set($0) }
     case (.map(let left), .map(let right)): return common(left, right).map { .map($0) }
     case (.object(let attributes), .map(let element)), (.map(let element), .object(let attributes)):

@@ -65,12 +65,16 @@ struct CronField: Sendable {
     var numbers = kind.range
     if parts[0] != "*", element != "?" {
       let ends = parts[0].split(separator: "-", maxSplits: 1, omittingEmptySubsequences: false)
-      guard let first = kind.number(ends[0]), let last = ends.count == 2 ? kind.number(ends[1]) : first else {
+      guard let first = kind.number(ends[0]), var last = ends.count == 2 ? kind.number(ends[1]) : first else {
         throw .syntax(field: kind.name, element: String(element))
       }
+      // Sunday may end a range, as in SAT-SUN, but an open range ends on Saturday.
+      let isWeekday = kind.name == Kind.weekday.name
+      if isWeekday, first > 0, last == 0 { last = 7 }
+      if ends.count == 1, parts.count == 2 { last = isWeekday ? max(first, 6) : kind.range.upperBound }
       // A range that runs backwards is valid and empty.
       guard first <= last else { return }
-      numbers = first...(ends.count == 1 && parts.count == 2 ? kind.range.upperBound : last)
+      numbers = first...last
     }
     var step = 1
     if parts.count == 2 {

@@ -192,4 +192,6 @@ enum NodeAnswer: Hashable, Sendable {
   case update(NodeID?, status: String)
   /// The reply to changes of drain and eligibility; only drains fill `NodeModifyIndex`.
   case change(fillsModifyIndex: Bool)
+  /// `NodeUpdateResponse` with the IDs of new evaluations.
+  case evaluations([String])
 }

@@ -49,9 +49,7 @@ struct NodeService {
         let (change, ids) = try core.replica.state.prepareBatchDeregister(request.body)
         for id in ids { watch.forget(id) }
         propose(change, .update(nil, status: ""), caller, &core, &effects)
-      case .evaluate:
-        _ = try core.replica.state.prepareEvaluate(request.body)
-        respondUpdate(caller, nodeID: nil, status: "", index: 0, &core, &effects)
+      case .evaluate: evaluate(try core.replica.state.prepareEvaluate(request.body), caller, &core, &effects)
       case .emitEvents:
         core.propose(try core.replica.state.prepareEvents(request.body), .writeMeta, caller, &effects)
       }
@@ -91,6 +89,8 @@ struct NodeService {
   ) {
     switch answer {
     case .update(let id, let status): respondUpdate(caller, nodeID: id, status: status, index: index, &core, &effects)
+    case .evaluations(let ids):
+      respondUpdate(caller, nodeID: nil, status: "", index: index, evaluations: ids, &core, &effects)
     case .change(let fillsModifyIndex):
       core.respond(caller, &effects) {
         NodeChangeResponse(index: index, nodeModifyIndex: fillsModifyIndex ? index : 0).encode(into: &$0)
@@ -100,11 +100,13 @@ struct NodeService {
 
   /// The answer to registrations and heartbeats: the time until the next one, and every server of the region.
   private mutating func respondUpdate(
-    _ caller: Caller, nodeID: NodeID?, status: String, index: UInt64, _ core: inout ServerCore,
+    _ caller: Caller, nodeID: NodeID?, status: String, index: UInt64, evaluations: [String] = [],
+    _ core: inout ServerCore,
     _ effects: inout Effects
   ) {
     var response = NodeUpdateResponse()
     response.index = index
+    if !evaluations.isEmpty { (response.evalIDs, response.evalCreateIndex) = (evaluations, index) }
     response.nodeModifyIndex = index
     response.leaderRPCAddress = core.region.raft.leader?.address ?? ""
     response.numNodes = Int32(clamping: core.replica.state.nodeCount)

@@ -34,7 +34,6 @@ struct ScalingService {
   }
 
   func list() throws -> FieldMap {
-    try query.options.refuseFilter()
     let (job, type) = (try query.fields.text("Job"), try query.fields.text("Type"))
     var stubs: [FieldMap] = []
     for policy in try policies(where: { query.covers($0.namespace) && (job.isEmpty || $0.id == job) }) {
@@ -45,7 +44,7 @@ struct ScalingService {
       stub.adopt("ID", "Enabled", "Type", "Target", "CreateIndex", "ModifyIndex", from: policy)
       stubs.append(stub)
     }
-    return FieldMap("Policies", maps: stubs)
+    return FieldMap("Policies", maps: try Listing.entries.filter(stubs, query.options))
   }
 
   func policy() throws -> FieldMap {

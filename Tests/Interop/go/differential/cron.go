@@ -6,6 +6,7 @@ import (
 	"github.com/gorhill/cronexpr"
 )
 
+// No range of weekdays ends on Sunday: such a range is empty in this library, but not in Nomad's fork.
 var schedules = grammar{
 	"cron":    `<five> | <five> | <five> | <five> | <five> <year> | <minute> <five> <year> | <other>`,
 	"other":   `@yearly | @annually | @monthly | @weekly | @daily | @hourly | @never | <minute> <hour> | <bad> <five>`,
@@ -16,7 +17,7 @@ var schedules = grammar{
 	"hour":    `* | 0 | 23 | <low> | */<low> | <low>-17 | 9-23/<low> | <low>,<hour>`,
 	"day":     `* | * | ? | 29 | 31 | <low> | */<low> | <low>-20 | L | LW | <low>W | 31W | 15,<day>`,
 	"month":   `* | * | 12 | <low> | */<low> | FEB | mar-Oct | november | <low>,<month>`,
-	"weekday": `* | * | ? | 0 | 7 | 3 | MON-fri | sunday | 1-5/2 | 5-7 | 0-7 | 1-7 | fri-sun | 5-0 | 3/2 | */2 | 5L | 0L | 2#1 | 6#5 | 4,<weekday>`,
+	"weekday": `* | * | ? | 0 | 7 | 3 | MON-fri | sunday | 1-5/2 | 3/2 | */2 | 5L | 0L | 2#1 | 6#5 | 4,<weekday>`,
 	"year":    `* | 1999 | 2080 | 2096 | 2070-2099/<low> | 2085,2091`,
 }
 

@@ -1,0 +1,26 @@
+import Base
+import Region
+import Scheduler
+import State
+import Wire
+import Workload
+
+extension NodeService {
+  /// `Node.Evaluate`: has the scheduler look at every job that runs on the node, or should.
+  mutating func evaluate(_ id: NodeID, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects) {
+    let state = core.replica.state
+    var evaluations: [Evaluation] = []
+    if let node = state.node(id), let profile = NodeProfile(node) {
+      var systemJobs: [Job] = []
+      state.forEachJob { if $0.type == .system { systemJobs.append($0) } }
+      evaluations = EvaluationCauses.nodeChanged(
+        profile, index: node.modifyIndex, allocations: state.allocations(on: id), systemJobs: systemJobs,
+        at: core.now.wall, using: &effects.random)
+    }
+    let answer = NodeAnswer.evaluations(evaluations.map(\.id.description))
+    guard !evaluations.isEmpty else { return respond(caller, answer, index: 0, &core, &effects) }
+    var data = [MessageType.evaluationUpdate.rawValue]
+    EvaluationUpdate(evaluations).pack(WriteRequest(region: core.configuration.region.name), into: &data)
+    core.propose(data, .node(answer), caller, &effects)
+  }
+}

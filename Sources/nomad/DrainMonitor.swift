@@ -1,0 +1,52 @@
+import HTTP
+
+/// Follows a drain. The servers end it once they have told every allocation to stop, but whoever reboots the machine
+/// next needs them to have stopped.
+struct DrainMonitor {
+  let id: String
+  let client: APIClient
+  let call: Invocation
+
+  func say(_ text: String) { call.console.print("\(localTime(unixNow())): \(text)") }
+
+  func follow(ignoresSystemJobs: Bool) -> Int32 {
+    let path = "/v1/node/" + id.percentEncoded()
+    var known: [String: JSONValue] = [:]
+    var query: [Parameter] = []
+    var isComplete = false
+    do throws(ClientError) {
+      while true {
+        let (list, index) = try client.getIndexed(path + "/allocations", query)
+        // A short wait, because the node can change without its allocations.
+        query = [("index", "\(max(1, index))"), ("wait", "1s")]
+        var remaining = 0
+        for new in list.array ?? [] {
+          if let old = known.updateValue(new, forKey: new.text("ID")) { report(old, new) }
+          let stays = ignoresSystemJobs && new["Job"]?.text("Type") == "system"
+          if !stays, ["pending", "running"].contains(new.text("ClientStatus")) { remaining += 1 }
+        }
+        if !isComplete {
+          let node = try client.get(path)
+          guard node["DrainStrategy"]?.object == nil else { continue }
+          if node["LastDrain"]?.text("Status") == "canceled" { return call.fail("The drain was canceled") }
+          say("Drain complete for node \(id)")
+          isComplete = true
+        }
+        guard remaining == 0 else { continue }
+        say("All allocations on node \"\(id)\" have stopped")
+        return 0
+      }
+    } catch {
+      return call.fail("Error monitoring node: \(error.text)")
+    }
+  }
+
+  private func report(_ old: JSONValue, _ new: JSONValue) {
+    func migrates(_ allocation: JSONValue) -> Bool { allocation["DesiredTransition"]?.flag("Migrate") ?? false }
+    let name = "Alloc \"\(new.text("ID"))\""
+    if migrates(new), !migrates(old) { say(name + " marked for migration") }
+    if migrates(new), new.text("DesiredStatus") != old.text("DesiredStatus") { say(name + " draining") }
+    let (before, after) = (old.text("ClientStatus"), new.text("ClientStatus"))
+    if before != after { say("\(name) status \(before) -> \(after)") }
+  }
+}
