@@ -35,6 +35,7 @@ extension ClientMachine {
         emit(keeper.collect(allocation))
         confirm(id, at: now, effects: &effects)
       case .allocationsRestart where request.isAllTasks && machine.ending == nil && !machine.hasEnded:
+        guard request.task.isEmpty else { throw FileFailure(500, "task name cannot be set when restarting all tasks") }
         keeper.change(allocation) { $0.isStartingOver = true }
         settle(at: now, effects: &effects)
         confirm(id, at: now, effects: &effects)
@@ -42,6 +43,7 @@ extension ClientMachine {
         try restart(machine, request.task, at: now, effects: &effects)
         confirm(id, at: now, effects: &effects)
       case .allocationsSignal:
+        try request.checkSignal()
         try signal(machine, request.task, request.signal, at: now, effects: &effects)
         confirm(id, at: now, effects: &effects)
       default: rpc.reject(id, at: now, effects: &effects)
@@ -151,14 +153,14 @@ extension ClientMachine {
     guard configuration.rules.allowsExec else {
       throw FileFailure(403, "Permission denied: this node has disable_remote_exec")
     }
-    if request.command.isEmpty { throw FileFailure(400, "command is not present") }
+    let command = try request.command(in: machine)
     if request.task.isEmpty { throw FileFailure(400, "task name is not present") }
     guard let run = machine.tasks.first(where: { $0.task.name == request.task }) else {
       throw FileFailure(500, "task not found")
     }
     guard run.phase == .running else { throw FileFailure(404, "task \"\(request.task)\" is not running.") }
     return ExecRequest(
-      task: TaskID(allocation: machine.id, task: request.task), command: request.command,
+      task: TaskID(allocation: machine.id, task: request.task), command: command,
       hasTerminal: request.hasTerminal)
   }
 

@@ -102,6 +102,7 @@ struct AllocationRequest {
   var isAllTasks = false
   var command: [String] = []
   var hasTerminal = false
+  var action = ""
 
   init(_ reader: inout MessagePackReader) throws(WireError) {
     for _ in 0..<(try reader.readMapHeader()) {
@@ -116,6 +117,7 @@ struct AllocationRequest {
       case "Limit": limit = try reader.readInt64()
       case "PlainText": isPlain = try reader.readBool()
       case "Follow": follows = try reader.readBool()
+      case "Action": action = try reader.readString()
       case "AllTasks": isAllTasks = try reader.readBool()
       case "Tty": hasTerminal = try reader.readBool()
       case "Cmd":

@@ -42,6 +42,7 @@ struct TaskRun: Hashable, Sendable {
   /// The `artifact` blocks that are yet to be downloaded.
   var artifacts: ArraySlice<DriverValue> = []
   var isDownloading = false
+  var counts = TaskCounts()
   /// A manual restart: immediate, and not counted against the policy.
   var isRestartWanted = false
   /// A check asked for that restart, so it counts after all.
@@ -79,6 +80,7 @@ struct TaskRun: Hashable, Sendable {
   }
 
   mutating func note(_ type: String, _ message: String, _ details: NameMap<String> = [:], at now: Moment) {
+    counts.note(type, details)
     state.append(TaskEvent(type, message, details, at: now.wall))
   }
 

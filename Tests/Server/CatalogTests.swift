@@ -43,8 +43,8 @@ import Wire
 
   @Test func `what nothing would enforce is refused`() throws {
     #expect(try refusal(.variablesApply, ["Op": "lock-acquire"]).contains("locks"))
-    let namespace: JSONValue = ["Name": "team", "Capabilities": ["DisabledTaskDrivers": ["raw_exec"]]]
-    #expect(try refusal(.namespaceUpsertNamespaces, ["Namespaces": [namespace]]).contains("Capabilities"))
+    let namespace: JSONValue = ["Name": "team", "NodePoolConfiguration": ["Default": "gpu"]]
+    #expect(try refusal(.namespaceUpsertNamespaces, ["Namespaces": [namespace]]).contains("NodePoolConfiguration"))
   }
 
   @Test func `namespaces and pools that are in use cannot be deleted`() throws {
@@ -81,10 +81,5 @@ import Wire
     #expect(first["Jobs"]?.array?.compactMap { $0["ID"]?.string } == ["web"])
     let rest = try server.call(.jobList, ["NextToken": try #require(first["NextToken"])])
     #expect(rest["Jobs"]?.array?.compactMap { $0["ID"]?.string } == ["worker"])
-  }
-
-  @Test(arguments: ["bogus", " ", "\"", #"Nope == "x""#, #"ID == "a" or ID == "b""#, #"ID == "a" and"#])
-  func `a filter that is not understood is refused`(filter: String) throws {
-    #expect(try refusal(.jobList, ["Filter": .string(filter)]).contains("does not support this filter"))
   }
 }

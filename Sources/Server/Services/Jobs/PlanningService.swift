@@ -261,6 +261,7 @@ struct PlanningService {
   private mutating func updateDeadline(_ core: borrowing ServerCore) {
     guard case .idle = stage else { return deadline = nil }
     var first = queue.deadline
+    if first != nil, core.replica.state.isSchedulingPaused { first = nil }
     func consider(_ time: WallTime?) {
       if let time { first = first.map { min($0, time) } ?? time }
     }
@@ -274,7 +275,7 @@ struct PlanningService {
   }
 
   private mutating func plan(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
-    guard queue.deadline != nil else { return false }
+    guard queue.deadline != nil, !core.replica.state.isSchedulingPaused else { return false }
     // The queue's deadline brings us back for the rest.
     for id in staleNodes.sorted().prefix(Self.refreshesPerTurn) { refresh(id, core.replica.state) }
     guard staleNodes.isEmpty else { return false }
@@ -291,6 +292,7 @@ struct PlanningService {
     }
     guard !evaluations.isEmpty else { return false }
     write(covered, &core, &effects)
+    for evaluation in evaluations.reversed() { core.activity.planBegan(evaluation, at: core.now) }
     let seed = effects.random.next()
     (stage, busyJobs, hasMissedCapacity) = (.planning(seed: seed), evaluations.map(\.jobKey), false)
     let task = PlanningWork.Task.evaluations(
@@ -306,6 +308,7 @@ struct PlanningService {
     case .dryRun(let number, let plan): trials.finish(number, plan, &core, &effects)
     case .batch(let batch, let seed):
       guard case .planning(seed) = stage else { return }
+      core.activity.planMade(at: core.now.instant)
       for evaluation in batch.stillBlocked { _ = blocked.add(evaluation) }
       for evaluation in batch.unplanned {
         // One that has changed meanwhile is already where it belongs.
