@@ -93,10 +93,20 @@ extension AgentMachine {
   }
 
   mutating func respond(_ id: HTTPRequestID, _ context: APIContext, _ answer: APIAnswer) {
-    send(id, api.response(to: answer, for: context))
+    guard case .reply(let bytes) = answer, bytes.count > Self.largeReplyBytes else {
+      return send(id, api.response(to: answer, for: context))
+    }
+    guard renderingBytes < Self.maximumRenderingBytes else {
+      return respond(id, context, .failure(APIFailure("too many large answers are being made; try again", status: 429)))
+    }
+    renderingBytes += bytes.count
+    events.append(.work(.render(bytes, id, context, api)))
   }
 
-  private mutating func send(_ id: HTTPRequestID, _ response: HTTPResponse) {
+  private static let largeReplyBytes = 256 << 10
+  private static let maximumRenderingBytes = 256 << 20
+
+  mutating func send(_ id: HTTPRequestID, _ response: HTTPResponse) {
     if let (request, since) = unlogged.removeValue(forKey: id) {
       api.log(request, response, took: now.instant - since, into: &effects.log)
     }

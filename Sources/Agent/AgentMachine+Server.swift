@@ -27,6 +27,7 @@ extension AgentMachine {
     case .decodeState(let bytes, let index): events.append(.work(.decode(bytes, at: index)))
     case .digestState(let state, let index): events.append(.work(.digest(state, at: index)))
     case .plan(let work): events.append(.work(.plan(work)))
+    case .list(let list): events.append(.work(.list(list)))
     case .packSnapshot(let job, let metadata, let state):
       events.append(.work(.pack(job, metadata, state, at: now.wall)))
     case .unpackSnapshot(let job, let archive): events.append(.work(.unpack(job, archive)))

@@ -49,6 +49,8 @@ public struct AgentMachine: ~Copyable {
   private var followersDue: Instant?
   /// Unsent bytes for each of `streamedConnections`.
   var backlogs: [ConnectionID: Int] = [:]
+  /// The size of the replies that are being turned into JSON off the loop.
+  var renderingBytes = 0
   var nextCall: UInt64 = 1
   var gossipLines: [String] = []
   var isReady = false

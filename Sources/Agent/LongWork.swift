@@ -1,6 +1,7 @@
 import API
 import Archive
 import Base
+import HTTP
 import JobFile
 import Raft
 import Region
@@ -16,6 +17,9 @@ public enum LongWork: Sendable {
   case pack(SnapshotJob, SnapshotMetadata, StateStore, at: WallTime)
   case unpack(SnapshotJob, [UInt8])
   case plan(PlanningWork)
+  case list(LongList)
+  /// Turns a large reply into JSON.
+  case render([UInt8], HTTPRequestID, APIContext, APIMachine)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
 
   public enum Outcome: Sendable {
@@ -25,6 +29,8 @@ public enum LongWork: Sendable {
     case packed(SnapshotJob, Result<PackedSnapshot, RPCErrorMessage>)
     case unpacked(SnapshotJob, Result<UnpackedSnapshot, RPCErrorMessage>)
     case planned(PlanningWork.Outcome)
+    case listed(Result<[UInt8], RequestError>)
+    case rendered(HTTPRequestID, HTTPResponse, replyBytes: Int)
     case parsed(LocalCallID, APIAnswer)
   }
 
@@ -37,6 +43,9 @@ public enum LongWork: Sendable {
     case .pack(let job, let metadata, let state, let wall): .packed(job, Self.pack(metadata, state, at: wall))
     case .unpack(let job, let archive): .unpacked(job, Self.unpack(archive))
     case .plan(let work): .planned(work.carryOut())
+    case .list(let list): .listed(list.carryOut())
+    case .render(let reply, let id, let context, let api):
+      .rendered(id, api.response(to: .reply(reply), for: context), replyBytes: reply.count)
     case .parse(let call, let file, let seed): .parsed(call, Self.parse(file, seed: seed))
     }
   }
@@ -96,6 +105,10 @@ extension AgentMachine {
     case .packed(let job, let result): server?.snapshotPacked(job, result, at: now, effects: &effects)
     case .unpacked(let job, let result): server?.snapshotUnpacked(job, result, at: now, effects: &effects)
     case .planned(let outcome): server?.planned(outcome, at: now, effects: &effects)
+    case .listed(let result): server?.listed(result, at: now, effects: &effects)
+    case .rendered(let id, let response, let bytes):
+      renderingBytes -= bytes
+      send(id, response)
     case .parsed(let call, let answer): self.answer(call, answer)
     }
   }

@@ -62,7 +62,7 @@ struct HTTPConnection {
     /// -> complete, streaming
     case awaited
     /// All bytes of the answer. -> removed
-    case complete([UInt8])
+    case complete(head: [UInt8], body: [UInt8])
     /// Bytes not sent yet; `ended` is true if no more will follow.
     case streaming([UInt8], ended: Bool)
   }
@@ -89,7 +89,8 @@ struct HTTPConnection {
     exchanges.reduce(parser.message.heldBytes + waiting.count + (held?.body.count ?? 0)) { sum, exchange in
       switch exchange.reply {
       case .awaited: sum
-      case .complete(let bytes), .streaming(let bytes, _): sum + bytes.count
+      case .complete(let head, let body): sum + head.count + body.count
+      case .streaming(let bytes, _): sum + bytes.count
       }
     }
   }
@@ -242,7 +243,7 @@ struct HTTPConnection {
     exchanges.append(
       Exchange(
         sequence: nextSequence, isGet: false, isHead: false, minorVersion: 1, keepAlive: false,
-        reply: .complete(bytes)))
+        reply: .complete(head: bytes, body: [])))
     nextSequence += 1
     endInput()
   }
@@ -268,8 +269,7 @@ struct HTTPConnection {
       bytes.appendHead(
         status: response.status, headers: response.headers, minorVersion: exchange.minorVersion,
         length: .exactly(response.body.count), keepAlive: exchange.keepAlive)
-      if !exchange.isHead { bytes.append(contentsOf: response.body) }
-      exchange.reply = .complete(bytes)
+      exchange.reply = .complete(head: bytes, body: exchange.isHead ? [] : response.body)
     }
   }
 
@@ -317,9 +317,10 @@ struct HTTPConnection {
         guard ended else { return exchanges[0].reply = .streaming([], ended: false) }
         // Only the end of the connection can end a stream to an HTTP/1.0 client.
         if !first.keepAlive || first.minorVersion == 0 { return close(effects: &effects) }
-      case .complete(let bytes):
-        sentBytes += bytes.count
-        effects.outbox.send(id, bytes: bytes)
+      case .complete(let head, let body):
+        sentBytes += head.count + body.count
+        effects.outbox.send(id, bytes: head)
+        effects.outbox.send(id, bytes: body)
         if !first.keepAlive { return close(effects: &effects) }
       }
       exchanges.removeFirst()

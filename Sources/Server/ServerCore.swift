@@ -19,6 +19,7 @@ struct ServerCore: ~Copyable {
   var calls: [CallID: CallPurpose] = [:]
   /// Saves parsing the leader's address for every forwarded request.
   var parsedLeader: (text: String, address: SocketAddress?)?
+  var longLists: [LongList] = []
   var surveys = ConnectionSurveys()
   var activity = ServerActivity()
   var clients = ClientSessions()

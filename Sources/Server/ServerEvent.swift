@@ -22,6 +22,8 @@ public enum ServerEvent: Sendable {
   case digestState(StateStore, at: LogIndex)
   /// Plan an evaluation off the loop, by `carryOut`, and call `planned`.
   case plan(PlanningWork)
+  /// Make a list off the loop, by `carryOut`, and call `listed`.
+  case list(LongList)
   /// Make an archive of the state and call `snapshotPacked`.
   case packSnapshot(SnapshotJob, SnapshotMetadata, StateStore)
   /// Check a whole archive, extract the state and call `snapshotUnpacked`.

@@ -56,6 +56,13 @@ extension ServerMachine {
     settle(&effects)
   }
 
+  /// The answer to `.list`.
+  public mutating func listed(_ result: Result<[UInt8], RequestError>, at now: Moment, effects: inout Effects) {
+    core.advance(to: now)
+    core.listed(result, &effects)
+    settle(&effects)
+  }
+
   /// The answer to `.decodeState`.
   public mutating func stateDecoded(_ result: Result<StateStore, SnapshotError>, at now: Moment, effects: inout Effects)
   {

@@ -4,6 +4,19 @@ import Workload
 
 /// Queries for jobs and related records.
 extension StateStore {
+  public var workCounts: (jobs: Int, evaluations: Int, allocations: Int, deployments: Int) {
+    (work.jobs.count, work.evaluations.count, work.allocations.count, work.deployments.count)
+  }
+
+  /// O(`limit`).
+  public func hasMoreAllocations(than limit: Int, of job: JobKey) -> Bool {
+    var count = 0
+    return work.allocationsOfJob.contains(in: job) { _ in
+      count += 1
+      return count > limit
+    }
+  }
+
   public func job(_ key: JobKey) -> Job? { work.jobs[key] }
   /// The versions that are kept, newest first.
   public func versions(of key: JobKey) -> [Job] { work.histories[key]?.versions ?? [] }

@@ -115,6 +115,7 @@ final class LoneServer {
     case .answered(let id, let result): answers[id.number] = result
     case .plan(let work) where heldPlans != nil: heldPlans?.append(work)
     case .plan(let work): machine.planned(work.carryOut(), at: now, effects: &effects)
+    case .list(let list): machine.listed(list.carryOut(), at: now, effects: &effects)
     case .region(.persistBootstrap):
       machine.withRegion(at: now, effects: &effects) { region, _ in region.bootstrapPersisted() }
     default: break

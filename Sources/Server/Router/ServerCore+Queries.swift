@@ -13,12 +13,24 @@ extension ServerCore {
         rememberClient(request)
         return block(request, on: watch.topic, &effects)
       }
-      let reply = try reply(to: endpoint, request)
-      respond(request.caller, &effects) { $0.append(contentsOf: reply) }
+      try sendReply(to: endpoint, request, &effects)
       rememberClient(request)
     } catch {
       fail(request.caller, error.text, &effects)
     }
+  }
+
+  private mutating func sendReply(
+    to endpoint: ReadEndpoint, _ request: borrowing Request, _ effects: inout Effects
+  ) throws(RequestError) {
+    if case .work(let kind) = endpoint, replica.state.foreignTables.isDisjoint(with: endpoint.foreignTables),
+      WorkReads.isLong(kind, request, replica.state)
+    {
+      let reads = try WorkReads(kind, request, replica.state)
+      return begin(LongList(caller: request.caller, reads: reads, meta: queryMeta), &effects)
+    }
+    let reply = try reply(to: endpoint, request)
+    respond(request.caller, &effects) { $0.append(contentsOf: reply) }
   }
 
   private mutating func block(_ request: borrowing Request, on topic: WatchTopic, _ effects: inout Effects) {
@@ -49,8 +61,7 @@ extension ServerCore {
       if !request.options.allowStale, region.raft.role == .leader, !isConfirmedLeader(since: nil) {
         return fail(kept.caller, noLeaderText, &effects)
       }
-      let reply = try reply(to: endpoint, request)
-      respond(kept.caller, &effects) { $0.append(contentsOf: reply) }
+      try sendReply(to: endpoint, request, &effects)
     } catch {
       fail(kept.caller, error.text, &effects)
     }

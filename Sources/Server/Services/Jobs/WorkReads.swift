@@ -67,6 +67,25 @@ struct WorkReads {
     return ids
   }
 
+  static func isLong(_ endpoint: WorkRead, _ request: borrowing Request, _ state: StateStore) -> Bool {
+    let counts = state.workCounts
+    let job: JobKey?
+    switch endpoint {
+    case .jobs: return counts.jobs > LongList.length
+    case .evaluations, .evaluationCount: return counts.evaluations > LongList.length
+    case .deployments: return counts.deployments > LongList.length
+    case .allocations: return counts.allocations > LongList.length
+    case .jobAllocations:
+      let namespace = request.options.namespace
+      job = JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: request.text("JobID"))
+    case .evaluationAllocations: job = EvaluationID(request.text("EvalID")).flatMap { state.evaluation($0)?.jobKey }
+    case .deploymentAllocations:
+      job = DeploymentID(request.text("DeploymentID")).flatMap { state.deployment($0)?.jobKey }
+    default: return false
+    }
+    return job.map { state.hasMoreAllocations(than: LongList.length, of: $0) } ?? false
+  }
+
   private var key: JobKey { JobKey(namespace: namespace, id: jobID) }
 
   /// What a blocking query waits for.
@@ -94,6 +113,7 @@ struct WorkReads {
       case .jobs: state.jobsIndex
       case .job, .jobVersions: state.index(ofJob: key)
       case .jobSummary: state.summary(of: key)?.modifyIndex ?? state.jobsIndex
+      case .jobAllocations where state.hasMoreAllocations(than: LongList.length, of: key): state.allocationsIndex
       case .jobAllocations: state.allocations(of: key).map(\.modifyIndex).max() ?? state.allocationsIndex
       case .jobEvaluations: state.evaluations(of: key).map(\.modifyIndex).max() ?? state.evaluationsIndex
       case .jobDeployments, .latestDeployment:
