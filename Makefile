@@ -76,15 +76,16 @@ experiments: deps ## Repeat published experiments and write docs/EXPERIMENTS.md;
 torture: release ## Break real clusters under load for MINUTES=10, from SEED=...; ROUND=n repeats one. Needs root
 	python3 scripts/torture --seed $(SEED) --minutes $(MINUTES) --bin $(DIST) $(if $(ROUND),--round $(ROUND))
 
-install: ## Install programs, manual pages, systemd unit, system user, examples and docs below DESTDIR and PREFIX
+install: ## Install programs, manual pages, systemd units, system user, examples and docs below DESTDIR and PREFIX
 	@test -x $(DIST)/nomadd || { echo "make install: run 'make release' first" >&2; exit 1; }
 	install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)$(PREFIX)/lib/systemd/system $(DESTDIR)$(PREFIX)/lib/sysusers.d \
 	  $(DESTDIR)$(PREFIX)/lib/tmpfiles.d $(DESTDIR)$(PREFIX)/share/doc/nomadd $(DESTDIR)$(PREFIX)/share/man/man1 \
 	  $(DESTDIR)$(PREFIX)/share/bash-completion/completions $(DESTDIR)$(PREFIX)/share/zsh/site-functions
 	install -m 755 $(DIST)/nomadd $(DIST)/nomad $(DIST)/nomad-bench $(DESTDIR)$(PREFIX)/bin
-	sed 's|/usr/bin/nomadd|$(PREFIX)/bin/nomadd|g' deploy/nomadd.service \
-	  > $(DESTDIR)$(PREFIX)/lib/systemd/system/nomadd.service
-	chmod 644 $(DESTDIR)$(PREFIX)/lib/systemd/system/nomadd.service
+	for unit in nomadd.service nomadd-client.service; do \
+	  sed 's|/usr/bin/nomadd|$(PREFIX)/bin/nomadd|g' deploy/$$unit > $(DESTDIR)$(PREFIX)/lib/systemd/system/$$unit && \
+	  chmod 644 $(DESTDIR)$(PREFIX)/lib/systemd/system/$$unit || exit 1; \
+	done
 	install -m 644 deploy/nomadd.sysusers $(DESTDIR)$(PREFIX)/lib/sysusers.d/nomadd.conf
 	install -m 644 deploy/nomadd.tmpfiles $(DESTDIR)$(PREFIX)/lib/tmpfiles.d/nomadd.conf
 	cp -R deploy/examples docs $(DESTDIR)$(PREFIX)/share/doc/nomadd/

@@ -72,6 +72,12 @@ extension AgentMachine {
     client?.endFile(id, failure, at: now.instant, effects: &effects)
   }
 
+  /// The shell has looked for a Consul agent.
+  public mutating func setConsul(_ attributes: [NodeAttribute], at now: Moment) {
+    self.now = now
+    client?.setConsul(attributes, at: now.instant)
+  }
+
   /// The shell has looked at the drivers again.
   public mutating func setDrivers(_ drivers: [NodeDriver], at now: Moment) {
     self.now = now

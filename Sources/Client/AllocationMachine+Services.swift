@@ -1,4 +1,5 @@
 import Base
+import Wire
 import Workload
 
 /// The services of one allocation and their checks.
@@ -8,13 +9,35 @@ struct AllocationServices: Sendable {
   var failure: TaskFailure?
   /// The job must be read again.
   var isStale = true
-  /// What belongs in the catalogue now.
+  /// Those whose tasks run.
   var offered: [OfferedService] = []
   var checks: [CheckRun] = []
   var nextNumber = 0
+  /// In an update, other allocations serve while this one starts, so it must get no request before it can answer.
+  var isOnProbation = true
 
   /// Tasks must also end when no server confirms that their services are gone.
   static let withdrawalTimeout = Interval.seconds(2)
+
+  /// How often a check runs that keeps its service out of the catalogue.
+  static let probationInterval = Interval.milliseconds(500)
+
+  /// What belongs in the catalogue now.
+  var listed: [OfferedService] {
+    guard isOnProbation else { return offered }
+    let awaited = checks.filter { $0.check.countsForHealth && !$0.hasPassed }.map(\.check.id)
+    return offered.filter { !$0.checks.contains { awaited.contains($0.id) } }
+  }
+
+  var forConsul: [ConsulService] {
+    offered.compactMap { service in
+      var result = service.consul
+      for run in checks where run.check.request.kind == .script && service.checks.contains(run.check) {
+        if let outcome = run.outcome { result?.note(outcome, of: run.check) }
+      }
+      return result
+    }
+  }
 
   var deadline: Instant? { checks.reduce(nil) { earliest($0, $1.nextAt) } }
 
@@ -36,8 +59,7 @@ extension AllocationMachine {
     var defined = NameMap<OfferedService>()
     do throws(TaskFailure) {
       for task in [nil] + tasks.map({ Optional($0.task) }) {
-        for block in try job.blocks("Services", at: task?.place ?? group.place)
-        where block["Provider"].string == "nomad" {
+        for block in try job.blocks("Services", at: task?.place ?? group.place) {
           // A service of the group sees the variables of the task that it names, or of the first.
           let named = group.tasks.first { $0.name == block["TaskName"].string }
           guard let scope = task ?? named ?? group.tasks.first else { continue }
@@ -52,6 +74,10 @@ extension AllocationMachine {
   }
 
   mutating func offerServices(at now: Instant, into out: inout [TaskDirective]) {
+    let isSuccessor = allocation.previousAllocation != nil || allocation.health?.isCanary == true
+    if !isSuccessor || allocation.deploymentID == nil || allocation.health?.isHealthy == true {
+      services.isOnProbation = false
+    }
     let offered = services.defined.filter { isOffering($0.owner.task) }
     if offered != services.offered {
       services.offered = offered
@@ -63,16 +89,18 @@ extension AllocationMachine {
           continue
         }
         services.nextNumber += 1
+        let isUrgent = (services.isOnProbation && check.restartLimit == 0) || check.request.kind == .script
+        let delay = isUrgent ? AllocationServices.probationInterval : check.interval / 2
         services.checks.append(
           CheckRun(
-            check: check, number: services.nextNumber, graceEndsAt: now + check.grace, nextAt: now + check.interval / 2)
+            check: check, number: services.nextNumber, graceEndsAt: now + check.grace, nextAt: now + delay)
         )
       }
     }
     for (index, run) in services.checks.enumerated() {
       guard let due = run.nextAt, now >= due else { continue }
       services.checks[index].nextAt = nil
-      out.append(.check(TaskID(allocation: id, task: run.check.task), number: run.number, run.check.request))
+      out.append(.check(TaskID(allocation: id, task: run.check.scriptTask), number: run.number, run.check.request))
     }
   }
 
@@ -99,13 +127,30 @@ extension AllocationMachine {
 
   // MARK: Checks
 
-  mutating func finishCheck(_ number: Int, _ outcome: CheckOutcome, at now: Instant) {
+  mutating func finishCheck(_ number: Int, _ outcome: CheckOutcome, at now: Moment) {
     guard let index = services.checks.firstIndex(where: { $0.number == number }) else { return }
     var run = services.checks[index]
-    run.problem = outcome.problem
-    run.failures = run.problem != nil && now >= run.graceEndsAt ? run.failures + 1 : 0
-    run.nextAt = now + run.check.interval
+    run.outcome = outcome
+    run.finishedAt = now.wall
+    if run.problem == nil { run.hasPassed = true }
+    let isFailure = outcome.problem != nil && (run.check.restartsOnWarnings || !outcome.isWarning)
+    run.failures = isFailure && now.instant >= run.graceEndsAt ? run.failures + 1 : 0
+    // More runs would use up the limit of `check_restart` sooner.
+    let isUrgent = services.isOnProbation && !run.hasPassed && run.check.restartLimit == 0 && health != nil
+    run.nextAt = now.instant + (isUrgent ? AllocationServices.probationInterval : run.check.interval)
     services.checks[index] = run
+  }
+
+  /// Appends the reply of `Allocations.Checks`.
+  func packChecks(at now: WallTime, into bytes: inout [UInt8]) {
+    bytes.packMapHeader(1)
+    bytes.pack("Results")
+    guard !services.checks.isEmpty else { return bytes.packNil() }
+    bytes.packMapHeader(services.checks.count)
+    for run in services.checks {
+      bytes.pack(run.check.id)
+      run.packResult(group: allocation.name, at: now, into: &bytes)
+    }
   }
 
   /// The checks of a group outlive its tasks, and each task that starts needs its time.

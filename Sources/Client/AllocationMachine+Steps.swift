@@ -6,6 +6,7 @@ import Workload
 extension AllocationMachine {
   /// Carries out what the rules ask for now. Call it after every change, and at `deadline`.
   mutating func advance(_ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]) {
+    defer { releaseNetwork(into: &out) }
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
     defineServices(context.host)
     abandonedAt = group.disconnect?.stopOnClientAfter.map { context.lastContact + $0 }
@@ -115,7 +116,7 @@ extension AllocationMachine {
     for index in tasks.indices where tasks[index].stop == nil && (ending == nil || tasks[index].kind == .poststop) {
       switch tasks[index].phase {
       case .waiting:
-        guard isTurn(of: tasks[index]) else { continue }
+        guard isTurn(of: tasks[index]), prepareNetwork(context.host, into: &out) else { continue }
         if tasks[index].kind == .poststop, ending?.cause == .expired {
           isChanged = true
           tasks[index].end(at: now)
@@ -132,7 +133,7 @@ extension AllocationMachine {
       case .lost where context.hasServerAnswered || job.type.runsEverywhere: break
       case .starting, .running, .recovering, .delayed, .lost, .dead: continue
       }
-      guard takeNewestTexts(of: index) else {
+      guard prepareNetwork(context.host, into: &out), takeNewestTexts(of: index) else {
         tasks[index].phase = .rendering
         continue
       }
@@ -165,7 +166,7 @@ extension AllocationMachine {
     isChanged = true
     tasks[index].phase = .starting
     do throws(TaskFailure) {
-      if let failure = services.failure { throw failure }
+      if let failure = network.failure ?? services.failure { throw failure }
       out.append(.start(try specification(of: tasks[index], context.host)))
     } catch {
       handle(.failed(error), of: tasks[index].task.name, at: now, &effects)
@@ -174,9 +175,11 @@ extension AllocationMachine {
 
   /// After a restart of the agent: looks for every task that its driver may have.
   mutating func recover(_ context: Context, at now: Moment, into out: inout [TaskDirective]) {
+    var host = context.host
+    host.isFingerprinted = false
     for index in tasks.indices where tasks[index].phase == .recovering {
       do throws(TaskFailure) {
-        out.append(.recover(try specification(of: tasks[index], context.host)))
+        out.append(.recover(try specification(of: tasks[index], host)))
       } catch {
         tasks[index].phase = .lost
       }
@@ -186,6 +189,7 @@ extension AllocationMachine {
   private func specification(of run: TaskRun, _ host: TaskHost) throws(TaskFailure) -> TaskSpecification {
     var result = try TaskPreparation(self, run.task, host).specification(rendered: run.rendered)
     result.run = run.state.restarts
+    result.wantsAddress = services.defined.contains { $0.owner.task == run.task.name }
     return result
   }
 
@@ -213,6 +217,7 @@ extension AllocationMachine {
     }
     var known = allocation.health ?? AllocationHealth()
     known.isHealthy = decision == .healthy
+    if decision == .healthy { services.isOnProbation = false }
     known.timestamp = GoTime(now.wall)
     allocation.health = known
   }

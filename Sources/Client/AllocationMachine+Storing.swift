@@ -11,7 +11,9 @@ extension AllocationMachine {
     NameMap(tasks.map { (name: $0.task.name, value: $0.state) }).pack(into: &states)
     record.encodedTaskStates = states
     var bytes: [UInt8] = []
-    bytes.packMapHeader(4)
+    bytes.packMapHeader(5)
+    bytes.pack("Network")
+    network.pack(into: &bytes)
     bytes.pack("Allocation")
     record.pack(into: &bytes)
     bytes.pack("Held")
@@ -34,12 +36,14 @@ extension AllocationMachine {
 
   init(decoding bytes: [UInt8], at now: Moment) throws(WireError) {
     var reader = MessagePackReader(bytes.bytes)
+    var network = AllocationNetwork()
     var stored: Allocation?
     var held: Set<String> = []
     var isDataMoved = false
     var rendered = DriverValue.null
     for _ in 0..<(try reader.readMapHeader()) {
       switch try reader.readRaw() {
+      case "Network": network = AllocationNetwork(try DriverValue(&reader))
       case "Allocation": stored = try Allocation(&reader)
       case "Held": for _ in 0..<(try reader.readArrayHeader()) { held.insert(try reader.readString()) }
       case "IsDataMoved": isDataMoved = try reader.readBool()
@@ -53,6 +57,7 @@ extension AllocationMachine {
     do throws(TaskFailure) { try self.init(stored, at: now) } catch { throw .malformed }
     self.isDataMoved = isDataMoved
     ending = nil
+    self.network = network
     for index in tasks.indices {
       guard let state = states[tasks[index].task.name] else { continue }
       tasks[index].state = state

@@ -48,6 +48,7 @@ struct AllocationMachine: Sendable {
   var tasks: [TaskRun]
   var ending: Ending?
   var health: HealthWatch?
+  var network = AllocationNetwork()
   var services = AllocationServices()
   var templates = NameMap<TaskTemplates>()
   /// The servers no longer list it: its directory and its record go when its tasks have ended.
@@ -65,6 +66,11 @@ struct AllocationMachine: Sendable {
   init(_ allocation: Allocation, at now: Moment) throws(TaskFailure) {
     guard let job = allocation.job, let group = job.specification.group(allocation.groupName) else {
       throw TaskFailure(.setup, "failed to lookup task group \"\(allocation.groupName)\"")
+    }
+    if let network = group.networks.first, !network.hostname.isEmpty, ["", "host"].contains(network.mode) {
+      throw TaskFailure(
+        .setup,
+        "failed to configure network manager: hostname cannot be set on task group using \"host\" networking mode")
     }
     self.allocation = allocation
     self.job = job
@@ -115,6 +121,8 @@ struct AllocationMachine: Sendable {
     (report.status, report.description) = status
     report.tasks = NameMap(tasks.map { (name: $0.task.name, value: $0.state) })
     if allocation.health?.isHealthy != nil { report.health = allocation.health }
+    report.address = network.group?.address ?? ""
+    if !report.address.isEmpty { report.interfaceName = GroupNetwork.interface }
     return report
   }
 
@@ -149,12 +157,13 @@ struct AllocationMachine: Sendable {
   }
 
   mutating func handle(_ report: TaskReport, of name: String, at now: Moment, _ effects: inout Effects) {
-    if case .checked(let number, let outcome) = report { return finishCheck(number, outcome, at: now.instant) }
+    if case .checked(let number, let outcome) = report { return finishCheck(number, outcome, at: now) }
+    if case .network(let report) = report { return handle(network: report, of: name) }
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), !tasks[index].isDead else { return }
     isChanged = true
     switch report {
     case .message(let text, let details): tasks[index].note("Driver", text, details, at: now)
-    case .checked: break
+    case .checked, .network: break
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
     case .started:
       renewGrace(at: now.instant)
@@ -204,6 +213,7 @@ struct AllocationMachine: Sendable {
     _ index: Int, _ ending: RestartTracker.Ending, at now: Moment, _ effects: inout Effects
   ) {
     tasks[index].stop = nil
+    doubtNetwork()
     if tasks[index].state.hasFailed { return tasks[index].end(at: now) }
     let ending = tasks[index].isUnhealthy ? .failure : ending
     let isFree = tasks[index].isRestartWanted && !tasks[index].isUnhealthy

@@ -59,6 +59,7 @@ public enum ClientTiming {
   public static let resolveMin = Interval.seconds(1)
   /// Allocation queries: shortest time between two, and the longest delay after failures.
   public static let pollSpacing = Interval.seconds(1)
+  public static let pollSpacingAfterNews = Interval.milliseconds(20)
   public static let pollRetryMax = Interval.seconds(60)
   /// A server may hold the query for 300 s plus a sixteenth; the rest is for the network.
   public static let pollTimeout = Interval.seconds(335)

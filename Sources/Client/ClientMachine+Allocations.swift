@@ -53,10 +53,12 @@ extension ClientMachine {
       var reader = MessagePackReader(bytes.bytes)
       do throws(WireError) {
         let list = try AllocationList(&reader)
+        // News often comes in bursts, and each task that waits for it starts later.
+        let isNews = poll.index > 0 && list.meta.index > poll.index
         // A query with index 0 would always be answered at once.
         poll.index = max(1, list.meta.index)
         poll.backoff.reset()
-        poll.nextAt = max(now, poll.startedAt + ClientTiming.pollSpacing)
+        poll.nextAt = max(now, poll.startedAt + (isNews ? ClientTiming.pollSpacingAfterNews : ClientTiming.pollSpacing))
         take(list, at: now, effects: &effects)
       } catch {
         failPoll("cannot decode answer: \(error)", at: now, effects: &effects)

@@ -25,6 +25,9 @@ extension ClientMachine {
       switch method {
       case .fileSystemList: emit(.files(.ask(question, .list(allocation, path: request.path))))
       case .fileSystemStat: emit(.files(.ask(question, .stat(allocation, path: request.path))))
+      case .allocationsChecks:
+        let time = moment(at: now).wall
+        rpc.respond(to: id, at: now, effects: &effects) { machine.packChecks(at: time, into: &$0) }
       case .allocationsStats:
         let tasks = machine.tasks.filter { request.task.isEmpty || $0.task.name == request.task }
         emit(.files(.ask(question, .usage(allocation, tasks: tasks.map(\.task.name)))))

@@ -80,6 +80,8 @@ extension ClientMachine {
 
   private func node(status: String) -> NodeDescription {
     var node = configuration.node
+    node.attributes.removeAll { own in consulAttributes.contains { $0.name == own.name } }
+    node.attributes += consulAttributes
     node.id = persisted.nodeID
     node.secretID = persisted.secretID
     node.status = status

@@ -22,7 +22,7 @@ struct CatalogueEntry: Sendable {
 extension ClientMachine {
   mutating func updateCatalogue(at now: Instant, effects: inout Effects) {
     var offered: [String: OfferedService] = [:]
-    for service in keeper.machines.values.flatMap(\.services.offered) {
+    for service in keeper.machines.values.flatMap(\.services.listed) {
       offered[service.id] = service
       if catalogue[service.id] == nil { catalogue[service.id] = CatalogueEntry(service: service) }
     }

@@ -62,6 +62,7 @@ extension ClientMachine {
   public mutating func setDrivers(_ list: [NodeDriver], at now: Instant, effects: inout Effects) {
     guard list != drivers, !isStopped else { return }
     drivers = list
+    for attribute in list.flatMap(\.attributes) { keeper.host.attributes[attribute.name] = attribute.value }
     nodeRevision += 1
     if status.isRegistered, round == nil { nextRound = now }
   }
@@ -71,6 +72,7 @@ extension ClientMachine {
     renderAt = nil
     updateWatches(at: now, effects: &effects)
     updateCatalogue(at: now, effects: &effects)
+    updateConsul()
     scheduleReport(at: now)
   }
 

@@ -46,6 +46,8 @@ public struct ClientMachine: Sendable {
   var pull = AllocationPull()
   var keeper = AllocationKeeper()
   var reports = AllocationReports()
+  var consulAttributes: [NodeAttribute] = []
+  var consulServices: [ConsulService] = []
   var catalogue = NameMap<CatalogueEntry>()
   var watches: [TemplateWatch.Key: TemplateWatch] = [:]
   /// Set when templates have answers that they have not seen.

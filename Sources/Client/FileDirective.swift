@@ -125,6 +125,7 @@ extension RPCMethod {
   /// A non-streaming call from a server about one allocation.
   var isAboutAllocation: Bool {
     switch self {
+    case .allocationsChecks: true
     case .fileSystemList, .fileSystemStat, .allocationsStats, .allocationsRestart, .allocationsSignal: true
     default: false
     }

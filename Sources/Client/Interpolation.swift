@@ -18,7 +18,9 @@ struct Interpolation {
     case "node.pool": return host.nodePool
     default: break
     }
-    if name.hasPrefix("attr.") { return host.attributes[String(name.dropFirst(5))] }
+    if name.hasPrefix("attr.") {
+      return host.attributes[String(name.dropFirst(5))] ?? (host.isFingerprinted ? nil : "")
+    }
     if name.hasPrefix("meta.") { return host.meta[String(name.dropFirst(5))] }
     return nil
   }

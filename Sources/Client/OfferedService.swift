@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// A `service` block with the provider "nomad", with its variables replaced and its ports looked up.
+/// A `service` block, with its variables replaced and its ports looked up.
 struct OfferedService: Hashable, Sendable {
   let id: String
   /// The task is empty for a service of the group.
@@ -14,6 +14,8 @@ struct OfferedService: Hashable, Sendable {
   let address: String
   let port: UInt16
   private(set) var checks: [ServiceCheck] = []
+  /// Nil for the provider "nomad".
+  private(set) var consul: ConsulService?
 
   init(_ block: DriverValue, of task: String, _ preparation: TaskPreparation) throws(TaskFailure) {
     let interpolation = Interpolation(variables: preparation.variables, host: preparation.host)
@@ -27,28 +29,47 @@ struct OfferedService: Hashable, Sendable {
     let usesCanaryTags = preparation.allocation.health?.isCanary == true && !block["CanaryTags"].elements.isEmpty
     tags = block[usesCanaryTags ? "CanaryTags" : "Tags"].elements.map(text)
     let custom = text(block["Address"])
-    let found = try Self.find(label, mode: block["AddressMode"].string, in: preparation.ports, for: name)
-    address = custom.isEmpty ? found.host : custom
+    guard block["Connect"] == .null else {
+      throw TaskFailure(.validation, "service \(name.quoted): this client does not support Consul Connect")
+    }
+    var mode = block["AddressMode"].string
+    if mode.isEmpty || mode == "auto" {
+      mode = custom.isEmpty && preparation.network.containers[task]?.isAdvertised == true ? "driver" : "host"
+    }
+    let found = try Self.find(label, mode: mode, preparation, for: name)
+    // Consul would fill in the address of the node.
+    let fallback = block["Provider"].string == "nomad" ? nil : preparation.host.attributes["unique.network.ip-address"]
+    address = [custom, found.host].first { !$0.isEmpty } ?? fallback ?? ""
     port = found.port
     for check in block["Checks"].elements {
       let (own, mode) = (text(check["PortLabel"]), check["AddressMode"].string)
-      var target = try Self.find(own.isEmpty ? label : own, mode: mode, in: preparation.ports, for: name)
-      if !custom.isEmpty, mode != "host" { target.host = custom }
-      checks.append(try ServiceCheck(check, of: task, host: target.host, port: target.port, text: text))
+      var target = try Self.find(own.isEmpty ? label : own, mode: mode, preparation, for: name)
+      if !custom.isEmpty, mode.isEmpty { target.host = custom }
+      checks.append(
+        try ServiceCheck(
+          check, of: self, scope: preparation.task.name, host: target.host, port: target.port, text: text))
     }
+    if block["Provider"].string != "nomad" { consul = ConsulService(self, block, preparation, text: text) }
   }
 
   private static func find(
-    _ label: String, mode: String, in ports: [AllocatedPort], for service: String
+    _ label: String, mode: String, _ preparation: TaskPreparation, for service: String
   ) throws(TaskFailure) -> (host: String, port: UInt16) {
-    guard ["", "auto", "host"].contains(mode) else {
-      throw TaskFailure(.validation, "service \"\(service)\": this client does not support address_mode \"\(mode)\"")
-    }
-    if let port = ports.last(where: { $0.label == label }) { return (port.hostIP, UInt16(clamping: port.value)) }
-    guard let number = label.isEmpty ? 0 : UInt16(label) else {
+    let port = preparation.ports.last { $0.label == label }
+    guard let outer = port?.value ?? (label.isEmpty ? 0 : Int(label)) else {
       throw TaskFailure(.validation, "service \"\(service)\": invalid port \"\(label)\": port label not found")
     }
-    return ("", number)
+    let inner: String?
+    switch mode {
+    case "", "auto", "host": inner = nil
+    case "alloc": inner = preparation.network.group?.address
+    case "driver":
+      inner = preparation.network.containers[preparation.task.name]?.host ?? preparation.network.group?.address
+    default:
+      throw TaskFailure(.validation, "service \"\(service)\": this client does not support address_mode \"\(mode)\"")
+    }
+    if let inner { return (inner, UInt16(clamping: port.flatMap { $0.to > 0 ? $0.to : nil } ?? outer)) }
+    return (port?.hostIP ?? "", UInt16(clamping: outer))
   }
 
   func packRegistration(on host: TaskHost, into bytes: inout [UInt8]) {

@@ -1,70 +1,61 @@
 import Base
+import Security
+import Wire
 import Workload
-
-/// What the shell does to see whether a service works.
-public struct CheckRequest: Hashable, Sendable {
-  public var address: SocketAddress
-  public var timeout: Interval
-  /// Otherwise it is enough that a connection is accepted.
-  public var isHTTP = false
-  public var method = "GET"
-  public var path = "/"
-  public var headers: NameMap<[String]> = [:]
-  public var body = ""
-}
-
-public enum CheckOutcome: Hashable, Sendable {
-  case connected
-  case answered(status: Int)
-  case failed(String)
-
-  /// Nil when the check has passed.
-  var problem: String? {
-    switch self {
-    case .connected: nil
-    case .answered(let status): status < 400 ? nil : "HTTP status \(status)"
-    case .failed(let text): text
-    }
-  }
-}
 
 /// A `check` block.
 struct ServiceCheck: Hashable, Sendable {
+  let id: String
   let name: String
+  let service: String
   /// Empty for a service of the group.
   let task: String
+  /// Where a script runs.
+  let scriptTask: String
   let interval: Interval
-  let countsForHealth: Bool
+  let onUpdate: String
   /// So many failures in a row restart the task; 0 for never.
   let restartLimit: Int64
+  let restartsOnWarnings: Bool
   let grace: Interval
   private(set) var request: CheckRequest
 
+  var countsForHealth: Bool { onUpdate != "ignore" }
+
   init(
-    _ block: DriverValue, of task: String, host: String, port: UInt16, text: (DriverValue) -> String
+    _ block: DriverValue, of service: OfferedService, scope: String, host: String, port: UInt16,
+    text: (DriverValue) -> String
   ) throws(TaskFailure) {
     let name = text(block["Name"])
-    let type = text(block["Protocol"]) == "https" ? "https" : text(block["Type"])
-    guard type == "http" || type == "tcp" else {
-      throw TaskFailure(.validation, "check \(name.quoted): this client runs only http and tcp checks, not \(type)")
+    guard let kind = CheckRequest.Kind(rawValue: text(block["Type"]).lowercased()) else {
+      throw TaskFailure(.validation, "check \(name.quoted): the type must be http, tcp, grpc or script")
     }
-    guard let address = host.isEmpty || host == "localhost" ? .loopback : IPAddress(host) else {
-      throw TaskFailure(
-        .validation, "check \(name.quoted): \(host.quoted) is not an IP address; give the check address_mode \"host\"")
+    guard let digest = SHA256.digest(Array("\(service.id) \(service.checks.count) \(name)".utf8)) else {
+      throw TaskFailure(.setup, "check \(name.quoted): OpenSSL cannot compute SHA-256")
     }
+    id = digest.map { String(Int($0) + 0x100, radix: 16).dropFirst() }.joined()
     self.name = name
-    self.task = task
+    self.service = service.name
+    task = service.owner.task
+    scriptTask = block["TaskName"].string.isEmpty ? scope : block["TaskName"].string
     interval = max(block["Interval"].interval ?? .zero, .seconds(1))
-    countsForHealth = block["OnUpdate"].string != "ignore"
+    onUpdate = block["OnUpdate"].string
     restartLimit = block["CheckRestart"]["Limit"].int64 ?? 0
+    restartsOnWarnings = !block["CheckRestart"]["IgnoreWarnings"].isTrue
     grace = block["CheckRestart"]["Grace"].interval ?? .zero
     request = CheckRequest(
-      address: SocketAddress(address, port: port), timeout: max(block["Timeout"].interval ?? .zero, .seconds(1)),
-      isHTTP: type == "http", body: block["Body"].string)
+      kind: kind, host: host.isEmpty || host == "localhost" ? "127.0.0.1" : host, port: port,
+      timeout: max(block["Timeout"].interval ?? .zero, .seconds(1)))
+    request.usesTLS = kind == .grpc ? block["GRPCUseTLS"].isTrue : kind == .http && text(block["Protocol"]) == "https"
+    request.verifiesCertificate = !block["TLSSkipVerify"].isTrue
+    request.serverName = text(block["TLSServerName"])
+    request.body = block["Body"].string
+    request.grpcService = text(block["GRPCService"])
+    if kind == .script { request.command = ([block["Command"]] + block["Args"].elements).map(text) }
     if !block["Method"].string.isEmpty { request.method = text(block["Method"]) }
     request.path += text(block["Path"]).trimmingPrefix("/").replacing(" ", with: "%20")
     for (name, values) in block["Header"].members { request.headers[name] = values.elements.map(text) }
-    let head = [request.method, request.path] + request.headers.flatMap { [$0.name] + $0.value }
+    let head = [request.method, request.path, host] + request.headers.flatMap { [$0.name] + $0.value }
     guard head.joined().utf8.allSatisfy({ $0 >= 0x20 }) else {
       throw TaskFailure(.validation, "check \(name.quoted): control character in the method, the path or a header")
     }
@@ -79,6 +70,35 @@ struct CheckRun: Sendable {
   var graceEndsAt: Instant
   /// Nil while the shell is at it.
   var nextAt: Instant?
-  var problem: String? = "no result yet"
+  var outcome: CheckOutcome?
+  var finishedAt: WallTime?
+  var hasPassed = false
   var failures: Int64 = 0
+
+  var problem: String? {
+    guard let outcome else { return "no result yet" }
+    return outcome.isWarning && check.onUpdate == "ignore_warnings" ? nil : outcome.problem
+  }
+
+  /// Appends Nomad's `CheckQueryResult`.
+  func packResult(group: String, at now: WallTime, into bytes: inout [UInt8]) {
+    var texts: [(String, String)] = [
+      ("Check", check.name), ("Group", group), ("ID", check.id),
+      ("Mode", check.countsForHealth ? "healthiness" : "readiness"),
+      ("Output", outcome?.output(of: check.request.kind) ?? "nomad: waiting to run"), ("Service", check.service),
+      ("Status", outcome == nil ? "pending" : problem == nil ? "success" : "failure"),
+    ]
+    if !check.task.isEmpty { texts.append(("Task", check.task)) }
+    var numbers = [("Timestamp", (finishedAt ?? now).unixNanoseconds / 1_000_000_000)]
+    if case .answered(let status, _) = outcome { numbers.insert(("StatusCode", Int64(status)), at: 0) }
+    bytes.packMapHeader(texts.count + numbers.count)
+    for (key, text) in texts {
+      bytes.pack(key)
+      bytes.pack(text)
+    }
+    for (key, number) in numbers {
+      bytes.pack(key)
+      bytes.pack(signed: number)
+    }
+  }
 }

@@ -26,7 +26,12 @@ public enum TaskDirective: Hashable, Sendable {
   /// still being started must not start. Its end follows in any case; `.lost` if it never ran.
   case stop(TaskID, signal: String, within: Interval)
   case signal(TaskID, String)
-  /// Runs a check once: `.checked`. The task is empty for a service of the group.
+  /// Makes the network of a group, or confirms the one it has: `.network`, with an empty task name.
+  case connect(NetworkRequest)
+  case disconnect(AllocationID)
+  /// All services that a Consul agent on this machine should have, if there is one.
+  case announce([ConsulService])
+  /// Runs a check once: `.checked`. A script runs in this task.
   case check(TaskID, number: Int, CheckRequest)
   /// Replaces a file of a running task. Only a failure is reported: `.notWritten`.
   case write(TaskID, TaskSpecification.File)
@@ -48,6 +53,7 @@ public enum TaskReport: Hashable, Sendable {
   case exited(TaskExit)
   /// It could not be started.
   case failed(TaskFailure)
+  case network(NetworkReport)
   case checked(number: Int, CheckOutcome)
   case notWritten(TaskFailure)
 }

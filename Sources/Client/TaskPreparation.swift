@@ -5,6 +5,7 @@ import Workload
 /// Turns a task of a job into what its driver gets: limits, ports, files, and all variables replaced.
 struct TaskPreparation {
   let allocation: Allocation
+  let network: AllocationNetwork
   let job: Job
   let group: JobGroup
   let task: JobTask
@@ -14,6 +15,7 @@ struct TaskPreparation {
 
   init(_ machine: AllocationMachine, _ task: JobTask, _ host: TaskHost) throws(TaskFailure) {
     allocation = machine.allocation
+    network = machine.network
     job = machine.job
     group = machine.group
     self.task = task
@@ -31,7 +33,7 @@ struct TaskPreparation {
   private var memoryMB: Int64 { given.memoryMB + Int64(clamping: max(0, task.resources.secretsMB)) }
   private var given: AllocatedResources.Task { resources.tasks[task.name] ?? AllocatedResources.Task() }
 
-  var ports: [AllocatedPort] { resources.ports + Self.ports(of: given.networks) }
+  var ports: [AllocatedPort] { resources.ports + mapping(Self.ports(of: given.networks)) }
 
   func specification(rendered: [Int: String] = [:]) throws(TaskFailure) -> TaskSpecification {
     try refuseUnsupported()
@@ -42,6 +44,8 @@ struct TaskPreparation {
     result.cores = given.cores
     result.memoryMB = memoryMB
     result.memoryMaxMB = given.memoryMaxMB
+    result.network = network.group
+    result.labels = labels
     result.ports = resources.ports
     result.ownPorts = Self.ports(of: given.networks)
     result.keepsLogs = details.keepsLogs
@@ -70,9 +74,6 @@ struct TaskPreparation {
     }
     if let mount = details.volumeMounts.first {
       throw TaskFailure(.validation, "volume_mount \"\(mount.volume)\": this client cannot mount volumes yet")
-    }
-    if let mode = group.networks.first?.mode, !mode.isEmpty, mode != "host" {
-      throw TaskFailure(.setup, "network mode \"\(mode)\": this client only supports host networking")
     }
   }
 
@@ -130,6 +131,12 @@ struct TaskPreparation {
 
   private func addPorts(to list: inout NameMap<String>) {
     for port in ports { Self.add(port, as: port.label, to: &list) }
+    for port in resources.ports {
+      guard let address = network.group?.address, !address.isEmpty else { break }
+      list["NOMAD_ALLOC_IP_" + Self.word(port.label)] = address
+      list["NOMAD_ALLOC_ADDR_" + Self.word(port.label)] = "\(address):\(port.to > 0 ? port.to : port.value)"
+      list["NOMAD_ALLOC_INTERFACE_" + Self.word(port.label)] = GroupNetwork.interface
+    }
     for (name, other) in resources.tasks where name != task.name {
       for port in Self.ports(of: other.networks) { Self.add(port, as: "\(name)_\(port.label)", to: &list) }
     }

@@ -34,6 +34,12 @@ public struct TaskSpecification: Hashable, Sendable {
   public var memoryMB: Int64 = 0
   /// 0: no more than `memoryMB`; -1: no limit.
   public var memoryMaxMB: Int64 = 0
+  /// Nil: the host's network.
+  public var network: GroupNetwork?
+  /// Its services may need the address of its container.
+  public var wantsAddress = false
+  /// Of its job and node, for the operator to choose from.
+  public var labels: NameMap<String> = [:]
   /// The group's ports.
   public var ports: [AllocatedPort] = []
   /// Ports of jobs written for Nomad before 0.12, with the address in `hostIP`.
@@ -51,6 +57,8 @@ public struct TaskSpecification: Hashable, Sendable {
 
 /// What tasks may know of the machine that they run on.
 public struct TaskHost: Hashable, Sendable {
+  /// False while the attributes of drivers are still missing, which must not keep a task from being found again.
+  var isFingerprinted = true
   public var nodeID = ""
   public var nodeName = ""
   public var nodeClass = ""

@@ -134,6 +134,7 @@ public struct ClientSettings: Hashable, Sendable {
   public var join: JoinSettings
   /// Absolute; `nil` keeps the identity in memory (development mode).
   public var stateDirectory: String?
+  public var taskNetwork: TaskNetworkSettings
   public var nodeClass: String
   public var nodePool: String
   public var meta: [TextPair]

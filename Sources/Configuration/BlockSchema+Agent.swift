@@ -10,11 +10,11 @@ extension BlockSchema {
       "trusted_networks": .replacedList,
       "ports": .block(ports), "addresses": .block(hosts), "advertise": .block(hosts),
       "limits": .block(limits), "server": .block(server), "client": .block(client), "autopilot": .block(autopilot),
-      "telemetry": .block(telemetry), "tls": .block(tls), "acl": .block(acl),
+      "telemetry": .block(telemetry), "tls": .block(tls), "acl": .block(acl), "consul": .block(consul),
     ],
     silent: ["disable_update_check", "disable_anonymous_signature", "syslog_facility"],
     ignored: [
-      "enable_syslog", "log_include_location", "consul", "vault", "plugin", "sentinel", "audit", "ui", "reporting",
+      "enable_syslog", "log_include_location", "vault", "plugin", "sentinel", "audit", "ui", "reporting",
       "rpc", "keyring", "eventlog",
     ])
 
@@ -59,6 +59,8 @@ extension BlockSchema {
   static let client = BlockSchema(
     repeats: true,
     [
+      "cni_path": .text, "cni_config_dir": .text, "bridge_network_name": .text, "bridge_network_subnet": .text,
+      "bridge_network_hairpin_mode": .boolean, "dns_addresses": .replacedList,
       "enabled": .boolean, "servers": .appendedList, "server_join": .block(join), "state_dir": .text,
       "alloc_dir": .text, "node_class": .text, "node_pool": .text, "meta": .map, "options": .map,
       "network_interface": .text,
@@ -69,8 +71,8 @@ extension BlockSchema {
       "reservable_cores", "reserved", "client_min_port", "client_max_port", "min_dynamic_port", "max_dynamic_port",
       "gc_parallel_destroys", "gc_disk_usage_threshold", "gc_inode_usage_threshold", "gc_max_allocs",
       "gc_volumes_on_node_gc", "chroot_env", "template", "host_volume", "host_volumes_dir", "host_volume_plugin_dir",
-      "host_network", "cni_path", "cni_config_dir", "bridge_network_name", "bridge_network_subnet",
-      "bridge_network_subnet_ipv6", "bridge_network_hairpin_mode", "cgroup_parent", "alloc_mounts_dir",
+      "host_network",
+      "bridge_network_subnet_ipv6", "cgroup_parent", "alloc_mounts_dir",
       "bind_wildcard_default_host_network", "artifact", "drain_on_shutdown", "users", "fingerprint",
       "preferred_address_family", "node_max_allocs", "nomad_service_discovery", "disable_allocation_hook_metrics",
       "intro_token", "common_plugin_dir", "log_file",

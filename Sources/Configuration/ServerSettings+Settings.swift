@@ -96,6 +96,7 @@ extension ClientSettings {
           + "--data-dir /var/lib/nomad, or at least --state-dir")
     }
     join = try JoinSettings(client: settings)
+    taskNetwork = try TaskNetworkSettings(&settings)
     servers = []
     for entry in settings.list("client.servers") {
       do {

@@ -4,6 +4,14 @@ extension Settings {
   private static let pluginOptions = [
     "docker.allow_privileged": "docker.privileged.enabled", "docker.endpoint": "docker.endpoint",
     "docker.volumes.enabled": "docker.volumes.enabled", "raw_exec.enabled": "driver.raw_exec.enable",
+    "docker.allow_caps": "docker.caps.allowlist", "docker.gc.image": "docker.cleanup.image",
+    "docker.gc.image_delay": "docker.cleanup.image.delay", "nomad-driver-podman.socket_path": "docker.endpoint",
+  ]
+
+  /// Options that keep their names, with everything below them.
+  private static let dockerOptions = [
+    "allow_runtimes", "allowed_modes", "auth.config", "auth.helper", "extra_labels", "gc.dangling_containers.enabled",
+    "image_pull_timeout", "logging", "pids_limit", "pull_activity_timeout", "volumes.selinuxlabel",
   ]
 
   /// False: some of it has no effect here.
@@ -17,10 +25,14 @@ extension Settings {
       Self.collect(block, "", depth: 0, into: &options)
     }
     var isKnown = !options.isEmpty
-    for (path, value) in options {
-      guard let name = Self.pluginOptions[path] else {
+    for (path, var value) in options {
+      let keepsName = Self.dockerOptions.contains { "\(path).".hasPrefix("docker.\($0).") }
+      guard let name = keepsName ? path : Self.pluginOptions[path] else {
         isKnown = false
         continue
+      }
+      if case .list = value.kind, case .list(let list) = try Setting(value, kind: .replacedList, path: path).content {
+        value = Value(.text(list.map(\.text).joined(separator: ",")), at: value.place)
       }
       let pair = Block.Item(key: name, place: value.place, value: value)
       try merge("client.options", .block(Block(items: [pair])), from: value.place)
@@ -38,7 +50,7 @@ extension Settings {
       if case .block(let block) = item.value.kind {
         collect(block, inner, depth: depth + 1, into: &options)
       } else {
-        options.append((inner, item.value))
+        options.append((item.key == "config" ? "\(path).config" : inner, item.value))
       }
     }
   }

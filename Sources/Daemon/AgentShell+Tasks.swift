@@ -25,10 +25,8 @@ extension AgentShell {
     settings.docker.allowsPrivileged = isSet("docker.privileged.enabled")
     settings.docker.coreCount = Int64(HostDescription.coreCount)
     settings.docker.cpuTotal = HostDescription.megahertz * settings.docker.coreCount
-    if let endpoint = options.first(where: { $0.key == "docker.endpoint" })?.value, endpoint.hasPrefix("unix://") {
-      settings.docker.socket = String(endpoint.dropFirst(7))
-    }
     do throws(TaskFailure) {
+      try configureEngineAndNetworks(&settings)
       let runner = try TaskRunner(on: loop, settings: settings) { [unowned self] id, report in
         agent.handleTask(id, report, at: loop.moment)
       }

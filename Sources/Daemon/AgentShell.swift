@@ -24,6 +24,7 @@ final class AgentShell: LoopDelegate {
   /// Runs the client's tasks.
   var runner: TaskRunner?
   var files: AllocationFiles?
+  var names: NameServer?
   var printer: LogPrinter
   var notifier: ServiceNotifier?
   var isReady = false
@@ -175,8 +176,7 @@ final class AgentShell: LoopDelegate {
       host.pack(directory: configuration.client?.stateDirectory, at: loop.moment, into: &reply)
       agent.answerStatistics(question, reply, at: loop.moment)
     case .identityWanted: takeNewIdentity()
-    // The daemon calls nobody itself.
-    case .answered: break
+    case .answered(let call, let result): names?.finish(call, try? result.get(), using: &agent.effects.random)
     case .reload(let call):
       reloadCallers.append(call)
       reloadDue = max(loop.now, reloadAllowedNext)

@@ -123,6 +123,7 @@ private struct AgentStart {
       serverStorage: storage, disk: disk, clientStorage: clientStorage, printer: try makePrinter(),
       notifier: notifier, rereading: reread)
     if let clientStorage { try shell.runTasks(clientStorage) }
+    try shell.publishServices(at: resolved.bindHTTP.first?.host ?? .loopback)
     greet(resolved)
     let trusted = ["this machine", "the cluster's servers"] + configuration.trustedNetworks.map(\.description)
     let operators = configuration.operatorToken.isEmpty ? trusted : ["callers with the operator_token"]
@@ -132,6 +133,7 @@ private struct AgentStart {
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
     _ = loop.run(shell, within: Self.lastAnswersWithin) { network.closingCount == 0 && !shell.hasUnsentBytes }
+    shell.names?.close()
     shell.files?.close()
     shell.runner?.close(endingTasks: clientStorage?.keepsTasks == false)
     shell.printer.print(&shell.agent.effects.log, at: loop.wall, from: shell.agent.settings.logLevel)
@@ -284,6 +286,8 @@ private struct AgentStart {
       node.nodePool = settings.nodePool
       node.meta = settings.meta.map { NodeAttribute($0.key, $0.value) }
     }
+    node.attributes += configuration.groupNetworks.attributes + [ConsulAgent.substitute]
+    node.network?.groupModes = configuration.groupNetworks.modes
     var result = ClientConfiguration(node: node)
     result.region = configuration.region
     result.machineID = machine

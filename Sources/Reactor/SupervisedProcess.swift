@@ -126,7 +126,7 @@ extension Loop {
 }
 
 /// The parent of one task: `nomadd` runs it in a process of its own, which ends after the task.
-public func runSupervisor() -> Int32 { csystem_supervise() }
+public func runSupervisor() -> Int32 { NetworkNamespace.enter(asIn: CommandLine.arguments) ? csystem_supervise() : 1 }
 
 /// Tells when a process has ended that need not be a child of this one.
 @safe public final class ProcessWatch {

@@ -83,7 +83,7 @@ public final class AllocationFiles {
       let command = try runner.command(for: request)
       let session = try ExecSession(
         command, hasTerminal: request.hasTerminal, record: "\(settings.records)/exec.\(sessionCount)",
-        settings.supervisor, on: loop
+        runner.supervisor(of: request.task), on: loop
       ) { [weak self] in
         self?.receiver.sendFile(id, $0) ?? false
       } ended: { [weak self] in

@@ -4,28 +4,44 @@ import HTTP
 import Reactor
 import Workload
 
-/// Runs one check once. Kept alive by its connection until it ends.
+/// Runs one check once.
 final class CheckProbe {
-  private var connection: PipeEndpoint?
-  private var timer: DelayedCall?
+  private let request: CheckRequest
+  private let loop: Loop
   private var completion: ((CheckOutcome) -> Void)?
-  private var head: [UInt8] = []
+  private var connection: PipeEndpoint?
+  private var tls: TLSExchange?
+  private var timer: DelayedCall?
+  private var cancelScript: (() -> Void)?
+  private var answer: [UInt8] = []
 
-  private static let maximumHeadBytes = 64 << 10
+  private static let maximumAnswerBytes = 64 << 10
 
-  func begin(_ request: CheckRequest, on loop: Loop, completion: @escaping (CheckOutcome) -> Void) {
+  init(_ request: CheckRequest, on loop: Loop, completion: @escaping (CheckOutcome) -> Void) {
+    self.request = request
+    self.loop = loop
     self.completion = completion
-    let connection = PipeEndpoint(on: loop, isTCP: true) {
-      self.received($0)
-    } ended: {
-      self.finish(.failed("\(request.address): \($0 ?? "closed without an answer")"))
+  }
+
+  /// A script runs in `task`.
+  func begin(in task: (any DriverTask)?) {
+    timer = DelayedCall(on: loop, after: request.timeout) { [weak self, request] in
+      self?.end("no answer within \(GoDuration.text(request.timeout))")
     }
-    self.connection = connection
-    timer = DelayedCall(on: loop, after: request.timeout) { [weak self] in
-      self?.finish(.failed("\(request.address): no answer within \(GoDuration.text(request.timeout))"))
+    if request.kind == .script {
+      guard let task, task.processes != nil else { return end("the task is not running") }
+      cancelScript = task.check(request.command) { [weak self] in self?.finish($0) }
+    } else if let host = IPAddress(request.host) {
+      connect(to: host)
+    } else {
+      loop.resolve(request.host) { [weak self] in
+        if case .success(let hosts) = $0, let host = hosts.first {
+          self?.connect(to: host)
+        } else {
+          self?.end("no such host")
+        }
+      }
     }
-    if request.isHTTP { connection.write(Self.bytes(of: request)) }
-    connection.connect(to: request.address) { if !request.isHTTP { self.finish(.connected) } }
   }
 
   /// Nothing is called any more.
@@ -35,33 +51,77 @@ final class CheckProbe {
     connection = nil
     timer?.cancel()
     timer = nil
+    cancelScript?()
+    cancelScript = nil
   }
 
-  private static func bytes(of request: CheckRequest) -> [UInt8] {
+  private func connect(to host: IPAddress) {
+    guard completion != nil else { return }
+    let connection = PipeEndpoint(on: loop, isTCP: true) {
+      self.received($0)
+    } ended: {
+      self.end($0 ?? "closed without an answer")
+    }
+    self.connection = connection
+    connection.connect(to: SocketAddress(host, port: request.port)) { self.ask() }
+  }
+
+  private func ask() {
+    guard request.kind != .tcp else { return finish(.connected) }
+    let bytes = request.kind == .grpc ? GRPCHealth.question(request) : httpRequest
+    guard request.usesTLS else {
+      connection?.write(bytes)
+      return
+    }
+    tls = TLSExchange(
+      sending: bytes, to: request.serverName.isEmpty ? request.host : request.serverName,
+      verifies: request.verifiesCertificate, isHTTP2: request.kind == .grpc)
+    if tls == nil { end("TLS needs libssl.so.3, which cannot be loaded") } else { received([]) }
+  }
+
+  private var httpRequest: [UInt8] {
     let headers = request.headers.flatMap { name, values in values.map { HTTPHeader(name, $0) } }
     let isHost = { (header: HTTPHeader) in header.name.lowercased() == "host" }
     return HTTPClient.request(
-      request.method, request.path, host: headers.first(where: isHost)?.value ?? "\(request.address)",
+      request.method, request.path, host: headers.first(where: isHost)?.value ?? request.address,
       headers: headers.filter { !isHost($0) } + [HTTPHeader("Connection", "close")], body: Array(request.body.utf8))
   }
 
   /// Only the status counts, but a short answer is read to its end, so that the service logs no broken connection.
   private func received(_ bytes: [UInt8]) {
-    head += bytes
-    if head.count > Self.maximumHeadBytes { finish(.failed("the answer is not valid HTTP")) }
+    let step = tls?.advance(bytes)
+    connection?.write(step?.send ?? [])
+    answer += step?.answer ?? bytes
+    if request.kind == .grpc, let outcome = GRPCHealth.outcome(answer) { return finish(outcome) }
+    if let reason = tls?.ending { return end("tls: \(reason)") }
+    if answer.count > Self.maximumAnswerBytes { end("the answer is not valid HTTP") }
   }
 
   /// The first status that is not an interim one.
   private var status: Int? {
-    guard head.starts(with: "HTTP/1.".utf8) else { return nil }
-    return head.split(separator: 0x0A).lazy.filter { $0.starts(with: "HTTP/1.".utf8) }
+    guard request.kind == .http, answer.starts(with: "HTTP/1.".utf8) else { return nil }
+    return answer.split(separator: 0x0A).lazy.filter { $0.starts(with: "HTTP/1.".utf8) }
       .compactMap { Int(String(decoding: $0.dropFirst("HTTP/1.1 ".count).prefix(3), as: UTF8.self)) }
       .first { $0 >= 200 }
   }
 
-  private func finish(_ withoutStatus: CheckOutcome) {
+  /// For the operator only, so one that is cut off or malformed is left out.
+  private var body: String {
+    let answer = answer
+    var (parser, offset) = (HTTPClient(), 0)
+    var response = try? parser.parse(answer.bytes, from: &offset)
+    if response == nil { response = try? parser.finish() }
+    return String(decoding: (response?.body ?? []).prefix(CheckRequest.maximumOutputBytes), as: UTF8.self)
+  }
+
+  private func end(_ reason: String) {
+    if let status { return finish(.answered(status: status, body: status == 200 ? "" : body)) }
+    finish(.failed("\(request.command.first ?? request.address): \(reason)"))
+  }
+
+  private func finish(_ outcome: CheckOutcome) {
     let completion = completion
     cancel()
-    completion?(status.map { .answered(status: $0) } ?? withoutStatus)
+    completion?(outcome)
   }
 }

@@ -20,7 +20,7 @@ final class ContainerLogs {
     var output: LogFile
     var errors: LogFile
     let hasTerminal: Bool
-    private var buffer: [UInt8] = []
+    var buffer: [UInt8] = []
     private(set) var time = ""
 
     init(_ specification: TaskSpecification, in directory: String, hasTerminal: Bool) {
@@ -74,6 +74,14 @@ final class ContainerLogs {
         FileBytes.replace(mark, with: Array(sink.time.utf8))
       }
     ) { [weak self] _ in self?.ended() }
+  }
+
+  /// Goes on after the engine was away.
+  func resume(_ container: String, _ engine: DockerEngine) {
+    guard hasEnded else { return }
+    hasEnded = false
+    sink.buffer = []
+    follow(container, resuming: true, engine)
   }
 
   private func ended() {

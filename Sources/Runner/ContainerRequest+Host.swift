@@ -16,6 +16,10 @@ extension ContainerRequest {
       host.add("VolumeDriver", config.volumeDriver)
     }
     for volume in config.volumes { binds.append(try bind(volume)) }
+    if let hosts = try hostsFile() { binds.append("\(directory.task)/\(hosts.path):/etc/hosts") }
+    if !settings.selinuxLabel.isEmpty {
+      binds = binds.map { "\($0)\($0.split(separator: ":").count > 2 ? "," : ":")\(settings.selinuxLabel)" }
+    }
     host.add("Binds", binds)
     var mounts: [JSONValue] = []
     for mount in config.mounts { mounts.append(try self.mount(mount)) }
@@ -128,7 +132,7 @@ extension ContainerRequest {
       ("pid_mode", "PidMode"), ("ipc_mode", "IpcMode"), ("uts_mode", "UTSMode"), ("userns_mode", "UsernsMode"),
     ] {
       guard let mode = config.texts[key], !mode.isEmpty else { continue }
-      guard settings.allowsPrivileged else {
+      guard settings.allowsPrivileged || DockerSettings.matches(mode, settings.allowedModes[key] ?? []) else {
         throw TaskFailure(.driver, "cannot apply \"\(key)\" configuration")
       }
       host.add(field, mode)

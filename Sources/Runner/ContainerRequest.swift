@@ -33,9 +33,13 @@ struct ContainerRequest {
     body.add("OpenStdin", config.flags.contains("interactive"))
     var labels = config.labels
     labels[Self.label] = "\(specification.id.allocation)"
+    for (name, value) in specification.labels where !value.isEmpty && DockerSettings.matches(name, settings.extraLabels)
+    {
+      labels["com.hashicorp.nomad.\(name)"] = value
+    }
     body.add("Labels", labels)
     if config.hasNoHealthCheck { body.object["Healthcheck"] = ["Test": ["NONE"]] }
-    let ports = try publishedPorts()
+    let ports = groupNetwork == nil ? try publishedPorts() : []
     body.add("ExposedPorts", JSONObject(members: ports.map { .init(name: $0.name, value: [:]) }))
     var host = Members()
     host.add("PortBindings", JSONObject(members: ports.map { .init(name: $0.name, value: .array($0.value)) }))
@@ -92,6 +96,7 @@ struct ContainerRequest {
   }
 
   private var networkMode: String {
+    if let groupNetwork { return "container:\(groupNetwork.container)" }
     let mode = config.texts["network_mode"] ?? ""
     return mode.isEmpty ? "default" : mode
   }
@@ -140,7 +145,12 @@ struct ContainerRequest {
       if limit > reserved { host.add("MemoryReservation", reserved) }
     }
     if settings.hasSwappiness { host.object["MemorySwappiness"] = 0 }
-    host.object["PidsLimit"] = .integer(config.numbers["pids_limit"].flatMap { $0 > 0 ? $0 : nil } ?? -1)
+    let processes = config.numbers["pids_limit"] ?? 0
+    if settings.processLimit > 0, processes > settings.processLimit {
+      throw TaskFailure(
+        .driver, "pids_limit cannot be greater than nomad plugin config pids_limit: \(settings.processLimit)")
+    }
+    host.object["PidsLimit"] = .integer([processes, settings.processLimit].first { $0 > 0 } ?? -1)
     if config.flags.contains("cpu_hard_limit") {
       let period = config.numbers["cpu_cfs_period"] ?? 100_000
       guard (0...1_000_000).contains(period) else { throw TaskFailure(.driver, "invalid value for cpu_cfs_period") }
@@ -177,7 +187,7 @@ struct ContainerRequest {
       host.add("DnsSearch", config.dnsSearches)
       host.add("DnsOptions", config.dnsOptions)
     }
-    host.add("ExtraHosts", config.extraHosts)
+    if groupNetwork == nil { host.add("ExtraHosts", config.extraHosts) }
     host.add("GroupAdd", config.groups)
     host.add("Sysctls", config.sysctls)
     host.add("StorageOpt", config.storageOptions)
@@ -189,8 +199,8 @@ struct ContainerRequest {
     host.add("CgroupnsMode", config.texts["cgroupns"])
     var log: JSONObject = JSONObject()
     let isDefault = config.logType == nil && config.logOptions.isEmpty
-    log["Type"] = .string(isDefault ? "json-file" : config.logType ?? "")
-    let options: NameMap<String> = isDefault ? ["max-file": "2", "max-size": "2m"] : config.logOptions
+    log["Type"] = .string(isDefault ? settings.logType : config.logType ?? "")
+    let options: NameMap<String> = isDefault ? settings.logOptions : config.logOptions
     log["Config"] = .object(Members.object(options))
     host.object["LogConfig"] = .object(log)
   }

@@ -58,7 +58,7 @@ struct DockerConfig {
   var password = ""
   var server = ""
   var hasNoHealthCheck = false
-  var pullTimeout = Interval.minutes(5)
+  var pullTimeout: Interval?
 
   private static let textKeys: Set<String> = [
     "cgroupns", "cpuset_cpus", "hostname", "image_pull_timeout", "ipc_mode", "ipv4_address", "ipv6_address",
@@ -87,7 +87,7 @@ struct DockerConfig {
       guard let limit = GoDuration.parse(text) else {
         throw TaskFailure(.driver, "Failed to parse image_pull_timeout: time: invalid duration \"\(text)\"")
       }
-      pullTimeout = limit
+      pullTimeout = max(.zero, min(limit, .hours(24)))
     }
   }
 

@@ -10,6 +10,8 @@ struct EngineFailure: Error {
 
   /// The engine is unreachable or closed the connection, so the outcome is unknown.
   var isSilence: Bool { status == 0 }
+  /// The same request may succeed in a moment.
+  var isPassing: Bool { isSilence || text.contains("EOF") || text.contains("API error (500)") }
 }
 
 /// The Docker engine's HTTP interface on its Unix socket. Each request has its own connection, so that long ones hold
@@ -28,16 +30,15 @@ final class DockerEngine {
 
   /// Asks the engine. `stream` gets parts of the body as they arrive. `limit` nil: the answer may take forever.
   @discardableResult func ask(
-    _ method: String, _ path: String, _ body: JSONValue? = nil, headers: [HTTPHeader] = [],
+    _ method: String, _ path: String, _ body: JSONValue? = nil, archive: [UInt8] = [], headers: [HTTPHeader] = [],
     within limit: Interval? = DockerEngine.limit, stream: (([UInt8]) -> Void)? = nil,
     completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
   ) -> EngineRequest {
     var headers = [HTTPHeader("Connection", "close")] + headers
-    var content: [UInt8] = []
+    var content = archive
+    if !archive.isEmpty { headers.append(HTTPHeader("Content-Type", "application/x-tar")) }
     if let body {
-      var writer = JSONWriter()
-      writer.write(body)
-      content = writer.finish()
+      content = body.serialized
       headers.append(HTTPHeader("Content-Type", "application/json"))
     }
     let request = EngineRequest(on: loop, stream: stream, completion: completion)
@@ -56,7 +57,7 @@ final class EngineRequest {
   private var connection: PipeEndpoint?
   private var timer: DelayedCall?
 
-  fileprivate init(
+  init(
     on loop: Loop, stream: (([UInt8]) -> Void)?, completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
   ) {
     self.loop = loop
@@ -64,21 +65,23 @@ final class EngineRequest {
     self.completion = completion
   }
 
-  fileprivate func begin(_ socket: String, _ bytes: [UInt8], within limit: Interval?) {
+  /// `socket` is a path, or an IP address with a port.
+  func begin(_ socket: String, _ bytes: [UInt8], within limit: Interval?) {
+    let address = SocketAddress(socket)
     // These closures retain the request; ending it releases them.
-    let connection = PipeEndpoint(on: loop) {
+    let connection = PipeEndpoint(on: loop, isTCP: address != nil) {
       self.received($0)
     } ended: {
       self.ended($0)
     }
     self.connection = connection
-    connection.connect(to: socket)
     connection.write(bytes)
     if let limit {
       timer = DelayedCall(on: loop, after: limit) { [weak self] in
         self?.finish(.failure(EngineFailure(status: 0, text: "context deadline exceeded")))
       }
     }
+    if let address { connection.connect(to: address) {} } else { connection.connect(to: socket) }
   }
 
   /// No callbacks follow.
@@ -127,4 +130,18 @@ final class EngineRequest {
   static func json(_ bytes: [UInt8]) -> JSONValue? {
     do throws(JSONError) { return try JSONValue(parsing: bytes) } catch { return nil }
   }
+}
+
+extension JSONValue {
+  var serialized: [UInt8] {
+    var writer = JSONWriter()
+    writer.write(self)
+    return writer.finish()
+  }
+}
+
+extension Result<HTTPResponse, EngineFailure> {
+  /// The body of a success.
+  var json: JSONValue? { if case .success(let response) = self { EngineRequest.json(response.body) } else { .none } }
+  var failure: EngineFailure? { if case .failure(let failure) = self { failure } else { nil } }
 }

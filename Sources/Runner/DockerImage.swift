@@ -30,6 +30,10 @@ struct DockerImage: Hashable {
   var isValid: Bool {
     let path = repository.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
     let allowed = Set("abcdefghijklmnopqrstuvwxyz0123456789._-")
+    // The name becomes a part of requests to the engine.
+    guard name.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "._-:/@+[]".contains($0)) }),
+      !name.contains("..")
+    else { return false }
     return !path.isEmpty && path.allSatisfy { !$0.isEmpty && $0.allSatisfy(allowed.contains) }
   }
 

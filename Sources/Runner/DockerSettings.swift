@@ -1,3 +1,6 @@
+import Base
+import Workload
+
 /// What the operator allows containers, and what their limits are computed from.
 public struct DockerSettings: Sendable {
   /// The engine's socket; empty: no Docker.
@@ -8,6 +11,23 @@ public struct DockerSettings: Sendable {
   /// Lower case, without `cap_`; `all` stands for every one.
   public var allowedCapabilities = DockerSettings.engineCapabilities.filter { $0 != "net_raw" }
   public var allowedRuntimes = ["runc", "nvidia"]
+  /// Patterns for `pid_mode` and the like, by the name of the key.
+  var allowedModes: NameMap<[String]> = [:]
+  /// Patterns for the names in `TaskSpecification.labels`.
+  var extraLabels: [String] = []
+  var selinuxLabel = ""
+  /// Default and maximum; 0: none.
+  var processLimit: Int64 = 0
+  var logType = "json-file"
+  var logOptions: NameMap<String> = ["max-file": "2", "max-size": "2m"]
+  /// Docker's `config.json`, and the name of a credential helper.
+  var credentialsFile = ""
+  var credentialsHelper = ""
+  var pullTimeout = Interval.minutes(5)
+  var pullActivityTimeout = Interval.minutes(2)
+  /// How long an image may be unused; nil: for ever.
+  var imageDelay: Interval? = .minutes(3)
+  var removesForgottenContainers = true
   /// MHz of all cores.
   public var cpuTotal: Int64 = 0
   public var coreCount: Int64 = 1

@@ -13,6 +13,7 @@ final class DockerTask: DriverTask {
   private let mark: String
   private let loop: Loop
   private let engine: DockerEngine
+  private let images: ImageStore
   private let report: (TaskReport) -> Void
 
   private var config: DockerConfig?
@@ -20,18 +21,21 @@ final class DockerTask: DriverTask {
   private var wait: EngineRequest?
   private var logs: ContainerLogs?
   private var timer: DelayedCall?
+  /// Apart from `timer`, because the engine may be away while the task stops.
+  private var stopTimer: DelayedCall?
   private var isRunning = false
   private var isStopped = false
   private var hasEnded = false
   private var creations = 0
 
   init(
-    _ specification: TaskSpecification, _ settings: RunnerSettings, on loop: Loop,
+    _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, on loop: Loop,
     report: @escaping (TaskReport) -> Void
   ) {
     self.specification = specification
     self.settings = settings.docker
     mark = "\(settings.records)/\(specification.id.allocation).\(specification.id.task).log"
+    self.images = images
     self.loop = loop
     self.report = report
     directory = TaskDirectory(settings.allocations, specification.id)
@@ -45,74 +49,38 @@ final class DockerTask: DriverTask {
   func start() {
     do throws(TaskFailure) {
       try directory.build(specification.files)
-      let config = try DockerConfig(specification.config)
+      let config = try DockerConfig(of: specification)
       self.config = config
-      findImage(DockerImage(config.image), config)
+      findImage(config)
     } catch {
       end(.failed(error))
     }
   }
 
-  private func findImage(_ image: DockerImage, _ config: DockerConfig) {
-    // A mutable tag is looked up at every start.
-    if image.isLatest || config.flags.contains("force_pull") { return pull(image, config, orUseLocal: true) }
-    engine.ask("GET", "/images/\(image.name)/json") { [self] result in
+  private func findImage(_ config: DockerConfig) {
+    images.provide(config, in: directory) { [self] text in
+      if !hasEnded { report(.message(text, details: ["image": config.image])) }
+    } completion: { [self] result in
       switch result {
-      case .success(let response): create(image: response.body)
-      case .failure(let failure) where failure.status == 404: pull(image, config, orUseLocal: false)
-      case .failure(let failure): fail(failure.text, isFinal: !failure.isSilence)
+      case .success(let id): create(image: id)
+      case .failure(let failure): end(.failed(failure))
       }
     }
   }
 
-  private func pull(_ image: DockerImage, _ config: DockerConfig, orUseLocal: Bool) {
-    report(.message("Downloading image", details: ["image": config.image]))
-    var headers: [HTTPHeader] = []
-    if !config.user.isEmpty || !config.password.isEmpty {
-      var writer = JSONWriter()
-      writer.write(["password": .string(config.password), "username": .string(config.user)] as JSONValue)
-      let text = Base64.encode(writer.finish().bytes)
-      headers.append(HTTPHeader("X-Registry-Auth", String(text.map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 })))
-    }
-    let path = "/images/create?fromImage=\(image.repository.percentEncoded())&tag=\(image.tag.percentEncoded())"
-    engine.ask("POST", path, headers: headers, within: config.pullTimeout) { [self] result in
-      var failure: EngineFailure?
-      switch result {
-      case .success(let response):
-        // Lines of JSON; the status was sent before the download began.
-        for line in response.body.split(separator: UInt8(ascii: "\n")) {
-          if let text = EngineRequest.json(Array(line))?["error"]?.string {
-            failure = EngineFailure(status: 500, text: "Error response from daemon: \(text)")
-          }
-        }
-      case .failure(let error): failure = error
-      }
-      engine.ask("GET", "/images/\(image.name)/json") { [self] result in
-        switch (result, failure) {
-        case (.success(let response), nil): create(image: response.body)
-        case (.success(let response), _?) where orUseLocal:
-          // An unreachable registry must not prevent using a local image.
-          report(.message("Image could not be updated; using the local one", details: ["image": config.image]))
-          create(image: response.body)
-        default:
-          let text = failure?.text ?? "image not found after the download"
-          fail("Failed to pull `\(config.image)`: \(text)", isFinal: false)
-        }
-      }
-    }
-  }
-
-  private func create(image: [UInt8]) {
+  private func create(image: String) {
     guard let config, !isStopped else { return end(.lost) }
     let request = ContainerRequest(
       specification: specification, config: config, settings: settings, directory: directory,
       readFile: { FileBytes.read($0, maximum: 1 << 20) })
     let body: JSONValue
-    do throws(TaskFailure) { body = try request.body() } catch {
+    do throws(TaskFailure) {
+      body = try request.body()
+      if let hosts = try request.hostsFile() { try directory.write(hosts) }
+    } catch {
       guard error.step == .driver else { return end(.failed(error)) }
-      let id = EngineRequest.json(image)?["Id"]?.string ?? ""
       return fail(
-        "Failed to create container configuration for image \"\(config.image)\" (\"\(id)\"): \(error.text)")
+        "Failed to create container configuration for image \"\(config.image)\" (\"\(image)\"): \(error.text)")
     }
     creations += 1
     engine.ask("POST", "/containers/create?name=\(name.percentEncoded())", body) { [self] result in
@@ -125,23 +93,44 @@ final class DockerTask: DriverTask {
         engine.ask("DELETE", "/containers/\(name.percentEncoded())?force=1") { [self] _ in
           later(.milliseconds(50) * (1 << creations)) { $0.create(image: image) }
         }
+      case .failure(let failure) where failure.isPassing && creations < 6:
+        later(.milliseconds(50) * (1 << creations)) { $0.create(image: image) }
       case .failure(let failure):
-        let mayPass = failure.isSilence || failure.status == 404 || failure.text.contains("Duplicate mount point")
+        let mayPass = failure.isPassing || failure.status == 404 || failure.text.contains("Duplicate mount point")
         fail("failed to create container: \(failure.text)", isFinal: !mayPass)
       }
     }
   }
 
-  private func startContainer() {
+  private func startContainer(attempt: Int = 1) {
     guard !isStopped else { return remove(.lost) }
     engine.ask("POST", "/containers/\(container)/start") { [self] result in
       if case .failure(let failure) = result, failure.status != 409 {
+        if failure.isPassing, attempt < 6 {
+          return later(.milliseconds(50) * (1 << attempt)) { $0.startContainer(attempt: attempt + 1) }
+        }
         let text = "Failed to start container \(container): \(failure.text)"
-        return remove(.failed(TaskFailure(.driver, text, isFinal: !failure.isSilence && !text.contains("EOF"))))
+        return remove(.failed(TaskFailure(.driver, text, isFinal: !failure.isPassing)))
       }
-      report(.started)
-      follow(resuming: false)
+      guard specification.wantsAddress else { return started() }
+      engine.ask("GET", "/containers/\(container)/json") { [self] result in
+        reportAddress(result.json)
+        started()
+      }
     }
+  }
+
+  private func started() {
+    report(.started)
+    follow(resuming: false)
+  }
+
+  private func reportAddress(_ state: JSONValue?) {
+    let prefersIPv6 = specification.config["advertise_ipv6_address"] == .bool(true)
+    guard specification.wantsAddress, let state, let address = ContainerAddress(state, prefersIPv6: prefersIPv6) else {
+      return
+    }
+    report(.network(.container(address)))
   }
 
   private func fail(_ text: String, isFinal: Bool = true) {
@@ -157,6 +146,7 @@ final class DockerTask: DriverTask {
         let state = EngineRequest.json(response.body)
         container = state?["Id"]?.string ?? name
         if state?["State"]?["Status"]?.string == "created" { return remove(.lost) }
+        reportAddress(state)
         if state?["State"]?["Running"]?.bool == true { report(.recovered) }
         follow(resuming: true)
       case .failure(let failure) where failure.status == 404: end(.lost)
@@ -184,7 +174,11 @@ final class DockerTask: DriverTask {
         inspect(code: EngineRequest.json(response.body)?["StatusCode"]?.integer.map { Int($0) })
       case .failure(let failure) where failure.status == 404: inspect(code: nil)
       // The engine is gone, not the container.
-      case .failure: later(.seconds(1)) { $0.awaitEnd() }
+      case .failure:
+        later(.seconds(1)) {
+          $0.logs?.resume($0.container, $0.engine)
+          $0.awaitEnd()
+        }
       }
     }
   }
@@ -233,20 +227,26 @@ final class DockerTask: DriverTask {
     isStopped = true
     pendingStop = (signal, limit)
     if isRunning { sendStop(signal, limit) }
+    // A download can take minutes, and goes on without this task.
+    if config != nil, creations == 0 { end(.lost) }
+  }
+
+  func check(_ words: [String], completion: @escaping (CheckOutcome) -> Void) -> () -> Void {
+    engine.check(words, in: container, completion: completion)
   }
 
   /// Without a signal of its own the engine sends the image's, waits and kills.
   private func sendStop(_ signal: String, _ limit: Interval) {
     guard !signal.isEmpty else { return stopContainer(seconds: Int(limit.seconds)) }
     engine.ask("POST", "/containers/\(container)/kill?signal=\(signal.percentEncoded())") { _ in }
-    later(limit) { $0.stopContainer(seconds: 0) }
+    later(limit, \.stopTimer) { $0.stopContainer(seconds: 0) }
   }
 
   private func stopContainer(seconds: Int, attempt: Int = 0) {
     engine.ask("POST", "/containers/\(container)/stop?t=\(seconds)") { [self] result in
       guard case .failure(let failure) = result, failure.status != 404, !hasEnded else { return }
       let pauses = [5, 20, 80, 120, 120] as [Int64]
-      later(.seconds(pauses[min(attempt, pauses.count - 1)])) {
+      later(.seconds(pauses[min(attempt, pauses.count - 1)]), \.stopTimer) {
         $0.stopContainer(seconds: seconds, attempt: attempt + 1)
       }
     }
@@ -257,26 +257,33 @@ final class DockerTask: DriverTask {
     engine.ask("POST", "/containers/\(container)/kill?signal=\(name.percentEncoded())") { _ in }
   }
 
-  /// The engine carries it out after the agent is gone.
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand {
-    throw TaskFailure(.driver, "this version of nomadd cannot exec into Docker tasks")
+    ProcessCommand(
+      program: "/proc/\(getpid())/exe",
+      arguments: [ContainerRelay.word, settings.socket, container, "\(hasTerminal)"] + words,
+      directory: "/", environment: [:])
   }
 
   var processes: TaskProcesses? { isRunning && !container.isEmpty ? .inGroup(container) : nil }
 
+  /// The engine carries it out after the agent is gone.
   func kill() { engine.ask("DELETE", "/containers/\(name.percentEncoded())?force=1") { _ in } }
 
   func leave() {
     hasEnded = true
     wait?.cancel()
     logs?.close()
+    stopTimer?.cancel()
     timer?.cancel()
   }
 
-  private func later(_ delay: Interval, _ body: @escaping (DockerTask) -> Void) {
+  private func later(
+    _ delay: Interval, _ timer: ReferenceWritableKeyPath<DockerTask, DelayedCall?> = \.timer,
+    _ body: @escaping (DockerTask) -> Void
+  ) {
     guard !hasEnded else { return }
-    timer?.cancel()
-    timer = DelayedCall(on: loop, after: delay) { [weak self] in
+    self[keyPath: timer]?.cancel()
+    self[keyPath: timer] = DelayedCall(on: loop, after: delay) { [weak self] in
       if let self, !hasEnded { body(self) }
     }
   }

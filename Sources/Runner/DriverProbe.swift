@@ -11,6 +11,10 @@ final class DriverProbe {
   private let report: ([NodeDriver]) -> Void
   private var processes: [NodeDriver] = []
   private var docker: NodeDriver?
+  private var details: [NodeAttribute] = []
+  private var health = ""
+  private var isPodman = false
+  private let settings: DockerSettings
   private var timer: DelayedCall?
   private var request: EngineRequest?
 
@@ -19,6 +23,7 @@ final class DriverProbe {
   init(_ settings: RunnerSettings, on loop: Loop, report: @escaping ([NodeDriver]) -> Void) {
     self.loop = loop
     self.report = report
+    self.settings = settings.docker
     engine = settings.docker.socket.isEmpty ? nil : DockerEngine(on: loop, socket: settings.docker.socket)
     let names = (settings.runtime == nil ? [] : ["exec"]) + (settings.runsProcesses ? ["raw_exec"] : [])
     processes = names.map {
@@ -35,8 +40,41 @@ final class DriverProbe {
 
   private func look() {
     guard let engine else { return }
-    request = engine.ask("GET", "/version", within: .seconds(10)) { [weak self] result in self?.found(result) }
+    request = engine.ask("GET", "/version", within: .seconds(10)) { [weak self] version in
+      guard let self else { return }
+      // The other answers only change when the engine restarts.
+      guard version.failure == nil, docker?.isHealthy != true else { return found(version) }
+      request = engine.ask("GET", "/info", within: .seconds(10)) { [self] info in
+        self.request = engine.ask("GET", "/networks/bridge", within: .seconds(10)) { [self] bridge in
+          self.describe(info.json ?? JSONValue.null, bridge: bridge.json ?? JSONValue.null)
+          self.found(version)
+        }
+      }
+    }
     timer = DelayedCall(on: loop, after: Self.interval) { [weak self] in self?.look() }
+  }
+
+  private func describe(_ info: JSONValue, bridge: JSONValue) {
+    let range = bridge["IPAM"]?["Config"]?.array?.first
+    var gateway = range?["Gateway"]?.string ?? ""
+    // The engine leaves it out in its first run; it is the first address then.
+    if gateway.isEmpty, let subnet = range?["Subnet"]?.string,
+      case .v4(let base)? = IPAddress(String(subnet.prefix { $0 != "/" }))
+    {
+      gateway = "\(IPAddress.v4(base | 1))"
+    }
+    let isRootless = info["SecurityOptions"]?.array?.contains("name=rootless") == true
+    let runtimes = info["Runtimes"]?.object?.sorted.members.map(\.name) ?? []
+    let texts = [("bridge_ip", gateway), ("runtimes", runtimes.joined(separator: ","))].filter { !$0.1.isEmpty }
+    let flags = [
+      ("privileged.enabled", settings.allowsPrivileged), ("rootless", isRootless),
+      ("volumes.enabled", settings.allowsVolumes),
+    ]
+    details = texts.map { NodeAttribute("driver.docker.\($0.0)", $0.1) }
+    for (name, isSet) in flags where isSet { details.append(NodeAttribute("driver.docker.\(name)", "true")) }
+    health = "Healthy"
+    if isRootless { health += "; rootless, so privileged ports cannot be published" }
+    if info["MemoryLimit"]?.bool == false { health += "; the engine cannot enforce memory limits" }
   }
 
   private func found(_ result: Result<HTTPResponse, EngineFailure>) {
@@ -49,6 +87,9 @@ final class DriverProbe {
         NodeAttribute("driver.docker.os_type", version?["Os"]?.string ?? "linux"),
         NodeAttribute("driver.docker.version", version?["Version"]?.string ?? ""),
       ]
+      driver.attributes += details
+      driver.description = health
+      isPodman = version?["Components"]?.array?.contains { $0["Name"]?.string == "Podman Engine" } ?? false
       docker = driver
     case .failure:
       // Tasks may still run there; only new ones go elsewhere.
@@ -58,7 +99,12 @@ final class DriverProbe {
     docker?.updatedAt = before?.updatedAt ?? .zero
     guard docker != before else { return }
     docker?.updatedAt = GoTime(loop.wall)
-    report(processes + [docker].compactMap(\.self))
+    var podman = isPodman ? docker : nil
+    podman?.name = "podman"
+    podman?.attributes = (docker?.attributes ?? []).map {
+      NodeAttribute($0.name.replacing("docker", with: "podman"), $0.value)
+    }
+    report(processes + [docker, podman].compactMap(\.self))
   }
 
   func close() {

@@ -53,6 +53,15 @@ struct ExecRecipe: ProcessRecipe {
       environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"])
   }
 
+  /// The group's own name servers. The file is in the bundle, where no task can replace it with a link.
+  private func resolver(_ task: TaskSpecification) throws(TaskFailure) -> [JSONValue] {
+    guard let file = task.files.first(where: { $0.path == TaskSpecification.resolverPath }) else { return [] }
+    let path = "\(state)/bundles/\(name(task))/\(file.path)"
+    FileBytes.replace(path, with: file.bytes)
+    guard unsafe chmod(path, 0o644) == 0 else { throw TaskDirectory.failure("write \(path)") }
+    return [["destination": "/etc/resolv.conf", "options": ["bind", "ro"], "source": .string(path), "type": "bind"]]
+  }
+
   private struct User {
     var name: String
     var id: Int64
@@ -96,9 +105,14 @@ struct ExecRecipe: ProcessRecipe {
     if !config.sharesMemory { namespaces.append(["type": "ipc"]) }
     let memory = max(task.memoryMB, task.memoryMaxMB) << 20
     var limits: JSONObject = JSONObject()
-    limits["cpu"] = ["shares": .integer(max(2, task.cpu))]
+    limits["cpu"] = [
+      "shares": .integer(max(2, task.cpu)), "cpus": .string(task.cores.map { "\($0)" }.joined(separator: ",")),
+    ]
     if task.memoryMaxMB >= 0, memory > 0 {
-      limits["memory"] = ["limit": .integer(memory), "swap": .integer(memory)]
+      limits["memory"] = [
+        "limit": .integer(memory), "swap": .integer(memory),
+        "reservation": .integer(task.memoryMaxMB > task.memoryMB ? task.memoryMB << 20 : 0),
+      ]
     }
     return [
       "linux": [
@@ -108,7 +122,7 @@ struct ExecRecipe: ProcessRecipe {
         "readonlyPaths": ["/proc/bus", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"],
         "resources": .object(limits),
       ],
-      "mounts": .array(mounts(directory)), "ociVersion": "1.0.2", "process": process,
+      "mounts": .array(mounts(directory) + (try resolver(task))), "ociVersion": "1.0.2", "process": process,
       "root": ["path": .string(directory.task), "readonly": false],
     ]
   }
@@ -188,6 +202,11 @@ struct ExecConfig {
       return name.hasPrefix("cap_") ? String(name.dropFirst(4)) : name
     }
     let allowed = DockerSettings.engineCapabilities.filter { $0 != "net_raw" }
+    if let unknown = added.map(plain).first(where: { $0 != "all" && !DockerSettings.capabilities.contains($0) }) {
+      throw TaskFailure(
+        .driver,
+        "failed driver config validation: cap_add configured with capabilities not supported by system: \(unknown)")
+    }
     let refused = added.map(plain).filter { !allowed.contains($0) }.sorted()
     guard refused.isEmpty else {
       throw TaskFailure(

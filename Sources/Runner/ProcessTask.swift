@@ -20,6 +20,7 @@ final class ProcessTask: DriverTask {
   private var watch: ProcessWatch?
   private var killTimer: DelayedCall?
   private var hasEnded = false
+  private var checkCount = 0
 
   init(
     _ specification: TaskSpecification, _ recipe: any ProcessRecipe, _ settings: RunnerSettings, on loop: Loop,
@@ -62,7 +63,7 @@ final class ProcessTask: DriverTask {
       request.environment = command.environment.map { "\($0.name)=\($0.value)" }
       unsafe unlink(record)
       do throws(LoopError) {
-        try loop.start(request, supervisor: settings.supervisor) { [weak self] in self?.started($0) }
+        try loop.start(request, supervisor: supervisor) { [weak self] in self?.started($0) }
       } catch {
         throw TaskFailure(.driver, "\(error)", isFinal: false)
       }
@@ -164,6 +165,24 @@ final class ProcessTask: DriverTask {
   }
 
   var processes: TaskProcesses? { hasEnded ? nil : process.map { .below($0.id) } }
+
+  /// What it starts is in the network of the task's group.
+  var supervisor: [String] {
+    settings.supervisor + (specification.network.map { [NetworkNamespace.supervisorOption, $0.path] } ?? [])
+  }
+
+  func check(_ words: [String], completion: @escaping (CheckOutcome) -> Void) -> () -> Void {
+    checkCount += 1
+    do throws(TaskFailure) {
+      return try ExecSession.check(
+        try command(words, hasTerminal: false), record: "\(record).check\(checkCount)", supervisor, on: loop,
+        completion: completion
+      ).close
+    } catch {
+      completion(.failed(error.text))
+      return {}
+    }
+  }
 
   func leave() {
     hasEnded = true

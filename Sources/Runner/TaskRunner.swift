@@ -13,6 +13,7 @@ public struct RunnerSettings: Sendable {
   public var records: String
   /// The command that becomes the parent of a task; it must call `runSupervisor`.
   public var supervisor = ["/proc/self/exe", "task-supervisor"]
+  public var network = NetworkSettings()
   public var runsProcesses = false
   /// The path of `runc`, for isolated processes; nil: there is none.
   public var runtime = RunnerSettings.findRuntime()
@@ -39,6 +40,8 @@ protocol DriverTask: AnyObject {
   func recover()
   func stop(signal: String, within: Interval)
   func signal(_ name: String)
+  /// Runs a script check in the task. The result cancels it.
+  func check(_ words: [String], completion: @escaping (CheckOutcome) -> Void) -> () -> Void
   /// Kills it immediately, without a report.
   func kill()
   /// The agent is shutting down; the task continues.
@@ -56,7 +59,11 @@ public final class TaskRunner {
   private let report: (TaskID, TaskReport) -> Void
   private var tasks: [TaskID: any DriverTask] = [:]
   private var probe: DriverProbe?
-  private var checks: [ObjectIdentifier: CheckProbe] = [:]
+  private var checks: [Int: CheckProbe] = [:]
+  private var checkCount = 0
+  private let networks: GroupNetworks
+  private let images: ImageStore
+  public var consul: ConsulAgent?
 
   /// `report` must not call back into the runner at once; it may do so in the same turn.
   public init(
@@ -69,7 +76,13 @@ public final class TaskRunner {
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
       if unsafe mkdir(path, mode) != 0, errno != EEXIST { throw TaskDirectory.failure("make \(path)") }
     }
+    networks = GroupNetworks(settings, on: loop)
+    images = ImageStore(settings, on: loop)
+    images.sweeper.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
   }
+
+  /// `warn` gets failures that belong to no task.
+  public func watchFailures(_ warn: @escaping (String) -> Void) { networks.warn = warn }
 
   public func perform(_ directive: TaskDirective) {
     switch directive {
@@ -79,14 +92,18 @@ public final class TaskRunner {
       guard let task = tasks[id] else { return report(id, .lost) }
       task.stop(signal: signal, within: limit)
     case .signal(let id, let name): tasks[id]?.signal(name)
+    case .connect(let request):
+      networks.connect(request) { [report] in report(TaskID(allocation: request.allocation, task: ""), .network($0)) }
+    case .disconnect(let id): networks.disconnect(id)
+    case .announce(let services): consul?.announce(services)
     case .check(let id, let number, let request):
-      let check = CheckProbe()
-      let key = ObjectIdentifier(check)
-      checks[key] = check
-      check.begin(request, on: loop) { [weak self] in
-        self?.checks[key] = nil
+      checkCount += 1
+      let check = CheckProbe(request, on: loop) { [weak self, checkCount] in
+        self?.checks[checkCount] = nil
         self?.report(id, .checked(number: number, $0))
       }
+      checks[checkCount] = check
+      check.begin(in: tasks[id])
     case .write(let id, let file):
       do throws(TaskFailure) { try TaskDirectory(settings.allocations, id).write(file) } catch {
         report(id, .notWritten(error))
@@ -94,6 +111,7 @@ public final class TaskRunner {
     case .moveData(let from, let to, let names):
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
     case .removeDirectory(let id):
+      networks.disconnect(id)
       let path = "\(settings.allocations)/\(id)"
       loop.submitWork {
         HostSystem.removeTree(path)
@@ -109,6 +127,8 @@ public final class TaskRunner {
     guard let task = tasks[request.task] else { throw TaskFailure(.driver, "task not found") }
     return try task.command(request.command, hasTerminal: request.hasTerminal)
   }
+
+  func supervisor(of id: TaskID) -> [String] { (tasks[id] as? ProcessTask)?.supervisor ?? settings.supervisor }
 
   func processes(of id: TaskID) -> TaskProcesses? { tasks[id]?.processes }
 
@@ -128,12 +148,16 @@ public final class TaskRunner {
       task.leave()
     }
     tasks = [:]
+    consul?.close()
+    images.close()
+    networks.close(removingAll: endingTasks)
   }
 
   private func begin(_ specification: TaskSpecification, _ body: (any DriverTask) -> Void) {
     let id = specification.id
     let finish = { [unowned self] (outcome: TaskReport) in
       switch outcome {
+      case .network: break
       case .exited, .failed, .lost: tasks[id] = nil
       case .message, .started, .recovered, .checked, .notWritten: break
       }
@@ -146,8 +170,8 @@ public final class TaskRunner {
     case "exec" where settings.runtime != nil:
       let recipe = ExecRecipe(runtime: settings.runtime ?? "", state: "\(settings.records)/runc")
       task = ProcessTask(specification, recipe, settings, on: loop, report: finish)
-    case "docker" where !settings.docker.socket.isEmpty:
-      task = DockerTask(specification, settings, on: loop, report: finish)
+    case "docker" where !settings.docker.socket.isEmpty, "podman":
+      task = DockerTask(specification, settings, images: images, on: loop, report: finish)
     default:
       return report(id, .failed(TaskFailure(.driver, "driver \"\(specification.driver)\" not found")))
     }

@@ -71,6 +71,8 @@ extension PlacementAnswer.Reason: CustomStringConvertible {
   private static func text(_ obstacle: Obstacle, _ machine: String) -> String {
     let nearest = "the nearest machine \(machine)"
     switch obstacle {
+    case .condition(let text, nil) where text.hasPrefix("${attr.plugins.cni.version."):
+      return "needs a bridge network, \(nearest) lacks the CNI plugins (package containernetworking-plugins) or root"
     case .condition(let text, let found):
       return "needs \(text), \(nearest) has \(found.map { "\"\($0)\"" } ?? "no such value")"
     case .driver(let name): return "needs the driver \"\(name)\", which is missing or not healthy on \(nearest)"

@@ -12,6 +12,7 @@ struct Requirements {
   private let devices: [DeviceDemand]
   private let datacenters: [String]
   private let pool: String
+  private let canLackConsul: Bool
   /// Some volumes are per allocation, so the result for one allocation does not apply to the others.
   let dependOnCopy: Bool
 
@@ -31,6 +32,7 @@ struct Requirements {
     ports = network.map { $0.reservedPorts + $0.dynamicPorts } ?? []
     devices = group.tasks.flatMap(\.resources.devices).map(DeviceDemand.init)
     datacenters = job.datacenters
+    canLackConsul = ConsulSubstitute.serves(group, of: job)
     pool = job.nodePool.isEmpty ? "default" : job.nodePool
   }
 
@@ -55,7 +57,8 @@ struct Requirements {
 
   /// Why no node of this kind can run the group; nil: some may. `copy` is the number in the allocation's name.
   func obstacle(on kind: NodeKind, allocation: Int = 0) -> Obstacle? {
-    for condition in conditions {
+    let waivesConsul = canLackConsul && ConsulSubstitute.isNeeded(kind.attributes)
+    for condition in conditions where !waivesConsul || condition.text != ConsulSubstitute.impliedCondition {
       let left = kind.value(of: condition.left)
       if !condition.holds(left, kind.value(of: condition.right)) { return .condition(condition.text, found: left) }
     }

@@ -2,6 +2,7 @@ import Daemon
 import Glibc
 
 let words = CommandLine.arguments.dropFirst()
+if words.first == "container-exec" { exit(runContainerRelay(arguments: words.dropFirst())) }
 if words.starts(with: ["operator", "raft", "recover"]) { exit(runRecover(arguments: words.dropFirst(3))) }
 if words.starts(with: ["operator", "discover"]) { exit(runDiscover(arguments: words.dropFirst(2))) }
 if words.first == "task-supervisor" { exit(runTaskSupervisor()) }

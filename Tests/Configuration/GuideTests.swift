@@ -167,7 +167,7 @@ import Testing
     let unused = "nomadd forms the cluster and has no use for it"
     #expect(
       outcome.warnings == [
-        "ignored: consul (a.hcl:7:1): \(unused)", "ignored: vault (a.hcl:11:1): \(unused)",
+        "ignored: consul.server_auto_join (a.hcl:9:3): \(unused)", "ignored: vault (a.hcl:11:1): \(unused)",
         "ignored: server.num_schedulers (a.hcl:21:3): \(unused)",
         "ignored: server.default_scheduler_config (a.hcl:22:3): \(unused)",
         "ignored: client.host_volume (a.hcl:32:3): \(unused)", "ignored: client.reserved (a.hcl:33:3): \(unused)",

@@ -14,6 +14,10 @@ extension Simulation {
     case .stop(let task, _, _):
       agent.tasks.remove(task)
       (id, report) = (task, .exited(TaskExit(code: 143, signal: 15)))
+    case .connect(let request):
+      let network = GroupNetwork(path: "", address: "172.26.64.2", container: "", hostname: "")
+      (id, report) = (TaskID(allocation: request.allocation, task: ""), .network(.ready(network)))
+    case .disconnect, .announce: return
     case .check(let task, let number, _): (id, report) = (task, .checked(number: number, .connected))
     case .signal, .write, .moveData, .removeDirectory: return
     }

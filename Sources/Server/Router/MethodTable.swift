@@ -224,6 +224,8 @@ extension RPCMethod {
     case .variablesRead: MethodRow(.anyReplica(.catalog(.variable)), .namespaceRead)
     case .variablesApply: MethodRow(.leader(.catalog(.variable)), .namespaceWrite)
     case .aclWhoAmI: MethodRow(.anyReplica(.catalog(.identity)), .anyone)
+    case .clientAllocationsChecks: MethodRow(.clientOfAllocation, .namespaceRead)
+    case .allocationsChecks: MethodRow(.nobody, .server)
     case .csiVolumeList: Self.empty("Volumes", index: 0, of: .other)
     case .csiPluginList: Self.empty("Plugins", index: 0, of: .other)
 
@@ -255,6 +257,7 @@ extension RPCMethod {
   /// The name under which a client agent serves the method.
   var nameAtClient: RPCMethod {
     switch self {
+    case .clientAllocationsChecks: .allocationsChecks
     case .clientAllocationsStats: .allocationsStats
     case .clientAllocationsRestart: .allocationsRestart
     case .clientAllocationsSignal: .allocationsSignal

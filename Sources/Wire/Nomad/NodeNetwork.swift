@@ -7,13 +7,15 @@ public struct NodeNetwork: Hashable, Sendable {
   public var hardwareAddress = ""
   public var megabits: Int64 = 1000
   public var addresses: [IPAddress] = []
+  /// What groups can ask for besides `host`: `bridge`, `cni/NAME`.
+  public var groupModes: [String] = []
 
   public init(device: String) { self.device = device }
 
   /// Appends `NodeResources.Networks` and `Resources.Networks`, with one entry for each address.
   static func encodeAddresses(of network: NodeNetwork?, into bytes: inout [UInt8]) {
     guard let network, !network.addresses.isEmpty else { return bytes.packNil() }
-    bytes.packArrayHeader(network.addresses.count)
+    bytes.packArrayHeader(network.addresses.count + network.groupModes.count)
     for address in network.addresses {
       bytes.packMapHeader(8)
       bytes.pack("CIDR")
@@ -29,6 +31,11 @@ public struct NodeNetwork: Hashable, Sendable {
       bytes.pack("Mode")
       bytes.pack("host")
       bytes.packNil("ReservedPorts")
+    }
+    for mode in network.groupModes {
+      bytes.packMapHeader(1)
+      bytes.pack("Mode")
+      bytes.pack(mode)
     }
   }
 

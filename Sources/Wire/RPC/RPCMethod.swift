@@ -126,10 +126,12 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case fileSystemStream = "FileSystem.Stream"
   case fileSystemList = "FileSystem.List"
   case fileSystemStat = "FileSystem.Stat"
+  case clientAllocationsChecks = "ClientAllocations.Checks"
   case clientAllocationsStats = "ClientAllocations.Stats"
   case clientAllocationsRestart = "ClientAllocations.Restart"
   case clientAllocationsSignal = "ClientAllocations.Signal"
-  /// What a server calls on a client for the three methods above.
+  /// What a server calls on a client for the methods above.
+  case allocationsChecks = "Allocations.Checks"
   case allocationsStats = "Allocations.Stats"
   case allocationsRestart = "Allocations.Restart"
   case allocationsSignal = "Allocations.Signal"

@@ -132,7 +132,7 @@ struct WorkReads {
     case .allocationsByID:
       // An allocation without its job would crash the client.
       pack("Allocs", ids.compactMap { state.allocation($0) }.filter { $0.job != nil }, into: &out) {
-        $1.pack(into: &$0)
+        $1.pack(forClientIn: state, into: &$0)
       }
     case .nodeAllocations:
       pack("Allocs", nodeID.map { state.allocations(on: $0) } ?? [], into: &out) { $1.pack(into: &$0) }

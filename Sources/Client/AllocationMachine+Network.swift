@@ -1,0 +1,143 @@
+import Base
+import Wire
+import Workload
+
+/// The addresses of an allocation. They are stored, so that its services stay as they are when the agent restarts.
+struct AllocationNetwork: Sendable {
+  enum Phase {
+    /// The shell must make the namespace, or confirm that it is still there. -> asked, released
+    case unknown
+    /// -> answered, released
+    case asked
+    /// -> unknown, released
+    case answered
+    case released
+  }
+
+  var phase = Phase.unknown
+  var group: GroupNetwork?
+  var failure: TaskFailure?
+  var containers: NameMap<ContainerAddress> = [:]
+
+  init() {}
+
+  init(_ stored: DriverValue) {
+    let texts = stored["Group"].elements.map(\.string)
+    if texts.count == 4 {
+      group = GroupNetwork(path: texts[0], address: texts[1], container: texts[2], hostname: texts[3])
+    }
+    for (task, value) in stored["Containers"].members {
+      containers[task] = ContainerAddress(host: value["Host"].string, isAdvertised: value["IsAdvertised"].isTrue)
+    }
+  }
+
+  func pack(into bytes: inout [UInt8]) {
+    bytes.packMapHeader(2)
+    bytes.pack("Group")
+    bytes.pack(group.map { [$0.path, $0.address, $0.container, $0.hostname] } ?? [String]())
+    bytes.pack("Containers")
+    bytes.packMapHeader(containers.count)
+    for (task, address) in containers {
+      bytes.pack(task)
+      bytes.packMapHeader(2)
+      bytes.pack("Host")
+      bytes.pack(address.host)
+      bytes.pack("IsAdvertised")
+      bytes.pack(address.isAdvertised)
+    }
+  }
+}
+
+extension AllocationMachine {
+  private var ownNetwork: NetworkResource? {
+    group.networks.first.flatMap { $0.mode.isEmpty || $0.mode == "host" ? nil : $0 }
+  }
+
+  /// False while tasks must wait for the group's namespace.
+  mutating func prepareNetwork(_ host: TaskHost, into out: inout [TaskDirective]) -> Bool {
+    guard let wanted = ownNetwork else { return true }
+    guard network.phase == .unknown else { return network.phase == .answered }
+    do throws(TaskFailure) {
+      out.append(.connect(try request(wanted, host)))
+      network.phase = .asked
+    } catch {
+      handle(network: .failed(error), of: "")
+    }
+    return network.phase == .answered
+  }
+
+  private func request(_ wanted: NetworkResource, _ host: TaskHost) throws(TaskFailure) -> NetworkRequest {
+    var request = NetworkRequest(allocation: id, mode: wanted.mode)
+    guard let task = group.tasks.first else { return request }
+    let preparation = try TaskPreparation(self, task, host)
+    let interpolation = Interpolation(variables: preparation.variables, host: host)
+    request.hostname = interpolation.replacing(wanted.hostname)
+    request.ports = preparation.resources.ports
+    request.publishesEverywhere = (wanted.reservedPorts + wanted.dynamicPorts).allSatisfy {
+      ["", "default"].contains($0.hostNetwork)
+    }
+    request.hasContainers = group.tasks.contains { ["docker", "podman"].contains($0.driver) }
+    request.arguments["IgnoreUnknown"] = "true"
+    for name in ["NOMAD_REGION", "NOMAD_NAMESPACE", "NOMAD_JOB_ID", "NOMAD_GROUP_NAME", "NOMAD_ALLOC_ID"] {
+      request.arguments[name] = interpolation.variables[name]
+    }
+    for (name, value) in try job.blocks("Networks", at: group.place).first?["CNI"]["Args"].members ?? [:] {
+      request.arguments[name] = interpolation.replacing(value.string)
+    }
+    return request
+  }
+
+  /// A task may have ended because the engine restarted and took the namespace with it.
+  mutating func doubtNetwork() {
+    if network.phase == .answered, network.failure?.isFinal != true { network.phase = .unknown }
+  }
+
+  mutating func releaseNetwork(into out: inout [TaskDirective]) {
+    guard network.phase != .released, hasEnded else { return }
+    network.phase = .released
+    if ownNetwork != nil { out.append(.disconnect(id)) }
+  }
+
+  mutating func handle(network report: NetworkReport, of task: String) {
+    guard network.phase != .released else { return }
+    isChanged = true
+    services.isStale = true
+    switch report {
+    case .container(let address): network.containers[task] = address
+    case .ready(let ready):
+      network.phase = .answered
+      network.group = ready
+      network.failure = nil
+    case .failed(let failure):
+      network.phase = .answered
+      network.failure = TaskFailure(
+        .setup, "failed to setup alloc: pre-run hook \"network\" failed: \(failure.text)", isFinal: failure.isFinal)
+    }
+  }
+}
+
+extension TaskPreparation {
+  /// Docker's `port_map` does for the ports of a task what `to` does for those of a group.
+  func mapping(_ ports: [AllocatedPort]) -> [AllocatedPort] {
+    guard let maps = details.config["port_map"] else { return ports }
+    return ports.map { port in
+      let inner = ([maps] + maps.elements).compactMap { $0[port.label].wholeNumber }.last
+      return AllocatedPort(port.label, value: port.value, to: inner ?? port.to, hostIP: port.hostIP)
+    }
+  }
+
+  /// What containers can be labelled with.
+  var labels: NameMap<String> {
+    [
+      "job_id": job.specification.key.id, "job_name": job.specification.name,
+      "namespace": job.specification.key.namespace, "node_id": host.nodeID, "node_name": host.nodeName,
+      "parent_job_id": job.specification.parentID, "task_group_name": group.name, "task_name": task.name,
+    ]
+  }
+}
+
+extension DriverValue {
+  fileprivate var wholeNumber: Int? {
+    if case .number(let number) = self { Int(exactly: number) } else { int64.map { Int($0) } ?? Int(string) }
+  }
+}

@@ -1,0 +1,55 @@
+import Workload
+
+/// Asks for the network namespace that the tasks of an allocation share.
+public struct NetworkRequest: Hashable, Sendable {
+  public var allocation: AllocationID
+  /// `bridge`, `none` or `cni/NAME`.
+  public var mode: String
+  public var hostname = ""
+  public var ports: [AllocatedPort] = []
+  /// On all addresses of the host, and not only on that of each port.
+  public var publishesEverywhere = true
+  /// Containers can only join the namespace of another container.
+  public var hasContainers = false
+  /// For the CNI plugins.
+  public var arguments: NameMap<String> = [:]
+}
+
+/// A network namespace that is ready for tasks.
+public struct GroupNetwork: Hashable, Sendable {
+  /// A file that refers to the namespace.
+  public var path: String
+  /// Empty if there is only the loopback interface.
+  public var address: String
+  /// The container that owns the namespace; empty if the group has no containers.
+  public var container: String
+  public var hostname: String
+
+  public static let interface = "eth0"
+
+  public init(path: String, address: String, container: String, hostname: String) {
+    self.path = path
+    self.address = address
+    self.container = container
+    self.hostname = hostname
+  }
+}
+
+/// Where a container is in a network of its engine.
+public struct ContainerAddress: Hashable, Sendable {
+  public var host: String
+  /// Services use it unless they say otherwise.
+  public var isAdvertised: Bool
+
+  public init(host: String, isAdvertised: Bool) {
+    self.host = host
+    self.isAdvertised = isAdvertised
+  }
+}
+
+public enum NetworkReport: Hashable, Sendable {
+  case ready(GroupNetwork)
+  case failed(TaskFailure)
+  /// Comes before `.started`, if the specification wants it.
+  case container(ContainerAddress)
+}

@@ -1,0 +1,104 @@
+import Base
+import Client
+import Reactor
+import Region
+
+/// Answers DNS queries for services from the catalogue, and passes others on to the host's name server, so that a task
+/// needs no second one.
+final class NameServer {
+  private struct Asker {
+    let question: NameQuestion
+    let socket: DatagramSocket
+    let address: SocketAddress
+
+    func send(_ answer: [UInt8]) { socket.send(answer, to: address) }
+  }
+
+  private let loop: Loop
+  private let lookUp: (_ service: String, _ namespace: String) -> LocalCallID
+  private var sockets: [SocketAddress: DatagramSocket] = [:]
+  private var waiting: [LocalCallID: Asker] = [:]
+  private var relays: [ObjectIdentifier: (socket: DatagramSocket, timer: DelayedCall)] = [:]
+  /// Moves on when a name server of the host stays silent.
+  private var upstreamIndex = 0
+
+  /// For each of the two kinds of queries.
+  private static let maximumWaiting = 128
+  private static let relayTimeout = Interval.seconds(4)
+
+  init(on loop: Loop, lookUp: @escaping (String, String) -> LocalCallID) {
+    self.loop = loop
+    self.lookUp = lookUp
+  }
+
+  func listen(at address: SocketAddress) throws(LoopError) {
+    sockets[address] = try DatagramSocket(at: address, on: loop) { [weak self] socket, bytes, from in
+      guard let question = NameQuestion(bytes) else { return }
+      self?.serve(Asker(question: question, socket: socket, address: from), bytes)
+    }
+  }
+
+  /// `reply` is nil if the call has failed.
+  func finish(_ call: LocalCallID, _ reply: [UInt8]?, using random: inout RandomSource) {
+    guard let asker = waiting.removeValue(forKey: call) else { return }
+    asker.send(reply.map { asker.question.answer(from: $0, using: &random) } ?? asker.question.answer(.failure))
+  }
+
+  func close() {
+    for socket in sockets.values { socket.close() }
+    for relay in relays.values { endRelay(relay.socket) }
+  }
+
+  private func serve(_ asker: Asker, _ query: [UInt8]) {
+    // The sender may be forged, and an open resolver multiplies the traffic of an attack.
+    guard asker.address.host.isLoopback || asker.address.host.isPrivate else {
+      return asker.send(asker.question.answer(.refused))
+    }
+    switch asker.question.subject {
+    case .service(let name, _, let namespace):
+      guard waiting.count < Self.maximumWaiting else { return asker.send(asker.question.answer(.failure)) }
+      waiting[lookUp(name, namespace)] = asker
+    case .local: asker.send(asker.question.localAnswer)
+    case .foreign: relay(query, for: asker)
+    }
+  }
+
+  /// Each query leaves from a port of its own, which makes answers hard to forge.
+  private func relay(_ query: [UInt8], for asker: Asker) {
+    let servers = upstreams
+    guard !servers.isEmpty, relays.count < Self.maximumWaiting else {
+      return asker.send(asker.question.answer(.failure))
+    }
+    let index = upstreamIndex % servers.count
+    let local = SocketAddress(servers[index].host.networkBytes.count == 4 ? .any4 : .any6, port: 0)
+    do throws(LoopError) {
+      let socket = try DatagramSocket(at: local, on: loop) { [weak self] socket, answer, from in
+        guard from == servers[index], answer.starts(with: query.prefix(2)) else { return }
+        asker.send(answer)
+        self?.endRelay(socket)
+      }
+      let timer = DelayedCall(on: loop, after: Self.relayTimeout) { [weak self] in
+        self?.upstreamIndex = index + 1
+        self?.endRelay(socket)
+      }
+      relays[ObjectIdentifier(socket)] = (socket, timer)
+      socket.send(query, to: servers[index])
+    } catch {
+      asker.send(asker.question.answer(.failure))
+    }
+  }
+
+  private func endRelay(_ socket: DatagramSocket) {
+    relays.removeValue(forKey: ObjectIdentifier(socket))?.timer.cancel()
+    socket.close()
+  }
+
+  private var upstreams: [SocketAddress] {
+    HostStatistics.read("/etc/resolv.conf").split(separator: "\n").compactMap { line in
+      let words = line.split(whereSeparator: \.isWhitespace)
+      guard words.count > 1, words[0] == "nameserver", let host = IPAddress(String(words[1])) else { return nil }
+      let address = SocketAddress(host, port: 53)
+      return sockets[address] == nil ? address : nil
+    }
+  }
+}

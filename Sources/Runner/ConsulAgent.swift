@@ -1,0 +1,130 @@
+import Base
+import Client
+import HTTP
+import Reactor
+import Wire
+import Workload
+
+/// Keeps the services of a Consul agent on this machine equal to the client's, if one answers.
+public final class ConsulAgent {
+  private let loop: Loop
+  private let address: SocketAddress
+  private let token: String
+  private let nodeID: String
+  private let found: ([NodeAttribute]) -> Void
+  private let warn: (String) -> Void
+  private var wanted: NameMap<ConsulService> = [:]
+  /// What was sent last; null for what an earlier run of the client has registered.
+  private var registrations: NameMap<JSONValue> = [:]
+  private var refused: Set<String> = []
+  private var results: NameMap<JSONValue> = [:]
+  private var isPresent = false
+  private var isLookDue = true
+  /// One at a time, so that a removal cannot overtake its registration.
+  private var request: EngineRequest?
+  private var timer: DelayedCall?
+
+  /// Well within the time for which the result of a script holds.
+  private static let interval = Interval.seconds(15)
+
+  /// Servers place services that leave `provider` out only on nodes with this version of Consul. The client can stand
+  /// in for it, because it runs their checks and lists them in the native catalogue.
+  public static let substitute = NodeAttribute("consul.version", "1.8.0+nomadd")
+
+  public init(
+    at address: SocketAddress, token: String, nodeID: String, on loop: Loop,
+    found: @escaping ([NodeAttribute]) -> Void, warn: @escaping (String) -> Void
+  ) {
+    self.loop = loop
+    self.address = address
+    self.token = token
+    self.nodeID = nodeID
+    self.found = found
+    self.warn = warn
+    // By then the client has announced the services that it has restored.
+    look(after: .milliseconds(100))
+  }
+
+  func announce(_ services: [ConsulService]) {
+    wanted = NameMap(services.map { (name: $0.id, value: $0) })
+    advance()
+  }
+
+  func close() {
+    timer?.cancel()
+    request?.cancel()
+  }
+
+  private func look(after delay: Interval) {
+    isLookDue = false
+    timer = DelayedCall(on: loop, after: delay) { [weak self] in
+      self?.isLookDue = true
+      self?.advance()
+    }
+  }
+
+  /// Sends the most urgent change. What fails is found and repeated at the next look.
+  private func advance() {
+    guard request == nil else { return }
+    if isLookDue { return compare() }
+    guard isPresent else { return }
+    if let id = registrations.names.first(where: { wanted[$0] == nil }) {
+      registrations[id] = .none
+      ask("PUT", "service/deregister/\(id.percentEncoded())")
+    } else if let service = wanted.values.first(where: { registrations[$0.id] != $0.registration }) {
+      registrations[service.id] = service.registration
+      for id in service.results.names { results[id] = .none }
+      ask("PUT", "service/register?replace-existing-checks=true", service.registration.serialized) { [self] in
+        if $0.failure != nil { refused.insert(service.id) }
+      }
+    } else if let (id, result) = wanted.values.flatMap(\.results).first(where: { results[$0.name] != $0.value }) {
+      results[id] = result
+      ask("PUT", "check/update/\(id)", result.serialized)
+    }
+  }
+
+  private func compare() {
+    look(after: Self.interval)
+    ask("GET", "services") { [self] result in
+      let services = result.json?.object
+      let isNew = !isPresent
+      isPresent = services != nil
+      guard let services else { return }
+      let ours = services.members.filter { $0.value["Meta"]?[ConsulService.ownerKey]?.string == nodeID }.map(\.name)
+      registrations = NameMap(
+        ours.map { (name: $0, value: refused.contains($0) ? .null : registrations[$0, default: .null]) })
+      (results, refused) = ([:], [])
+      if isNew { ask("GET", "self") { [self] in describe($0.json?["Config"]) } }
+    }
+  }
+
+  private func describe(_ config: JSONValue?) {
+    guard let version = config?["Version"]?.string else { return }
+    let isOld = version.split(separator: ".").compactMap { Int($0) }.lexicographicallyPrecedes([1, 8])
+    found([
+      isOld ? Self.substitute : NodeAttribute("consul.version", version),
+      NodeAttribute("consul.datacenter", config?["Datacenter"]?.string ?? ""),
+      NodeAttribute("consul.server", "\(config?["Server"]?.bool ?? false)"),
+      NodeAttribute("unique.consul.name", config?["NodeName"]?.string ?? ""),
+    ])
+  }
+
+  private func ask(
+    _ method: String, _ path: String, _ body: [UInt8] = [],
+    then next: @escaping (Result<HTTPResponse, EngineFailure>) -> Void = { _ in }
+  ) {
+    let request = EngineRequest(on: loop, stream: nil) { [self] result in
+      self.request = nil
+      if let failure = result.failure {
+        if isPresent || (!failure.isSilence && !wanted.isEmpty) { warn("\(path): \(failure.text)") }
+        if failure.isSilence { isPresent = false }
+      }
+      next(result)
+      advance()
+    }
+    self.request = request
+    let headers = [HTTPHeader("Connection", "close")] + (token.isEmpty ? [] : [HTTPHeader("X-Consul-Token", token)])
+    let bytes = HTTPClient.request(method, "/v1/agent/" + path, host: "\(address)", headers: headers, body: body)
+    request.begin("\(address)", bytes, within: .seconds(5))
+  }
+}

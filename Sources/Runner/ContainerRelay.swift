@@ -1,0 +1,156 @@
+import Base
+import Glibc
+import HTTP
+
+/// A process that stands in for a program in a container: it has the same streams and the same exit code. So running
+/// something in a container is like running it beside any other task.
+public struct ContainerRelay {
+  private let socket: String
+  private let hasTerminal: Bool
+
+  /// The agent starts itself with this word, the socket, the container, `true` for a terminal, and the command.
+  public static let word = "container-exec"
+  private static let pieceBytes = 32 << 10
+  private static let resizeMilliseconds: Int32 = 200
+
+  public static func run(_ arguments: [String]) -> Int32 {
+    signal(SIGPIPE, SIG_IGN)
+    do throws(EngineFailure) {
+      guard arguments.count > 3 else { throw EngineFailure(status: 0, text: "\(word) is for the agent's own use") }
+      return try ContainerRelay(socket: arguments[0], hasTerminal: arguments[2] == "true")
+        .execute(Array(arguments[3...]), in: arguments[1])
+    } catch {
+      _ = FileBytes.write(Array("\(error.text)\n".utf8), to: STDERR_FILENO)
+      return 126
+    }
+  }
+
+  private func execute(_ words: [String], in container: String) throws(EngineFailure) -> Int32 {
+    let body: JSONValue = [
+      "AttachStdin": true, "AttachStdout": true, "AttachStderr": true, "Tty": .bool(hasTerminal),
+      "Cmd": .array(words.map(JSONValue.string)),
+    ]
+    let path = "/exec/" + (try ask("POST", "/containers/\(container)/exec", body)?["Id"]?.string ?? "")
+    let upgrade = [HTTPHeader("Connection", "Upgrade"), HTTPHeader("Upgrade", "tcp")]
+    let stream = try send("POST", path + "/start", ["Detach": false, "Tty": .bool(hasTerminal)], headers: upgrade)
+    var head: [UInt8] = []
+    while !head.suffix(4).elementsEqual("\r\n\r\n".utf8), head.count < Self.pieceBytes,
+      let byte = Self.read(stream, 1).first
+    {
+      head.append(byte)
+    }
+    let status = String(decoding: head.prefix { $0 != 0x0D }, as: UTF8.self)
+    guard status.contains(" 101") || status.contains(" 200") else {
+      throw EngineFailure(status: 0, text: "the engine does not start the command: \(status)")
+    }
+    relay(stream, path)
+    while true {
+      let state = try ask("GET", path + "/json")
+      if state?["Running"]?.bool != true { return Int32(clamping: state?["ExitCode"]?.integer ?? 126) }
+      usleep(100_000)
+    }
+  }
+
+  /// Until the output ends. Input never blocks, because the program may be waiting for its output to be read.
+  private func relay(_ stream: Int32, _ path: String) {
+    var mode = termios()
+    if hasTerminal, unsafe tcgetattr(STDIN_FILENO, &mode) == 0 {
+      // The terminal in the container does the editing.
+      unsafe cfmakeraw(&mode)
+      unsafe tcsetattr(STDIN_FILENO, TCSANOW, &mode)
+    }
+    var (input, output) = ([UInt8](), [UInt8]())
+    var (isInputOpen, size) = (true, "")
+    while true {
+      if hasTerminal { resize(path, &size) }
+      var events = [
+        pollfd(fd: stream, events: Int16(input.isEmpty ? POLLIN : POLLIN | POLLOUT), revents: 0),
+        pollfd(fd: isInputOpen && input.isEmpty ? STDIN_FILENO : -1, events: Int16(POLLIN), revents: 0),
+      ]
+      unsafe poll(&events, 2, hasTerminal ? Self.resizeMilliseconds : -1)
+      if events[1].revents != 0 {
+        input = Self.read(STDIN_FILENO)
+        isInputOpen = !input.isEmpty
+        if !isInputOpen { shutdown(stream, Int32(SHUT_WR)) }
+      }
+      if !input.isEmpty {
+        let count = unsafe Glibc.send(stream, input, input.count, Int32(MSG_DONTWAIT))
+        input.removeFirst(count >= 0 ? count : errno == EAGAIN ? 0 : input.count)
+      }
+      guard events[0].revents & ~Int16(POLLOUT) != 0 else { continue }
+      let piece = Self.read(stream)
+      output += piece
+      guard !piece.isEmpty, pass(&output) else { return }
+    }
+  }
+
+  /// Writes and removes the complete frames; a terminal has none. False when nobody reads them.
+  private func pass(_ output: inout [UInt8]) -> Bool {
+    if hasTerminal {
+      defer { output = [] }
+      return FileBytes.write(output, to: STDOUT_FILENO)
+    }
+    while output.count >= 8 {
+      let end = 8 + output[4..<8].reduce(0) { $0 << 8 | Int($1) }
+      guard end <= output.count else { break }
+      guard FileBytes.write(Array(output[8..<end]), to: output[0] == 2 ? STDERR_FILENO : STDOUT_FILENO) else {
+        return false
+      }
+      output.removeFirst(end)
+    }
+    return true
+  }
+
+  private func resize(_ path: String, _ known: inout String) {
+    var size = winsize()
+    guard unsafe ioctl(STDIN_FILENO, UInt(TIOCGWINSZ), &size) == 0, size.ws_row > 0 else { return }
+    let query = "h=\(size.ws_row)&w=\(size.ws_col)"
+    guard query != known else { return }
+    known = query
+    // It fails when the program has ended already.
+    _ = try? ask("POST", "\(path)/resize?\(query)")
+  }
+
+  private func ask(_ method: String, _ path: String, _ body: JSONValue? = .none) throws(EngineFailure) -> JSONValue? {
+    let stream = try send(method, path, body, headers: [HTTPHeader("Connection", "close")])
+    defer { close(stream) }
+    var parser = HTTPClient()
+    while true {
+      let piece = Self.read(stream)
+      var offset = 0
+      guard !piece.isEmpty else { throw EngineFailure(status: 0, text: "the engine gave no valid answer") }
+      guard let response = try? parser.parse(piece.bytes, from: &offset) else { continue }
+      let answer = EngineRequest.json(response.body)
+      guard response.status >= 400 else { return answer }
+      throw EngineFailure(
+        status: response.status, text: "Error response from daemon: \(answer?["message"]?.string ?? "")")
+    }
+  }
+
+  private func send(_ method: String, _ path: String, _ body: JSONValue?, headers: [HTTPHeader]) throws(EngineFailure)
+    -> Int32
+  {
+    let stream = Glibc.socket(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0)
+    var address = sockaddr_un()
+    address.sun_family = sa_family_t(AF_UNIX)
+    unsafe withUnsafeMutableBytes(of: &address.sun_path) { unsafe $0.copyBytes(from: socket.utf8.prefix($0.count - 1)) }
+    let code = unsafe withUnsafePointer(to: &address) {
+      unsafe connect(
+        stream, UnsafeRawPointer($0).assumingMemoryBound(to: sockaddr.self), socklen_t(MemoryLayout<sockaddr_un>.size))
+    }
+    let request = HTTPClient.request(
+      method, path, host: "docker", headers: headers + [HTTPHeader("Content-Type", "application/json")],
+      body: body?.serialized ?? [])
+    guard code == 0, FileBytes.write(request, to: stream) else {
+      throw EngineFailure(status: 0, text: "\(socket): \(TaskDirectory.reason)")
+    }
+    return stream
+  }
+
+  /// Empty at the end.
+  private static func read(_ descriptor: Int32, _ maximum: Int = pieceBytes) -> [UInt8] {
+    var buffer = [UInt8](repeating: 0, count: maximum)
+    let count = unsafe Glibc.read(descriptor, &buffer, maximum)
+    return Array(buffer.prefix(max(0, count)))
+  }
+}

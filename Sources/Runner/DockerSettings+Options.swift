@@ -1,0 +1,79 @@
+import Base
+import Client
+import Glibc
+import Workload
+
+extension DockerSettings {
+  /// Takes the options of `plugin "docker"`, under the names that `client.options` has for them.
+  public mutating func apply(_ options: NameMap<String>) throws(TaskFailure) {
+    if options.names.contains(where: { $0.hasPrefix("docker.logging.") }) { logOptions = [:] }
+    for (key, text) in options where key.hasPrefix("docker.") {
+      let list = text.split { $0 == "," || $0 == " " }.map(String.init)
+      let isOn = ["1", "t", "true"].contains(text.lowercased())
+      func duration() throws(TaskFailure) -> Interval {
+        guard let time = GoDuration.parse(text), time >= .zero else {
+          throw TaskFailure(.setup, "\(key) is \(text.quoted), which is not a duration; write it like \"3m\"")
+        }
+        return min(time, .hours(10 * 365 * 24))
+      }
+      switch String(key.dropFirst("docker.".count)) {
+      case "caps.allowlist", "caps.whitelist":
+        allowedCapabilities = list.map { String($0.lowercased().trimmingPrefix("cap_")) }
+      case "allow_runtimes": allowedRuntimes = list
+      case "extra_labels": extraLabels = list
+      case "volumes.selinuxlabel": selinuxLabel = text
+      case "pids_limit":
+        guard let limit = Int64(text) else {
+          throw TaskFailure(.setup, "\(key) is \(text.quoted), which is not a number")
+        }
+        processLimit = limit
+      case "auth.config": credentialsFile = text
+      case "auth.helper": credentialsHelper = text
+      case "image_pull_timeout": pullTimeout = try duration()
+      case "pull_activity_timeout": pullActivityTimeout = try duration()
+      case "cleanup.image": if !isOn { imageDelay = nil }
+      case "cleanup.image.delay": if imageDelay != nil { imageDelay = try duration() }
+      case "gc.dangling_containers.enabled": removesForgottenContainers = isOn
+      case "logging.type": logType = text
+      case let name where name.hasPrefix("logging."): logOptions[String(name.trimmingPrefix("logging."))] = text
+      case let name where name.hasPrefix("allowed_modes."):
+        allowedModes["\(name.trimmingPrefix("allowed_modes."))_mode"] = list
+      default: break
+      }
+    }
+  }
+
+  /// Without an endpoint, the first socket of Docker or Podman that this user may open.
+  public mutating func findEngine(endpoint: String?, environment: NameMap<String>) throws(TaskFailure) {
+    hasSwappiness = unsafe access("/sys/fs/cgroup/memory/memory.swappiness", F_OK) == 0
+    if let endpoint, !endpoint.hasPrefix("unix://") {
+      throw TaskFailure(.setup, "the Docker endpoint is \(endpoint.quoted), but nomadd needs a socket: \"unix://PATH\"")
+    }
+    if let endpoint = endpoint ?? environment["DOCKER_HOST"], endpoint.hasPrefix("unix://") {
+      return socket = String(endpoint.trimmingPrefix("unix://"))
+    }
+    let own = environment["XDG_RUNTIME_DIR"] ?? "/run/user/\(getuid())"
+    let places = [socket, own + "/docker.sock", "/run/podman/podman.sock", own + "/podman/podman.sock"]
+    socket = places.first { unsafe access($0, W_OK) == 0 } ?? socket
+  }
+
+  static func matches(_ text: String, _ patterns: [String]) -> Bool {
+    patterns.contains { unsafe fnmatch($0, text, 0) == 0 }
+  }
+}
+
+extension RunnerSettings {
+  /// What tasks cannot have on this machine, a sentence each.
+  public var limitations: [String] {
+    var list = [network.obstacle].compactMap(\.self)
+    if getuid() != 0 {
+      list.append("the exec driver, and processes with a user of their own, need an agent that runs as root")
+    } else if runtime == nil {
+      list.append("the exec driver needs runc; install it and restart the agent")
+    }
+    if unsafe access(docker.socket, W_OK) != 0, errno == EACCES {
+      list.append("containers need access to \(docker.socket); join its group, or run rootless Docker or Podman")
+    }
+    return list
+  }
+}

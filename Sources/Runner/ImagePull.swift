@@ -1,0 +1,68 @@
+import Base
+import HTTP
+import Reactor
+
+/// One download of an image, for all tasks that wait for it.
+final class ImagePull {
+  /// Tasks with other credentials must not profit from these, nor fail with them.
+  struct Key: Hashable {
+    let image: DockerImage
+    let credentials: RegistryCredentials
+  }
+
+  var waiters: [(note: (String) -> Void, finish: (_ error: String?) -> Void)] = []
+  private var progress = PullProgress()
+  private let loop: Loop
+  private let startedAt: Instant
+  private var heardAt: Instant
+  private var reportsAt: Instant
+  private var request: EngineRequest?
+  private var timer: DelayedCall?
+
+  /// A task keeps only ten events, so they come early and then at doubling intervals.
+  private static let firstReport = Interval.seconds(10)
+  private static let longestPause = Interval.minutes(2)
+
+  init(on loop: Loop) {
+    self.loop = loop
+    (startedAt, heardAt, reportsAt) = (loop.now, loop.now, loop.now + Self.firstReport)
+  }
+
+  func begin(
+    _ key: Key, _ engine: DockerEngine, within limit: Interval, silence: Interval,
+    completion: @escaping (_ error: String?) -> Void
+  ) {
+    let path = "/images/create?fromImage=\(key.image.repository.percentEncoded())&tag=\(key.image.tag.percentEncoded())"
+    let follow = { [self] (bytes: [UInt8]) in
+      heardAt = loop.now
+      progress.take(bytes)
+    }
+    request = engine.ask("POST", path, headers: key.credentials.headers, within: limit, stream: follow) { [self] in
+      cancel()
+      progress.take([UInt8(ascii: "\n")])
+      completion($0.failure?.text ?? progress.error)
+    }
+    watch(silence, completion)
+  }
+
+  func cancel() {
+    request?.cancel()
+    request = nil
+    timer?.cancel()
+    timer = nil
+  }
+
+  private func watch(_ silence: Interval, _ completion: @escaping (String?) -> Void) {
+    timer = DelayedCall(on: loop, after: .seconds(1)) { [self] in
+      guard loop.now < heardAt + silence else {
+        cancel()
+        return completion("context canceled")
+      }
+      if loop.now >= reportsAt {
+        reportsAt = loop.now + min(loop.now - startedAt, Self.longestPause)
+        for waiter in waiters { waiter.note(progress.text(after: loop.now - startedAt)) }
+      }
+      watch(silence, completion)
+    }
+  }
+}

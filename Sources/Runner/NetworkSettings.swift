@@ -1,0 +1,101 @@
+import Client
+import Glibc
+import HTTP
+import Wire
+import Workload
+
+/// Which networks groups can have on this machine, as lists of CNI plugins.
+public struct NetworkSettings: Sendable {
+  /// Nomad's place, then Debian's and Fedora's.
+  public var pluginPath = "/opt/cni/bin:/usr/lib/cni:/usr/libexec/cni"
+  public var configurationDirectory = "/opt/cni/config"
+  public var bridgeName = "nomad"
+  public var bridgeSubnet = "172.26.64.0/20"
+  public var usesHairpin = false
+
+  private static let bridgePlugins = ["bridge", "firewall", "host-local", "loopback", "portmap"]
+  /// Where operators put rules of their own.
+  static let adminChain = "NOMAD-ADMIN"
+
+  public init() {}
+
+  /// Why there is no bridge mode.
+  public var obstacle: String? {
+    guard getuid() == 0 else { return "bridge networks need an agent that runs as root" }
+    let missing = Self.bridgePlugins.filter { Self.find($0, in: pluginPath) == nil }
+    guard !missing.isEmpty else { return nil }
+    return "bridge networks need the CNI plugins \(missing.joined(separator: ", ")) in \(pluginPath); "
+      + "install containernetworking-plugins and restart the agent"
+  }
+
+  public var modes: [String] {
+    (obstacle == nil ? ["bridge"] : []) + (getuid() == 0 ? operatorLists.names.map { "cni/\($0)" } : [])
+  }
+
+  /// Debian's plugins do not know their own version, so this is that of the protocol in which they are called.
+  public var attributes: [NodeAttribute] {
+    guard obstacle == nil else { return [] }
+    return Self.bridgePlugins.map { NodeAttribute("plugins.cni.version.\($0)", "0.4.0") }
+      + [NodeAttribute("nomad.bridge.hairpin_mode", "\(usesHairpin)")]
+  }
+
+  static func find(_ plugin: String, in path: String) -> String? {
+    path.split(separator: ":").map { "\($0)/\(plugin)" }.first { unsafe access($0, X_OK) == 0 }
+  }
+
+  /// What each plugin gets, in the order in which they build the network.
+  func plugins(for request: NetworkRequest) throws(TaskFailure) -> [JSONValue] {
+    if request.mode == "none" { return [] }
+    if request.mode == "bridge", let obstacle { throw TaskFailure(.setup, obstacle) }
+    guard let list = request.mode == "bridge" ? bridge : operatorLists[String(request.mode.dropFirst("cni/".count))]
+    else {
+      throw TaskFailure(.setup, "no file in \(configurationDirectory) defines the network \"\(request.mode)\"")
+    }
+    var mappings: [JSONValue] = []
+    for port in request.ports {
+      for kind in ["tcp", "udp"] {
+        mappings.append([
+          "hostPort": .integer(Int64(port.value)), "containerPort": .integer(Int64(port.to > 0 ? port.to : port.value)),
+          "protocol": .string(kind), "hostIP": .string(request.publishesEverywhere ? "" : port.hostIP),
+        ])
+      }
+    }
+    return (list["plugins"]?.array ?? [list]).map { plugin in
+      var config = plugin.object ?? JSONObject()
+      for key in ["name", "cniVersion"] { config[key] = list[key] }
+      if plugin["capabilities"]?["portMappings"]?.bool == true {
+        config["runtimeConfig"] = ["portMappings": .array(mappings)]
+      }
+      return .object(config)
+    }
+  }
+
+  private var bridge: JSONValue {
+    let addresses: JSONValue = [
+      "type": "host-local", "ranges": [[["subnet": .string(bridgeSubnet)]]], "routes": [["dst": "0.0.0.0/0"]],
+      "dataDir": "/var/run/cni",
+    ]
+    let plugins: [JSONValue] = [
+      ["type": "loopback"],
+      [
+        "type": "bridge", "bridge": .string(bridgeName), "ipMasq": true, "isGateway": true, "forceAddress": true,
+        "hairpinMode": .bool(usesHairpin), "ipam": addresses,
+      ],
+      ["type": "firewall", "backend": "iptables", "iptablesAdminChainName": .string(Self.adminChain)],
+      ["type": "portmap", "capabilities": ["portMappings": true], "snat": true],
+    ]
+    return ["cniVersion": "0.4.0", "name": "nomad", "plugins": .array(plugins)]
+  }
+
+  private var operatorLists: NameMap<JSONValue> {
+    var lists = NameMap<JSONValue>()
+    for file in LogFile.names(in: configurationDirectory).sorted(by: >) {
+      guard [".conflist", ".conf", ".json"].contains(where: { file.hasSuffix($0) }),
+        let list = FileBytes.readAll("\(configurationDirectory)/\(file)").flatMap(EngineRequest.json),
+        let name = list["name"]?.string
+      else { continue }
+      lists[name] = list
+    }
+    return lists
+  }
+}

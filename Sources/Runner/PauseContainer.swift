@@ -1,0 +1,131 @@
+import Base
+import Client
+import HTTP
+import Reactor
+import Workload
+
+/// The container that owns the network namespace of a group, because the engine lets containers join no other kind.
+struct PauseContainer {
+  struct Running: Sendable {
+    let id: String
+    let hostname: String
+    let namespace: String
+  }
+
+  typealias Completion = (Result<Running, EngineFailure>) -> Void
+
+  private let allocation: AllocationID
+  private let engine: DockerEngine
+
+  init(_ allocation: AllocationID, _ engine: DockerEngine) {
+    self.allocation = allocation
+    self.engine = engine
+  }
+
+  private var name: String { "nomad_init_\(allocation)" }
+
+  /// Finds the container, or starts a new one.
+  func run(hostname: String, completion: @escaping Completion) {
+    inspect { result in
+      guard case .failure(let failure) = result, !failure.isSilence else { return completion(result) }
+      remove { _ in create(hostname: hostname, mayImport: true, completion) }
+    }
+  }
+
+  func remove(completion: @escaping (_ isGone: Bool) -> Void) {
+    engine.ask("DELETE", "/containers/\(name)?force=1") { completion(($0.failure?.status ?? 404) == 404) }
+  }
+
+  private func create(hostname: String, mayImport: Bool, _ completion: @escaping Completion) {
+    let body: JSONValue = [
+      "Image": .string(PauseImage.name), "Cmd": ["/pause"], "Hostname": .string(hostname), "StopSignal": "SIGKILL",
+      "Labels": [ContainerRequest.label: .string("\(allocation)")],
+      "HostConfig": ["NetworkMode": "none", "CapDrop": ["ALL"]],
+    ]
+    engine.ask("POST", "/containers/create?name=\(name)", body) { result in
+      if result.failure?.status == 404, mayImport {
+        engine.ask(
+          "POST", "/images/create?fromSrc=-&repo=\(PauseImage.name.percentEncoded())", archive: PauseImage.archive
+        ) {
+          if let failure = $0.failure { return completion(.failure(failure)) }
+          create(hostname: hostname, mayImport: false, completion)
+        }
+      } else if let failure = result.failure {
+        completion(.failure(failure))
+      } else {
+        engine.ask("POST", "/containers/\(name)/start") {
+          if let failure = $0.failure { completion(.failure(failure)) } else { inspect(completion) }
+        }
+      }
+    }
+  }
+
+  private func inspect(_ completion: @escaping Completion) {
+    engine.ask("GET", "/containers/\(name)/json") { result in
+      guard let state = result.json, state["State"]?["Running"]?.bool == true, let id = state["Id"]?.string else {
+        return completion(.failure(result.failure ?? EngineFailure(status: 409, text: "\(name) has ended")))
+      }
+      // An engine may have other mounts or other process numbers than the agent.
+      var namespace = state["NetworkSettings"]?["SandboxKey"]?.string ?? ""
+      let process = "/proc/\(state["State"]?["Pid"]?.integer ?? 0)"
+      if FileBytes.read(process + "/cgroup")?.contains(id) == true { namespace = process + "/ns/net" }
+      guard NetworkNamespace.exists(namespace) else {
+        return completion(.failure(EngineFailure(status: 409, text: "the agent cannot see the namespace of \(name)")))
+      }
+      completion(.success(Running(id: id, hostname: state["Config"]?["Hostname"]?.string ?? "", namespace: namespace)))
+    }
+  }
+}
+
+/// An image with one program, which sleeps. It is made here, so that bridge networks need no registry.
+enum PauseImage {
+  static let name = "localhost/nomadd-pause:1"
+
+  #if arch(arm64)
+    private static let machine = 183
+    /// `mov x0...x3, #0; mov x8, #73 (ppoll); svc #0; b start`
+    private static let code = [
+      0xD280_0000, 0xD280_0001, 0xD280_0002, 0xD280_0003, 0xD280_0928, 0xD400_0001, 0x17FF_FFFA,
+    ]
+    .flatMap { littleEndian($0, 4) }
+  #else
+    private static let machine = 62
+    /// `mov eax, 34 (pause); syscall; jmp start`
+    private static let code: [UInt8] = [0xB8, 34, 0, 0, 0, 0x0F, 0x05, 0xEB, 0xF7]
+  #endif
+
+  /// An ELF executable with one segment, which is the whole file.
+  private static var program: [UInt8] {
+    let (base, headerBytes, segmentBytes) = (0x40_0000, 64, 56)
+    let start = headerBytes + segmentBytes
+    let size = start + code.count
+    let fields: [(value: Int, bytes: Int)] = [
+      // Padding, executable, machine, version, entry, place of the segments and of sections, flags, sizes and counts.
+      (0, 8), (2, 2), (machine, 2), (1, 4), (base + start, 8), (headerBytes, 8), (0, 8), (0, 4), (headerBytes, 2),
+      (segmentBytes, 2), (1, 2), (0, 6),
+      // Loaded, readable and executable, offset, addresses, sizes, alignment.
+      (1, 4), (5, 4), (0, 8), (base, 8), (base, 8), (size, 8), (size, 8), (0x1_0000, 8),
+    ]
+    let magic: [UInt8] = [0x7F, 0x45, 0x4C, 0x46, 2, 1, 1, 0]
+    return magic + fields.flatMap { littleEndian($0.value, $0.bytes) } + code
+  }
+
+  /// In the tar format: a block for the header, one for the file, and two that mark the end.
+  static var archive: [UInt8] {
+    var bytes = [UInt8](repeating: 0, count: 4 * 512)
+    func put(_ content: some Collection<UInt8>, at offset: Int) {
+      bytes.replaceSubrange(offset..<(offset + content.count), with: content)
+    }
+    let checksum = 148
+    for (offset, text) in [(0, "pause"), (100, "755"), (124, String(program.count, radix: 8)), (checksum, "        ")] {
+      put(text.utf8, at: offset)
+    }
+    put(String(bytes.reduce(0) { $0 + Int($1) }, radix: 8).utf8, at: checksum)
+    put(program, at: 512)
+    return bytes
+  }
+
+  private static func littleEndian(_ value: Int, _ count: Int) -> [UInt8] {
+    (0..<count).map { UInt8(truncatingIfNeeded: value >> ($0 * 8)) }
+  }
+}

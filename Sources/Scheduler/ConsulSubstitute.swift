@@ -1,0 +1,69 @@
+import Base
+import Wire
+import Workload
+
+/// Lets services that leave `provider` out run on Nomad's own clients where no Consul is: the scheduler waives the
+/// implied constraint, and such a client is sent a job that names the native catalogue. nomadd clients need neither.
+public enum ConsulSubstitute {
+  static let impliedCondition = "${attr.consul.version} semver >= 1.8.0"
+
+  public static func isNeeded(_ attributes: NameMap<String>) -> Bool {
+    attributes["consul.version"] == nil && attributes["nomad.service_discovery"] == "true"
+  }
+
+  /// Whether the group has services for Consul, and the native provider can do all that they ask for.
+  public static func serves(_ group: JobGroup, of job: Job) -> Bool {
+    let constraints = group.constraints + group.tasks.flatMap(\.constraints)
+    let bytes = job.specification.fields.bytes
+    guard constraints.contains(where: { $0.left == "${attr.consul.version}" }), group.place.upperBound <= bytes.count
+    else { return false }
+    var reader = MessagePackReader(bytes.bytes(group.place))
+    guard let value = try? DriverValue(&reader) else { return false }
+    let services = ([value] + value.blocks("Tasks")).flatMap { $0.blocks("Services") }
+    return services.contains { $0.member("Provider") == .text("consul") }
+      && services.allSatisfy { service in
+        service.member("Connect") == .null
+          && service.blocks("Checks").allSatisfy { [.text("http"), .text("tcp")].contains($0.member("Type")) }
+      }
+  }
+
+  /// An encoded allocation whose services all have the native provider.
+  public static func rewriting(_ allocation: [UInt8]) throws(WireError) -> [UInt8] {
+    var reader = MessagePackReader(allocation.bytes)
+    var out: [UInt8] = []
+    try copy(&reader, of: "", into: &out)
+    return out
+  }
+
+  private static func copy(_ reader: inout MessagePackReader, of owner: String, into out: inout [UInt8])
+    throws(WireError)
+  {
+    let count = try reader.readMapHeader()
+    out.packMapHeader(count)
+    for _ in 0..<count {
+      let key = try reader.readString()
+      out.pack(key)
+      switch (owner, key) {
+      case ("", "Job"): try copy(&reader, of: key, into: &out)
+      case ("Job", "TaskGroups"), ("TaskGroups", "Tasks"), ("TaskGroups", "Services"), ("Tasks", "Services"):
+        let length = try reader.readArrayHeader()
+        out.packArrayHeader(length)
+        for _ in 0..<length { try copy(&reader, of: key, into: &out) }
+      case ("Services", "Provider"):
+        try reader.skip()
+        out.pack("nomad")
+      default: out.append(contentsOf: try reader.skip())
+      }
+    }
+  }
+}
+
+extension DriverValue {
+  fileprivate func member(_ name: String) -> DriverValue {
+    if case .map(let map) = self { map[name] ?? .null } else { .null }
+  }
+
+  fileprivate func blocks(_ name: String) -> [DriverValue] {
+    if case .list(let list) = member(name) { list } else { [] }
+  }
+}

@@ -1,0 +1,64 @@
+#!/usr/bin/env python3
+"""Runs a web job on real agents through a rolling update and kill -9 of each: `scripts/workloads --bin .build/dist`.
+
+With --measure it prints how fast a client starts tasks and what they cost it. Everything runs in namespaces of its own
+(network, processes, mounts), with a Docker engine of its own. Needs root and Debian's packages docker.io,
+containernetworking-plugins and busybox-static.
+"""
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+
+sys.dont_write_bytecode = True
+
+import measure
+import proof
+from machine import Failure, Machine
+
+
+def options():
+    parser = argparse.ArgumentParser(prog="workloads", description=__doc__.splitlines()[0])
+    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd")
+    parser.add_argument("--measure", action="store_true", help="measure speed and size instead")
+    parser.add_argument("--nomad", metavar="PATH", help="measure HashiCorp's program")
+    parser.add_argument("--tasks", type=int, default=100, help="number of tasks to measure with")
+    parser.add_argument("--play", help=argparse.SUPPRESS)
+    return parser.parse_args()
+
+
+def play(wanted):
+    program = [wanted.nomad, "agent"] if wanted.nomad else [os.path.join(wanted.bin, "nomadd")]
+    try:
+        machine = Machine(wanted.play, program)
+        if wanted.measure or wanted.nomad:
+            measure.run(machine, wanted.tasks)
+        else:
+            proof.run(machine)
+    except Failure as failure:
+        print(f"FAILED: {failure}")
+        return 1
+    return 0
+
+
+def main():
+    wanted = options()
+    if wanted.play:
+        return play(wanted)
+    home = tempfile.mkdtemp(prefix="workloads-")
+    # When this process ends for any reason, so does everything in the namespaces.
+    words = ["setpriv", "--pdeathsig", "KILL"]
+    words += ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    # The shell stays as process 1, and collects the orphans of killed agents.
+    words += ["bash", "-c", '"$@"; exit', "bash", sys.executable, *sys.argv, "--play", home]
+    status = subprocess.call(words)
+    if status == 0:
+        shutil.rmtree(home)
+    else:
+        print(f"the logs are in {home}")
+    return status
+
+
+sys.exit(main())
