@@ -90,7 +90,7 @@ struct TaskPreparation {
     list["NOMAD_TASK_DIR"] = isIsolated ? "/local" : "\(own)/local"
     list["NOMAD_SECRETS_DIR"] = isIsolated ? "/secrets" : "\(own)/secrets"
     list["NOMAD_MEMORY_LIMIT"] = "\(memoryMB)"
-    if given.memoryMaxMB > 0 { list["NOMAD_MEMORY_MAX_LIMIT"] = "\(given.memoryMaxMB)" }
+    if given.memoryMaxMB != 0 { list["NOMAD_MEMORY_MAX_LIMIT"] = "\(given.memoryMaxMB)" }
     list["NOMAD_CPU_LIMIT"] = "\(given.cpu)"
     list["NOMAD_CPU_CORES"] = given.cores.map { "\($0)" }.joined(separator: ",")
     list["NOMAD_ALLOC_ID"] = "\(allocation.id)"

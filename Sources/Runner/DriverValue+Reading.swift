@@ -16,7 +16,8 @@ extension DriverValue {
     case .null: return ""
     case .text(let text): return text
     case .integer(let number): return "\(number)"
-    case .number(let number): return "\(number)"
+    // Jobs come as JSON, which makes every number a floating one.
+    case .number(let number): return Int64(exactly: number).map { "\($0)" } ?? "\(number)"
     case .bool(let flag): return flag ? "true" : "false"
     case .list, .map: throw Self.wrong(name, "string required")
     }

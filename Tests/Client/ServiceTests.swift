@@ -54,6 +54,27 @@ import Testing
     #expect(player.take() == ["start main"])
   }
 
+  @Test func `in an update, a service is listed only when it answers`() throws {
+    var allocation = allocation()
+    allocation.deployment = TestAllocation.id
+    allocation.previous = "11111111-474b-6b28-1f65-17cab3dfe365"
+    var player = try AllocationPlayer(allocation)
+    player.report("main", .started)
+    player.report("main", .checked(number: 1, .failed("refused")))
+    #expect(player.machine.services.listed.isEmpty)
+    player.report("main", .checked(number: 1, .connected))
+    #expect(player.machine.services.listed.count == 1)
+  }
+
+  @Test func `a service for Consul is in the catalogue too, and Consul hears of its scripts`() throws {
+    let service: Tree = ["Name": "web", "Provider": "consul", "Checks": [["Type": "script", "Command": "x"]]]
+    var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Services", [service])])]))
+    player.report("main", .started)
+    player.report("main", .checked(number: 1, .exited(code: 1, output: "slow")))
+    #expect(player.machine.services.listed.map(\.name) == ["web"])
+    #expect(player.machine.services.forConsul.first?.results.values == [["Status": "warning", "Output": "slow"]])
+  }
+
   @Test func `an unknown port fails the task`() throws {
     #expect(try AllocationPlayer(allocation(port: "nope")).status == "failed: Failed tasks")
   }

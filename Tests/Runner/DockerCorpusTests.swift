@@ -22,13 +22,6 @@ import Workload
     ] {
       known[name] = "host volumes are not mounted yet"
     }
-    for name in [
-      "cap-short-list", "cap-short-list-add", "dispatch-parent-label", "ipc-mode-allowed", "labels-extra",
-      "logging-plugin", "oom-score-adj-plugin", "pid-mode-allowed", "pids-limit-higher", "pids-limit-lower",
-      "pids-limit-plugin", "userns-allowed", "uts-mode-allowed", "volumes-selinux",
-    ] {
-      known[name] = "the operator's options of this agent are not known yet"
-    }
     return known
   }()
 
@@ -64,7 +57,7 @@ import Workload
       let specification = try specification(line)
       let config = try DockerConfig(specification.config)
       let request = ContainerRequest(
-        specification: specification, config: config, settings: settings(line["agent"]?.string ?? ""),
+        specification: specification, config: config, settings: try settings(line["agent"]?.string ?? ""),
         directory: TaskDirectory("ROOT", specification.id),
         readFile: { $0 == "SECCOMP" ? "{\"defaultAction\": \"SCMP_ACT_ALLOW\", \"syscalls\": []}" : nil })
       do throws(TaskFailure) { return text(strip(try request.body())) } catch {
@@ -75,7 +68,7 @@ import Workload
     }
   }
 
-  private static func settings(_ agent: String) -> DockerSettings {
+  private static func settings(_ agent: String) throws(TaskFailure) -> DockerSettings {
     var settings = DockerSettings()
     settings.hasSwappiness = true
     settings.cpuTotal = 5192
@@ -86,13 +79,28 @@ import Workload
       settings.allowedCapabilities = ["all"]
       settings.allowedRuntimes.append("io.containerd.runc.v2")
     }
-    if agent == "limited" { settings.allowedCapabilities = ["chown", "net_raw", "kill"] }
+    if agent == "limited" {
+      try settings.apply([
+        "docker.caps.allowlist": "chown,NET_RAW,cap_kill", "docker.volumes.selinuxlabel": "z",
+        "docker.pids_limit": "100",
+        "docker.allowed_modes.pid": "host", "docker.allowed_modes.uts": "host", "docker.allowed_modes.userns": "host",
+        "docker.allowed_modes.ipc": "shareable", "docker.extra_labels": "*", "docker.logging.max-file": "3",
+        "docker.logging.max-size": "1m",
+      ])
+    }
     return settings
   }
 
   private static func specification(_ line: JSONValue) throws(TaskFailure) -> TaskSpecification {
     let allocation = AllocationID(high: 1, low: 2)
     var task = TaskSpecification(id: TaskID(allocation: allocation, task: line["task"]?.string ?? ""))
+    let name = line["name"]?.string ?? ""
+    let parent = name.hasPrefix("dispatch") ? name : ""
+    let job = parent.isEmpty ? name : "\(name)/dispatch-1797497160-c0b7b7f1"
+    task.labels = [
+      "job_id": job, "job_name": job, "namespace": "default", "node_id": "NODE", "node_name": "c",
+      "parent_job_id": parent, "task_group_name": "g", "task_name": task.id.task,
+    ]
     task.user = line["user"]?.string ?? ""
     task.cpu = line["resources"]?["cpu"]?.integer ?? 100
     task.memoryMB = line["resources"]?["memory"]?.integer ?? 300
@@ -139,7 +147,8 @@ import Workload
     switch value {
     case .null: .null
     case .bool(let flag): .bool(flag)
-    case .integer(let number): .integer(number)
+    // As servers pass them on.
+    case .integer(let number): .number(Double(number))
     case .unsigned(let number): .integer(Int64(clamping: number))
     case .number(let number): .number(number)
     case .string(let text): .text(text)

@@ -17,6 +17,17 @@ import Workload
     return try Player(["nodes": nodes]).dryRun(Job(whole)).answers.first?.description
   }
 
+  @Test(arguments: ["http", "script"]) func `the native catalogue stands in for Consul where it can`(check: String)
+    throws
+  {
+    let group: JSONValue = [
+      "Count": 1, "Services": [["Provider": "consul", "Checks": [["Type": .string(check)]]]],
+      "Constraints": [["LTarget": "${attr.consul.version}", "Operand": "semver", "RTarget": ">= 1.8.0"]],
+    ]
+    let text = try answer(["a": ["mem": 8000, "attr": ["nomad.service_discovery": "true"]]], group)
+    #expect((text == nil) == (check == "http"))
+  }
+
   @Test func `amounts name the emptiest machine`() throws {
     let nodes: JSONValue = ["nas1": ["mem": 6996], "pi": ["mem": 1000], "box": ["mem": 4100]]
     let text = "2 of 3 placed; needs 4096 MB of memory, the emptiest machine nas1 has 2900 MB free"

@@ -1,0 +1,43 @@
+import Base
+import Foundation
+import Testing
+
+@testable import Runner
+
+@Suite struct RegistryTests {
+  @Test func `progress adds up the layers, however the lines are cut`() {
+    let lines = """
+      {"status":"Pulling from library/x","id":"1"}
+      {"status":"Already exists","id":"a"}
+      {"status":"Waiting","id":"b"}
+      {"status":"Downloading","id":"c","progressDetail":{"current":1000000,"total":1000000}}
+      {"status":"Downloading","id":"d","progressDetail":{"current":920000,"total":2000000}}
+      {"error":"no space left on device"}
+
+      """
+    var progress = PullProgress()
+    for byte in lines.utf8 { progress.take([byte]) }
+    let text = "Pulled 1/4 (1.831MiB/2.861MiB) layers: 1 waiting/2 pulling - est 67.5s remaining"
+    #expect(progress.text(after: .minutes(2)) == "Docker image pull progress: " + text)
+    #expect(progress.error == "no space left on device")
+  }
+
+  @Test func `credentials go to their own registry only`() throws {
+    var settings = DockerSettings()
+    settings.credentialsFile = NSTemporaryDirectory() + "/credentials-\(UUID())"
+    defer { try? FileManager.default.removeItem(atPath: settings.credentialsFile) }
+    try """
+    {"auths": {"https://index.docker.io/v1/": {"auth": "YTpiOmM="}, "r.test:5000": {"username": "u", "password": "p"}},
+     "credHelpers": {"h.test": "missing"}}
+    """.write(toFile: settings.credentialsFile, atomically: false, encoding: .utf8)
+    let find = { (image: String) in try RegistryCredentials.find(for: DockerImage(image), settings) }
+    #expect(try find("busybox") == RegistryCredentials(user: "a", password: "b:c"))
+    #expect(try find("r.test:5000/x:1") == RegistryCredentials(user: "u", password: "p"))
+    #expect(try find("r.test/x").headers.isEmpty)
+    #expect(throws: (any Error).self) { try find("h.test/x") }
+  }
+
+  @Test func `an image name cannot change a request to the engine`() {
+    #expect(!DockerImage("x:1 HTTP").isValid && !DockerImage("x@../../containers").isValid)
+  }
+}
