@@ -7,6 +7,8 @@ import Workload
 struct AllocationPull: Sendable {
   var call: CallID?
   var address: SocketAddress?
+  /// What the open request asks for.
+  var ids: [AllocationID] = []
   /// When the next one starts, if anything is missing by then.
   var nextAt: Instant?
   var backoff = Backoff(minimum: .seconds(1), maximum: .seconds(30))
@@ -29,6 +31,7 @@ extension ClientMachine {
     query.maximumQueryTime = .seconds(30)
     let ids = missing.ids.prefix(AllocationPull.maximumCount)
     pull.address = address
+    pull.ids = Array(ids)
     pull.call = rpc.call(
       .allocationGetAllocations, to: address, deadline: now + AllocationPull.timeout, at: now, effects: &effects
     ) { bytes in

@@ -84,6 +84,8 @@ extension ClientMachine {
         .warn, Self.logModule, "ignoring a stale allocation list",
         ["index": "\(list.meta.index)", "known": "\(keeper.highestIndex)"], at: now)
     }
+    // A server would hold the request for an allocation that was purged, and all new ones would wait behind it.
+    if pull.call != nil, pull.ids.contains(where: { allocations[$0] == nil }) { endPull(at: now, effects: &effects) }
     if pull.call == nil { pull.nextAt = now }
     settle(at: now, effects: &effects)
   }

@@ -9,7 +9,8 @@ public final class DelayedCall {
       self?.cancel()
       body()
     }
-    timer?.arm(loop.now + delay)
+    // Not the time of the turn: after a long one, a call that repeats itself would be due for ever and stall the loop.
+    timer?.arm(loop.moment.instant + delay)
   }
 
   public func cancel() {

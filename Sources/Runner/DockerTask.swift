@@ -254,7 +254,11 @@ final class DockerTask: DriverTask {
 
   func signal(_ name: String) {
     guard isRunning else { return }
-    engine.ask("POST", "/containers/\(container)/kill?signal=\(name.percentEncoded())") { _ in }
+    engine.ask("POST", "/containers/\(container)/kill?signal=\(name.percentEncoded())") { [self] in
+      if let failure = $0.failure, !hasEnded {
+        report(.message("Failed to send \(name): \(failure.text)", details: [:]))
+      }
+    }
   }
 
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand {
