@@ -116,7 +116,9 @@ public final class ConsulAgent {
     let request = EngineRequest(on: loop, stream: nil) { [self] result in
       self.request = nil
       if let failure = result.failure {
-        if isPresent || (!failure.isSilence && !wanted.isEmpty) { warn("\(path): \(failure.text)") }
+        if isPresent || (!failure.isSilence && !wanted.isEmpty) {
+          warn("\(path): \(failure.text.trimmingPrefix("Error response from daemon: "))")
+        }
         if failure.isSilence { isPresent = false }
       }
       next(result)

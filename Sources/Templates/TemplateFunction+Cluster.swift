@@ -32,6 +32,8 @@ extension TemplateFunction {
     },
     "nomadVarList": variables(waits: false),
     "nomadVarListSafe": variables(waits: true),
+    "service": consulService,
+    "services": consulServices,
     "nomadService": Self(1, to: 3, instances),
     "nomadServices": strings(0, to: 1) { given, run throws(TemplateError) in
       let services = (try run.ask(.services, given.first ?? "").array ?? []).flatMap { $0["Services"]?.array ?? [] }

@@ -29,7 +29,7 @@ struct TemplateFunction: Sendable {
 
   private static let foreign = [
     ("Consul", ["key", "keyExists", "keyOrDefault", "ls", "safeLs", "tree", "safeTree"]),
-    ("Consul", ["service", "services", "connect", "node", "nodes", "datacenters"]),
+    ("Consul", ["connect", "node", "nodes", "datacenters"]),
     ("Vault", ["secret", "secrets", "pkiCert"]),
   ]
 

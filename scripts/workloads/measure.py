@@ -71,7 +71,7 @@ def processor_seconds(numbers):
 
 
 def run(machine, count):
-    (server,), (client,) = machine.cluster(1, 1, 'client { options { "docker.cleanup.image" = "false" } }')
+    (server,), (client,) = machine.cluster(1, 1, 'plugin "docker" { config { gc { image = false } } }')
     bare, ours = [], []
     for number in range(ROUNDS):
         words = ["docker", "run", "-d", "--name=bare", "--network=host", "-m16m", "busybox:1", "sh", "-c", WEB_SERVER]
