@@ -86,6 +86,11 @@ struct NetworkAttachment: Sendable {
       "CNI_NETNS=\(NetworkNamespace.exists(path) ? path : "")", "CNI_PATH=\(settings.pluginPath)",
       "CNI_ARGS=\(arguments)",
     ]
+    // Other agents on this machine share the bridge and the chains, and plugins fail when two make them at once.
+    let lock = unsafe open("/var/run/nomadd-cni.lock", O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
+    guard lock >= 0 else { throw TaskDirectory.failure("lock the CNI plugins") }
+    defer { close(lock) }
+    _ = lockf(lock, F_LOCK, 0)
     let run = PluginCall([program], input: JSONValue.object(config).serialized, environment: environment)
     let answer = EngineRequest.json(run.output)
     guard run.isSuccess else {

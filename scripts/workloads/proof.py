@@ -38,7 +38,7 @@ GROUP = """
         task = "web"
         command = "/bin/busybox"
         args = ["wget", "-Y", "off", "-qO-", "127.0.0.1:8080"]
-        interval = "10s"
+        interval = "3s"
         timeout = "5s"
       }
     }
