@@ -15,7 +15,7 @@ import Testing
       counts[judge(example), default: 0] += 1
     }
     // Refused: a function or a format that is not supported. Accepted: Nomad is stricter about a type.
-    #expect(counts[.agrees, default: 0] == 987)
+    #expect(counts[.agrees, default: 0] == 988)
     #expect(counts[.differs, default: 0] == 15)
   }
 
