@@ -36,6 +36,12 @@ public struct TaskSpecification: Hashable, Sendable {
   public var memoryMB: Int64 = 0
   /// 0: no more than `memoryMB`; -1: no limit.
   public var memoryMaxMB: Int64 = 0
+  /// Nil: the host's network.
+  public var network: GroupNetwork?
+  /// Its services may need the address of its container.
+  public var wantsAddress = false
+  /// Of its job and node, for the operator to choose from.
+  public var labels: NameMap<String> = [:]
   /// The group's ports.
   public var ports: [AllocatedPort] = []
   /// Ports of jobs written for Nomad before 0.12, with the address in `hostIP`.
@@ -53,6 +59,8 @@ public struct TaskSpecification: Hashable, Sendable {
 
 /// What tasks may know of the machine that they run on.
 public struct TaskHost: Hashable, Sendable {
+  /// False while the attributes of drivers are still missing, which must not keep a task from being found again.
+  var isFingerprinted = true
   public var nodeID = ""
   public var nodeName = ""
   public var nodeClass = ""
@@ -70,11 +78,11 @@ public struct TaskHost: Hashable, Sendable {
 
   public init() {}
 
-  /// Secrets of the agent, which no task gets.
+  /// Secrets of the agent and its line to systemd, which no task gets.
   public static let privateVariables: Set<String> = [
     "CONSUL_TOKEN", "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE", "NOMAD_TOKEN", "VAULT_TOKEN",
     "CONSUL_LICENSE", "CONSUL_LICENSE_PATH", "NOMAD_LICENSE", "NOMAD_LICENSE_PATH", "VAULT_LICENSE",
     "VAULT_LICENSE_PATH", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_METADATA_URL",
-    "GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_OAUTH_ACCESS_TOKEN",
+    "GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_OAUTH_ACCESS_TOKEN", "NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC",
   ]
 }

@@ -142,6 +142,7 @@ public struct ClientSettings: Hashable, Sendable {
   public var stateDirectory: String?
   public var node: NodeSettings
   public var allocations: AllocationSettings
+  public var taskNetwork: TaskNetworkSettings
   public var nodeClass: String
   public var nodePool: String
   public var meta: [TextPair]

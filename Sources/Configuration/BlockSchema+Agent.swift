@@ -10,11 +10,11 @@ extension BlockSchema {
       "trusted_networks": .replacedList,
       "ports": .block(ports), "addresses": .block(hosts), "advertise": .block(hosts),
       "limits": .block(limits), "server": .block(server), "client": .block(client), "autopilot": .block(autopilot),
-      "telemetry": .block(telemetry), "tls": .block(tls), "acl": .block(acl),
+      "telemetry": .block(telemetry), "tls": .block(tls), "acl": .block(acl), "consul": .block(consul),
     ],
     silent: ["disable_update_check", "disable_anonymous_signature", "syslog_facility"],
     ignored: [
-      "enable_syslog", "log_include_location", "consul", "vault", "plugin", "sentinel", "audit", "ui", "reporting",
+      "enable_syslog", "log_include_location", "vault", "plugin", "sentinel", "audit", "ui", "reporting",
       "rpc", "keyring", "eventlog",
     ])
 
@@ -72,6 +72,8 @@ extension BlockSchema {
   static let client = BlockSchema(
     repeats: true,
     [
+      "cni_path": .text, "cni_config_dir": .text, "bridge_network_name": .text, "bridge_network_subnet": .text,
+      "bridge_network_hairpin_mode": .boolean, "dns_addresses": .replacedList,
       "enabled": .boolean, "servers": .appendedList, "server_join": .block(join), "state_dir": .text,
       "network_speed": .integer, "cpu_total_compute": .integer, "memory_total_mb": .integer, "disk_total_mb": .integer,
       "disk_free_mb": .integer, "reservable_cores": .text, "reserved": .block(reserved), "min_dynamic_port": .port,
@@ -84,14 +86,10 @@ extension BlockSchema {
     ],
     silent: ["stats", "no_host_uuid"],
     ignored: [
-      "cpu_disable_dmidecode",
-      "client_min_port", "client_max_port",
-      "gc_parallel_destroys",
-      "gc_volumes_on_node_gc", "chroot_env", "template", "host_volumes_dir", "host_volume_plugin_dir",
-      "cni_path", "cni_config_dir", "bridge_network_name", "bridge_network_subnet",
-      "bridge_network_subnet_ipv6", "bridge_network_hairpin_mode", "cgroup_parent", "alloc_mounts_dir",
-      "bind_wildcard_default_host_network", "drain_on_shutdown", "users", "fingerprint",
-      "nomad_service_discovery", "disable_allocation_hook_metrics",
+      "cpu_disable_dmidecode", "client_min_port", "client_max_port", "gc_parallel_destroys", "gc_volumes_on_node_gc",
+      "chroot_env", "template", "host_volumes_dir", "host_volume_plugin_dir", "bridge_network_subnet_ipv6",
+      "cgroup_parent", "alloc_mounts_dir", "bind_wildcard_default_host_network", "drain_on_shutdown", "users",
+      "fingerprint", "nomad_service_discovery", "disable_allocation_hook_metrics",
       "intro_token", "common_plugin_dir", "log_file",
     ])
 

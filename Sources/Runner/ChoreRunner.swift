@@ -105,7 +105,8 @@ final class ChoreRunner {
       guard let task else { throw TaskFailure(.driver, "Task not running") }
       let command = try task.command([script.command] + script.arguments, hasTerminal: false)
       let record = makeRecord(id)
-      scripts[count] = try ProgramRun(command, within: script.timeout, record: record, settings.supervisor, on: loop) {
+      let supervisor = (task as? ProcessTask)?.supervisor ?? settings.supervisor
+      scripts[count] = try ProgramRun(command, within: script.timeout, record: record, supervisor, on: loop) {
         [unowned self, count] result, _ in
         scripts[count] = nil
         report(id, .scriptEnded(script, result))

@@ -47,6 +47,9 @@ struct AllocationPlayer {
       case .recover(let specification): "recover \(specification.id.task)"
       case .stop(let id, let signal, let limit): "stop \(id.task) \(signal)\(GoDuration.text(limit))"
       case .signal(let id, let name): "signal \(id.task) \(name)"
+      case .connect(let request): "connect \(request.mode)"
+      case .disconnect: "disconnect"
+      case .announce: "announce"
       case .check(_, let number, let request): "check \(number) \(request.address)"
       case .write(_, let file): "write \(file.path) \(String(decoding: file.bytes, as: UTF8.self))"
       case .chore(_, let chore): String("\(chore)".prefix { $0 != "(" })

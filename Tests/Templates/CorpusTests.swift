@@ -22,7 +22,7 @@ import Testing
     // Refused: Consul and Vault, cryptography, `spew`, complex numbers, bytes that are not text.
     // Accepted: Nomad is stricter about a type or nil, or fails before its data have arrived.
     // Differs: Go's types show, as in `%T`; YAML's octal numbers and dates.
-    #expect(counts == [.agrees: 1145, .refused: 14, .accepted: 19, .differs: 7])
+    #expect(counts == [.agrees: 1146, .refused: 13, .accepted: 19, .differs: 7])
   }
 
   private func judge(_ example: JSONValue) -> Verdict {
