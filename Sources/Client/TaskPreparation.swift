@@ -36,7 +36,6 @@ struct TaskPreparation {
   var ports: [AllocatedPort] { resources.ports + mapping(Self.ports(of: given.networks)) }
 
   func specification(rendered: [Int: String] = [:]) throws(TaskFailure) -> TaskSpecification {
-    try refuseUnsupported()
     var result = TaskSpecification(id: TaskID(allocation: allocation.id, task: task.name))
     result.driver = task.driver
     result.user = task.user
@@ -66,10 +65,6 @@ struct TaskPreparation {
     let interpolation = Interpolation(variables: result.environment, host: host)
     result.config = try interpolation.evaluating(details.config)
     return result
-  }
-
-  /// A task that silently lacks a part of its definition would be worse than one that does not start.
-  private func refuseUnsupported() throws(TaskFailure) {
   }
 
   // MARK: Variables

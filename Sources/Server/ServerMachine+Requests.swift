@@ -246,7 +246,11 @@ extension ServerMachine {
     if core.replica.watches.hasWoken { core.requests.woken += core.replica.watches.takeWoken() }
     guard !core.requests.woken.isEmpty else { return false }
     let batch = core.requests.takeWokenBatch(at: core.now.instant)
-    for kept in batch { serve(kept, &effects) }
+    for kept in batch {
+      var request = Request(kept.caller, kept.method, kept.name, kept.body.bytes, until: kept.until)
+      request.wasBlocked = true
+      serve(request, &effects)
+    }
     return !batch.isEmpty
   }
 }

@@ -19,6 +19,8 @@ struct Request: ~Escapable {
   let body: RawSpan
   /// Deadline for waiting, if it has waited before.
   let until: Instant?
+  /// A blocking query that was woken keeps its deadline.
+  var wasBlocked = false
   var options = QueryOptions()
 
   @_lifetime(copy body)

@@ -34,7 +34,8 @@ extension ServerCore {
   }
 
   private mutating func block(_ request: borrowing Request, on topic: WatchTopic, _ effects: inout Effects) {
-    let kept = keep(request, until: now.instant + Self.blockingTime(request.options, &effects.random))
+    let earlier = request.wasBlocked ? request.until : nil
+    let kept = keep(request, until: earlier ?? now.instant + Self.blockingTime(request.options, &effects.random))
     if requests.hasRoom(for: kept) {
       let waiter = requests.makeWaiter()
       if replica.watches.watch(topic, waiter) { return requests.block(waiter, kept) }
