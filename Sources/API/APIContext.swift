@@ -43,6 +43,7 @@ enum Projection: Sendable {
   case parsedJob(isCanonical: Bool)
   /// Autopilot health: 429 when `Healthy` is false.
   case serverHealth
+  case wellKnown(WellKnownDocument)
   /// Agent health: the requested checks, whether or not this agent has the role.
   case health(server: Bool, client: Bool)
   /// One of the agent's own answers.

@@ -17,7 +17,6 @@ public struct APIMachine: Sendable {
   public func handle(_ request: HTTPRequest, isServer: (IPAddress) -> Bool = { _ in false }) -> APIOutcome {
     if let refusal = refusal(of: request) { return .respond(response(to: .failure(refusal), for: .plain)) }
     if let redirect = redirect(request) { return .respond(redirect) }
-    guard request.path.hasPrefix("/v1/") else { return .respond(Self.unknownPath) }
     do throws(APIFailure) {
       // The only WebSocket runs commands in tasks.
       if request.header("sec-websocket-key") != nil { try checkOperator(request, isServer: isServer) }
@@ -144,6 +143,13 @@ public struct APIMachine: Sendable {
       try converter.convert(span, at: 0, as: shape)
       return jsonResponse(converter.finish(), meta)
     case .variable(let isDeletion): return try variable(span, isDeletion: isDeletion, converter)
+    case .wellKnown(let document):
+      guard let content = try document.content(of: span) else {
+        return notFound("OIDC Discovery endpoint disabled", [])
+      }
+      // Keys are rotated by hand, so nobody knows for how long the set will hold.
+      let headers = try ReplyMeta(span, .all).headers + [HTTPHeader("Cache-Control", "max-age=900")]
+      return jsonResponse(json(content, context), document == .keySet ? headers : [])
     case .serverHealth:
       try converter.convert(span, at: 0, as: Shapes.serverHealth)
       var isHealthy = false

@@ -10,6 +10,7 @@ extension Route {
     case "autopilot" where segments.count == 3: return try autopilot(segments[2])
     case "scheduler" where segments == ["operator", "scheduler", "configuration"]: return try scheduler()
     case "snapshot" where segments.count == 2: return try snapshot()
+    case "keyring" where segments.count > 2: return try rootKeyring()
     case "quorum" where segments.count == 2:
       try require(.get)
       return .call(.quorumReport)

@@ -110,6 +110,7 @@ extension APIMachine {
   /// Returns `nil` for a path without an endpoint.
   func route(_ request: HTTPRequest) throws(APIFailure) -> RouteAction? {
     let route = Route(request, settings)
+    guard request.path.hasPrefix("/v1/") else { return try route.wellKnown() }
     guard let first = route.segments.first else { return nil }
     let isAlone = route.segments.count == 1
     switch first {

@@ -1,5 +1,6 @@
 import Base
 import HTTP
+import Wire
 
 /// The frames of streaming responses: log lines and events. Send them with `HTTPMachine.stream`, one frame at a time.
 extension APIMachine {
@@ -12,7 +13,7 @@ extension APIMachine {
   }
 
   /// Response headers of `GET /v1/event/stream`.
-  public func headers(for stream: APIEventStream) -> [HTTPHeader] {
+  private var eventHeaders: [HTTPHeader] {
     [
       HTTPHeader("Content-Type", "application/json"), HTTPHeader("Cache-Control", "no-cache"),
       HTTPHeader("Vary", "Accept-Encoding"),
@@ -21,6 +22,7 @@ extension APIMachine {
 
   /// Response headers of files and logs. Nothing that a task wrote may run as a page in a browser.
   public func headers(for stream: APIFileStream) -> [HTTPHeader] {
+    if stream.rpc.method == RPCMethod.eventStream.name { return eventHeaders }
     guard stream.hidesFailures else {
       return [
         HTTPHeader("Content-Type", stream.isPlain ? "text/plain" : "application/json"),
@@ -35,11 +37,8 @@ extension APIMachine {
     ] + settings.responseHeaders
   }
 
-  /// The first frame of both streams, which also keeps them alive (every 30 s for events). Empty for plain logs.
+  /// The first frame of a log, which also keeps it alive. Empty for plain logs.
   public static func heartbeat(for monitor: APIMonitor) -> [UInt8] { monitor.isPlain ? [] : Array("{}".utf8) }
-
-  /// The heartbeat of event streams, which end each frame with a newline.
-  public static let eventHeartbeat = Array("{}\n".utf8)
 
   /// Encodes complete log lines, each with its newline, as one frame.
   public static func frame(of lines: [UInt8], for monitor: APIMonitor) -> [UInt8] {

@@ -80,8 +80,7 @@ extension AgentMachine {
       events.append(.work(.parse(expect(id, context), file, seed: effects.random.next())))
     case .fileStream(let stream): readFile(stream, id, context)
     case .monitor(let request): monitor(request, id, context)
-    case .eventStream:
-      respond(id, context, .failure(APIFailure("events are not supported by this version of nomadd", status: 501)))
+    case .eventStream(let stream): readFile(stream.transfer, id, context)
     case .snapshotSave(let region, let allowStale, let token):
       saveSnapshot(region: region, allowStale: allowStale, token: token, id, context)
     case .snapshotRestore(let archive, let region, let token):

@@ -26,6 +26,8 @@ extension AgentMachine {
     case .encodeState(let state, let index): events.append(.work(.encode(state, at: index)))
     case .digestState(let state, let index): events.append(.work(.digest(state, at: index)))
     case .plan(let work): events.append(.work(.plan(work)))
+    case .useKeys(let work): events.append(.work(.keys(work)))
+    case .encodeEvents(let work): events.append(.work(.events(work)))
     case .packSnapshot(let job, let metadata, let state):
       events.append(.work(.pack(job, metadata, state, at: now.wall)))
     case .unpackSnapshot(let job, let archive): events.append(.work(.unpack(job, archive)))

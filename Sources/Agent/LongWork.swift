@@ -15,6 +15,8 @@ public enum LongWork: Sendable {
   case pack(SnapshotJob, SnapshotMetadata, StateStore, at: WallTime)
   case unpack(SnapshotJob, [UInt8])
   case plan(PlanningWork)
+  case keys(KeyWork)
+  case events(EventWork)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
 
   public enum Outcome: Sendable {
@@ -23,6 +25,8 @@ public enum LongWork: Sendable {
     case packed(SnapshotJob, Result<PackedSnapshot, RPCErrorMessage>)
     case unpacked(SnapshotJob, Result<UnpackedSnapshot, RPCErrorMessage>)
     case planned(PlanningWork.Outcome)
+    case keys(KeyWork.Outcome)
+    case events(EventWork.Outcome)
     case parsed(LocalCallID, APIAnswer)
   }
 
@@ -33,6 +37,8 @@ public enum LongWork: Sendable {
     case .pack(let job, let metadata, let state, let wall): .packed(job, Self.pack(metadata, state, at: wall))
     case .unpack(let job, let archive): .unpacked(job, Self.unpack(archive))
     case .plan(let work): .planned(work.carryOut())
+    case .keys(let work): .keys(work.carryOut())
+    case .events(let work): .events(work.carryOut(json: APIEventStream.json))
     case .parse(let call, let file, let seed): .parsed(call, Self.parse(file, seed: seed))
     }
   }
@@ -91,6 +97,8 @@ extension AgentMachine {
     case .packed(let job, let result): server?.snapshotPacked(job, result, at: now, effects: &effects)
     case .unpacked(let job, let result): server?.snapshotUnpacked(job, result, at: now, effects: &effects)
     case .planned(let outcome): server?.planned(outcome, at: now, effects: &effects)
+    case .keys(let outcome): server?.keysUsed(outcome, at: now, effects: &effects)
+    case .events(let outcome): server?.eventsEncoded(outcome, at: now, effects: &effects)
     case .parsed(let call, let answer): self.answer(call, answer)
     }
   }

@@ -2,6 +2,7 @@
 #define NOMADD_COPENSSL_SHIM_H
 #include <openssl/evp.h>
 #include <openssl/rand.h>
+#include <openssl/rsa.h>
 
 // These operations are macros with a cast, which Swift does not import.
 static inline int copenssl_set_tag(EVP_CIPHER_CTX *context, void *tag, int bytes) {

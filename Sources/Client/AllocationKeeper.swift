@@ -68,6 +68,8 @@ struct AllocationKeeper: Sendable {
     guard let index = listed[fresh.id], fresh.allocModifyIndex > knownIndex(of: fresh.id) else { return }
     if machines[fresh.id] != nil {
       machines[fresh.id]?.handleUpdate(fresh, at: now)
+      // This node was disconnected, and the servers wait to hear what has become of the allocation.
+      if fresh.clientStatus == .unknown { unreported.insert(fresh.id) }
       return
     }
     guard machines.count < Self.maximumCount else { return }

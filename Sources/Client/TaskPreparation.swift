@@ -48,6 +48,7 @@ struct TaskPreparation {
     result.logFiles = max(1, details.logFiles)
     result.logFileMB = max(1, details.logFileMB)
     result.environment = variables
+    try addIdentity(to: &result)
     if !details.payloadFile.isEmpty {
       result.files.append(
         TaskSpecification.File(path: "local/\(details.payloadFile)", bytes: job.specification.payload))

@@ -101,6 +101,9 @@ public struct ServerSettings: Hashable, Sendable {
   /// `nil` when not configured.
   public var heartbeatTTLFailover: Interval?
   public var nodeGCThreshold: Interval
+  public var identityIssuer = ""
+  /// 0: the event stream is off.
+  public var eventBufferSize = 100
   public var jobGCInterval: Interval?
   public var jobGCThreshold: Interval?
   public var evaluationGCThreshold: Interval?

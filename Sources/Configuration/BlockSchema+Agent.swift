@@ -42,6 +42,7 @@ extension BlockSchema {
       "node_gc_threshold": .duration, "max_nodes": .integer, "job_gc_interval": .duration,
       "job_gc_threshold": .duration, "eval_gc_threshold": .duration, "batch_eval_gc_threshold": .duration,
       "deployment_gc_threshold": .duration,
+      "oidc_issuer": .text, "enable_event_broker": .choice, "event_buffer_size": .explicitInteger,
       "authoritative_region": .text, "federates_with": .replacedList, "non_voting_server": .boolean,
       "witness": .boolean, "redundancy_zone": .text, "upgrade_version": .text,
       "raft_snapshot_threshold": .integer, "raft_snapshot_interval": .duration, "raft_trailing_logs": .integer,
@@ -50,10 +51,10 @@ extension BlockSchema {
     ignored: [
       "csi_volume_claim_gc_interval", "csi_volume_claim_gc_threshold", "csi_plugin_gc_threshold",
       "acl_token_gc_threshold", "root_key_gc_interval", "root_key_gc_threshold", "root_key_rotation_threshold",
-      "num_schedulers", "enabled_schedulers", "default_scheduler_config", "enable_event_broker", "event_buffer_size",
+      "num_schedulers", "enabled_schedulers", "default_scheduler_config",
       "search", "deploy_query_rate_limit", "license_path", "raft_boltdb", "raft_logstore", "plan_rejection_tracker",
       "plan_apply_pipeline", "job_default_priority", "job_max_priority", "job_max_count", "job_max_source_size",
-      "job_tracked_versions", "oidc_issuer", "client_introduction", "log_file", "non_production",
+      "job_tracked_versions", "client_introduction", "log_file", "non_production",
     ])
 
   static let client = BlockSchema(

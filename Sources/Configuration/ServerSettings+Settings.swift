@@ -44,6 +44,9 @@ extension ServerSettings {
     heartbeatTTLMin = settings.duration("server.min_heartbeat_ttl") ?? .seconds(10)
     heartbeatsPerSecondMax = settings.decimal("server.max_heartbeats_per_second") ?? 50
     heartbeatTTLFailover = settings.duration("server.failover_heartbeat_ttl")
+    identityIssuer = settings.text("server.oidc_issuer") ?? ""
+    eventBufferSize = max(1, settings.integer("server.event_buffer_size") ?? eventBufferSize)
+    if settings.boolean("server.enable_event_broker") == false { eventBufferSize = 0 }
     jobGCInterval = settings.duration("server.job_gc_interval")
     jobGCThreshold = settings.duration("server.job_gc_threshold")
     evaluationGCThreshold = settings.duration("server.eval_gc_threshold")

@@ -250,6 +250,8 @@ private struct AgentStart {
     result.heartbeatMinimumTTL = settings.heartbeatTTLMin
     result.heartbeatsPerSecond = settings.heartbeatsPerSecondMax
     result.heartbeatFailoverTTL = settings.heartbeatTTLFailover
+    result.identityIssuer = settings.identityIssuer
+    result.eventBufferSize = settings.eventBufferSize
     if let time = settings.jobGCInterval { result.retention.interval = max(time, .seconds(1)) }
     if let time = settings.jobGCThreshold { result.retention.jobs = time }
     if let time = settings.evaluationGCThreshold { result.retention.evaluations = time }

@@ -27,6 +27,10 @@ public struct ServerConfiguration: Sendable {
 
   /// Rules of time zones for periodic jobs; without them there is only UTC.
   public var timeZones = TimeZones { _ in nil }
+  /// The `iss` claim of signed identities; empty for none.
+  public var identityIssuer = ""
+  /// Lines of events that are kept for later subscribers; 0 turns the event stream off.
+  public var eventBufferSize = 100
 
   public init(region: RegionConfiguration) { self.region = region }
 }

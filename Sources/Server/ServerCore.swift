@@ -20,6 +20,9 @@ struct ServerCore: ~Copyable {
   /// Saves parsing the leader's address for every forwarded request.
   var parsedLeader: (text: String, address: SocketAddress?)?
   var surveys = ConnectionSurveys()
+  var keyring = KeyringDuties()
+  /// When the locks on variables expire; only the leader knows.
+  var lockTimers = DeadlineQueue<ScopedName>()
   var clients = ClientSessions()
 
   /// The entry after which everything that earlier leaders committed is applied, while this new leader waits for it.
@@ -34,6 +37,7 @@ struct ServerCore: ~Copyable {
     self.now = now
     replica = Replica(state)
     rpc = RPCMachine(configuration: configuration.rpc)
+    replica.watches.journal.capacity = configuration.eventBufferSize
   }
 
   mutating func advance(to now: Moment) {
@@ -43,7 +47,7 @@ struct ServerCore: ~Copyable {
 
   var hasPostponed: Bool { !postponed.isEmpty }
 
-  /// Nomad servers sign identities and claim volumes when they place work, which nomadd cannot do for them. So it
+  /// Nomad servers check tokens and claim volumes when they place work, which nomadd cannot do for them. So it
   /// leaves their jobs alone until the last of them has left the region.
   var leavesSchedulingToNomad: Bool {
     replica.state.hasForeignData && region.directory.local.contains { $0.isNomad && $0.status != .left }

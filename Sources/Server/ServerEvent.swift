@@ -20,6 +20,10 @@ public enum ServerEvent: Sendable {
   case digestState(StateStore, at: LogIndex)
   /// Plan an evaluation off the loop, by `carryOut`, and call `planned`.
   case plan(PlanningWork)
+  /// `carryOut` off the loop, and call `keysUsed`.
+  case useKeys(KeyWork)
+  /// `carryOut` off the loop, and call `eventsEncoded`.
+  case encodeEvents(EventWork)
   /// Make an archive of the state and call `snapshotPacked`.
   case packSnapshot(SnapshotJob, SnapshotMetadata, StateStore)
   /// Check a whole archive, extract the state and call `snapshotUnpacked`.

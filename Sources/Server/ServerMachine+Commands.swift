@@ -88,6 +88,20 @@ extension ServerMachine {
     settle(&effects)
   }
 
+  /// The answer to `.useKeys`.
+  public mutating func keysUsed(_ outcome: KeyWork.Outcome, at now: Moment, effects: inout Effects) {
+    core.advance(to: now)
+    core.keysUsed(outcome, &effects)
+    settle(&effects)
+  }
+
+  /// The answer to `.encodeEvents`.
+  public mutating func eventsEncoded(_ outcome: EventWork.Outcome, at now: Moment, effects: inout Effects) {
+    core.advance(to: now)
+    streams.eventsEncoded(outcome, &core, &effects)
+    settle(&effects)
+  }
+
   // MARK: Streams
 
   /// Opens a streaming RPC. `request` is one encoded value, `input` everything that the caller sends after it. Answered

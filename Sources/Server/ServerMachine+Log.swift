@@ -58,6 +58,7 @@ extension ServerMachine {
     }
     guard let last = entries.last else { return }
     streams.applied(through: last.index, &core, &effects)
+    for kept in core.followKeyring() { serve(kept, &effects) }
     if core.region.isEstablished { planning.follow(through: last.index, &core, &effects) }
   }
 
@@ -75,6 +76,9 @@ extension ServerMachine {
     case .node(let answer): nodes.respond(caller, answer, index: index, &core, &effects)
     case .job(let answer): core.respond(answer, index: index, to: caller, &effects)
     case .variable(let answer): answer.send(to: caller, isApplied: isChecked, index: index, &core, &effects)
+    case .fields(var reply):
+      reply.set("Index", unsigned: index)
+      core.respond(caller, &effects) { $0 += reply.encoded }
     case .writeMeta: core.respond(caller, &effects) { WriteMeta(index: index).encode(into: &$0) }
     case .bool: core.respond(caller, &effects) { $0.pack(isChecked) }
     case .updated:
@@ -137,6 +141,8 @@ extension ServerMachine {
       core.proposeOwn(StateMessage.clusterMetadata(metadata), &effects)
       effects.log.log(.info, "nomad.core", "established cluster id", ["cluster_id": metadata.clusterID])
     }
+    core.takeOverKeyring(&effects)
+    core.takeOverLocks()
     nodes.becomeLeader(&core, &effects)
     planning.becomeLeader(&core, &effects)
   }
@@ -146,6 +152,7 @@ extension ServerMachine {
     nodes.loseLeadership()
     planning.loseLeadership(&core, &effects)
     streams.leadershipLost(&core, &effects)
+    for kept in core.followKeyring() { serve(kept, &effects) }
     // Consistent queries that wait here are asked again, of the new leader.
     core.replica.watches.wakeAll()
     core.events.append(.leadership(false))

@@ -36,6 +36,10 @@ extension ServerMachine {
       return core.fail(request.caller, refusal, &effects)
     }
     if request.options.region != own { return core.forward(request, toRegion: request.options.region, &effects) }
+    if request.method.needsRootKey, core.lacksRootKey {
+      if let request = routeToLeader(request, &effects) { core.awaitRootKey(request, &effects) }
+      return
+    }
     switch row.answerer {
     case .everyServer: break
     case .anyReplica(let endpoint): read(endpoint, request, &effects)
@@ -90,6 +94,7 @@ extension ServerMachine {
     case .allocationReport:
       core.rememberClient(request)
       AllocationService().report(request, &core, &effects)
+    case .deriveToken: AllocationService().refuseToken(request, &core, &effects)
     case .allocationStop: AllocationService().stop(request, &core, &effects)
     case .deployment(let endpoint): DeploymentService().answer(endpoint, request, &core, &effects)
     case .dequeueEvaluation: evaluations.dequeue(request, &core, &effects)
@@ -210,7 +215,7 @@ extension ServerMachine {
 
   // MARK: Waiting
 
-  private mutating func serve(_ kept: RequestTable.Kept, _ effects: inout Effects) {
+  mutating func serve(_ kept: RequestTable.Kept, _ effects: inout Effects) {
     serve(Request(kept.caller, kept.method, kept.name, kept.body.bytes, until: kept.until), &effects)
   }
 

@@ -96,6 +96,7 @@ public struct ServerMachine: ~Copyable {
   /// Everything here that has a deadline. One list, so that none can be forgotten in `deadline` or in `handleTimeout`.
   private enum Timer: CaseIterable {
     case region, rpc, requests, stateCheck, replica, nodes, operators, evaluations, planning, streams
+    case rotation, locks, subscribers
   }
 
   private func deadline(of timer: Timer) -> Instant? {
@@ -110,6 +111,9 @@ public struct ServerMachine: ~Copyable {
     case .evaluations: evaluations.deadline
     case .planning: core.region.isEstablished ? planning.deadline : nil
     case .streams: streams.deadline
+    case .rotation: core.region.isEstablished ? core.keyring.deadline : nil
+    case .locks: core.region.isEstablished ? core.lockTimers.next : nil
+    case .subscribers: streams.subscribers.heartbeatAt
     }
   }
 
@@ -135,6 +139,9 @@ public struct ServerMachine: ~Copyable {
       case .evaluations: evaluations.handleTimeout(&core, &effects)
       case .planning: planning.handleTimeout(&core, &effects)
       case .streams: streams.handleTimeout(&core, &effects)
+      case .rotation: core.continueRotation(&effects)
+      case .locks: core.expireLocks(&effects)
+      case .subscribers: streams.sendEventHeartbeats(&core, &effects)
       }
     }
     settle(&effects)
@@ -179,6 +186,7 @@ public struct ServerMachine: ~Copyable {
         break
       }
     }
+    streams.publishEvents(&core, &effects)
     core.region.reportStatus()
     _ = drainRegion(&effects)
   }

@@ -36,6 +36,7 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
   public static let rootKeyDelete = MessageType(rawValue: 52)
   public static let nodePoolUpsert = MessageType(rawValue: 59)
   public static let nodePoolDelete = MessageType(rawValue: 60)
+  public static let jobVersionTag = MessageType(rawValue: 61)
   public static let rootKeyUpsert = MessageType(rawValue: 62)
   public static let namespaceUpsert = MessageType(rawValue: 64)
   public static let namespaceDelete = MessageType(rawValue: 65)
@@ -62,10 +63,7 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
     case 12, 20, 22, 34, 36, 40, 45, 46, 52, 54, 56, 58, 76, 77: .shrinks
     // Of very old plans.
     case 8: .grows(.allocations)
-    // Version tags.
-    case 61: .grows(.work)
     case 50, 51: .grows(.variables)
-    case 62: .grows(.identities)
     case 11, 19, 21, 23, 33, 35, 37, 39, 44, 53, 55, 57, 63, 66...75: .grows(.other)
     default: .unknown
     }

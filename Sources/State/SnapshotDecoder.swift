@@ -81,6 +81,7 @@ public struct SnapshotDecoder: Sendable {
       }
     case SnapshotRecord.index:
       try SnapshotError.decoding { () throws(WireError) in try readIndex(record.encoded) }
+    case SnapshotRecord.scalingPolicy: break
     case SnapshotRecord.scheduler:
       state.scheduler = try SnapshotError.decoding { () throws(WireError) in
         var reader = MessagePackReader(record.encoded.bytes)

@@ -124,6 +124,10 @@ extension WorkTables {
       guard position < jobs.count else { return false }
       out.append(SnapshotRecord.job)
       jobs[at: position].pack(into: &out)
+      // Malformed policies stay in their job, where they do no harm.
+      for policy in (try? jobs[at: position].scalingPolicies()) ?? [] {
+        out += [SnapshotRecord.scalingPolicy] + policy.encoded
+      }
     case .evaluation:
       guard position < evaluations.count else { return false }
       out.append(SnapshotRecord.evaluation)

@@ -57,9 +57,11 @@ public enum StateMessage {
   }
 
   /// Type 2 as the leader writes it when a heartbeat timer fires.
-  public static func heartbeatMissed(nodeID: NodeID, at time: WallTime, write: WriteRequest) -> [UInt8] {
+  public static func heartbeatMissed(nodeID: NodeID, status: String = Node.down, at time: WallTime, write: WriteRequest)
+    -> [UInt8]
+  {
     nodeUpdateStatus(
-      nodeID: nodeID, status: Node.down, updatedAt: time.unixSeconds,
+      nodeID: nodeID, status: status, updatedAt: time.unixSeconds,
       event: NodeEvent(NodeEvent.heartbeatMissed, at: time), write: write)
   }
 

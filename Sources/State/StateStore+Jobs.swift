@@ -6,7 +6,11 @@ import Workload
 extension StateStore {
   mutating func registerJob(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
     let message = try ApplyError.decoding { () throws(WireError) in try JobRegistration(body) }
-    let job = storeVersion(of: message.job, &change)
+    var file: FieldMap?
+    if let encoded = message.submission {
+      file = try ApplyError.decoding { () throws(WireError) in try FieldMap(encoded.bytes) }
+    }
+    let job = storeVersion(of: message.job, file: file, &change)
     if var evaluation = message.evaluation {
       evaluation.jobModifyIndex = job.jobModifyIndex
       store(evaluation, &change)
@@ -15,7 +19,7 @@ extension StateStore {
 
   /// The job as a new version. Its status follows at the end of the entry.
   @discardableResult
-  mutating func storeVersion(of wanted: Job, _ change: inout Change) -> Job {
+  mutating func storeVersion(of wanted: Job, file: FieldMap? = nil, _ change: inout Change) -> Job {
     let old = work.jobs[wanted.key]
     var job = wanted
     if let old {
@@ -29,8 +33,11 @@ extension StateStore {
     job.status = old?.status ?? ""
     work.store(job)
     var history = work.histories[job.key] ?? JobHistory(job.key)
+    let earlier = history.versions
     history.add(job)
     work.histories.store(history)
+    // A stopped, scaled or reverted job still bears the number of the version it was copied from.
+    keep(file ?? submission(of: job.key, version: wanted.version), for: job, earlier: earlier)
     var summary = work.summaries[job.key] ?? JobSummary(of: job, at: change.index)
     for group in job.groups where summary.groups[group.name] == nil {
       summary.groups[group.name] = JobSummary.Counts()
@@ -45,6 +52,12 @@ extension StateStore {
 
   /// A child's ID says when its periodic parent launched it.
   private mutating func noteLaunch(of job: Job, _ index: UInt64) {
+    // A Nomad server cannot take office while a periodic job lacks this record.
+    if job.isPeriodic, work.launches[job.key] == nil {
+      work.launches.store(
+        PeriodicLaunch(key: job.key, time: GoTime(job.submitTime), createIndex: index, modifyIndex: index))
+      indexes[TableIndexes.launches] = index
+    }
     guard let parent = job.parentKey, let start = job.key.id.range(after: "/periodic-"), let time = Int64(start)
     else { return }
     let old = work.launches[parent]
@@ -57,7 +70,12 @@ extension StateStore {
   mutating func deregisterJobs(_ message: JobDeregistration, _ change: inout Change) {
     for (key, purges) in message.keys {
       guard let job = work.jobs[key] else { continue }
-      if purges { purge(job, &change) } else if let stopped = job.stopped { storeVersion(of: stopped, &change) }
+      if purges {
+        purge(job, &change)
+      } else if var stopped = job.stopped {
+        if message.submitTime.unixNanoseconds != 0 { stopped.submitTime = message.submitTime }
+        storeVersion(of: stopped, &change)
+      }
     }
     for var evaluation in message.evaluations {
       evaluation.jobModifyIndex = change.index
@@ -78,6 +96,8 @@ extension StateStore {
       store(evaluation, &change)
     }
     work.removeJob(key)
+    removeSubmissions(of: key)
+    change.announce(.job(job, isDeleted: true))
     work.histories.remove(key)
     work.summaries.remove(key)
     work.launches.remove(key)
@@ -214,6 +234,7 @@ extension StateStore {
     if let id = plan.evaluationID, var evaluation = work.evaluations[id] {
       evaluation.modifyIndex = change.index
       work.store(evaluation)
+      change.announce(.evaluation(evaluation))
     }
     for (endings, status) in [(plan.stopped, DesiredStatus.stop), (plan.preempted, .evict)] {
       for ending in endings {

@@ -45,7 +45,9 @@ extension StateStore {
 
   /// Appends the reply of `Node.GetClientAllocs`: every allocation on the node, including terminal ones, with the index
   /// of the last change its client must see. The client deletes any allocation not listed.
-  public func packClientAllocations(of id: NodeID, _ meta: QueryMeta, into out: inout [UInt8]) {
+  public func packClientAllocations(
+    of id: NodeID, _ meta: QueryMeta, migrateToken: (Allocation) -> String? = { _ in nil }, into out: inout [UInt8]
+  ) {
     var meta = meta
     meta.index = index(ofAllocationsOf: id)
     let allocations = work.allocations(on: id)
@@ -58,6 +60,8 @@ extension StateStore {
     }
     meta.encodeFields(into: &out)
     out.pack("MigrateTokens")
-    out.packMapHeader(0)
+    var tokens = FieldMap()
+    for allocation in allocations { if let token = migrateToken(allocation) { tokens.set("\(allocation.id)", token) } }
+    out += tokens.encoded
   }
 }

@@ -61,6 +61,7 @@ public struct StateStore: Hashable, Sendable {
       let result = try apply(type, body, &change)
       if let result {
         change.wake(&watches)
+        publish(change, of: type, to: &watches.journal)
         return result
       }
       let known = foreignTables
@@ -150,9 +151,15 @@ public struct StateStore: Hashable, Sendable {
     /// Jobs whose status may have changed.
     private(set) var jobs: Set<JobKey> = []
     private var topics: [WatchTopic] = []
-    private var records: [RecordChange] = []
+    private(set) var records: [RecordChange] = []
+    /// Events that do not follow from `records`.
+    private(set) var events: [StateEvent] = []
 
     init(index: UInt64) { self.index = index }
+
+    mutating func announce(_ event: StateEvent?) {
+      if let event { events.append(event) }
+    }
 
     mutating func touch(_ topic: WatchTopic) { topics.append(topic) }
 
@@ -219,6 +226,7 @@ public enum ApplyError: Error, Hashable, Sendable {
   case missingNodeIDs
   case eligibleWhileDraining
   case defaultNamespace
+  case refused(String)
 
   /// As Nomad words it where it has a text.
   public var text: String {
@@ -231,6 +239,7 @@ public enum ApplyError: Error, Hashable, Sendable {
     case .eligibleWhileDraining:
       "can not set node's scheduling eligibility to eligible while it is draining"
     case .defaultNamespace: "default namespace can not be deleted"
+    case .refused(let text): text
     }
   }
 

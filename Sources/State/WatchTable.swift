@@ -42,6 +42,7 @@ public struct WatchTable: Sendable {
   private var woken: [WaiterID] = []
   /// Changes since the last `takeChanges`. Nil when not tracked; only the leader tracks them.
   private var changes: [RecordChange]?
+  public var journal = EventJournal()
 
   public init() {}
 

@@ -24,9 +24,10 @@ struct JobHistory: TableRecord {
   /// The oldest goes when there are too many, unless it is the only stable one: then the second oldest does.
   mutating func add(_ job: Job) {
     versions.insert(job, at: versions.firstIndex { $0.version < job.version } ?? versions.count)
-    guard versions.count > Self.maximumVersions, let oldest = versions.last else { return }
-    let isOnlyStable = oldest.isStable && versions.count(where: \.isStable) == 1
-    versions.remove(at: versions.count - (isOnlyStable ? 2 : 1))
+    let untagged = versions.indices.filter { versions[$0].tagName == nil }
+    guard untagged.count > Self.maximumVersions, let oldest = untagged.last else { return }
+    let isOnlyStable = versions[oldest].isStable && untagged.count { versions[$0].isStable } == 1
+    versions.remove(at: untagged[untagged.count - (isOnlyStable ? 2 : 1)])
   }
 
   /// From a snapshot, which holds what is kept and nothing else.

@@ -46,7 +46,7 @@ public struct Allocation: Hashable, Sendable {
 
   /// What it takes from its node.
   public internal(set) var claim = ResourceClaim()
-  public private(set) var fields = EncodedFields()
+  public internal(set) var fields = EncodedFields()
 
   /// A new allocation.
   public init(id: AllocationID, resources: AllocatedResources, metric: PlacementMetric) {

@@ -41,6 +41,15 @@ public struct EncodedFields: Hashable, Sendable {
 }
 
 extension EncodedFields {
+  mutating func remove(_ name: StaticString) {
+    guard range(of: name) != nil else { return }
+    var map: [UInt8] = []
+    map.packMapHeader(count)
+    map += bytes
+    // Every pair was validated on receipt.
+    self = (try? EncodedFields(of: map.bytes, without: [name])) ?? EncodedFields()
+  }
+
   /// Adds a field that is not there yet; `body` appends exactly one encoded value.
   public mutating func append(_ name: StaticString, _ body: (inout [UInt8]) -> Void) {
     bytes.pack(name)

@@ -31,6 +31,8 @@ public struct JobSpecification: Hashable, Sendable {
   public var affinities: [Affinity] = []
   public var spreads: [Spread] = []
   public var groups: [JobGroup] = []
+  /// A tagged version is never deleted.
+  public var tagName: String?
   /// The complete encoded form, fields of other versions included.
   public let fields: EncodedFields
 
@@ -65,6 +67,10 @@ public struct JobSpecification: Hashable, Sendable {
     case "Affinities": affinities = try value.readRecords()
     case "Spreads": spreads = try value.readRecords()
     case "TaskGroups": groups = try value.readRecords()
+    case "VersionTag":
+      try value.readFields { key, text throws(WireError) in
+        if key.equals("Name") { tagName = try text.readString() } else { try text.skip() }
+      }
     default: try value.skip()
     }
   }

@@ -17,6 +17,10 @@ public struct JobTask: Hashable, Sendable {
   public var shutdownDelay = Interval.zero
   /// `connect-proxy:NAME` and the like.
   public var kind = ""
+  /// Its default identity is in its environment or in a file.
+  public var seesIdentity = false
+  /// It has templates or secrets, for which its client may read variables and services.
+  public var readsCluster = false
   /// Where the task's encoded map lies in the fields of its job.
   public var place = 0..<0
 
@@ -42,6 +46,21 @@ public struct JobTask: Hashable, Sendable {
       case "KillSignal": killSignal = try value.readString()
       case "ShutdownDelay": shutdownDelay = try value.readInterval()
       case "Kind": kind = try value.readString()
+      case "Identity":
+        var isShown = false
+        try value.readFields { key, flag throws(WireError) in
+          if key.equals("Env") || key.equals("File") {
+            isShown = try flag.readBool() || isShown
+          } else {
+            try flag.skip()
+          }
+        }
+        seesIdentity = isShown
+      case "Templates", "Secrets":
+        for _ in 0..<(try value.readArrayHeader()) {
+          readsCluster = true
+          try value.skip()
+        }
       default: try value.skip()
       }
     }

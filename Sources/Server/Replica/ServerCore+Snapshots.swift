@@ -72,6 +72,7 @@ extension ServerCore {
     }
     stateReplaced(&effects)
     replica.watches.wakeAll()
+    replica.watches.journal.restart()
     return true
   }
 }

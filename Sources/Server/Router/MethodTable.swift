@@ -94,7 +94,7 @@ enum WriteEndpoint {
   case catalog(CatalogWrite)
   /// A dry run of a registration.
   case jobPlan
-  case allocationReport, allocationStop
+  case allocationReport, allocationStop, deriveToken
   case deployment(DeploymentWrite)
   case operators(OperatorWrite)
   case dequeueEvaluation
@@ -145,7 +145,7 @@ extension RPCMethod {
     case .nodeGetNode: MethodRow(.anyReplica(.node), .nodeRead)
     case .nodeGetClientAllocations: MethodRow(.anyReplica(.clientAllocations), .node)
     case .nodeGetAllocations: MethodRow(.anyReplica(.work(.nodeAllocations)), .nodeRead)
-    case .nodeDeriveVaultToken, .nodeDeriveSIToken: MethodRow(.nomad, .node)
+    case .nodeDeriveVaultToken, .nodeDeriveSIToken: MethodRow(.leader(.deriveToken), .node)
     case .clientStatsStats: MethodRow(.client, .nodeRead)
     case .fileSystemList, .fileSystemStat, .clientAllocationsStats: MethodRow(.clientOfAllocation, .namespaceRead)
     case .clientAllocationsRestart, .clientAllocationsSignal: MethodRow(.clientOfAllocation, .namespaceWrite)
@@ -223,6 +223,19 @@ extension RPCMethod {
     case .variablesList: MethodRow(.anyReplica(.catalog(.variables)), .namespaceRead)
     case .variablesRead: MethodRow(.anyReplica(.catalog(.variable)), .namespaceRead)
     case .variablesApply: MethodRow(.leader(.catalog(.variable)), .namespaceWrite)
+    case .variablesRenewLock: MethodRow(.leader(.catalog(.renewLock)), .namespaceWrite)
+    case .jobGetJobSubmission: MethodRow(.anyReplica(.catalog(.submission)), .namespaceRead)
+    case .jobTagVersion: MethodRow(.leader(.catalog(.tagVersion)), .namespaceWrite)
+    case .keyringList: MethodRow(.anyReplica(.catalog(.rootKeys)), .operatorRead)
+    case .keyringListPublic: MethodRow(.anyReplica(.catalog(.publicKeys)), .anyone)
+    case .keyringGetConfiguration: MethodRow(.anyReplica(.catalog(.issuer)), .anyone)
+    case .keyringRotate: MethodRow(.leader(.catalog(.rotateKey)), .management)
+    case .keyringDelete: MethodRow(.leader(.catalog(.deleteKey)), .management)
+    case .allocationSignIdentities: MethodRow(.leader(.catalog(.signIdentities)), .node)
+    case .nodeIdentityGet: MethodRow(.client, .nodeRead)
+    case .nodeIdentityRenew: MethodRow(.client, .nodeWrite)
+    case .eventStream: MethodRow(.stream, .namespaceRead)
+    case .hostVolumeList: Self.empty("Volumes", index: 1, of: .other)
     case .aclWhoAmI: MethodRow(.anyReplica(.catalog(.identity)), .anyone)
     case .csiVolumeList: Self.empty("Volumes", index: 0, of: .other)
     case .csiPluginList: Self.empty("Plugins", index: 0, of: .other)
@@ -234,7 +247,7 @@ extension RPCMethod {
       .keyringGet:
       MethodRow(.nomad, .server)
     case .jobBatchDeregister: MethodRow(.nomad, .namespaceWrite)
-    case .namespaceGetNamespaces, .agentHost, .agentProfile, .eventStream, .unrecognized:
+    case .namespaceGetNamespaces, .agentHost, .agentProfile, .unrecognized:
       MethodRow(.nomad, .management)
 
     case .nomaddBootstrap: MethodRow(.everyServer(.bootstrap), .server)

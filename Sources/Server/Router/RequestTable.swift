@@ -177,6 +177,8 @@ enum ProposalAnswer: Hashable, Sendable {
   case node(NodeAnswer)
   case job(JobAnswer)
   case variable(VariableAnswer)
+  /// These and `Index`.
+  case fields(FieldMap)
   /// `{Index}`
   case writeMeta
   /// A bare bool: check-and-set of the autopilot configuration.

@@ -4,6 +4,7 @@ import Raft
 import Region
 import State
 import Wire
+import Workload
 
 /// Heartbeats, with two differences from Nomad that no client notices: a node is declared down only when no server has
 /// a live connection to it, and a new leader waits as long as a heartbeat can take, not five minutes.
@@ -106,10 +107,17 @@ extension NodeService {
 
   private mutating func declareDown(_ id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
     watch.settle(id)
+    let wall = core.now.wall
+    let mayReturn = core.replica.state.allocations(on: id).contains { $0.awaitsItsNode(at: wall) }
+    if mayReturn {
+      watch.timers.arm(id, at: core.now.instant + Self.retryMargin)
+      if core.replica.state.node(id)?.status == Node.disconnected { return }
+    }
     effects.log.log(.warn, "nomad.heartbeat", "node TTL expired", ["node_id": "\(id)"])
     core.proposeOwn(
       StateMessage.heartbeatMissed(
-        nodeID: id, at: core.now.wall, write: WriteRequest(region: core.configuration.region.name)), &effects)
+        nodeID: id, status: mayReturn ? Node.disconnected : Node.down, at: wall,
+        write: WriteRequest(region: core.configuration.region.name)), &effects)
   }
 
   // MARK: Nodes that have been down for long
@@ -138,5 +146,14 @@ extension NodeService {
     core.proposeOwn(
       StateMessage.nodeBatchDeregister(nodeIDs: due, write: WriteRequest(region: core.configuration.region.name)),
       &effects)
+  }
+}
+
+extension Allocation {
+  /// Its group's `lost_after` has not passed, so its silent node is disconnected and not down.
+  fileprivate func awaitsItsNode(at now: WallTime) -> Bool {
+    guard desiredStatus == .run, let limit = group?.disconnect?.lostAfter, limit > .zero else { return false }
+    guard clientStatus == .unknown, let since = statusChanges.last?.time.wall else { return clientStatus == .running }
+    return now < since + limit
   }
 }

@@ -12,6 +12,8 @@ struct NodeService {
 
   var watch = NodeWatch()
   var clones = CloneChecks()
+  /// Registrations under way that came with the identity of another region.
+  var unverifiable: [NodeID: Caller] = [:]
 
   /// Nodes that the leader watches; 0 on every other server.
   var watchedCount: Int { watch.timers.count }
@@ -31,9 +33,15 @@ struct NodeService {
         if let refusal = Self.refusal(of: change, bytes: request.body.byteCount, core) {
           return core.fail(caller, refusal, &effects)
         }
+        checkIdentity(of: change.nodeID, request, core)
         register(change, request, &core, &effects)
       case .updateStatus:
         let change = try core.replica.state.prepareUpdateStatus(request.body, at: wall)
+        guard change.data != nil else {
+          return respondUpdate(
+            caller, nodeID: change.nodeID, status: change.status, index: 0, token: request.options.authToken, &core,
+            &effects)
+        }
         propose(change, .update(change.nodeID, status: change.status), caller, &core, &effects)
       case .updateDrain:
         let change = try core.replica.state.prepareDrain(request.body, at: wall)
@@ -100,7 +108,7 @@ struct NodeService {
 
   /// The answer to registrations and heartbeats: the time until the next one, and every server of the region.
   private mutating func respondUpdate(
-    _ caller: Caller, nodeID: NodeID?, status: String, index: UInt64, _ core: inout ServerCore,
+    _ caller: Caller, nodeID: NodeID?, status: String, index: UInt64, token: String = "", _ core: inout ServerCore,
     _ effects: inout Effects
   ) {
     var response = NodeUpdateResponse()
@@ -117,7 +125,7 @@ struct NodeService {
       clones.registered(nodeID)
       if case .remote(_, let session) = caller { core.clients.noted(session, .accepted) }
     }
-    core.respond(caller, &effects) { response.encode(into: &$0) }
+    send(response, to: caller, node: nodeID, presenting: token, &core, &effects)
   }
 
   // MARK: Leadership
@@ -131,6 +139,7 @@ struct NodeService {
   mutating func loseLeadership() {
     watch = NodeWatch()
     clones.forgetRegistrations()
+    unverifiable = [:]
   }
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {

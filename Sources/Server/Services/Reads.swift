@@ -40,7 +40,8 @@ extension ServerCore {
         from: try Self.firstNode(options.nextToken), limit: Int(max(0, options.perPage)), queryMeta, into: &out)
     case .node: state.packGetNode(try state.checkNodeQuery(request.body), queryMeta, into: &out)
     case .clientAllocations:
-      state.packClientAllocations(of: try state.checkAllocationQuery(request.body), queryMeta, into: &out)
+      state.packClientAllocations(
+        of: try state.checkAllocationQuery(request.body), queryMeta, migrateToken: state.migrateToken, into: &out)
     case .work(let endpoint): try WorkReads(endpoint, request, state).pack(queryMeta, into: &out)
     case .catalog(let endpoint): try pack(catalog: endpoint, request, into: &out)
     case .raftConfiguration: packRaftConfiguration(into: &out)

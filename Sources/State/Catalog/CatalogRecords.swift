@@ -62,10 +62,12 @@ extension NamedRecord {
 /// An encrypted variable, or the scaling events of a job.
 public struct ScopedRecord: CatalogRecord, Hashable, Sendable {
   public let key: ScopedName
+  public let lock: VariableLock?
   public internal(set) var fields: FieldMap
 
   init(_ fields: FieldMap, by field: String) throws(WireError) {
     key = try ScopedName(field, of: fields)
+    lock = try VariableLock(try fields.map("Lock"))
     self.fields = fields
   }
 }
@@ -100,20 +102,40 @@ public struct ServiceRegistration: CatalogRecord, Hashable, Sendable {
 /// A root key as the log holds it.
 public struct WrappedRootKey: CatalogRecord, Hashable, Sendable {
   public let key: String
-  public private(set) var isActive: Bool
-  /// Nomad servers add an RSA key, with which they sign identities.
-  let signsIdentities: Bool
+  public private(set) var state: String
+  /// It comes with an RSA key.
+  public let signsIdentities: Bool
+  /// The log does not hold the key that unwraps it.
+  let isExternal: Bool
   public internal(set) var fields: FieldMap
 
   init(_ fields: FieldMap) throws(WireError) {
     key = try fields.text("KeyID")
-    isActive = try fields.text("State") == "active"
-    signsIdentities = try fields.maps("WrappedKeys").contains { $0.has("WrappedRSAKey") }
+    state = try fields.text("State")
+    let wrapped = try fields.maps("WrappedKeys")
+    signsIdentities = wrapped.contains { $0.has("WrappedRSAKey") }
+    isExternal = try wrapped.map { one throws(WireError) in try one.bytes("KeyEncryptionKey") }.allSatisfy(\.isEmpty)
     self.fields = fields
   }
 
+  public var isActive: Bool { state == "active" }
+
   mutating func retire(as state: String) {
-    isActive = false
+    self.state = state
     fields.set("State", state)
+  }
+}
+
+public struct VariableLock: Hashable, Sendable {
+  public let id: String
+  public let lifetime: Interval
+  /// How long nobody gets the lock after it has expired.
+  public let delay: Interval
+
+  init?(_ fields: FieldMap) throws(WireError) {
+    id = try fields.text("ID")
+    lifetime = .nanoseconds(try fields.signed("TTL"))
+    delay = .nanoseconds(try fields.signed("LockDelay"))
+    if id.isEmpty { return nil }
   }
 }

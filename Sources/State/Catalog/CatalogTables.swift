@@ -10,6 +10,7 @@ public enum CatalogTable: String, CaseIterable, Sendable {
   case variableSizes = "variables_quota"
   case rootKeys = "root_keys"
   case scalingEvents = "scaling_event"
+  case submissions = "job_submission"
 
   var snapshotType: UInt8 {
     switch self {
@@ -18,6 +19,7 @@ public enum CatalogTable: String, CaseIterable, Sendable {
     case .variables: 22
     case .variableSizes: 23
     case .nodePools: 28
+    case .submissions: 29
     case .rootKeys: 30
     case .namespaces: 64
     }
@@ -33,6 +35,7 @@ struct CatalogTables: Hashable, Sendable {
   var variableSizes = Table<NamedRecord>()
   var rootKeys = Table<WrappedRootKey>()
   var scalingEvents = Table<ScopedRecord>()
+  var submissions = Table<JobSubmission>()
   private(set) var services = Table<ServiceRegistration>()
   private(set) var servicesByName = GroupIndex<ScopedName, ScopedName>()
   private(set) var servicesOfAllocation = GroupIndex<AllocationID, ScopedName>()
@@ -65,6 +68,7 @@ struct CatalogTables: Hashable, Sendable {
     case .rootKeys: pick(rootKeys)
     case .scalingEvents: pick(scalingEvents)
     case .services: pick(services)
+    case .submissions: pick(submissions)
     }
   }
 }
@@ -94,13 +98,12 @@ extension StateStore {
     case .variableSizes: catalog.variableSizes.store(try NamedRecord(fields, by: "Namespace"))
     case .scalingEvents: catalog.scalingEvents.store(try ScopedRecord(fields, by: "JobID"))
     case .services: catalog.store(try ServiceRegistration(fields))
-    case .variables:
-      catalog.variables.store(try ScopedRecord(fields, by: "Path"))
-      if fields.has("Lock") { foreignTables.insert(.variables) }
+    case .submissions: catalog.submissions.store(try JobSubmission(fields))
+    case .variables: catalog.variables.store(try ScopedRecord(fields, by: "Path"))
     case .rootKeys:
       let key = try WrappedRootKey(fields)
       catalog.rootKeys.store(key)
-      if key.signsIdentities { foreignTables.insert(.identities) }
+      if key.isExternal { foreignTables.insert(.variables) }
     }
     return true
   }
@@ -135,6 +138,7 @@ extension StateStore {
   public var variables: [ScopedRecord] { catalog.variables.all }
   public func variable(_ key: ScopedName) -> ScopedRecord? { catalog.variables[key] }
   public var rootKeys: [WrappedRootKey] { catalog.rootKeys.all }
+  public var activeRootKey: WrappedRootKey? { rootKeys.first(where: \.isActive) }
   public func rootKey(_ id: String) -> WrappedRootKey? { catalog.rootKeys[id] }
 
   /// Group names to their events, newest first.

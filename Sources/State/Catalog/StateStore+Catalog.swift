@@ -20,10 +20,15 @@ extension StateStore {
       for name in names { catalog.namespaces.remove(name) }
       touch(.namespaces, &change)
     case .nodePoolUpsert:
-      for record in try Self.records("NodePools", body) { catalog.nodePools.store(record, at: change.index) }
+      for record in try Self.records("NodePools", body) {
+        catalog.nodePools.store(record, at: change.index)
+        change.announce(catalog.nodePools[record.key].map(StateEvent.nodePool))
+      }
       touch(.nodePools, &change)
     case .nodePoolDelete:
-      for name in try FieldMap(body).texts("Names") { catalog.nodePools.remove(name) }
+      for name in try FieldMap(body).texts("Names") {
+        change.announce(catalog.nodePools.remove(name).map(StateEvent.nodePool))
+      }
       touch(.nodePools, &change)
     case .serviceUpsert: try upsertServices(try FieldMap(body), &change)
     case .serviceDelete: removeServices([try ScopedName("ID", of: try FieldMap(body))], &change)
@@ -31,8 +36,9 @@ extension StateStore {
       let node = try FieldMap(body).text("NodeID")
       removeServices(services.filter { $0.nodeID == node }.map(\.key), &change)
     case .scalingEvent: try addScalingEvent(try FieldMap(body), &change)
+    case .jobVersionTag: return try tagVersion(try FieldMap(body), &change)
     case .variable: return try applyVariable(try FieldMap(body), &change)
-    case .rootKeyUpsert: return try upsertRootKey(try FieldMap(body), &change)
+    case .rootKeyUpsert: try upsertRootKey(try FieldMap(body), &change)
     case .rootKeyDelete:
       guard catalog.rootKeys.remove(try FieldMap(body).text("KeyID")) != nil else { return nil }
       touch(.rootKeys, &change)
@@ -85,6 +91,7 @@ extension StateStore {
       if new.fields == old { continue }
       new.fields.stamp(change.index, replacing: old)
       catalog.store(new)
+      change.announce(.service(new))
       touch(.services, &change)
     }
   }
@@ -95,6 +102,7 @@ extension StateStore {
 
   private mutating func removeServices(_ keys: [ScopedName], _ change: inout Change) {
     for key in keys where service(key) != nil {
+      change.announce(service(key).map(StateEvent.service))
       catalog.removeService(key)
       touch(.services, &change)
     }
@@ -104,11 +112,16 @@ extension StateStore {
 
   private mutating func applyVariable(_ message: FieldMap, _ change: inout Change) throws(WireError) -> ApplyResult? {
     var new = try ScopedRecord(try message.map("Var"), by: "Path")
-    // A lock decides whether later writes succeed, so after the first one this table can no longer be trusted.
-    guard let operation = VariableOperation(rawValue: try message.text("Op")), !new.fields.has("Lock"),
-      !foreignTables.contains(.variables)
-    else { return nil }
-    let old = variable(new.key)?.fields
+    guard let operation = VariableOperation(rawValue: try message.text("Op")) else { return nil }
+    let stored = variable(new.key)
+    let old = stored?.fields
+    if let lock = stored?.lock, lock.id != new.lock?.id { return .checked(false) }
+    if operation == .releaseLock {
+      guard var released = old else { return .failed(.refused("variable doesn't exist")) }
+      guard stored?.lock != nil else { return .failed(.refused("variable doesn't hold a lock")) }
+      released.remove("Lock")
+      new = try ScopedRecord(released, by: "Path")
+    }
     if operation.isChecked, try new.fields.unsigned("ModifyIndex") != (old?.unsigned("ModifyIndex") ?? 0) {
       return .checked(false)
     }
@@ -124,32 +137,34 @@ extension StateStore {
       new.fields.adopt("CreateTime", from: old)
       catalog.variables.store(new, at: change.index)
     }
+    change.announce((variable(new.key) ?? stored).map { .variable($0, isDeleted: operation.deletes) })
     touch(.variables, &change)
     return .checked(true)
   }
 
-  private mutating func upsertRootKey(_ message: FieldMap, _ change: inout Change) throws(WireError) -> ApplyResult? {
+  private mutating func upsertRootKey(_ message: FieldMap, _ change: inout Change) throws(WireError) {
     let key = try WrappedRootKey(try message.map("WrappedRootKeys"))
     let rekeys = try message.flag("Rekey")
     if key.isActive, rootKey(key.key)?.isActive != true {
-      for var other in rootKeys where other.isActive {
+      for var other in rootKeys where other.isActive || rekeys && other.state == "inactive" {
         other.retire(as: rekeys ? "rekeying" : "inactive")
         catalog.rootKeys.store(other, at: change.index)
       }
     }
     catalog.rootKeys.store(key, at: change.index)
     touch(.rootKeys, &change)
-    // Such a key serves for variables here too, but the region still needs a Nomad leader for its identities.
-    return key.signsIdentities ? nil : .done
+    if key.isExternal { foreignTables.insert(.variables) }
   }
 }
 
-/// What can be done to a variable, apart from locking it.
+/// What can be done to a variable.
 public enum VariableOperation: String, Sendable {
   case set, delete
   case checkedSet = "cas"
   case checkedDelete = "delete-cas"
+  case acquireLock = "lock-acquire"
+  case releaseLock = "lock-release"
 
   public var deletes: Bool { self == .delete || self == .checkedDelete }
-  var isChecked: Bool { self == .checkedSet || self == .checkedDelete }
+  public var isChecked: Bool { self == .checkedSet || self == .checkedDelete }
 }

@@ -21,7 +21,7 @@ public struct NodeUpdateResponse: Hashable, Sendable {
   public var knownLeader = false
   /// From newer servers; the client adopts it if it is not empty. Never sent.
   public var schedulingEligibility = ""
-  /// From newer servers; the token that the client must present from now on. Never sent.
+  /// If not empty, the token that the client must present from now on.
   public var signedIdentity = ""
 
   public init() {}
@@ -55,7 +55,7 @@ public struct NodeUpdateResponse: Hashable, Sendable {
   }
 
   public func encode(into bytes: inout [UInt8]) {
-    bytes.packMapHeader(11)
+    bytes.packMapHeader(signedIdentity.isEmpty ? 11 : 12)
     bytes.pack("EvalCreateIndex")
     bytes.pack(unsigned: evalCreateIndex)
     bytes.pack("EvalIDs")
@@ -78,6 +78,9 @@ public struct NodeUpdateResponse: Hashable, Sendable {
     bytes.pack(signed: Int64(numNodes))
     bytes.pack("Servers")
     ServerInfo.encode(servers, into: &bytes)
+    guard !signedIdentity.isEmpty else { return }
+    bytes.pack("SignedIdentity")
+    bytes.pack(signedIdentity)
   }
 }
 

@@ -30,6 +30,15 @@ public struct StreamPiece: Hashable, Sendable {
     for _ in 0..<(try reader.readMapHeader()) {
       switch try reader.readRaw() {
       case "Payload": payload = try reader.readNil() ? [] : try reader.readByteArray()
+      case "Event":
+        // The event stream wraps its payloads, each of which is a line of JSON.
+        for _ in 0..<(try reader.readMapHeader()) {
+          if try reader.readRaw().equals("Data") {
+            payload = try reader.readByteArray() + [0x0A]
+          } else {
+            try reader.skip()
+          }
+        }
       case "Error":
         if try reader.readNil() { continue }
         error = try Self.decodeFailure(&reader)

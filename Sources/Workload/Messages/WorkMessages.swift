@@ -8,28 +8,35 @@ import Wire
 public struct JobRegistration: Sendable {
   public var job: Job
   public var evaluation: Evaluation?
+  /// The job file, encoded.
+  public var submission: [UInt8]?
 
-  public init(_ job: Job, _ evaluation: Evaluation?) { (self.job, self.evaluation) = (job, evaluation) }
+  public init(_ job: Job, _ evaluation: Evaluation?, submission: [UInt8]? = nil) {
+    (self.job, self.evaluation, self.submission) = (job, evaluation, submission)
+  }
 
   public init(_ body: RawSpan) throws(WireError) {
     var job: Job?
+    var submission: [UInt8]?
     var evaluation: Evaluation?
     var reader = MessagePackReader(body)
     try reader.readFields { key, value throws(WireError) in
       switch key {
       case "Job": job = try value.readOptional { reader throws(WireError) in try Job(&reader) }
       case "Eval": evaluation = try value.readRecordIfPresent()
+      case "Submission": submission = try value.readEncoded()
       default: try value.skip()
       }
     }
     guard let job else { throw .malformed }
-    self.init(job, evaluation)
+    self.init(job, evaluation, submission: submission)
   }
 
   public func pack(_ write: WriteRequest, into out: inout [UInt8]) {
     FieldWriter.map(into: &out) { fields in
       fields.add("Job") { job.pack(into: &$0) }
       if let evaluation { fields.add("Eval") { evaluation.pack(into: &$0) } }
+      fields.add("Submission", encoded: submission)
       fields.add(write, namespace: job.key.namespace)
     }
   }
@@ -39,6 +46,8 @@ public struct JobRegistration: Sendable {
 public struct JobDeregistration: Sendable {
   public var keys: [(key: JobKey, purges: Bool)] = []
   public var evaluations: [Evaluation] = []
+  /// Of the stopped version; zero from Nomad before 1.7.
+  public var submitTime = WallTime(unixNanoseconds: 0)
 
   public init(_ key: JobKey, purges: Bool, _ evaluation: Evaluation?) {
     keys = [(key, purges)]
@@ -54,6 +63,7 @@ public struct JobDeregistration: Sendable {
       case "JobID": key.id = try value.readString()
       case "Namespace": key.namespace = try value.readString()
       case "Purge": purges = try value.readBool()
+      case "SubmitTime": submitTime = try value.readWallTime()
       case "Eval": if let evaluation: Evaluation = try value.readRecordIfPresent() { evaluations = [evaluation] }
       default: try value.skip()
       }
@@ -94,6 +104,7 @@ public struct JobDeregistration: Sendable {
     FieldWriter.map(into: &out) { fields in
       fields.add("JobID", first.key.id)
       fields.add("Purge", first.purges)
+      fields.add("SubmitTime", submitTime)
       if let evaluation = evaluations.first { fields.add("Eval") { evaluation.pack(into: &$0) } }
       fields.add(write, namespace: first.key.namespace)
     }

@@ -8,6 +8,7 @@ enum CatalogRead {
   case namespaces, namespace, nodePools, nodePool
   case services, service, jobServices, allocationServices
   case variables, variable, identity
+  case rootKeys, publicKeys, issuer, submission
   case scaleStatus, scalingPolicies, scalingPolicy
   case prefixSearch, fuzzySearch
 
@@ -19,6 +20,8 @@ enum CatalogRead {
     // Where there may be tokens, only a server that checks them may hand out secrets.
     case .variables, .variable: [.variables, .other]
     case .identity: .other
+    case .rootKeys, .publicKeys, .issuer: .variables
+    case .submission: .allocations
     // A search checks the tables of its own contexts.
     case .prefixSearch, .fuzzySearch: []
     }
@@ -27,6 +30,7 @@ enum CatalogRead {
 
 enum CatalogWrite {
   case upsertNamespaces, deleteNamespaces, upsertNodePools, deleteNodePools, upsertServices, deleteService, variable
+  case renewLock, tagVersion, rotateKey, deleteKey, signIdentities
 }
 
 /// Dispatch to the services of namespaces, node pools, service registrations, variables, scaling and search.
@@ -39,6 +43,8 @@ extension ServerCore {
     case .nodePools, .nodePool: table = .nodePools
     case .services, .service, .jobServices, .allocationServices: table = .services
     case .variables, .variable: table = .variables
+    case .rootKeys, .publicKeys, .issuer: table = .rootKeys
+    case .submission: return (.jobs, state.jobsIndex)
     case .identity, .prefixSearch, .fuzzySearch: return (.jobs, max(1, state.lastIndex))
     case .scalingPolicies, .scalingPolicy:
       var index = max(1, state.index(ofTable: "jobs"))
@@ -54,7 +60,7 @@ extension ServerCore {
 
   func pack(catalog endpoint: CatalogRead, _ request: borrowing Request, into out: inout [UInt8]) throws(RequestError) {
     let reply: FieldMap
-    do { reply = try Self.read(endpoint, try Query(request, replica.state)) } catch { throw RequestError(error) }
+    do { reply = try read(endpoint, try Query(request, replica.state)) } catch { throw RequestError(error) }
     var meta = queryMeta
     meta.index = watch(catalog: endpoint, request).index
     out.packMapHeader(reply.names.count + meta.fieldCount)
@@ -62,7 +68,7 @@ extension ServerCore {
     meta.encodeFields(into: &out)
   }
 
-  private static func read(_ endpoint: CatalogRead, _ query: Query) throws -> FieldMap {
+  private func read(_ endpoint: CatalogRead, _ query: Query) throws -> FieldMap {
     switch endpoint {
     case .namespaces: try NamespaceService(query: query).list()
     case .namespace: FieldMap("Namespace", map: query.state.namespace(try query.fields.text("Name"))?.fields)
@@ -74,7 +80,11 @@ extension ServerCore {
     case .allocationServices: try DiscoveryService(query: query).ofAllocation()
     case .variables: try VariableService(query: query).list()
     case .variable: try VariableService(query: query).read()
-    case .identity: FieldMap("Identity", map: FieldMap("ACLToken", map: tokenWithoutACLs))
+    case .rootKeys: KeyringService(query: query).list()
+    case .publicKeys: try KeyringService(query: query).publicKeys()
+    case .issuer: KeyringService.discovery(issuer: configuration.identityIssuer)
+    case .submission: try VersionService(query: query).submission()
+    case .identity: FieldMap("Identity", map: FieldMap("ACLToken", map: Self.tokenWithoutACLs))
     case .scaleStatus: try ScalingService(query: query).status()
     case .scalingPolicies: try ScalingService(query: query).list()
     case .scalingPolicy: try ScalingService(query: query).policy()
@@ -100,6 +110,15 @@ extension ServerCore {
       case .upsertServices: data = try entry(.serviceUpsert, DiscoveryService(query: query).upsert())
       case .deleteService: data = try entry(.serviceDelete, DiscoveryService(query: query).delete())
       case .variable: return try VariableService(query: query).apply(for: request.caller, &self, &effects)
+      case .renewLock: return try VariableService(query: query).renewLock(for: request.caller, &self, &effects)
+      case .tagVersion: return try VersionService(query: query).tag(for: request.caller, &self, &effects)
+      case .rotateKey: return try order(.generate(KeyringService(query: query).rotation(), request.caller), &effects)
+      case .deleteKey: data = try entry(.rootKeyDelete, KeyringService(query: query).delete())
+      case .signIdentities:
+        guard request.body.byteCount <= IdentitySigner.maximumRequestBytes else {
+          throw RequestError.invalid("too many identities requested at once")
+        }
+        return try order(.identities(request: query.fields, request.caller), &effects)
       }
       propose(data, .writeMeta, request.caller, &effects)
     } catch {
@@ -123,6 +142,6 @@ extension ServerCore {
 
   private static let firstReleases: [MessageType: String] = [
     .serviceUpsert: "1.3.0", .serviceDelete: "1.3.0", .nodePoolUpsert: "1.6.0", .nodePoolDelete: "1.6.0",
-    .variable: "1.9.0", .rootKeyUpsert: "1.9.0",
+    .variable: "1.9.0", .rootKeyUpsert: "1.9.0", .rootKeyDelete: "1.9.0", .jobVersionTag: "1.9.0",
   ]
 }

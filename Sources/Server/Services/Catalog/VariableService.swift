@@ -1,6 +1,5 @@
 import Base
 import JSON
-import Raft
 import Region
 import State
 import Wire
@@ -27,7 +26,6 @@ struct VariableService {
     try query.require(CatalogRead.variable.foreignTables)
     let posted = try query.fields.map("Var")
     let name = try query.fields.text("Op")
-    if name.hasPrefix("lock-") || posted.has("Lock") { throw RequestError.unsupported("locks on variables") }
     guard let operation = VariableOperation(rawValue: name) else {
       throw RequestError.invalid("unknown variable operation \(name.quoted)")
     }
@@ -35,37 +33,27 @@ struct VariableService {
     let key = ScopedName(try posted.text("Path"), in: namespace.isEmpty ? query.namespace : namespace)
     try Self.check(key)
     var variable = FieldMap(texts: ["Namespace": key.namespace, "Path": key.name])
-    variable.set("ModifyIndex", unsigned: try posted.unsigned("ModifyIndex"))
-    if !operation.deletes {
-      let plain = try Self.encode(try posted.textMap("Items"))
-      let root = try activeKey(&core, &effects)
+    let expected = try posted.unsigned("ModifyIndex")
+    variable.set("ModifyIndex", unsigned: expected)
+    if operation == .releaseLock {
+      variable.set("Lock", map: try Self.lock(releasing: posted))
+    } else if !operation.deletes {
+      let items = try posted.textMap("Items")
+      if items.isEmpty, operation != .acquireLock { throw RequestError.invalid("empty variables are invalid") }
+      if operation == .acquireLock || posted.has("Lock") {
+        variable.set("Lock", map: try Self.lock(posted.map("Lock")))
+      }
+      let plain = try Self.encode(items)
+      let root = try RootKey(query.state.activeRootKey)
       variable.set("KeyID", root.id)
       variable.set("Data", bytes: try root.encrypt(plain))
       for name in ["CreateTime", "ModifyTime"] { variable.set(name, signed: core.now.wall.unixNanoseconds) }
     }
-    var message = FieldMap(texts: ["Op": name, "Namespace": key.namespace])
-    message.set("Var", map: variable)
-    let entry = try core.entry(.variable, message)
-    core.propose(entry, .variable(VariableAnswer(operation: operation, key: key)), caller, &effects)
-  }
-
-  /// The first variable brings the first key, so a region without variables stays open to older Nomad servers. The key
-  /// precedes the variable in the log. Writes that race for it each make a key, and all of them stay readable.
-  private func activeKey(_ core: inout ServerCore, _ effects: inout Effects) throws -> RootKey {
-    let stored = query.state.rootKeys
-    guard stored.isEmpty else { return try RootKey(stored.first(where: \.isActive)) }
-    let key = try RootKey()
-    let entry = try core.entry(.rootKeyUpsert, try key.message(at: core.now.wall))
-    do throws(RaftError) {
-      _ = try core.region.raft.proposeLater(entry, at: core.now.instant, effects: &effects)
-    } catch {
-      throw RequestError.refused(error.text)
-    }
-    return key
+    let answer = VariableAnswer(operation: operation, key: key, expectedIndex: expected)
+    core.propose(try core.entry(operation, of: variable), .variable(answer), caller, &effects)
   }
 
   private static func encode(_ items: [String: String]) throws(RequestError) -> [UInt8] {
-    if items.isEmpty { throw .invalid("empty variables are invalid") }
     var size = 0
     var object = JSONObject()
     for (name, value) in items.sorted(by: { $0.key < $1.key }) {
@@ -101,10 +89,17 @@ struct VariableService {
 struct VariableAnswer: Hashable, Sendable {
   let operation: VariableOperation
   let key: ScopedName
+  let expectedIndex: UInt64
 
   func send(to caller: Caller, isApplied: Bool, index: UInt64, _ core: inout ServerCore, _ effects: inout Effects) {
-    let current: FieldMap?
-    do { current = try core.replica.state.decrypted(key) } catch {
+    if isApplied { core.resetLockTimer(of: key) }
+    var current: FieldMap?
+    do {
+      current = try core.replica.state.decrypted(key)
+      if operation == .releaseLock { current?.remove("Items") }
+      // A caller that has only run into a lock learns nothing about the variable.
+      if !isApplied, try !operation.isChecked || current?.unsigned("ModifyIndex") == expectedIndex { current = nil }
+    } catch {
       return core.fail(caller, RequestError(error).text, &effects)
     }
     var absent = FieldMap(texts: ["Namespace": key.namespace, "Path": key.name])
@@ -118,7 +113,7 @@ struct VariableAnswer: Hashable, Sendable {
 }
 
 extension ScopedRecord {
-  fileprivate var metadata: FieldMap {
+  var metadata: FieldMap {
     var metadata = fields
     metadata.remove("Data")
     metadata.remove("KeyID")

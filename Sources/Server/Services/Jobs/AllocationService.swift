@@ -25,6 +25,13 @@ struct AllocationService {
     var orders: [JobKey: Evaluation] = [:]
     for var report in message.allocations {
       guard let old = state.allocation(report.id) else { continue }
+      // The heartbeat must come first, or the scheduler would mark the allocation as unknown again.
+      if old.clientStatus == .unknown, let node = old.nodeID.flatMap({ state.node(NodeID($0)) }),
+        node.status == Node.disconnected
+      {
+        return core.fail(
+          caller, "node \(node.id) is not allowed to update allocs while in status disconnected", &effects)
+      }
       report.modifyTime = now
       reports.append(report)
       var new = old
@@ -43,6 +50,14 @@ struct AllocationService {
     ClientReport(reports, orders.sorted { $0.key < $1.key }.map(\.value)).pack(
       WriteRequest(region: core.configuration.region.name), into: &data)
     core.propose(data, .writeMeta, caller, &effects)
+  }
+
+  /// Clients before 1.10 ask for Vault and Consul tokens. They would repeat a failed call without end; this reply fails
+  /// the task instead.
+  func refuseToken(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
+    var error = FieldMap(texts: ["Err": "nomadd servers cannot derive Vault or Consul tokens"])
+    error.set("Recoverable", flag: false)
+    core.respond(request.caller, &effects) { $0 += FieldMap("Error", map: error).encoded }
   }
 
   /// `Alloc.Stop`: stops the allocation and reschedules it.

@@ -53,7 +53,8 @@ struct Garbage {
     }
     state.forEachJob { job in
       guard job.status == JobStatus.dead.rawValue, job.isStopped || job.type.ends, !busyJobs.contains(job.key),
-        isOld(job.submitTime, retention.jobs), jobs.count < Self.limit
+        isOld(job.submitTime, retention.jobs), jobs.count < Self.limit,
+        state.versions(of: job.key).allSatisfy({ $0.tagName == nil })
       else { return }
       jobs.append(job.key)
     }

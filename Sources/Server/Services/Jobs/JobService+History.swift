@@ -63,9 +63,14 @@ extension JobService {
   static func differences(_ query: Query) throws -> [FieldMap]? {
     let versions = query.state.versions(of: try query.jobKey())
     guard try query.fields.flag("Diffs"), !versions.isEmpty else { return nil }
-    guard try query.fields.text("DiffTagName").isEmpty else { throw RequestError.unsupported("version tags") }
     var bases = Array(versions.dropFirst())
-    if query.fields.has("DiffVersion") {
+    let tag = try query.fields.text("DiffTagName")
+    if !tag.isEmpty {
+      guard let base = versions.first(where: { $0.tagName == tag }) else {
+        throw RequestError.refused("tag \(tag.quoted) not found")
+      }
+      bases = versions.map { _ in base }
+    } else if query.fields.has("DiffVersion") {
       let number = try query.fields.unsigned("DiffVersion")
       guard let base = versions.first(where: { $0.version == number }) else {
         throw RequestError.refused("version \(number) not found")

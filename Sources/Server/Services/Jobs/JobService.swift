@@ -55,8 +55,10 @@ struct JobService {
       stored.preserve(
         counts: request.flag("PreserveCounts"), resources: request.flag("PreserveResources"), in: &job)
     }
+    let file = VersionService.submission(request.object("Submission"), warnings: &warnings)
     try store(
-      job, Trigger.jobRegister, for: caller, priority: request.integer("EvalPriority"), warnings: warnings, &core,
+      job, Trigger.jobRegister, for: caller, priority: request.integer("EvalPriority"), warnings: warnings, file: file,
+      &core,
       &effects)
   }
 
@@ -82,12 +84,13 @@ struct JobService {
   @discardableResult
   func store(
     _ object: JSONObject, _ trigger: String, for caller: Caller?, priority: Int64 = 0, warnings: String = "",
-    _ core: inout ServerCore, _ effects: inout Effects
+    file: [UInt8]? = nil, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRefusal) -> EvaluationID? {
     guard var job = Job(identifyingPolicies(object, core.replica.state, &effects.random)) else {
       throw JobRefusal("the job cannot be encoded")
     }
     job.submitTime = core.now.wall
+    core.prepareIdentities(for: job, &effects)
     // A scaled or reverted job is copied from a version that may be stable, and Nomad servers would keep the mark.
     job.isStable = false
     let stored = core.replica.state.job(job.key)
@@ -110,7 +113,9 @@ struct JobService {
       }
       core.write(.evaluationUpdate, answer, caller, &effects) { EvaluationUpdate([evaluation]).pack($0, into: &$1) }
     } else {
-      core.write(.jobRegister, answer, caller, &effects) { JobRegistration(job, evaluation).pack($0, into: &$1) }
+      core.write(.jobRegister, answer, caller, &effects) {
+        JobRegistration(job, evaluation, submission: file).pack($0, into: &$1)
+      }
     }
     return evaluation?.id
   }
@@ -160,9 +165,10 @@ struct JobService {
       order.type = .service
       evaluation = order
     }
-    let purges = request.flag("Purge")
+    var message = JobDeregistration(job.key, purges: request.flag("Purge"), evaluation)
+    message.submitTime = core.now.wall
     core.write(.jobDeregister, JobAnswer(evaluation: evaluation?.id), caller, &effects) {
-      JobDeregistration(job.key, purges: purges, evaluation).pack($0, into: &$1)
+      message.pack($0, into: &$1)
     }
   }
 
@@ -204,8 +210,10 @@ struct JobService {
     let (job, stored) = try stored(request, core)
     let number = request.unsigned("JobVersion")
     let version = core.replica.state.versions(of: job.key).first { $0.version == number }?.json
-    let reverted = try stored.reverted(
+    var reverted = try stored.reverted(
       to: number, version, enforcing: request.fields["EnforcePriorVersion"]?.unsigned)
+    // The new version gets the job file of this one.
+    reverted["Version"] = .unsigned(number)
     try store(reverted, Trigger.jobRegister, for: caller, &core, &effects)
   }
 

@@ -55,6 +55,7 @@ public struct PlanningWork: Sendable {
   let trialJob: Job?
   let now: WallTime
   let seed: UInt64
+  var issuer = ""
 
   public struct Outcome: Sendable {
     let trial: UInt64?
@@ -65,7 +66,9 @@ public struct PlanningWork: Sendable {
   public func carryOut() -> Outcome {
     var random = RandomSource(seed: seed)
     guard let trialJob else {
-      return Outcome(trial: trial, seed: seed, plan: Scheduler.plan(evaluation, on: snapshot, at: now, using: &random))
+      let plan = Scheduler.plan(evaluation, on: snapshot, at: now, using: &random)
+      let signer = IdentitySigner(state: snapshot.state, issuer: issuer, now: now)
+      return Outcome(trial: trial, seed: seed, plan: signer.signing(plan, using: &random))
     }
     let trialState = DryRunSnapshot(base: snapshot, job: trialJob)
     return Outcome(trial: trial, seed: seed, plan: Scheduler.plan(evaluation, on: trialState, at: now, using: &random))

@@ -110,7 +110,7 @@ extension PlanningService {
     else { return }
     // A launch that was missed while there was no leader is made up for, once.
     let recorded = core.replica.state.lastLaunch(of: job.key)?.wall
-    let last = last ?? recorded ?? job.submitTime
+    let last = last ?? max(recorded ?? job.submitTime, job.submitTime)
     launches[job.key] = schedule.next(after: last).map { WallTime(unixNanoseconds: $0.unixSeconds &* 1_000_000_000) }
   }
 

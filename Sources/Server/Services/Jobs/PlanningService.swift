@@ -248,7 +248,9 @@ struct PlanningService {
   /// Does the next thing that is due, if nothing is in progress.
   mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.isEstablished, core.region.raft.role == .leader else { return }
-    guard !core.leavesSchedulingToNomad else { return deadline = core.now.instant + .seconds(1) }
+    guard !core.leavesSchedulingToNomad, !core.keyring.awaitsFirstKey else {
+      return deadline = core.now.instant + .seconds(1)
+    }
     while case .idle = stage {
       if plan(&core, &effects) || reviewDeployment(&core, &effects) || drain(&core, &effects)
         || launch(&core, &effects) || collectWhenDue(&core, &effects)
@@ -295,7 +297,7 @@ struct PlanningService {
       .plan(
         PlanningWork(
           trial: nil, evaluation: evaluation, snapshot: PlannerSnapshot(core.replica.state, fleet), trialJob: nil,
-          now: core.now.wall, seed: seed)))
+          now: core.now.wall, seed: seed, issuer: core.configuration.identityIssuer)))
     return true
   }
 

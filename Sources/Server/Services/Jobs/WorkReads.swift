@@ -103,6 +103,9 @@ struct WorkReads {
   func pack(_ meta: QueryMeta, into out: inout [UInt8]) throws(RequestError) {
     var meta = meta
     meta.index = index
+    for node in Set(ids.lazy.compactMap(state.allocation).filter(\.hasIdentities).map(\.nodeID)) {
+      try state.authenticate(options.authToken, as: node.map { NodeID($0) })
+    }
     func page<T>(_ listing: Listing<T>, _ all: [T]) throws(RequestError) -> [T] {
       let page = try listing.page(all, options)
       meta.nextToken = page.next
@@ -128,14 +131,16 @@ struct WorkReads {
     case .latestDeployment: pack("Deployment", state.latestDeployment(of: key), into: &out) { $1.pack(into: &$0) }
     case .allocations:
       pack("Allocations", try page(.allocations, allocations { _ in true }), into: &out) { $1.packStub(into: &$0) }
-    case .allocation: pack("Alloc", try allocation(), into: &out) { $1.pack(into: &$0) }
+    case .allocation: pack("Alloc", try allocation(), into: &out) { $1.withoutIdentities.pack(into: &$0) }
     case .allocationsByID:
       // An allocation without its job would crash the client.
       pack("Allocs", ids.compactMap { state.allocation($0) }.filter { $0.job != nil }, into: &out) {
         $1.pack(into: &$0)
       }
     case .nodeAllocations:
-      pack("Allocs", nodeID.map { state.allocations(on: $0) } ?? [], into: &out) { $1.pack(into: &$0) }
+      pack("Allocs", nodeID.map { state.allocations(on: $0) } ?? [], into: &out) {
+        $1.withoutIdentities.pack(into: &$0)
+      }
     case .evaluations: pack("Evaluations", try page(.evaluations, evaluations), into: &out) { $1.pack(into: &$0) }
     case .evaluationCount:
       out.pack("Count")

@@ -130,7 +130,7 @@ extension RPCMethod {
   /// Whether the answer consists of `StreamPiece` objects, also when it is an error.
   var answersInPieces: Bool {
     switch self {
-    case .agentMonitor, .fileSystemLogs, .fileSystemStream, .allocationsExec: true
+    case .agentMonitor, .fileSystemLogs, .fileSystemStream, .allocationsExec, .eventStream: true
     default: false
     }
   }

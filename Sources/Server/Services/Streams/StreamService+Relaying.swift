@@ -187,6 +187,7 @@ extension StreamService {
       return relay(id, to: servers[effects.random.below(servers.count)].address, &core, &effects)
     }
     if task.method == .agentMonitor { return routeMonitor(id, request, until: until, &core, &effects) }
+    if task.method == .eventStream { return subscribe(id, until: until, &core, &effects) }
     if task.method.answersInPieces { return routeFiles(id, request, &core, &effects) }
     if task.method == .operatorSnapshotSave, request.options.allowStale { return saveSnapshot(id, &core, &effects) }
     switch core.route {
@@ -334,6 +335,7 @@ extension StreamService {
     guard let task = tasks[id] else { return }
     if let next = task.next { core.rpc.resetStream(next, at: core.now.instant, effects: &effects) }
     if case .remote(let handle) = task.caller { core.rpc.resetStream(handle, at: core.now.instant, effects: &effects) }
+    if task.method == .eventStream { unsubscribe(id, &core) }
     for monitor in remove(id) { core.events.append(.monitorEnded(monitor)) }
   }
 

@@ -88,7 +88,7 @@ struct StreamTask: Sendable {
     case collecting
     /// Waiting for the shell or Raft. Next: ending.
     case working
-    /// The log goes out. Next: ending.
+    /// Log lines or events go out. Next: ending.
     case monitoring
     /// Flushing the remaining bytes.
     case ending
@@ -140,6 +140,7 @@ struct StreamService: Sendable {
   private var tally = AddressTally()
   var jobs: [SnapshotJob: StreamTaskID] = [:]
   var monitors: [MonitorID: StreamTaskID] = [:]
+  var subscribers = EventSubscribers()
   /// Restores that wait for a log entry to be applied.
   var restores: [LogIndex: PendingRestore] = [:]
   private var nextNumber: UInt64 = 1

@@ -3,17 +3,20 @@ import Security
 import State
 import Wire
 
-/// A key that encrypts variables. As with Nomad's default provider, the log holds it next to the key that wraps it, so
-/// logs and snapshots are as secret as the variables.
+/// A key that encrypts variables and signs identities. As with Nomad's default provider, the log holds it next to the
+/// key that wraps it, so logs and snapshots are as secret as the variables.
 struct RootKey {
-  private static let algorithm = "aes256-gcm"
+  static let algorithm = "aes256-gcm"
 
   let id: String
   private let cipher: AESGCM
+  /// Nil in keys from before Nomad 1.7.
+  let signingKey: RSAKey?
 
-  /// A new key.
+  /// A new key. Too slow for the loop.
   init() throws(RequestError) {
-    guard let id = SecureRandom.uuid() else { throw .noEntropy }
+    guard let id = SecureRandom.uuid(), let signingKey = RSAKey.generate() else { throw .noEntropy }
+    self.signingKey = signingKey
     self.id = id
     cipher = try AESGCM.generate()
   }
@@ -23,7 +26,9 @@ struct RootKey {
     guard let stored, try stored.fields.text("Algorithm") == Self.algorithm else { throw RequestError.notModelled }
     for wrapped in try stored.fields.maps("WrappedKeys") {
       let sealed = try wrapped.map("WrappedDataEncryptionKey").bytes("Ciphertext")
-      if let key = AESGCM(key: try wrapped.bytes("KeyEncryptionKey"))?.decrypt(sealed), let cipher = AESGCM(key: key) {
+      let wrapper = AESGCM(key: try wrapped.bytes("KeyEncryptionKey"))
+      if let key = wrapper?.decrypt(sealed), let cipher = AESGCM(key: key) {
+        signingKey = wrapper?.decrypt(try wrapped.map("WrappedRSAKey").bytes("Ciphertext")).map(RSAKey.init)
         id = stored.key
         self.cipher = cipher
         return
@@ -32,18 +37,28 @@ struct RootKey {
     throw RequestError.notModelled
   }
 
-  /// The log message that makes this the active key. It has no RSA key; Nomad servers then sign with Ed25519.
-  func message(at now: WallTime) throws(RequestError) -> FieldMap {
+  var publicKey: [UInt8]? { signingKey == nil ? Ed25519.publicKey(seed: cipher.key) : signingKey?.publicKey }
+
+  /// The log message that adds this key.
+  func message(_ rotation: KeyWork.Rotation, at now: WallTime) throws(RequestError) -> FieldMap {
     let wrapper = try AESGCM.generate()
     var sealed = FieldMap("KeyInfo", map: FieldMap(texts: ["KeyId": id]))
     sealed.set("Ciphertext", bytes: try wrapper.encrypt(cipher.key))
     var wrapped = FieldMap(texts: ["Provider": "aead", "ProviderID": "aead"])
     wrapped.set("KeyEncryptionKey", bytes: wrapper.key)
     wrapped.set("WrappedDataEncryptionKey", map: sealed)
-    var key = FieldMap(texts: ["KeyID": id, "Algorithm": Self.algorithm, "State": "active"])
+    if let signingKey {
+      sealed.set("Ciphertext", bytes: try wrapper.encrypt(signingKey.encoded))
+      wrapped.set("WrappedRSAKey", map: sealed)
+    }
+    var key = FieldMap(texts: ["KeyID": id, "Algorithm": Self.algorithm])
+    key.set("State", rotation.publishTime > 0 ? "prepublished" : "active")
+    key.set("PublishTime", signed: rotation.publishTime)
     key.set("CreateTime", signed: now.unixNanoseconds)
     key.set("WrappedKeys", maps: [wrapped])
-    return FieldMap("WrappedRootKeys", map: key)
+    var message = FieldMap("WrappedRootKeys", map: key)
+    message.set("Rekey", flag: rotation.isFull)
+    return message
   }
 
   func encrypt(_ plain: [UInt8]) throws(RequestError) -> [UInt8] { try cipher.encrypt(plain, label: Array(id.utf8)) }
@@ -51,7 +66,7 @@ struct RootKey {
 }
 
 extension RequestError {
-  fileprivate static let noEntropy = RequestError.refused("the system provides no secure random numbers")
+  static let noEntropy = RequestError.refused("the system provides no secure random numbers")
 }
 
 /// Messages of the form nonce, ciphertext, tag.

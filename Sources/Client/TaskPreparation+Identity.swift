@@ -1,0 +1,26 @@
+import Base
+import Wire
+import Workload
+
+extension TaskPreparation {
+  /// Gives the task its default identity where its `identity` block asks for that.
+  func addIdentity(to result: inout TaskSpecification) throws(TaskFailure) {
+    if let named = try job.blocks("Identities", at: task.place).first(where: { $0["Env"].isTrue || $0["File"].isTrue })
+    {
+      throw TaskFailure(.validation, "identity \(named["Name"].string.quoted): this client only has default identities")
+    }
+    guard task.seesIdentity else { return }
+    let (bytes, fields) = (job.specification.fields.bytes, allocation.fields.bytes)
+    guard let range = allocation.fields.range(of: "SignedIdentities"),
+      let block = try? DriverValue(member: "Identity", of: bytes.bytes(task.place))
+    else { throw TaskFailure(.setup, "the servers have signed no identity for this allocation") }
+    var reader = MessagePackReader(fields.bytes(range))
+    guard let token = (try? DriverValue(&reader))?[task.name].string, !token.isEmpty else {
+      throw TaskFailure(.setup, "the servers have signed no identity for this task")
+    }
+    if block["Env"].isTrue { result.environment["NOMAD_TOKEN"] = token }
+    guard block["File"].isTrue else { return }
+    let path = block["Filepath"].string
+    result.files.append(.init(path: path.isEmpty ? "secrets/nomad_token" : path, bytes: Array(token.utf8)))
+  }
+}

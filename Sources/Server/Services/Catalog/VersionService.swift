@@ -1,0 +1,57 @@
+import Base
+import JSON
+import JobRules
+import State
+import Wire
+import Workload
+
+/// The submitted files and the tags of job versions.
+struct VersionService {
+  private static let maximumSubmissionBytes = 1_000_000
+  private static let maximumTagBytes = 1000
+
+  let query: Query
+
+  func submission() throws -> FieldMap {
+    let version = try query.fields.unsigned("Version")
+    return FieldMap("Submission", map: query.state.submission(of: try query.jobKey(), version: version))
+  }
+
+  /// The encoded file of a registration. Only known fields with the right types get into the log, because a Nomad
+  /// server crashes on an entry that it cannot decode.
+  static func submission(_ posted: JSONObject?, warnings: inout String) -> [UInt8]? {
+    guard let posted else { return nil }
+    var file = FieldMap()
+    for name in ["Format", "Source", "Variables"] { file.set(name, posted[name]?.string ?? "") }
+    var flags = FieldMap()
+    for flag in posted["VariableFlags"]?.object?.members ?? [] { flags.set(flag.name, flag.value.string ?? "") }
+    file.set("VariableFlags", map: flags.names.isEmpty ? nil : flags)
+    let encoded = file.encoded
+    if encoded.count <= maximumSubmissionBytes { return encoded }
+    warnings += warnings.isEmpty ? "1 warning:\n\n" : "\n"
+    warnings += "* job source size exceeds maximum of 1.0 MB and will be discarded"
+    return nil
+  }
+
+  func tag(for caller: Caller, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let (key, name) = (try query.jobKey(), try query.fields.text("Name"))
+    let description = try query.fields.map("Tag").text("Description")
+    if name.isEmpty { throw RequestError.invalid("a version tag needs a name") }
+    guard max(name.utf8.count, description.utf8.count) <= Self.maximumTagBytes else {
+      throw RequestError.invalid("the name and description of a tag are limited to \(Self.maximumTagBytes) bytes each")
+    }
+    let isSet = query.fields.has("Tag")
+    var tag = FieldMap(texts: ["Name": isSet ? name : "", "Description": description])
+    tag.set("TaggedTime", signed: isSet ? core.now.wall.unixNanoseconds : 0)
+    var message = FieldMap(texts: ["JobID": key.id, "Namespace": key.namespace, "Name": name])
+    message.set("Tag", map: isSet ? tag : nil)
+    // Nomad before 2.0 does not know `Latest`.
+    let latest = try query.fields.flag("Latest") ? query.state.job(key)?.version : nil
+    message.set("Version", unsigned: try latest ?? query.fields.unsigned("Version"))
+    var reply = tag
+    reply.set("KnownLeader", flag: false)
+    reply.set("LastContact", signed: 0)
+    reply.set("NextToken", "")
+    core.propose(try core.entry(.jobVersionTag, message), .fields(reply), caller, &effects)
+  }
+}

@@ -1,0 +1,79 @@
+import Base
+import JSON
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// The default identities of tasks, which travel in their allocations. A signature takes thirty times as long as a
+/// placement and adds 800 bytes to every copy of the state, so only allocations that use theirs are signed.
+extension IdentitySigner {
+  /// Stands in when no root key can sign: a Nomad client would otherwise give the task the secret of its node.
+  private static let unsigned = "unsigned"
+
+  func signing(_ plan: Plan, using random: inout RandomSource) -> Plan {
+    guard let job = plan.job, !plan.placed.isEmpty || !plan.updated.isEmpty else { return plan }
+    var plan = plan
+    // Replacements during a canary deployment carry an older version of the job.
+    var uses: [UInt64: [String: IdentityUse]] = [:]
+    for list in [\Plan.placed, \Plan.updated] {
+      var wanted: [Int] = []
+      for (position, allocation) in plan[keyPath: list].enumerated() {
+        let version = allocation.job ?? job
+        if uses[version.version] == nil { uses[version.version] = version.identityUses }
+        guard let use = uses[version.version]?[allocation.groupName], !allocation.isTerminal, !allocation.hasIdentities
+        else { continue }
+        if use == .byTask || runsOnNomad(allocation) { wanted.append(position) }
+      }
+      if !wanted.isEmpty { sign(&plan[keyPath: list], at: wanted, of: job, &random) }
+    }
+    return plan
+  }
+
+  private func runsOnNomad(_ allocation: Allocation) -> Bool {
+    allocation.nodeID.flatMap { state.node(NodeID($0)) }?.attribute(ServersChanged.attribute.name) == nil
+  }
+
+  private func sign(_ allocations: inout [Allocation], at positions: [Int], of job: Job, _ random: inout RandomSource) {
+    var tokens = (try? tokens(for: positions.map { allocations[$0] }, of: job, &random))?[...] ?? []
+    let keyID = tokens.isEmpty ? "" : state.activeRootKey?.key ?? ""
+    for position in positions {
+      let tasks = (allocations[position].job ?? job).specification.group(allocations[position].groupName)?.tasks ?? []
+      allocations[position].setIdentities(tasks.map { ($0.name, tokens.popFirst() ?? Self.unsigned) }, signedBy: keyID)
+    }
+  }
+
+  private func tokens(for allocations: [Allocation], of job: Job, _ random: inout RandomSource) throws -> [String] {
+    var all: [JSONObject] = []
+    for allocation in allocations {
+      let version = allocation.job ?? job
+      for task in version.specification.group(allocation.groupName)?.tasks ?? [] {
+        var identity = try version.part(at: task.place).map("Identity")
+        // No client renews a default identity.
+        identity.remove("TTL")
+        var one = try claims(identity, of: task.name, in: allocation, version, &random)
+        one.claim("nomad_task", task.name)
+        all.append(one)
+      }
+    }
+    return try WebToken.sign(all, with: try RootKey(state.activeRootKey))
+  }
+}
+
+/// Who sees the default identities of a group.
+enum IdentityUse: Comparable {
+  /// Nomad's client presents them when it reads variables and services; ours needs none for that.
+  case byClient
+  case byTask
+}
+
+extension Job {
+  /// By group; those that make no use of their identities are missing.
+  var identityUses: [String: IdentityUse] {
+    var uses: [String: IdentityUse] = [:]
+    for group in specification.groups {
+      uses[group.name] = group.tasks.compactMap { $0.seesIdentity ? .byTask : $0.readsCluster ? .byClient : nil }.max()
+    }
+    return uses
+  }
+}

@@ -1,0 +1,136 @@
+import Base
+import JSON
+import State
+import Wire
+import Workload
+
+/// Signs the identities of tasks, services and nodes with the active root key. Runs off the loop.
+struct IdentitySigner: Sendable {
+  /// Room for about a hundred identities.
+  static let maximumRequestBytes = 24 << 10
+
+  let state: StateStore
+  /// `oidc_issuer`; empty for none.
+  let issuer: String
+  let now: WallTime
+
+  /// `Alloc.SignIdentities`: the named identities of tasks and services, which their clients request and renew.
+  func answer(_ request: FieldMap, using random: inout RandomSource) throws -> FieldMap {
+    let wanted = try request.maps("Identities")
+    if wanted.isEmpty { throw RequestError.refused("no identities requested") }
+    var granted: [(request: FieldMap, claims: JSONObject)] = []
+    var rejected: [FieldMap] = []
+    for var one in wanted {
+      do {
+        granted.append((one, try claims(for: one, token: try request.text("AuthToken"), &random)))
+      } catch let rejection as Rejection {
+        one.set("Reason", rejection.rawValue)
+        rejected.append(one)
+      }
+    }
+    let tokens = try WebToken.sign(granted.map(\.claims), with: try RootKey(state.activeRootKey))
+    let signed = zip(granted, tokens).map { grant, token in
+      var one = grant.request
+      one.set("JWT", token)
+      one.set("Expiration") { $0.pack(grant.claims["exp"]?.integer.map { GoTime(unixSeconds: $0) } ?? GoTime.zero) }
+      return one
+    }
+    var reply = FieldMap("SignedIdentities", maps: signed)
+    reply.set("Rejections", maps: rejected)
+    reply.set("Index", unsigned: state.allocationsIndex)
+    return reply
+  }
+
+  /// The successor of the identity that a node has presented.
+  func renew(_ token: String, of node: Node, region: String, using random: inout RandomSource) throws -> String {
+    try state.authenticate(token, as: node.id)
+    let pool = node.nodePool.isEmpty ? "default" : node.nodePool
+    let lifetime = try state.nodePool(pool)?.fields.signed("NodeIdentityTTL") ?? 0
+    var claims = common(
+      subject: ["node", region, pool, "\(node.id)", "default"], audience: ["nomadproject.io"],
+      lifetime: lifetime > 0 ? .nanoseconds(lifetime) : NamedRecord.defaultIdentityLifetime, &random)
+    claims.claim("nomad_node_id", "\(node.id)")
+    claims.claim("nomad_node_pool", pool)
+    claims.claim("nomad_node_class", node.nodeClass)
+    claims.claim("nomad_node_datacenter", node.datacenter)
+    return try WebToken.sign([claims], with: try RootKey(state.activeRootKey)).joined()
+  }
+
+  // MARK: Claims
+
+  private enum Rejection: String, Error {
+    case allocation = "allocation not found"
+    case task = "task not found"
+    case identity = "identity not found"
+  }
+
+  private func claims(for request: FieldMap, token: String, _ random: inout RandomSource) throws -> JSONObject {
+    guard let allocation = AllocationID(try request.text("AllocID")).flatMap(state.allocation),
+      let job = allocation.job, let group = allocation.group
+    else { throw Rejection.allocation }
+    try state.authenticate(token, as: allocation.nodeID.map { NodeID($0) })
+    let (workload, name) = (try request.text("WorkloadIdentifier"), try request.text("IdentityName"))
+    let groupFields = try job.part(at: group.place)
+    var result: JSONObject
+    if try request.signed("WorkloadType") == 0 {
+      guard let task = group.tasks.first(where: { $0.name == workload }) else { throw Rejection.task }
+      let fields = try job.part(at: task.place)
+      guard let identity = try fields.maps("Identities").first(where: { try $0.text("Name") == name }) else {
+        throw Rejection.identity
+      }
+      result = try claims(identity, of: workload, in: allocation, job, &random)
+      result.claim("nomad_task", workload)
+      if name.hasPrefix("vault_") {
+        result.claim("vault_namespace", try fields.map("Vault").text("Namespace"))
+        result.claim("vault_role", try fields.map("Vault").text("Role"))
+      }
+    } else {
+      let owners = try [groupFields] + group.tasks.map { try job.part(at: $0.place) }
+      let services = try owners.flatMap { try $0.maps("Services") }.filter { try $0.text("Name") == workload }
+      let identities = try services.filter { $0.has("Identity") }.map { try $0.map("Identity") }
+      guard let identity = try identities.first(where: { try $0.text("Name") == name }) else {
+        throw Rejection.identity
+      }
+      result = try claims(identity, of: workload, in: allocation, job, &random)
+      let interpolated = try request.text("InterpolatedWorkloadIdentifier")
+      result.claim("nomad_service", interpolated.isEmpty ? workload : interpolated)
+    }
+    if name.hasPrefix("consul") { result.claim("consul_namespace", try groupFields.map("Consul").text("Namespace")) }
+    return result
+  }
+
+  /// `identity` is the block of the job, `workload` the name of its task or service.
+  func claims(
+    _ identity: FieldMap, of workload: String, in allocation: Allocation, _ job: Job, _ random: inout RandomSource
+  ) throws(WireError) -> JSONObject {
+    let key = job.parentKey ?? allocation.jobKey
+    var claims = common(
+      subject: [job.region, key.namespace, key.id, allocation.groupName, workload, try identity.text("Name")],
+      audience: try identity.texts("Audience"), lifetime: .nanoseconds(try identity.signed("TTL")), &random)
+    claims.claim("nomad_namespace", key.namespace)
+    claims.claim("nomad_job_id", key.id)
+    claims.claim("nomad_allocation_id", "\(allocation.id)")
+    return claims
+  }
+
+  private func common(
+    subject: [String], audience: [String], lifetime: Interval, _ random: inout RandomSource
+  ) -> JSONObject {
+    var claims: JSONObject = ["iat": .integer(now.unixSeconds), "nbf": .integer(now.unixSeconds)]
+    claims.claim("jti", random.uuid())
+    claims.claim("sub", subject.joined(separator: ":"))
+    claims.claim("iss", issuer)
+    if let first = audience.first {
+      claims["aud"] = audience.count == 1 ? JSONValue.string(first) : JSONValue.array(audience.map(JSONValue.string))
+    }
+    if lifetime > .zero { claims["exp"] = .integer((now + lifetime).unixSeconds) }
+    return claims
+  }
+}
+
+extension JSONObject {
+  /// Empty claims are left out.
+  mutating func claim(_ name: String, _ text: String) {
+    if !text.isEmpty { self[name] = .string(text) }
+  }
+}

@@ -1,0 +1,62 @@
+import Base
+import State
+import Wire
+
+/// Keys to generate and identities to sign, off the loop.
+public struct KeyWork: Sendable {
+  enum Task {
+    /// The caller is nil for the region's first key.
+    case generate(Rotation, Caller?)
+    case identities(request: FieldMap, Caller)
+    /// Adds a new identity to the reply to a heartbeat.
+    case renew(token: String, Node, reply: [UInt8], Caller)
+  }
+
+  struct Rotation {
+    /// Encrypt all variables again.
+    var isFull = false
+    /// Unix nanoseconds at which the key becomes active; 0: at once.
+    var publishTime: Int64 = 0
+  }
+
+  public struct Outcome: Sendable {
+    enum Item {
+      /// The log message for a new key.
+      case key(FieldMap, Caller?)
+      case reply([UInt8], Caller)
+      case failure(String, Caller?)
+    }
+
+    let items: [Item]
+  }
+
+  let tasks: [Task]
+  let signer: IdentitySigner
+  let region: String
+  let seed: UInt64
+
+  public func carryOut() -> Outcome {
+    var random = RandomSource(seed: seed)
+    return Outcome(items: tasks.map { carryOut($0, &random) })
+  }
+
+  private func carryOut(_ task: Task, _ random: inout RandomSource) -> Outcome.Item {
+    switch task {
+    case .generate(let rotation, let caller):
+      do { return .key(try RootKey().message(rotation, at: signer.now), caller) } catch {
+        return .failure(error.text, caller)
+      }
+    case .identities(let request, let caller):
+      do { return .reply(try signer.answer(request, using: &random).encoded, caller) } catch {
+        return .failure(RequestError(error).text, caller)
+      }
+    case .renew(let token, let node, let reply, let caller):
+      // The heartbeat has counted, whatever becomes of its token.
+      guard let identity = try? signer.renew(token, of: node, region: region, using: &random),
+        var fields = try? FieldMap(reply.bytes)
+      else { return .reply(reply, caller) }
+      fields.set("SignedIdentity", identity)
+      return .reply(fields.encoded, caller)
+    }
+  }
+}

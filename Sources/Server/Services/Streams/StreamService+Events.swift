@@ -1,0 +1,118 @@
+import Base
+import Region
+import State
+import Wire
+
+/// Who follows this server's event journal.
+struct EventSubscribers: Sendable {
+  fileprivate struct Subscriber {
+    let stream: StreamTaskID
+    let filter: EventFilter
+    /// The next line of the journal.
+    var position: Int
+  }
+
+  /// Whoever was served last is at the end.
+  fileprivate var list: [Subscriber] = []
+  fileprivate var isEncoding = false
+  fileprivate(set) var heartbeatAt: Instant?
+}
+
+/// `Event.Stream`. A subscriber that would miss an event is disconnected instead.
+extension StreamService {
+  private static let heartbeatInterval = Interval.seconds(30)
+  private static let heartbeat = EventWork.frame(Array("{}".utf8))
+  private static let eventsPerSubscriber = 512
+  private static let eventsPerBatch = 4096
+
+  mutating func subscribe(_ id: StreamTaskID, until: Instant?, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard let request = tasks[id]?.request else { return }
+    guard !core.replica.state.hasForeignData else {
+      switch core.route {
+      case .here: return failStream(id, 501, RequestError.notModelled.text, &core, &effects)
+      case .leader(let address): return relay(id, to: address, &core, &effects)
+      case .nobody, .notReady: return hold(id, until, &core, &effects)
+      }
+    }
+    guard core.replica.watches.journal.capacity > 0 else {
+      return failStream(id, 500, "the event stream is disabled on this server", &core, &effects)
+    }
+    do throws(WireError) {
+      let fields = try FieldMap(request.bytes)
+      let position = core.replica.watches.journal.position(ofIndex: try fields.unsigned("Index"))
+      subscribers.list.append(.init(stream: id, filter: try EventFilter(fields), position: position))
+    } catch {
+      return failStream(id, 400, "msgpack decode error: \(error)", &core, &effects)
+    }
+    core.replica.watches.journal.unread = subscribers.list.map(\.position).min()
+    subscribers.heartbeatAt = subscribers.heartbeatAt ?? core.now.instant + Self.heartbeatInterval
+    tasks[id]?.stage = .monitoring
+    deliver(Self.heartbeat, to: id, &core, &effects)
+  }
+
+  /// Has new events encoded for the subscribers that have taken their last ones.
+  mutating func publishEvents(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard !subscribers.list.isEmpty, !subscribers.isEncoding else { return }
+    let positions = core.replica.watches.journal.positions
+    let isComplete = !core.replica.state.hasForeignData
+    guard !isComplete || core.replica.watches.journal.unread != positions.upperBound else { return }
+    var parts: [(stream: StreamTaskID, filter: EventFilter, lines: [EventJournal.Line])] = []
+    var (idle, served) = ([EventSubscribers.Subscriber](), [EventSubscribers.Subscriber]())
+    var total = 0
+    for var one in subscribers.list where tasks[one.stream]?.stage == .monitoring {
+      guard isComplete, one.position >= positions.lowerBound else {
+        failStream(one.stream, 500, "subscription closed by server, client should resubscribe", &core, &effects)
+        continue
+      }
+      guard one.position < positions.upperBound, total < Self.eventsPerBatch,
+        tasks[one.stream]?.toCaller.isEmpty == true
+      else {
+        idle.append(one)
+        continue
+      }
+      var lines: [EventJournal.Line] = []
+      let limit = total + Self.eventsPerSubscriber
+      while total < limit, let line = core.replica.watches.journal[one.position] {
+        lines.append(line)
+        total += line.events.count
+        one.position += 1
+      }
+      parts.append((one.stream, one.filter, lines))
+      served.append(one)
+    }
+    subscribers.list = idle + served
+    core.replica.watches.journal.unread = subscribers.list.map(\.position).min()
+    subscribers.isEncoding = !parts.isEmpty
+    if !parts.isEmpty { core.events.append(.encodeEvents(EventWork(parts: parts))) }
+  }
+
+  mutating func eventsEncoded(_ outcome: EventWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
+    subscribers.isEncoding = false
+    for (id, frames) in outcome.parts {
+      switch frames {
+      case .success(let bytes): deliver(bytes, to: id, &core, &effects)
+      case .failure(let error): failStream(id, 500, "cannot encode an event: \(error)", &core, &effects)
+      }
+    }
+  }
+
+  mutating func sendEventHeartbeats(_ core: inout ServerCore, _ effects: inout Effects) {
+    for one in subscribers.list where tasks[one.stream]?.toCaller.isEmpty == true {
+      deliver(Self.heartbeat, to: one.stream, &core, &effects)
+    }
+    subscribers.heartbeatAt = subscribers.list.isEmpty ? nil : core.now.instant + Self.heartbeatInterval
+  }
+
+  mutating func unsubscribe(_ id: StreamTaskID, _ core: inout ServerCore) {
+    subscribers.list.removeAll { $0.stream == id }
+    core.replica.watches.journal.unread = subscribers.list.map(\.position).min()
+  }
+
+  private mutating func deliver(
+    _ frames: [UInt8], to id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    guard tasks[id]?.stage == .monitoring else { return }
+    tasks[id]?.toCaller.append(frames)
+    pump(id, &core, &effects)
+  }
+}
