@@ -113,7 +113,7 @@ let package = Package(
     tests("JobRules", ["JSON", "JobRules"], excluding: ["Corpus"]),
     tests("Archive", ["Archive"]),
     tests("Region", ["Region"]),
-    tests("Server", ["JobRules", "Server"]),
+    tests("Server", ["JobRules", "Server"], excluding: ["Corpus"]),
     tests("Client", ["Client"]),
     tests("Configuration", ["Configuration"], excluding: ["CommandLines.txt"]),
     tests("API", ["API", "Archive", "nomad"], excluding: ["Corpus"]),

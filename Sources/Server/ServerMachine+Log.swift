@@ -32,6 +32,7 @@ extension ServerMachine {
       case .configurationChanged, .storageFailed: break
       }
     }
+    core.warnAboutForeignTables(&effects)
     core.region.follow(RegionFacts(core.replica.state), &effects)
     core.region.updateBootstrapView(&effects)
     return true

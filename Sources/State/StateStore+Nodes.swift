@@ -66,6 +66,8 @@ extension StateStore {
     let request = try NodeChange(decoding: body)
     var node = try stored(try request.nodeID())
     node.status = request.status
+    // Left in place, it would make a later Nomad leader wait for a report that has long arrived.
+    if node.status == Node.ready, node.lastMissedHeartbeatIndex != nil { node.lastMissedHeartbeatIndex = 0 }
     node.statusUpdatedAt = request.updatedAt
     try node.append(request.event, index: change.index)
     store(node, &change)

@@ -13,7 +13,7 @@ struct Dispatcher {
   static var everything: [Subcommand] {
     ServerCommands.all + NodeCommands.all + OperatorCommands.all + SnapshotCommands.all + OtherCommands.all
       + JobCommands.all + AllocationCommands.all + EvaluationCommands.all + DeploymentCommands.all
-      + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all
+      + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all
   }
 
   /// The Nomad version whose command line this program follows. Scripts read it from `versionLine`.
@@ -149,6 +149,7 @@ struct Dispatcher {
     "operator": "Provides cluster-level tools for Nomad operators", "system": "Interact with the system API",
     "system reconcile": "Perform system reconciliation tasks", "operator raft": "Provides access to the Raft subsystem",
     "operator autopilot": "Provides tools for modifying Autopilot configuration",
+    "operator root": "Provides access to root encryption keys", "operator root keyring": "Manages root encryption keys",
     "operator snapshot": "Saves, restores and inspects snapshots of the cluster state",
     "operator gossip": "Manages gossip encryption keys",
     "operator gossip keyring": "Manages gossip encryption keys",

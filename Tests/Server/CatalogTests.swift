@@ -42,7 +42,6 @@ import Wire
   }
 
   @Test func `what nothing would enforce is refused`() throws {
-    #expect(try refusal(.variablesApply, ["Op": "lock-acquire"]).contains("locks"))
     let namespace: JSONValue = ["Name": "team", "Capabilities": ["DisabledTaskDrivers": ["raw_exec"]]]
     #expect(try refusal(.namespaceUpsertNamespaces, ["Namespaces": [namespace]]).contains("Capabilities"))
   }

@@ -17,6 +17,7 @@ final class LoneServer {
   private let disk = MemoryLog()
   private var answers: [UInt64: Result<[UInt8], RPCErrorMessage>] = [:]
   private var nextCall: UInt64 = 1
+  private(set) var streamed: [UInt8] = []
 
   init() throws {
     var region = RegionConfiguration(
@@ -75,6 +76,11 @@ final class LoneServer {
     }
   }
 
+  func drive(_ body: (inout ServerMachine, Moment, inout Effects) -> Void) {
+    body(&machine, now, &effects)
+    settle()
+  }
+
   private func settle() {
     while true {
       let events = machine.takeEvents()
@@ -94,6 +100,9 @@ final class LoneServer {
     switch event {
     case .answered(let id, let result): answers[id.number] = result
     case .plan(let work): machine.planned(work.carryOut(), at: now, effects: &effects)
+    case .useKeys(let work): machine.keysUsed(work.carryOut(), at: now, effects: &effects)
+    case .encodeEvents(let work): machine.eventsEncoded(work.carryOut { $0 }, at: now, effects: &effects)
+    case .streamBytes(_, let bytes): streamed += bytes
     case .region(.persistBootstrap):
       machine.withRegion(at: now, effects: &effects) { region, _ in region.bootstrapPersisted() }
     default: break

@@ -23,10 +23,12 @@ import Wire
     #expect(try restored.services.first?.fields.text("Future") == "kept")
   }
 
-  @Test func variablesAreForeignFromTheFirstLockOn() {
+  @Test func aRootKeyThatOnlyAKeyServiceCanUnwrapIsForeign() throws {
     var state = StateStore()
-    #expect(state.apply(2, entry(.variable) { $0.set("Op", "lock-acquire") }) == .foreign)
-    #expect(state.apply(3, entry(.variable) { $0.set("Op", "set") }) == .foreign)
-    #expect(state.foreignTables == .variables && !state.canSnapshot)
+    var key = FieldMap(texts: ["KeyID": "1", "State": "active"])
+    key.set("WrappedKeys", maps: [FieldMap(texts: ["Provider": "awskms"])])
+    state.apply(2, entry(.rootKeyUpsert) { $0.set("WrappedRootKeys", map: key) })
+    #expect(state.foreignTables == .variables)
+    #expect(try StateStore(snapshot: state.encodedSnapshot(), at: 2).foreignTables == .variables)
   }
 }

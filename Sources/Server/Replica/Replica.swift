@@ -9,6 +9,8 @@ struct Replica: Sendable {
   var watches = WatchTable()
   var checks = StateChecks()
   var snapshots = Snapshots()
+  /// What the operator has been warned about.
+  var reportedTables = ForeignTables.none
 
   struct Snapshots: Sendable {
     /// An `.encodeState` is in progress; everything else that wants a snapshot gets the same one.

@@ -45,6 +45,19 @@ extension ServerCore {
       ["entries": "\(replica.state.foreignEntries)"])
   }
 
+  /// Whoever is replacing Nomad servers must hear of this before the last one is gone.
+  mutating func warnAboutForeignTables(_ effects: inout Effects) {
+    let tables = replica.state.foreignTables
+    guard !replica.reportedTables.isSuperset(of: tables) else { return }
+    replica.reportedTables = tables
+    let kinds: [(ForeignTables, String)] = [
+      (.other, "ACLs or volumes"), (.variables, "external root keys"), (.allocations, "records of another version"),
+    ]
+    effects.log.log(
+      .warn, "nomad.fsm", "this region holds data that nomadd does not model: keep its Nomad servers",
+      ["data": kinds.filter { tables.contains($0.0) }.map(\.1).joined(separator: ", ")])
+  }
+
   /// Reads a leader's state before it replaces anything, here or on the disk.
   mutating func check(_ metadata: SnapshotMetadata, _ bytes: [UInt8], _ effects: inout Effects) {
     var defect: String?

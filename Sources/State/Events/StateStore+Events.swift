@@ -8,16 +8,23 @@ extension StateStore {
     var events: [StateEvent] = []
     var nodeIDs: Set<NodeID> = []
     var deploymentIDs: Set<DeploymentID> = []
+    var replaced: Set<AllocationID> = []
     for record in change.records {
       switch record {
       case .node(let id): nodeIDs.insert(id)
       case .deployment(let id): deploymentIDs.insert(id)
       case .evaluation(let evaluation): events.append(.evaluation(evaluation))
-      case .allocation(_, let new?):
+      case .allocation(let old, let new?):
+        if old == nil, let previous = new.previousAllocation { replaced.insert(previous) }
         events.append(.allocation(new))
         if message == .allocationClientUpdate, let node = new.nodeID { nodeIDs.insert(NodeID(node)) }
       case .allocation, .job, .evaluationDeleted: break
       }
+    }
+    if !replaced.isEmpty {
+      // They have changed once more, to name their successors.
+      events.removeAll { if case .allocation(let one) = $0 { replaced.contains(one.id) } else { false } }
+      events += replaced.sorted().compactMap { allocation($0).map(StateEvent.allocation) }
     }
     events += deploymentIDs.sorted().compactMap { deployment($0).map(StateEvent.deployment) }
     events += nodeIDs.sorted().compactMap { node($0).map(StateEvent.node) }

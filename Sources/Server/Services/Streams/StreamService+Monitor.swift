@@ -78,24 +78,22 @@ extension StreamService {
         id, 500, RPCErrorText.coded(500, "node lookup failed: index error: UUID must be 36 characters"), &core, &effects
       )
     }
-    relay(id, toClient: node, isForwarded: request.options.forwarded, &core, &effects)
+    relay(id, toClient: node, &core, &effects)
   }
 
   /// Files, logs and programs of an allocation, which the client that runs it reads.
-  mutating func routeFiles(
-    _ id: StreamTaskID, _ request: MonitorRequest, _ core: inout ServerCore, _ effects: inout Effects
-  ) {
+  mutating func routeFiles(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let bytes = tasks[id]?.request else { return }
     switch core.node(ofAllocation: Request.text("AllocID", of: bytes.bytes)) {
     case .success(let node):
-      relay(id, toClient: node, isForwarded: request.options.forwarded, &core, &effects)
+      relay(id, toClient: node, &core, &effects)
     case .failure(let error): failStream(id, 404, error.text, &core, &effects)
     }
   }
 
   /// Over the client's own connection, which it may have to another server.
   private mutating func relay(
-    _ id: StreamTaskID, toClient node: NodeID, isForwarded: Bool, _ core: inout ServerCore, _ effects: inout Effects
+    _ id: StreamTaskID, toClient node: NodeID, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     guard let method = tasks[id]?.method else { return }
     if let session = core.clients.session(of: node)?.id {
@@ -108,7 +106,8 @@ extension StreamService {
       return failStream(id, 404, RPCErrorText.coded(404, "Unknown node \"\(node)\""), &core, &effects)
     }
     tasks[id]?.stage = .asking
-    guard !isForwarded, core.survey(node, for: .stream(id), &effects) else {
+    // Also for a forwarded request: another region picks any of our servers.
+    guard core.survey(node, for: .stream(id), &effects) else {
       return failStream(id, 404, RPCErrorText.coded(404, "No path to node"), &core, &effects)
     }
   }

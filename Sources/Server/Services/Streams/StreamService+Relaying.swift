@@ -188,7 +188,7 @@ extension StreamService {
     }
     if task.method == .agentMonitor { return routeMonitor(id, request, until: until, &core, &effects) }
     if task.method == .eventStream { return subscribe(id, until: until, &core, &effects) }
-    if task.method.answersInPieces { return routeFiles(id, request, &core, &effects) }
+    if task.method.answersInPieces { return routeFiles(id, &core, &effects) }
     if task.method == .operatorSnapshotSave, request.options.allowStale { return saveSnapshot(id, &core, &effects) }
     switch core.route {
     case .here:

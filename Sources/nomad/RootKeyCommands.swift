@@ -1,0 +1,78 @@
+import Base
+import Flags
+import HTTP
+
+/// The keys that encrypt variables and sign identities.
+enum RootKeyCommands {
+  static var all: [Subcommand] {
+    let group = ["operator", "root", "keyring"]
+    return [
+      Subcommand(
+        words: group + ["list"], synopsis: "Lists the root encryption keys", usage: "[options]",
+        help: "Lists the root keys, without their secret parts.", options: [JobCommands.verbose], run: list),
+      Subcommand(
+        words: group + ["rotate"], synopsis: "Rotates the root encryption key", usage: "[options]",
+        help: "Creates a new root key for future variables and identities.",
+        options: [
+          Option("now", help: "Use the new key at once."),
+          Option("prepublish", .duration, "<duration>", "Publish the new key for this long before it is used."),
+          Option("full", help: "Also encrypt all existing variables with the new key."), JobCommands.verbose,
+        ], run: rotate),
+      Subcommand(
+        words: group + ["remove"], synopsis: "Removes a root encryption key", usage: "[options] <key ID>",
+        help: "Deletes a root key that is not active. Takes the full ID, which 'list -verbose' shows.",
+        options: [Option("force", help: "Even if it is in use. Its variables are lost for good.")], run: remove),
+    ]
+  }
+
+  private static func list(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard let client = call.client() else { return 1 }
+    do throws(ClientError) {
+      show(try client.get("/v1/operator/keyring/keys").array ?? [], call)
+      return 0
+    } catch {
+      return call.fail("error: \(error.text)")
+    }
+  }
+
+  private static func rotate(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    let delay = call.flags.duration("prepublish")
+    guard call.flags.bool("now") != (delay > .zero) else {
+      return call.misuse("One of \"-now\" or \"-prepublish\" must be used")
+    }
+    guard let client = call.client() else { return 1 }
+    var query = call.flags.bool("full") ? [("full", "true")] : []
+    if delay > .zero { query.append(("publish_time", "\((delay + .nanoseconds(unixNanosecondsNow())).nanoseconds)")) }
+    do throws(ClientError) {
+      show([try client.json(client.put("/v1/operator/keyring/rotate", query))["Key"] ?? .null], call)
+      return 0
+    } catch {
+      return call.fail("error: \(error.text)")
+    }
+  }
+
+  private static func remove(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <key ID>") }
+    guard let client = call.client() else { return 1 }
+    let id = call.arguments[0]
+    do throws(ClientError) {
+      try client.delete("/v1/operator/keyring/key/\(id.percentEncoded())", [("force", "\(call.flags.bool("force"))")])
+      call.console.print("Removed encryption key \(id)")
+      return 0
+    } catch {
+      return call.fail("error: \(error.text)")
+    }
+  }
+
+  private static func show(_ keys: [JSONValue], _ call: Invocation) {
+    let rows = keys.map { key in
+      [
+        String(key.text("KeyID").prefix(call.flags.bool("verbose") ? 36 : 8)), key.text("State"),
+        key.moment("CreateTime").text, key.integer("PublishTime") > 0 ? key.moment("PublishTime").text : "",
+      ]
+    }
+    call.console.print(table([["Key", "State", "Create Time", "Publish Time"]] + rows))
+  }
+}

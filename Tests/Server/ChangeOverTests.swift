@@ -1,0 +1,80 @@
+import Base
+import Foundation
+import JSON
+import JobRules
+import State
+import Testing
+import Wire
+import Workload
+
+@testable import Server
+
+/// A server takes over the state that the log of Nomad 2.0.5 describes.
+@Suite struct ChangeOverTests {
+  private var state = StateStore()
+  private var watches = WatchTable()
+
+  init() throws {
+    let file = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "Corpus/nomad-log.msgpack")
+    let log = [UInt8](try Data(contentsOf: file))
+    watches.journal.capacity = 10
+    var reader = MessagePackReader(log.bytes)
+    for _ in 0..<(try reader.readArrayHeader()) {
+      _ = try reader.readArrayHeader()
+      let (index, data) = (try reader.readUInt64(), try reader.readByteArray())
+      let result = state.apply(index: index, data.bytes, waking: &watches)
+      if case .failed(let error) = result { Issue.record("entry \(index): \(error.text)") }
+    }
+  }
+
+  @Test func `everything is modelled and survives a snapshot`() throws {
+    try #require(!state.hasForeignData && state.canSnapshot)
+    let snapshot = state.encodedSnapshot()
+    let restored = try StateStore(snapshot: snapshot.bytes, index: state.lastIndex)
+    #expect(restored.digest() == state.digest())
+    restored.forEachJob { job in
+      if job.parentKey == nil { #expect(restored.submission(of: job.key, version: job.version) != nil, "\(job.key)") }
+    }
+  }
+
+  @Test func `Nomad's root key decrypts its variables and verifies its identities`() throws {
+    let sealed = try #require(state.variables.first).fields.bytes("Data")
+    #expect(try RootKey(state.activeRootKey).decrypt(sealed) != nil)
+    var allocations: [Allocation] = []
+    state.forEachAllocation { allocations.append($0) }
+    try #require(!allocations.isEmpty)
+    let signer = IdentitySigner(state: state, issuer: "", now: WallTime(unixNanoseconds: 0))
+    var random = RandomSource(seed: 1)
+    for allocation in allocations {
+      var bytes: [UInt8] = []
+      allocation.pack(into: &bytes)
+      let (job, task) = (try #require(allocation.job), try #require(allocation.group?.tasks.first))
+      let text = try FieldMap(bytes.bytes).map("SignedIdentities").text(task.name)
+      let token = try #require(WebToken(text))
+      #expect(token.isSigned(in: state))
+      let ours = try signer.claims(
+        job.part(at: task.place).map("Identity"), of: task.name, in: allocation, job, &random)
+      for name in ["sub", "aud", "nomad_job_id", "nomad_namespace"] { #expect(ours[name] == token.claims[name]) }
+    }
+  }
+
+  @Test func `the journal keeps the newest lines, and events show no secrets`() throws {
+    let journal = watches.journal
+    #expect(journal.positions.count == 10)
+    #expect(journal.position(ofIndex: 0) == journal.positions.first)
+    #expect(journal.position(ofIndex: .max) == journal.positions.last)
+    var events = journal.positions.flatMap { journal[$0]?.events ?? [] }
+    state.forEachAllocation { events.append(.allocation($0)) }
+    var secrets = ["eyJhbGci"]
+    state.forEachNode { secrets.append($0.secretID) }
+    let text = String(decoding: events.flatMap(\.payload.encoded), as: UTF8.self)
+    for secret in secrets { #expect(!text.contains(secret)) }
+  }
+
+  @Test func `migrate tokens are those of Nomad`() {
+    #expect(
+      StateStore.migrateToken(
+        of: "a3486718-0d6b-f44c-05d7-fc229e53092f", secret: "9596a1ad-19a3-47e4-c453-90b7e11a3674")
+        == "NQ9srk_XKdCfmohGHzejlmyJY2OvwgDbayH8Pd2_bwY-p2GXgd9AEqty3Vnqq2wF1kq6PY7yxUmU_EfFtNokVw==")
+  }
+}

@@ -1,0 +1,101 @@
+import Base
+import JSON
+import State
+import Testing
+import Wire
+import Workload
+
+@testable import Server
+
+/// Root keys, and the identities that they sign.
+@Suite struct KeyringTests {
+  private let server: LoneServer
+
+  init() throws { server = try LoneServer() }
+
+  private func claims(_ text: JSONValue?) throws -> JSONValue {
+    let token = try #require(WebToken(text?.string ?? ""))
+    #expect(token.isSigned(in: server.state))
+    return token.claims
+  }
+
+  @Test func `a task that makes no use of its identity costs no key and no signature`() throws {
+    try server.addNode()
+    try server.run()
+    #expect(server.allocation?.hasIdentities == false && server.state.rootKeys.isEmpty)
+  }
+
+  @Test(arguments: [false, true]) func `templates need an identity only on Nomad's client`(isOurs: Bool) throws {
+    try server.addNode(isOurs: isOurs)
+    try server.run(task: ["Templates": [["EmbeddedTmpl": "x", "DestPath": "local/x"]]])
+    #expect(server.allocation?.hasIdentities == !isOurs)
+  }
+
+  @Test func `only the node of an allocation gets its identities`() throws {
+    try server.addNode(isOurs: true)
+    let named: JSONValue = ["Name": "x", "Audience": ["a", "b"], "TTL": 60_000_000_000]
+    let id = try server.run(task: ["Identity": ["Env": true], "Identities": [named]])
+    let pulled = try server.call(.allocationGetAllocations, ["AllocIDs": [id], "AuthToken": LoneServer.secret])
+    let token = try #require(pulled["Allocs"]?.array?.first?["SignedIdentities"]?["t"])
+    #expect(try claims(token)["sub"] == "global:default:web:g:t:default")
+    #expect(try server.refusal(.allocationGetAllocations, ["AllocIDs": [id]]) == "Permission denied")
+    #expect(try !"\(server.call(.allocationGetAllocation, ["AllocID": id]))".contains("SignedIdentities"))
+
+    let wanted: JSONValue = [
+      ["AllocID": id, "WorkloadIdentifier": "t", "IdentityName": "x"],
+      ["AllocID": id, "WorkloadIdentifier": "t", "IdentityName": "default"],
+    ]
+    let reply = try server.call(.allocationSignIdentities, ["Identities": wanted, "AuthToken": LoneServer.secret])
+    #expect(try claims(reply["SignedIdentities"]?.array?.first?["JWT"])["aud"] == ["a", "b"])
+    #expect(reply["Rejections"]?.array?.first?["Reason"] == "identity not found")
+    #expect(
+      try server.refusal(.allocationSignIdentities, ["Identities": wanted, "AuthToken": token]) == "Permission denied")
+  }
+
+  @Test func `a node's identity is renewed, a forged one is not, and a foreign one is replaced`() throws {
+    try server.addNode()
+    _ = try server.call(.keyringList, [:])
+    let old: JSONObject = ["nomad_node_id": LoneServer.nodeID, "iat": 1, "exp": 2]
+    let tokens = try WebToken.sign([old, ["iat": 1]], with: RootKey(server.state.activeRootKey))
+    func heartbeat(_ token: String) throws -> String? {
+      let request: JSONObject = ["NodeID": LoneServer.nodeID, "Status": "ready", "AuthToken": .string(token)]
+      return try server.call(.nodeUpdateStatus, request)["SignedIdentity"]?.string
+    }
+    let renewed = try #require(try heartbeat(tokens[0]))
+    #expect(try claims(.string(renewed))["nomad_node_pool"] == "default")
+    #expect(try heartbeat(renewed) == nil)
+    #expect(try heartbeat(String(tokens[0].dropLast(100) + tokens[1].suffix(100))) == nil)
+    let foreign = try WebToken.sign([old], with: RootKey()).joined()
+    #expect(try heartbeat(foreign) == nil)
+    #expect(try server.addNode(token: foreign)["SignedIdentity"] == LoneServer.secret)
+  }
+
+  @Test func `a key can be deleted once a full rotation has freed it`() throws {
+    _ = try server.call(.variablesApply, ["Op": "set", "Var": ["Path": "a", "Items": ["x": "1"]]])
+    let first = JSONValue.string(try #require(server.state.activeRootKey).key)
+    _ = try server.call(.keyringRotate, ["PublishTime": 1_800_000_600_000_000_000])
+    server.pass(.minutes(1))
+    #expect(try server.refusal(.keyringDelete, ["KeyID": first]).contains("active"))
+    server.pass(.minutes(10))
+    #expect(try server.refusal(.keyringDelete, ["KeyID": first]).contains("in use"))
+    _ = try server.call(.keyringRotate, ["Full": true])
+    server.pass(.seconds(5))
+    _ = try server.call(.keyringDelete, ["KeyID": first])
+    #expect(server.state.rootKeys.map(\.state).sorted() == ["active", "inactive"])
+    #expect(try server.call(.variablesRead, ["Path": "a"])["Data"]?["Items"]?["x"] == "1")
+  }
+
+  @Test func `a lock keeps others out until its holder stops renewing it`() throws {
+    func apply(_ operation: JSONValue) throws -> JSONObject {
+      try server.call(.variablesApply, ["Op": operation, "Var": ["Path": "a", "Items": ["x": "1"]]])
+    }
+    let id = try #require(try apply("lock-acquire")["Output"]?["Lock"]?["ID"])
+    server.pass(.seconds(25))
+    _ = try server.call(.variablesRenewLock, ["Path": "a", "LockID": id])
+    server.pass(.seconds(44))
+    for one: JSONValue in ["lock-acquire", "set", "delete"] { #expect(try apply(one)["Conflict"]?["ModifyIndex"] == 0) }
+    server.pass(.seconds(2))
+    #expect(try apply("lock-acquire")["Result"] == "ok")
+    #expect(try server.refusal(.variablesRenewLock, ["Path": "a", "LockID": id]).contains("409"))
+  }
+}
