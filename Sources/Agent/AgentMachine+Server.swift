@@ -28,6 +28,8 @@ extension AgentMachine {
     case .digestState(let state, let index): events.append(.work(.digest(state, at: index)))
     case .plan(let work): events.append(.work(.plan(work)))
     case .list(let list): events.append(.work(.list(list)))
+    case .useKeys(let work): events.append(.work(.keys(work)))
+    case .encodeEvents(let work): events.append(.work(.events(work)))
     case .packSnapshot(let job, let metadata, let state):
       events.append(.work(.pack(job, metadata, state, at: now.wall)))
     case .unpackSnapshot(let job, let archive): events.append(.work(.unpack(job, archive)))

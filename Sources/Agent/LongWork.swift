@@ -20,6 +20,8 @@ public enum LongWork: Sendable {
   case list(LongList)
   /// Turns a large reply into JSON.
   case render([UInt8], HTTPRequestID, APIContext, APIMachine)
+  case keys(KeyWork)
+  case events(EventWork)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
 
   public enum Outcome: Sendable {
@@ -31,6 +33,8 @@ public enum LongWork: Sendable {
     case planned(PlanningWork.Outcome)
     case listed(Result<[UInt8], RequestError>)
     case rendered(HTTPRequestID, HTTPResponse, replyBytes: Int)
+    case keys(KeyWork.Outcome)
+    case events(EventWork.Outcome)
     case parsed(LocalCallID, APIAnswer)
   }
 
@@ -46,6 +50,8 @@ public enum LongWork: Sendable {
     case .list(let list): .listed(list.carryOut())
     case .render(let reply, let id, let context, let api):
       .rendered(id, api.response(to: .reply(reply), for: context), replyBytes: reply.count)
+    case .keys(let work): .keys(work.carryOut())
+    case .events(let work): .events(work.carryOut(json: APIEventStream.json))
     case .parse(let call, let file, let seed): .parsed(call, Self.parse(file, seed: seed))
     }
   }
@@ -109,6 +115,8 @@ extension AgentMachine {
     case .rendered(let id, let response, let bytes):
       renderingBytes -= bytes
       send(id, response)
+    case .keys(let outcome): server?.keysUsed(outcome, at: now, effects: &effects)
+    case .events(let outcome): server?.eventsEncoded(outcome, at: now, effects: &effects)
     case .parsed(let call, let answer): self.answer(call, answer)
     }
   }

@@ -16,7 +16,7 @@ public struct FileQueryID: Hashable, Sendable {
 /// What the client wants its shell to do with the files of allocations.
 public enum FileDirective: Hashable, Sendable {
   /// `answerFiles`
-  case ask(FileQueryID, FileQuestion)
+  case ask(FileQueryID, FileQuery)
   /// Send the content with `sendFile` and end with `endFile`.
   case open(FileReaderID, FileRequest)
   /// The same for the ephemeral disk, as a tar archive.
@@ -30,7 +30,7 @@ public enum FileDirective: Hashable, Sendable {
   case close(FileReaderID)
 }
 
-public enum FileQuestion: Hashable, Sendable {
+public enum FileQuery: Hashable, Sendable {
   /// Answer: `Files`
   case list(AllocationID, path: String)
   /// Answer: `Info`

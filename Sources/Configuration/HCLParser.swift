@@ -20,7 +20,7 @@ struct HCLParser {
   {
     var block = Block()
     while true {
-      try skipBlanks(newlines: true)
+      try skipWhitespace(newlines: true)
       guard let next = source.next else {
         guard closing == nil else {
           throw source.error("the block opened at \(opening) is not closed; add the missing \"}\"")
@@ -47,7 +47,7 @@ struct HCLParser {
     }
     var labels: [Block.Label] = []
     while true {
-      try skipBlanks(newlines: false)
+      try skipWhitespace(newlines: false)
       let here = source.place
       switch source.next {
       case UInt8(ascii: "="):
@@ -56,7 +56,7 @@ struct HCLParser {
             "found \"=\" after \(key) \(labels[0].text.quoted); write \"{\" to begin a block, or remove the label")
         }
         source.advance()
-        try skipBlanks(newlines: false)
+        try skipWhitespace(newlines: false)
         return Block.Item(key: key, place: place, value: try value(of: key))
       case UInt8(ascii: "{"):
         return Block.Item(key: key, place: place, labels: labels, value: try block())
@@ -120,11 +120,11 @@ struct HCLParser {
     source.advance()
     var elements: [Value] = []
     while true {
-      try skipBlanks(newlines: true)
+      try skipWhitespace(newlines: true)
       if source.next == UInt8(ascii: "]") { break }
       guard !source.isAtEnd else { throw unclosedList(place) }
       elements.append(try value(of: key))
-      try skipBlanks(newlines: true)
+      try skipWhitespace(newlines: true)
       if source.next == UInt8(ascii: ",") {
         source.advance()
       } else if source.isAtEnd {
@@ -173,7 +173,7 @@ struct HCLParser {
     }
   }
 
-  private mutating func skipBlanks(newlines: Bool) throws(ConfigurationError) {
+  private mutating func skipWhitespace(newlines: Bool) throws(ConfigurationError) {
     while let next = source.next {
       if next.isBlank || (newlines && next == 10) {
         source.advance()

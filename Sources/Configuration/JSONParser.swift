@@ -7,9 +7,9 @@ struct JSONParser {
 
   static func parse(_ source: TextCursor) throws(ConfigurationError) -> Block {
     var parser = JSONParser(source: source)
-    parser.skipBlanks()
+    parser.skipWhitespace()
     let block = try parser.object()
-    parser.skipBlanks()
+    parser.skipWhitespace()
     guard parser.source.isAtEnd else {
       throw parser.source.error("found \(parser.source.found) after the JSON object; a file can only contain one")
     }
@@ -19,12 +19,12 @@ struct JSONParser {
   /// Parses a document that is one list. `name` is what errors call it.
   static func parseList(_ source: TextCursor, of name: String) throws(ConfigurationError) -> [Value] {
     var parser = JSONParser(source: source)
-    parser.skipBlanks()
+    parser.skipWhitespace()
     guard parser.source.next == UInt8(ascii: "[") else {
       throw parser.source.error("expected the list of \(name), found \(parser.source.found); write [ ... ]")
     }
     let list = try parser.list(of: name)
-    parser.skipBlanks()
+    parser.skipWhitespace()
     guard parser.source.isAtEnd else {
       throw parser.source.error("found \(parser.source.found) after the list; \(name) can only contain one")
     }
@@ -40,25 +40,25 @@ struct JSONParser {
     try enter()
     source.advance()
     var block = Block()
-    skipBlanks()
+    skipWhitespace()
     if source.next == UInt8(ascii: "}") {
       source.advance()
       depth -= 1
       return block
     }
     while true {
-      skipBlanks()
+      skipWhitespace()
       let place = source.place
       guard source.next == UInt8(ascii: "\"") else {
         throw source.error("expected a key in double quotes, found \(source.found); write \"key\": value")
       }
       let key = try source.jsonString()
-      skipBlanks()
+      skipWhitespace()
       guard source.next == UInt8(ascii: ":") else {
         throw source.error("found \(source.found) after the key \(key.quoted); write \":\" between key and value")
       }
       source.advance()
-      skipBlanks()
+      skipWhitespace()
       if let value = try value(of: key) {
         block.items.append(Block.Item(key: key, place: place, value: value))
       }
@@ -105,14 +105,14 @@ struct JSONParser {
     try enter()
     source.advance()
     var elements: [Value] = []
-    skipBlanks()
+    skipWhitespace()
     if source.next == UInt8(ascii: "]") {
       source.advance()
       depth -= 1
       return elements
     }
     while true {
-      skipBlanks()
+      skipWhitespace()
       if let element = try value(of: key) { elements.append(element) }
       if try !separator(closing: UInt8(ascii: "]"), of: "list", openedAt: opening) { break }
     }
@@ -124,7 +124,7 @@ struct JSONParser {
   private mutating func separator(
     closing: UInt8, of what: String, openedAt opening: SourcePlace
   ) throws(ConfigurationError) -> Bool {
-    skipBlanks()
+    skipWhitespace()
     let bracket = String(decoding: [closing], as: UTF8.self)
     guard !source.isAtEnd else {
       throw source.error("the \(what) opened at \(opening) is not closed; add the missing \"\(bracket)\"")
@@ -145,7 +145,7 @@ struct JSONParser {
     }
   }
 
-  private mutating func skipBlanks() {
+  private mutating func skipWhitespace() {
     while let next = source.next, next.isBlank || next == 10 { source.advance() }
   }
 }

@@ -37,7 +37,7 @@ extension JSONValue {
   /// Reads the first value of a text and ignores the rest, as Go's stream decoder does.
   public init(parsing bytes: RawSpan) throws(JSONError) {
     var reader = JSONReader(bytes)
-    reader.skipBlanks()
+    reader.skipWhitespace()
     guard reader.peek != nil else { throw .empty }
     self = try reader.value(depth: 0)
   }
@@ -63,13 +63,13 @@ struct JSONReader: ~Escapable {
     return byte
   }
 
-  mutating func skipBlanks() {
+  mutating func skipWhitespace() {
     while let byte = peek, byte == 0x20 || byte == 0x0A || byte == 0x0D || byte == 0x09 { offset += 1 }
   }
 
   mutating func value(depth: Int) throws(JSONError) -> JSONValue {
     guard depth < Self.maximumDepth else { throw .tooDeep }
-    skipBlanks()
+    skipWhitespace()
     switch try next() {
     case 0x7B: return .object(try object(depth: depth))
     case 0x5B: return .array(try array(depth: depth))
@@ -86,21 +86,21 @@ struct JSONReader: ~Escapable {
 
   private mutating func object(depth: Int) throws(JSONError) -> JSONObject {
     var members: [JSONObject.Member] = []
-    skipBlanks()
+    skipWhitespace()
     if peek == 0x7D {
       offset += 1
       return JSONObject()
     }
     while true {
-      skipBlanks()
+      skipWhitespace()
       let quote = try next()
       guard quote == 0x22 else { throw .invalid(quote, context: "looking for beginning of object key string") }
       let name = try string()
-      skipBlanks()
+      skipWhitespace()
       let colon = try next()
       guard colon == 0x3A else { throw .invalid(colon, context: "after object key") }
       members.append(JSONObject.Member(name: name, value: try value(depth: depth + 1)))
-      skipBlanks()
+      skipWhitespace()
       switch try next() {
       case 0x2C: continue
       case 0x7D: return JSONObject(members: members)
@@ -111,14 +111,14 @@ struct JSONReader: ~Escapable {
 
   private mutating func array(depth: Int) throws(JSONError) -> [JSONValue] {
     var elements: [JSONValue] = []
-    skipBlanks()
+    skipWhitespace()
     if peek == 0x5D {
       offset += 1
       return []
     }
     while true {
       elements.append(try value(depth: depth + 1))
-      skipBlanks()
+      skipWhitespace()
       switch try next() {
       case 0x2C: continue
       case 0x5D: return elements

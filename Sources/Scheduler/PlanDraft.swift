@@ -30,7 +30,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
 
     init(_ request: PlacementRequest, _ group: JobGroup) {
       version = request.job.version
-      allocation = group.volumes.contains(where: \.isPerCopy) ? Allocation.index(in: request.name) ?? 0 : 0
+      allocation = group.volumes.contains(where: \.isPerAllocation) ? Allocation.index(in: request.name) ?? 0 : 0
     }
   }
 
@@ -95,21 +95,21 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   private mutating func release(_ allocation: Allocation, _ search: inout Search) {
     guard !allocation.clientStatus.hasEnded, let place = place(of: allocation) else { return }
     release(allocation)
-    noteCopy(-1, at: place, &search)
+    noteAllocation(-1, at: place, &search)
   }
 
   private mutating func take(_ claim: ResourceClaim, _ group: String, at place: Int, _ search: inout Search) {
     fleet.take(claim, at: place)
     presence.add(group, at: place)
-    noteCopy(1, at: place, &search)
+    noteAllocation(1, at: place, &search)
   }
 
   /// Notifies all searches that an allocation was added (1) or removed (-1).
-  private mutating func noteCopy(_ change: Int, at place: Int, _ search: inout Search) {
-    search.noteCopy(change, at: place, in: fleet.fleet)
+  private mutating func noteAllocation(_ change: Int, at place: Int, _ search: inout Search) {
+    search.noteAllocation(change, at: place, in: fleet.fleet)
     search.update(at: place, fleet, presence)
     for key in Array(searches.keys) {
-      searches[key]?.noteCopy(change, at: place, in: fleet.fleet)
+      searches[key]?.noteAllocation(change, at: place, in: fleet.fleet)
       searches[key]?.update(at: place, fleet, presence)
     }
   }

@@ -26,7 +26,7 @@ struct Requirements {
     uniqueConditions = all.filter(\.isUnique)
     drivers = Set(group.tasks.map(\.driver)).sorted()
     volumes = group.volumes
-    dependOnCopy = volumes.contains(where: \.isPerCopy)
+    dependOnCopy = volumes.contains(where: \.isPerAllocation)
     let network = group.networks.first
     networkMode = network.map { $0.mode.isEmpty ? "host" : $0.mode } ?? ""
     ports = network.map { $0.reservedPorts + $0.dynamicPorts } ?? []
@@ -83,7 +83,7 @@ struct Requirements {
     let storage = volumes.filter { $0.type == "csi" }.map(\.source)
     if !storage.isEmpty { return .storage(storage) }
     for volume in volumes where volume.type == "host" {
-      let name = volume.isPerCopy ? "\(volume.source)[\(allocation)]" : volume.source
+      let name = volume.isPerAllocation ? "\(volume.source)[\(allocation)]" : volume.source
       guard let isReadOnly = kind.hostVolumes[name], volume.isReadOnly || !isReadOnly else {
         return .hostVolume(name)
       }

@@ -94,7 +94,7 @@ struct Search {
   }
 
   /// An allocation of this group was added (1) or removed (-1).
-  mutating func noteCopy(_ change: Int, at place: Int, in fleet: Fleet) {
+  mutating func noteAllocation(_ change: Int, at place: Int, in fleet: Fleet) {
     for number in spreads.indices { spreads[number].note(change, at: place, in: fleet) }
   }
 

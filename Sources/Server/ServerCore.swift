@@ -22,6 +22,9 @@ struct ServerCore: ~Copyable {
   var longLists: [LongList] = []
   var surveys = ConnectionSurveys()
   var activity = ServerActivity()
+  var keyring = KeyringDuties()
+  /// When the locks on variables expire; only the leader knows.
+  var lockTimers = DeadlineQueue<ScopedName>()
   var clients = ClientSessions()
 
   /// The entry after which everything that earlier leaders committed is applied, while this new leader waits for it.
@@ -38,6 +41,7 @@ struct ServerCore: ~Copyable {
     self.now = now
     replica = Replica(state)
     rpc = RPCMachine(configuration: configuration.rpc)
+    replica.watches.journal.capacity = configuration.eventBufferSize
   }
 
   mutating func advance(to now: Moment) {
@@ -48,7 +52,7 @@ struct ServerCore: ~Copyable {
 
   var hasPostponed: Bool { !postponed.isEmpty }
 
-  /// Nomad servers sign identities and claim volumes when they place work, which nomadd cannot do for them. So it
+  /// Nomad servers check tokens and claim volumes when they place work, which nomadd cannot do for them. So it
   /// leaves their jobs alone until the last of them has left the region.
   var leavesSchedulingToNomad: Bool {
     replica.state.hasForeignData && region.directory.local.contains { $0.isNomad && $0.status != .left }

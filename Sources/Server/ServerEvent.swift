@@ -24,6 +24,10 @@ public enum ServerEvent: Sendable {
   case plan(PlanningWork)
   /// Make a list off the loop, by `carryOut`, and call `listed`.
   case list(LongList)
+  /// `carryOut` off the loop, and call `keysUsed`.
+  case useKeys(KeyWork)
+  /// `carryOut` off the loop, and call `eventsEncoded`.
+  case encodeEvents(EventWork)
   /// Make an archive of the state and call `snapshotPacked`.
   case packSnapshot(SnapshotJob, SnapshotMetadata, StateStore)
   /// Check a whole archive, extract the state and call `snapshotUnpacked`.

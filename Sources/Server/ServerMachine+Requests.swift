@@ -37,6 +37,10 @@ extension ServerMachine {
       return core.fail(request.caller, refusal, &effects)
     }
     if request.options.region != own { return core.forward(request, toRegion: request.options.region, &effects) }
+    if request.method.needsRootKey, core.lacksRootKey {
+      if let request = routeToLeader(request, &effects) { core.awaitRootKey(request, &effects) }
+      return
+    }
     switch row.answerer {
     case .everyServer: break
     case .anyReplica(let endpoint): read(endpoint, request, &effects)
@@ -92,6 +96,7 @@ extension ServerMachine {
       core.rememberClient(request)
       AllocationService().report(request, &core, &effects)
     case .evaluationDelete: core.deleteEvaluations(request, &effects)
+    case .deriveToken: AllocationService().refuseToken(request, &core, &effects)
     case .allocationStop: AllocationService().stop(request, &core, &effects)
     case .deployment(let endpoint): DeploymentService().answer(endpoint, request, &core, &effects)
     case .dequeueEvaluation: evaluations.dequeue(request, &core, &effects)
@@ -214,7 +219,7 @@ extension ServerMachine {
 
   // MARK: Waiting
 
-  private mutating func serve(_ kept: RequestTable.Kept, _ effects: inout Effects) {
+  mutating func serve(_ kept: RequestTable.Kept, _ effects: inout Effects) {
     serve(Request(kept.caller, kept.method, kept.name, kept.body.bytes, until: kept.until), &effects)
   }
 

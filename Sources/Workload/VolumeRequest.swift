@@ -9,7 +9,7 @@ public struct VolumeRequest: Hashable, Sendable, DecodedRecord {
   public var source = ""
   public var isReadOnly = false
   /// The source's name ends in the allocation's index, `data[0]`.
-  public var isPerCopy = false
+  public var isPerAllocation = false
   public var isSticky = false
   public var accessMode = ""
   public var attachmentMode = ""
@@ -23,7 +23,7 @@ public struct VolumeRequest: Hashable, Sendable, DecodedRecord {
       case "Type": type = try value.readString()
       case "Source": source = try value.readString()
       case "ReadOnly": isReadOnly = try value.readBool()
-      case "PerAlloc": isPerCopy = try value.readBool()
+      case "PerAlloc": isPerAllocation = try value.readBool()
       case "Sticky": isSticky = try value.readBool()
       case "AccessMode": accessMode = try value.readString()
       case "AttachmentMode": attachmentMode = try value.readString()

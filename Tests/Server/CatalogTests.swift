@@ -42,7 +42,6 @@ import Wire
   }
 
   @Test func `what nothing would enforce is refused`() throws {
-    #expect(try refusal(.variablesApply, ["Op": "lock-acquire"]).contains("locks"))
     let namespace: JSONValue = ["Name": "team", "NodePoolConfiguration": ["Default": "gpu"]]
     #expect(try refusal(.namespaceUpsertNamespaces, ["Namespaces": [namespace]]).contains("NodePoolConfiguration"))
   }

@@ -11,7 +11,7 @@ struct YAMLFlow {
 
   private var next: Character? { offset < characters.count ? characters[offset] : nil }
 
-  private mutating func skipBlanks() { while next == " " || next == "\t" { offset += 1 } }
+  private mutating func skipWhitespace() { while next == " " || next == "\t" { offset += 1 } }
 
   var isAtEnd: Bool {
     let rest = characters[min(offset, characters.count)...].drop { $0 == " " || $0 == "\t" }
@@ -42,13 +42,13 @@ struct YAMLFlow {
 
   mutating func value(depth: Int, isKey: Bool = false) throws(FunctionError) -> Value {
     guard depth < YAMLReader.maximumDepth else { throw .call("nested too deeply") }
-    skipBlanks()
+    skipWhitespace()
     switch next {
     case "[":
       offset += 1
       var elements: [Value] = []
       while true {
-        skipBlanks()
+        skipWhitespace()
         if next == "]" { break }
         elements.append(try value(depth: depth + 1))
         try separator("]", "did not find expected ',' or ']'")
@@ -59,10 +59,10 @@ struct YAMLFlow {
       offset += 1
       var members: [Value.Member] = []
       while true {
-        skipBlanks()
+        skipWhitespace()
         if next == "}" { break }
         let key = try value(depth: depth + 1, isKey: true)
-        skipBlanks()
+        skipWhitespace()
         var member = Value.null
         if next == ":" {
           offset += 1
@@ -85,7 +85,7 @@ struct YAMLFlow {
   }
 
   private mutating func separator(_ end: Character, _ reason: String) throws(FunctionError) {
-    skipBlanks()
+    skipWhitespace()
     if next == "," { offset += 1 } else if next != end { throw .call(reason) }
   }
 

@@ -18,7 +18,7 @@ struct JSONNodeReader {
     var reader = JSONNodeReader(source: source)
     if source.bytes.starts(with: SourceText.byteOrderMark) { reader.offset = SourceText.byteOrderMark.count }
     let node = try reader.value(depth: 0)
-    reader.skipBlanks()
+    reader.skipWhitespace()
     guard reader.isAtEnd else {
       throw reader.mistake(
         "Extraneous data after value", "Extra characters appear after the JSON value.",
@@ -31,10 +31,10 @@ struct JSONNodeReader {
 
   private var isAtEnd: Bool { offset >= source.bytes.count }
 
-  private mutating func skipBlanks() { while [0x20, 0x09, 0x0A, 0x0D].contains(source[offset]) { offset += 1 } }
+  private mutating func skipWhitespace() { while [0x20, 0x09, 0x0A, 0x0D].contains(source[offset]) { offset += 1 } }
 
   private mutating func take(_ byte: UInt8) -> Bool {
-    skipBlanks()
+    skipWhitespace()
     guard !isAtEnd, source[offset] == byte else { return false }
     offset += 1
     return true
@@ -53,7 +53,7 @@ struct JSONNodeReader {
   }
 
   private mutating func value(depth: Int) throws(JSONMistake) -> JSONNode {
-    skipBlanks()
+    skipWhitespace()
     guard depth < Self.maximumDepth else {
       throw mistake("Nested too deeply", "At most \(Self.maximumDepth) levels are allowed.", "nested too deeply")
     }
@@ -88,7 +88,7 @@ struct JSONNodeReader {
     var members: [JSONNode.Member] = []
     if take(UInt8(ascii: "}")) { return members }
     while true {
-      skipBlanks()
+      skipWhitespace()
       guard source[offset] == UInt8(ascii: "\"") else {
         throw mistake("Invalid object property name", "A JSON object property name must be a string in double quotes.")
       }
@@ -100,14 +100,14 @@ struct JSONNodeReader {
           "Missing property value colon", "A colon must appear between an object property's name and its value.")
       }
       members.append(.init(name: name, nameRange: nameRange, value: try value(depth: depth + 1)))
-      skipBlanks()
+      skipWhitespace()
       let comma = offset
       if take(UInt8(ascii: "}")) { return members }
       guard take(UInt8(ascii: ",")) else {
         throw mistake(
           "Missing attribute separator comma", "A comma must appear between each property definition in an object.")
       }
-      skipBlanks()
+      skipWhitespace()
       if source[offset] == UInt8(ascii: "}") {
         let brief = mistake("", "").brief
         offset = comma
@@ -124,13 +124,13 @@ struct JSONNodeReader {
     if take(UInt8(ascii: "]")) { return elements }
     while true {
       elements.append(try value(depth: depth + 1))
-      skipBlanks()
+      skipWhitespace()
       let comma = offset
       if take(UInt8(ascii: "]")) { return elements }
       guard take(UInt8(ascii: ",")) else {
         throw mistake("Missing array element separator", "A comma must appear between each element of an array.")
       }
-      skipBlanks()
+      skipWhitespace()
       if source[offset] == UInt8(ascii: "]") {
         let brief = mistake("", "").brief
         offset = comma

@@ -2,12 +2,12 @@ import Base
 import JSON
 
 extension Validation {
-  func mistakes(inConstraint constraint: JSONObject) -> MistakeList {
+  func mistakes(inConstraint constraint: JSONObject) -> ErrorList {
     let operand = constraint.text("Operand")
     let attribute = constraint.text("LTarget")
     let value = constraint.text("RTarget")
-    var list = MistakeList()
-    if operand.isEmpty { return MistakeList(["Missing constraint operand"]) }
+    var list = ErrorList()
+    if operand.isEmpty { return ErrorList(["Missing constraint operand"]) }
     var needsAttribute = true
     switch operand {
     case "distinct_hosts": needsAttribute = false
@@ -30,9 +30,9 @@ extension Validation {
     return list
   }
 
-  func mistakes(inAffinity affinity: JSONObject) -> MistakeList {
+  func mistakes(inAffinity affinity: JSONObject) -> ErrorList {
     let operand = affinity.text("Operand")
-    var list = MistakeList()
+    var list = ErrorList()
     if operand.isEmpty {
       list.add("Missing affinity operand")
     } else {
@@ -46,8 +46,8 @@ extension Validation {
     return list
   }
 
-  static func mistakes(inSpread spread: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  static func mistakes(inSpread spread: JSONObject) -> ErrorList {
+    var list = ErrorList()
     list.add("Missing spread attribute", if: spread.text("Attribute").isEmpty)
     list.add(
       "Spread block must have a positive weight from 0 to 100", if: !(1...100).contains(spread.integer("Weight")))

@@ -2,8 +2,8 @@ import Base
 import JSON
 
 extension Validation {
-  func mistakes(inGroup group: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  func mistakes(inGroup group: JSONObject) -> ErrorList {
+    var list = ErrorList()
     let name = group.text("Name")
     list.add("Missing task group name", if: name.isEmpty)
     list.add("Task group name contains null character", if: name.utf8.contains(0))
@@ -42,8 +42,8 @@ extension Validation {
     return list
   }
 
-  private static func names(of tasks: [JSONObject]) -> MistakeList {
-    var list = MistakeList()
+  private static func names(of tasks: [JSONObject]) -> ErrorList {
+    var list = ErrorList()
     var numbers: [String: Int] = [:]
     for (index, task) in tasks.enumerated() {
       let name = task.text("Name")
@@ -59,10 +59,10 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inRestart policy: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  private static func mistakes(inRestart policy: JSONObject) -> ErrorList {
+    var list = ErrorList()
     let mode = policy.text("Mode")
-    guard ["fail", "delay"].contains(mode) else { return MistakeList(["Unsupported restart mode: \(mode.quoted)"]) }
+    guard ["fail", "delay"].contains(mode) else { return ErrorList(["Unsupported restart mode: \(mode.quoted)"]) }
     let attempts = policy.integer("Attempts")
     guard attempts != 0 else {
       list.add("Restart policy \"delay\" with 0 attempts is ambiguous", if: mode == "delay")
@@ -77,10 +77,10 @@ extension Validation {
     return list
   }
 
-  private func mistakes(inUpdate update: JSONObject?) -> MistakeList {
-    guard let update else { return MistakeList() }
-    if isBatch { return MistakeList(["Job type \(type.quoted) does not allow update block"]) }
-    var list = MistakeList()
+  private func mistakes(inUpdate update: JSONObject?) -> ErrorList {
+    guard let update else { return ErrorList() }
+    if isBatch { return ErrorList(["Job type \(type.quoted) does not allow update block"]) }
+    var list = ErrorList()
     let check = update.text("HealthCheck")
     list.add(
       "Invalid health check given: \(check.quoted)", if: !["checks", "task_states", "manual"].contains(check))
@@ -108,10 +108,10 @@ extension Validation {
     return list
   }
 
-  private func mistakes(inMigrate migrate: JSONObject?) -> MistakeList {
-    guard let migrate else { return MistakeList() }
-    if isBatch || isEverywhere { return MistakeList(["Job type \(type.quoted) does not allow migrate block"]) }
-    var list = MistakeList()
+  private func mistakes(inMigrate migrate: JSONObject?) -> ErrorList {
+    guard let migrate else { return ErrorList() }
+    if isBatch || isEverywhere { return ErrorList(["Job type \(type.quoted) does not allow migrate block"]) }
+    var list = ErrorList()
     let parallel = migrate.integer("MaxParallel")
     list.add("MaxParallel must be >= 0 but found \(parallel)", if: parallel < 0)
     let check = migrate.text("HealthCheck")
@@ -126,9 +126,9 @@ extension Validation {
     return list
   }
 
-  private func mistakes(inDisconnect disconnect: JSONObject?) -> MistakeList {
-    guard let disconnect else { return MistakeList() }
-    var list = MistakeList()
+  private func mistakes(inDisconnect disconnect: JSONObject?) -> ErrorList {
+    guard let disconnect else { return ErrorList() }
+    var list = ErrorList()
     let lost = disconnect.integer("LostAfter")
     let stop = disconnect.integer("StopOnClientAfter")
     list.add("Disconnect cannot be configured with both lost_after and stop_after", if: lost > 0 && stop > 0)
@@ -144,8 +144,8 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inNetworks networks: [JSONObject]) -> MistakeList {
-    var list = MistakeList()
+  private static func mistakes(inNetworks networks: [JSONObject]) -> ErrorList {
+    var list = ErrorList()
     var labels: Set<String> = []
     var statics: [String: String] = [:]
     for network in networks {
@@ -177,8 +177,8 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inVolume volume: JSONObject, hasCanaries: Bool) -> MistakeList {
-    var list = MistakeList()
+  private static func mistakes(inVolume volume: JSONObject, hasCanaries: Bool) -> ErrorList {
+    var list = ErrorList()
     list.add("volume has an empty source", if: volume.text("Source").isEmpty)
     let isPerAlloc = volume.flag("PerAlloc")
     list.add("volume cannot be per_alloc when canaries are in use", if: isPerAlloc && hasCanaries)
@@ -192,12 +192,12 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inScaling scaling: JSONObject, count: Int64) -> MistakeList {
+  private static func mistakes(inScaling scaling: JSONObject, count: Int64) -> ErrorList {
     let largest = scaling.integer("Max")
     guard largest >= 0 else {
-      return MistakeList(["Scaling policy invalid: maximum count must be specified and non-negative"])
+      return ErrorList(["Scaling policy invalid: maximum count must be specified and non-negative"])
     }
-    var list = MistakeList()
+    var list = ErrorList()
     list.add(
       "Scaling policy invalid: maximum count must not be less than minimum count", if: largest < scaling.integer("Min"))
     list.add(

@@ -2,12 +2,12 @@ import Base
 import JSON
 
 extension Validation {
-  func mistakes(inReschedule policy: JSONObject?) -> MistakeList {
-    guard let policy else { return MistakeList() }
-    if isEverywhere { return MistakeList(["System or sysbatch jobs should not have a reschedule policy"]) }
+  func mistakes(inReschedule policy: JSONObject?) -> ErrorList {
+    guard let policy else { return ErrorList() }
+    if isEverywhere { return ErrorList(["System or sysbatch jobs should not have a reschedule policy"]) }
     let delays = RescheduleDelays(policy)
-    guard delays.attempts > 0 || policy.flag("Unlimited") else { return MistakeList() }
-    var list = MistakeList()
+    guard delays.attempts > 0 || policy.flag("Unlimited") else { return ErrorList() }
+    var list = ErrorList()
     let interval = policy.interval("Interval")
     func text(_ interval: Interval) -> String { GoDuration.text(interval) }
     if delays.attempts > 0, policy.flag("Unlimited") {

@@ -3,8 +3,8 @@ import JSON
 
 extension Validation {
   /// The services of a group, and what its tasks' services must agree upon with them.
-  func mistakes(inServicesOf group: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  func mistakes(inServicesOf group: JSONObject) -> ErrorList {
+    var list = ErrorList()
     let tasks = Admission.tasks(group)
     let names = Set(tasks.map { $0.text("Name") })
     for (number, service) in group.objects("Services").enumerated() {
@@ -33,8 +33,8 @@ extension Validation {
   }
 
   /// A check that runs a program needs a task to run it in.
-  static func mistakes(inScriptChecksOf group: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  static func mistakes(inScriptChecksOf group: JSONObject) -> ErrorList {
+    var list = ErrorList()
     for service in group.objects("Services") {
       for check in service.objects("Checks") where check.text("Type") == "script" && check.text("TaskName").isEmpty {
         list.add(
@@ -45,8 +45,8 @@ extension Validation {
     return list
   }
 
-  func mistakes(inServicesOf task: JSONObject, of group: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  func mistakes(inServicesOf task: JSONObject, of group: JSONObject) -> ErrorList {
+    var list = ErrorList()
     var known: Set<String> = []
     var wanted: [(label: String, service: String)] = []
     for (number, service) in task.objects("Services").enumerated() {
@@ -76,8 +76,8 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inService service: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  private static func mistakes(inService service: JSONObject) -> ErrorList {
+    var list = ErrorList()
     let name = service.text("Name")
     list.add(
       "Service name must be valid per RFC 1123 and can contain only alphanumeric characters or dashes and must be "

@@ -3,8 +3,8 @@ import JSON
 
 extension Validation {
   /// `disk` is what the group's allocations may store, in MB.
-  func mistakes(inTask task: JSONObject, of group: JSONObject, disk: Int64) -> MistakeList {
-    var list = MistakeList()
+  func mistakes(inTask task: JSONObject, of group: JSONObject, disk: Int64) -> ErrorList {
+    var list = ErrorList()
     let name = task.text("Name")
     list.add("Missing task name", if: name.isEmpty)
     list.add("Task name cannot include slashes", if: name.contains { $0 == "/" || $0 == "\\" })
@@ -42,7 +42,7 @@ extension Validation {
     }
     list.add(Self.mistakes(inMounts: task.objects("VolumeMounts"), volumes: group.object("Volumes")).texts)
     for identity in task.objects("Identities") {
-      var mistakes = MistakeList()
+      var mistakes = ErrorList()
       mistakes.add("ttl must be >= 0", if: identity.integer("TTL") < 0)
       mistakes.add(
         "file parameter must be true in order to specify filepath",
@@ -50,7 +50,7 @@ extension Validation {
       list.add("Identity \(identity.text("Name").quoted) is invalid", mistakes)
     }
     for action in task.objects("Actions") {
-      var mistakes = MistakeList()
+      var mistakes = ErrorList()
       let name = action.text("Name")
       let isPlain = name.utf8.allSatisfy { $0.isLetterOrDigit || $0 == 0x2D || $0 == 0x5F }
       mistakes.add("invalid name '\(name)'", if: name.isEmpty || !isPlain)
@@ -64,14 +64,14 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inResources resources: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  private static func mistakes(inResources resources: JSONObject) -> ErrorList {
+    var list = ErrorList()
     let processor = resources.integer("CPU")
     let cores = resources.integer("Cores")
     let memory = resources.integer("MemoryMB")
     let memoryMax = resources.integer("MemoryMaxMB")
     list.add("Task can only ask for 'cpu' or 'cores' resource, not both.", if: processor > 0 && cores > 0)
-    var least = MistakeList()
+    var least = ErrorList()
     least.add("minimum CPU value is 1; got \(processor)", if: cores == 0 && processor < 1)
     least.add("minimum MemoryMB value is 10; got \(memory)", if: memory < 10)
     list.nest(least)
@@ -87,8 +87,8 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inLogs logs: JSONObject, disk: Int64) -> MistakeList {
-    var list = MistakeList()
+  private static func mistakes(inLogs logs: JSONObject, disk: Int64) -> ErrorList {
+    var list = ErrorList()
     guard !logs.flag("Disabled") else { return list }
     let files = logs.integer("MaxFiles")
     let size = logs.integer("MaxFileSizeMB")
@@ -101,8 +101,8 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inArtifact artifact: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  private static func mistakes(inArtifact artifact: JSONObject) -> ErrorList {
+    var list = ErrorList()
     list.add("source must be specified", if: artifact.text("GetterSource").isEmpty)
     let mode = artifact.text("GetterMode")
     list.add(
@@ -130,8 +130,8 @@ extension Validation {
     return given == length ? nil : "invalid \(parts[0]) checksum: \(given) bytes instead of \(length)"
   }
 
-  private static func mistakes(inTemplates templates: [JSONObject]) -> MistakeList {
-    var list = MistakeList()
+  private static func mistakes(inTemplates templates: [JSONObject]) -> ErrorList {
+    var list = ErrorList()
     var numbers: [String: Int] = [:]
     for (index, template) in templates.enumerated() {
       list.add("Template \(index + 1) validation failed", mistakes(inTemplate: template))
@@ -145,8 +145,8 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inTemplate template: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  private static func mistakes(inTemplate template: JSONObject) -> ErrorList {
+    var list = ErrorList()
     list.add(
       "Must specify a source path or have an embedded template",
       if: template.text("SourcePath").isEmpty && template.text("EmbeddedTmpl").isEmpty)
@@ -175,13 +175,13 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inMounts mounts: [JSONObject], volumes: JSONObject?) -> MistakeList {
-    var list = MistakeList()
+  private static func mistakes(inMounts mounts: [JSONObject], volumes: JSONObject?) -> ErrorList {
+    var list = ErrorList()
     for (number, mount) in mounts.enumerated() {
       let volume = mount.text("Volume")
       list.add(
         "Volume Mount (\(number)) references undefined volume \(volume)", if: volumes?.object(volume) == nil)
-      var mistakes = MistakeList()
+      var mistakes = ErrorList()
       let mode = mount.text("PropagationMode")
       mistakes.add(
         "volume mount has an invalid propagation mode: \(mode.quoted)",

@@ -48,8 +48,8 @@ extension Validation {
     return warnings
   }
 
-  private static func warnings(aboutGroup group: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  private static func warnings(aboutGroup group: JSONObject) -> ErrorList {
+    var list = ErrorList()
     let count = group.integer("Count")
     let parallel = group.object("Update")?.integer("MaxParallel") ?? 0
     list.add(
@@ -59,12 +59,12 @@ extension Validation {
       "mbits has been deprecated as of Nomad 0.12.0. Please remove mbits from the network block",
       if: group.objects("Networks").contains { $0.integer("MBits") > 0 })
     for task in Admission.tasks(group) {
-      var warnings = MistakeList()
+      var warnings = ErrorList()
       warnings.add(
         "task network resources have been deprecated as of Nomad 0.12.0. Please configure networking via group "
           + "network block.", if: task.object("Resources")?.objects("Networks").isEmpty == false)
       for identity in task.objects("Identities") {
-        var insecure = MistakeList()
+        var insecure = ErrorList()
         let subject = "Identity[\(identity.text("Name"))] identities without an"
         insecure.add("\(subject) audience are insecure", if: identity.texts("Audience").isEmpty)
         insecure.add("\(subject) expiration are insecure", if: identity.integer("TTL") == 0)

@@ -20,8 +20,8 @@ struct Validation {
   var isBatch: Bool { type == "batch" || type == "sysbatch" }
   var isEverywhere: Bool { type == "system" || type == "sysbatch" }
 
-  func mistakes(in job: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  func mistakes(in job: JSONObject) -> ErrorList {
+    var list = ErrorList()
     list.add(Self.name(job.text("ID"), called: "job ID", "Job ID", refusesBlanks: true))
     list.add(Self.name(job.text("Name"), called: "job name", "Job Name"))
     if type.isEmpty {
@@ -53,8 +53,8 @@ struct Validation {
   }
 
   /// Constraints, affinities and spreads of a job or a group.
-  func placement(of owner: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  func placement(of owner: JSONObject) -> ErrorList {
+    var list = ErrorList()
     for (number, constraint) in owner.objects("Constraints").enumerated() {
       list.add("Constraint \(number + 1) validation failed", mistakes(inConstraint: constraint))
     }
@@ -75,8 +75,8 @@ struct Validation {
   }
 
   /// What can only be said about the groups together, and counts.
-  private func names(of groups: [JSONObject]) -> MistakeList {
-    var list = MistakeList()
+  private func names(of groups: [JSONObject]) -> ErrorList {
+    var list = ErrorList()
     var numbers: [String: Int] = [:]
     for (index, group) in groups.enumerated() {
       let name = group.text("Name")
@@ -97,15 +97,15 @@ struct Validation {
     return list
   }
 
-  private func launching(of job: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  private func launching(of job: JSONObject) -> ErrorList {
+    var list = ErrorList()
     if let periodic = job.object("Periodic") {
       list.add("Periodic can only be used with \"batch\" or \"sysbatch\" scheduler", if: !isBatch)
-      list.nest(MistakeList(PeriodicSchedule.mistakes(in: periodic, zones: surroundings.zones)))
+      list.nest(ErrorList(PeriodicSchedule.mistakes(in: periodic, zones: surroundings.zones)))
     }
     if let parameterized = job.object("ParameterizedJob") {
       list.add("Parameterized job can only be used with \"batch\" or \"sysbatch\" scheduler", if: !isBatch)
-      var mistakes = MistakeList()
+      var mistakes = ErrorList()
       let payload = parameterized.text("Payload")
       mistakes.add(
         "Unknown payload requirement: \(payload.quoted)",
@@ -122,8 +122,8 @@ struct Validation {
   }
 
   /// What depends on the configuration, on the state, or on an Enterprise licence.
-  private func surroundings(of job: JSONObject) -> MistakeList {
-    var list = MistakeList()
+  private func surroundings(of job: JSONObject) -> ErrorList {
+    var list = ErrorList()
     let id = job.text("ID").quoted
     let groups = job.objects("TaskGroups")
     let tasks = groups.flatMap(Admission.tasks)

@@ -5,7 +5,7 @@ public struct Verdict: Hashable, Sendable {
   public let warnings: [String]
 
   /// All errors as one string: the body of a registration's 500 response, or `Error` in a validation response.
-  public var errorText: String { errors.isEmpty ? "" : MistakeList(errors).text }
+  public var errorText: String { errors.isEmpty ? "" : ErrorList(errors).text }
 
   /// `Warnings` of the answers.
   public var warningText: String {

@@ -97,7 +97,7 @@ enum WriteEndpoint {
   /// A dry run of a registration.
   case jobPlan
   case evaluationDelete
-  case allocationReport, allocationStop
+  case allocationReport, allocationStop, deriveToken
   case deployment(DeploymentWrite)
   case operators(OperatorWrite)
   case dequeueEvaluation
@@ -152,7 +152,7 @@ extension RPCMethod {
     case .nodeMetaApply, .clientAllocationsCollectAll: MethodRow(.client, .nodeWrite)
     case .clientAllocationsCollect: MethodRow(.clientOfAllocation, .namespaceWrite)
     case .allocationsCollect, .allocationsCollectAll: MethodRow(.nobody, .server)
-    case .nodeDeriveVaultToken, .nodeDeriveSIToken: MethodRow(.nomad, .node)
+    case .nodeDeriveVaultToken, .nodeDeriveSIToken: MethodRow(.leader(.deriveToken), .node)
     case .clientStatsStats: MethodRow(.client, .nodeRead)
     case .fileSystemList, .fileSystemStat, .clientAllocationsStats: MethodRow(.clientOfAllocation, .namespaceRead)
     case .clientAllocationsRestart, .clientAllocationsSignal: MethodRow(.clientOfAllocation, .namespaceWrite)
@@ -236,6 +236,19 @@ extension RPCMethod {
     case .variablesList: MethodRow(.anyReplica(.catalog(.variables)), .namespaceRead)
     case .variablesRead: MethodRow(.anyReplica(.catalog(.variable)), .namespaceRead)
     case .variablesApply: MethodRow(.leader(.catalog(.variable)), .namespaceWrite)
+    case .variablesRenewLock: MethodRow(.leader(.catalog(.renewLock)), .namespaceWrite)
+    case .jobGetJobSubmission: MethodRow(.anyReplica(.catalog(.submission)), .namespaceRead)
+    case .jobTagVersion: MethodRow(.leader(.catalog(.tagVersion)), .namespaceWrite)
+    case .keyringList: MethodRow(.anyReplica(.catalog(.rootKeys)), .operatorRead)
+    case .keyringListPublic: MethodRow(.anyReplica(.catalog(.publicKeys)), .anyone)
+    case .keyringGetConfiguration: MethodRow(.anyReplica(.catalog(.issuer)), .anyone)
+    case .keyringRotate: MethodRow(.leader(.catalog(.rotateKey)), .management)
+    case .keyringDelete: MethodRow(.leader(.catalog(.deleteKey)), .management)
+    case .allocationSignIdentities: MethodRow(.leader(.catalog(.signIdentities)), .node)
+    case .nodeIdentityGet: MethodRow(.client, .nodeRead)
+    case .nodeIdentityRenew: MethodRow(.client, .nodeWrite)
+    case .eventStream: MethodRow(.stream, .namespaceRead)
+    case .hostVolumeList: Self.empty("Volumes", index: 1, of: .other)
     case .aclWhoAmI: MethodRow(.anyReplica(.catalog(.identity)), .anyone)
     case .clientAllocationsChecks: MethodRow(.clientOfAllocation, .namespaceRead)
     case .allocationsChecks: MethodRow(.nobody, .server)
@@ -249,7 +262,7 @@ extension RPCMethod {
       .keyringGet:
       MethodRow(.nomad, .server)
     case .jobBatchDeregister: MethodRow(.nomad, .namespaceWrite)
-    case .namespaceGetNamespaces, .agentHost, .agentProfile, .eventStream, .unrecognized:
+    case .namespaceGetNamespaces, .agentHost, .agentProfile, .unrecognized:
       MethodRow(.nomad, .management)
 
     case .nomaddBootstrap: MethodRow(.everyServer(.bootstrap), .server)

@@ -246,7 +246,9 @@ struct PlanningService {
   /// Does the next thing that is due, if nothing is in progress.
   mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.isEstablished, core.region.raft.role == .leader else { return }
-    guard !core.leavesSchedulingToNomad else { return deadline = core.now.instant + .seconds(1) }
+    guard !core.leavesSchedulingToNomad, !core.keyring.awaitsFirstKey else {
+      return deadline = core.now.instant + .seconds(1)
+    }
     while case .idle = stage {
       if plan(&core, &effects) || reviewDeployment(&core, &effects) || drain(&core, &effects)
         || launch(&core, &effects) || collectWhenDue(&core, &effects)
@@ -298,7 +300,10 @@ struct PlanningService {
     let task = PlanningWork.Task.evaluations(
       evaluations, allocationsPerWrite: core.configuration.allocationsPerWrite, region: core.configuration.region.name)
     let snapshot = PlannerSnapshot(core.replica.state, fleet)
-    core.events.append(.plan(PlanningWork(task: task, snapshot: snapshot, now: core.now.wall, seed: seed)))
+    core.events.append(
+      .plan(
+        PlanningWork(
+          task: task, snapshot: snapshot, now: core.now.wall, seed: seed, issuer: core.configuration.identityIssuer)))
     return true
   }
 

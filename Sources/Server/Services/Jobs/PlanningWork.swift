@@ -17,6 +17,7 @@ public struct PlanningWork: Sendable {
   let snapshot: PlannerSnapshot
   let now: WallTime
   let seed: UInt64
+  var issuer = ""
 
   public enum Outcome: Sendable {
     case batch(PlanBatch, seed: UInt64)
@@ -40,11 +41,12 @@ public struct PlanningWork: Sendable {
   /// them. So a plan that evicts, which reads and changes other jobs, is always alone.
   private func fill(_ batch: inout PlanBatch, _ random: inout RandomSource) {
     var snapshot = snapshot
+    let signer = IdentitySigner(state: snapshot.state, issuer: issuer, now: now)
     while let evaluation = batch.unplanned.first {
       let plan = Scheduler.plan(evaluation, on: snapshot, at: now, using: &random)
       guard plan.evicted.isEmpty || batch.writes.isEmpty else { return }
       batch.unplanned.removeFirst()
-      batch.add(plan, at: now)
+      batch.add(signer.signing(plan, using: &random), at: now)
       guard plan.evicted.isEmpty, batch.allocations < batch.limit, !batch.unplanned.isEmpty else { return }
       for new in plan.placed { snapshot.fleet.note(new, insteadOf: nil) }
       for new in plan.updated { snapshot.fleet.note(new, insteadOf: snapshot.state.allocation(new.id)) }

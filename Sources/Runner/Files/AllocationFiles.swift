@@ -127,7 +127,7 @@ public final class AllocationFiles {
     }
   }
 
-  private static func answer(_ question: FileQuestion, in allocations: String) -> Result<[UInt8], FileFailure> {
+  private static func answer(_ question: FileQuery, in allocations: String) -> Result<[UInt8], FileFailure> {
     switch question {
     case .list(let id, let path): FileListing.list(path, in: AllocationTree(allocations, id))
     case .stat(let id, let path): FileListing.describe(path, in: AllocationTree(allocations, id))

@@ -1,6 +1,6 @@
 /// Several errors as one string, in the shape that scripts look for: a count, then a bullet for each. Lists inside
 /// lists keep their newlines, which pile up at the end.
-struct MistakeList {
+struct ErrorList {
   private(set) var texts: [String] = []
 
   init(_ texts: [String] = []) { self.texts = texts }
@@ -16,10 +16,10 @@ struct MistakeList {
   mutating func add(_ others: [String]) { texts += others }
 
   /// Wraps a part's errors in one error that names the part; none if there are none.
-  mutating func add(_ prefix: String, _ list: MistakeList) {
+  mutating func add(_ prefix: String, _ list: ErrorList) {
     if !list.isEmpty { texts.append("\(prefix): \(list.text)") }
   }
 
   /// Wraps a part's errors in one unnamed error.
-  mutating func nest(_ list: MistakeList) { if !list.isEmpty { texts.append(list.text) } }
+  mutating func nest(_ list: ErrorList) { if !list.isEmpty { texts.append(list.text) } }
 }
