@@ -16,7 +16,11 @@ extension APIMachine {
         "this agent does not answer browsers as \(host.quoted); use its IP address, or add the name to http_api_hosts",
         status: 403)
     }
-    guard request.method != .get, request.method != .head else { return nil }
+    return request.method == .get || request.method == .head ? nil : refusal(ofPage: request)
+  }
+
+  private func refusal(ofPage request: HTTPRequest) -> APIFailure? {
+    let host = request.header("host") ?? ""
     if let origin = request.header("origin") {
       let page = origin.split(separator: "/", omittingEmptySubsequences: true).dropFirst().first.map(String.init) ?? ""
       guard page.equalsIgnoringCase(host) || isNamedHost(page) else { return Self.foreignPage }
@@ -71,6 +75,8 @@ extension APIMachine {
   }
 
   func checkOperator(_ request: HTTPRequest, isServer: (IPAddress) -> Bool) throws(APIFailure) {
+    // Some changes are a GET, which any page can send by showing an image.
+    if let refusal = refusal(ofPage: request) { throw refusal }
     guard !isOperator(request, isServer: isServer) else { return }
     throw APIFailure(
       settings.operatorToken.isEmpty
@@ -91,8 +97,8 @@ extension APIMachine {
 extension APICall {
   /// Calls that have a body but change nothing. Every other call that is not a GET counts as a change.
   private static let harmless = ["Search.PrefixSearch", "Search.FuzzySearch", "Job.Validate", "Job.Statuses"]
-  /// Calls that delete files or reveal secrets although they are a GET.
-  private static let sensitive = ["ClientAllocations.GarbageCollect", "Variables.Read"]
+  /// Calls that change something or reveal secrets, such as the ID of a lock, although they are a GET.
+  private static let sensitive = ["ClientAllocations.GarbageCollect", "ClientAllocations.Restart", "Variables."]
 
   /// Snapshots contain the secrets of all nodes, and whoever sets a client's servers decides what it runs.
   func needsOperator(isGet: Bool) -> Bool {

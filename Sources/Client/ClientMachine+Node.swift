@@ -5,7 +5,8 @@ import Workload
 
 /// Requests about the node as a whole: its metadata, and garbage collection.
 extension ClientMachine {
-  private static let maximumMetaBytes = 256 << 10
+  /// Half of what servers accept as a registration, or the node could shut itself out.
+  private static let maximumMetaBytes = 128 << 10
 
   private var configuredMeta: NameMap<String> {
     NameMap(configuration.node.meta.map { (name: $0.name, value: $0.value) })

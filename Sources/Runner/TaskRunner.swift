@@ -127,8 +127,11 @@ public final class TaskRunner {
       networks.disconnect(id)
       let path = "\(settings.allocations)/\(id)"
       let bundles = "\(settings.records)/runc/bundles"
-      loop.submitWork {
+      loop.submitWork { [root = settings.allocations] in
         HostSystem.removeTree(path)
+        for name in FileTree.names(in: root) where name.utf8.starts(with: "\(id)\(Fetcher.stageMark)".utf8) {
+          HostSystem.removeTree("\(root)/\(name)")
+        }
         for name in FileTree.names(in: bundles) where name.hasPrefix("\(id).") {
           HostSystem.removeTree("\(bundles)/\(name)")
         }

@@ -92,10 +92,10 @@ struct ServerCore: ~Copyable {
       index: 0, lastContact: region.raft.lastContact(at: now.instant) ?? .zero, knownLeader: region.raft.leader != nil)
   }
 
-  /// The host whose share a request counts against.
+  /// The host whose share a request counts against. A caller that has hung up has none, and so no rights either.
   func host(of caller: Caller) -> IPAddress {
     switch caller {
-    case .remote(_, let session): rpc.peer(of: session)?.host ?? .loopback
+    case .remote(_, let session): rpc.peer(of: session)?.host ?? .any4
     case .local(let id): id.host
     }
   }

@@ -31,11 +31,7 @@ extension ServerMachine {
       }
       request.options.region = own
     }
-    if row.audience != .anyone, case .remote = request.caller,
-      let refusal = core.refusal(of: request.method, from: core.host(of: request.caller))
-    {
-      return core.fail(request.caller, refusal, &effects)
-    }
+    if let refusal = core.refusal(of: request) { return core.fail(request.caller, refusal, &effects) }
     if request.options.region != own { return core.forward(request, toRegion: request.options.region, &effects) }
     if request.method.needsRootKey, core.lacksRootKey {
       if let request = routeToLeader(request, &effects) { core.awaitRootKey(request, &effects) }

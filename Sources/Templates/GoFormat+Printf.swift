@@ -9,7 +9,11 @@ extension GoFormat {
       rest = rest[taken.endIndex...]
       return taken
     }
-    func count() -> Int { Int(take("*").isEmpty ? String(take("0123456789")) : values.popFirst()?.text ?? "") ?? 0 }
+    func count() -> Int {
+      if take("*").isEmpty { return Int(take("0123456789")) ?? 0 }
+      guard case .integer(let number)? = values.popFirst() else { return 0 }
+      return Int(clamping: number)
+    }
     while let mark = rest.firstIndex(of: "%") {
       output += rest[..<mark]
       rest = rest[mark...].dropFirst()

@@ -40,6 +40,13 @@ import Testing
     #expect(try ask(line, rebound)?.status == 403)
   }
 
+  @Test(arguments: ["/v1/client/allocation/48f37e7b-474b-6b28-1f65-17cab3dfe365/restart", "/v1/vars"])
+  func `a GET that changes or reveals something is for operators`(path: String) throws {
+    #expect(try ask("GET " + path) == nil)
+    #expect(try ask("GET " + path, from: .v4(0x0A02_0001))?.status == 403)
+    #expect(try ask("GET " + path, [("Sec-Fetch-Site", "cross-site")])?.status == 403)
+  }
+
   @Test func aReboundNameReadsNothing() throws {
     let answer = try ask("GET /v1/nodes", [("Host", "evil.example:4646"), ("Accept-Language", "en")])
     #expect(answer?.status == 403)

@@ -38,6 +38,28 @@ import Testing
     return failure
   }
 
+  @Test func `tools work where no template can write`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    #expect(try download(host, "readlink /proc/$PPID/cwd >f; bsdtar -czf a.tgz f") == nil)
+    #expect(host.text("t/local/f").contains("/\(RunnerHost.allocation).fetch.t"))
+  }
+
+  @Test func `neither a task's name nor a link moves its directories`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let directory = { TaskDirectory(host.directory, TaskID(allocation: RunnerHost.allocation, task: $0)) }
+    try directory("t").build([])
+    try FileManager.default.removeItem(atPath: directory("t").task + "/local")
+    try FileManager.default.createSymbolicLink(atPath: directory("t").task + "/local", withDestinationPath: "/etc")
+    for (path, isOutside) in [("/local", true), ("/local/new", true), ("/tmp/new", false)] {
+      #expect(AllocationTree.leadsOut(directory("t").task + path, of: directory("t").allocation) == isOutside)
+    }
+    for name in ["t", "..", "alloc", "../\u{301}"] {
+      #expect(throws: TaskFailure.self) { try directory(name).build([]) }
+    }
+  }
+
   @Test func `an archive is unpacked into the task's directory`() throws {
     let host = try RunnerHost()
     defer { host.end() }
@@ -46,6 +68,7 @@ import Testing
   }
 
   @Test(arguments: [
+    ("", "../other", "ln -s local/x hosts; bsdtar -czf a.tgz hosts", "another task"),
     ("", "local", "ln -s /etc f; bsdtar -czf a.tgz f", "leads out"),
     ("", "local", "ln -s . l; ln -s l/.. f; bsdtar -czf a.tgz l f", "leads out"),
     ("", "local", "touch f; bsdtar -czPf a.tgz -s ,f,../f, f", ".."),

@@ -33,6 +33,22 @@ import Workload
     #expect(try source(1) == nil)
   }
 
+  @Test func `tags, files, locks, keys and identities survive a snapshot`() throws {
+    try server.addNode()
+    try server.run(task: ["Identity": ["Env": true]], group: ["Scaling": ["Max": 3]], source: "first")
+    _ = try server.call(.jobTagVersion, ["JobID": "web", "Name": "good", "Tag": [:]])
+    _ = try server.call(.variablesApply, ["Op": "lock-acquire", "Var": ["Path": "a"]])
+    _ = try server.call(.keyringRotate, ["Full": true])
+    for number in 0...7 {
+      let bytes = server.state.encodedSnapshot()
+      let restored = try StateStore(snapshot: bytes.bytes, index: server.state.lastIndex)
+      #expect(restored.digest() != nil && restored.digest() == server.state.digest())
+      try server.run(source: "v\(number)")
+      if number == 6 { _ = try server.call(.jobTagVersion, ["JobID": "web", "Name": "good"]) }
+    }
+    #expect(server.state.rootKeys.map(\.state).sorted() == ["active", "inactive"])
+  }
+
   @Test func `a silent node is disconnected until lost_after has passed`() throws {
     try server.addNode()
     let id = try server.run(group: ["Disconnect": ["LostAfter": 600_000_000_000]])

@@ -50,6 +50,12 @@ import Wire
     #expect(refusal { _ = try names(.jobList, ["Filter": .string(filter)]) }.contains(expected))
   }
 
+  @Test func `long values count against the budget of a filter`() {
+    let test = "k == " + String(repeating: "z", count: 8000)
+    let filter = String(repeating: "any Meta as k {", count: 11) + test + String(repeating: "}", count: 11)
+    #expect(refusal { _ = try names(.jobList, ["Filter": .string(filter)]) }.contains("takes too long"))
+  }
+
   @Test func `hostile filters are cut short`() {
     let loops = String(repeating: "any Meta as k {", count: 30) + "k == z" + String(repeating: "}", count: 30)
     for (filter, expected) in [(loops, "takes too long"), (String(repeating: "(", count: 9000), "levels deep")] {

@@ -3,6 +3,8 @@ struct YAMLFlow {
   private let characters: [Character]
   private let anchors: [String: Value]
   private var offset = 0
+  /// The weight that aliases may still add. Nested ones grow exponentially.
+  var budget = 16
 
   init(_ text: String, anchors: [String: Value]) {
     characters = Array(text)
@@ -79,6 +81,10 @@ struct YAMLFlow {
       let name = String(characters[(offset + 1)...].prefix { !" ,]}".contains($0) })
       offset += name.count + 1
       guard let value = anchors[name] else { throw .call("reference to undefined anchor \"\(name)\"") }
+      guard let weight = value.weight(limit: budget, depth: YAMLReader.maximumDepth), weight < budget else {
+        throw .call("too many aliases")
+      }
+      budget -= weight
       return value
     default: return YAMLScalar.value(plain(isFlow: depth > 0, isKey: isKey))
     }

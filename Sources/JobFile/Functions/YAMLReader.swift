@@ -13,7 +13,8 @@ struct YAMLReader {
   private var lines: [Line] = []
   private var next = 0
   private var anchors: [String: Value] = [:]
-  private var copies = 0
+  /// For work that grows faster than the text: aliases, and values that span lines.
+  private var budget = 100_000
 
   static let maximumDepth = 64
 
@@ -175,10 +176,6 @@ struct YAMLReader {
         ? try node(above: indentation, depth: depth + 1) : try inline(rest, indentation: indentation, depth: depth + 1)
       anchors[name] = value
       return value
-    case "*":
-      // Nested aliases can grow exponentially.
-      copies += 1
-      guard copies <= 1000 else { throw error("too many aliases") }
     case "!":
       let rest = String(text.drop { $0 != " " }.drop { $0 == " " })
       let value =
@@ -193,10 +190,14 @@ struct YAMLReader {
     var flow = YAMLFlow(whole, anchors: anchors)
     while !flow.isComplete, let line = line(above: indentation) {
       whole += " " + line.text
+      budget -= whole.utf8.count / 256
+      guard budget > 0 else { throw error("a value spans too many lines") }
       next += 1
       flow = YAMLFlow(whole, anchors: anchors)
     }
+    flow.budget = budget
     let value = try flow.value(depth: 0)
+    budget = flow.budget
     guard flow.isAtEnd else { throw error("did not find expected <document start>") }
     return value
   }

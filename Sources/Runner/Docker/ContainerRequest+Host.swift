@@ -63,7 +63,8 @@ extension ContainerRequest {
   private func path(_ source: String) -> String? {
     let path = Self.clean(source.hasPrefix("/") ? source : "\(directory.task)/\(source)")
     let isInside = path == directory.allocation || path.hasPrefix(directory.allocation + "/")
-    return isInside || settings.allowsVolumes ? path : nil
+    guard !settings.allowsVolumes else { return path }
+    return isInside && !AllocationTree.leadsOut(path, of: directory.allocation) ? path : nil
   }
 
   /// Without `.`, `..` and doubled slashes.

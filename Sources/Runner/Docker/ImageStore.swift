@@ -115,7 +115,8 @@ final class ImageStore {
   }
 
   private static func read(_ path: String, below root: String) throws(TaskFailure) -> [UInt8] {
-    let descriptor = unsafe open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
+    // Really opening a device, such as the watchdog, would already do harm.
+    let descriptor = unsafe open(path, FoundFile.pathOnly | O_CLOEXEC)
     guard descriptor >= 0 else { throw TaskFailure(.driver, TaskDirectory.reason.lowercased()) }
     defer { Glibc.close(descriptor) }
     // Another task can make links at any moment, so it is the open file that counts.

@@ -27,6 +27,8 @@ struct Fetcher {
   let source: ArtifactSource
   private let directory: TaskDirectory
 
+  /// Between the allocation and the task in the name of the working directory.
+  static let stageMark = ".fetch."
   /// Names in the working directory.
   static let download = "download"
   static let tree = "tree"
@@ -41,20 +43,31 @@ struct Fetcher {
     umask(0o022)
     unsafe setenv("LC_ALL", "C.UTF-8", 1)
     try directory.build([])
-    // The file API serves nothing from a directory called private.
-    let stage = "\(directory.allocation)/.fetch.\(request.task.task)"
+    // Beside the allocation's directory: anywhere inside, another task's template could give git a hook to run.
+    let stage = directory.allocation + Self.stageMark + request.task.task
     HostSystem.removeTree(stage)
     defer { HostSystem.removeTree(stage) }
-    guard unsafe mkdir(stage, 0o700) == 0, unsafe mkdir(stage + "/private", 0o700) == 0,
-      unsafe chdir(stage + "/private") == 0,
+    guard unsafe mkdir(stage, 0o700) == 0, unsafe chdir(stage) == 0,
       unsafe mkdir(Self.tree, 0o755) == 0
     else { throw TaskDirectory.failure("make \(stage)") }
     guard request.diskTasks.isEmpty else { return try fetchDisk() }
-    if source.isGit { try clone(keyPath: stage + "/private/key") }
+    if source.isGit { try clone(keyPath: stage + "/key") }
     let result = try source.isGit ? choose() : fetchFile()
     try FileTree.inspect(result, owner: try owner())
+    try checkLinks(in: result)
     try directory.withParent(of: request.artifact.destination) { parent, name throws(TaskFailure) in
       try FileTree.move(result, to: name, in: parent)
+    }
+  }
+
+  /// The engine mounts files from the top of a task's directory, and would follow a link that arrives just before.
+  private func checkLinks(in result: String) throws(TaskFailure) {
+    guard let parts = try? AllocationTree.parts("\(request.task.task)/\(request.artifact.destination)"),
+      parts.count == 1, parts[0] != "alloc", !parts[0].utf8.elementsEqual(request.task.task.utf8)
+    else { return }
+    for name in FileTree.names(in: result)
+    where FileTree.status("\(result)/\(name)").map({ $0.st_mode & S_IFMT }) == S_IFLNK {
+      throw TaskFailure(.setup, "the link \(name.quoted) cannot be put into the directory of another task")
     }
   }
 

@@ -54,6 +54,17 @@ struct AllocationTree: Sendable {
     return FoundFile(descriptor: descriptor)
   }
 
+  /// Whether links take a path out of the root, as far as it exists. A link to nothing counts as doing so.
+  static func leadsOut(_ path: String, of root: String) -> Bool {
+    guard path.utf8.count < Int(PATH_MAX) else { return true }
+    guard let base = realPath(root) else { return false }
+    var path = path
+    while FileTree.status(path) == nil, let slash = path.utf8.lastIndex(of: 0x2F) {
+      path = String(decoding: path.utf8[..<slash], as: UTF8.self)
+    }
+    return realPath(path).map { !($0 + "/").utf8.starts(with: (base + "/").utf8) } ?? true
+  }
+
   private static func realPath(_ path: String) -> String? {
     let descriptor = unsafe Glibc.open(path, FoundFile.pathOnly | O_CLOEXEC)
     guard descriptor >= 0 else { return nil }

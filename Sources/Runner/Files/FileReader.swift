@@ -61,7 +61,8 @@ struct FileReader: Sendable {
       }
       var sizes: [Int64] = []
       for number in numbers { sizes.append(try tree.open(path(task, stream, number)).size) }
-      let total = sizes.reduce(0, +)
+      // A task can make sparse files of any size.
+      let total = sizes.reduce(Int64(0)) { $0 + min($1, Int64.max - $0) }
       lastNumber = last
       number = last
       offset = request.isFromEnd ? max(0, total - request.offset) : min(total, request.offset)

@@ -6,6 +6,8 @@ import Glibc
 ///
 /// Writes go to the page cache from the loop's thread; a write takes some microseconds.
 struct LogFile: ~Copyable {
+  /// Kept open, because a task can put a link in its place.
+  private let directory: Int32
   private let prefix: String
   private let filesMax: Int
   private let bytesMax: Int
@@ -18,14 +20,18 @@ struct LogFile: ~Copyable {
 
   /// Continues in the newest file.
   init(directory: String, name: String, filesMax: Int, megabytesMax: Int) {
-    prefix = "\(directory)/\(name)."
+    self.directory = unsafe open(directory, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+    prefix = name + "."
     self.filesMax = max(1, filesMax)
     bytesMax = min(max(1, megabytesMax), 1 << 20) << 20
     number = Self.numbers(in: directory, of: name).max() ?? 0
     openFile()
   }
 
-  deinit { if descriptor >= 0 { close(descriptor) } }
+  deinit {
+    if descriptor >= 0 { close(descriptor) }
+    if directory >= 0 { close(directory) }
+  }
 
   /// Output is dropped when the disk is full: logging must not block a task.
   mutating func append(_ bytes: [UInt8]) {
@@ -55,17 +61,19 @@ struct LogFile: ~Copyable {
     number += 1
     openFile()
     let oldest = number - filesMax
-    if oldest >= 0 { unsafe unlink(prefix + "\(oldest)") }
+    if oldest >= 0 { unsafe unlinkat(directory, prefix + "\(oldest)", 0) }
   }
 
   private mutating func openFile() {
-    descriptor = unsafe open(prefix + "\(number)", O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0o644)
+    // A task can leave a FIFO under this name, and opening that would wait for ever.
+    descriptor = unsafe openat(
+      directory, prefix + "\(number)", O_WRONLY | O_CREAT | O_APPEND | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC, 0o644)
     size = descriptor >= 0 ? max(0, Int(lseek(descriptor, 0, SEEK_END))) : 0
   }
 
   private static func numbers(in directory: String, of name: String) -> [Int] {
     names(in: directory).compactMap {
-      $0.hasPrefix(name + ".") ? Int($0.dropFirst(name.utf8.count + 1)) : nil
+      $0.hasPrefix(name + ".") ? UInt32($0.dropFirst(name.utf8.count + 1)).map { Int($0) } : nil
     }
   }
 

@@ -20,11 +20,19 @@ struct TaskDirectory {
 
   /// Makes what is missing, and writes the task's files.
   func build(_ files: [TaskSpecification.File]) throws(TaskFailure) {
+    let name = String(decoding: task.utf8.dropFirst(allocation.utf8.count + 1), as: UTF8.self)
+    guard !["", ".", "..", "alloc"].contains(name), !name.utf8.contains(0x2F), !name.utf8.contains(0) else {
+      throw TaskFailure(.setup, "\(name.quoted) cannot be the name of a task's directory")
+    }
     try Self.make(allocation, mode: 0o755, isShared: false)
     for path in ["alloc", "alloc/data", "alloc/logs", "alloc/tmp"] { try Self.make("\(allocation)/\(path)") }
     try Self.make(task)
     for path in ["local", "secrets"] { try Self.make("\(task)/\(path)") }
     try Self.make("\(task)/tmp", mode: 0o1777)
+    // These are mounted into containers or written by the agent, so a link would hand out whatever it leads to.
+    for path in [task, task + "/local", task + "/secrets", logs] where !FileTree.isDirectory(path) {
+      throw TaskFailure(.setup, "\(path) is no longer a directory")
+    }
     for file in files { try write(file) }
   }
 
@@ -34,9 +42,13 @@ struct TaskDirectory {
       guard errno == EEXIST else { throw failure("make \(path)") }
       return
     }
+    // A running task may have replaced it with a link already.
+    let descriptor = unsafe open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+    guard descriptor >= 0 else { throw failure("make \(path)") }
+    defer { close(descriptor) }
     // Restore the bits that the umask cleared.
-    guard unsafe chmod(path, mode) == 0 else { throw failure("make \(path)") }
-    if isShared, getuid() == 0 { _ = unsafe chown(path, nobody, nobody) }
+    guard fchmod(descriptor, mode) == 0 else { throw failure("make \(path)") }
+    if isShared, getuid() == 0 { _ = fchown(descriptor, nobody, nobody) }
   }
 
   private static let nobody: uid_t = 65534

@@ -1,23 +1,52 @@
 import Base
 import RPC
 import Region
+import State
 import Wire
 
 /// Who may change things over RPC. Until there are tokens and certificates, the caller's address decides. Requests from
 /// this agent's HTTP API have been checked there.
 extension ServerCore {
+  /// Why a request is refused; nil if it is allowed.
+  func refusal(of request: borrowing Request) -> String? {
+    let audience = request.method.row.audience
+    guard audience != .anyone || request.method.isReport, case .remote(_, let session) = request.caller else {
+      return nil
+    }
+    let host = host(of: request.caller)
+    if isTrusted(host) { return nil }
+    let own = clients.node(of: session)
+    if request.method.isReport { return refusal(ofReport: request, by: own) }
+    if audience == .members, let own, replica.state.status(ofNode: own) != nil { return nil }
+    return refusal(of: request.method, from: host)
+  }
+
+  func isTrusted(_ host: IPAddress) -> Bool {
+    guard !host.isUnspecified else { return false }
+    return host.isLoopback || region.directory.hasServer(at: host)
+      || configuration.trustedNetworks.contains { $0.contains(host) }
+  }
+
   /// Why a method is refused to a host; nil if it is allowed.
   func refusal(of method: RPCMethod, from host: IPAddress) -> String? {
     let audience = method.row.audience
-    if audience == .anyone || host.isLoopback || region.directory.hasServer(at: host) { return nil }
-    if configuration.trustedNetworks.contains(where: { $0.contains(host) }) { return nil }
+    if audience == .anyone || isTrusted(host) { return nil }
     if audience == .members,
       clients.hasSession(where: { rpc.peer(of: $0)?.host == host && replica.state.node($1) != nil })
     {
       return nil
     }
+    // When a client changes servers, its templates ask before its next heartbeat does.
+    if method.row.permission == .variablesRead, hasNode(at: host) { return nil }
     return RPCErrorText.coded(
       403, "\(method.name) is not allowed from \(host): run this on one of the servers, or set trusted_networks there")
+  }
+
+  private func hasNode(at host: IPAddress) -> Bool {
+    let prefixes = ["\(host):", "[\(host)]:"]
+    var isFound = false
+    replica.state.forEachNode { isFound = isFound || prefixes.contains(where: $0.httpAddress.hasPrefix) }
+    return isFound && !host.isUnspecified
   }
 }
 
@@ -33,12 +62,12 @@ extension MethodRow {
   var audience: Audience {
     switch answerer {
     // A Nomad leader applies its own access control.
-    case .nomad, .anyReplica: return .anyone
+    case .nomad, .anyReplica: if permission != .variablesRead, permission != .keysRead { return .anyone }
     case .everyServer, .leader, .client, .clientOfAllocation, .stream, .nobody: break
     }
     switch permission {
-    case .operatorWrite, .management: return .servers
-    case .namespaceWrite, .nodeWrite: return .members
+    case .operatorWrite, .management, .keysRead: return .servers
+    case .namespaceWrite, .nodeWrite, .variablesRead: return .members
     case .anyone, .server, .node, .nodeRead, .agentRead, .operatorRead, .namespaceRead: return .anyone
     }
   }

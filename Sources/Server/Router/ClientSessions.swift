@@ -39,6 +39,8 @@ struct ClientSessions: Sendable {
     clients.contains { $0.value.standing != .refused && isWanted($0.key, $0.value.node) }
   }
 
+  func node(of session: SessionID) -> NodeID? { clients[session].flatMap { $0.standing == .refused ? nil : $0.node } }
+
   func knows(_ session: SessionID) -> Bool { clients[session] != nil }
 
   /// The newest session of a node and since when it is there.
@@ -121,26 +123,33 @@ extension ServerCore {
     case .nodeRegister, .nodeUpdateStatus, .nodeGetClientAllocations: break
     default: return
     }
-    guard let text = Self.clientID(of: request.body, isRegistration: isRegistration) else { return }
-    do throws(NodeIDError) { clients.sessionOpened(session, by: try NodeID(text), at: now.wall) } catch { return }
+    guard let (text, secret) = Self.client(of: request.body, isRegistration: isRegistration), let id = try? NodeID(text)
+    else { return }
+    // The connection will get the node's `alloc exec` sessions. Heartbeats were checked on arrival.
+    if request.method != .nodeUpdateStatus, let known = replica.state.node(id), known.secretID != secret { return }
+    clients.sessionOpened(session, by: id, at: now.wall)
   }
 
   /// Nil when the request was forwarded by a server: then the session is not the client's.
-  private static func clientID(of body: RawSpan, isRegistration: Bool) -> String? {
+  private static func client(of body: RawSpan, isRegistration: Bool) -> (id: String, secret: String)? {
     var reader = MessagePackReader(body)
-    var id: String?
+    var (id, secret) = ("", "")
     do throws(WireError) {
       for _ in 0..<(try reader.readMapHeader()) {
         switch try reader.readRaw() {
         case "Forwarded": if try reader.readBool() { return nil }
         case "NodeID" where !isRegistration: id = try reader.readString()
-        case "Node" where isRegistration: id = Request.text("ID", of: try reader.skip())
+        case "SecretID" where !isRegistration: secret = try reader.readString()
+        case "Node" where isRegistration:
+          let node = try reader.skip()
+          id = Request.text("ID", of: node)
+          secret = Request.text("SecretID", of: node)
         default: try reader.skip()
         }
       }
     } catch {
       return nil
     }
-    return id
+    return (id, secret)
   }
 }

@@ -44,6 +44,9 @@ enum Permission: String {
   /// The namespace of what is asked for.
   case namespaceRead = "namespace:read"
   case namespaceWrite = "namespace:write"
+  case variablesRead = "variables:read"
+  /// The root keys themselves.
+  case keysRead = "keys:read"
   case management
 }
 
@@ -233,8 +236,8 @@ extension RPCMethod {
     case .allocationGetServiceRegistrations: MethodRow(.anyReplica(.catalog(.allocationServices)), .namespaceRead)
     case .serviceRegistrationUpsert: MethodRow(.leader(.catalog(.upsertServices)), .node)
     case .serviceRegistrationDeleteByID: MethodRow(.leader(.catalog(.deleteService)), .namespaceWrite)
-    case .variablesList: MethodRow(.anyReplica(.catalog(.variables)), .namespaceRead)
-    case .variablesRead: MethodRow(.anyReplica(.catalog(.variable)), .namespaceRead)
+    case .variablesList: MethodRow(.anyReplica(.catalog(.variables)), .variablesRead)
+    case .variablesRead: MethodRow(.anyReplica(.catalog(.variable)), .variablesRead)
     case .variablesApply: MethodRow(.leader(.catalog(.variable)), .namespaceWrite)
     case .variablesRenewLock: MethodRow(.leader(.catalog(.renewLock)), .namespaceWrite)
     case .jobGetJobSubmission: MethodRow(.anyReplica(.catalog(.submission)), .namespaceRead)
@@ -258,9 +261,9 @@ extension RPCMethod {
     case .aclResolveToken, .aclGetPolicies, .aclListPolicies, .aclListTokens:
       MethodRow(.everyServer(.tokensDisabled), .anyone)
 
-    case .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit, .deploymentReap,
-      .keyringGet:
+    case .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit, .deploymentReap:
       MethodRow(.nomad, .server)
+    case .keyringGet: MethodRow(.nomad, .keysRead)
     case .jobBatchDeregister: MethodRow(.nomad, .namespaceWrite)
     case .namespaceGetNamespaces, .agentHost, .agentProfile, .unrecognized:
       MethodRow(.nomad, .management)
@@ -304,7 +307,7 @@ enum MethodTable {
   static var documentation: String {
     let rows = RPCMethod.allCases.filter { $0 != .unrecognized }.sorted { $0.name < $1.name }.map { method in
       "| `\(method.name)` | \(method.row.answerer.text) | \(method.row.permission.rawValue) | "
-        + "\(method.row.audience.rawValue) |"
+        + "\(method.isReport ? "servers and the node itself" : method.row.audience.rawValue) |"
     }
     return """
       # RPC methods

@@ -245,6 +245,12 @@ struct JobService {
     guard let count = wanted.count else {
       return try record(wanted, of: job, evaluation: nil, for: caller, &core, &effects)
     }
+    // Without this limit, the planner would fill the leader's memory. Scaling down is always allowed.
+    let limit = core.configuration.admission.countMax
+    let total = job.groups.reduce(Int128(count)) { $0 + ($1.name == wanted.group ? 0 : Int128($1.count)) }
+    if limit > 0, total > Int128(limit), count > Int64(job.specification.group(wanted.group)?.count ?? .max) {
+      throw JobRefusal("total count was greater than configured job_max_count: \(total) > \(limit)", status: 400)
+    }
     let isDeploying = core.replica.state.latestDeployment(of: job.key).map { !$0.status.isFinal } ?? false
     let scaled = try stored.scaled(group: wanted.group, to: count, hasActiveDeployment: isDeploying)
     let evaluation = try store(scaled, Trigger.jobScaling, for: caller, &core, &effects)

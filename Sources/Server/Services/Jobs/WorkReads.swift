@@ -64,7 +64,9 @@ struct WorkReads {
     } catch {
       throw .undecodable(error)
     }
-    return ids
+    // Each repetition would cost a copy of the job.
+    var seen: Set<AllocationID> = []
+    return ids.filter { seen.insert($0).inserted }
   }
 
   static func isLong(_ endpoint: WorkRead, _ request: borrowing Request, _ state: StateStore) -> Bool {

@@ -8,11 +8,15 @@ struct ListFilter {
   /// allowance and a number of passes over each record.
   private static let allowance = 8 << 20
   private static let passes = 128
+  /// Beyond so many bytes of records, there are fewer passes.
+  private static let longListBytes = 1 << 20
+  private static let longListPasses = 24
   private static let maximumPatternSize = 20_000
 
   private let expression: FilterExpression
   private let omitted: OmittedFields
   private var budget = allowance
+  private var listBytes = 0
   private var patterns: [String: Pattern] = [:]
   /// The names of the enclosing loops, innermost last.
   private var bindings: [(name: String, value: FilterValue)] = []
@@ -27,7 +31,8 @@ struct ListFilter {
     var record = OmittedFields.zeros
     record.reserveCapacity(2048)
     pack(&record)
-    budget += record.count * Self.passes
+    listBytes += record.count
+    budget += record.count * (listBytes > Self.longListBytes ? Self.longListPasses : Self.passes)
     return try holds(expression, record.bytes)
   }
 
@@ -72,18 +77,20 @@ struct ListFilter {
     }
     switch (test, value) {
     case (.equals(let wanted), _):
+      try spend(wanted.utf8.count)
       if let isEqual = try value.equals(wanted) { return isEqual }
       throw FilterError("error getting match value in expression: \(wanted.quoted) is not a valid \(value.kind)")
     case (.contains(let part), .text(let text)):
-      try spend(text.utf8.count * (1 + part.utf8.count / 16))
+      try spend(part.utf8.count + text.utf8.count * (1 + part.utf8.count / 16))
       return part.isEmpty || Array(text.utf8).firstRange(of: Array(part.utf8)) != nil
     case (.contains(let wanted), _):
       guard let entries = try value.entries(in: record) else { throw unfit("in/contains") }
+      try spend(entries.count * wanted.utf8.count)
       if case .map = value { return try entries.contains { try $0.key.equals(wanted) == true } }
       return try entries.contains { try $0.value.equals(wanted) == true }
     case (.matches(let source), .text(let text)):
       let pattern = try pattern(source)
-      try spend(text.utf8.count * (1 + pattern.size / 16))
+      try spend(source.utf8.count + text.utf8.count * (1 + pattern.size / 16))
       return pattern.matches(text)
     case (.matches, _): throw FilterError("value of type \(value.kind) is not convertible to []byte")
     case (.isEmpty, .text(let text)): return text.isEmpty
@@ -98,6 +105,7 @@ struct ListFilter {
 
   /// Nil if the last part is a key that its map does not have.
   private mutating func find(_ selector: [String], _ record: RawSpan) throws -> FilterValue? {
+    try spend(selector.reduce(bindings.count) { $0 + $1.utf8.count })
     let bound = bindings.last { $0.name == selector.first }?.value
     if case .list(let offset)? = bound { try spend(record.byteCount - offset) }
     var value = bound ?? .structure(at: OmittedFields.zeros.count)

@@ -25,7 +25,9 @@ public struct LongList: Sendable {
 /// One at a time, so that lists leave threads and memory for the planner and for snapshots.
 extension ServerCore {
   mutating func begin(_ list: LongList, _ effects: inout Effects) {
-    guard longLists.count < LongList.maximumWaiting else {
+    let host = host(of: list.caller)
+    let own = isTrusted(host) ? 0 : longLists.count { self.host(of: $0.caller) == host }
+    guard longLists.count < LongList.maximumWaiting, own < LongList.maximumWaiting / 4 else {
       return fail(list.caller, RPCErrorText.coded(429, "too many long lists are being made; try again"), &effects)
     }
     longLists.append(list)

@@ -52,7 +52,7 @@ extension StreamService {
   ) {
     switch event {
     case .streamingRequest(let handle, let session, let method, let name):
-      let host = core.rpc.peer(of: session)?.host ?? .loopback
+      let host = core.rpc.peer(of: session)?.host ?? .any4
       acceptStream(handle, from: host, method, batch.bytes(name).text(), &core, &effects)
     case .streamingAnswer(let handle, let error):
       guard let task = self.task(ofNext: handle) else { return }

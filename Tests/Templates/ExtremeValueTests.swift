@@ -1,0 +1,35 @@
+import Testing
+
+@testable import Templates
+
+@Suite struct ExtremeValueTests {
+  private static let values: [TemplateValue] = [
+    .integer(.min), .integer(.max), .integer(0), .number(.nan), .number(.leastNonzeroMagnitude), .string(""),
+    .string("%*.2f\u{301}/|"), .list([.null]), .map(["Unix": .integer(.max)]),
+  ]
+
+  @Test func `nested aliases in YAML are cut short`() throws {
+    let text = "a: &a0 x\n" + (1...50).map { "k\($0): &a\($0) [*a\($0 - 1), *a\($0 - 1)]\n" }.joined()
+    var run = TemplateRun(try Template("", left: "", right: ""), nil, budget: .max, maximumBytes: 100)
+    #expect(throws: TemplateError.self) { try TemplateFunction.named("parseYAML").body([.string(text)], &run) }
+  }
+
+  @Test func `no function traps on extreme arguments`() throws {
+    let template = try Template("", left: "", right: "")
+    let tables = [
+      TemplateFunction.texts, TemplateFunction.values, TemplateFunction.wording, TemplateFunction.codings,
+      TemplateFunction.numbers, TemplateFunction.collections, TemplateFunction.times, TemplateFunction.cluster,
+      ["printf": try .named("printf"), "slice": try .named("slice")],
+    ]
+    var lists: [[TemplateValue]] = [[]]
+    for count in 1...3 {
+      lists = lists.flatMap { list in Self.values.map { list + [$0] } }
+      for function in tables.flatMap(\.values) where function.counts.contains(count) {
+        for list in lists {
+          var run = TemplateRun(template, nil, budget: 50_000, maximumBytes: 50_000)
+          _ = try? function.body(list, &run)
+        }
+      }
+    }
+  }
+}
