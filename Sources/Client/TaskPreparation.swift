@@ -43,6 +43,7 @@ struct TaskPreparation {
     result.cpu = given.cpu
     result.cores = given.cores
     result.memoryMB = memoryMB
+    result.secretsMB = task.resources.secretsMB
     result.memoryMaxMB = given.memoryMaxMB
     result.network = network.group
     result.labels = labels

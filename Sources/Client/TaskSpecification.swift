@@ -36,6 +36,8 @@ public struct TaskSpecification: Hashable, Sendable {
   public var memoryMB: Int64 = 0
   /// 0: no more than `memoryMB`; -1: no limit.
   public var memoryMaxMB: Int64 = 0
+  /// The size of `secrets/`; 0: the default.
+  public var secretsMB = 0
   /// Nil: the host's network.
   public var network: GroupNetwork?
   /// Its services may need the address of its container.

@@ -2,11 +2,12 @@ import Agent
 import Base
 import Client
 import Configuration
+import Glibc
 import Reactor
 import Runner
 import Workload
 
-/// The agent starts itself with this command as the parent of each plain process, so that exit codes outlive it.
+/// The agent starts itself with this command as the parent of all plain processes, so that exit codes outlive it.
 public func runTaskSupervisor() -> Int32 { runSupervisor() }
 
 /// Tasks of the client: the machine decides, `TaskRunner` executes.
@@ -23,6 +24,7 @@ extension AgentShell {
     }
     // Plain processes have the agent's privileges, so the operator must opt in, except in development mode.
     settings.runsProcesses = !storage.keepsTasks || isSet("driver.raw_exec.enable")
+    settings.confinesTasks = getuid() == 0
     settings.docker.allowsVolumes = isSet("docker.volumes.enabled")
     settings.docker.allowsPrivileged = isSet("docker.privileged.enabled")
     settings.docker.coreCount = Int64(HostDescription.coreCount)

@@ -16,6 +16,12 @@ public struct ProcessRequest: Sendable {
   public var arguments: [String]
   /// `NAME=value`
   public var environment: [String] = []
+  /// The path of a network namespace; empty: the agent's.
+  public var network = ""
+  /// If set, the program is a runtime that leaves the task behind, with its number in this file.
+  public var pidFile = ""
+  /// Directories of control groups, which the process joins unless it is a runtime. The first is emptied at its end.
+  public var groups = (memory: "", cpu: "")
   /// Closed when the process has them.
   public var output: Int32
   public var errors: Int32
@@ -51,9 +57,9 @@ public enum ProcessRecord: Hashable, Sendable {
 }
 
 extension Loop {
-  /// Starts a process that outlives this one, with a small parent of its own that keeps its exit code. `supervisor` is
-  /// the command of a program that calls `runSupervisor`. `started` gets the first line of the parent: a record, or
-  /// `failed ` and the reason; nothing if the parent itself has gone.
+  /// Starts a process that outlives this one. All whose records share a directory have one parent, which keeps their
+  /// exit codes; `supervisor` is the command of a program that calls `runSupervisor`, for when there is none yet.
+  /// `started` gets a record, or `failed ` and the reason; nothing if the supervisor has gone.
   public func start(
     _ request: ProcessRequest, supervisor: [String], started: @escaping (String) -> Void
   ) throws(LoopError) {
@@ -61,16 +67,15 @@ extension Loop {
       Glibc.close(request.output)
       Glibc.close(request.errors)
     }
-    var texts = [request.record, request.user, request.directory, request.program, "\(request.arguments.count)"]
+    var texts = [request.record, request.user, request.directory, request.program, request.network, request.pidFile]
+    texts += [request.groups.memory, request.groups.cpu, "\(request.arguments.count)"]
     texts += request.arguments + request.environment
     let bytes = texts.flatMap { Array($0.utf8.filter { $0 != 0 }) + [0] }
     let input = unsafe bytes.withUnsafeBytes { unsafe csystem_memory_file($0.baseAddress, $0.count) }
     guard input >= 0 else { throw LoopError(input, "cannot hand over the task") }
     defer { Glibc.close(input) }
-    var ends: [Int32] = [-1, -1]
-    let failure = unsafe uv_pipe(&ends, Int32(UV_NONBLOCK_PIPE.rawValue), 0)
-    guard failure == 0 else { throw LoopError(failure, "cannot make a pipe") }
-    defer { Glibc.close(ends[1]) }
+    let directory = String(request.record.dropLast(request.record.reversed().prefix { $0 != "/" }.count))
+    let connection = try send([input, request.output, request.errors], to: supervisor, in: directory)
     var answer: [UInt8] = []
     var endpoint: PipeEndpoint?
     endpoint = PipeEndpoint(on: self) {
@@ -81,17 +86,27 @@ extension Loop {
       endpoint = nil
       started(String(decoding: answer, as: UTF8.self))
     }
-    guard endpoint?.adopt(ends[0]) == true else {
+    guard endpoint?.adopt(connection) == true else {
       endpoint?.close()
       endpoint = nil
       throw LoopError(UV_EINVAL.rawValue, "cannot read from a pipe")
     }
-    let code = spawn(supervisor, descriptors: [input, request.output, request.errors, ends[1]])
+  }
+
+  /// Returns the connection that the answer comes on.
+  private func send(_ files: [Int32], to supervisor: [String], in directory: String) throws(LoopError) -> Int32 {
+    // After an upgrade or a change of the unit, new tasks must not inherit from the old supervisor.
+    let name = "supervisor.\(String(csystem_inheritance(), radix: 16))"
+    var listener: Int32 = -1
+    let connection = unsafe csystem_supervisor_send(directory, name, files, &listener)
+    defer { if listener >= 0 { Glibc.close(listener) } }
+    guard connection >= 0 else { throw LoopError(connection, "cannot reach the task supervisor") }
+    let code = listener < 0 ? 0 : spawn(supervisor + [directory + name], descriptors: [listener])
     guard code == 0 else {
-      endpoint?.close()
-      endpoint = nil
+      Glibc.close(connection)
       throw LoopError(code, "cannot start \(supervisor.first ?? "")")
     }
+    return connection
   }
 
   /// Runs a program in a session of its own; libuv reaps it. Returns 0 or a negative errno.
@@ -125,8 +140,8 @@ extension Loop {
   }
 }
 
-/// The parent of one task: `nomadd` runs it in a process of its own, which ends after the task.
-public func runSupervisor() -> Int32 { NetworkNamespace.enter(asIn: CommandLine.arguments) ? csystem_supervise() : 1 }
+/// The parent of a client's tasks: `nomadd` runs it in a process of its own, which ends after the last of them.
+public func runSupervisor() -> Int32 { unsafe csystem_supervise(CommandLine.arguments.last ?? "") }
 
 /// Tells when a process has ended that need not be a child of this one.
 @safe public final class ProcessWatch {
@@ -176,6 +191,16 @@ extension HostSystem {
     guard process > 1, csystem_process_start(process) == start else { return false }
     return kill(wholeGroup ? -process : process, number) == 0
   }
+
+  /// Kills the processes of the control group with this directory.
+  public static func killGroup(_ path: String) { unsafe csystem_kill_group(path) }
+
+  /// Mounts a tmpfs, or changes the options of one. Returns 0 or an errno.
+  public static func mountMemory(at path: String, options: String, isMounted: Bool) -> Int32 {
+    unsafe -csystem_mount_memory(path, options, isMounted ? 1 : 0)
+  }
+
+  public static func unmount(_ path: String) { unsafe csystem_unmount(path) }
 
   /// Runs a program to its end, for at most ten seconds; blocks.
   public static func run(_ command: [String]) {

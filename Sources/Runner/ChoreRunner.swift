@@ -81,6 +81,9 @@ final class ChoreRunner {
         environment: settings.fetching.environment)
       command.environment[FetchRequest.variable] = request.text
       do throws(TaskFailure) {
+        if settings.confinesTasks, request.diskTasks.isEmpty {
+          try TaskDirectory(settings.allocations, id).mountSecrets(megabytes: nil)
+        }
         let isGit = try ArtifactSource(request.artifact).isGit
         let limit = isGit ? settings.fetching.gitTimeout : settings.fetching.httpTimeout
         fetches[id] = try ProgramRun(command, within: limit, record: makeRecord(id), settings.supervisor, on: loop) {
@@ -105,8 +108,7 @@ final class ChoreRunner {
       guard let task else { throw TaskFailure(.driver, "Task not running") }
       let command = try task.command([script.command] + script.arguments, hasTerminal: false)
       let record = makeRecord(id)
-      let supervisor = (task as? ProcessTask)?.supervisor ?? settings.supervisor
-      scripts[count] = try ProgramRun(command, within: script.timeout, record: record, supervisor, on: loop) {
+      scripts[count] = try ProgramRun(command, within: script.timeout, record: record, settings.supervisor, on: loop) {
         [unowned self, count] result, _ in
         scripts[count] = nil
         report(id, .scriptEnded(script, result))

@@ -11,10 +11,12 @@ public struct RunnerSettings: Sendable {
   public var allocations: String
   /// Records of running tasks; only the agent may enter it.
   public var records: String
-  /// The command that becomes the parent of a task; it must call `runSupervisor`.
+  /// The command that becomes the parent of all plain processes; it must call `runSupervisor`.
   public var supervisor = ["/proc/self/exe", "task-supervisor"]
   public var network = NetworkSettings()
   public var runsProcesses = false
+  /// Control groups for plain processes and a tmpfs for `secrets/`, as far as the machine allows.
+  public var confinesTasks = false
   public var fetching = FetchSettings()
   /// Evaluates the argument of `sockaddr` in a template.
   public var addresses: @Sendable (String) -> Result<String, TaskFailure> = { _ in
@@ -91,14 +93,26 @@ public final class TaskRunner {
   }
 
   /// `warn` gets failures that belong to no task.
-  public func watchFailures(_ warn: @escaping (String) -> Void) { networks.warn = warn }
+  public func watchFailures(_ warn: @escaping (String) -> Void) {
+    networks.warn = warn
+    if settings.confinesTasks, settings.runsProcesses, !ControlGroup.enable("memory") {
+      warn("raw_exec tasks have no memory limits: the agent cannot use the memory controller in /sys/fs/cgroup")
+    }
+  }
 
   public func perform(_ directive: TaskDirective) {
     if case .start(let task) = directive, let failure = unrecorded[task.id.allocation] {
       return report(task.id, .failed(failure))
     }
     switch directive {
-    case .start(let specification): begin(specification) { $0.start() }
+    case .start(let specification):
+      do throws(TaskFailure) {
+        let directory = TaskDirectory(settings.allocations, specification.id)
+        if settings.confinesTasks { try directory.mountSecrets(megabytes: specification.secretsMB) }
+      } catch {
+        return report(specification.id, .failed(error))
+      }
+      begin(specification) { $0.start() }
     case .recover(let specification): begin(specification) { $0.recover() }
     case .stop(let id, let signal, let limit):
       guard let task = tasks[id] else { return report(id, .lost) }
@@ -128,6 +142,7 @@ public final class TaskRunner {
       let path = "\(settings.allocations)/\(id)"
       let bundles = "\(settings.records)/runc/bundles"
       loop.submitWork {
+        TaskDirectory.unmountSecrets(in: path)
         HostSystem.removeTree(path)
         for name in FileTree.names(in: bundles) where name.hasPrefix("\(id).") {
           HostSystem.removeTree("\(bundles)/\(name)")
@@ -144,8 +159,6 @@ public final class TaskRunner {
     guard let task = tasks[request.task] else { throw TaskFailure(.driver, "task not found") }
     return try task.command(request.command, hasTerminal: request.hasTerminal)
   }
-
-  func supervisor(of id: TaskID) -> [String] { (tasks[id] as? ProcessTask)?.supervisor ?? settings.supervisor }
 
   func processes(of id: TaskID) -> TaskProcesses? { tasks[id]?.processes }
 
@@ -166,6 +179,9 @@ public final class TaskRunner {
       task.leave()
     }
     tasks = [:]
+    for name in endingTasks ? FileTree.names(in: settings.allocations) : [] {
+      TaskDirectory.unmountSecrets(in: "\(settings.allocations)/\(name)")
+    }
     consul?.close()
     images.close()
     networks.close(removingAll: endingTasks)

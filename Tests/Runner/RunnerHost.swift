@@ -23,11 +23,12 @@ final class RunnerHost: LoopDelegate {
   }
 
   /// The runner of a new agent on the same directories.
-  func begin(docker: String = "") throws {
+  func begin(docker: String = "", confinesTasks: Bool = false) throws {
     runner?.close()
     reports = []
     var settings = RunnerSettings(allocations: directory + "/alloc", records: directory + "/tasks")
     settings.supervisor = [try Self.program, "task-supervisor"]
+    settings.confinesTasks = confinesTasks
     settings.runsProcesses = true
     settings.fetching.environment = ["PATH": "\(directory):\(FetchSettings.path)"]
     settings.fetching.unpackedBytesMax = 1 << 20

@@ -84,7 +84,7 @@ def run(machine, count):
     print(f"first answer of a container, median of {ROUNDS}: {statistics.median(ours):.0f} ms after the job is "
           f"submitted, {statistics.median(bare):.0f} ms after docker run", flush=True)
 
-    for driver in ["raw_exec", "docker"]:
+    for driver in ["raw_exec", "exec", "docker"]:
         many, start = job(server, driver, driver, count), time.monotonic()
         server.ask("jobs", many)
         wait("all tasks", lambda: list(processes().values()).count("sleep 7777 ") == count, 300)

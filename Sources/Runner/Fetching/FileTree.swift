@@ -68,11 +68,43 @@ enum FileTree {
       unsafe isDirectory(path) ? openat(directory, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1
     guard existing >= 0 else {
       guard unsafe renameat(AT_FDCWD, path, directory, name) == 0 else {
+        if errno == EXDEV { return try copy(path, to: name, in: directory) }
         throw TaskDirectory.failure("write \(name.quoted)")
       }
       return
     }
     defer { close(existing) }
     for inner in names(in: path) { try move("\(path)/\(inner)", to: inner, in: existing) }
+  }
+
+  /// For `secrets/`, which is a small file system of its own.
+  private static func copy(_ path: String, to name: String, in directory: Int32) throws(TaskFailure) {
+    let operation = "write \(name.quoted)"
+    guard let status = status(path) else { throw TaskDirectory.failure(operation) }
+    let kind = status.st_mode & S_IFMT
+    unsafe unlinkat(directory, name, 0)
+    if kind == S_IFLNK {
+      var target = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
+      guard unsafe readlink(path, &target, Int(PATH_MAX)) > 0, unsafe symlinkat(target, directory, name) == 0 else {
+        throw TaskDirectory.failure(operation)
+      }
+      return
+    }
+    if kind == S_IFDIR, unsafe mkdirat(directory, name, 0o700) != 0 { throw TaskDirectory.failure(operation) }
+    let flags = kind == S_IFDIR ? O_RDONLY | O_DIRECTORY : O_WRONLY | O_CREAT | O_EXCL
+    let file = unsafe openat(directory, name, flags | O_NOFOLLOW | O_CLOEXEC, 0o600)
+    guard file >= 0 else { throw TaskDirectory.failure(operation) }
+    defer { close(file) }
+    if kind == S_IFDIR {
+      for inner in names(in: path) { try copy("\(path)/\(inner)", to: inner, in: file) }
+    } else {
+      guard let bytes = FileBytes.readAll(path) else {
+        throw TaskFailure(.setup, "\(name.quoted) is too large for secrets/")
+      }
+      guard FileBytes.write(bytes, to: file) else { throw TaskDirectory.failure(operation) }
+    }
+    guard fchown(file, status.st_uid, status.st_gid) == 0, fchmod(file, status.st_mode & 0o777) == 0 else {
+      throw TaskDirectory.failure(operation)
+    }
   }
 }

@@ -89,7 +89,7 @@ public final class AllocationFiles {
       let command = try runner.command(for: request)
       let session = try ExecSession(
         command, hasTerminal: request.hasTerminal, record: "\(settings.records)/exec.\(sessionCount)",
-        runner.supervisor(of: request.task), on: loop
+        settings.supervisor, on: loop
       ) { [weak self] in
         self?.receiver.sendFile(id, $0) ?? false
       } ended: { [weak self] in

@@ -5,8 +5,8 @@ import Workload
 
 /// The driver `exec`: a container that sees the host's programs, run by `runc`.
 ///
-/// The task's directory is its root, with the host's system directories mounted read-only. The runtime passes signals
-/// on and ends with the task's exit code.
+/// The task's directory is its root, with the host's system directories mounted read-only. The runtime ends once the
+/// task runs, which makes it a child of the supervisor.
 struct ExecRecipe: ProcessRecipe {
   let runtime: String
   /// Where the runtime keeps what it runs.
@@ -25,13 +25,8 @@ struct ExecRecipe: ProcessRecipe {
       directory: "/", environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"])
   }
 
-  func killCommand(_ task: TaskSpecification) -> [String]? {
-    [runtime, "--root", state, "kill", name(task), "KILL"]
-  }
-
-  /// The runtime reports 128 + signal, as shells do.
-  func exit(code: Int, signal: Int) -> TaskExit {
-    TaskExit(code: code, signal: signal == 0 && (129..<193).contains(code) ? code - 128 : signal)
+  func removalCommand(_ task: TaskSpecification) -> [String]? {
+    [runtime, "--root", state, "delete", "--force", name(task)]
   }
 
   func command(_ task: TaskSpecification, in directory: TaskDirectory) throws(TaskFailure) -> ProcessCommand {
@@ -48,10 +43,13 @@ struct ExecRecipe: ProcessRecipe {
     guard descriptor >= 0 else { throw TaskDirectory.failure("write \(file)") }
     defer { close(descriptor) }
     guard FileBytes.write(writer.finish(), to: descriptor) else { throw TaskDirectory.failure("write \(file)") }
+    let pidFile = "\(bundle)/pid"
     var command = ProcessCommand(
-      program: runtime, arguments: ["--root", state, "run", "--bundle", bundle, name(task)], directory: "/",
-      environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"])
-    // A runtime that was killed, as by a reboot, has left the container's name taken.
+      program: runtime,
+      arguments: ["--root", state, "run", "--detach", "--pid-file", pidFile, "--bundle", bundle, name(task)],
+      directory: "/",
+      environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"], pidFile: pidFile)
+    // A start that was cut short has left the container's name taken.
     if FileTree.isDirectory("\(state)/\(name(task))") {
       let script = #""$0" --root "$1" delete --force "$2"; shift 2; exec "$0" "$@""#
       command.arguments = ["-c", script, runtime, state, name(task)] + command.arguments

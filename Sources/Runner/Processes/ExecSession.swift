@@ -21,7 +21,9 @@ final class ExecSession {
   private var isInputEnded = false
   private var isPaused = false
   private var isClosed = false
-  private var process: (id: Int32, start: UInt64, parent: Int32, parentStart: UInt64)?
+  private var process: RecordedProcess?
+  private var hasExited = false
+  private var exitCode: Int?
   private var timer: DelayedCall?
   private var delay = ExecSession.shortest
 
@@ -51,13 +53,14 @@ final class ExecSession {
       record: record, program: "/bin/sh",
       arguments: ["sh", "-c", script, "sh", command.program] + command.arguments, output: streams.output,
       errors: streams.errorOutput)
+    request.network = command.network
     request.user = command.user
     request.directory = command.directory
     request.environment = command.environment.map { "\($0.name)=\($0.value)" }
     if hasTerminal { request.environment.append("TERM=xterm") }
     unsafe unlink(record)
     do throws(LoopError) {
-      try loop.start(request, supervisor: supervisor) { [weak self] in self?.started($0) }
+      try loop.start(request, supervisor: supervisor) { self.started($0) }
     } catch {
       closeStreams()
       throw TaskFailure(.driver, "\(error)")
@@ -115,12 +118,18 @@ final class ExecSession {
   // MARK: Lifecycle
 
   private func started(_ line: String) {
-    guard case .running(let id, let start, let parent, let parentStart) = ProcessRecord(line) else {
-      let reason = line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "its parent exited"
-      return finish(FileFailure(500, "failed to start command: \(reason)"))
+    process = RecordedProcess(line, record: record, on: loop)
+    guard let process else {
+      ProgramRun.kill(record)
+      return finish(FileFailure(500, "failed to start command: \(RecordedProcess.reason(line))"))
     }
-    process = (id, start, parent, parentStart)
-    if isClosed { kill() } else { look() }
+    guard !isClosed else { return kill() }
+    process.follow { [weak self] in
+      guard let self else { return }
+      (hasExited, exitCode) = (true, $0?.code)
+      lookSoon()
+    }
+    look()
   }
 
   func take(_ input: ExecInput) {
@@ -163,16 +172,13 @@ final class ExecSession {
 
   /// Transfers pending data, and checks whether the program has exited.
   private func look() {
-    guard !isClosed, let process else { return }
-    // Checked first, so that nothing is left unread after the end.
-    let ending = ProcessRecord(FileBytes.read(record) ?? "")
-    let isParentAlive = HostSystem.signal(process.parent, start: process.parentStart, 0)
+    guard !isClosed else { return }
     var hasMoved = writeInput()
     while !isPaused, !isClosed, readPiece() { hasMoved = true }
     guard !isClosed else { return }
     if isPaused { return }
-    if case .exited(let code, _) = ending { return exit(code) }
-    if !isParentAlive { return finish(FileFailure(500, "exit code unknown")) }
+    if let exitCode { return exit(exitCode) }
+    if hasExited { return finish(FileFailure(500, "exit code unknown")) }
     delay = hasMoved ? Self.shortest : min(delay + delay, Self.longest)
     schedule()
   }
@@ -195,12 +201,12 @@ final class ExecSession {
   private func kill() {
     unsafe unlink(record)
     guard let process else { return }
-    // A runtime passes this on to what it runs; the parent then ends whatever is left of the session.
-    HostSystem.signal(process.id, start: process.start, SIGTERM, wholeGroup: true)
+    process.close()
+    // A runtime passes this on to what it runs; the supervisor then ends whatever is left of the session.
+    process.signal(SIGTERM, wholeGroup: true)
     var grace: DelayedCall?
     grace = DelayedCall(on: loop, after: .seconds(1)) { [record] in
-      HostSystem.signal(process.id, start: process.start, SIGKILL, wholeGroup: true)
-      HostSystem.signal(process.parent, start: process.parentStart, SIGKILL)
+      process.signal(SIGKILL, wholeGroup: true)
       unsafe unlink(record)
       // The session retains itself until here.
       if grace != nil { grace = nil }

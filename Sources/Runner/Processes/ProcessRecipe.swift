@@ -9,10 +9,8 @@ protocol ProcessRecipe {
   /// A program that joins the running task.
   func command(_ words: [String], hasTerminal: Bool, beside task: TaskSpecification, in directory: TaskDirectory)
     throws(TaskFailure) -> ProcessCommand
-  /// Force-kills the task when a signal to the process would not reach it.
-  func killCommand(_ task: TaskSpecification) -> [String]?
-  /// Maps the process's exit code to the task's.
-  func exit(code: Int, signal: Int) -> TaskExit
+  /// Removes what a runtime keeps of the task.
+  func removalCommand(_ task: TaskSpecification) -> [String]?
 }
 
 struct ProcessCommand {
@@ -21,6 +19,9 @@ struct ProcessCommand {
   var user = ""
   var directory: String
   var environment: NameMap<String>
+  /// As in `ProcessRequest`.
+  var network = ""
+  var pidFile = ""
 }
 
 /// The driver `raw_exec`: the process is the task.
@@ -51,6 +52,5 @@ struct RawExecRecipe: ProcessRecipe {
     return command
   }
 
-  func killCommand(_ task: TaskSpecification) -> [String]? { nil }
-  func exit(code: Int, signal: Int) -> TaskExit { TaskExit(code: code, signal: signal) }
+  func removalCommand(_ task: TaskSpecification) -> [String]? { nil }
 }

@@ -15,9 +15,8 @@ final class ProcessTask: DriverTask {
   private let output: LogPipe?
   private let errors: LogPipe?
 
-  /// What the record said when the task was started or found.
-  private var process: (id: Int32, start: UInt64)?
-  private var watch: ProcessWatch?
+  private let group: ControlGroup?
+  private var process: RecordedProcess?
   private var killTimer: DelayedCall?
   private var hasStarted = false
   private var hasEnded = false
@@ -35,6 +34,7 @@ final class ProcessTask: DriverTask {
     directory = TaskDirectory(settings.allocations, specification.id)
     let record = "\(settings.records)/\(specification.id.allocation).\(specification.id.task)"
     self.record = "\(record).\(specification.run)"
+    group = settings.confinesTasks ? ControlGroup(specification.id) : nil
     let logs = directory.logs
     let pipe = { (stream: String) in
       LogPipe(path: "\(record).\(stream)", on: loop) {
@@ -56,15 +56,19 @@ final class ProcessTask: DriverTask {
     do throws(TaskFailure) {
       try directory.build(specification.files)
       let command = try recipe.command(specification, in: directory)
+      let groups = command.pidFile.isEmpty ? try group?.make(for: specification) : group.map { ($0.memory, $0.cpu) }
       var request = ProcessRequest(
         record: record, program: command.program, arguments: [command.program] + command.arguments,
         output: try writer(output), errors: try writer(errors))
+      if let groups { request.groups = groups }
+      request.pidFile = command.pidFile
+      request.network = specification.network?.path ?? ""
       request.user = command.user
       request.directory = command.directory
       request.environment = command.environment.map { "\($0.name)=\($0.value)" }
       unsafe unlink(record)
       do throws(LoopError) {
-        try loop.start(request, supervisor: supervisor) { [weak self] in self?.started($0) }
+        try loop.start(request, supervisor: settings.supervisor) { [weak self] in self?.started($0) }
       } catch {
         throw TaskFailure(.driver, "\(error)", isFinal: false)
       }
@@ -82,104 +86,99 @@ final class ProcessTask: DriverTask {
 
   private func started(_ line: String) {
     guard !hasEnded else { return }
-    guard case .running(let id, let start, let parent, let parentStart) = ProcessRecord(line) else {
-      let reason = line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "its parent exited"
-      return end(.failed(TaskFailure(.driver, "failed to launch command: \(reason)")))
+    // A supervisor that was killed before it could answer may have started the task.
+    process = RecordedProcess(line.isEmpty ? FileBytes.read(record) ?? "" : line, record: record, on: loop)
+    guard let process else {
+      let text = "failed to launch command: \(RecordedProcess.reason(line))"
+      return end(.failed(TaskFailure(.driver, text, isFinal: !line.isEmpty)))
     }
-    process = (id, start)
     hasStarted = true
     report(.started)
-    follow(parent, parentStart)
     if let stop = pendingStop { self.stop(signal: stop.signal, within: stop.limit) }
+    process.follow { [weak self] in self?.exited($0) }
   }
 
   func recover() {
-    switch ProcessRecord(FileBytes.read(record) ?? "") {
-    case .running(let id, let start, let parent, let parentStart):
-      process = (id, start)
-      output?.resume()
-      errors?.resume()
-      follow(parent, parentStart) { [self] in report(.recovered) }
-    case .exited(let code, let signal):
-      output?.resume()
-      errors?.resume()
-      end(.exited(recipe.exit(code: code, signal: signal)))
-    case nil: end(.lost)
-    }
+    let line = FileBytes.read(record) ?? ""
+    guard let found = ProcessRecord(line) else { return end(.lost) }
+    output?.resume()
+    errors?.resume()
+    if case .exited(let code, let signal) = found { return exited(TaskExit(code: code, signal: signal)) }
+    process = RecordedProcess(line, record: record, on: loop)
+    process?.follow { [weak self] in self?.exited($0) }
+    hasStarted = true
+    if !hasEnded { report(.recovered) }
   }
 
   // MARK: Ending
 
-  /// The parent ends when the exit code is in the record and the output has been read.
-  private func follow(_ parent: Int32, _ start: UInt64, found: () -> Void = {}) {
-    watch = ProcessWatch(parent, start: start, on: loop) { [weak self] in self?.parentEnded() }
-    if watch == nil { parentEnded() } else { found() }
-  }
-
-  private func parentEnded() {
-    let wasFollowed = watch != nil || hasStarted
-    watch = nil
-    if case .exited(let code, let signal) = ProcessRecord(FileBytes.read(record) ?? "") {
-      return end(.exited(recipe.exit(code: code, signal: signal)))
+  private func exited(_ exit: TaskExit?) {
+    guard var exit else {
+      let unknown = TaskExit(code: -1, message: "exit code unknown: the task supervisor was killed or could not write")
+      return end(hasStarted ? .exited(unknown) : .lost)
     }
-    // The parent was killed. The task's exit can no longer be observed, and a second instance must not run alongside
-    // it.
-    if let process { HostSystem.signal(process.id, start: process.start, SIGKILL, wholeGroup: true) }
-    guard wasFollowed else { return end(.lost) }
-    end(.exited(TaskExit(code: -1, message: "exit code unknown: the task's parent process was killed")))
+    exit.isOutOfMemory = exit.code == 128 + Int(SIGKILL) && group?.hasRunOutOfMemory == true
+    end(.exited(exit))
   }
 
+  /// Reports only when nothing is left of this run, because the next one has the same names.
   private func end(_ outcome: TaskReport) {
     guard !hasEnded else { return }
     hasEnded = true
     output?.finish()
     errors?.finish()
     killTimer?.cancel()
-    watch?.close()
-    report(outcome)
+    process?.close()
+    let command = recipe.removalCommand(specification)
+    if command == nil, group?.remove() != false { return report(outcome) }
+    loop.submitWork { [group] in
+      Self.remove(group, with: command)
+    } completion: { [weak self] _ in
+      self?.report(outcome)
+    }
+  }
+
+  /// Blocks. A process that is stuck in the kernel is given up after two seconds.
+  private static func remove(_ group: ControlGroup?, with command: [String]?) {
+    if let command { HostSystem.run(command) }
+    for _ in 0..<200 {
+      guard group?.remove() == false else { return }
+      usleep(10_000)
+    }
   }
 
   /// The stop arrived before the process started.
   private var pendingStop: (signal: String, limit: Interval)?
 
   func stop(signal: String, within limit: Interval) {
+    guard !hasEnded else { return }
     guard let process else { return pendingStop = (signal, limit) }
-    HostSystem.signal(process.id, start: process.start, SignalName.number(signal) ?? SIGINT)
-    killTimer = DelayedCall(on: loop, after: limit) { [weak self] in self?.kill() }
+    self.signal(signal)
+    killTimer = DelayedCall(on: loop, after: limit) { process.signal(SIGKILL) }
   }
 
-  func signal(_ name: String) {
-    guard let process else { return }
-    HostSystem.signal(process.id, start: process.start, SignalName.number(name) ?? SIGINT)
-  }
+  func signal(_ name: String) { process?.signal(SignalName.number(name) ?? SIGINT) }
 
   func kill() {
-    if let command = recipe.killCommand(specification) {
-      loop.submitWork {
-        HostSystem.run(command)
-      } completion: { _ in
-      }
-    } else if let process {
-      HostSystem.signal(process.id, start: process.start, SIGKILL)
-    }
+    process?.signal(SIGKILL)
+    // Nobody will ask for the exit code, and the directory is about to be deleted.
+    unsafe unlink(record)
+    Self.remove(group, with: recipe.removalCommand(specification))
   }
 
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand {
-    try recipe.command(words, hasTerminal: hasTerminal, beside: specification, in: directory)
+    var command = try recipe.command(words, hasTerminal: hasTerminal, beside: specification, in: directory)
+    command.network = specification.network?.path ?? ""
+    return command
   }
 
   var processes: TaskProcesses? { hasEnded ? nil : process.map { .below($0.id) } }
-
-  /// What it starts is in the network of the task's group.
-  var supervisor: [String] {
-    settings.supervisor + (specification.network.map { [NetworkNamespace.supervisorOption, $0.path] } ?? [])
-  }
 
   func check(_ words: [String], completion: @escaping (CheckOutcome) -> Void) -> () -> Void {
     checkCount += 1
     do throws(TaskFailure) {
       return try ExecSession.check(
-        try command(words, hasTerminal: false), record: "\(record).check\(checkCount)", supervisor, on: loop,
+        try command(words, hasTerminal: false), record: "\(record).check\(checkCount)", settings.supervisor, on: loop,
         completion: completion
       ).close
     } catch {
@@ -190,7 +189,7 @@ final class ProcessTask: DriverTask {
 
   func leave() {
     hasEnded = true
-    watch?.close()
+    process?.close()
     killTimer?.cancel()
     output?.close()
     errors?.close()

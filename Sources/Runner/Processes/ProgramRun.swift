@@ -9,7 +9,7 @@ final class ProgramRun {
   private var ended: ((Result<Int, TaskFailure>, _ errors: String) -> Void)?
   private var errors: [UInt8] = []
   private var pipe: PipeEndpoint?
-  private var watch: ProcessWatch?
+  private var process: RecordedProcess?
   private var timer: DelayedCall?
 
   private static let errorBytesMax = 1024
@@ -40,7 +40,7 @@ final class ProgramRun {
     if command.program.hasPrefix("/") {
       (request.program, request.arguments) = (command.program, [command.program] + command.arguments)
     }
-    (request.user, request.directory) = (command.user, command.directory)
+    (request.user, request.directory, request.network) = (command.user, command.directory, command.network)
     request.environment = command.environment.map { "\($0.name)=\($0.value)" }
     do throws(LoopError) {
       try loop.start(request, supervisor: supervisor) { self.started($0, on: loop) }
@@ -51,7 +51,7 @@ final class ProgramRun {
     timer = DelayedCall(on: loop, after: limit) { [weak self] in self?.finish(.success(-1)) }
   }
 
-  /// A socket pair, because the supervisor would wait for what is left in a pipe that nobody reads any more.
+  /// A socket pair whose reading end does not block.
   static func makePipe() -> (reader: Int32, writer: Int32)? {
     var ends: [Int32] = [-1, -1]
     let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
@@ -62,19 +62,11 @@ final class ProgramRun {
 
   private func started(_ line: String, on loop: Loop) {
     guard ended != nil else { return Self.kill(record) }
-    guard case .running(_, _, let parent, let start) = ProcessRecord(line) else {
-      let reason = line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "its parent exited"
-      return finish(.failure(TaskFailure(.driver, reason)))
+    process = RecordedProcess(line, record: record, on: loop)
+    guard let process else { return finish(.failure(TaskFailure(.driver, RecordedProcess.reason(line)))) }
+    process.follow { [weak self] exit in
+      self?.finish(exit.map { .success($0.code) } ?? .failure(TaskFailure(.driver, "its exit code was not recorded")))
     }
-    watch = ProcessWatch(parent, start: start, on: loop) { [weak self] in self?.parentEnded() }
-    if watch == nil { parentEnded() }
-  }
-
-  private func parentEnded() {
-    guard case .exited(let code, _) = ProcessRecord(FileBytes.read(record) ?? "") else {
-      return finish(.failure(TaskFailure(.driver, "its exit code was not recorded")))
-    }
-    finish(.success(code))
   }
 
   private func finish(_ result: Result<Int, TaskFailure>) {
@@ -87,9 +79,9 @@ final class ProgramRun {
   func cancel() {
     ended = nil
     timer?.cancel()
-    watch?.close()
+    process?.close()
     pipe?.close()
-    (timer, watch, pipe) = (nil, nil, nil)
+    (timer, process, pipe) = (nil, nil, nil)
     Self.kill(record)
   }
 

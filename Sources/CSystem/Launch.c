@@ -1,0 +1,98 @@
+#define _GNU_SOURCE
+#include "Launch.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <grp.h>
+#include <limits.h>
+#include <pwd.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "CSystemNetworks.h"
+
+enum { fixed_texts = 9 };
+
+int csystem_launch_read(int file, struct launch *launch) {
+  struct stat facts;
+  if (fstat(file, &facts) != 0) return errno;
+  size_t total = (size_t)facts.st_size, count = 0;
+  char *bytes = launch->bytes = malloc(total + 1);
+  if (bytes == NULL) return ENOMEM;
+  if (pread(file, bytes, total, 0) != (ssize_t)total) return EIO;
+  for (size_t i = 0; i < total; i++) count += bytes[i] == 0;
+  if (count < fixed_texts || bytes[total - 1] != 0) return EINVAL;
+  char **texts = launch->texts = calloc(count + 2, sizeof *texts);
+  if (texts == NULL) return ENOMEM;
+  for (size_t i = 0; i < count; i++, bytes += strlen(bytes) + 1) texts[i] = bytes;
+  launch->record = *texts++;
+  launch->user = *texts++;
+  launch->directory = *texts++;
+  launch->program = *texts++;
+  launch->network = *texts++;
+  launch->pid_file = *texts++;
+  launch->memory_group = *texts++;
+  launch->cpu_group = *texts++;
+  size_t arguments = strtoul(*texts++, NULL, 10);
+  if (arguments == 0 || arguments > count - fixed_texts) return EINVAL;
+  launch->arguments = texts;
+  // The environment moves up by one, so that a NULL fits behind the arguments.
+  launch->environment = texts + arguments + 1;
+  memmove(launch->environment, texts + arguments, (count - fixed_texts - arguments) * sizeof *texts);
+  texts[arguments] = NULL;
+  return 0;
+}
+
+static int become(const char *name) {
+  if (*name == 0) return 0;
+  errno = 0;
+  struct passwd *user = getpwnam(name);
+  if (user == NULL) return errno ? errno : ENOENT;
+  if (initgroups(name, user->pw_gid) != 0 || setgid(user->pw_gid) != 0 || setuid(user->pw_uid) != 0) return errno;
+  return 0;
+}
+
+static int join(const char *group) {
+  if (*group == 0) return 0;
+  char path[PATH_MAX];
+  snprintf(path, sizeof path, "%s/cgroup.procs", group);
+  int file = open(path, O_WRONLY | O_CLOEXEC);
+  return file >= 0 && write(file, "0", 1) == 1 ? 0 : errno;
+}
+
+static void require(int error, const char *place, int gate) {
+  if (!error) return;
+  if (place != NULL) {
+    dprintf(gate, "cannot enter %s: %s", place, strerror(error));
+  } else {
+    dprintf(gate, "%s", strerror(error));
+  }
+  _exit(127);
+}
+
+void csystem_launch(const struct launch *launch, int output, int errors, int gate) {
+  setsid();
+  char byte;
+  if (read(gate, &byte, 1) != 1) _exit(127);
+  int streams[] = {open("/dev/null", O_RDONLY | O_CLOEXEC), output, errors};
+  for (int number = 0; number < 3; number++) require(dup2(streams[number], number) < 0 ? errno : 0, NULL, gate);
+  if (*launch->network) require(-csystem_network_enter(launch->network), launch->network, gate);
+  if (*launch->pid_file == 0) {
+    require(join(launch->memory_group), launch->memory_group, gate);
+    require(join(launch->cpu_group), launch->cpu_group, gate);
+  }
+  require(become(launch->user), NULL, gate);
+  require(chdir(launch->directory) != 0 ? errno : 0, NULL, gate);
+  // What the supervisor ignores must not be ignored by the task.
+  for (int number = 1; number < 32; number++) signal(number, SIG_DFL);
+  sigset_t none;
+  sigemptyset(&none);
+  sigprocmask(SIG_SETMASK, &none, NULL);
+  execve(launch->program, launch->arguments, launch->environment);
+  require(errno, NULL, gate);
+  _exit(127);
+}

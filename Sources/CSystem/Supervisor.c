@@ -1,0 +1,265 @@
+#define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "CSystemTasks.h"
+#include "Launch.h"
+
+/// Forgotten when it has neither a process nor a descriptor. Closed descriptors are -1.
+struct task {
+  struct task *next;
+  struct launch launch;
+  /// 0 before the start and after the end.
+  pid_t process;
+  /// The process is a runtime that has yet to leave the task behind.
+  bool is_runtime;
+  /// Open until the agent has its answer.
+  int agent;
+  /// Closed by a successful exec, else it carries the reason.
+  int gate;
+  int logs[2];
+  /// What the record says while the process runs.
+  char line[96];
+};
+
+static struct task *tasks;
+
+static void drop(int *file) {
+  if (*file >= 0) close(*file);
+  *file = -1;
+}
+
+static char *read_line(const char *path, char *text, size_t size) {
+  int file = open(path, O_RDONLY | O_CLOEXEC);
+  ssize_t count = file < 0 ? 0 : read(file, text, size - 1);
+  text[count > 0 ? count : 0] = 0;
+  drop(&file);
+  return text;
+}
+
+/// Replaces the record at once, so that no reader sees half of it.
+static int keep(const char *path, const char *text) {
+  char temporary[4096];
+  if (snprintf(temporary, sizeof temporary, "%s.new", path) >= (int)sizeof temporary) return ENAMETOOLONG;
+  int file = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+  if (file < 0) return errno;
+  size_t length = strlen(text);
+  int error = write(file, text, length) == (ssize_t)length ? 0 : EIO;
+  close(file);
+  if (!error && rename(temporary, path) != 0) error = errno;
+  return error;
+}
+
+static int record_start(struct task *task) {
+  snprintf(
+      task->line, sizeof task->line, "running %d %llu %d %llu\n", task->process,
+      (unsigned long long)csystem_process_start(task->process), getpid(),
+      (unsigned long long)csystem_process_start(getpid()));
+  return keep(task->launch.record, task->line);
+}
+
+/// The agent deletes a record that it has lost interest in, and may use the name again.
+static bool owns_record(const struct task *task) {
+  char text[sizeof task->line];
+  return *task->line && strcmp(read_line(task->launch.record, text, sizeof text), task->line) == 0;
+}
+
+static void answer(struct task *task, const char *failure) {
+  if (task->agent < 0) return;
+  if (failure != NULL) {
+    if (task->process) kill(task->process, SIGKILL);
+    if (owns_record(task)) unlink(task->launch.record);
+    dprintf(task->agent, "failed %s\n", failure);
+    // Its end must not touch the control group, which the next attempt may have by then.
+    task->process = 0;
+  } else {
+    dprintf(task->agent, "%s", task->line);
+  }
+  // Children that are still starting have copies of the descriptor.
+  shutdown(task->agent, SHUT_RDWR);
+  drop(&task->agent);
+  drop(&task->gate);
+  task->is_runtime = false;
+}
+
+static bool has_hung_up(int socket) { return poll(&(struct pollfd){.fd = socket}, 1, 0) > 0; }
+
+static int start(struct task *task) {
+  if (has_hung_up(task->agent)) return EPIPE;
+  task->is_runtime = *task->launch.pid_file != 0;
+  if (task->is_runtime) unlink(task->launch.pid_file);
+  int gate[2];
+  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, gate) != 0) return errno;
+  pid_t process = fork();
+  int error = errno;
+  close(gate[process == 0 ? 0 : 1]);
+  if (process == 0) csystem_launch(&task->launch, task->logs[0], task->logs[1], gate[1]);
+  task->gate = gate[0];
+  if (process < 0) return error;
+  task->process = process;
+  if ((error = record_start(task))) return error;
+  // Nothing runs unless its record was there while the agent lived; the next agent would start it a second time.
+  if (has_hung_up(task->agent)) return EPIPE;
+  return write(task->gate, "", 1) == 1 ? 0 : errno;
+}
+
+static void take_request(struct task *task) {
+  int files[3];
+  int error = -csystem_supervisor_receive(task->agent, files);
+  if (!error) {
+    memcpy(task->logs, files + 1, sizeof task->logs);
+    error = csystem_launch_read(files[0], &task->launch);
+    close(files[0]);
+  }
+  if (!error) error = start(task);
+  if (error) answer(task, strerror(error));
+}
+
+static void read_gate(struct task *task) {
+  if (task->gate < 0) return;
+  char reason[512] = "";
+  if (recv(task->gate, reason, sizeof reason - 1, MSG_DONTWAIT) > 0) answer(task, reason);
+  drop(&task->gate);
+  if (!task->is_runtime) answer(task, NULL);
+}
+
+/// `end` is not reaped yet, so its number can hit nobody else, and the agent knows that its record is still to come.
+static void note_end(struct task *task, const siginfo_t *end) {
+  if (task->process == end->si_pid) read_gate(task);
+  if (task->is_runtime) {
+    char text[32];
+    pid_t child = atoi(read_line(task->launch.pid_file, text, sizeof text));
+    siginfo_t state;
+    // The end of a short task may be seen before that of its runtime.
+    if (child > 1 && (end->si_pid == task->process || end->si_pid == child) &&
+        waitid(P_PID, (id_t)child, &state, WEXITED | WNOHANG | WNOWAIT) == 0) {
+      task->process = child;
+      int error = record_start(task);
+      answer(task, error ? strerror(error) : NULL);
+    }
+  }
+  if (task->process != end->si_pid) return;
+  kill(-task->process, SIGKILL);
+  if (owns_record(task)) {
+    csystem_kill_group(task->launch.memory_group);
+    int number = end->si_code == CLD_EXITED ? 0 : end->si_status;
+    char text[64];
+    snprintf(text, sizeof text, "exited %d %d\n", number ? 128 + number : end->si_status, number);
+    // If this fails, the agent reports the exit code as unknown.
+    keep(task->launch.record, text);
+  }
+  answer(task, NULL);
+  task->process = 0;
+}
+
+static void reap(int signals) {
+  struct signalfd_siginfo ignored;
+  while (read(signals, &ignored, sizeof ignored) > 0) {}
+  for (;;) {
+    siginfo_t end = {0};
+    if (waitid(P_ALL, 0, &end, WEXITED | WNOHANG | WNOWAIT) != 0 || end.si_pid == 0) return;
+    for (struct task *task = tasks; task != NULL; task = task->next) note_end(task, &end);
+    waitpid(end.si_pid, NULL, 0);
+  }
+}
+
+/// A named pipe forgets what nobody has read when its last holder ends, and the agent may be away.
+static bool awaits_reader(int log) {
+  struct stat facts;
+  int count = 0;
+  return fstat(log, &facts) == 0 && S_ISFIFO(facts.st_mode) && facts.st_nlink > 0 &&
+         (fcntl(log, F_GETFL) & O_ACCMODE) == O_RDWR && ioctl(log, FIONREAD, &count) == 0 && count > 0;
+}
+
+/// Returns whether output of an ended task is still unread.
+static bool forget_ended(void) {
+  bool is_unread = false;
+  for (struct task **link = &tasks, *task; (task = *link) != NULL;) {
+    bool has_ended = task->process == 0 && task->agent < 0;
+    if (!has_ended || awaits_reader(task->logs[0]) || awaits_reader(task->logs[1])) {
+      is_unread |= has_ended;
+      link = &task->next;
+      continue;
+    }
+    *link = task->next;
+    drop(&task->logs[0]);
+    drop(&task->logs[1]);
+    free(task->launch.bytes);
+    free(task->launch.texts);
+    free(task);
+  }
+  return is_unread;
+}
+
+/// Returns false if connections have to wait, for lack of descriptors.
+static bool accept_all(void) {
+  for (int agent; (agent = accept4(STDIN_FILENO, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) >= 0;) {
+    struct task *task = csystem_is_own_user(agent) ? malloc(sizeof *task) : NULL;
+    if (task == NULL) {
+      close(agent);
+      continue;
+    }
+    *task = (struct task){.next = tasks, .agent = agent, .gate = -1, .logs = {-1, -1}};
+    tasks = task;
+  }
+  return errno == EAGAIN;
+}
+
+static void serve(int signals, int listener, int milliseconds) {
+  enum { watched_max = 256 };
+  struct pollfd files[watched_max] = {{.fd = signals, .events = POLLIN}, {.fd = listener, .events = POLLIN}};
+  struct task *owners[watched_max];
+  nfds_t count = 2;
+  for (struct task *task = tasks; task != NULL && count < watched_max; task = task->next) {
+    files[count] = (struct pollfd){.fd = task->process ? task->gate : task->agent, .events = POLLIN};
+    if (files[count].fd >= 0) owners[count++] = task;
+  }
+  if (poll(files, count, milliseconds) <= 0) return;
+  // The oldest is last.
+  while (count-- > 2) {
+    if (files[count].revents) (owners[count]->process ? read_gate : take_request)(owners[count]);
+  }
+  if (files[0].revents) reap(signals);
+}
+
+int csystem_supervise(const char *path) {
+  // Only tasks are stopped; this process ends after them.
+  signal(SIGINT, SIG_IGN);
+  signal(SIGTERM, SIG_IGN);
+  signal(SIGHUP, SIG_IGN);
+  signal(SIGPIPE, SIG_IGN);
+  sigset_t children;
+  sigemptyset(&children);
+  sigaddset(&children, SIGCHLD);
+  sigprocmask(SIG_BLOCK, &children, NULL);
+  int signals = signalfd(-1, &children, SFD_CLOEXEC | SFD_NONBLOCK), is_listening = 0;
+  getsockopt(STDIN_FILENO, SOL_SOCKET, SO_ACCEPTCONN, &is_listening, &(socklen_t){sizeof is_listening});
+  if (signals < 0 || !is_listening || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0) return 1;
+  prctl(PR_SET_NAME, "task-supervisor");
+  fcntl(STDIN_FILENO, F_SETFL, O_NONBLOCK);
+  for (;;) {
+    bool is_unread = forget_ended(), is_full = is_listening && !accept_all();
+    if (tasks == NULL && is_listening) {
+      // From here on the agent starts another supervisor. Whoever has connected just before is still served.
+      unlink(path);
+      shutdown(STDIN_FILENO, SHUT_RD);
+      accept_all();
+      is_listening = 0;
+    }
+    if (tasks == NULL) return 0;
+    serve(signals, is_listening && !is_full ? STDIN_FILENO : -1, is_unread || is_full ? 250 : -1);
+  }
+}

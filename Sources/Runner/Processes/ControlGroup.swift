@@ -1,0 +1,75 @@
+import Client
+import Glibc
+import Reactor
+import Workload
+
+/// The control group of a plain process: limits it, and holds all that it starts. `runc` makes those of `exec` tasks.
+struct ControlGroup: Sendable {
+  /// With cgroups v2 these are the same directory.
+  let memory: String
+  let cpu: String
+
+  private static let root = "/sys/fs/cgroup"
+  private static let isUnified = FileTree.status("\(root)/cgroup.controllers") != nil
+
+  init(_ id: TaskID) {
+    memory = "\(Self.parent("memory"))/\(id.allocation).\(id.task)"
+    cpu = "\(Self.parent("cpu"))/\(id.allocation).\(id.task)"
+  }
+
+  private static func parent(_ controller: String) -> String {
+    isUnified ? "\(root)/nomad" : "\(root)/\(controller)/nomad"
+  }
+
+  /// False: this machine does not let the agent use the controller.
+  static func enable(_ controller: String) -> Bool {
+    let parent = parent(controller)
+    guard makeDirectory(parent), unsafe access("\(parent)/cgroup.procs", W_OK) == 0 else { return false }
+    return !isUnified || [root, parent].allSatisfy { set("\($0)/cgroup.subtree_control", "+\(controller)") }
+  }
+
+  /// Returns the directories to join; empty where the machine has no such controller.
+  func make(for task: TaskSpecification) throws(TaskFailure) -> (memory: String, cpu: String) {
+    guard Self.enable("memory") else { return ("", "") }
+    _ = remove()
+    guard Self.makeDirectory(memory) else { throw TaskDirectory.failure("make \(memory)") }
+    let limit = max(task.memoryMB, task.memoryMaxMB) << 20
+    if task.memoryMaxMB >= 0, limit > 0 {
+      guard Self.set("\(memory)/memory.\(Self.isUnified ? "max" : "limit_in_bytes")", "\(limit)") else {
+        throw TaskDirectory.failure("limit the memory of \(memory)")
+      }
+      // Not every kernel has this and the following settings.
+      Self.set("\(memory)/memory.\(Self.isUnified ? "swap.max" : "swappiness")", "0")
+    }
+    if task.memoryMaxMB != 0 {
+      Self.set("\(memory)/memory.\(Self.isUnified ? "low" : "soft_limit_in_bytes")", "\(task.memoryMB << 20)")
+    }
+    guard Self.enable("cpu"), Self.makeDirectory(cpu) else { return (memory, "") }
+    let shares = min(max(2, task.cpu), 262_144)
+    // The conversion is runc's, so that both drivers weigh the same.
+    let (name, value) = Self.isUnified ? ("weight", 1 + (shares - 2) * 9999 / 262_142) : ("shares", shares)
+    Self.set("\(cpu)/cpu.\(name)", "\(value)")
+    return (memory, Self.isUnified ? "" : cpu)
+  }
+
+  var hasRunOutOfMemory: Bool {
+    let events = FileBytes.read("\(memory)/memory.\(Self.isUnified ? "events" : "oom_control")") ?? ""
+    return events.split(separator: "\n").contains { $0.hasPrefix("oom_kill ") && $0 != "oom_kill 0" }
+  }
+
+  /// Kills what is left in it. False: that has not died yet.
+  func remove() -> Bool {
+    HostSystem.killGroup(memory)
+    return [memory, cpu].allSatisfy { (path: String) in unsafe rmdir(path) == 0 || errno != EBUSY }
+  }
+
+  private static func makeDirectory(_ path: String) -> Bool { unsafe mkdir(path, 0o755) == 0 || errno == EEXIST }
+
+  @discardableResult
+  private static func set(_ path: String, _ value: String) -> Bool {
+    let descriptor = unsafe open(path, O_WRONLY | O_CLOEXEC)
+    guard descriptor >= 0 else { return false }
+    defer { close(descriptor) }
+    return FileBytes.write(Array(value.utf8), to: descriptor)
+  }
+}

@@ -1,0 +1,76 @@
+import Base
+import Client
+import Glibc
+import Reactor
+
+/// Follows a process of the supervisor to its end, also when the supervisor is killed.
+final class RecordedProcess {
+  private(set) var id: Int32
+  private var start: UInt64
+  private let supervisor: Int32
+  private let record: String
+  private let loop: Loop
+  private var watch: ProcessWatch?
+  private var timer: DelayedCall?
+  private var delay = Interval.milliseconds(1)
+
+  /// Nil unless the line says that a process runs.
+  init?(_ line: String, record: String, on loop: Loop) {
+    guard case .running(let id, let start, let parent, _) = ProcessRecord(line) else { return nil }
+    self.id = id
+    self.start = start
+    self.record = record
+    self.loop = loop
+    supervisor = parent
+  }
+
+  /// Why a process has not started, from the supervisor's answer.
+  static func reason(_ line: String) -> String {
+    line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "the task supervisor was killed"
+  }
+
+  /// `ended` may be called at once. It gets nil if no exit code was recorded.
+  func follow(_ ended: @escaping (TaskExit?) -> Void) {
+    // The record is written before the process is reaped, so it is read second.
+    let isPresent = isPresent
+    switch ProcessRecord(FileBytes.read(record) ?? "") {
+    case .exited(let code, let signal): return ended(TaskExit(code: code, signal: signal))
+    case .running(let next, let nextStart, _, _) where next != id:
+      // A runtime has left the task behind.
+      close()
+      (id, start, watch) = (next, nextStart, nil)
+      return follow(ended)
+    case .running, nil: break
+    }
+    if !isPresent {
+      // Only right after the end is the number sure to be that of its process group.
+      if watch != nil { kill(-id, SIGKILL) }
+      return ended(nil)
+    }
+    if watch == nil {
+      watch = ProcessWatch(id, start: start, on: loop) { [weak self] in self?.follow(ended) }
+      if watch != nil { return }
+    }
+    timer = DelayedCall(on: loop, after: delay) { [weak self] in self?.follow(ended) }
+    delay = min(delay + delay, .milliseconds(250))
+  }
+
+  func signal(_ number: Int32, wholeGroup: Bool = false) {
+    HostSystem.signal(id, start: start, number, wholeGroup: wholeGroup)
+  }
+
+  func close() {
+    watch?.close()
+    timer?.cancel()
+  }
+
+  /// A process that has ended is present for as long as the supervisor may yet record that.
+  private var isPresent: Bool {
+    // An agent that is out of descriptors must not take its tasks for dead.
+    guard let text = FileBytes.read("/proc/\(id)/stat") else { return errno != ENOENT }
+    let fields = text.utf8.split(separator: UInt8(ascii: ")")).last.map { Substring($0).split(separator: " ") } ?? []
+    guard fields.count > 19, UInt64(fields[19]) == start else { return false }
+    let (status, parent, threads) = (fields[0], fields[1], fields[17])
+    return status != "Z" || threads != "1" || Int32(parent) == supervisor
+  }
+}
