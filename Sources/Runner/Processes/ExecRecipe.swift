@@ -25,6 +25,14 @@ struct ExecRecipe: ProcessRecipe {
       directory: "/", environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"])
   }
 
+  private func pidFile(_ task: TaskSpecification) -> String { "\(state)/bundles/\(name(task))/pid" }
+
+  func detachedProcess(_ task: TaskSpecification) -> Int32? {
+    guard let id = FileBytes.read(pidFile(task)).flatMap({ Int32($0) }) else { return nil }
+    // The number may have changed hands.
+    return FileBytes.read("/proc/\(id)/cgroup")?.contains("/nomad/\(name(task))\n") == true ? id : nil
+  }
+
   func removalCommand(_ task: TaskSpecification) -> [String]? {
     [runtime, "--root", state, "delete", "--force", name(task)]
   }
@@ -43,7 +51,7 @@ struct ExecRecipe: ProcessRecipe {
     guard descriptor >= 0 else { throw TaskDirectory.failure("write \(file)") }
     defer { close(descriptor) }
     guard FileBytes.write(writer.finish(), to: descriptor) else { throw TaskDirectory.failure("write \(file)") }
-    let pidFile = "\(bundle)/pid"
+    let pidFile = pidFile(task)
     var command = ProcessCommand(
       program: runtime,
       arguments: ["--root", state, "run", "--detach", "--pid-file", pidFile, "--bundle", bundle, name(task)],

@@ -9,6 +9,8 @@ protocol ProcessRecipe {
   /// A program that joins the running task.
   func command(_ words: [String], hasTerminal: Bool, beside task: TaskSpecification, in directory: TaskDirectory)
     throws(TaskFailure) -> ProcessCommand
+  /// The process that a runtime has started for the task, if that still runs.
+  func detachedProcess(_ task: TaskSpecification) -> Int32?
   /// Removes what a runtime keeps of the task.
   func removalCommand(_ task: TaskSpecification) -> [String]?
 }
@@ -53,4 +55,5 @@ struct RawExecRecipe: ProcessRecipe {
   }
 
   func removalCommand(_ task: TaskSpecification) -> [String]? { nil }
+  func detachedProcess(_ task: TaskSpecification) -> Int32? { nil }
 }

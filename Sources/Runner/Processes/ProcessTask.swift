@@ -88,14 +88,14 @@ final class ProcessTask: DriverTask {
     guard !hasEnded else { return }
     // A supervisor that was killed before it could answer may have started the task.
     process = RecordedProcess(line.isEmpty ? FileBytes.read(record) ?? "" : line, record: record, on: loop)
-    guard let process else {
+    guard process != nil else {
       let text = "failed to launch command: \(RecordedProcess.reason(line))"
       return end(.failed(TaskFailure(.driver, text, isFinal: !line.isEmpty)))
     }
     hasStarted = true
     report(.started)
     if let stop = pendingStop { self.stop(signal: stop.signal, within: stop.limit) }
-    process.follow { [weak self] in self?.exited($0) }
+    follow()
   }
 
   func recover() {
@@ -105,12 +105,17 @@ final class ProcessTask: DriverTask {
     errors?.resume()
     if case .exited(let code, let signal) = found { return exited(TaskExit(code: code, signal: signal)) }
     process = RecordedProcess(line, record: record, on: loop)
-    process?.follow { [weak self] in self?.exited($0) }
+    follow()
     hasStarted = true
     if !hasEnded { report(.recovered) }
   }
 
   // MARK: Ending
+
+  private func follow() {
+    process?.successor = { [recipe, specification] in recipe.detachedProcess(specification) }
+    process?.follow { [weak self] in self?.exited($0) }
+  }
 
   private func exited(_ exit: TaskExit?) {
     guard var exit else {

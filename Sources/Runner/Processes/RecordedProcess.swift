@@ -10,6 +10,8 @@ final class RecordedProcess {
   private let supervisor: Int32
   private let record: String
   private let loop: Loop
+  /// Finds the task that a runtime has left behind, when no supervisor is there to record it.
+  var successor: () -> Int32? = { nil }
   private var watch: ProcessWatch?
   private var timer: DelayedCall?
   private var delay = Interval.milliseconds(1)
@@ -43,6 +45,11 @@ final class RecordedProcess {
     case .running, nil: break
     }
     if !isPresent {
+      if let next = successor(), next != id, let nextStart = Self.facts(of: next)?.start {
+        successor = { nil }
+        FileBytes.replace(record, with: Array("running \(next) \(nextStart) \(supervisor) 0\n".utf8))
+        return follow(ended)
+      }
       // Only right after the end is the number sure to be that of its process group.
       if watch != nil { kill(-id, SIGKILL) }
       return ended(nil)
@@ -67,10 +74,15 @@ final class RecordedProcess {
   /// A process that has ended is present for as long as the supervisor may yet record that.
   private var isPresent: Bool {
     // An agent that is out of descriptors must not take its tasks for dead.
-    guard let text = FileBytes.read("/proc/\(id)/stat") else { return errno != ENOENT }
+    guard let facts = Self.facts(of: id) else { return FileTree.isDirectory("/proc/\(id)") }
+    return facts.start == start && (!facts.hasEnded || facts.parent == supervisor)
+  }
+
+  private static func facts(of id: Int32) -> (start: UInt64?, parent: Int32?, hasEnded: Bool)? {
+    let text = FileBytes.read("/proc/\(id)/stat") ?? ""
     let fields = text.utf8.split(separator: UInt8(ascii: ")")).last.map { Substring($0).split(separator: " ") } ?? []
-    guard fields.count > 19, UInt64(fields[19]) == start else { return false }
-    let (status, parent, threads) = (fields[0], fields[1], fields[17])
-    return status != "Z" || threads != "1" || Int32(parent) == supervisor
+    guard fields.count > 19 else { return nil }
+    let (state, parent, threads, start) = (fields[0], fields[1], fields[17], fields[19])
+    return (UInt64(start), Int32(parent), state == "Z" && threads == "1")
   }
 }
