@@ -5,6 +5,15 @@ set -euo pipefail
 # shellcheck source=scripts/cluster.sh
 . "$(dirname "$0")/cluster.sh"
 
+# A client that runs as root leaves the secrets of its tasks mounted, so that their directories cannot be deleted.
+unmount_secrets() {
+  local secrets
+  for secrets in "$run"/client/alloc/*/*/secrets; do
+    if [ ! -L "$secrets" ] && mountpoint -q "$secrets"; then umount --lazy "$secrets"; fi
+  done
+}
+trap unmount_secrets EXIT
+
 # Jobs that still have something running, as far as the cluster answers.
 running_jobs() { "$bin/nomad" job status 2>/dev/null | awk 'NR > 1 && $4 != "dead" && NF > 4 { print $1 }'; }
 # A job is dead as soon as its allocations are told to stop, which is before their client has stopped them.
