@@ -8,8 +8,8 @@ import Workload
 /// A client speaks only for its own node. The server that it is connected to checks this, because only that one knows
 /// what the connection has proved before.
 extension ServerCore {
-  /// Older clients send no token with their reports.
-  private static let firstWithTokens = BuildNumber("1.6.0")
+  /// Older clients may send no token with their reports.
+  private static let firstWithTokens = BuildNumber("1.7.0")
 
   /// Why a report from an untrusted host is refused. `own` is the node that its connection belongs to.
   func refusal(ofReport request: borrowing Request, by own: NodeID?) -> String? {
