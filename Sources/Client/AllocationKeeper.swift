@@ -133,10 +133,21 @@ struct AllocationKeeper: Sendable {
     let isCurrent = listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex
     return AllocationMachine.Context(
       host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
-      isPlaceFree: former.allSatisfy { machines[$0]?.hasEnded ?? true },
+      isPlaceFree: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine),
       isPreviousHere: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
       isInCatalogue: inCatalogue.contains(machine.id)
     )
+  }
+
+  /// After a job is stopped or purged, the servers hand out its ports again while its tasks are still shutting down.
+  private func awaitsPort(_ machine: AllocationMachine) -> Bool {
+    guard machine.tasks.allSatisfy({ $0.phase == .waiting }) else { return false }
+    return machine.allocation.claim.ports.contains { port in
+      !port.ignoresCollision
+        && machines.values.contains { other in
+          (other.mustStop || other.ending != nil) && !other.hasEnded && other.allocation.claim.ports.contains(port)
+        }
+    }
   }
 
   var deadline: Instant? { machines.values.reduce(collectsAt) { earliest($0, $1.deadline) } }

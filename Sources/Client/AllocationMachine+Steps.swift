@@ -34,7 +34,7 @@ extension AllocationMachine {
 
   // MARK: Ending
 
-  private var mustStop: Bool { isForgotten || allocation.desiredStatus != .run }
+  var mustStop: Bool { isForgotten || allocation.desiredStatus != .run }
 
   private mutating func findCause(at now: Moment) {
     guard ending == nil else { return }

@@ -64,7 +64,9 @@ struct GroupReconciler {
     settleReturned()
     stopSurplus()
     if isOnTrial(mayStay) {
-      let older = allocations.compactMap(\.job).filter { $0.createIndex == job.createIndex && $0.version < job.version }
+      // A version that never got past its canaries is nothing to fall back on.
+      let versions = allocations.filter { $0.health?.isCanary != true }.compactMap(\.job)
+      let older = versions.filter { $0.createIndex == job.createIndex && $0.version < job.version }
       fallback = older.max { $0.version < $1.version }.map { isTakenOver($0) ? job : $0 }
     }
     wantedTotal = group.count - holders.count { fates.runsCurrentVersion($0.allocation) }

@@ -75,13 +75,16 @@ extension ServerMachine {
     case .done, .foreign: break
     }
     switch proposal.answer {
+    case .node(.change(let node?, let fillsModifyIndex)) where core.region.isEstablished:
+      let response = NodeChangeResponse(index: index, nodeModifyIndex: fillsModifyIndex ? index : 0)
+      planning.nodeChanges.append(AppliedNodeChange(node: node, caller: caller, response: response))
     case .node(let answer): nodes.respond(caller, answer, index: index, &core, &effects)
     case .job(let answer): core.respond(answer, index: index, to: caller, &effects)
     case .variable(let answer): answer.send(to: caller, isApplied: isChecked, index: index, &core, &effects)
     case .fields(var reply):
       reply.set("Index", unsigned: index)
       core.respond(caller, &effects) { $0 += reply.encoded }
-    case .writeMeta: core.respond(caller, &effects) { WriteMeta(index: index).encode(into: &$0) }
+    case .writeMeta, .repeatable: core.respond(caller, &effects) { WriteMeta(index: index).encode(into: &$0) }
     case .bool: core.respond(caller, &effects) { $0.pack(isChecked) }
     case .updated:
       core.respond(caller, &effects) {
@@ -99,7 +102,8 @@ extension ServerMachine {
     let lost = core.requests.proposals.keys.filter { range.contains($0) }.sorted()
     for index in lost {
       guard let proposal = core.requests.proposals.removeValue(forKey: index) else { continue }
-      core.fail(proposal.caller, "leadership lost while committing log", &effects)
+      core.fail(
+        proposal.caller, "leadership lost while committing log", invitesRetry: proposal.answer == .repeatable, &effects)
     }
   }
 

@@ -291,7 +291,14 @@ extension StateStore {
       deployment.promote(names, at: order.time.wall, index: change.index)
       store(deployment, &change)
       for (name, group) in deployment.groups where names?.contains(name) ?? true {
-        for id in group.placedCanaries { changeAllocation(id, &change) { $0.health?.isCanary = false } }
+        for id in group.placedCanaries {
+          changeAllocation(id, &change) { [index = change.index] in
+            $0.health?.isCanary = false
+            $0.health?.modifyIndex = index
+            // Its client must fetch it again, to replace the canary tags of its services.
+            $0.allocModifyIndex = index
+          }
+        }
       }
     }
     for (ids, isHealthy) in [(order.healthy, true), (order.unhealthy, false)] {

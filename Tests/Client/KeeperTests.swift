@@ -58,6 +58,20 @@ import Workload
     #expect(try reported() == "failed")
   }
 
+  @Test func `a task waits for the port of a purged job that is still shutting down`() {
+    var starts: Int { directives.count { if case .start = $0 { true } else { false } } }
+    let ports: [Tree] = [["Label": "http", "Value": 8080, "HostIP": "10.0.0.1"]]
+    server.allocations = [TestAllocation(ports: ports)]
+    start()
+    server.allocations = [TestAllocation(id: "58f37e7b-474b-6b28-1f65-17cab3dfe365", index: 11, ports: ports)]
+    server.allocationIndex = 11
+    world.run(.minutes(6))
+    #expect(isStopped && starts == 1)
+    world.client.handleTask(main, .failed(TaskFailure(.driver, "no")), at: world.now, effects: &world.clientEffects)
+    world.run(.seconds(1))
+    #expect(starts == 2)
+  }
+
   @Test func `the record is stored before the task starts`() {
     world.run(.seconds(2))
     let kinds = world.events.compactMap { event -> String? in

@@ -25,6 +25,15 @@ import Workload
     #expect(server.allocation?.hasIdentities == false && server.state.rootKeys.isEmpty)
   }
 
+  @Test(arguments: ["1.3.14", "1.4.0", "2.0.5"], [false, true])
+  func `every task on a Nomad client that knows identities gets one`(version: String, isOurs: Bool) throws {
+    try server.run()
+    try server.addNode(isOurs: isOurs, attributes: ["nomad.version": .string(version), "nomad.revision": "fc19e70"])
+    server.pass(.seconds(2))
+    #expect(server.allocation?.hasIdentities == (!isOurs && version != "1.3.14"))
+    #expect(server.allocation?.signingKeyID == server.state.activeRootKey?.key)
+  }
+
   @Test(arguments: [false, true]) func `templates need an identity only on Nomad's client`(isOurs: Bool) throws {
     try server.addNode(isOurs: isOurs)
     try server.run(task: ["Templates": [["EmbeddedTmpl": "x", "DestPath": "local/x"]]])

@@ -13,8 +13,9 @@ extension LoneServer {
   static let secret: JSONValue = "99999999-2222-4333-8444-555555555555"
 
   @discardableResult
-  func addNode(isOurs: Bool = false, token: String = "") throws -> JSONObject {
+  func addNode(isOurs: Bool = false, token: String = "", attributes more: JSONObject = [:]) throws -> JSONObject {
     var attributes: JSONObject = ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "2.0.5"]
+    for member in more.members { attributes[member.name] = member.value }
     if isOurs { attributes[ServersChanged.attribute.name] = "1" }
     let resources: JSONValue = ["Cpu": ["CpuShares": 4000], "Memory": ["MemoryMB": 4000], "Disk": ["DiskMB": 10000]]
     let node: JSONValue = [
@@ -27,12 +28,14 @@ extension LoneServer {
 
   /// Registers the job with additional fields, and returns the ID of an allocation.
   @discardableResult
-  func run(task: JSONObject = [:], group: JSONObject = [:], source: String = "") throws -> JSONValue {
+  func run(task: JSONObject = [:], group: JSONObject = [:], source: String = "", type: JSONValue = "service") throws
+    -> JSONValue
+  {
     var (task, group) = (task, group)
     task.members += (["Name": "t", "Driver": "raw_exec", "Config": ["command": "/bin/true"]] as JSONObject).members
     group.members += (["Name": "g", "Count": 1, "Tasks": [.object(task)]] as JSONObject).members
     let job: JSONValue = [
-      "ID": "web", "Name": "web", "Meta": ["source": .string(source)], "TaskGroups": [.object(group)],
+      "ID": "web", "Name": "web", "Type": type, "Meta": ["source": .string(source)], "TaskGroups": [.object(group)],
     ]
     _ = try call(.jobRegister, ["Job": job, "Submission": ["Source": .string(source)]])
     pass(.seconds(1))

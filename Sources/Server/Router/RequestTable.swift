@@ -196,6 +196,8 @@ enum ProposalAnswer: Hashable, Sendable {
   case fields(FieldMap)
   /// `{Index}`
   case writeMeta
+  /// The same, for a write that the caller may safely repeat.
+  case repeatable
   /// A bare bool: check-and-set of the autopilot configuration.
   case bool
   /// `{Updated, Index}`: check-and-set of the scheduler configuration.
@@ -208,7 +210,7 @@ enum NodeAnswer: Hashable, Sendable {
   /// `NodeUpdateResponse`. The status decides whether the heartbeat timer starts.
   case update(NodeID?, status: String)
   /// The reply to changes of drain and eligibility; only drains fill `NodeModifyIndex`.
-  case change(fillsModifyIndex: Bool)
+  case change(NodeID?, fillsModifyIndex: Bool)
   /// `NodeUpdateResponse` with the IDs of new evaluations.
   case evaluations([String])
 }

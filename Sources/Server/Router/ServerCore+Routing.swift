@@ -65,6 +65,12 @@ extension ServerCore {
     return region.raft.leader != nil && region.raft.hasCaughtUp && region.raft.events.isEmpty
   }
 
+  /// A Nomad client repeats a write only after "No cluster leader". Any other error in registering a service makes it
+  /// kill the allocation.
+  mutating func fail(_ caller: Caller, _ text: String, invitesRetry: Bool, _ effects: inout Effects) {
+    fail(caller, invitesRetry ? "No cluster leader: \(text)" : text, &effects)
+  }
+
   // MARK: Waiting
 
   /// Keeps a request until some server can serve it.
@@ -156,7 +162,9 @@ extension ServerCore {
       }
     }
     guard case .dial = failure, !relay.body.isEmpty else {
-      fail(relay.caller, failure.text(address: relay.tried.last), &effects)
+      fail(
+        relay.caller, failure.text(address: relay.tried.last), invitesRetry: relay.method == .serviceRegistrationUpsert,
+        &effects)
       return nil
     }
     if relay.region.isEmpty {
@@ -175,7 +183,9 @@ extension ServerCore {
         return nil
       }
     }
-    fail(relay.caller, failure.text(address: relay.tried.last), &effects)
+    fail(
+      relay.caller, failure.text(address: relay.tried.last), invitesRetry: relay.method == .serviceRegistrationUpsert,
+      &effects)
     return nil
   }
 

@@ -45,10 +45,10 @@ struct NodeService {
         propose(change, .update(change.nodeID, status: change.status), caller, &core, &effects)
       case .updateDrain:
         let change = try core.replica.state.prepareDrain(request.body, at: wall)
-        propose(change, .change(fillsModifyIndex: true), caller, &core, &effects)
+        propose(change, .change(change.nodeID, fillsModifyIndex: true), caller, &core, &effects)
       case .updateEligibility:
         let change = try core.replica.state.prepareEligibility(request.body, at: wall)
-        propose(change, .change(fillsModifyIndex: false), caller, &core, &effects)
+        propose(change, .change(change.nodeID, fillsModifyIndex: false), caller, &core, &effects)
       case .deregister:
         let change = try core.replica.state.prepareDeregister(request.body)
         if let id = change.nodeID { watch.forget(id) }
@@ -99,7 +99,7 @@ struct NodeService {
     case .update(let id, let status): respondUpdate(caller, nodeID: id, status: status, index: index, &core, &effects)
     case .evaluations(let ids):
       respondUpdate(caller, nodeID: nil, status: "", index: index, evaluations: ids, &core, &effects)
-    case .change(let fillsModifyIndex):
+    case .change(_, let fillsModifyIndex):
       core.respond(caller, &effects) {
         NodeChangeResponse(index: index, nodeModifyIndex: fillsModifyIndex ? index : 0).encode(into: &$0)
       }

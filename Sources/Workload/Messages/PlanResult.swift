@@ -32,6 +32,8 @@ public struct PlanResult: Sendable {
   /// their room. If only the first entries are committed, the evaluation stays pending and the next leader finishes it.
   public func split(allocationsEach limit: Int) -> [PlanResult] {
     var (stopped, preempted, updated) = (stopped[...], preempted[...], updated[...])
+    // Each allocation of an older version carries a whole job.
+    let limit = updated.contains { $0.job != nil && $0.job?.version != job?.version } ? min(limit, 8) : limit
     var part = self
     var parts: [PlanResult] = []
     repeat {
@@ -69,7 +71,8 @@ public struct PlanResult: Sendable {
 
   public func pack(into out: inout [UInt8]) {
     FieldWriter.map(into: &out) { fields in
-      fields.add("AllocsUpdated", updated) { $1.pack(into: &$0, withJob: false) }
+      // An allocation that stays on an older version brings it along, or it would be given the new one.
+      fields.add("AllocsUpdated", updated) { $1.pack(into: &$0, withJob: $1.job?.version != job?.version) }
       fields.add("AllocsStopped", stopped) { $1.pack(into: &$0) }
       fields.add("AllocsPreempted", preempted) { $1.pack(into: &$0) }
       if let job { fields.add("Job") { job.pack(into: &$0) } }

@@ -62,11 +62,11 @@ def identifier(match):
 
 def child(match):
     children = sorted((job["CreateIndex"], job["ID"]) for job in ask(f"/v1/jobs?prefix={match[1]}/")[2])
-    return children[0][1] if children else match[0]
+    return children[min(int(match[2]), len(children)) - 1][1] if children else match[0]
 
 
 def filled(text):
-    return re.sub(r"(\w+)(?:/|%2F)(?:dispatch|periodic)-#\d+", child, PLACEHOLDER.sub(identifier, text))
+    return re.sub(r"(\w+)(?:/|%2F)(?:dispatch|periodic)-#(\d+)", child, PLACEHOLDER.sub(identifier, text))
 
 
 def differences(wanted, got, place=""):
@@ -129,6 +129,9 @@ for line in lines:
     status, headers, got = ask(path, line["method"], body, line.get("request_headers"), line.get("to"))
     if path == "/v1/system/gc":
         time.sleep(1)
+    if "lock-acquire" in path and status == line["status"] == 200:
+        for match in PLACEHOLDER.finditer(line["answer"]["Lock"]["ID"]):
+            known[match.groups()[:3]] = got["Lock"]["ID"]
     token = headers.get("X-Nomad-NextToken", "")
     found = sorted(set(compare(line, status, got)))
     asked += 1

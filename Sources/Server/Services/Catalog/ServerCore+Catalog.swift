@@ -120,7 +120,7 @@ extension ServerCore {
         }
         return try order(.identities(request: query.fields, request.caller), &effects)
       }
-      propose(data, .writeMeta, request.caller, &effects)
+      propose(data, endpoint == .upsertServices ? .repeatable : .writeMeta, request.caller, &effects)
     } catch {
       fail(request.caller, RequestError(error).text, &effects)
     }

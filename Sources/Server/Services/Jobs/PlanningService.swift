@@ -33,6 +33,9 @@ struct PlanningService {
   private var staleNodes: Set<NodeID> = []
   private static let refreshesPerTurn = 512
   private var systemJobs: Set<JobKey> = []
+  /// A node whose tasks all get identities has appeared since the last plan.
+  private var needsRootKey = false
+  var nodeChanges: [AppliedNodeChange] = []
   var rollouts = Rollouts()
   var draining: Set<NodeID> = []
   var isDrainDue = false
@@ -143,6 +146,7 @@ struct PlanningService {
     // Last, because a node that is new to the fleet brings all its allocations along.
     for id in nodes { orders += noteNode(id, core, &effects.random) }
     if !stranded.isEmpty { orders += evaluations(of: stranded, core, &effects.random) }
+    answerNodeChanges(taking: &orders, &core, &effects)
     write(orders, &core, &effects)
     if case .writing(let last) = stage, last <= index, !core.hasPostponed {
       if unwritten.isEmpty { finish() } else { writeMore(&core, &effects) }
@@ -215,10 +219,12 @@ struct PlanningService {
     if node.drain != old?.drain { isDrainDue = true }
     if node.takesWork, old != node { wake() }
     let isNews = old?.status != node.status || (old?.takesWork == false && node.takesWork)
-    guard isNews, node.status != .initializing else { return [] }
+    // A driver that comes up late, or new metadata, can make the node fit for a system job.
+    guard isNews || (node.takesWork && old != node), node.status != .initializing else { return [] }
     let jobs = node.takesWork ? systemJobs.compactMap { core.replica.state.job($0) } : []
     return EvaluationCauses.nodeChanged(
-      node, index: core.replica.state.lastIndex, allocations: allocations, systemJobs: jobs, at: core.now.wall,
+      node, index: core.replica.state.lastIndex, allocations: isNews ? allocations : [], systemJobs: jobs,
+      at: core.now.wall,
       using: &random)
   }
 
@@ -226,6 +232,7 @@ struct PlanningService {
     staleNodes.remove(id)
     let profile = state.node(id).flatMap { NodeProfile($0) }
     profiles[id] = profile
+    if state.node(id)?.expectsIdentities == true { needsRootKey = true }
     if let profile { fleet.set(profile, allocations: state.allocations(on: id)) } else { fleet.remove(id.record) }
     if profile?.drain != nil { draining.insert(id) } else { draining.remove(id) }
   }
@@ -281,6 +288,9 @@ struct PlanningService {
     // The queue's deadline brings us back for the rest.
     for id in staleNodes.sorted().prefix(Self.refreshesPerTurn) { refresh(id, core.replica.state) }
     guard staleNodes.isEmpty else { return false }
+    if needsRootKey { core.prepareIdentities(&effects) }
+    needsRootKey = false
+    guard !core.keyring.awaitsFirstKey else { return false }
     var evaluations: [Evaluation] = []
     var covered: [Evaluation] = []
     while evaluations.count < Self.evaluationsPerBatch, let (evaluation, others) = queue.next(at: core.now.wall) {

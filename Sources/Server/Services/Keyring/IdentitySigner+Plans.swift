@@ -1,12 +1,14 @@
 import Base
 import JSON
+import Region
 import Scheduler
 import State
 import Wire
 import Workload
 
 /// The default identities of tasks, which travel in their allocations. A signature takes thirty times as long as a
-/// placement and adds 800 bytes to every copy of the state, so only allocations that use theirs are signed.
+/// placement and adds 800 bytes to every copy of the state, so an allocation is signed only if it uses its identities
+/// or its node expects them.
 extension IdentitySigner {
   /// Stands in when no root key can sign: a Nomad client would otherwise give the task the secret of its node.
   private static let unsigned = "unsigned"
@@ -16,23 +18,28 @@ extension IdentitySigner {
     var plan = plan
     // Replacements during a canary deployment carry an older version of the job.
     var uses: [UInt64: [String: IdentityUse]] = [:]
+    var expects: [RecordID<NodeProfile>?: Bool] = [:]
+    let canSign = state.activeRootKey?.signsIdentities == true
     for list in [\Plan.placed, \Plan.updated] {
       var wanted: [Int] = []
       for (position, allocation) in plan[keyPath: list].enumerated() {
         let version = allocation.job ?? job
         if uses[version.version] == nil { uses[version.version] = version.identityUses }
-        guard let use = uses[version.version]?[allocation.groupName], !allocation.isTerminal, !allocation.hasIdentities
-        else { continue }
-        if use == .byTask || runsOnNomad(allocation) { wanted.append(position) }
+        let use = uses[version.version]?[allocation.groupName]
+        guard use != nil || canSign, !allocation.isTerminal, !allocation.hasIdentities else { continue }
+        if let use {
+          if use == .byTask || node(of: allocation)?.runsNomadd != true { wanted.append(position) }
+          continue
+        }
+        if expects[allocation.nodeID] == nil { expects[allocation.nodeID] = node(of: allocation)?.expectsIdentities }
+        if expects[allocation.nodeID] == true { wanted.append(position) }
       }
       if !wanted.isEmpty { sign(&plan[keyPath: list], at: wanted, of: job, &random) }
     }
     return plan
   }
 
-  private func runsOnNomad(_ allocation: Allocation) -> Bool {
-    allocation.nodeID.flatMap { state.node(NodeID($0)) }?.attribute(ServersChanged.attribute.name) == nil
-  }
+  private func node(of allocation: Allocation) -> Node? { allocation.nodeID.flatMap { state.node(NodeID($0)) } }
 
   private func sign(_ allocations: inout [Allocation], at positions: [Int], of job: Job, _ random: inout RandomSource) {
     var tokens = (try? tokens(for: positions.map { allocations[$0] }, of: job, &random))?[...] ?? []
@@ -57,6 +64,19 @@ extension IdentitySigner {
       }
     }
     return try WebToken.sign(all, with: try RootKey(state.activeRootKey))
+  }
+}
+
+extension Node {
+  fileprivate var runsNomadd: Bool { attribute(ServersChanged.attribute.name) != nil }
+
+  /// A Nomad client of 1.4 or later, which uses its own secret wherever a task has no identity. Its releases report the
+  /// commit they were built from; nodes that a load generator makes up do not, and they run no tasks.
+  var expectsIdentities: Bool {
+    guard attribute("nomad.revision") != nil, !runsNomadd, let own = BuildNumber(version),
+      let first = BuildNumber("1.4")
+    else { return false }
+    return own >= first
   }
 }
 

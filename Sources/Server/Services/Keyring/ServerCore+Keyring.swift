@@ -43,9 +43,13 @@ extension ServerCore {
   }
 
   mutating func prepareIdentities(for job: Job, _ effects: inout Effects) {
-    guard !job.identityUses.isEmpty, lacksRootKey else { return }
+    if !job.identityUses.isEmpty { prepareIdentities(&effects) }
+  }
+
+  mutating func prepareIdentities(_ effects: inout Effects) {
+    guard lacksRootKey else { return }
     do throws(RequestError) { try orderFirstKey(&effects) } catch {
-      effects.log.log(.warn, "nomad.keyring", "cannot sign identities", ["job": job.key.id, "error": error.text])
+      effects.log.log(.warn, "nomad.keyring", "cannot sign identities", ["error": error.text])
     }
   }
 

@@ -1,0 +1,38 @@
+import Base
+import Raft
+import Region
+import State
+import Wire
+import Workload
+
+/// A change of drain or eligibility whose caller waits to hear which evaluations it has caused.
+struct AppliedNodeChange {
+  let node: NodeID
+  let caller: Caller
+  let response: NodeChangeResponse
+}
+
+extension PlanningService {
+  /// The evaluations of each change get an entry of their own, and its caller is answered when they can be read.
+  mutating func answerNodeChanges(taking orders: inout [Evaluation], _ core: inout ServerCore, _ effects: inout Effects)
+  {
+    for change in nodeChanges {
+      func isCaused(_ order: Evaluation) -> Bool { order.nodeID == change.node.record && order.status == .pending }
+      let caused = orders.filter(isCaused)
+      orders.removeAll(where: isCaused)
+      let before = core.region.raft.lastLogIndex
+      write(caused, &core, &effects)
+      let index = core.region.raft.lastLogIndex
+      guard index > before else {
+        core.respond(change.caller, &effects) { change.response.encode(into: &$0) }
+        continue
+      }
+      var reply = FieldMap()
+      reply.set("EvalCreateIndex", unsigned: index.value)
+      reply.set("EvalIDs", texts: caused.map(\.id.description))
+      reply.set("NodeModifyIndex", unsigned: change.response.nodeModifyIndex)
+      core.requests.proposals[index] = RequestTable.Proposal(caller: change.caller, answer: .fields(reply))
+    }
+    nodeChanges = []
+  }
+}
