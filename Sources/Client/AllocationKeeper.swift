@@ -140,12 +140,14 @@ struct AllocationKeeper: Sendable {
   }
 
   /// After a job is stopped or purged, the servers hand out its ports again while its tasks are still shutting down.
+  /// The address does not count, since most programs listen on all of them.
   private func awaitsPort(_ machine: AllocationMachine) -> Bool {
     guard machine.tasks.allSatisfy({ $0.phase == .waiting }) else { return false }
     return machine.allocation.claim.ports.contains { port in
       !port.ignoresCollision
         && machines.values.contains { other in
-          (other.mustStop || other.ending != nil) && !other.hasEnded && other.allocation.claim.ports.contains(port)
+          (other.mustStop || other.ending != nil) && !other.hasEnded
+            && other.allocation.claim.ports.contains { $0.number == port.number }
         }
     }
   }

@@ -29,7 +29,9 @@ extension PlanningService {
     var evaluation = EvaluationCauses.evaluation(of: job, Trigger.deploymentWatcher, at: now, using: &effects.random)
     evaluation.deploymentID = deployment.id
     switch action {
-    case .evaluate: write([evaluation], &core, &effects)
+    case .evaluate:
+      // The same entry as Nomad writes, since it gives the event its type.
+      core.writeOwn(.allocationTransition, &effects) { TransitionOrder([], [evaluation]).pack($0, into: &$1) }
     case .reschedule(let allocations):
       var transition = DesiredTransition()
       transition.reschedules = true
