@@ -8,7 +8,9 @@ if [ $$ != 1 ]; then exec unshare --map-root-user --net --pid --fork --kill-chil
 
 TMPDIR=$(mktemp -d)
 export TMPDIR
-trap 'rm -rf "$TMPDIR"' EXIT
+# Tasks have mounts of their own, which all go away with this one.
+mount -t tmpfs tmpfs "$TMPDIR"
+trap 'umount -l "$TMPDIR"; rmdir "$TMPDIR"' EXIT
 ip link set lo up
 "$1" -dev -node "$2" -log-level ERROR >&2 &
 shift 2

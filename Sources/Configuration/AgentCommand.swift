@@ -76,7 +76,7 @@ extension Command {
 
   /// Options of Nomad's agent that have no effect here, accepted so that existing command lines work.
   private static let ignored: [Option] = {
-    let reason = Option.Use.ignored("nomadd forms the cluster and has no use for it")
+    let reason = Option.Use.ignored("nomadd does not use this setting")
     let withValue = [
       "network-speed", "acl-replication-token", "alloc-mounts-dir", "preferred-address-family", "host-volumes-dir",
       "host-volume-plugin-dir", "client-intro-token",

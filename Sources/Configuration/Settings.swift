@@ -83,7 +83,7 @@ struct Settings: Sendable {
         warn("\(inner) (\(item.place)) has options that this agent does not have yet")
         continue
       case .ignored:
-        warn("ignored: \(inner) (\(item.place)): nomadd forms the cluster and has no use for it")
+        warn("ignored: \(inner) (\(item.place)): nomadd does not use this setting")
         continue
       case .honoured: break
       }

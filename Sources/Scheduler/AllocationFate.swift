@@ -131,6 +131,12 @@ struct FateFinder {
     {
       return .failed
     }
+    // The version was given up, so its failures are not repeated.
+    if let deployment, deployment.status == .failed, deployment.id == allocation.deploymentID,
+      allocation.health?.isHealthy == false
+    {
+      return .failed
+    }
     guard let attempt = RescheduleRules(policy: policy).next(after: allocation) else { return .failed }
     return attempt.due <= now + Self.patience ? .due(delay: attempt.delay) : .dueLater(attempt.due)
   }

@@ -66,9 +66,10 @@ extension ServerMachine {
   @_lifetime(copy request)
   private mutating func routeToLeader(_ request: Request, _ effects: inout Effects) -> Request? {
     switch core.route {
-    case .here: return request
+    case .here where !request.method.row.mayChangeNothing || core.isConfirmedLeader(since: request.until):
+      return request
     case .leader(let address): core.forward(request, to: address, &effects)
-    case .nobody, .notReady: core.hold(request, &effects)
+    case .here, .nobody, .notReady: core.hold(request, &effects)
     }
     return nil
   }

@@ -165,7 +165,7 @@ import Testing
     #expect(configuration.server?.join.retryMax == 3)
     #expect(configuration.server?.join.retry == [.endpoint(.name("nomad.service.eu.example", port: 4648))])
     #expect(configuration.server?.schedulerAlgorithm == "spread")
-    let unused = "nomadd forms the cluster and has no use for it"
+    let unused = "nomadd does not use this setting"
     #expect(
       outcome.warnings == [
         "ignored: consul.server_auto_join (a.hcl:9:3): \(unused)", "ignored: vault (a.hcl:11:1): \(unused)",

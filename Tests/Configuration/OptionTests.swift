@@ -75,7 +75,7 @@ import Testing
         "-consul-address=127.0.0.1:8500", "--vault-token", "x", "-consul-ssl", "-network-speed", "100",
         "-consul-verify-ssl=false",
       ])
-    let unused = "nomadd forms the cluster and has no use for it"
+    let unused = "nomadd does not use this setting"
     #expect(outcome.configuration != nil)
     #expect(
       outcome.warnings == [

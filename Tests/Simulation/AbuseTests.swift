@@ -102,13 +102,14 @@ import Wire
     #expect(answers.values.max() == 128)
   }
 
-  @Test func `a leader that was suspended answers no read from its old lease`() throws {
+  @Test(arguments: [RPCMethod.nodeList, .jobDeregister])
+  func `a leader that was suspended answers nothing from its old lease`(method: RPCMethod) throws {
     let story = Story()
     try story.form()
     let leader = try #require(story.leader)
     story.simulation.isolate([leader.number])
     story.run(.milliseconds(50))
     story.simulation.sleep(.seconds(5))
-    #expect(try story.ask(leader, .nodeList).errorText != nil)
+    #expect(try story.ask(leader, method, ("JobID", "web")).errorText != nil)
   }
 }

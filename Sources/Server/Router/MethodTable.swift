@@ -26,6 +26,10 @@ struct MethodRow {
   var answerer: Answerer
   var permission: Permission
 
+  /// A write that finds nothing to do, such as stopping an unknown job, is acknowledged without the log. That is a
+  /// read, and a leader that may have been deposed must not answer it.
+  var mayChangeNothing: Bool { permission == .namespaceWrite || permission == .nodeWrite || permission == .management }
+
   init(_ answerer: Answerer, _ permission: Permission) { (self.answerer, self.permission) = (answerer, permission) }
 }
 
