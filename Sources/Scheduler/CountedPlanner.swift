@@ -76,6 +76,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
   private mutating func place(_ review: GroupReconciler) {
     var missing = 0
     let evicted = draft.plan.evicted.count
+    if draft.plan.placed.isEmpty { draft.plan.placed.reserveCapacity(review.requests.count) }
     for request in review.requests {
       // An older version may define the group differently.
       guard let group = request.job.specification.group(review.group.name) else { continue }

@@ -358,7 +358,7 @@ struct GroupReconciler {
   }
 
   private mutating func place(_ count: Int, of version: Job) {
-    for name in freeNames(count) { requests.append(PlacementRequest(name: name, job: version)) }
+    requests += freeNames(count).lazy.map { PlacementRequest(name: $0, job: version) }
     updates.place += count
   }
 

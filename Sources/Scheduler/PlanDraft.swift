@@ -185,10 +185,13 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     return true
   }
 
+  /// The scores of the nodes that lost are half of an allocation's size. In a large plan, the first few show them.
+  private static var fullyScored: Int { 32 }
+
   private func choose(_ request: PlacementRequest, _ group: JobGroup, _ search: Search) -> Search.Choice? {
     if let place = request.place { return search.only(place, in: fleet) }
     return search.only(stickyPlace(request, group), in: fleet)
-      ?? search.best(avoiding: failedPlaces(request), in: fleet)
+      ?? search.best(avoiding: failedPlaces(request), withRunnersUp: plan.placed.count < Self.fullyScored, in: fleet)
   }
 
   /// Preempts lower-priority allocations, if enabled.

@@ -11,7 +11,7 @@ extension Search {
   /// The node with the highest score; the lowest ID breaks ties. Nil if none has capacity.
   ///
   /// `avoided` are nodes where earlier attempts of the same allocation failed. O(number of candidates).
-  func best(avoiding avoided: [Int] = [], in draft: DraftFleet) -> Choice? {
+  func best(avoiding avoided: [Int] = [], withRunnersUp: Bool = true, in draft: DraftFleet) -> Choice? {
     var averages = averages
     var parts = parts
     for place in Set(avoided) {
@@ -23,7 +23,7 @@ extension Search {
     let podium = Podium(averages.span)
     guard let winner = podium.places.first else { return nil }
     var choice = Choice(place: places[winner.index], metric: metric)
-    choice.metric.scores = podium.places.map { place in
+    choice.metric.scores = podium.places.prefix(withRunnersUp ? .max : 1).map { place in
       let isAvoided = avoided.contains(places[place.index])
       return nodeScore(of: place.index, final: place.score, isAvoided: isAvoided, draft)
     }

@@ -230,6 +230,7 @@ extension StateStore {
     status == Node.ready || status == Node.initializing || status == Node.down
   }
 
+  public func eligibility(ofNode id: NodeID) -> String? { nodes.read(id) { $0.eligibility } }
   public func status(ofNode id: NodeID) -> String? { nodes.read(id) { $0.status } }
 
   func knownNode(_ text: String) throws(RequestError) -> Node {

@@ -76,6 +76,8 @@ struct LoadRequests {
     if takesPushes { node.attributes.append(ServersChanged.attribute) }
     if takesWork {
       (node.cpuShares, node.cores, node.memoryMB, node.diskMB) = (32_000, 8, 65_536, 1_000_000)
+      node.network = NodeNetwork(device: "lo")
+      node.network?.addresses = [.loopback]
       node.drivers = [NodeDriver("raw_exec")]
     }
     node.status = "ready"

@@ -63,7 +63,9 @@ struct PlaceCommand {
     print(
       "\(Int(placed)) placed on \(connections * streams) nodes in \(decimal(elapsed.milliseconds, places: 1)) ms: "
         + "\(Int(placed / elapsed.seconds)) per second, longest stall \(decimal(stall.milliseconds, places: 1)) ms")
-    guard Int(placed) == jobs.count * flags.integer("count") else { throw ExitStatus(1) }
+    guard Int(placed) == jobs.count * flags.integer("count") else {
+      throw LoadFailure.refused("not all allocations were placed; 'nomad job status \(name)-0' says why")
+    }
   }
 
   private func place(_ jobs: [HTTPLoad.Request], _ api: HTTPLoad) throws {

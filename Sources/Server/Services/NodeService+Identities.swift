@@ -21,10 +21,11 @@ extension NodeService {
     _ core: inout ServerCore, _ effects: inout Effects
   ) {
     var response = response
+    // Most tokens are secrets of 36 characters, and not worth parsing.
     if let id, !unverifiable.isEmpty, unverifiable[id] == caller {
       unverifiable[id] = nil
       response.signedIdentity = core.replica.state.node(id)?.secretID ?? ""
-    } else if let id, let identity = WebToken(token), identity.needsRenewal(at: core.now.wall),
+    } else if let id, token.utf8.count > 36, let identity = WebToken(token), identity.needsRenewal(at: core.now.wall),
       core.replica.state.rootKey(identity.keyID) != nil, let node = core.replica.state.node(id)
     {
       var reply: [UInt8] = []

@@ -124,7 +124,7 @@ struct NodeService {
         return core.fail(caller, "failed to reset heartbeat since server is not leader", &effects)
       }
       response.heartbeatTTL = armHeartbeat(nodeID, core, &effects.random)
-      response.schedulingEligibility = core.replica.state.node(nodeID)?.eligibility ?? ""
+      response.schedulingEligibility = core.replica.state.eligibility(ofNode: nodeID) ?? ""
       clones.registered(nodeID)
       if case .remote(_, let session) = caller { core.clients.noted(session, .accepted) }
     }

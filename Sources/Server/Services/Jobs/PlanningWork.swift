@@ -99,7 +99,7 @@ public struct PlanBatch: Sendable {
 extension PlanResult {
   init(_ plan: Plan, at now: WallTime) {
     self.init()
-    updated = plan.updated + plan.placed
+    updated = plan.updated.isEmpty ? plan.placed : plan.updated + plan.placed
     stopped = plan.stopped.map { stop in
       var ending = Ending(stop.id)
       ending.description = stop.description
