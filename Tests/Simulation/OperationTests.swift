@@ -7,9 +7,9 @@ import Testing
     Seeds.play(OperationScenario.self, runs: 3, test: "nothingIsLostWhileMachinesFailUnderLoad")
   }
 
-  /// 688: a dial to the leader times out after a partition has healed. 1106: a replaced server has a snapshot, and the
-  /// leader sends it older entries.
-  @Test(arguments: [UInt64(688), 1106]) func seedsThatFoundBugsStayClean(seed: UInt64) {
+  /// 784: a deposed leader acknowledges that a job is stopped. 1690: a read is forwarded over a connection that a
+  /// partition has left dead. A seed tells another story once the scenario draws more numbers.
+  @Test(arguments: [UInt64(784), 1690]) func seedsThatFoundBugsStayClean(seed: UInt64) {
     #expect(ScenarioResult.run(OperationScenario.self, seed: seed).violations == [])
   }
 

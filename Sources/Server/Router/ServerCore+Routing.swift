@@ -194,7 +194,9 @@ extension ServerCore {
     if failure == .noStream { return true }
     // The dial may have begun during a partition that has healed since, and then no change of leader follows.
     if failure == .dial(.timedOut), relay.region.isEmpty, now.instant < relay.holdUntil { return true }
-    guard failure == .ended, case .anyReplica = relay.method.row.answerer else { return false }
+    // A timeout before the deadline is that of the connection, which a partition has left dead.
+    let isLost = failure == .ended || (failure == .timedOut && now.instant < relay.deadline)
+    guard isLost, case .anyReplica = relay.method.row.answerer else { return false }
     return true
   }
 }
