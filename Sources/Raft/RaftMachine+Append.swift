@@ -64,6 +64,8 @@ extension RaftMachine {
       return answerAppend(false, lastIndex, token)
     }
     if isUnproven(request) {
+      // The snapshot's own sender has it. Its older requests may still arrive on a connection that it has given up.
+      guard request.term > snapshotSenderTerm else { return answerAppend(false, lastIndex, token) }
       dispute("the leader's log does not contain this server's snapshot \(log.snapshotIndex)", effects: &effects)
       return answerAppend(false, lastIndex, token)
     }

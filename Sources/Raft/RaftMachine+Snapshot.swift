@@ -161,6 +161,7 @@ extension RaftMachine {
     let metadata = SnapshotMetadata(
       index: request.lastIndex, term: request.lastTerm, configuration: request.configuration,
       configurationIndex: request.configurationIndex)
+    snapshotSenderTerm = request.term
     incoming = IncomingSnapshot(metadata: metadata, state: request.state, token: token)
     events.append(.snapshotReceived(metadata, request.state))
   }

@@ -67,6 +67,8 @@ struct RaftMachine {
   var isContradicted = false
   /// Consecutive requests from the leader that contradict what is committed here.
   var disputes = Disputes()
+  /// The term of the last leader that sent us a snapshot.
+  var snapshotSenderTerm: Term = 0
   /// The owner's replicated state is wrong.
   var isUnfit = false
   /// The last snapshot of our own could not be written.

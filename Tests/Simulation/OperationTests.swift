@@ -8,8 +8,9 @@ import Testing
   }
 
   /// 784: a deposed leader acknowledges that a job is stopped. 1690: a read is forwarded over a connection that a
-  /// partition has left dead. A seed tells another story once the scenario draws more numbers.
-  @Test(arguments: [UInt64(784), 1690]) func seedsThatFoundBugsStayClean(seed: UInt64) {
+  /// partition has left dead. 3506: requests from before a partition arrive after a snapshot.
+  /// A seed tells another story once the scenario draws more numbers.
+  @Test(arguments: [UInt64(784), 1690, 3506]) func seedsThatFoundBugsStayClean(seed: UInt64) {
     #expect(ScenarioResult.run(OperationScenario.self, seed: seed).violations == [])
   }
 
