@@ -9,8 +9,9 @@ import Testing
 
   /// 784: a deposed leader acknowledges that a job is stopped. 1690: a read is forwarded over a connection that a
   /// partition has left dead. 3506: requests from before a partition arrive after a snapshot.
+  /// 11146: a replaced server is looked for under its old name.
   /// A seed tells another story once the scenario draws more numbers.
-  @Test(arguments: [UInt64(784), 1690, 3506]) func seedsThatFoundBugsStayClean(seed: UInt64) {
+  @Test(arguments: [UInt64(784), 1690, 3506, 11146]) func seedsThatFoundBugsStayClean(seed: UInt64) {
     #expect(ScenarioResult.run(OperationScenario.self, seed: seed).violations == [])
   }
 
