@@ -25,6 +25,13 @@ import Testing
     }
   }
 
+  /// Swift Testing waits for an exit test forever if another test has left a child unreaped, as those of killed agents
+  /// do.
+  @Test func thereAreNoExitTests() {
+    let found = SourceTree.offences(SourceTree.tests) { $0.contains("processExits" + "With") }
+    #expect(found.isEmpty, "\(found.joined(separator: "\n"))")
+  }
+
   @Test func unsafeCodeStaysWhereItBelongs() {
     let files = SourceTree.sources.filter { file in !Self.unsafePlaces.contains { file.path.hasPrefix($0) } }
     let found = SourceTree.offences(files) {

@@ -2,7 +2,7 @@ import Base
 import Glibc
 
 /// Sends hostile messages from a separate address, so that the limits for honest callers are not affected. It never
-/// reads or waits for the victim.
+/// waits for the victim.
 @safe final class Attacker {
   private var held: [Int32] = []
   private let host: UInt32
@@ -10,6 +10,15 @@ import Glibc
   init(from host: UInt32) { self.host = host }
 
   deinit { for descriptor in held { close(descriptor) } }
+
+  /// How many of the connections that were to stay open the victim has closed.
+  var closedCount: Int {
+    held.count {
+      var byte: UInt8 = 0
+      let count = unsafe recv($0, &byte, 1, Int32(MSG_PEEK | MSG_DONTWAIT))
+      return count == 0 || (count < 0 && errno == ECONNRESET)
+    }
+  }
 
   func fire(_ message: HostileMessage, at victim: AgentProcess) {
     let isDatagram = message.port == .gossipDatagram
