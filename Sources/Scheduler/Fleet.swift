@@ -6,7 +6,7 @@ import Workload
 /// it costs a few references.
 public struct Fleet: Sendable {
   private(set) var ids: [RecordID<NodeProfile>] = []
-  private var machines: [Box<Machine>] = []
+  private var machines: [Machine] = []
   /// Which of `kinds` each node is.
   private(set) var kindNumbers: [Int] = []
   private(set) var takesWork: [Bool] = []
@@ -26,17 +26,17 @@ public struct Fleet: Sendable {
 
   public var count: Int { ids.count }
 
-  func machine(at place: Int) -> Machine { machines[place].value }
+  func machine(at place: Int) -> Machine { machines[place] }
 
   /// Whether there is an address for jobs that ask for none by name.
-  func hasAddress(at place: Int) -> Bool { machines[place].value.addresses.contains { $0.alias == "default" } }
+  func hasAddress(at place: Int) -> Bool { machines[place].addresses.contains { $0.alias == "default" } }
 
   /// True if these ports, and the given number of others, are certainly free.
   func hasPorts(_ ports: [Int], others: Int, at place: Int) -> Bool {
     let held = occupancies[place].ports.count
-    if others > 0, machines[place].value.dynamicPortCount < held + ports.count + others { return false }
+    if others > 0, machines[place].dynamicPortCount < held + ports.count + others { return false }
     return ports.allSatisfy { port in
-      !machines[place].value.reserves(port) && !occupancies[place].ports.contains { $0.number == port }
+      !machines[place].reserves(port) && !occupancies[place].ports.contains { $0.number == port }
     }
   }
 
@@ -51,7 +51,7 @@ public struct Fleet: Sendable {
     let number = claimKind(kind)
     if place < ids.count, ids[place] == profile.id {
       releaseKind(kindNumbers[place])
-      machines[place] = Box(Machine(profile))
+      machines[place] = Machine(profile)
       kindNumbers[place] = number
       takesWork[place] = profile.takesWork
       isDraining[place] = profile.drain != nil
@@ -67,7 +67,7 @@ public struct Fleet: Sendable {
       occupancy.add(allocation.claim)
     }
     ids.insert(profile.id, at: place)
-    machines.insert(Box(Machine(profile)), at: place)
+    machines.insert(Machine(profile), at: place)
     kindNumbers.insert(number, at: place)
     takesWork.insert(profile.takesWork, at: place)
     isDraining.insert(profile.drain != nil, at: place)

@@ -388,8 +388,9 @@ struct GroupReconciler {
     let taken = others.union(holders.map(\.allocation.name))
     var names: [String] = []
     var number = 0
+    let prefix = "\(job.key.id).\(group.name)["
     while names.count < count {
-      let name = "\(job.key.id).\(group.name)[\(number)]"
+      let name = prefix + String(number) + "]"
       if !taken.contains(name) { names.append(name) }
       number += 1
     }

@@ -1,7 +1,7 @@
 import Workload
 
 /// Per-node details, read only for candidates or when a job has special requirements.
-struct Machine: Sendable {
+final class Machine: Sendable {
   let id: RecordID<NodeProfile>
   let name: String
   let uniqueAttributes: NameMap<String>

@@ -186,7 +186,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   }
 
   /// The scores of the nodes that lost are half of an allocation's size. In a large plan, the first few show them.
-  private static var fullyScored: Int { 32 }
+  private static var fullyScored: Int { 16 }
 
   private func choose(_ request: PlacementRequest, _ group: JobGroup, _ search: Search) -> Search.Choice? {
     if let place = request.place { return search.only(place, in: fleet) }

@@ -19,7 +19,7 @@ extension Search {
       averages[index] = (averages[index] * parts[index] - 1) / (parts[index] + 1)
       parts[index] += 1
     }
-    if !spreads.isEmpty { addSpreads(to: &averages, parts) }
+    if !spreads.isEmpty { averages = addingSpreads(to: averages, parts) }
     let podium = Podium(averages.span)
     guard let winner = podium.places.first else { return nil }
     var choice = Choice(place: places[winner.index], metric: metric)
@@ -30,14 +30,18 @@ extension Search {
     return choice
   }
 
-  private func addSpreads(to averages: inout [Double], _ parts: [Double]) {
+  private func addingSpreads(to averages: [Double], _ parts: [Double]) -> [Double] {
     var boosts = [Double](repeating: 0, count: averages.count)
-    for (spread, numbers) in zip(spreads, values) { spread.addScores(of: numbers.span, to: &boosts) }
-    var scores = averages.mutableSpan
+    for number in spreads.indices {
+      let numbers = values[number]
+      spreads[number].addScores(of: numbers.span, to: &boosts)
+    }
+    var scores = boosts.mutableSpan
     for index in scores.indices {
-      let (boost, count, average) = (boosts[index], parts[index], scores[index])
+      let (boost, count, average) = (scores[index], parts[index], averages[index])
       scores[index] = boost == 0 ? average : (average * count + boost) / (count + 1)
     }
+    return boosts
   }
 
   /// One node alone, if it has room; nil also without a place.

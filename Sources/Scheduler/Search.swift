@@ -53,7 +53,7 @@ struct Search {
     }
     judgeAll(draft, presence)
     for number in spreads.indices {
-      values.append(places.map { spreads[number].number(at: $0, in: draft.fleet) ?? -1 })
+      values.append(spreads[number].numbers(at: places, in: draft.fleet))
       spreads[number].count(group.name, presence, in: draft.fleet)
     }
   }

@@ -42,8 +42,14 @@ struct SpreadScore {
     return counts.count - 1
   }
 
+  /// The number of each node's value; -1 where it has none.
+  mutating func numbers(at places: [Int], in fleet: Fleet) -> [Int] {
+    if target.isUnique { numbers.reserveCapacity(places.count) }
+    return places.map { number(at: $0, in: fleet) ?? -1 }
+  }
+
   /// The number of the value on a node; nil: the node has none.
-  mutating func number(at place: Int, in fleet: Fleet) -> Int? {
+  private mutating func number(at place: Int, in fleet: Fleet) -> Int? {
     fleet.value(of: target, at: place).map { number(of: $0) }
   }
 
@@ -51,7 +57,11 @@ struct SpreadScore {
 
   func addScores(of numbers: Span<Int>, to totals: inout [Double]) {
     var sums = totals.mutableSpan
-    for index in numbers.indices { sums[index] += numbers[index] < 0 ? Self.missing : score(of: numbers[index]) }
+    let (isEven, levels, counts, scores) = (isEven, levels, counts, scores)
+    for index in numbers.indices {
+      let number = numbers[index]
+      sums[index] += number < 0 ? Self.missing : isEven ? levels[counts[number]] : scores[number]
+    }
   }
 
   /// Counts all allocations of the group.

@@ -80,6 +80,7 @@ extension ServerMachine {
       planning.nodeChanges.append(AppliedNodeChange(node: node, caller: caller, response: response))
     case .node(let answer): nodes.respond(caller, answer, index: index, &core, &effects)
     case .job(let answer): core.respond(answer, index: index, to: caller, &effects)
+    case .removal(let removal): removal.proceed(for: caller, &core, &effects)
     case .variable(let answer): answer.send(to: caller, isApplied: isChecked, index: index, &core, &effects)
     case .fields(var reply):
       reply.set("Index", unsigned: index)

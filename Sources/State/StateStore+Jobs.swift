@@ -183,7 +183,8 @@ extension StateStore {
       deployment.note(new, insteadOf: old, at: change.index)
       if deployment.modifyIndex == change.index { store(deployment, &change) }
     }
-    if var summary = work.summaries[new.jobKey], new.job?.createIndex == work.jobs[new.jobKey]?.createIndex {
+    if var summary = work.summaries[new.jobKey], new.job?.createIndex == work.jobs.read(new.jobKey, { $0.createIndex })
+    {
       summary.note(new, insteadOf: old, at: change.index)
       work.summaries.store(summary)
       indexes[TableIndexes.jobSummary] = change.index

@@ -10,11 +10,17 @@ extension StateStore {
 
   /// O(`limit`).
   public func hasMoreAllocations(than limit: Int, of job: JobKey) -> Bool {
-    var count = 0
-    return work.allocationsOfJob.contains(in: job) { _ in
-      count += 1
-      return count > limit
+    allocationIDs(of: job, limit: limit + 1).count > limit
+  }
+
+  /// The first `limit` of them. Precondition: `limit` is positive.
+  public func allocationIDs(of job: JobKey, limit: Int) -> [AllocationID] {
+    var ids: [AllocationID] = []
+    _ = work.allocationsOfJob.contains(in: job) {
+      ids.append($0)
+      return ids.count == limit
     }
+    return ids
   }
 
   public func job(_ key: JobKey) -> Job? { work.jobs[key] }
@@ -44,7 +50,7 @@ extension StateStore {
   /// Index of an allocation query: of the node's allocations, or of the last deletion of any, which a client must hear
   /// of too. At least 1, or clients spin.
   public func index(ofAllocationsOf id: NodeID) -> UInt64 {
-    let newest = work.allocationsOnNode[id].compactMap { work.allocations[$0]?.modifyIndex }.max() ?? 0
+    let newest = work.allocationsOnNode[id].compactMap { work.allocations.read($0) { $0.modifyIndex } }.max() ?? 0
     return max(1, newest, indexes[TableIndexes.deletedAllocations])
   }
 

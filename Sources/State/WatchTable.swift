@@ -84,7 +84,7 @@ public struct WatchTable: Sendable {
   }
 
   mutating func wake(_ topic: WatchTopic) {
-    guard let list = waiters.removeValue(forKey: topic) else { return }
+    guard !waiters.isEmpty, let list = waiters.removeValue(forKey: topic) else { return }
     for waiter in list { topics[waiter] = nil }
     woken.append(contentsOf: list.sorted())
   }

@@ -49,6 +49,12 @@ struct PeriodicLaunch: TableRecord {
   var modifyIndex: UInt64
 }
 
+/// How many allocations of a job are not terminal; absent if none.
+private struct LiveCount: TableRecord {
+  var key: JobKey
+  var count: Int
+}
+
 /// Jobs and related records, with their indexes.
 struct WorkTables: Hashable, Sendable {
   private(set) var jobs = Table<Job>()
@@ -64,6 +70,7 @@ struct WorkTables: Hashable, Sendable {
   private(set) var allocationsOfJob = GroupIndex<JobKey, AllocationID>()
   private(set) var allocationsOnNode = GroupIndex<NodeID, AllocationID>()
   private(set) var deploymentsOfJob = GroupIndex<JobKey, DeploymentID>()
+  private var liveCounts = Table<LiveCount>()
 
   mutating func store(_ job: Job) {
     jobs.store(job)
@@ -91,11 +98,19 @@ struct WorkTables: Hashable, Sendable {
 
   /// An allocation never changes its job or its node.
   mutating func store(_ allocation: Allocation) {
-    if allocations[allocation.id] == nil {
+    let wasLive = allocations.read(allocation.id) { !$0.isTerminal }
+    countLive((allocation.isTerminal ? 0 : 1) - (wasLive == true ? 1 : 0), of: allocation.jobKey)
+    if wasLive == nil {
       allocationsOfJob.insert(allocation.id, into: allocation.jobKey)
       if let node = allocation.nodeID { allocationsOnNode.insert(allocation.id, into: NodeID(node)) }
     }
     allocations.store(allocation)
+  }
+
+  private mutating func countLive(_ change: Int, of job: JobKey) {
+    guard change != 0 else { return }
+    let count = (liveCounts[job]?.count ?? 0) + change
+    if count == 0 { liveCounts.remove(job) } else { liveCounts.store(LiveCount(key: job, count: count)) }
   }
 
   /// A snapshot repeats the job in every allocation. Memory holds it once for each version.
@@ -111,6 +126,7 @@ struct WorkTables: Hashable, Sendable {
   @discardableResult
   mutating func removeAllocation(_ id: AllocationID) -> Allocation? {
     guard let allocation = allocations.remove(id) else { return nil }
+    if !allocation.isTerminal { countLive(-1, of: allocation.jobKey) }
     allocationsOfJob.remove(id, from: allocation.jobKey)
     if let node = allocation.nodeID { allocationsOnNode.remove(id, from: NodeID(node)) }
     return allocation
@@ -133,12 +149,7 @@ struct WorkTables: Hashable, Sendable {
 
   /// Derives a job's status from the other tables.
   func status(of job: Job) -> JobStatus {
-    // Usually one of the first allocations is running, so the scan ends early.
-    if job.type != .system, !job.isParent,
-      allocationsOfJob.contains(in: job.key, where: { allocations[$0]?.isTerminal == false })
-    {
-      return .running
-    }
+    if job.type != .system, !job.isParent, liveCounts[job.key] != nil { return .running }
     return JobStatus(
       job, allocations: [Allocation](), evaluations: evaluations(of: job.key), deployments: deployments(of: job.key))
   }

@@ -2,14 +2,6 @@ import Base
 import Wire
 
 extension Allocation: DecodedRecord {
-  static let managedFields: [StaticString] = [
-    "AllocModifyIndex", "AllocStates", "ClientDescription", "ClientStatus", "CreateIndex", "CreateTime",
-    "DeploymentID", "DeploymentStatus", "DesiredDescription", "DesiredStatus", "DesiredTransition", "EvalID",
-    "FollowupEvalID", "ID", "Job", "JobID", "ModifyIndex", "ModifyTime", "Name", "Namespace", "NetworkStatus",
-    "NextAllocation", "NodeID", "NodeName", "PreemptedAllocations", "PreemptedByAllocation", "PreviousAllocation",
-    "RescheduleTracker", "TaskGroup", "TaskStates",
-  ]
-
   // Each consumes the value of a field it knows; false for all others.
 
   mutating func readPlace(_ key: RawSpan, _ value: inout MessagePackReader) throws(WireError) -> Bool {
@@ -23,11 +15,6 @@ extension Allocation: DecodedRecord {
     case "EvalID": evaluationID = try value.readID()
     case "Job":
       job = try value.readOptional { reader throws(WireError) in try Job(&reader) }
-    case "AllocatedResources":
-      claim =
-        try value.readOptional { reader throws(WireError) in
-          ResourceClaim(try AllocatedResources(&reader))
-        } ?? claim
     default: return false
     }
     return true

@@ -84,17 +84,25 @@ public struct Allocation: Hashable, Sendable {
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     let map = try reader.skip()
     id = AllocationID(high: 0, low: 0)
-    fields = try EncodedFields(of: map, without: Self.managedFields)
-    var again = MessagePackReader(map)
+    var value = MessagePackReader(map)
     var isNamed = false
-    try again.readFields { key, value throws(WireError) in
-      if key.equals("ID"), let id: AllocationID = try value.readID() {
-        self.id = id
-        isNamed = true
+    var kept: [Range<Int>] = []
+    kept.reserveCapacity(8)
+    for _ in 0..<(try value.readMapHeader()) {
+      let start = value.offset
+      let key = try value.readRaw()
+      if key.equals("ID") {
+        guard let id: AllocationID = try value.readID() else { throw .malformed }
+        (self.id, isNamed) = (id, true)
+      } else if key.equals("AllocatedResources") {
+        if let resources: AllocatedResources = try value.readRecordIfPresent() { claim = ResourceClaim(resources) }
+        kept.append(start..<value.offset)
       } else if try !readPlace(key, &value), try !readStatus(key, &value), try !readHistory(key, &value) {
         try value.skip()
+        kept.append(start..<value.offset)
       }
     }
+    fields = EncodedFields(pairs: kept, of: map)
     guard isNamed else { throw .malformed }
   }
 

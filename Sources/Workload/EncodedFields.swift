@@ -21,6 +21,10 @@ public struct EncodedFields: Hashable, Sendable {
       try reader.skip()
       if !isManaged { kept.append(start..<reader.offset) }
     }
+    self.init(pairs: kept, of: map)
+  }
+
+  init(pairs kept: [Range<Int>], of map: RawSpan) {
     // Records live long, so no capacity is wasted. The spare bytes take an allocation's sum of resources.
     if !kept.isEmpty { bytes.reserveCapacity(kept.reduce(48) { $0 + $1.count }) }
     for range in kept { bytes.append(contentsOf: map.extracting(range)) }

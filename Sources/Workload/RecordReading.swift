@@ -58,7 +58,7 @@ extension MessagePackReader {
   ) throws(WireError) -> [T] {
     let count = try readArrayHeader()
     var list: [T] = []
-    list.reserveCapacity(min(count, 64))
+    list.reserveCapacity(min(count, 256))
     for _ in 0..<count { list.append(try element(&self)) }
     return list
   }

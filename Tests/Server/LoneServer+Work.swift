@@ -28,12 +28,15 @@ extension LoneServer {
 
   /// Registers the job with additional fields, and returns the ID of an allocation.
   @discardableResult
-  func run(task: JSONObject = [:], group: JSONObject = [:], source: String = "", type: JSONValue = "service") throws
+  func run(
+    count: JSONValue = 1, task: JSONObject = [:], group: JSONObject = [:], source: String = "",
+    type: JSONValue = "service"
+  ) throws
     -> JSONValue
   {
     var (task, group) = (task, group)
     task.members += (["Name": "t", "Driver": "raw_exec", "Config": ["command": "/bin/true"]] as JSONObject).members
-    group.members += (["Name": "g", "Count": 1, "Tasks": [.object(task)]] as JSONObject).members
+    group.members += (["Name": "g", "Count": count, "Tasks": [.object(task)]] as JSONObject).members
     let job: JSONValue = [
       "ID": "web", "Name": "web", "Type": type, "Meta": ["source": .string(source)], "TaskGroups": [.object(group)],
     ]

@@ -6,10 +6,12 @@ import Harness
 /// Sends lists of requests over several connections, while one more measures how long the server stalls.
 final class HTTPLoad {
   struct Request {
+    let method: String
     let path: String
-    let body: [UInt8]
+    var body: [UInt8] = []
 
-    init(_ path: String, posting body: String = "") { (self.path, self.body) = (path, Array(body.utf8)) }
+    init(_ path: String, method: String = "GET") { (self.method, self.path) = (method, path) }
+    init(_ path: String, posting body: String) { (method, self.path, self.body) = ("POST", path, Array(body.utf8)) }
   }
 
   var longestStall = Interval.zero
@@ -29,15 +31,17 @@ final class HTTPLoad {
     choreAt = MonotonicClock.now() + interval
   }
 
-  /// The answers, in the order of their arrival. Throws if one is an error.
-  func ask(_ requests: [Request]) throws -> [JSON] {
+  /// The answers, in the order of their arrival. Throws if one is an error. Stalls are measured for at least `time`.
+  @discardableResult
+  func ask(_ requests: [Request], watchingFor time: Interval = .zero) throws -> [JSON] {
+    let earliest = MonotonicClock.now() + time
     var unsent = requests[...]
     var answers: [JSON] = []
     while true {
       for caller in callers {
         if caller.awaitedEvents != 0, let body = try answer(of: caller) { answers.append(try JSON(parsing: body)) }
         while caller.awaitedEvents == 0, let request = unsent.popFirst() {
-          caller.send(request.body.isEmpty ? "GET" : "POST", request.path, body: request.body)
+          caller.send(request.method, request.path, body: request.body)
           if let body = try answer(of: caller) { answers.append(try JSON(parsing: body)) }
         }
       }
@@ -45,7 +49,7 @@ final class HTTPLoad {
         longestStall = max(longestStall, MonotonicClock.now() - probedAt)
       }
       if probe.awaitedEvents == 0 {
-        if answers.count == requests.count { return answers }
+        if answers.count == requests.count, MonotonicClock.now() >= earliest { return answers }
         try startWhatIsDue()
       }
       guard MonotonicClock.now() < end else { throw LoadFailure.timedOut("the run") }
@@ -70,7 +74,7 @@ final class HTTPLoad {
     case .failed(let error): throw error
     case .answered(let answer):
       guard answer.status == 200 else { throw LoadFailure.refused(answer.text) }
-      return answer.body
+      return answer.body.isEmpty ? Array("null".utf8) : answer.body
     }
   }
 }

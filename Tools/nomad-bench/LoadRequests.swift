@@ -13,6 +13,8 @@ struct LoadRequests {
   var takesPushes = false
   /// Whether the nodes have resources and a driver.
   var takesWork = false
+  /// Whether the nodes pass for Nomad's own clients, whose tasks all get a signed identity.
+  var expectsIdentities = false
 
   init(_ method: LoadMethod, region: String) {
     firstNode = method == .idle ? 1_000_000 : 0
@@ -74,6 +76,7 @@ struct LoadRequests {
       NodeAttribute("nomad.version", "1.6.0"), NodeAttribute("unique.hostname", node.name),
     ]
     if takesPushes { node.attributes.append(ServersChanged.attribute) }
+    if expectsIdentities { node.attributes.append(NodeAttribute("nomad.revision", "0")) }
     if takesWork {
       (node.cpuShares, node.cores, node.memoryMB, node.diskMB) = (32_000, 8, 65_536, 1_000_000)
       node.network = NodeNetwork(device: "lo")

@@ -20,6 +20,8 @@ struct PlaceCommand {
       Option("jobs", .integer(1...100_000), "<n>", default: "1", "Number of jobs."),
       Option("count", .integer(1...1_000_000), "<n>", default: "5000", "Allocations of each job."),
       Option("spread", .string, "<attribute>", "Spread the allocations over this, such as node.unique.name."),
+      Option("signed", help: "The nodes pass for Nomad's own clients, so nomadd signs an identity for every task."),
+      Option("remove", help: "Then measure the stalls of a drain, a collection, and stopping and purging the jobs."),
       Option("name", .string, "<prefix>", default: "bench", "Prefix of the jobs' IDs; use a new one for each run."),
       Option("limit", .duration, "<duration>", default: "10m", "Time limit."),
     ])
@@ -32,6 +34,7 @@ struct PlaceCommand {
     }
     var requests = LoadRequests(.register, region: flags.string("region"))
     requests.takesWork = true
+    requests.expectsIdentities = flags.bool("signed")
     let nodes = try RPCLoad(target, requests: requests)
     defer { nodes.end() }
     let streams = min(flags.integer("nodes"), 250)
@@ -50,12 +53,12 @@ struct PlaceCommand {
       throw FlagError.misuse("the server already has jobs named \(name)-...; choose another -name")
     }
     // The first evaluation after new nodes have arrived pays for reading them.
-    try place([job("\(name)-warm-up", count: 1)], api)
+    try evaluate([job("\(name)-warm-up", count: 1)], api)
     let ids = (0..<flags.integer("jobs")).map { "\(name)-\($0)" }
     let jobs = ids.map { job($0, count: flags.integer("count")) }
     api.longestStall = .zero
     let start = MonotonicClock.now()
-    try place(jobs, api)
+    try evaluate(jobs, api)
     let (elapsed, stall) = (MonotonicClock.now() - start, api.longestStall)
 
     let placed = try api.ask(ids.map { .init("/v1/job/\($0)/summary") })
@@ -66,9 +69,26 @@ struct PlaceCommand {
     guard Int(placed) == jobs.count * flags.integer("count") else {
       throw LoadFailure.refused("not all allocations were placed; 'nomad job status \(name)-0' says why")
     }
+    if flags.bool("remove") { try remove(ids, api) }
   }
 
-  private func place(_ jobs: [HTTPLoad.Request], _ api: HTTPLoad) throws {
+  private func remove(_ ids: [String], _ api: HTTPLoad) throws {
+    func measure(_ what: String, _ body: () throws -> Void) throws {
+      api.longestStall = .zero
+      try body()
+      // Some work goes on after the answer.
+      try api.ask([], watchingFor: .seconds(2))
+      print("\(what): longest stall \(decimal(api.longestStall.milliseconds, places: 1)) ms")
+    }
+    let node = try api.ask([.init("/v1/allocations?per_page=1")]).first?.elements.first?["NodeID"].text ?? ""
+    try measure("drain") { try api.ask([.init("/v1/node/\(node)/drain", posting: #"{"DrainSpec": {}}"#)]) }
+    try measure("collect") { try api.ask([.init("/v1/system/gc", method: "PUT")]) }
+    try measure("stop") { try evaluate(ids.map { .init("/v1/job/\($0)", method: "DELETE") }, api) }
+    try measure("purge") { try evaluate(ids.map { .init("/v1/job/\($0)?purge=true", method: "DELETE") }, api) }
+  }
+
+  /// Sends requests and waits for the evaluations that they cause.
+  private func evaluate(_ jobs: [HTTPLoad.Request], _ api: HTTPLoad) throws {
     func query(_ id: JSON, after index: JSON) -> HTTPLoad.Request {
       .init("/v1/evaluation/\(id.text ?? "")?index=\(Int(index.number ?? 0))")
     }

@@ -191,6 +191,8 @@ struct RequestTable: Sendable {
 enum ProposalAnswer: Hashable, Sendable {
   case node(NodeAnswer)
   case job(JobAnswer)
+  /// No answer yet: another entry follows.
+  case removal(JobRemoval)
   case variable(VariableAnswer)
   /// These and `Index`.
   case fields(FieldMap)

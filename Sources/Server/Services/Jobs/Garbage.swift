@@ -15,24 +15,26 @@ public struct Retention: Sendable {
 }
 
 /// The records that can be deleted without changing any later decision of the scheduler.
-struct Garbage {
-  private(set) var jobs: [JobKey] = []
+public struct Garbage: Sendable {
+  /// As they were when they were chosen. A job that is too large to purge at once is stopped, so that the next
+  /// collections can take its allocations.
+  private(set) var jobs: [(job: Job, purges: Bool)] = []
   private(set) var evaluations: [EvaluationID] = []
   private(set) var allocations: [AllocationID] = []
   private(set) var deployments: [DeploymentID] = []
 
-  /// Of each kind in one collection, so that applying it does not hold up the loop.
+  /// Of each kind in one collection.
   private static let limit = 4096
 
   /// There may be more.
-  var isPartial: Bool { max(jobs.count, evaluations.count, allocations.count, deployments.count) >= Self.limit }
+  private(set) var isPartial = false
 
-  /// O(all records). Jobs in `changing` are about to get a new version.
-  init(in state: StateStore, keeping retention: Retention, except changing: Set<JobKey>, at now: WallTime) {
+  /// O(all records).
+  init(in state: StateStore, keeping retention: Retention, purgeLimit: Int, at now: WallTime) {
     func isOld(_ time: WallTime, _ age: Interval) -> Bool { age == .zero || time + age <= now }
     func age(_ type: JobType?) -> Interval { type?.ends == true ? retention.batchEvaluations : retention.evaluations }
 
-    var busyJobs = changing
+    var busyJobs: Set<JobKey> = []
     var usedEvaluations: Set<EvaluationID?> = []
     var usedDeployments: Set<DeploymentID?> = []
     state.forEachAllocation { allocation in
@@ -56,9 +58,15 @@ struct Garbage {
         isOld(job.submitTime, retention.jobs), jobs.count < Self.limit,
         state.versions(of: job.key).allSatisfy({ $0.tagName == nil })
       else { return }
-      jobs.append(job.key)
+      guard state.hasMoreAllocations(than: purgeLimit, of: job.key) else { return jobs.append((job, true)) }
+      isPartial = true
+      if !job.isStopped {
+        jobs.append((job, false))
+      } else if allocations.count < Self.limit {
+        allocations += state.allocationIDs(of: job.key, limit: Self.limit)
+      }
     }
-    let purged = Set(jobs)
+    let purged = Set(jobs.filter(\.purges).map(\.job.key))
     state.forEachEvaluation { evaluation in
       guard evaluation.status.isFinal, evaluations.count < Self.limit else { return }
       let isUnused = !usedEvaluations.contains(evaluation.id) && isOld(evaluation.modifyTime, age(evaluation.type))
@@ -72,6 +80,7 @@ struct Garbage {
       else { return }
       deployments.append(deployment.id)
     }
+    if max(jobs.count, evaluations.count, allocations.count, deployments.count) >= Self.limit { isPartial = true }
   }
 
   /// Without a finished batch allocation the work would run again, and a failed one counts the attempts to reschedule.

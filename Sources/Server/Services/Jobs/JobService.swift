@@ -20,7 +20,7 @@ struct JobService {
       switch endpoint {
       case .register: try register(body, caller, &core, &effects)
       case .validate: try validate(body, caller, &core, &effects)
-      case .deregister: deregister(body, caller, &core, &effects)
+      case .deregister: JobRemoval(body).proceed(for: caller, &core, &effects)
       case .evaluate: try evaluate(body, caller, &core, &effects)
       case .revert: try revert(body, caller, &core, &effects)
       case .scale: try scale(body, caller, &core, &effects)
@@ -164,29 +164,6 @@ struct JobService {
   }
 
   // MARK: Stopping
-
-  private func deregister(
-    _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
-  ) {
-    guard let job = core.replica.state.job(request.key) else {
-      return core.respond(JobAnswer(evaluation: nil), index: 0, to: caller, &effects)
-    }
-    var evaluation: Evaluation?
-    if !job.isParent {
-      var order = EvaluationCauses.evaluation(
-        of: job, Trigger.jobDeregister, at: core.now.wall, using: &effects.random)
-      // Whatever the job's type, all its allocations are now surplus.
-      order.type = .service
-      if request.integer("EvalPriority") > 0 { order.priority = Int(clamping: request.integer("EvalPriority")) }
-      evaluation = order
-    }
-    var message = JobDeregistration(job.key, purges: request.flag("Purge"), evaluation)
-    message.skipsShutdownDelay = request.flag("NoShutdownDelay")
-    message.submitTime = core.now.wall
-    core.write(.jobDeregister, JobAnswer(evaluation: evaluation?.id), caller, &effects) {
-      message.pack($0, into: &$1)
-    }
-  }
 
   // MARK: Other changes
 

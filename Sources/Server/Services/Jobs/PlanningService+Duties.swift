@@ -60,29 +60,22 @@ extension PlanningService {
   mutating func drain(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
     guard isDrainDue else { return false }
     isDrainDue = false
-    let state = core.replica.state
-    let now = core.now.wall
-    drainedAt = now
-    var round = DrainRound(at: now)
-    var marks: [(id: AllocationID, transition: DesiredTransition)] = []
-    var moved: [JobKey: Job] = [:]
-    var done: [NodeID] = []
-    for id in draining.sorted() {
-      guard let profile = profiles[id] else { continue }
-      let allocations = state.allocations(on: id)
-      let decision = round.decide(profile, allocations: allocations) { key, group in
-        state.allocations(of: key).filter { $0.groupName == group }
-      }
-      for (mark, transition) in decision.marks.sorted(by: { $0.key < $1.key }) {
-        marks.append((mark, transition))
-        if let key = state.allocation(mark)?.jobKey { moved[key] = state.job(key) }
-      }
-      if decision.isDone { done.append(id) }
-    }
-    guard !marks.isEmpty || !done.isEmpty else { return false }
+    drainedAt = core.now.wall
+    let nodes = draining.sorted().compactMap { profiles[$0] }
+    guard !nodes.isEmpty else { return false }
+    begin(.drain(nodes), &core, &effects)
+    return true
+  }
+
+  mutating func write(_ step: DrainStep, _ core: inout ServerCore, _ effects: inout Effects) {
+    // A drain that has changed meanwhile is due again.
+    guard step.nodes.allSatisfy({ profiles[NodeID($0.id)]?.drain == $0.drain }) else { return isDrainDue = true }
+    let (marks, done, now) = (step.marks, step.done, core.now.wall)
+    guard !marks.isEmpty || !done.isEmpty else { return }
     if !marks.isEmpty {
-      let orders = moved.sorted { $0.key < $1.key }.map {
-        EvaluationCauses.evaluation(of: $0.value, Trigger.nodeDrain, at: now, using: &effects.random)
+      let moved = Set(marks.compactMap { core.replica.state.allocation($0.id)?.jobKey })
+      let orders = moved.sorted().compactMap { core.replica.state.job($0) }.map {
+        EvaluationCauses.evaluation(of: $0, Trigger.nodeDrain, at: now, using: &effects.random)
       }
       core.writeOwn(.allocationTransition, &effects) { TransitionOrder(marks, orders).pack($0, into: &$1) }
     }
@@ -93,7 +86,6 @@ extension PlanningService {
         &effects)
     }
     awaitWrites(core)
-    return true
   }
 
   // MARK: Periodic jobs
@@ -142,15 +134,24 @@ extension PlanningService {
   mutating func collectWhenDue(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
     guard let due = collectAt, due <= core.now.instant else { return false }
     collectAt = core.now.instant + core.configuration.retention.interval
-    let garbage = Garbage(
-      in: core.replica.state, keeping: isCollectionForced ? .nothing : core.configuration.retention,
-      except: core.requests.changingJobs, at: core.now.wall)
-    if garbage.isPartial { collectAt = core.now.instant } else { isCollectionForced = false }
-    if !garbage.evaluations.isEmpty || !garbage.allocations.isEmpty {
-      core.writeOwn(.evaluationDelete, &effects) {
-        WorkDeletion(evaluations: garbage.evaluations, allocations: garbage.allocations).pack($0, into: &$1)
-      }
+    let retention = isCollectionForced ? .nothing : core.configuration.retention
+    begin(.collect(retention, purgeLimit: core.configuration.allocationsPerWrite), &core, &effects)
+    return true
+  }
+
+  mutating func delete(_ garbage: Garbage, _ core: inout ServerCore, _ effects: inout Effects) {
+    if garbage.isPartial { collectAt = core.now.instant }
+    if let collectAt, collectAt > core.now.instant { isCollectionForced = false }
+    let limit = core.configuration.allocationsPerWrite
+    for start in stride(from: 0, to: max(garbage.evaluations.count, garbage.allocations.count), by: limit) {
+      var data = [MessageType.evaluationDelete.rawValue]
+      WorkDeletion(
+        evaluations: Array(garbage.evaluations.dropFirst(start).prefix(limit)),
+        allocations: Array(garbage.allocations.dropFirst(start).prefix(limit))
+      ).pack(WriteRequest(region: core.configuration.region.name), into: &data)
+      unwritten.append([data])
     }
+    writeMore(&core, &effects)
     if !garbage.deployments.isEmpty {
       core.writeOwn(.deploymentDelete, &effects) { _, out in
         out.packMapHeader(1)
@@ -158,11 +159,15 @@ extension PlanningService {
         out.pack(garbage.deployments.map { "\($0)" })
       }
     }
-    for key in garbage.jobs {
-      core.writeOwn(.jobDeregister, &effects) { JobDeregistration(key, purges: true, nil).pack($0, into: &$1) }
+    // Not jobs that have been run again meanwhile, or are about to be.
+    let changing = core.requests.changingJobs
+    for (job, purges) in garbage.jobs
+    where core.replica.state.job(job.key)?.modifyIndex == job.modifyIndex && !changing.contains(job.key)
+      && core.replica.state.versions(of: job.key).allSatisfy({ $0.tagName == nil })
+    {
+      core.writeOwn(.jobDeregister, &effects) { JobDeregistration(job.key, purges: purges, nil).pack($0, into: &$1) }
     }
     awaitWrites(core)
-    return true
   }
 
   /// `nomad system gc`: deletes everything that has ended, whatever its age.

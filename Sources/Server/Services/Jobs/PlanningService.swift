@@ -23,7 +23,7 @@ struct PlanningService {
   private var stage = Stage.idle
   /// The jobs that are being planned, and what is left to write of their plans.
   private var busyJobs: [JobKey] = []
-  private var unwritten: ArraySlice<[[UInt8]]> = []
+  var unwritten: ArraySlice<[[UInt8]]> = []
   private var queue = EvaluationQueue()
   private var blocked = BlockedEvaluations()
   private var fleet = Fleet()
@@ -156,13 +156,14 @@ struct PlanningService {
 
   private mutating func finish() {
     stage = .idle
+    unwritten = []
     guard !busyJobs.isEmpty else { return }
     for job in busyJobs { queue.finish(job) }
-    (busyJobs, unwritten) = ([], [])
+    busyJobs = []
     if hasMissedCapacity { wake() }
   }
 
-  private mutating func writeMore(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func writeMore(_ core: inout ServerCore, _ effects: inout Effects) {
     for entry in unwritten.popFirst() ?? [] { core.proposeOwn(entry, &effects) }
     awaitWrites(core)
   }
@@ -257,8 +258,8 @@ struct PlanningService {
       return deadline = core.now.instant + .seconds(1)
     }
     while case .idle = stage {
-      if plan(&core, &effects) || reviewDeployment(&core, &effects) || drain(&core, &effects)
-        || launch(&core, &effects) || collectWhenDue(&core, &effects)
+      if plan(&core, &effects) || reviewDeployment(&core, &effects) || launch(&core, &effects)
+        || collectWhenDue(&core, &effects) || drain(&core, &effects)
       {
         continue
       }
@@ -317,10 +318,33 @@ struct PlanningService {
     return true
   }
 
+  mutating func begin(_ chore: Chore, _ core: inout ServerCore, _ effects: inout Effects) {
+    let counts = core.replica.state.workCounts
+    guard counts.allocations + counts.evaluations > 4 * core.configuration.allocationsPerWrite else {
+      return conclude(chore.carryOut(on: core.replica.state, at: core.now.wall), &core, &effects)
+    }
+    let seed = effects.random.next()
+    stage = .planning(seed: seed)
+    let snapshot = PlannerSnapshot(core.replica.state, fleet)
+    core.events.append(.plan(PlanningWork(task: .chore(chore), snapshot: snapshot, now: core.now.wall, seed: seed)))
+  }
+
+  private mutating func conclude(_ result: ChoreResult, _ core: inout ServerCore, _ effects: inout Effects) {
+    stage = .idle
+    switch result {
+    case .drain(let step): write(step, &core, &effects)
+    case .garbage(let garbage): delete(garbage, &core, &effects)
+    }
+  }
+
   /// The answer to `.plan`.
   mutating func planned(_ outcome: PlanningWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
     switch outcome {
     case .dryRun(let number, let plan): trials.finish(number, plan, &core, &effects)
+    case .chore(let result, let seed):
+      guard case .planning(seed) = stage else { return }
+      conclude(result, &core, &effects)
+      step(&core, &effects)
     case .batch(let batch, let seed):
       guard case .planning(seed) = stage else { return }
       core.activity.planMade(at: core.now.instant)

@@ -11,6 +11,7 @@ public struct PlanningWork: Sendable {
     case evaluations([Evaluation], allocationsPerWrite: Int, region: String)
     /// For a job that is not stored.
     case dryRun(UInt64, Evaluation, Job)
+    case chore(Chore)
   }
 
   let task: Task
@@ -22,11 +23,13 @@ public struct PlanningWork: Sendable {
   public enum Outcome: Sendable {
     case batch(PlanBatch, seed: UInt64)
     case dryRun(UInt64, Plan)
+    case chore(ChoreResult, seed: UInt64)
   }
 
   public func carryOut() -> Outcome {
     var random = RandomSource(seed: seed)
     switch task {
+    case .chore(let chore): return .chore(chore.carryOut(on: snapshot.state, at: now), seed: seed)
     case .dryRun(let number, let evaluation, let job):
       let state = DryRunSnapshot(base: snapshot, job: job)
       return .dryRun(number, Scheduler.plan(evaluation, on: state, at: now, using: &random))

@@ -1,0 +1,55 @@
+import Base
+import Region
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// `Job.Deregister`: stops or purges a job.
+///
+/// A purge deletes all of the job's allocations, and every server would stand still while it does. So a large job is
+/// stopped first and loses its allocations in parts. If the leader fails meanwhile, a stopped job is left.
+struct JobRemoval: Hashable, Sendable {
+  private let key: JobKey
+  private let purges: Bool
+  private let skipsShutdownDelay: Bool
+  private let priority: Int
+
+  init(_ request: JobRequest) {
+    key = request.key
+    purges = request.flag("Purge")
+    skipsShutdownDelay = request.flag("NoShutdownDelay")
+    priority = Int(clamping: request.integer("EvalPriority"))
+  }
+
+  /// Writes the next entry. The caller is answered after the last one.
+  func proceed(for caller: Caller, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard let job = core.replica.state.job(key) else {
+      return core.respond(JobAnswer(evaluation: nil), index: 0, to: caller, &effects)
+    }
+    let request = WriteRequest(region: core.configuration.region.name)
+    let limit = core.configuration.allocationsPerWrite
+    let isLast = !purges || !core.replica.state.hasMoreAllocations(than: limit, of: key)
+    if !isLast, job.isStopped, !core.requests.changingJobs.contains(key) {
+      var data = [MessageType.evaluationDelete.rawValue]
+      WorkDeletion(evaluations: [], allocations: core.replica.state.allocationIDs(of: key, limit: limit))
+        .pack(request, into: &data)
+      return core.propose(data, .removal(self), caller, &effects)
+    }
+    let evaluation = job.isParent ? nil : evaluation(of: job, at: core.now.wall, using: &effects.random)
+    var message = JobDeregistration(key, purges: purges && isLast, evaluation)
+    message.skipsShutdownDelay = skipsShutdownDelay
+    message.submitTime = core.now.wall
+    var data = [MessageType.jobDeregister.rawValue]
+    message.pack(request, into: &data)
+    core.propose(data, isLast ? .job(JobAnswer(evaluation: evaluation?.id)) : .removal(self), caller, &effects)
+  }
+
+  private func evaluation(of job: Job, at now: WallTime, using random: inout RandomSource) -> Evaluation {
+    var evaluation = EvaluationCauses.evaluation(of: job, Trigger.jobDeregister, at: now, using: &random)
+    // Whatever the job's type, all its allocations are now surplus.
+    evaluation.type = .service
+    if priority > 0 { evaluation.priority = priority }
+    return evaluation
+  }
+}
