@@ -15,7 +15,8 @@ struct GossipCommand {
       pool members on the product's event loop; the agent itself, if its program is next
       to this one; and the programs given with -peer. Those must answer memberlist pings
       from anyone on the address and port that replace {host} and {port} in the command.
-      Ratios compare the medians of the rounds.
+      Ratios compare the medians of the rounds. "CPU us" is the time that a peer's main thread
+      spends on one ping; with -outstanding 1, that is the cost of a whole turn.
       """,
     options: [
       Option("outstanding", .integer(1...256), "<n>", default: "64", "Number of pings in flight."),
@@ -37,6 +38,13 @@ struct GossipCommand {
     let address: SocketAddress
     var process: ChildProcess
     var results: [cbench_result] = []
+    /// Microseconds of processor time for each answer, by round.
+    var costs: [Double] = []
+
+    /// Of the main thread, which is the only one that answers in our programs and the echo.
+    func processorMicroseconds() throws -> Double {
+      (Double(try FileText.read("/proc/\(process.pid)/schedstat").prefix { $0 != " " }) ?? 0) / 1000
+    }
 
     var rates: [Double] { results.map { Double($0.answers) / Double($0.elapsed) * 1e9 }.sorted() }
     var median: Double { rates.isEmpty ? 0 : rates[rates.count / 2] }
@@ -76,7 +84,11 @@ struct GossipCommand {
         if let end = contestants[index].process.result {
           throw HarnessError.agentEnded(contestants[index].name, "\(end)", output: "")
         }
-        contestants[index].results.append(try ping(contestants[index].address, for: flags.duration("duration")))
+        let before = try contestants[index].processorMicroseconds()
+        let result = try ping(contestants[index].address, for: flags.duration("duration"))
+        let used = try contestants[index].processorMicroseconds() - before
+        contestants[index].results.append(result)
+        contestants[index].costs.append(used / Double(max(1, result.answers)))
       }
     }
     for contestant in contestants { contestant.process.end() }
@@ -123,7 +135,7 @@ struct GossipCommand {
     print(
       "round trips per second, \(outstanding) outstanding, \(flags.integer("rounds")) rounds of "
         + GoDuration.text(flags.duration("duration")) + ":")
-    let heads = ["median", "best", "median us", "p99 us", "lost", "of echo"]
+    let heads = ["median", "best", "median us", "p99 us", "lost", "of echo", "CPU us"]
     print("  " + head("peer") + heads.map { cell($0, 11) }.joined())
     let echo = contestants[0].median
     for one in contestants {
@@ -132,6 +144,7 @@ struct GossipCommand {
         decimal(one.median, places: 0), decimal(one.rates.last ?? 0, places: 0),
         decimal(Double(middle.median) / 1000, places: 1), decimal(Double(middle.p99) / 1000, places: 1),
         "\(one.results.reduce(0) { $0 + $1.lost })", decimal(one.median / max(1, echo), places: 2),
+        decimal(one.costs.sorted()[one.costs.count / 2], places: 1),
       ]
       print("  " + head(one.name) + cells.map { cell($0, 11) }.joined())
     }
