@@ -49,6 +49,7 @@ extension JoinAnswer {
     [
       "error": .string(joined > 0 || errors.isEmpty ? "" : multipleErrors(errors)),
       "num_joined": .integer(Int64(joined)),
+      "warning": "",
     ]
   }
 }

@@ -60,6 +60,7 @@ public enum APIOutcome: Sendable {
 
 /// What the endpoints need to know about their agent.
 public struct APISettings: Hashable, Sendable {
+  public var name = ""
   public var region: String
   public var isServer: Bool
   public var isClient: Bool

@@ -16,7 +16,12 @@ public struct APIMachine: Sendable {
   /// Routes a request. `isServer` says whether a server of the cluster has an address.
   public func handle(_ request: HTTPRequest, isServer: (IPAddress) -> Bool = { _ in false }) -> APIOutcome {
     if let refusal = refusal(of: request) { return .respond(response(to: .failure(refusal), for: .plain)) }
-    if let redirect = redirect(request) { return .respond(redirect) }
+    if var redirect = redirect(request) {
+      if request.method != .get, request.method != .head {
+        redirect = HTTPResponse(status: redirect.status, headers: redirect.headers.filter { $0.name == "Location" })
+      }
+      return .respond(redirect)
+    }
     do throws(APIFailure) {
       // The only WebSocket runs commands in tasks.
       if request.header("sec-websocket-key") != nil { try checkOperator(request, isServer: isServer) }
@@ -68,7 +73,13 @@ public struct APIMachine: Sendable {
 
   private func project(_ answer: APIAnswer, _ context: APIContext) throws(APIFailure) -> HTTPResponse {
     switch answer {
-    case .failure(let failure): throw normalized(failure)
+    case .failure(let failure):
+      guard case .variable = context.projection else { throw normalized(failure) }
+      // Nomad leaves the code in the text when it refuses a variable.
+      let code = failure.status == 400 ? "RPC Error:: 400," : ""
+      var response = HTTPResponse(status: status(of: failure), text: code + failure.text)
+      response.headers.append(HTTPHeader("X-Nomad-Index", "0"))
+      return response
     case .reply(let bytes):
       do throws(WireError) {
         return try projectReply(bytes, context)
@@ -217,24 +228,26 @@ public struct APIMachine: Sendable {
   private func redirect(_ request: HTTPRequest) -> HTTPResponse? {
     let suffix = request.query.text.isEmpty ? "" : "?" + request.query.text
     let cleaned = request.path.cleanedPath
-    if request.path != cleaned, request.method != .connect, request.path != "*" {
-      return Self.moved(301, "Moved Permanently", to: cleaned.percentEncoded(isPath: true) + suffix)
+    // Escaped dots and slashes are part of a name.
+    let written = String(request.target.prefix { $0 != "?" })
+    if request.path != cleaned, written != written.cleanedPath, request.method != .connect, request.path != "*" {
+      return Self.moved(to: cleaned.percentEncoded(isPath: true) + suffix)
     }
     switch request.path {
-    case "/": return Self.moved(307, "Temporary Redirect", to: "/ui/" + suffix)
-    case "/ui", "/v1/agent/keyring":
-      return Self.moved(301, "Moved Permanently", to: request.path + "/" + suffix)
+    case "/": return Self.moved(to: "/ui/" + suffix)
+    case "/ui", "/v1/agent/keyring", "/v1/job":
+      return Self.moved(to: request.path + "/" + suffix)
     default: break
     }
     if request.path.hasPrefix("/ui/") { return StaticPage.ui }
     return nil
   }
 
-  private static func moved(_ status: Int, _ name: String, to location: String) -> HTTPResponse {
+  private static func moved(to location: String) -> HTTPResponse {
     HTTPResponse(
-      status: status,
+      status: 307,
       headers: [HTTPHeader("Content-Type", "text/html; charset=utf-8"), HTTPHeader("Location", location)],
-      body: Array("<a href=\"\(location.htmlEscaped)\">\(name)</a>.\n\n".utf8))
+      body: Array("<a href=\"\(location.htmlEscaped)\">Temporary Redirect</a>.\n\n".utf8))
   }
 }
 

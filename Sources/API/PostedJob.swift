@@ -12,6 +12,7 @@ struct PostedJob {
   /// With the region and the namespace of the job.
   let parameters: QueryParameters
   private let payload: [UInt8]?
+  private let lacksPriority: Bool
 
   /// `type` is Go's name of the request. `refusal` gets the posted job, `nil` if there is none.
   init(
@@ -31,6 +32,7 @@ struct PostedJob {
     parameters.namespace =
       first(route.request.query.first("namespace"), try body.string("Namespace"), text("Namespace")) ?? "default"
     id = posted.member(ignoringCase: "ID")?.string
+    lacksPriority = posted.member(ignoringCase: "Priority")?.integer ?? 0 == 0
     let isRefused = refusal(posted)
     posted["Region"] = .string(parameters.region)
     posted["Namespace"] = .string(parameters.namespace)
@@ -44,8 +46,13 @@ struct PostedJob {
     payload = try job["Payload"]?.string.map { text throws(APIFailure) in try decodeBase64(text) }
   }
 
-  /// Appends the job as MessagePack.
-  func pack(into bytes: inout [UInt8]) {
+  /// Old leaders refuse a job without a priority, so it has 50, and a note tells ours to use their own default.
+  func add(to request: inout RPCBody) {
+    request.add("Job", pack)
+    if lacksPriority { request.add("LacksPriority", true) }
+  }
+
+  private func pack(into bytes: inout [UInt8]) {
     bytes.packMapHeader(job.members.count)
     for member in job.members {
       if member.name == "Payload" {

@@ -8,7 +8,7 @@ enum Shapes {
       "Address": .string, "Attributes": .any, "CreateIndex": .integer, "Datacenter": .string, "Drain": .bool,
       "Drivers": drivers,
       "HostVolumes": .fields([:]), "ID": .string, "LastDrain": lastDrain, "ModifyIndex": .integer, "Name": .string,
-      "NodeClass": .string, "NodeResources": .any, "ReservedResources": .any, "SchedulingEligibility": .string,
+      "NodeClass": .string, "NodeResources": nodeResources, "ReservedResources": .any, "SchedulingEligibility": .string,
       "Status": .string, "StatusDescription": .string, "Version": .string,
     ], omittingNil: ["Attributes", "NodeResources", "ReservedResources"])
 
@@ -17,11 +17,20 @@ enum Shapes {
       "Attributes": .map(.string), "CSIControllerPlugins": .fields([:]), "CSINodePlugins": .fields([:]),
       "ComputedClass": .string, "CreateIndex": .integer, "Datacenter": .string, "DrainStrategy": drainStrategy,
       "Drivers": drivers, "Events": .list(nodeEvent), "HTTPAddr": .string, "HostVolumes": .fields([:]), "ID": .string,
-      "LastDrain": lastDrain, "Links": .map(.string), "Meta": .map(.string), "ModifyIndex": .integer, "Name": .string,
-      "NodeClass": .string, "NodeResources": .any, "Reserved": .any, "ReservedResources": .any, "Resources": .any,
+      "LastDrain": lastDrain, "Links": .fields([:]), "Meta": .map(.string), "ModifyIndex": .integer, "Name": .string,
+      "NodeClass": .string, "NodeResources": nodeResources, "Reserved": .any, "ReservedResources": .any,
+      "Resources": .any,
       "SchedulingEligibility": .string, "SecretID": .blank, "Status": .string, "StatusDescription": .string,
       "StatusUpdatedAt": .integer, "TLSEnabled": .bool, "Drain": .presence(of: "DrainStrategy"),
+      "CgroupParent": .string, "GCVolumesOnNodeGC": .bool, "HostNetworks": .any, "IdentitySigningKeyID": .string,
+      "LastAllocUpdateIndex": .integer, "LastMissedHeartbeatIndex": .integer, "NodeMaxAllocs": .integer,
     ], omittingNil: ["Reserved", "Resources"])
+
+  private static let nodeResources = ReplyShape.optional(
+    .fields(["MaxDynamicPort": .integer, "MinDynamicPort": .integer, "Networks": .list(network)]))
+
+  private static let network = ReplyShape.record(
+    ["DNS": .any, "DynamicPorts": .any, "ReservedPorts": .any], omittingEmpty: ["DNS", "DynamicPorts", "ReservedPorts"])
 
   private static let drivers = ReplyShape.map(
     .optional(
@@ -51,7 +60,8 @@ enum Shapes {
   static let nodeUpdate = ReplyShape.fields([
     "EvalCreateIndex": .integer, "EvalIDs": .list(.string), "Features": .integer, "HeartbeatTTL": .integer,
     "Index": .integer, "KnownLeader": .bool, "LastContact": .integer, "LeaderRPCAddr": .string,
-    "NodeModifyIndex": .integer, "NumNodes": .integer,
+    "NodeModifyIndex": .integer, "NumNodes": .integer, "NextToken": .string, "SchedulingEligibility": .string,
+    "SignedIdentity": .any,
     "Servers": .list(
       .fields([
         "Datacenter": .string, "RPCAdvertiseAddr": .string, "RPCMajorVersion": .integer, "RPCMinorVersion": .integer,

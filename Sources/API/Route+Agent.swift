@@ -6,6 +6,7 @@ extension Route {
     guard segments.count > 1 else { return nil }
     if segments[1] == "keyring" { return try keyring() }
     if segments[1] == "pprof" { return try profile() }
+    if segments[1] == "schedulers" { return try schedulers() }
     guard segments.count == 2 else { return nil }
     switch segments[1] {
     case "self":
@@ -52,6 +53,17 @@ extension Route {
 
   private func requireServer() throws(APIFailure) {
     guard settings.isServer else { throw .wrongRole }
+  }
+
+  private func schedulers() throws(APIFailure) -> RouteAction {
+    try requireServer()
+    guard request.method == .get, segments.dropFirst(2) == ["config"] else {
+      throw APIFailure("nomadd has one planner in the leader, and no scheduler workers to list or change", status: 501)
+    }
+    return .json([
+      "enabled_schedulers": ["service", "batch", "system", "sysbatch", "_core"], "num_schedulers": 1,
+      "server_id": .string("\(settings.name).\(settings.region)"),
+    ])
   }
 
   private func forceLeave() throws(APIFailure) -> RouteAction {

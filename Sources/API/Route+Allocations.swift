@@ -5,10 +5,28 @@ import HTTP
 extension Route {
   /// The response to a malformed ID; servers look up 36 characters only.
   func checkID(_ id: String, _ prefix: String) throws(APIFailure) {
-    guard id.utf8.count == 36 else { throw APIFailure(prefix + "index error: UUID must be 36 characters") }
+    guard id.utf8.count == 36 else { throw try lookupFailure(prefix, "UUID must be 36 characters") }
+  }
+
+  /// Refuses a `prefix` with which no ID can begin. Unlike in Nomad, it may have an odd number of digits.
+  func checkIDPrefix(_ context: String) throws(APIFailure) {
+    let text = request.query.first("prefix") ?? ""
+    if text.utf8.count > 36 {
+      throw try lookupFailure(context, "Invalid UUID length. UUID have 36 characters; got \(text.utf8.count)")
+    }
+    guard let byte = text.utf8.first(where: { !"0123456789abcdefABCDEF-".utf8.contains($0) }) else { return }
+    let code = (byte < 16 ? "U+000" : "U+00") + String(byte, radix: 16, uppercase: true)
+    throw try lookupFailure(context, "Invalid UUID: encoding/hex: invalid byte: \(code) '\(Unicode.Scalar(byte))'")
+  }
+
+  /// Worded as if it came from the server that would have looked.
+  private func lookupFailure(_ context: String, _ text: String) throws(APIFailure) -> APIFailure {
+    let isLocal = try parameters().region == settings.region && settings.isServer
+    return APIFailure("\(isLocal ? "" : "rpc error: ")\(context)index error: \(text)")
   }
 
   func allocations() throws(APIFailure) -> RouteAction {
+    try checkIDPrefix("alloc lookup failed: ")
     let resources = try optionalFlag("resources")
     let states = try optionalFlag("task_states")
     return try list("Alloc.List", "Allocations", of: Shapes.allocationStub) {
@@ -58,6 +76,7 @@ extension Route {
   // MARK: Evaluations
 
   func evaluations() throws(APIFailure) -> RouteAction? {
+    try checkIDPrefix("eval lookup failed: ")
     if segments == ["evaluations", "count"] {
       try require(.get)
       return try read("Eval.Count", .whole(Shapes.withMeta, .all))
@@ -96,7 +115,7 @@ extension Route {
     }
     let id = segments.dropFirst().joined(separator: "/")
     try checkID(id, "failed to lookup eval: eval lookup failed: ")
-    let includesRelated = try flag("related")
+    let includesRelated = request.query.first("related") == "true"
     return try read("Eval.GetEval", .member("Eval", Shapes.evaluation, .all, missing: "eval not found")) {
       $0.add("EvalID", id)
       $0.add("IncludeRelated", includesRelated)

@@ -15,6 +15,7 @@ extension Route {
         $0.add("SecretID", "")
       }
     case "metadata" where segments.count == 2: return try nodeMeta()
+    case "identity": throw APIFailure("nomadd does not issue node identities; nodes use their secret", status: 501)
     case "allocation" where segments.count > 2: return try clientAllocation()
     case "fs" where segments.count > 2: return try files()
     default: return nil

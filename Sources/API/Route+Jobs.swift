@@ -31,7 +31,7 @@ extension Route {
     ]
     let source = try submission(body)
     return try write("Job.Register", .whole(Shapes.withMeta, .index), with: posted.parameters) {
-      $0.add("Job", posted.pack)
+      posted.add(to: &$0)
       for (name, value) in flags { $0.add(name, value) }
       $0.add("JobModifyIndex") { $0.pack(unsigned: index) }
       $0.add("EvalPriority") { $0.pack(signed: priority) }
@@ -74,7 +74,7 @@ extension Route {
     let wantsDifference = try posted.body.bool("Diff")
     let overrides = try posted.body.bool("PolicyOverride")
     return try write("Job.Plan", .whole(Shapes.plan, .index), with: posted.parameters) {
-      $0.add("Job", posted.pack)
+      posted.add(to: &$0)
       $0.add("Diff", wantsDifference)
       $0.add("PolicyOverride", overrides)
     }
@@ -86,7 +86,7 @@ extension Route {
     let shape = ReplyShape.fields([
       "DriverConfigValidated": .bool, "Error": .string, "ValidationErrors": .list(.string), "Warnings": .string,
     ])
-    return try write("Job.Validate", .whole(shape, .none), with: posted.parameters) { $0.add("Job", posted.pack) }
+    return try write("Job.Validate", .whole(shape, .none), with: posted.parameters) { posted.add(to: &$0) }
   }
 
   private func parse() throws(APIFailure) -> RouteAction {

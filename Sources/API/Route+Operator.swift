@@ -14,6 +14,9 @@ extension Route {
     case "quorum" where segments.count == 2:
       try require(.get)
       return .call(.quorumReport)
+    case "utilization" where segments.count == 2:
+      try require(.post)
+      throw .enterprise
     case "license" where segments.count == 2:
       if request.method == .put { throw .enterprise }
       try require(.get)

@@ -13,7 +13,9 @@ extension Route {
     case "allocation" where !isAlone: return try allocation()
     case "evaluations": return try evaluations()
     case "evaluation" where !isAlone: return try evaluation()
-    case "deployments" where isAlone: return try list("Deployment.List", "Deployments", of: Shapes.deployment)
+    case "deployments" where isAlone:
+      try checkIDPrefix("")
+      return try list("Deployment.List", "Deployments", of: Shapes.deployment)
     case "deployment" where !isAlone: return try deployment()
     case "namespaces" where isAlone:
       return try list("Namespace.ListNamespaces", "Namespaces", of: Shapes.namespace)
@@ -23,14 +25,18 @@ extension Route {
     case "services" where isAlone: return try list("ServiceRegistration.List", "Services")
     case "service" where !isAlone: return try service()
     case "scaling": return try scaling()
-    case "plugins" where isAlone: return try list("CSIPlugin.List", "Plugins")
-    case "volumes" where isAlone:
+    case "plugins" where isAlone:
       try require(.get)
-      // Nomad sends no query metadata for this one.
-      return try read("CSIVolume.List", .member("Volumes", .rows(.any), .none, missing: nil))
+      guard let type = request.query.first("type") else { return .json([]) }
+      return type == "csi" ? try list("CSIPlugin.List", "Plugins") : .response(HTTPResponse(status: 200))
+    case "volumes" where isAlone: return try volumes()
+    case "volumes", "volume": throw APIFailure("nomadd does not support CSI or dynamic host volumes", status: 501)
     case "acl" where segments == ["acl", "token", "self"]:
       try require(.get)
-      return .json(Self.tokenWithoutACLs)
+      var reply = RPCBody()
+      reply.add("Token", Self.tokenWithoutACLs)
+      reply.add("KnownLeader", true)
+      return RouteAction(action: .answer(.reply(reply.bytes)), projection: .member("Token", .any, .all, missing: nil))
     case "acl": throw APIFailure("ACL support disabled", status: 400)
     case "quota", "quotas", "sentinel", "recommendation", "recommendations": throw .enterprise
     default: return nil
@@ -43,6 +49,17 @@ extension Route {
     "ExpirationTime": nil, "Global": false, "Hash": nil, "ModifyIndex": 0, "Name": "ACLs disabled token",
     "Policies": nil, "Roles": nil, "SecretID": "", "Type": "client",
   ]
+
+  private func volumes() throws(APIFailure) -> RouteAction {
+    try require(.get)
+    switch request.query.first("type") {
+    // Nomad sends no query metadata for this one.
+    case nil: return try read("CSIVolume.List", .member("Volumes", .rows(.any), .none, missing: nil))
+    case "csi": return try list("CSIVolume.List", "Volumes")
+    case "host": return try list("HostVolume.List", "Volumes")
+    default: throw APIFailure("resource not found", status: 404)
+    }
+  }
 
   private func service() throws(APIFailure) -> RouteAction {
     guard segments.count <= 3 else { throw APIFailure("invalid URI", status: 400) }

@@ -12,7 +12,7 @@ extension Shapes {
     .record([
       "AllocatedResources": allocatedResources, "DeploymentStatus": health, "DesiredTransition": transition, "Job": job,
       "NetworkStatus": networkStatus, "Resources": resources, "SignedIdentities": .hidden,
-      "TaskResources": .map(resources), "TaskStates": taskStates,
+      "SharedResources": resources, "TaskResources": .map(resources), "TaskStates": taskStates,
     ])
   }
 

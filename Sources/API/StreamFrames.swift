@@ -25,7 +25,7 @@ extension APIMachine {
     if stream.rpc.method == RPCMethod.eventStream.name { return eventHeaders }
     guard stream.hidesFailures else {
       return [
-        HTTPHeader("Content-Type", stream.isPlain ? "text/plain" : "application/json"),
+        HTTPHeader("Content-Type", stream.contentType),
         HTTPHeader("X-Content-Type-Options", "nosniff"), HTTPHeader("Vary", "Accept-Encoding"),
       ] + settings.responseHeaders
     }
@@ -51,5 +51,12 @@ extension APIMachine {
     writer.write("log")
     writer.endObject()
     return writer.finish()
+  }
+}
+
+extension APIFileStream {
+  /// Nomad declares the frames of a log as JSON, but not those of a file.
+  fileprivate var contentType: String {
+    isPlain ? "text/plain" : rpc.method == "FileSystem.Stream" ? "text/plain; charset=utf-8" : "application/json"
   }
 }

@@ -18,7 +18,8 @@ extension Metrics {
     }
     let stamp = GoTime(time).text ?? ""
     return [
-      "Counters": .array(counters), "Gauges": .array(gauges), "Points": [], "Samples": .array(samples),
+      "Counters": .array(counters), "Gauges": .array(gauges), "Points": [], "PrecisionGauges": [],
+      "Samples": .array(samples),
       "Timestamp": .string("\(stamp.prefix(10)) \(stamp.dropFirst(11).prefix(8)) +0000 UTC"),
     ]
   }

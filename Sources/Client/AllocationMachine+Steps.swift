@@ -41,6 +41,10 @@ extension AllocationMachine {
     if mustStop || abandonedAt.map({ now.instant >= $0 }) ?? false {
       let delay = allocation.transition.skipsShutdownDelay == true ? .zero : group.shutdownDelay ?? .zero
       ending = Ending(cause: .stopped, startsAt: now.instant + delay)
+      // Nomad counts an allocation as unhealthy if it is stopped before it was healthy.
+      if health != nil, allocation.desiredStatus != .run {
+        allocation.setHealth(false, timestamp: GoTime(now.wall), at: 0)
+      }
       health = nil
       return
     }

@@ -78,7 +78,7 @@ extension ClientMachine {
     for run in machine.tasks where task.isEmpty || run.task.name == task {
       let id = TaskID(allocation: machine.id, task: run.task.name)
       let isRunning = restartTask(id, reason: reason, at: now, effects: &effects)
-      if !task.isEmpty, !isRunning { throw FileFailure(500, "Task not running") }
+      if !task.isEmpty, !isRunning, !run.isRestartWanted { throw FileFailure(500, "Task not running") }
     }
   }
 

@@ -111,8 +111,7 @@ public struct ServerSettings: Hashable, Sendable {
   public var deploymentGCThreshold: Interval?
   /// Limit of client nodes in the region; registrations beyond it are refused.
   public var nodesMax: Int
-  public var jobCountMax: Int?
-  public var jobPriorityMax: Int?
+  public var jobs: JobSettings
   /// `default_scheduler_config`: what the first leader of a region writes.
   public var schedulerAlgorithm: String
   public var allowsMemoryOversubscription: Bool

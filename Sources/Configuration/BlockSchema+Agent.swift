@@ -38,6 +38,9 @@ extension BlockSchema {
     ],
     ignored: ["reject_job_registration", "pause_eval_broker", "node_limit_for_feasibility_checks"])
 
+  static let search = BlockSchema(
+    ["fuzzy_enabled": .choice, "limit_results": .integer, "min_term_length": .integer], ignored: ["limit_query"])
+
   static let preemption = BlockSchema([
     "system_scheduler_enabled": .choice, "sysbatch_scheduler_enabled": .choice, "batch_scheduler_enabled": .choice,
     "service_scheduler_enabled": .choice,
@@ -54,7 +57,8 @@ extension BlockSchema {
       "node_gc_threshold": .duration, "max_nodes": .integer, "job_gc_interval": .duration,
       "job_gc_threshold": .duration, "eval_gc_threshold": .duration, "batch_eval_gc_threshold": .duration,
       "deployment_gc_threshold": .duration, "job_max_priority": .integer, "job_max_count": .explicitInteger,
-      "default_scheduler_config": .block(scheduler),
+      "job_default_priority": .integer, "job_max_source_size": .text, "job_tracked_versions": .integer,
+      "default_scheduler_config": .block(scheduler), "search": .block(search),
       "oidc_issuer": .text, "enable_event_broker": .choice, "event_buffer_size": .explicitInteger,
       "authoritative_region": .text, "federates_with": .replacedList, "non_voting_server": .boolean,
       "witness": .boolean, "redundancy_zone": .text, "upgrade_version": .text,
@@ -64,9 +68,9 @@ extension BlockSchema {
     ignored: [
       "csi_volume_claim_gc_interval", "csi_volume_claim_gc_threshold", "csi_plugin_gc_threshold",
       "acl_token_gc_threshold", "root_key_gc_interval", "root_key_gc_threshold", "root_key_rotation_threshold",
-      "num_schedulers", "enabled_schedulers", "search", "deploy_query_rate_limit", "license_path", "raft_boltdb",
-      "raft_logstore", "plan_rejection_tracker", "plan_apply_pipeline", "job_default_priority", "job_max_source_size",
-      "job_tracked_versions", "client_introduction", "log_file", "non_production",
+      "num_schedulers", "enabled_schedulers", "deploy_query_rate_limit", "license_path", "raft_boltdb",
+      "raft_logstore", "plan_rejection_tracker", "plan_apply_pipeline", "client_introduction", "log_file",
+      "non_production",
     ])
 
   static let client = BlockSchema(

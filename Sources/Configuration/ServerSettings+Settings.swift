@@ -54,8 +54,7 @@ extension ServerSettings {
     deploymentGCThreshold = settings.duration("server.deployment_gc_threshold")
     nodeGCThreshold = settings.duration("server.node_gc_threshold") ?? .hours(24)
     nodesMax = settings.integer("server.max_nodes") ?? 250_000
-    jobCountMax = settings.integer("server.job_max_count")
-    jobPriorityMax = settings.integer("server.job_max_priority")
+    jobs = try JobSettings(settings)
     let scheduler = "server.default_scheduler_config."
     schedulerAlgorithm = settings.text(scheduler + "scheduler_algorithm") ?? "binpack"
     guard ["binpack", "spread"].contains(schedulerAlgorithm) else {

@@ -15,6 +15,7 @@ extension AgentConfiguration {
         region: region, isServer: server != nil, isClient: client != nil, enableDebug: enableDebug,
         prometheus: telemetry.prometheusMetrics,
         responseHeaders: httpResponseHeaders.map { HTTPHeader($0.key, $0.value) }))
+    result.api.name = name
     result.api.hosts = httpHosts + [name, HostSystem.name]
     result.api.operatorToken = operatorToken
     result.api.trustedNetworks = trustedNetworks

@@ -257,8 +257,14 @@ private struct AgentStart {
     result.nodeGCThreshold = settings.nodeGCThreshold
     result.trustedNetworks = configuration.trustedNetworks
     result.nodesMax = settings.nodesMax
-    if let limit = settings.jobCountMax { result.admission.countMax = Int64(limit) }
-    if let limit = settings.jobPriorityMax { result.admission.priorityMax = Int64(limit) }
+    if let limit = settings.jobs.countMax { result.admission.countMax = Int64(limit) }
+    result.admission.priorityMax = Int64(settings.jobs.priorityMax)
+    result.admission.defaultPriority = Int64(settings.jobs.defaultPriority)
+    if let limit = settings.jobs.sourceBytesMax { result.retention.sourceBytesMax = limit }
+    result.retention.versions = settings.jobs.trackedVersions
+    result.search.isEnabled = settings.jobs.allowsFuzzySearch
+    if let limit = settings.jobs.searchResultsMax { result.search.resultsMax = max(1, limit) }
+    if let limit = settings.jobs.searchLengthMin { result.search.lengthMin = limit }
     result.scheduler = .init(
       algorithm: settings.schedulerAlgorithm, allowsMemoryOversubscription: settings.allowsMemoryOversubscription,
       preempting: settings.preemptingJobTypes)

@@ -124,12 +124,12 @@ struct HostStatistics {
   }
 
   private static func pack(_ share: Share, into out: inout [UInt8]) {
-    out.packMapHeader(7)
+    out.packMapHeader(6)
     out.pack("CPU" as StaticString)
     out.pack(share.name)
     let busy = share.user + share.system
     for (key, value) in [
-      ("Idle", share.idle), ("System", share.system), ("Total", busy), ("User", share.user),
+      ("Idle", share.idle), ("System", share.system), ("User", share.user),
       ("TotalPercent", busy), ("TotalTicks", busy * Double(HostDescription.megahertz) / 100),
     ] {
       out.pack(key)

@@ -11,7 +11,13 @@ public struct Admission: Sendable {
   /// A posted job with the defaults of the API and all merging of outer blocks into inner ones, still in the form of
   /// the API: what `/v1/jobs/parse` answers with `Canonicalize`.
   public func canonical(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
-    Schema.job.posted(merged(try Schema.job.read(posted)))
+    var job = Schema.job.posted(merged(try Schema.job.read(posted)))
+    // Nomad's API no longer has the tokens, and leaves the plugin out where there is none.
+    job.members.removeAll { $0.value.isNull && ["ConsulToken", "VaultToken"].contains($0.name) }
+    job.changeEach("TaskGroups") { group in
+      group.changeEach("Tasks") { task in task.members.removeAll { $0.value.isNull && $0.name == "CSIPluginConfig" } }
+    }
+    return job
   }
 
   /// The job as it is stored and as `GET /v1/job/:id` returns it, except for what only the state knows: indexes,

@@ -113,7 +113,7 @@ struct UsageReply {
     bytes.pack("Stats" as StaticString)
     bytes.packMapHeader(3)
     bytes.pack("ResourceUsage" as StaticString)
-    pack(total)
+    pack(total, isTotal: true, isMeasured: usages.contains { !$0.processes.isEmpty })
     bytes.pack("Tasks" as StaticString)
     bytes.packMapHeader(usages.count)
     for usage in usages {
@@ -142,12 +142,12 @@ struct UsageReply {
     return Amount(user: share.user, system: share.system, memory: memory)
   }
 
-  private mutating func pack(_ amount: Amount) {
+  private mutating func pack(_ amount: Amount, isTotal: Bool = false, isMeasured: Bool = true) {
     bytes.packMapHeader(3)
     bytes.pack("CpuStats" as StaticString)
     bytes.packMapHeader(7)
     bytes.pack("Measured" as StaticString)
-    bytes.pack(["System Mode", "User Mode", "Percent"])
+    if isMeasured { bytes.pack(["System Mode", "User Mode", "Percent"]) } else { bytes.packNil() }
     let percent = amount.user + amount.system
     for (name, value) in [
       ("Percent", percent), ("SystemMode", amount.system), ("TotalTicks", percent * megahertz / 100),
@@ -161,11 +161,11 @@ struct UsageReply {
       bytes.pack(unsigned: 0)
     }
     bytes.pack("DeviceStats" as StaticString)
-    bytes.packArrayHeader(0)
+    if isTotal { bytes.packArrayHeader(0) } else { bytes.packNil() }
     bytes.pack("MemoryStats" as StaticString)
     bytes.packMapHeader(9)
     bytes.pack("Measured" as StaticString)
-    bytes.pack(["RSS"])
+    if isMeasured { bytes.pack(["RSS"]) } else { bytes.packNil() }
     bytes.pack("RSS" as StaticString)
     bytes.pack(unsigned: amount.memory)
     for name in ["Cache", "KernelMaxUsage", "KernelUsage", "MappedFile", "MaxUsage", "Swap", "Usage"] {

@@ -52,7 +52,8 @@ struct DeploymentPlan {
     deployment.priority = priority
     deployment.createTime = now
     deployment.modifyTime = now
-    deployment.statusDescription = deployment.runningDescription
+    // Scripts compare this text, and Nomad does not mention the promotion of system jobs in it.
+    deployment.statusDescription = job.type == .system ? "Deployment is running" : deployment.runningDescription
     created = deployment
     return deployment.id
   }

@@ -198,6 +198,8 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     draft.finishGroup()
     if onlyNode == nil { draft.noteExclusion(of: work.group, job) }
     updates[work.group.name] = work.updates
-    queued[work.group.name] = missing
+    // What only waits for the canaries counts as queued too.
+    let waiting = min(work.changed.count, work.group.update?.maxParallel ?? 0) - successors
+    queued[work.group.name] = isTrial && missing == 0 ? max(0, waiting) : missing
   }
 }

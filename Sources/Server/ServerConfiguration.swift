@@ -26,6 +26,7 @@ public struct ServerConfiguration: Sendable {
   /// Written by the first leader of a region.
   public var scheduler = SchedulerConfiguration()
   public var retention = Retention()
+  public var search = FuzzySearchSettings()
   /// Plans are written in parts of this size, which bounds the time that applying one takes.
   public var allocationsPerWrite = 256
   /// Clients in the region; more are refused.

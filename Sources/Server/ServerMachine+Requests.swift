@@ -124,9 +124,9 @@ extension ServerMachine {
   private mutating func callClient(of text: String, _ request: borrowing Request, _ effects: inout Effects) {
     let caller = request.caller
     guard !text.isEmpty else { return core.fail(caller, "Must provide the NodeID", &effects) }
-    let unknown = "Unknown node \"\(text)\""
+    let unknown = "Unknown node \(text)"
     let id: NodeID
-    do throws(NodeIDError) { id = try NodeID(text) } catch { return core.fail(caller, unknown, &effects) }
+    do throws(NodeIDError) { id = try NodeID(text) } catch { return core.fail(caller, error.text, &effects) }
     guard let node = core.replica.state.node(id) else { return core.fail(caller, unknown, &effects) }
     guard let version = BuildNumber(node.version) else {
       return core.fail(caller, "Unable to determine Nomad version", &effects)

@@ -34,7 +34,7 @@ extension StateStore {
     work.store(job)
     var history = work.histories[job.key] ?? JobHistory(job.key)
     let earlier = history.versions
-    history.add(job)
+    history.add(job, keeping: change.historyLength)
     work.histories.store(history)
     // A stopped, scaled or reverted job still bears the number of the version it was copied from.
     keep(file ?? submission(of: job.key, version: wanted.version), for: job, earlier: earlier)
@@ -347,6 +347,9 @@ extension StateStore {
       guard var job = work.jobs[key] else { continue }
       let status = work.status(of: job)
       guard job.status != status.rawValue else { continue }
+      // A finished job whose evaluations are deleted would look new, and never be collected.
+      let wasFinished = job.status == JobStatus.dead.rawValue && job.jobModifyIndex != change.index
+      if wasFinished, status == .pending, work.evaluationsOfJob[key].isEmpty { continue }
       noteChild(job, from: JobStatus(rawValue: job.status), to: status, change.index)
       job.status = status.rawValue
       job.modifyIndex = change.index

@@ -58,6 +58,7 @@ public struct StateStore: Hashable, Sendable {
     let type = MessageType(rawValue: first & ~MessageType.ignoreUnknownFlag)
     do throws(ApplyError) {
       var change = Change(index: index)
+      if type.addsJobVersion { change.historyLength = try JobHistory.length(in: body) }
       let result = try apply(type, body, &change)
       if let result {
         change.wake(&watches)
@@ -116,7 +117,8 @@ public struct StateStore: Hashable, Sendable {
     default:
       do throws(WireError) { return try applyCatalog(type, body, &change) } catch { throw .undecodable(error) }
     }
-    refreshJobs(&change)
+    // As in Nomad, a plan without allocations leaves the job's status to the entry that completes its evaluation.
+    if type != .plan || indexes[TableIndexes.allocations] == change.index { refreshJobs(&change) }
     return .done
   }
 
@@ -148,6 +150,7 @@ public struct StateStore: Hashable, Sendable {
   /// What one entry changed, gathered while it is applied.
   struct Change {
     let index: UInt64
+    var historyLength = JobHistory.defaultLength
     /// Jobs whose status may have changed.
     private(set) var jobs: Set<JobKey> = []
     private var topics: [WatchTopic] = []

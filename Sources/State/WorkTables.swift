@@ -14,7 +14,7 @@ extension Job {
 
 /// The versions of a job that are kept, newest first.
 struct JobHistory: TableRecord {
-  static let maximumVersions = 6
+  static let defaultLength = 6
 
   var key: JobKey
   private(set) var versions: [Job] = []
@@ -22,10 +22,10 @@ struct JobHistory: TableRecord {
   init(_ key: JobKey) { self.key = key }
 
   /// The oldest goes when there are too many, unless it is the only stable one: then the second oldest does.
-  mutating func add(_ job: Job) {
+  mutating func add(_ job: Job, keeping length: Int) {
     versions.insert(job, at: versions.firstIndex { $0.version < job.version } ?? versions.count)
     let untagged = versions.indices.filter { versions[$0].tagName == nil }
-    guard untagged.count > Self.maximumVersions, let oldest = untagged.last else { return }
+    guard untagged.count > length, let oldest = untagged.last else { return }
     let isOnlyStable = versions[oldest].isStable && untagged.count { versions[$0].isStable } == 1
     versions.remove(at: untagged[untagged.count - (isOnlyStable ? 2 : 1)])
   }

@@ -93,13 +93,15 @@ import Wire
     reply.pack("LastContact" as StaticString); reply.pack(signed: 54_736_999_999)
     let response = try answer("GET /v1/node/f717f0f9-db57-a4ed-2588-74b061d1a2c5", .reply(reply))
     #expect(
-      response.text == #"{"Attributes":null,"CSIControllerPlugins":{},"CSINodePlugins":{},"ComputedClass":"","#
-        + #""CreateIndex":0,"Datacenter":"","Drain":true,"#
+      response.text == #"{"Attributes":null,"CSIControllerPlugins":{},"CSINodePlugins":{},"CgroupParent":"","#
+        + #""ComputedClass":"","CreateIndex":0,"Datacenter":"","Drain":true,"#
         + #""DrainStrategy":{"Deadline":3600000000000,"ForceDeadline":null,"#
         + #""IgnoreSystemJobs":false,"StartedAt":null},"Drivers":{"raw_exec":{"Attributes":null,"Detected":true,"#
         + #""HealthDescription":"","Healthy":false,"UpdateTime":"2021-07-01T12:34:56.123456789Z"}},"Events":null,"#
-        + #""HTTPAddr":"","HostVolumes":{},"ID":"f717f0f9-db57-a4ed-2588-74b061d1a2c5","LastDrain":null,"#
-        + #""Links":null,"Meta":{},"ModifyIndex":0,"Name":"c1","Newer":null,"NodeClass":"","NodePool":"default","#
+        + #""GCVolumesOnNodeGC":false,"HTTPAddr":"","HostNetworks":null,"HostVolumes":{},"#
+        + #""ID":"f717f0f9-db57-a4ed-2588-74b061d1a2c5","IdentitySigningKeyID":"","LastAllocUpdateIndex":0,"#
+        + #""LastDrain":null,"LastMissedHeartbeatIndex":0,"Links":{},"Meta":{},"ModifyIndex":0,"Name":"c1","#
+        + #""Newer":null,"NodeClass":"","NodeMaxAllocs":0,"NodePool":"default","#
         + #""NodeResources":null,"ReservedResources":null,"#
         + #""SchedulingEligibility":"","SecretID":"","Status":"","StatusDescription":"","StatusUpdatedAt":0,"#
         + #""TLSEnabled":false}"#)
@@ -132,7 +134,8 @@ import Wire
     let purge = try answer("PUT /v1/node/a/purge", .reply(bytes("81 a5496e646578 66")))
     #expect(
       purge.text == #"{"EvalCreateIndex":0,"EvalIDs":null,"Features":0,"HeartbeatTTL":0,"Index":102,"#
-        + #""KnownLeader":false,"LastContact":0,"LeaderRPCAddr":"","NodeModifyIndex":0,"NumNodes":0,"Servers":null}"#)
+        + #""KnownLeader":false,"LastContact":0,"LeaderRPCAddr":"","NextToken":"","NodeModifyIndex":0,"#
+        + #""NumNodes":0,"SchedulingEligibility":"","Servers":null,"SignedIdentity":null}"#)
     #expect(purge.headers.first(named: "x-nomad-index") == "102")
     #expect(purge.headers.first(named: "x-nomad-knownleader") == nil)
     #expect(try answer("PUT /v1/operator/autopilot/configuration {}", .reply([0xC3])).text == "true")
@@ -196,10 +199,10 @@ import Wire
   @Test func joinsReportInsideTheBody() throws {
     #expect(
       try answer("PUT /v1/agent/join?address=a", .join(JoinAnswer(joined: 1, errors: ["x"]))).text
-        == #"{"error":"","num_joined":1}"#)
+        == #"{"error":"","num_joined":1,"warning":""}"#)
     #expect(
       try answer("PUT /v1/agent/join?address=a", .join(JoinAnswer(joined: 0, errors: ["Failed to join a: x"]))).text
-        == #"{"error":"1 error occurred:\n\t* Failed to join a: x\n\n","num_joined":0}"#)
+        == #"{"error":"1 error occurred:\n\t* Failed to join a: x\n\n","num_joined":0,"warning":""}"#)
   }
 
   @Test func healthIsForLoadBalancers() throws {

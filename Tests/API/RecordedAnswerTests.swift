@@ -36,8 +36,7 @@ import Wire
   /// Requests that get another answer, and why.
   static let known: [String: String] = {
     var known = [
-      "PUT /v1/job/web/versions//tag": "redirects with 301, as older versions do",
-      "DELETE /v1/job/s1?no_shutdown_delay=x": "the real text has a stray letter",
+      "DELETE /v1/job/s1?no_shutdown_delay=x": "the real text has a stray letter"
     ]
     for parameter in ["index", "per_page", "stale", "wait"] {
       known["GET /v1/vars?\(parameter)=x"] = "the real text ends in another one without a space between them"

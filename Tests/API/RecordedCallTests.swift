@@ -28,6 +28,8 @@ import Wire
       }
       // Sent only when it is set, for older servers.
       if expected["Filter"] == nil { found["Filter"] = nil }
+      // A note for nomadd's leaders, which Nomad skips.
+      found["LacksPriority"] = nil
       var problems = Corpus.differences(.object(expected), .object(found))
       let method = entry["method"]?.string ?? ""
       if rpc.method != method, rpc.method != "Client" + method { problems.append("calls \(rpc.method)") }

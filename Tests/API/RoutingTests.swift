@@ -266,10 +266,10 @@ extension HTTPResponse {
   }
 
   @Test(arguments: [
-    ("GET //v1/nodes?a=b", 301, "/v1/nodes?a=b", "Moved Permanently"),
-    ("GET /v1/./node/../nodes", 301, "/v1/nodes", "Moved Permanently"),
-    ("GET /v1/agent/keyring", 301, "/v1/agent/keyring/", "Moved Permanently"),
-    ("GET /?token=x", 307, "/ui/?token=x", "Temporary Redirect"), ("GET /ui", 301, "/ui/", "Moved Permanently"),
+    ("GET //v1/nodes?a=b", 307, "/v1/nodes?a=b", "Temporary Redirect"),
+    ("GET /v1/./node/../nodes", 307, "/v1/nodes", "Temporary Redirect"),
+    ("GET /v1/agent/keyring", 307, "/v1/agent/keyring/", "Temporary Redirect"),
+    ("GET /?token=x", 307, "/ui/?token=x", "Temporary Redirect"), ("GET /ui", 307, "/ui/", "Temporary Redirect"),
   ])
   func redirectsAsTheMultiplexerDoes(line: String, status: Int, location: String, name: String) throws {
     guard case .respond(let response) = server.handle(try request(line)) else {

@@ -6,6 +6,12 @@ import Testing
 
 /// Configurations in the style of Nomad's guides and packages, which must work unchanged.
 @Suite struct GuideTests {
+  @Test(arguments: [("0", 0), ("1M", 1_000_000), ("1.5 KiB", 1536)])
+  func sizesOfJobFilesHaveUnits(text: String, bytes: Int) throws {
+    let file = "server {\n enabled = true\n job_max_source_size = \"\(text)\"\n}"
+    #expect(try accepted(file, ["--data-dir", "/var/lib/nomad"]).server?.jobs.sourceBytesMax == bytes)
+  }
+
   @Test func threeServersOfTheManualBootstrappingGuide() throws {
     let configuration = try accepted(
       """

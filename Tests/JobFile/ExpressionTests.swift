@@ -51,6 +51,6 @@ import Testing
       #expect(
         (disagreement != nil) == (Self.different[expression] != nil), "\(expression) \(disagreement ?? "agrees now")")
     }
-    print("expressions: \(agreed) of \(lines.count) agree")
+    print("conformance: expressions: \(agreed) of \(lines.count) agree")
   }
 }

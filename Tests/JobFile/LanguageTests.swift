@@ -53,6 +53,6 @@ import Testing
       if disagreement == nil { agreed += 1 }
       #expect((disagreement != nil) == (Self.different[name] != nil), "\(name) \(disagreement ?? "agrees now")")
     }
-    print("job files: \(agreed) of \(lines.count) agree")
+    print("conformance: small job files: \(agreed) of \(lines.count) agree")
   }
 }

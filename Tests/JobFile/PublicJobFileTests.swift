@@ -1,12 +1,13 @@
 import Base
 import Foundation
 import JSON
+import JobRules
 import Testing
 
 @testable import JobFile
 
 /// Third-party job files are not in this repository. Set NOMADD_JOB_FILES to a directory with `N.nomad.hcl`, `N.json`
-/// (from `nomad job run -output`), `N.error` and `N.vars`.
+/// (from `nomad job run -output`), `N.canonical.json`, `N.error` and `N.vars`.
 ///
 /// With both `N.error` and `N.json` the error is the answer alone, and the output the answer with `N.vars`, in the
 /// directory `cwd` beside.
@@ -48,38 +49,54 @@ import Testing
       list: { _ in [] })
   }
 
-  @Test(.enabled(if: folder != nil)) func `public job files give the same jobs and mistakes`() throws {
-    let folder = URL(filePath: Self.folder ?? "")
-    func text(_ name: String) -> String? { try? String(contentsOf: folder.appending(path: name), encoding: .utf8) }
-    var count = 0
-    for file in try FileManager.default.contentsOfDirectory(atPath: folder.path).sorted()
-    where file.hasSuffix(".nomad.hcl") {
-      let name = String(file.dropLast(10))
-      var request = JobFileRequest(file, text(file) ?? "")
-      request.files = fileSystem(folder)
-      if let error = text("\(name).error") {
-        count += 1
-        let lines = error.split(separator: "\n", maxSplits: 1)
-        guard case .failure(let ours) = request.parse() else {
-          Issue.record("\(file) is accepted, but should fail: \(error)")
-          continue
-        }
-        #expect(Corpus.sortedLines(ours.text) == Corpus.sortedLines(String(lines.last ?? "")), "\(file)")
-        request.files = fileSystem(folder.deletingLastPathComponent().appending(path: "cwd"))
-        if let values = text("\(name).vars") {
-          request.variableFiles = [VariableFile(name: "\(name).vars", bytes: Array(values.utf8))]
-        }
-      }
-      guard let json = text("\(name).json") else { continue }
-      count += 1
-      let theirs = try JSONValue(parsing: Array(json.utf8))["Job"] ?? .null
-      switch request.parse() {
-      case .success(let job):
-        let difference = Corpus.difference(comparable(.object(job)), comparable(theirs))
-        #expect(difference == nil, "\(file): \(difference ?? "")")
-      case .failure(let error): Issue.record("\(file): \(error.text)")
-      }
+  private let directory = URL(filePath: Self.folder ?? "")
+
+  private func text(_ name: String) -> String? {
+    try? String(contentsOf: directory.appending(path: name), encoding: .utf8)
+  }
+
+  private func request(_ name: String, withVariables: Bool) -> JobFileRequest {
+    var request = JobFileRequest("\(name).nomad.hcl", text("\(name).nomad.hcl") ?? "")
+    if withVariables, let values = text("\(name).vars") {
+      request.variableFiles = [VariableFile(name: "\(name).vars", bytes: Array(values.utf8))]
     }
-    print("public job files: \(count) answers compared")
+    return request
+  }
+
+  private func parsingDifference(_ name: String) throws -> String? {
+    var request = request(name, withVariables: false)
+    request.files = fileSystem(directory)
+    if let error = text("\(name).error") {
+      guard case .failure(let ours) = request.parse() else { return "is accepted, but should fail: \(error)" }
+      let theirs = String(error.split(separator: "\n", maxSplits: 1).last ?? "")
+      guard Corpus.sortedLines(ours.text) == Corpus.sortedLines(theirs) else { return "\(ours.text), not \(theirs)" }
+      request = self.request(name, withVariables: true)
+      request.files = fileSystem(directory.deletingLastPathComponent().appending(path: "cwd"))
+    }
+    guard let json = text("\(name).json") else { return nil }
+    let theirs = try JSONValue(parsing: Array(json.utf8))["Job"] ?? .null
+    return Corpus.difference(comparable(.object(try request.parse().get())), comparable(theirs))
+  }
+
+  private func canonicalDifference(_ name: String) throws -> String? {
+    let ours = try Admission().canonical(request(name, withVariables: true).parse().get())
+    let theirs = try JSONValue(parsing: Array((text("\(name).canonical.json") ?? "").utf8))
+    return Corpus.difference(comparable(.object(ours)), comparable(theirs))
+  }
+
+  private func check(_ subject: String, _ suffix: String, _ difference: (String) throws -> String?) throws {
+    let files = try FileManager.default.contentsOfDirectory(atPath: directory.path).filter { $0.hasSuffix(suffix) }
+    var agreed = 0
+    for file in files.sorted() {
+      let found: String?
+      do { found = try difference(String(file.dropLast(suffix.count))) } catch { found = "\(error)" }
+      if let found { Issue.record("\(file): \(found)") } else { agreed += 1 }
+    }
+    print("conformance: \(subject): \(agreed) of \(files.count) agree")
+  }
+
+  @Test(.enabled(if: folder != nil)) func `public job files give the same jobs and mistakes`() throws {
+    try check("public job files", ".nomad.hcl", parsingDifference)
+    try check("canonical jobs", ".canonical.json", canonicalDifference)
   }
 }

@@ -32,7 +32,7 @@ import Testing
       let canonical = try Self.admission(for: entry).canonical(posted)
       return (entry["name"]?.string ?? "", Corpus.differences(entry["canonical"], .object(canonical)))
     }
-    Corpus.check("canonical jobs", results)
+    Corpus.check("canonical jobs, a selection", results)
   }
 
   @Test func `preparing a job twice changes nothing`() throws {
@@ -42,7 +42,7 @@ import Testing
       let twice = try admission.canonicalize(once)
       return (entry["name"]?.string ?? "", Corpus.differences(.object(once), .object(twice)))
     }
-    Corpus.check("jobs prepared twice", results)
+    for (name, differences) in results { #expect(differences == [], "\(name)") }
   }
 
   @Test func `a submitted job becomes the same stored one`() throws {
@@ -53,6 +53,6 @@ import Testing
       let passedOn = try admission.canonicalize(try admission.submitted(posted))
       return (entry["name"]?.string ?? "", Corpus.differences(.object(direct), .object(passedOn)))
     }
-    Corpus.check("submitted jobs", results)
+    for (name, differences) in results { #expect(differences == [], "\(name)") }
   }
 }

@@ -22,7 +22,7 @@ enum Corpus {
     _ subject: String, _ cases: [(name: String, differences: [String])], known: [String: String] = [:]
   ) {
     let wrong = cases.filter { !$0.differences.isEmpty }
-    print("\(subject): \(cases.count - wrong.count) of \(cases.count) agree")
+    print("conformance: \(subject): \(cases.count - wrong.count) of \(cases.count) agree")
     for (name, differences) in wrong where known[name] == nil {
       Issue.record("\(name): \(differences.prefix(8).joined(separator: "\n  "))")
     }

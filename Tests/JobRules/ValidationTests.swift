@@ -24,7 +24,7 @@ import Testing
       }
       return (entry["name"]?.string ?? "", differences)
     }
-    Corpus.check("judged jobs", results, known: Self.known)
+    Corpus.check("validation", results, known: Self.known)
   }
 
   @Test func `jobs that real people run are accepted, with the same warnings`() throws {
@@ -38,6 +38,6 @@ import Testing
       }
       return (entry["name"]?.string ?? "", differences)
     }
-    Corpus.check("accepted jobs", results)
+    Corpus.check("warnings of stored jobs", results)
   }
 }

@@ -1,5 +1,6 @@
 import Base
 import JSON
+import JobRules
 import Scheduler
 import Wire
 import Workload
@@ -60,6 +61,26 @@ struct Player {
 
   // MARK: Jobs
 
+  /// What a server checks before the scheduler sees a job.
+  func admit(_ posted: JSONValue) throws {
+    let job = try Admission().canonicalize(posted.object ?? [:])
+    let known = ["default", "all"] + cluster.nodes.values.map(\.pool)
+    let surroundings = Surroundings(
+      hasNamespace: { _ in true }, hasNodePool: { known.contains($0) }, zones: TimeZones { _ in nil },
+      regularExpressionMistake: { _ in nil })
+    let verdict = Admission().verdict(on: job, in: surroundings)
+    guard verdict.errors.isEmpty else { throw Refusal(status: 500, text: verdict.errorText) }
+    guard let old = cluster.job(try Job(posted).key), let text = try stored(old).refusal(of: job) else { return }
+    throw Refusal(status: 500, text: text)
+  }
+
+  private func stored(_ job: Job) throws -> StoredJob {
+    var bytes: [UInt8] = []
+    job.pack(into: &bytes)
+    var reader = MessagePackReader(bytes.bytes)
+    return StoredJob(try JSONObject(encodedJob: &reader))
+  }
+
   private func run(_ given: Job, _ trigger: String) throws {
     let job = cluster.register(given)
     if !job.isParent { cluster.evaluate(job, trigger) }
@@ -111,6 +132,12 @@ struct Player {
 
   private func dispatch(_ id: String, _ meta: JSONValue?) throws {
     guard let parent = cluster.job(JobKey(id: id)) else { return }
+    do {
+      var random = RandomSource(seed: 1)
+      _ = try stored(parent).dispatched(DispatchRequest(["Meta": meta ?? .null]), now: cluster.now, using: &random)
+    } catch let refusal as JobRefusal {
+      throw Refusal(status: refusal.status, text: refusal.text)
+    }
     let child = try changed(parent) { patch in
       patch.set("ID") { $0.pack(id + "/dispatch-ID") }
       patch.set("ParentID") { $0.pack(id) }

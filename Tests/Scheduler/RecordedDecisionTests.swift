@@ -20,6 +20,7 @@ import Workload
     var plan: Plan?
     var refusal: Player.Refusal?
     do {
+      if let job = event["run"] { try player.admit(job) }
       if let job = event["plan"] { plan = try player.dryRun(Job(job)) } else { try player.play(event) }
     } catch let error as Player.Refusal {
       refusal = error
@@ -55,13 +56,10 @@ import Workload
 
   /// Where we do not agree, and why. This list may only become shorter.
   static let known: [String: String] = [
-    "where-pool-missing": refused, "job-dispatch-meta": refused, "system-count": refused, "job-type": refused,
     "preempt-two": "two victims are enough; Nomad evicts three",
     "preempt-port": "a stopping allocation holds its port, but is no reason to avoid its node",
     "preempt-port-after": "the same: Nomad places nothing on the node until the victim has ended",
-    "system-canary": "we report that promotion is needed, and do not count waiting allocations as queued",
   ]
-  private static let refused = "registration refuses it; the scheduler is never asked"
 
   @Test func `decides as recorded`() throws {
     var agreeing = 0
@@ -73,7 +71,7 @@ import Workload
         Issue.record("\(scenario.id) agrees now: take it from the list")
       }
     }
-    print("\(agreeing) of \(Scenario.all.count) recorded scheduling decisions agree")
+    print("conformance: scheduling decisions: \(agreeing) of \(Scenario.all.count) agree")
     #expect(Scenario.all.count == 238)
   }
 }

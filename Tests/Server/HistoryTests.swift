@@ -60,6 +60,18 @@ import Workload
     }
   }
 
+  @Test func `a finished job stays dead when its evaluations are deleted`() throws {
+    try server.addNode()
+    let id = try server.run(type: "batch")
+    _ = try server.call(.nodeUpdateAllocation, ["Alloc": [["ID": id, "ClientStatus": "complete"]]])
+    let key = JobKey(id: "web")
+    var entry = [MessageType.evaluationDelete.rawValue]
+    WorkDeletion(evaluations: server.state.evaluations(of: key).map(\.id), allocations: [])
+      .pack(WriteRequest(region: "global"), into: &entry)
+    server.drive { $0.writeForeign(entry, at: $1, effects: &$2) }
+    #expect(server.state.evaluations(of: key).isEmpty && server.state.job(key)?.status == "dead")
+  }
+
   // MARK: Events
 
   private func subscribe(to topic: String, _ key: String) {

@@ -35,8 +35,10 @@ import Wire
     let story = Story()
     try story.form()
     let id = "00000000-1111-2222-3333-444444444444"
-    #expect(try story.ask(story.servers[0], .clientStatsStats, ("NodeID", id)).errorText == "Unknown node \"\(id)\"")
-    #expect(try story.ask(story.servers[0], .clientStatsStats, ("NodeID", "x")).errorText == "Unknown node \"x\"")
+    #expect(try story.ask(story.servers[0], .clientStatsStats, ("NodeID", id)).errorText == "Unknown node \(id)")
+    #expect(
+      try story.ask(story.servers[0], .clientStatsStats, ("NodeID", "x")).errorText
+        == "node lookup failed: index error: UUID must be 36 characters")
     #expect(try story.ask(story.servers[0], .clientStatsStats).errorText == "Must provide the NodeID")
   }
 }

@@ -19,6 +19,7 @@ import Testing
       let example = try JSONValue(parsing: Array(line))
       counts[judge(example), default: 0] += 1
     }
+    print("conformance: templates: \(counts[.agrees] ?? 0) of \(counts.values.reduce(0, +)) agree")
     // Refused: Consul and Vault, cryptography, `spew`, complex numbers, bytes that are not text.
     // Accepted: Nomad is stricter about a type or nil, or fails before its data have arrived.
     // Differs: Go's types show, as in `%T`; YAML's octal numbers and dates.

@@ -12,7 +12,7 @@ struct FileListing {
     do throws(FileFailure) {
       let folder = try tree.find(path, for: "open")
       guard folder.status.map({ $0.st_mode & S_IFMT == S_IFDIR }) ?? false else {
-        throw FileFailure(500, "open \(tree.root)/\(path): not a directory")
+        throw FileFailure(500, "open \(tree.root)/\(path.drop { $0 == "/" }): not a directory")
       }
       let names = LogFile.names(in: folder.link).filter { $0 != "." && $0 != ".." }.sorted()
       var files: [(name: String, status: stat)] = []

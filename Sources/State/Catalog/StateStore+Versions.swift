@@ -64,6 +64,25 @@ extension StateStore {
   }
 }
 
+extension MessageType {
+  public var addsJobVersion: Bool { self == .jobRegister || self == .jobDeregister || self == .deploymentStatus }
+}
+
+extension JobHistory {
+  /// How many versions the author of an entry wants kept. There is always room for the current and a stable one.
+  static func length(in body: RawSpan) throws(ApplyError) -> Int {
+    try ApplyError.decoding { () throws(WireError) in
+      var length = defaultLength
+      var reader = MessagePackReader(body)
+      try reader.readPairs { key, values throws(WireError) in
+        guard key.equals("TrackedVersions") else { return _ = try values.skip() }
+        length = max(2, Int(clamping: try values.readInt64()))
+      }
+      return length
+    }
+  }
+}
+
 /// The file from which one version of a job was made.
 struct JobSubmission: CatalogRecord {
   struct Key: Hashable, Comparable {

@@ -8,10 +8,10 @@ import Workload
 struct NamespaceService {
   let query: Query
 
+  /// Nomad has no pages here, so its callers never ask for a second one.
   func list() throws -> FieldMap {
-    let page = try Listing.named.page(
-      query.state.namespaces.filter { $0.key.hasPrefix(query.options.prefix) }, query.options)
-    return FieldMap("Namespaces", maps: page.records.map(\.fields), nextToken: page.next)
+    let all = query.state.namespaces.filter { $0.key.hasPrefix(query.options.prefix) }
+    return FieldMap("Namespaces", maps: try Listing.named.filter(all, query.options).map(\.fields))
   }
 
   func upsert() throws -> FieldMap {

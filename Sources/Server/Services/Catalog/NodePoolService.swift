@@ -41,12 +41,12 @@ struct NodePoolService {
     let names = Set(try query.fields.texts("Names")).sorted()
     if names.isEmpty { throw RequestError.invalid("must specify at least one node pool to delete") }
     for name in names {
-      if isBuiltIn(name) { throw RequestError.refused("deleting node pool \(name.quoted) is not allowed") }
       guard query.state.nodePool(name) != nil else { throw RequestError.refused("node pool \(name) not found") }
       let reasons = contents(of: name).map {
         "node pool \(name.quoted) has \($0) in regions: [\(query.options.region)]"
       }
       guard reasons.isEmpty else { throw RequestError.refused(RequestError.list(reasons)) }
+      if isBuiltIn(name) { throw RequestError.refused("deleting node pool \(name.quoted) is not allowed") }
     }
     var message = FieldMap()
     message.set("Names", texts: names)

@@ -4,6 +4,14 @@ import State
 import Wire
 import Workload
 
+/// The `search` block of a server.
+public struct FuzzySearchSettings: Sendable {
+  public var isEnabled = true
+  /// In each context.
+  public var resultsMax = 20
+  public var lengthMin = 2
+}
+
 /// Finds objects by the start of their ID or by a part of their name. Scans each table that it is asked about.
 struct SearchService {
   private static let maximumMatches = 20
@@ -28,6 +36,8 @@ struct SearchService {
       }
     }
 
+    var hasUUIDs: Bool { [.allocations, .nodes, .evaluations, .deployment].contains(self) }
+
     /// Objects without names are matched by prefix even in a fuzzy search.
     var hasNames: Bool { ![.evaluations, .deployment, .volumes, .hostVolumes, .scalingPolicy].contains(self) }
   }
@@ -48,7 +58,8 @@ struct SearchService {
 
   func byPrefix() throws -> FieldMap {
     var (matches, truncations) = (FieldMap(), FieldMap())
-    for context in try contexts() {
+    let isHexadecimal = query.options.prefix.allSatisfy { $0.isHexDigit || $0 == "-" }
+    for context in try contexts() where isHexadecimal || !context.hasUUIDs {
       var ids: [String] = []
       try forEach(in: context) { id, _, _ in
         if ids.count <= Self.maximumMatches, id.hasPrefix(query.options.prefix) { ids.append(id) }
@@ -59,10 +70,12 @@ struct SearchService {
     return reply(matches, truncations)
   }
 
-  func fuzzily() throws -> FieldMap {
+  func fuzzily(_ settings: FuzzySearchSettings) throws -> FieldMap {
+    guard settings.isEnabled else { throw RequestError.refused("fuzzy search is not enabled") }
     let text = try query.fields.text("Text").lowercased()
-    guard text.utf8.count >= 2 else {
-      throw RequestError.refused("fuzzy search query must be at least 2 characters, got \(text.utf8.count)")
+    guard text.utf8.count >= settings.lengthMin else {
+      throw RequestError.refused(
+        "fuzzy search query must be at least \(settings.lengthMin) characters, got \(text.utf8.count)")
     }
     var found: [String: [Match]] = [:]
     func consider(_ kind: String, _ name: String, _ scope: [String]) {
@@ -85,7 +98,7 @@ struct SearchService {
       if context == .jobs { try forEachPartOfJobs(consider) }
     }
     for (kind, all) in found {
-      let best = all.sorted { ($0.position, $0.name) < ($1.position, $1.name) }.prefix(Self.maximumMatches)
+      let best = all.sorted { ($0.position, $0.name) < ($1.position, $1.name) }.prefix(settings.resultsMax)
       matches.set(kind, maps: best.map(\.fields))
       if all.count > best.count { truncations.set(kind, flag: true) }
     }

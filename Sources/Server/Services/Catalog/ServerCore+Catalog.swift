@@ -55,7 +55,21 @@ extension ServerCore {
       let key = JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: request.text("JobID"))
       return (.job(key), max(state.index(ofJob: key), state.allocationsIndex, state.index(ofCatalog: .scalingEvents)))
     }
-    return (.catalog(table), state.index(ofCatalog: table))
+    return (.catalog(table), ownIndex(endpoint, request) ?? state.index(ofCatalog: table))
+  }
+
+  /// A record that exists is read with its own index. Callers use it for check-and-set, and their blocking queries
+  /// sleep through the changes of its neighbors.
+  private func ownIndex(_ endpoint: CatalogRead, _ request: borrowing Request) -> UInt64? {
+    let namespace = request.options.namespace.isEmpty ? "default" : request.options.namespace
+    let record: FieldMap? =
+      switch endpoint {
+      case .namespace: replica.state.namespace(request.text("Name"))?.fields
+      case .nodePool: replica.state.nodePool(request.text("Name"))?.fields
+      case .variable: replica.state.variable(ScopedName(request.text("Path"), in: namespace))?.fields
+      default: nil
+      }
+    return (try? record?.unsigned("ModifyIndex")).map { max(1, $0) }
   }
 
   func pack(catalog endpoint: CatalogRead, _ request: borrowing Request, into out: inout [UInt8]) throws(RequestError) {
@@ -89,7 +103,7 @@ extension ServerCore {
     case .scalingPolicies: try ScalingService(query: query).list()
     case .scalingPolicy: try ScalingService(query: query).policy()
     case .prefixSearch: try SearchService(query: query).byPrefix()
-    case .fuzzySearch: try SearchService(query: query).fuzzily()
+    case .fuzzySearch: try SearchService(query: query).fuzzily(configuration.search)
     }
   }
 

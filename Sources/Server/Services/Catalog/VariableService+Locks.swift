@@ -17,7 +17,7 @@ extension VariableService {
     let (lifetime, delay, given) = (try time("TTL"), try time("LockDelay"), try posted.text("ID"))
     guard lifetime > .zero, delay > .zero else { throw RequestError.invalid("Lock delay and TTL must be positive") }
     guard lifetime >= .seconds(10), lifetime <= .hours(24) else {
-      throw RequestError.invalid("TTL must be between 10 seconds and 24 hours")
+      throw RequestError.invalid(RequestError.list(["TTL must be between 10 seconds and 24 hours"]))
     }
     guard given.utf8.count <= 128 else { throw RequestError.invalid("a lock ID is limited to 128 bytes") }
     guard let id = given.isEmpty ? SecureRandom.uuid() : given else { throw RequestError.noEntropy }
@@ -40,6 +40,7 @@ extension VariableService {
   func renewLock(for caller: Caller, _ core: inout ServerCore, _ effects: inout Effects) throws {
     func refusal(_ status: Int, _ text: String) -> RequestError { .refused(RPCErrorText.coded(status, text)) }
     try query.require(CatalogRead.variable.foreignTables)
+    if try query.fields.text("LockID").isEmpty { throw RequestError.refused(RequestError.list(["missing lock ID"])) }
     let key = ScopedName(try query.fields.text("Path"), in: query.namespace)
     guard let variable = query.state.variable(key) else { throw refusal(404, "variable doesn't exist") }
     // Without a timer the lock has expired, and its release is on the way.

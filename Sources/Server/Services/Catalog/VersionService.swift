@@ -7,7 +7,6 @@ import Workload
 
 /// The submitted files and the tags of job versions.
 struct VersionService {
-  private static let maximumSubmissionBytes = 1_000_000
   private static let maximumTagBytes = 1000
 
   let query: Query
@@ -19,17 +18,17 @@ struct VersionService {
 
   /// The encoded file of a registration. Only known fields with the right types get into the log, because a Nomad
   /// server crashes on an entry that it cannot decode.
-  static func submission(_ posted: JSONObject?, warnings: inout String) -> [UInt8]? {
-    guard let posted else { return nil }
+  static func submission(_ posted: JSONObject?, limit: Int, warnings: inout String) -> [UInt8]? {
+    guard let posted, limit > 0 else { return nil }
     var file = FieldMap()
     for name in ["Format", "Source", "Variables"] { file.set(name, posted[name]?.string ?? "") }
     var flags = FieldMap()
     for flag in posted["VariableFlags"]?.object?.members ?? [] { flags.set(flag.name, flag.value.string ?? "") }
     file.set("VariableFlags", map: flags.names.isEmpty ? nil : flags)
     let encoded = file.encoded
-    if encoded.count <= maximumSubmissionBytes { return encoded }
+    if encoded.count <= limit { return encoded }
     warnings += warnings.isEmpty ? "1 warning:\n\n" : "\n"
-    warnings += "* job source size exceeds maximum of 1.0 MB and will be discarded"
+    warnings += "* job source size of \(encoded.count) B exceeds maximum of \(limit) B and will be discarded"
     return nil
   }
 

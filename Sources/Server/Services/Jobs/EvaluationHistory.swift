@@ -77,6 +77,9 @@ extension ServerCore {
       return try Listing.evaluations.filter(unused, query.options).map(\.id)
     }
     return try Set(query.fields.texts("EvalIDs")).sorted().map { text in
+      guard text.utf8.count == 36 else {
+        throw RequestError.refused("failed to lookup eval: eval lookup failed: index error: UUID must be 36 characters")
+      }
       guard let id = EvaluationID(text), query.state.evaluation(id) != nil else {
         throw RequestError.refused("eval not found")
       }

@@ -10,6 +10,10 @@ public struct Retention: Sendable {
   public var evaluations = Interval.hours(1)
   public var batchEvaluations = Interval.hours(24)
   public var deployments = Interval.hours(1)
+  /// Untagged versions of each job. Nil: as many as Nomad keeps by default.
+  public var versions: Int?
+  /// Larger job files are not kept.
+  public var sourceBytesMax = 1_000_000
 
   public static let nothing = Retention(jobs: .zero, evaluations: .zero, batchEvaluations: .zero, deployments: .zero)
 }

@@ -70,7 +70,8 @@ struct JobDryRuns {
     let updates = evaluation["PlanAnnotations"]?["DesiredTGUpdates"]?.object
     if let updates { trial.diff?.annotate(with: updates) }
     var created: [JSONValue] = []
-    for next in plan.followUps {
+    for var next in plan.followUps {
+      (next.jobModifyIndex, next.snapshotIndex) = (0, 0)
       var bytes: [UInt8] = []
       next.pack(into: &bytes)
       var reader = MessagePackReader(bytes.bytes)

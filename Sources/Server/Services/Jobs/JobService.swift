@@ -55,7 +55,8 @@ struct JobService {
       stored.preserve(
         counts: request.flag("PreserveCounts"), resources: request.flag("PreserveResources"), in: &job)
     }
-    let file = VersionService.submission(request.object("Submission"), warnings: &warnings)
+    let file = VersionService.submission(
+      request.object("Submission"), limit: core.configuration.retention.sourceBytesMax, warnings: &warnings)
     try store(
       job, Trigger.jobRegister, for: caller, priority: request.integer("EvalPriority"), warnings: warnings, file: file,
       &core,
@@ -231,7 +232,8 @@ struct JobService {
       to: number, version, enforcing: request.fields["EnforcePriorVersion"]?.unsigned)
     // The new version gets the job file of this one.
     reverted["Version"] = .unsigned(number)
-    try store(reverted, Trigger.jobRegister, for: caller, &core, &effects)
+    let warnings = try judge(reverted, core).warnings
+    try store(reverted, Trigger.jobRegister, for: caller, warnings: warnings, &core, &effects)
   }
 
   private func scale(
@@ -271,6 +273,10 @@ struct JobService {
         return core.respond(answer, index: child.createIndex, to: caller, &effects)
       }
     }
+    let limit = core.configuration.admission.priorityMax
+    guard request.integer("Priority") >= 0, request.integer("Priority") <= limit else {
+      throw JobRefusal("dispatch job priority must be between [1, \(limit)]")
+    }
     let wanted = DispatchRequest(request.fields, idempotencyToken: token)
     let child = try stored.dispatched(wanted, now: core.now.wall, using: &effects.random)
     try store(child, Trigger.jobRegister, for: caller, &core, &effects)
@@ -288,7 +294,12 @@ struct JobRequest {
     }
   }
 
-  var job: JSONObject? { object("Job") }
+  var job: JSONObject? {
+    var job = object("Job")
+    // The agent that took the request does not know this region's `job_default_priority`.
+    if flag("LacksPriority") { job?["Priority"] = 0 }
+    return job
+  }
 
   var key: JobKey {
     let namespace = fields["Namespace"]?.string ?? ""
@@ -382,17 +393,24 @@ extension ServerCore {
     _ body: (WriteRequest, inout [UInt8]) -> Void
   ) {
     guard let caller else { return writeOwn(type, &effects, body) }
-    var data = [type.rawValue]
-    body(WriteRequest(region: configuration.region.name), &data)
-    propose(data, .job(answer), caller, &effects)
+    propose(workEntry(type, body), .job(answer), caller, &effects)
   }
 
   mutating func writeOwn(
     _ type: MessageType, _ effects: inout Effects, _ body: (WriteRequest, inout [UInt8]) -> Void
   ) {
+    proposeOwn(workEntry(type, body), &effects)
+  }
+
+  /// The number of versions to keep travels in the entry, so that servers with different settings keep equal states.
+  private func workEntry(_ type: MessageType, _ body: (WriteRequest, inout [UInt8]) -> Void) -> [UInt8] {
     var data = [type.rawValue]
     body(WriteRequest(region: configuration.region.name), &data)
-    proposeOwn(data, &effects)
+    guard let count = configuration.retention.versions, type.addsJobVersion,
+      var fields = try? FieldMap(data.bytes(1..<data.count))
+    else { return data }
+    fields.set("TrackedVersions", signed: Int64(count))
+    return [type.rawValue] + fields.encoded
   }
 
   mutating func respond(_ answer: JobAnswer, index: UInt64, to caller: Caller?, _ effects: inout Effects) {

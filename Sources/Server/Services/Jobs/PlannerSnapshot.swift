@@ -24,6 +24,38 @@ struct PlannerSnapshot: SchedulerSnapshot, Sendable {
   func evaluation(_ id: EvaluationID) -> Evaluation? { state.evaluation(id) }
 }
 
+extension PlannerSnapshot {
+  /// Notes in new blocked evaluations which computed classes of nodes could run the job. That is for readers and for
+  /// Nomad's leaders; ours try again whenever there is new room.
+  func notingEligibility(_ plan: Plan) -> Plan {
+    guard let job = plan.job,
+      let place = plan.followUps.firstIndex(where: { $0.id == plan.evaluation.blockedEvaluation })
+    else { return plan }
+    var patch = MessagePackPatch()
+    if let examples = fleet.eligibility(for: job) {
+      var classes = FieldMap()
+      for (id, isEligible) in examples {
+        guard let name = state.node(NodeID(id))?.computedClass else { continue }
+        if isEligible || !classes.has(name) { classes.set(name, flag: isEligible) }
+      }
+      if classes.names.isEmpty { return plan }
+      patch.set("ClassEligibility") { $0 += classes.encoded }
+    } else {
+      patch.set("EscapedComputedClass") { $0.pack(true) }
+    }
+    var (plan, old, new) = (plan, [UInt8](), [UInt8]())
+    plan.followUps[place].pack(into: &old)
+    do throws(WireError) {
+      try patch.apply(to: old.bytes, into: &new)
+      var reader = MessagePackReader(new.bytes)
+      plan.followUps[place] = try Evaluation(&reader)
+      return plan
+    } catch {
+      return plan  // An evaluation without the note is retried on every change.
+    }
+  }
+}
+
 extension SchedulerSettings {
   init(_ configuration: SchedulerConfiguration?) {
     self.init()

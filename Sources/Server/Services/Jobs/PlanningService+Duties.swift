@@ -159,7 +159,15 @@ extension PlanningService {
       }
     }
     for key in garbage.jobs {
-      core.writeOwn(.jobDeregister, &effects) { JobDeregistration(key, purges: true, nil).pack($0, into: &$1) }
+      // Nomad's entry for collected jobs, which gives the event its type. One job each keeps the turns short.
+      core.writeOwn(.jobBatchDeregister, &effects) { _, out in
+        var options = FieldMap()
+        options.set("Purge", flag: true)
+        out.packMapHeader(1)
+        out.pack("Jobs")
+        out.packMapHeader(1)
+        out += FieldMap(texts: ["ID": key.id, "Namespace": key.namespace]).encoded + options.encoded
+      }
     }
     awaitWrites(core)
     return true

@@ -29,7 +29,7 @@ public struct PlanningWork: Sendable {
     switch task {
     case .dryRun(let number, let evaluation, let job):
       let state = DryRunSnapshot(base: snapshot, job: job)
-      return .dryRun(number, Scheduler.plan(evaluation, on: state, at: now, using: &random))
+      return .dryRun(number, snapshot.notingEligibility(Scheduler.plan(evaluation, on: state, at: now, using: &random)))
     case .evaluations(let evaluations, let limit, let region):
       var batch = PlanBatch(unplanned: evaluations[...], limit: limit, request: WriteRequest(region: region))
       fill(&batch, &random)
@@ -43,7 +43,7 @@ public struct PlanningWork: Sendable {
     var snapshot = snapshot
     let signer = IdentitySigner(state: snapshot.state, issuer: issuer, now: now)
     while let evaluation = batch.unplanned.first {
-      let plan = Scheduler.plan(evaluation, on: snapshot, at: now, using: &random)
+      let plan = snapshot.notingEligibility(Scheduler.plan(evaluation, on: snapshot, at: now, using: &random))
       guard plan.evicted.isEmpty || batch.writes.isEmpty else { return }
       batch.unplanned.removeFirst()
       batch.add(signer.signing(plan, using: &random), at: now)

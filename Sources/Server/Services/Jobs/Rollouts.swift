@@ -14,6 +14,9 @@ struct Rollouts {
 
   private var rollouts: [DeploymentID: Rollout] = [:]
   private var progressDeadlines: [DeploymentID: WallTime] = [:]
+  /// Until when reports of health are collected for one evaluation.
+  private var collecting: [DeploymentID: WallTime] = [:]
+  private static let collectingTime = Interval.milliseconds(500)
   private var due: ArraySlice<DeploymentID> = []
 
   init() {}
@@ -23,10 +26,12 @@ struct Rollouts {
     if !rollouts.isEmpty { state.forEachAllocation { note($0) } }
   }
 
-  var deadline: WallTime? { progressDeadlines.values.min() }
+  var deadline: WallTime? { [progressDeadlines.values.min(), collecting.values.min()].compactMap(\.self).min() }
 
   mutating func note(_ id: DeploymentID, _ deployment: Deployment?) {
-    guard let deployment, !deployment.status.isFinal else { return (rollouts[id], progressDeadlines[id]) = (nil, nil) }
+    guard let deployment, !deployment.status.isFinal else {
+      return (rollouts[id], progressDeadlines[id], collecting[id]) = (nil, nil, nil)
+    }
     if rollouts[id] == nil { rollouts[id] = Rollout() }
     progressDeadlines[id] = rollouts[id]?.watch.deadline(deployment)
     markDue(id)
@@ -40,6 +45,7 @@ struct Rollouts {
 
   mutating func expire(at now: WallTime) {
     for id in progressDeadlines.filter({ $0.value <= now }).keys.sorted() { markDue(id) }
+    for id in collecting.filter({ $0.value <= now }).keys.sorted() { markDue(id) }
   }
 
   private mutating func markDue(_ id: DeploymentID) {
@@ -53,8 +59,13 @@ struct Rollouts {
     while let id = due.popFirst() {
       guard var rollout = rollouts[id], let deployment = state.deployment(id) else { continue }
       let judged = rollout.judged.sorted().compactMap { state.allocation($0) }.filter { $0.deploymentID == id }
-      let actions = rollout.watch.review(
+      let before = rollout.watch
+      var actions = rollout.watch.review(
         deployment, allocations: judged, versions: state.versions(of: deployment.jobKey), at: now)
+      let end = collecting.removeValue(forKey: id) ?? now + Self.collectingTime
+      if actions == [.evaluate], now < end, deployment.onlyAwaitsHealth {
+        (rollout.watch, actions, collecting[id]) = (before, [], end)
+      }
       // Unhealthy ones count until they are replaced. The latest healthy one stands for all of them.
       let latest = judged.filter { $0.health?.isHealthy == true }.max {
         ($0.health?.modifyIndex ?? 0) < ($1.health?.modifyIndex ?? 0)
@@ -65,5 +76,13 @@ struct Rollouts {
       return (deployment, actions)
     }
     return nil
+  }
+}
+
+extension Deployment {
+  /// Everything is placed but not yet healthy, so an evaluation is in no hurry.
+  fileprivate var onlyAwaitsHealth: Bool {
+    !isComplete
+      && groups.values.allSatisfy { $0.placed == $0.desiredTotal && $0.desiredCanaries == 0 && $0.unhealthy == 0 }
   }
 }

@@ -176,7 +176,7 @@ struct WorkReads {
       pack("Allocations", try page(.allocations, allocations { _ in true }), into: &out) {
         $1.packStub(into: &$0, withResources: extras.resources, withTaskStates: extras.taskStates)
       }
-    case .allocation: pack("Alloc", try allocation(), into: &out) { $1.withoutIdentities.pack(into: &$0) }
+    case .allocation: pack("Alloc", try allocation().map(whole), into: &out) { $0 += $1 }
     case .allocationsByID:
       // An allocation without its job would crash the client.
       pack("Allocs", ids.compactMap { state.allocation($0) }.filter { $0.job != nil }, into: &out) {
@@ -184,7 +184,7 @@ struct WorkReads {
       }
     case .nodeAllocations:
       let all = nodeID.map { state.allocations(on: $0) } ?? []
-      pack("Allocs", try Listing.allocations.filter(all, options), into: &out) { $1.withoutIdentities.pack(into: &$0) }
+      pack("Allocs", try Listing.allocations.filter(all, options).map(whole), into: &out) { $0 += $1 }
     case .evaluations: pack("Evaluations", try page(.evaluations, evaluations), into: &out) { $1.pack(into: &$0) }
     case .evaluationCount:
       out.pack("Count")
@@ -226,6 +226,10 @@ struct WorkReads {
     pack(field, list.sorted { ($0.createIndex, $0.id) < ($1.createIndex, $1.id) }, into: &out) {
       $1.packStub(into: &$0)
     }
+  }
+
+  private func whole(_ allocation: Allocation) throws(RequestError) -> [UInt8] {
+    do throws(WireError) { return try allocation.forReaders().encoded } catch { throw .undecodable(error) }
   }
 
   private func isWanted(_ key: JobKey) -> Bool { namespace == "*" || key.namespace == namespace }

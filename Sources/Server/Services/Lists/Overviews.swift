@@ -121,6 +121,8 @@ struct Overviews {
     options.reverse.toggle()
     // The web interface makes its own tokens, from an index alone, and means all jobs that have it.
     if options.reverse, let index = UInt64(options.nextToken), index < .max { options.nextToken = String(index + 1) }
+    // A token without an index counts as index 0.
+    if options.nextToken.first?.isNumber == false { options.nextToken = "0" }
     let page = try Listing.jobsByChange.page(jobs, options)
     return FieldMap("Jobs", maps: try page.records.map(status), nextToken: page.next)
   }

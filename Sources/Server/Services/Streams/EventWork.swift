@@ -60,8 +60,10 @@ public struct EventWork: Sendable {
     for event in line.events {
       let subject = event.subject
       guard filter.matches(subject) else { continue }
+      // Services also go with their allocation or job, and subscribers know only one name for that.
+      let type = subject.topic == "Service" && line.type != "ServiceRegistration" ? "ServiceDeregistration" : line.type
       var fields = FieldMap(texts: [
-        "Topic": subject.topic, "Type": line.type, "Key": subject.key, "Namespace": subject.namespace,
+        "Topic": subject.topic, "Type": type, "Key": subject.key, "Namespace": subject.namespace,
       ])
       fields.set("FilterKeys", texts: subject.filterKeys)
       fields.set("Index", unsigned: line.index)

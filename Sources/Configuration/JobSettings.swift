@@ -1,0 +1,47 @@
+import Base
+
+/// What a server accepts and keeps of jobs, and how it searches them. Nil stands for the server's default.
+public struct JobSettings: Hashable, Sendable {
+  public var countMax: Int?
+  public var priorityMax: Int
+  public var defaultPriority: Int
+  public var sourceBytesMax: Int?
+  public var trackedVersions: Int?
+  public var allowsFuzzySearch: Bool
+  public var searchResultsMax: Int?
+  public var searchLengthMin: Int?
+
+  init(_ settings: Settings) throws(ConfigurationError) {
+    countMax = settings.integer("server.job_max_count")
+    priorityMax = settings.integer("server.job_max_priority") ?? 100
+    guard (100...32766).contains(priorityMax) else {
+      throw settings.refused("job_max_priority must be between 100 and 32766", "server.job_max_priority")
+    }
+    defaultPriority = settings.integer("server.job_default_priority") ?? 50
+    guard (1...priorityMax).contains(defaultPriority) else {
+      throw settings.refused(
+        "job_default_priority must be between 1 and \(priorityMax); lower it, or raise job_max_priority",
+        "server.job_default_priority")
+    }
+    trackedVersions = settings.integer("server.job_tracked_versions")
+    allowsFuzzySearch = settings.boolean("server.search.fuzzy_enabled") ?? true
+    searchResultsMax = settings.integer("server.search.limit_results")
+    searchLengthMin = settings.integer("server.search.min_term_length")
+    guard let size = settings.text("server.job_max_source_size") else { return }
+    sourceBytesMax = Self.bytes(size)
+    guard sourceBytesMax != nil else {
+      throw settings.refused(
+        "job_max_source_size is \(size.quoted); use a size such as \"1MB\", or \"0\" to keep no job files",
+        "server.job_max_source_size")
+    }
+  }
+
+  private static func bytes(_ text: String) -> Int? {
+    let factors: [String: Double] = ["": 1, "k": 1e3, "m": 1e6, "g": 1e9, "ki": 0x1p10, "mi": 0x1p20, "gi": 0x1p30]
+    let digits = text.prefix { $0.isNumber || $0 == "." }
+    var unit = text.dropFirst(digits.count).lowercased().trimmed
+    if unit.hasSuffix("b") { unit.removeLast() }
+    guard let number = Double(digits), let factor = factors[unit] else { return nil }
+    return Int(exactly: (number * factor).rounded())
+  }
+}

@@ -1,0 +1,36 @@
+import Base
+import JSON
+import JobRules
+import State
+import Testing
+import Wire
+import Workload
+
+@testable import Server
+
+@Suite struct JobSettingsTests {
+  private let web = JobKey(id: "web")
+
+  @Test(arguments: [3, 9]) func `job_tracked_versions holds for registrations and stops`(count: Int) throws {
+    let server = try LoneServer { $0.retention.versions = count }
+    for number in 0...9 { try server.run(source: "v\(number)") }
+    _ = try server.call(.jobDeregister, ["JobID": "web"])
+    #expect(server.state.versions(of: web).count == count)
+  }
+
+  @Test func `only a job without a priority gets job_default_priority`() throws {
+    let server = try LoneServer { $0.admission.defaultPriority = 70 }
+    let group: JSONValue = ["Name": "g", "Tasks": [["Name": "t", "Driver": "exec"]]]
+    let job: JSONValue = ["ID": "web", "Priority": 50, "TaskGroups": [group]]
+    for lacks in [true, false] {
+      _ = try server.call(.jobRegister, ["Job": job, "LacksPriority": .bool(lacks)])
+      #expect(server.state.job(web)?.priority == (lacks ? 70 : 50))
+    }
+  }
+
+  @Test func `a file above job_max_source_size is not kept`() throws {
+    let server = try LoneServer { $0.retention.sourceBytesMax = 100 }
+    try server.run(source: String(repeating: "x", count: 101))
+    #expect(server.state.submission(of: web, version: 0) == nil)
+  }
+}

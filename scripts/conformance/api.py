@@ -1,0 +1,69 @@
+"""Replays Nomad's recorded HTTP answers and events against nomadd, and says what differs.
+
+Starts its own agents in private network and process namespaces, so that nothing outlives it. Fails on a difference
+that api_known.py does not list. Needs unshare, ip and busybox.
+"""
+import argparse
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+
+sys.dont_write_bytecode = True
+
+import api_events
+import api_http
+import api_known
+from api_cluster import Cluster
+
+REPLAYS = {"http": (api_http, api_known.HTTP), "events": (api_events, api_known.EVENTS)}
+
+
+def report(name, results, known):
+    """Prints (case, title, differences) grouped by reason, and returns whether every difference has one."""
+    print(f"{name}: {sum(not found for _, _, found in results)} of {len(results)} agree")
+    unknown = "NOT KNOWN"
+    groups = {}
+    for case, title, found in results:
+        for text in found:
+            reasons = (reason for cases, pattern, reason in known if case in cases and re.search(pattern, text))
+            groups.setdefault(next(reasons, unknown), {}).setdefault(title, []).append(text)
+    for reason, cases in groups.items():
+        print(f"  {len(cases)}: {reason}")
+        for title, found in cases.items():
+            print(f"      {title}: {'; '.join(found)}", flush=True)
+    return unknown not in groups
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("corpus", help="the directory with http.jsonl and events.jsonl")
+    parser.add_argument("--bin", default=".build/dist", help="the directory with nomadd")
+    parser.add_argument("--only", choices=REPLAYS)
+    parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    program = os.path.abspath(os.path.join(options.bin, "nomadd"))
+    if not os.access(program, os.X_OK):
+        parser.error(f"there is no {program}; build it, or name its directory with --bin")
+    if options.inside:
+        replay, known = REPLAYS[options.only]
+        name = options.only + ".jsonl"
+        with open(os.path.join(options.corpus, name)) as recording:
+            lines = [json.loads(text) for text in recording]
+        return report(name, replay.run(lines, Cluster(program, tempfile.gettempdir())), known)
+    unshare = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    if os.geteuid() != 0:
+        unshare.append("--map-root-user")
+    # The shell stays as process 1, to reap the tasks of a killed agent.
+    unshare += ["sh", "-c", 'ip link set lo up && "$@"; exit $?', "sh", sys.executable, *sys.argv, "--inside"]
+    statuses = []
+    for name in [options.only] if options.only else REPLAYS:
+        with tempfile.TemporaryDirectory() as directory:
+            statuses.append(subprocess.call([*unshare, "--only", name], env={**os.environ, "TMPDIR": directory}))
+    return not any(statuses)
+
+
+if __name__ == "__main__":
+    sys.exit(0 if main() else 1)
