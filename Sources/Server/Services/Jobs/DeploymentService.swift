@@ -44,7 +44,7 @@ struct DeploymentService {
     order.time = GoTime(now)
     if let job = state.job(deployment.jobKey) {
       var evaluation = EvaluationCauses.evaluation(of: job, Trigger.deploymentWatcher, at: now, using: &effects.random)
-      evaluation.deploymentID = deployment.id
+      (evaluation.deploymentID, evaluation.jobModifyIndex) = (deployment.id, 0)
       order.evaluation = evaluation
     }
     switch endpoint {

@@ -27,7 +27,7 @@ extension PlanningService {
     guard let job = core.replica.state.job(deployment.jobKey) else { return }
     let now = core.now.wall
     var evaluation = EvaluationCauses.evaluation(of: job, Trigger.deploymentWatcher, at: now, using: &effects.random)
-    evaluation.deploymentID = deployment.id
+    (evaluation.deploymentID, evaluation.jobModifyIndex) = (deployment.id, 0)
     switch action {
     case .evaluate:
       // The same entry as Nomad writes, since it gives the event its type.
