@@ -27,21 +27,18 @@ struct JobRemoval: Hashable, Sendable {
     guard let job = core.replica.state.job(key) else {
       return core.respond(JobAnswer(evaluation: nil), index: 0, to: caller, &effects)
     }
-    let request = WriteRequest(region: core.configuration.region.name)
     let limit = core.configuration.allocationsPerWrite
     let isLast = !purges || !core.replica.state.hasMoreAllocations(than: limit, of: key)
     if !isLast, job.isStopped, !core.requests.changingJobs.contains(key) {
-      var data = [MessageType.evaluationDelete.rawValue]
-      WorkDeletion(evaluations: [], allocations: core.replica.state.allocationIDs(of: key, limit: limit))
-        .pack(request, into: &data)
+      let deletion = WorkDeletion(evaluations: [], allocations: core.replica.state.allocationIDs(of: key, limit: limit))
+      let data = core.workEntry(.evaluationDelete, deletion.pack)
       return core.propose(data, .removal(self), caller, &effects)
     }
     let evaluation = job.isParent ? nil : evaluation(of: job, at: core.now.wall, using: &effects.random)
     var message = JobDeregistration(key, purges: purges && isLast, evaluation)
     message.skipsShutdownDelay = skipsShutdownDelay
     message.submitTime = core.now.wall
-    var data = [MessageType.jobDeregister.rawValue]
-    message.pack(request, into: &data)
+    let data = core.workEntry(.jobDeregister, message.pack)
     core.propose(data, isLast ? .job(JobAnswer(evaluation: evaluation?.id)) : .removal(self), caller, &effects)
   }
 

@@ -27,7 +27,7 @@ extension PlanningService {
     guard let job = core.replica.state.job(deployment.jobKey) else { return }
     let now = core.now.wall
     var evaluation = EvaluationCauses.evaluation(of: job, Trigger.deploymentWatcher, at: now, using: &effects.random)
-    evaluation.deploymentID = deployment.id
+    (evaluation.deploymentID, evaluation.jobModifyIndex) = (deployment.id, 0)
     switch action {
     case .evaluate:
       // The same entry as Nomad writes, since it gives the event its type.
@@ -144,12 +144,10 @@ extension PlanningService {
     if let collectAt, collectAt > core.now.instant { isCollectionForced = false }
     let limit = core.configuration.allocationsPerWrite
     for start in stride(from: 0, to: max(garbage.evaluations.count, garbage.allocations.count), by: limit) {
-      var data = [MessageType.evaluationDelete.rawValue]
-      WorkDeletion(
+      let deletion = WorkDeletion(
         evaluations: Array(garbage.evaluations.dropFirst(start).prefix(limit)),
-        allocations: Array(garbage.allocations.dropFirst(start).prefix(limit))
-      ).pack(WriteRequest(region: core.configuration.region.name), into: &data)
-      unwritten.append([data])
+        allocations: Array(garbage.allocations.dropFirst(start).prefix(limit)))
+      unwritten.append([core.workEntry(.evaluationDelete, deletion.pack)])
     }
     writeMore(&core, &effects)
     if !garbage.deployments.isEmpty {
@@ -165,7 +163,15 @@ extension PlanningService {
     where core.replica.state.job(job.key)?.modifyIndex == job.modifyIndex && !changing.contains(job.key)
       && core.replica.state.versions(of: job.key).allSatisfy({ $0.tagName == nil })
     {
-      core.writeOwn(.jobDeregister, &effects) { JobDeregistration(job.key, purges: purges, nil).pack($0, into: &$1) }
+      // Nomad's entry for collected jobs, which gives the event its type.
+      core.writeOwn(.jobBatchDeregister, &effects) { _, out in
+        var options = FieldMap()
+        options.set("Purge", flag: purges)
+        out.packMapHeader(1)
+        out.pack("Jobs")
+        out.packMapHeader(1)
+        out += FieldMap(texts: ["ID": job.key.id, "Namespace": job.key.namespace]).encoded + options.encoded
+      }
     }
     awaitWrites(core)
   }
