@@ -9,7 +9,7 @@ enum AllocationCommands {
     let exec = AllocationExecCommand.make()
     return [
       status, status.also("alloc-status"), logs, logs.also("logs"), files, files.also("fs"),
-      exec, exec.also("exec"),
+      exec, exec.also("exec"), AllocationPauseCommand.make(),
       Subcommand(
         words: ["alloc", "stop"], synopsis: "Stop and reschedule a running allocation",
         usage: "[options] <alloc-id>", help: "Stops an allocation. The scheduler replaces it.",

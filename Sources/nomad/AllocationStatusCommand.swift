@@ -35,6 +35,7 @@ enum AllocationStatusCommand {
       let allocation = try AllocationLookup.whole(first, client)
       if call.wantsData { return call.printData(allocation.without("SharedResources", "SigningKeyID")) }
       try AllocationReport(allocation: allocation, client: client, call: call).print()
+      call.hint("View allocation details", page: "allocations/" + allocation.text("ID"), client)
       return 0
     } catch {
       return call.fail("Error querying allocation: \(error.text)")
@@ -190,7 +191,7 @@ private struct AllocationReport {
         lifecycle.isEmpty ? "main" : lifecycle,
       ]
     }
-    call.console.print("\nTasks\n" + table([["Name", "State", "Last Event", "Time", "Lifecycle"]] + rows))
+    call.console.section("Tasks", table([["Name", "State", "Last Event", "Time", "Lifecycle"]] + rows))
   }
 
   private func print(_ task: JSONValue, _ stats: JSONValue) {
@@ -243,17 +244,17 @@ private struct AllocationReport {
     let names = memory.texts("Measured")
     if !names.isEmpty {
       let sizes = names.map { binarySize(memory[$0.replacing(" ", with: "")]?.unsigned ?? 0) }
-      call.console.print("\nMemory Stats\n" + table([names, sizes]))
+      call.console.section("Memory Stats", table([names, sizes]))
     }
     let cpu = usage["CpuStats"] ?? nil
     if cpu.isNull { return }
     let percent = ((cpu["Percent"]?.number ?? 0) * 100).rounded() / 100
-    call.console.print(
-      "\nCPU Stats\n"
-        + table([
-          ["Percent", "Throttled Periods", "Throttled Time"],
-          ["\(percent)%", "\(cpu.integer("ThrottledPeriods"))", "\(cpu.integer("ThrottledTime"))"],
-        ]))
+    call.console.section(
+      "CPU Stats",
+      table([
+        ["Percent", "Throttled Periods", "Throttled Time"],
+        ["\(percent)%", "\(cpu.integer("ThrottledPeriods"))", "\(cpu.integer("ThrottledTime"))"],
+      ]))
   }
 
   private func volumes(_ mounts: [JSONValue]) {
@@ -268,7 +269,7 @@ private struct AllocationReport {
 
   private func metrics() {
     let metrics = PlacementMetrics(allocation["Metrics"] ?? nil)
-    call.console.print("\nPlacement Metrics")
+    call.console.section("Placement Metrics")
     for reason in metrics.reasons { call.console.print("  * " + reason) }
     if !metrics.scores.isEmpty { call.console.print(table(metrics.scores)) }
   }

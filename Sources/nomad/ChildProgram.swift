@@ -4,8 +4,15 @@ import Synchronization
 /// Whom the signal handlers address: a process, or a process group if negative.
 private let target = Atomic<Int32>(0)
 
+/// A program that a command has started.
+protocol RunningProgram {
+  func setDeadline(seconds: Int64)
+  func terminate()
+  func wait(milliseconds: Int) -> Int32?
+}
+
 /// A program that runs with our standard streams and gets our interrupts. One at a time.
-struct ChildProgram {
+struct ChildProgram: RunningProgram {
   private var id: pid_t = 0
 
   init(_ words: [String], environment: [String: String]) throws(SystemError) {
@@ -23,6 +30,7 @@ struct ChildProgram {
     if hasGroup { unsafe posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP)) }
     let name = words.first ?? ""
     let code = unsafe posix_spawnp(&id, name, nil, &attributes, arguments, variables)
+    if code == ENOENT { throw SystemError(text: "exec: \"\(name)\": executable file not found in $PATH") }
     guard code == 0 else { throw SystemError(text: "\(name): \(systemMessage(code))") }
     target.store(hasGroup ? -id : id, ordering: .relaxed)
     for number in Self.handled {

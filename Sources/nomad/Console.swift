@@ -3,11 +3,15 @@ final class Console {
   private(set) var output = ""
   private(set) var errors = ""
   private let isLive: Bool
+  /// Both streams are a terminal. Tests then collect everything in `output`.
+  let isTerminal: Bool
+  var usesColor = false
   /// Reads the answer to a prompt: from standard input, or from a test.
   var input: () -> String?
 
-  init(isLive: Bool, input: @escaping () -> String? = { nil }) {
+  init(isLive: Bool, isTerminal: Bool = false, input: @escaping () -> String? = { nil }) {
     self.isLive = isLive
+    self.isTerminal = isTerminal
     self.input = input
   }
 
@@ -18,15 +22,39 @@ final class Console {
 
   /// Prints an error or a warning.
   func error(_ text: String) {
-    if isLive { write(text + "\n", to: .error) } else { errors += text + "\n" }
+    print(bytes: Array((styled(text, .brightRed) + "\n").utf8), to: .error)
   }
 
   /// Prints bytes unchanged.
   func print(bytes: [UInt8], to stream: StandardStream = .output) {
     if isLive { return writeBytes(bytes, to: stream) }
-    switch stream {
+    switch isTerminal ? .output : stream {
     case .output: output += String(decoding: bytes, as: UTF8.self)
     case .error: errors += String(decoding: bytes, as: UTF8.self)
     }
+  }
+}
+
+extension Console {
+  /// By the numbers of the terminal's escape sequences.
+  enum Style: Int {
+    case plain = 0
+    case bold = 1
+    case red = 31
+    case green, yellow, blue, magenta, cyan
+    case brightRed = 91
+    case brightYellow = 93
+  }
+
+  func switching(to style: Style) -> String { usesColor ? "\u{1B}[\(style.rawValue)m" : "" }
+
+  func styled(_ text: String, _ styles: Style...) -> String {
+    styles.map(switching).joined() + text + switching(to: .plain)
+  }
+
+  /// Prints an empty line, a title and what belongs under it.
+  func section(_ title: String, _ text: String? = nil) {
+    print("\n" + styled(title, .bold))
+    if let text { print(text) }
   }
 }

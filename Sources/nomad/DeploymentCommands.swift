@@ -93,7 +93,7 @@ enum DeploymentCommands {
     if call.wantsData { return call.printData(deployment.without("EvalPriority")) }
     let id = IDLength(isVerbose: call.flags.bool("verbose"))
     guard call.flags.bool("monitor") else {
-      call.console.print(deploymentText(deployment, id: id))
+      call.console.print(deploymentText(deployment, for: call.console, id: id))
       return 0
     }
     let name = deployment.text("ID")

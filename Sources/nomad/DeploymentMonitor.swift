@@ -61,7 +61,7 @@ struct DeploymentMonitor {
     let isVerbose = call.flags.bool("verbose")
     let now = call.system.now()
     var text = (isOwnCommand ? "\n" : "    \n") + Timestamp(nanoseconds: now).text + "\n"
-    text += deploymentText(deployment, id: IDLength(isVerbose: isVerbose))
+    text += deploymentText(deployment, for: call.console, id: IDLength(isVerbose: isVerbose))
     if isVerbose {
       let id = deployment.text("ID").percentEncoded()
       let allocations = try client.get("/v1/deployment/allocations/\(id)").array ?? []

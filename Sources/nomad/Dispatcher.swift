@@ -13,7 +13,7 @@ struct Dispatcher {
   static var everything: [Subcommand] {
     ServerCommands.all + NodeCommands.all + OperatorCommands.all + SnapshotCommands.all + OtherCommands.all
       + JobCommands.all + AllocationCommands.all + EvaluationCommands.all + DeploymentCommands.all
-      + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all
+      + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all + VolumeCommands.all
   }
 
   /// The Nomad version whose command line this program follows. Scripts read it from `versionLine`.
@@ -45,6 +45,8 @@ struct Dispatcher {
         command: command, console: console, environment: environment, transport: transport,
         flags: try command.flags(Array(arguments.dropFirst(command.words.count))), system: system,
         typed: (["nomad"] + arguments).joined(separator: " "))
+      let isPlain = ["NOMAD_CLI_NO_COLOR", "NO_COLOR"].contains { environment($0)?.isEmpty == false }
+      console.usesColor = console.isTerminal && !isPlain && !invocation.flags.bool("no-color")
       if let replacement = command.replacedBy { warn(command, replacement) }
       return run(&invocation)
     } catch {
@@ -104,8 +106,8 @@ struct Dispatcher {
 
   /// Command groups of HashiCorp's program that this one does not have.
   private static let outOfScope: Set<String> = [
-    "plugin", "volume", "acl", "quota", "recommendation", "sentinel", "license",
-    "login", "setup", "tls", "fmt",
+    "plugin", "acl", "quota", "recommendation", "sentinel", "license",
+    "login", "setup", "tls",
   ]
 
   // MARK: Help
@@ -152,6 +154,7 @@ struct Dispatcher {
     "operator autopilot": "Provides tools for modifying Autopilot configuration",
     "operator root": "Provides access to root encryption keys", "operator root keyring": "Manages root encryption keys",
     "operator snapshot": "Saves, restores and inspects snapshots of the cluster state",
+    "volume": "Interact with dynamic host volumes",
     "operator gossip": "Manages gossip encryption keys",
     "operator gossip keyring": "Manages gossip encryption keys",
     "operator scheduler": "Provides access to the scheduler configuration",

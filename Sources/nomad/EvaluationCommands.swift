@@ -33,6 +33,7 @@ enum EvaluationCommands {
       let id = IDLength(isVerbose: call.flags.bool("verbose"))
       call.console.print(rows.isEmpty ? "No evals found" : evaluationTable(rows, id: id))
       Paging.printNext(response, call)
+      call.hint("View evaluations", page: "evaluations", client)
       return 0
     } catch {
       return call.fail("Error querying evaluations: \(error.text)")
@@ -89,7 +90,7 @@ enum EvaluationCommands {
       pairs.append((title, id(evaluation.text(name))))
     }
     call.console.print(keyValues(pairs))
-    func section(_ title: String, _ text: String) { call.console.print("\n\(title)\n\(text)") }
+    func section(_ title: String, _ text: String) { call.console.section(title, text) }
     let related = evaluation.rows("RelatedEvals")
     if !related.isEmpty { section("Related Evaluations", relatedTable(related, id)) }
     let updates = evaluation["PlanAnnotations"]?.members("DesiredTGUpdates") ?? []
@@ -154,9 +155,20 @@ enum Paging {
   }
 
   /// Prints how to get the next page, if there is one.
-  static func printNext(_ response: HTTPResponse, _ call: Invocation) {
-    guard let token = response.headers.first(named: "x-nomad-nexttoken"), !token.isEmpty else { return }
-    call.console.print(
-      "\nResults have been paginated. To get the next page run:\n\n\(call.typed) -page-token \(token)")
+  static func printNext(_ response: HTTPResponse, _ call: Invocation, margin: String = "") {
+    guard let token = token(response) else { return }
+    call.console.print("\n\(margin)\(notice)\n\n\(margin)\(call.typed) -page-token \(token)")
+  }
+
+  /// The same with the option before the last argument, spaced as Nomad's `service info` does.
+  static func printNext(_ response: HTTPResponse, _ call: Invocation, before argument: String) {
+    guard let token = token(response) else { return }
+    call.console.print("\n\(notice) \n\n\(call.typed.dropLast(argument.count))-page-token=\(token) \(argument) ")
+  }
+
+  private static let notice = "Results have been paginated. To get the next page run:"
+
+  private static func token(_ response: HTTPResponse) -> String? {
+    response.headers.first(named: "x-nomad-nexttoken").flatMap { $0.isEmpty ? nil : $0 }
   }
 }

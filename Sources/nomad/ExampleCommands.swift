@@ -9,6 +9,7 @@ enum ExampleCommands {
       help: "Writes a job file to start from, by default example.nomad.hcl.",
       options: [
         .init("short", help: "Leave out the comments."),
+        .init("connect", help: "Write a job for Consul's service mesh, which only Nomad's clients run."),
         .init("template", .string, "<name>", "Take the file from the variable nomad/job-templates/<name>."),
         .init("list-templates", help: "List those templates."),
       ], run: job)
@@ -37,6 +38,10 @@ enum ExampleCommands {
       let format = call.flags.string("out")
       let name = call.arguments.first ?? "\(file).\(format)"
       if call.system.exists(name) { return call.fail("File \(name.goQuoted) already exists") }
+      if group == ["var"], format == "json", !call.flags.bool("quiet") {
+        call.console.print("Set \"Path\" and \"Items\", then store it with 'nomad var put @\(name)'.")
+        call.console.error("Templates cannot read keys with dots or dashes as fields; they need 'index' for those.")
+      }
       return save(format == "hcl" ? hcl : json.text(pretty: true), as: name, noun: noun + " specification", call)
     }
   }
@@ -44,7 +49,8 @@ enum ExampleCommands {
   private static func job(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
     let (name, folder) = (call.arguments.first ?? "example.nomad.hcl", "nomad/job-templates/")
-    let lines = jobText.split(separator: "\n", omittingEmptySubsequences: false)
+    let example = call.flags.bool("connect") ? connectText : jobText
+    let lines = example.split(separator: "\n", omittingEmptySubsequences: false)
     var text = lines.filter { !call.flags.bool("short") || !$0.contains("#") }.joined(separator: "\n")
     do throws(ClientError) {
       if call.flags.bool("list-templates") {
@@ -107,6 +113,37 @@ enum ExampleCommands {
           resources {
             cpu    = 500
             memory = 256
+          }
+        }
+      }
+    }
+
+    """
+
+  private static let connectText = """
+    # Needs Consul, and Nomad's own agent on the clients.
+    job "mesh" {
+      group "cache" {
+        network {
+          mode = "bridge"
+        }
+
+        # Other groups reach it by naming it in the upstreams of their sidecar.
+        service {
+          name     = "redis"
+          port     = "6379"
+          provider = "consul"
+
+          connect {
+            sidecar_service {}
+          }
+        }
+
+        task "redis" {
+          driver = "docker"
+
+          config {
+            image = "redis:7"
           }
         }
       }

@@ -150,6 +150,8 @@ enum JobChangeCommands {
       }
       call.console.print(keyValues(pairs))
       guard !evaluation.isEmpty, !call.flags.bool("detach") else { return 0 }
+      let page = WebInterface.page(ofJob: answer.text("DispatchedJobID"), in: match.client.namespace)
+      call.hint("View this job", page: page, client, endsParagraph: true)
       call.console.print("")
       return EvaluationMonitor(client, call).follow(evaluation)
     } catch {

@@ -69,7 +69,7 @@ enum JobListCommands {
       }
       let latest = try match.client.get(match.path + "/deployment")
       if call.wantsData { return call.printData(latest.without("EvalPriority")) }
-      call.console.print(latest.isNull ? "No deployment found" : deploymentText(latest, id: id))
+      call.console.print(latest.isNull ? "No deployment found" : deploymentText(latest, for: call.console, id: id))
       return 0
     } catch {
       return call.fail("Error retrieving deployments: \(error.text)")

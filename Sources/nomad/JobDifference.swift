@@ -5,7 +5,16 @@ import HTTP
 /// Each line begins with `+ `, `- `, `+/- ` or nothing. Within a block these marks are padded to the widest one, the
 /// names of fields to the longest one, and what is inside begins two columns after the mark.
 struct JobDifference {
+  let console: Console
   let isVerbose: Bool
+
+  /// As in Nomad, a bold title lasts until the end of the next mark or annotation.
+  private var bold: String { console.switching(to: .bold) }
+  private var plain: String { console.switching(to: .plain) }
+  private static let colors: [String: Console.Style] = [
+    "Added": .green, "Deleted": .red, "Edited": .brightYellow, "create": .green, "destroy": .red, "migrate": .blue,
+    "in-place update": .cyan, "canary": .cyan, "create/destroy update": .yellow,
+  ]
 
   func text(_ job: JSONValue) -> String {
     let showsAll = isVerbose || job.text("Type") == "Edited"
@@ -13,21 +22,25 @@ struct JobDifference {
     let objects = showsAll ? job.rows("Objects") : []
     let groups = job.rows("TaskGroups")
     let width = Self.width(fields + objects + groups)
-    var lines = [Self.mark(job) + "Job: " + job.text("ID").goQuoted]
+    var lines = [line(job, bold + "Job: " + job.text("ID").goQuoted, at: 0, 0)]
     lines += self.fields(fields, at: 0, width) + objects.flatMap { object($0, at: 0, width) }
     let head = lines.joined(separator: "\n")
-    return head + "\n" + groups.map { group($0, width).joined(separator: "\n") }.joined(separator: "\n\n")
+    let body = groups.map { group($0, width).joined(separator: "\n") }.joined(separator: "\n\n")
+    return head + "\n" + body + plain
   }
 
   private func group(_ group: JSONValue, _ width: Int) -> [String] {
-    let updates = group.counts("Updates").map { "\($0.count) \($0.name)" }
-    let name = "Task Group: " + group.text("Name").goQuoted
-    let title = name + (updates.isEmpty ? "" : " (\(updates.joined(separator: ", ")))")
+    let counts = group.counts("Updates")
+    let updates = counts.map {
+      colored("\($0.count) \($0.name)" + ($0.name == counts.last?.name ? "" : ", "), as: $0.name)
+    }
+    let name = console.styled("Task Group: " + group.text("Name").goQuoted, .bold)
+    let title = name + (updates.isEmpty ? "" : " (\(updates.joined()))")
     return block(group, title, at: 0, width, tasks: group.rows("Tasks"))
   }
 
   private func task(_ task: JSONValue, at column: Int, _ width: Int) -> [String] {
-    block(task, "Task: " + task.text("Name").goQuoted + Self.annotations(task), at: column, width, tasks: [])
+    block(task, bold + "Task: " + task.text("Name").goQuoted + annotations(task), at: column, width, tasks: [])
   }
 
   /// A group or a task. What is new or removed as a whole is shown in detail only on request.
@@ -39,7 +52,7 @@ struct JobDifference {
     let objects = showsAll ? value.rows("Objects") : []
     let inner = Self.width(fields + objects + tasks)
     let start = column + 2 + width - Self.mark(value).count
-    return [Self.line(value, title, at: column, width)] + self.fields(fields, at: start, inner)
+    return [line(value, title, at: column, width)] + self.fields(fields, at: start, inner)
       + objects.flatMap { object($0, at: start, inner) } + tasks.flatMap { task($0, at: start, inner) }
   }
 
@@ -48,7 +61,7 @@ struct JobDifference {
     let inner = Self.width(fields + objects)
     let start = column + 2 + width - Self.mark(value).count
     let content = self.fields(fields, at: start, inner) + objects.flatMap { object($0, at: start, inner) }
-    return [Self.line(value, value.text("Name") + " {", at: column, width)] + (content.isEmpty ? [""] : content)
+    return [line(value, value.text("Name") + " {", at: column, width)] + (content.isEmpty ? [""] : content)
       + [Self.spaces(column + width) + "}"]
   }
 
@@ -63,19 +76,23 @@ struct JobDifference {
         case "Edited": old + " => " + new
         default: old
         }
-      let text = name + ":" + Self.spaces(longest - name.count + 1) + value + Self.annotations(field)
-      return Self.line(field, text, at: column, width)
+      let text = name + ":" + Self.spaces(longest - name.count + 1) + value + annotations(field)
+      return line(field, text, at: column, width)
     }
   }
 
-  private static func annotations(_ value: JSONValue) -> String {
-    let texts = value.texts("Annotations")
-    return texts.isEmpty ? "" : " (\(texts.joined(separator: ", ")))"
+  private func annotations(_ value: JSONValue) -> String {
+    let texts = value.texts("Annotations").map { colored($0, as: String($0.trimmingPrefix("forces "))) }
+    return texts.isEmpty ? "" : plain + " (\(texts.joined(separator: ", ")))"
   }
 
-  private static func line(_ value: JSONValue, _ text: String, at column: Int, _ width: Int) -> String {
-    let mark = mark(value)
-    return spaces(column) + mark + spaces(width - mark.count) + text
+  private func line(_ value: JSONValue, _ text: String, at column: Int, _ width: Int) -> String {
+    let mark = Self.mark(value)
+    return Self.spaces(column) + colored(mark, as: value.text("Type")) + Self.spaces(width - mark.count) + text
+  }
+
+  private func colored(_ text: String, as kind: String) -> String {
+    Self.colors[kind].map { console.styled(text, $0) } ?? text
   }
 
   private static func width(_ values: [JSONValue]) -> Int { values.map { mark($0).count }.max() ?? 0 }

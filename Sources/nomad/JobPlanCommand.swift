@@ -39,16 +39,19 @@ enum JobPlanCommand {
 
   private static func show(_ plan: JSONValue, of submitted: SubmittedJob, _ call: Invocation) {
     if call.flags.bool("diff"), let difference = plan["Diff"], !difference.isNull {
-      call.console.print(JobDifference(isVerbose: call.flags.bool("verbose")).text(difference) + "\n")
+      call.console.print(
+        JobDifference(console: call.console, isVerbose: call.flags.bool("verbose")).text(difference) + "\n")
     }
-    call.console.print("Scheduler dry-run:")
+    call.console.print(call.console.styled("Scheduler dry-run:", .bold))
     let failed = FailedGroup.all(plan)
     if failed.isEmpty {
-      call.console.print("- All tasks successfully allocated.")
+      call.console.print(call.console.styled("- All tasks successfully allocated.", .bold, .green))
     } else {
       let isSystem = ["system", "sysbatch"].contains(JSONValue.object(submitted.job).text("Type"))
       call.console.print(
-        "- WARNING: Failed to place " + (isSystem ? "allocations on all nodes." : "all allocations."))
+        call.console.styled(
+          "- WARNING: Failed to place " + (isSystem ? "allocations on all nodes." : "all allocations."), .bold, .yellow)
+      )
       let groups = failed.map { group in
         (["  " + group.title] + group.reasons(indentation: "    ")).joined(separator: "\n")
       }
@@ -63,7 +66,7 @@ enum JobPlanCommand {
     let index = plan.text("JobModifyIndex")
     call.console.print(
       """
-      Job Modify Index: \(index)
+      \(call.console.styled("Job Modify Index: " + index, .bold))
       To run what was planned here, give the index. If the job has changed in the
       meantime, it is then refused:
 

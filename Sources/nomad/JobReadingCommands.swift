@@ -27,7 +27,9 @@ enum JobValidateCommand {
   }
 
   private static func checkAlone(_ posted: JSONObject, _ call: Invocation) -> Int32 {
-    let admission = Admission()
+    var admission = Admission()
+    // Only the servers know their limits; these are the highest that they can have.
+    (admission.settings.priorityMax, admission.settings.countMax) = (32_766, 0)
     do {
       let verdict = admission.verdict(
         on: try admission.canonicalize(posted),
@@ -178,7 +180,11 @@ enum JobHistoryCommand {
       pairs += [("Tag Name", tag.text("Name")), ("Tag Description", tag.text("Description"))]
     }
     if differences.indices.contains(position), differences[position].text("Type") != "None" {
-      pairs.append(("Diff", "\n" + JobDifference(isVerbose: call.flags.bool("full")).text(differences[position])))
+      pairs.append(
+        (
+          "Diff",
+          "\n" + JobDifference(console: call.console, isVerbose: call.flags.bool("full")).text(differences[position])
+        ))
     }
     if call.flags.bool("full") {
       pairs.append(("Full", "JSON Job:\n" + JSONValue.object(["Job": version]).sorted.text(pretty: true)))

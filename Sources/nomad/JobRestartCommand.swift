@@ -81,7 +81,7 @@ private struct JobRestart {
 
   private var id: IDLength { IDLength(isVerbose: call.flags.bool("verbose")) }
   private var time: String { Timestamp(nanoseconds: call.system.now()).text }
-  private func title(_ text: String) { call.console.print("==> \(time): \(text)") }
+  private func title(_ text: String) { call.console.print(call.console.styled("==> \(time): \(text)", .bold)) }
   private func detail(_ text: String) { call.console.print("    \(time): \(text)") }
 
   /// `3` or `25%`, which is rounded up.
@@ -96,12 +96,18 @@ private struct JobRestart {
     let size = min(wanted, allocations.count)
     title("Restarting \(Self.count(allocations.count))")
     var errors: [String] = []
+    var wait = GoDuration.parse(call.flags.string("batch-wait"))
     for start in stride(from: 0, to: allocations.count, by: size) {
       let batch = allocations[start..<min(start + size, allocations.count)]
-      if start > 0, !waitBetweenBatches() { break }
+      if start > 0, !waitBetweenBatches(&wait) { break }
       if wanted > 1 { title("Restarting \(Self.ordinal(start / size + 1)) batch of \(Self.count(batch.count))") }
-      errors += restart(Array(batch))
-      if !errors.isEmpty, !goesOn() { break }
+      if let obstacle = obstacle(to: batch) {
+        errors.append(obstacle)
+        break
+      }
+      let failures = restart(batch)
+      errors += failures
+      if !failures.isEmpty, batch.endIndex < allocations.count, !goesOn() { break }
     }
     guard !errors.isEmpty else {
       title("Job restart finished")
@@ -121,20 +127,25 @@ private struct JobRestart {
     return "\(number)" + ((11...13).contains(number % 100) ? "th" : endings[number % 10] ?? "th")
   }
 
-  /// Returns the errors of a batch. Nothing is restarted while a deployment runs.
-  private func restart(_ batch: [JSONValue]) -> [String] {
+  /// Nothing is restarted while a deployment runs.
+  private func obstacle(to batch: ArraySlice<JSONValue>) -> String? {
     for _ in batch {
       do throws(ClientError) {
         let deployments = try match.client.get(match.path + "/deployments", [("all", "true")]).array ?? []
         let ended: Set = ["successful", "failed", "cancelled"]
         if let active = deployments.first(where: { !ended.contains($0.text("Status")) }) {
-          return ["Deployment \"\(id(active.text("ID")))\" is \"\(active.text("Status"))\""]
+          return "Deployment \"\(id(active.text("ID")))\" is \"\(active.text("Status"))\""
         }
       } catch {
-        return ["Error reading deployments: \(error.text)"]
+        return "Error reading deployments: \(error.text)"
       }
     }
-    return batch.compactMap { allocation in
+    return nil
+  }
+
+  /// Returns the errors.
+  private func restart(_ batch: ArraySlice<JSONValue>) -> [String] {
+    batch.compactMap { allocation in
       do throws(ClientError) {
         try call.flags.bool("reschedule") ? reschedule(allocation) : restartInPlace(allocation)
         return nil
@@ -190,24 +201,26 @@ private struct JobRestart {
 
   // MARK: Prompts
 
-  /// Returns false when the user wants to stop here.
-  private func waitBetweenBatches() -> Bool {
-    let wait = call.flags.string("batch-wait")
-    guard wait == "ask" else {
-      call.system.pause(Int(clamping: (GoDuration.parse(wait) ?? .zero).nanoseconds / 1_000_000))
+  /// Returns false when the user wants to stop here. Answering with a duration ends the questions.
+  private func waitBetweenBatches(_ wait: inout Interval?) -> Bool {
+    if let wait {
+      call.system.pause(Int(clamping: wait.nanoseconds / 1_000_000))
       return true
     }
-    return ask("Proceed with the next batch?", call)
+    let answer = ask("Proceed with the next batch? [Y/n/<wait duration>]")
+    wait = GoDuration.parse(answer)
+    return wait != nil || Self.consent.contains(answer)
   }
 
   private func goesOn() -> Bool {
     if call.flags.string("on-error") == "fail" || call.flags.bool("yes") { return false }
-    return ask("Proceed with the next batch in spite of errors?", call)
+    return Self.consent.contains(ask("Proceed with the next batch in spite of errors? [Y/n]"))
   }
 
-  private func ask(_ question: String, _ call: Invocation) -> Bool {
-    call.console.print("==> \(time): \(question) [Y/n] ", terminator: "")
-    guard let answer = call.console.input()?.lowercased() else { return false }
-    return ["", "y", "yes"].contains(answer)
+  private static let consent = ["", "y", "yes"]
+
+  private func ask(_ question: String) -> String {
+    call.console.print(call.console.styled("==> \(time): \(question)", .bold), terminator: " ")
+    return call.console.input()?.lowercased() ?? "n"
   }
 }

@@ -49,6 +49,8 @@ enum JobRunCommand {
     do throws(ClientError) {
       let answer = try client.json(client.put("/v1/jobs", [], .object(body)))
       RegistrationOutput.printWarnings(answer, call)
+      let page = WebInterface.page(ofJob: submitted.id, in: submitted.job["Namespace"]?.string ?? client.namespace)
+      call.hint("View this job", page: page, client, endsParagraph: true)
       return RegistrationOutput.finish(answer, of: .object(submitted.job), verb: "registration", client, call)
     } catch {
       // The command takes what follows this phrase for the whole answer.
@@ -65,7 +67,7 @@ enum JobRunCommand {
 enum RegistrationOutput {
   static func printWarnings(_ answer: JSONValue, _ call: Invocation) {
     let warnings = answer.text("Warnings")
-    if !warnings.isEmpty { call.console.print("Job Warnings:\n\(warnings)\n") }
+    if !warnings.isEmpty { call.console.print(call.console.styled("Job Warnings:\n\(warnings)\n", .bold, .yellow)) }
   }
 
   /// Watches the evaluation, or says what will happen to jobs that are not started now.

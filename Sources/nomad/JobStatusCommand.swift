@@ -25,7 +25,10 @@ enum JobStatusCommand {
     do throws(ClientError) {
       let job = try match.client.get(match.path)
       if call.wantsData { return call.printData(.array([try report(match, call)])) }
-      return try JobStatusReport(job: job, match: match, call: call).print()
+      let code = try JobStatusReport(job: job, match: match, call: call).print()
+      call.hint(
+        "View job details and metrics", page: WebInterface.page(ofJob: match.id, in: match.client.namespace), client)
+      return code
     } catch {
       return call.fail("Error querying job: \(error.text)")
     }
@@ -43,6 +46,7 @@ enum JobStatusCommand {
       } else {
         call.console.print(jobTable(jobs, withNamespace: client.namespace == "*"))
       }
+      if !call.wantsData { call.hint("View and manage Nomad jobs", page: "jobs", client) }
       return 0
     } catch {
       return call.fail("Error querying jobs: \(error.text)")
@@ -101,7 +105,7 @@ private struct JobStatusReport {
     return 0
   }
 
-  private func section(_ title: String, _ text: String) { call.console.print("\n\(title)\n\(text)") }
+  private func section(_ title: String, _ text: String) { call.console.section(title, text) }
 
   // MARK: Jobs with children
 
@@ -157,7 +161,7 @@ private struct JobStatusReport {
     }
     try reschedules(allocations)
     if !deployment.isNull {
-      section("Latest Deployment", deploymentText(deployment, id: id, withJob: false))
+      section("Latest Deployment", deploymentText(deployment, for: call.console, id: id, withJob: false))
     }
     actions()
     section("Allocations", allocationTable(allocations, isVerbose: isVerbose, now: now))

@@ -16,12 +16,14 @@ struct LocalSystem {
   var environment: () -> [String: String]
   /// Relative paths begin here.
   var currentDirectory: String
+  var start: ([String]) throws(SystemError) -> any RunningProgram
 
   static var real: LocalSystem {
     LocalSystem(
       now: unixNanosecondsNow, pause: sleep(milliseconds:), sideBySide: runSideBySide,
       terminalSize: nomad.terminalSize, converse: converseOverTCP, standardInput: readStandardInput,
-      environment: allEnvironmentVariables, currentDirectory: nomad.currentDirectory())
+      environment: allEnvironmentVariables, currentDirectory: nomad.currentDirectory(),
+      start: { words throws(SystemError) in try ChildProgram(words, environment: allEnvironmentVariables()) })
   }
 
   func read(_ path: String) throws(SystemError) -> [UInt8] {

@@ -78,11 +78,11 @@ enum NodePoolCommands {
         ("Name", pool.text("Name")), ("Description", pool.text("Description")), ("Node Identity TTL", lifetime(pool)),
       ]))
     let meta = pool.members("Meta").map { (key: $0.name, value: $0.value.string ?? "") }
-    call.console.print("\nMetadata\n" + (meta.isEmpty ? "No metadata" : keyValues(meta)))
+    call.console.section("Metadata", (meta.isEmpty ? "No metadata" : keyValues(meta)))
     let algorithm = pool["SchedulerConfiguration"]?.text("SchedulerAlgorithm") ?? ""
-    call.console.print(
-      "\nScheduler Configuration\n"
-        + (algorithm.isEmpty ? "No scheduler configuration" : keyValues([("Scheduler Algorithm", algorithm)])))
+    call.console.section(
+      "Scheduler Configuration",
+      (algorithm.isEmpty ? "No scheduler configuration" : keyValues([("Scheduler Algorithm", algorithm)])))
     return 0
   }
 
@@ -112,7 +112,7 @@ enum NodePoolCommands {
       let found = try client.json(response)
       if call.wantsData { return call.printData(found.without("HostVolumes")) }
       call.console.print(text(found.array ?? [], call))
-      Paging.printNext(response, call)
+      Paging.printNext(response, call, margin: call.command.words.last == "jobs" ? " " : "")
       return 0
     } catch {
       return call.fail("Error querying \(kind) in node pool: \(error.text)")

@@ -28,11 +28,12 @@ enum NodeStatusCommand {
     }
     guard let client = call.client() else { return 1 }
     let length = call.flags.bool("verbose") ? 36 : shortID
+    var prefix = call.arguments.first
     if call.flags.bool("self") {
       guard case .found(let id) = NodeLookup.own(client, call, failure: "Error querying agent info") else { return 1 }
-      return show(id, client, call)
+      prefix = id
     }
-    guard let prefix = call.arguments.first else { return list(client, call, length: length) }
+    guard let prefix else { return list(client, call, length: length) }
     let found = NodeLookup.find(
       prefix, noun: "prefix", length: length, failure: "Error querying node info", client, call)
     guard case .found(let id) = found else { return 1 }
@@ -81,6 +82,7 @@ enum NodeStatusCommand {
     }
     call.console.print(table(rows))
     Paging.printNext(response, call)
+    call.hint("View and manage Nomad clients", page: "clients", client)
     return 0
   }
 
@@ -99,7 +101,10 @@ enum NodeStatusCommand {
       return call.fail("Error querying node info: \(error.text)")
     }
     if call.wantsData {
-      return call.printData(node)
+      return call.printData(
+        node.without(
+          "ComputedClass", "LastAllocUpdateIndex", "IdentitySigningKeyID", "HostVolumes.*.Name",
+          "NodeResources.NodeNetworks", "NodeResources.Processors"))
     }
     let isVerbose = call.flags.bool("verbose")
     let allocations: [JSONValue]
@@ -134,7 +139,7 @@ enum NodeStatusCommand {
     call.console.print(keyValues(pairs))
     let volumes = node.members("HostVolumes").map { [$0.name, "\($0.value.flag("ReadOnly"))", $0.value.text("Path")] }
     if isVerbose, !volumes.isEmpty {
-      call.console.print("\nHost Volumes\n" + table([["Name", "ReadOnly", "Source"]] + volumes))
+      call.console.section("Host Volumes", table([["Name", "ReadOnly", "Source"]] + volumes))
     }
     if isVerbose { driverTable(node, call) }
     events(node, call, isVerbose: isVerbose)
@@ -145,6 +150,7 @@ enum NodeStatusCommand {
       section("Attributes", node.members("Attributes"), call)
       section("Meta", node.members("Meta"), call)
     }
+    call.hint("View client details and metrics", page: "clients/" + id, client)
     return 0
   }
 
@@ -187,7 +193,7 @@ enum NodeStatusCommand {
   }
 
   private static func driverTable(_ node: JSONValue, _ call: Invocation) {
-    call.console.print("\nDrivers")
+    call.console.section("Drivers")
     call.console.print(
       table(
         [["Driver", "Detected", "Healthy", "Message", "Time"]]
@@ -202,7 +208,7 @@ enum NodeStatusCommand {
   private static func time(_ text: String) -> String { unixSeconds(text).map(localTime) ?? text }
 
   private static func events(_ node: JSONValue, _ call: Invocation, isVerbose: Bool) {
-    call.console.print("\nNode Events")
+    call.console.section("Node Events")
     let header = ["Time", "Subsystem", "Message"] + (isVerbose ? ["Details"] : [])
     let rows = node.rows("Events").reversed().map { event in
       [time(event.text("Timestamp")), event.text("Subsystem"), event.text("Message")]
@@ -215,11 +221,11 @@ enum NodeStatusCommand {
   private static func list(_ allocations: [JSONValue], _ call: Invocation) {
     let isVerbose = call.flags.bool("verbose")
     let now = call.system.now()
-    call.console.print("\nAllocations\n" + allocationTable(allocations, isVerbose: isVerbose, now: now))
+    call.console.section("Allocations", allocationTable(allocations, isVerbose: isVerbose, now: now, namesNode: false))
   }
 
   private static func section(_ title: String, _ members: [JSONObject.Member], _ call: Invocation) {
-    call.console.print("\n\(title)")
+    call.console.section(title)
     let pairs = members.map { (key: $0.name, value: $0.value.string ?? "") }
     if !pairs.isEmpty { call.console.print(keyValues(pairs)) }
   }
@@ -236,7 +242,7 @@ enum NodeStatusCommand {
     let cpu = total("Cpu", "CpuShares")
     let memory = binarySize(total("Memory", "MemoryMB").multipliedReportingOverflow(by: mebibyte).partialValue)
     let disk = binarySize(total("Disk", "DiskMB").multipliedReportingOverflow(by: mebibyte).partialValue)
-    call.console.print("\nAllocated Resources")
+    call.console.section("Allocated Resources")
     call.console.print(
       table([
         ["CPU", "Memory", "Disk", "Alloc Count"],
@@ -245,11 +251,14 @@ enum NodeStatusCommand {
           binarySize(use.allocated.disk) + "/" + disk, String(use.count),
         ],
       ]))
-    guard let stats else { return }
-    call.console.print("\nAllocation Resource Utilization")
+    guard let stats else {
+      call.console.print("")
+      return call.console.error("error fetching node stats: actual resource usage not present")
+    }
+    call.console.section("Allocation Resource Utilization")
     call.console.print(
       table([["CPU", "Memory"], ["\(use.used.cpu)/\(cpu) MHz", binarySize(use.used.memory) + "/" + memory]]))
-    call.console.print("\nHost Resource Utilization")
+    call.console.section("Host Resource Utilization")
     let ticks = stats["CPUTicksConsumed"]?.number ?? 0
     let whole = node["NodeResources"]?["Cpu"]?["CpuShares"]?.unsigned ?? 0
     call.console.print(
@@ -274,7 +283,7 @@ enum NodeStatusCommand {
       let whole = Int64(hundredths + 0.5)
       return "\(whole / 100).\(whole % 100 < 10 ? "0" : "")\(whole % 100)%"
     }
-    call.console.print("\nCPU Stats")
+    call.console.section("CPU Stats")
     for core in stats.rows("CPU") {
       call.console.print(
         keyValues([
@@ -282,10 +291,10 @@ enum NodeStatusCommand {
           ("Idle", percent(core, "Idle")),
         ]))
     }
-    call.console.print("\nMemory Stats")
+    call.console.section("Memory Stats")
     call.console.print(
       keyValues(["Total", "Available", "Used", "Free"].map { ($0, size(stats["Memory"], $0)) }))
-    call.console.print("\nDisk Stats")
+    call.console.section("Disk Stats")
     for disk in stats.rows("DiskStats") {
       call.console.print(
         keyValues([

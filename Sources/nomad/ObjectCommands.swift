@@ -112,7 +112,7 @@ enum ObjectCommands {
         ]))
       let meta = namespace.members("Meta")
       if !meta.isEmpty {
-        call.console.print("\nMetadata\n" + keyValues(meta.map { ($0.name, $0.value.string ?? "") }))
+        call.console.section("Metadata", keyValues(meta.map { ($0.name, $0.value.string ?? "") }))
       }
       return 0
     } catch {
@@ -238,7 +238,7 @@ enum ObjectCommands {
                 [$0.text("JobID"), address($0), tags($0), id($0.text("NodeID")), id($0.text("AllocID"))]
               }))
       }
-      Paging.printNext(response, call)
+      Paging.printNext(response, call, before: call.arguments[0])
       return 0
     } catch {
       return call.fail("Error listing service registrations: \(error.text)")

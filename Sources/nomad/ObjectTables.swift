@@ -2,11 +2,13 @@
 import HTTP
 
 /// The table of `job allocs`, `job status` and others.
-func allocationTable(_ allocations: [JSONValue], isVerbose: Bool, now: Int64, idLength: IDLength? = nil) -> String {
+func allocationTable(
+  _ allocations: [JSONValue], isVerbose: Bool, now: Int64, idLength: IDLength? = nil, namesNode: Bool = true
+) -> String {
   guard !allocations.isEmpty else { return "No allocations placed" }
   let id = idLength ?? IDLength(isVerbose: isVerbose)
   var rows = [
-    ["ID"] + (isVerbose ? ["Eval ID"] : []) + ["Node ID"] + (isVerbose ? ["Node Name"] : [])
+    ["ID"] + (isVerbose ? ["Eval ID"] : []) + ["Node ID"] + (isVerbose && namesNode ? ["Node Name"] : [])
       + ["Task Group", "Version", "Desired", "Status", "Created", "Modified"]
   ]
   for allocation in allocations.newestFirst {
@@ -14,7 +16,7 @@ func allocationTable(_ allocations: [JSONValue], isVerbose: Bool, now: Int64, id
     var row = [id(allocation.text("ID"))]
     if isVerbose { row.append(id(allocation.text("EvalID"))) }
     row.append(id(allocation.text("NodeID")))
-    if isVerbose { row.append(allocation.text("NodeName")) }
+    if isVerbose, namesNode { row.append(allocation.text("NodeName")) }
     row += [allocation.text("TaskGroup"), "\(version(allocation))"]
     row += [allocation.text("DesiredStatus"), allocation.text("ClientStatus")]
     rows.append(row + times.map { isVerbose ? $0.text : $0.age(at: now) })
@@ -76,7 +78,7 @@ func deploymentTable(_ deployments: [JSONValue], id: IDLength) -> String {
 }
 
 /// One deployment: its fields and a table of its groups. Columns that no group needs are omitted.
-func deploymentText(_ deployment: JSONValue, id: IDLength, withJob: Bool = true) -> String {
+func deploymentText(_ deployment: JSONValue, for console: Console, id: IDLength, withJob: Bool = true) -> String {
   var pairs = [("ID", id(deployment.text("ID")))]
   if withJob { pairs += [("Job ID", deployment.text("JobID")), ("Job Version", deployment.text("JobVersion"))] }
   pairs += [("Status", deployment.text("Status")), ("Description", deployment.text("StatusDescription"))]
@@ -104,5 +106,5 @@ func deploymentText(_ deployment: JSONValue, id: IDLength, withJob: Bool = true)
     if hasDeadline { row.append(group.timestamp("RequireProgressBy")?.text ?? "N/A") }
     return row
   }
-  return keyValues(pairs) + "\n\nDeployed\n" + table([header] + rows)
+  return keyValues(pairs) + "\n\n\(console.styled("Deployed", .bold))\n" + table([header] + rows)
 }

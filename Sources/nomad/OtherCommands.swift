@@ -43,9 +43,7 @@ enum OtherCommands {
         call.console.print(Dispatcher.versionLine)
         return 0
       },
-      Subcommand(
-        words: ["ui"], synopsis: "Open the Nomad Web UI", usage: "[options]",
-        help: "Prints the address of the agent's web page.", run: ui),
+      WebInterface.make(), FormatCommand.make(),
     ]
   }
 
@@ -144,11 +142,5 @@ enum OtherCommands {
     } catch {
       return call.fail("Error running system summary reconciliation: \(error.text)")
     }
-  }
-
-  private static func ui(_ call: inout Invocation) -> Int32 {
-    guard let client = call.client() else { return 1 }
-    call.console.print("Opening URL \"\(client.address.text)\"")
-    return call.fail("Error opening URL: this command does not start a browser")
   }
 }

@@ -55,6 +55,7 @@ enum ServerCommands {
     } else {
       call.console.print(standardTable(members, leaders))
     }
+    if !call.wantsData { call.hint("View and manage Nomad servers", page: "servers", client) }
     guard !failures.isEmpty else { return 0 }
     call.console.print("")
     let list = failures.map { "\t* \($0)\n" }.joined()
@@ -91,13 +92,13 @@ enum ServerCommands {
   }
 
   private static func standardTable(_ members: [JSONValue], _ leaders: Set<String>) -> String {
-    let header = ["Name", "Address", "Port", "Status", "Leader", "Protocol", "Build", "Datacenter", "Region"]
+    let header = ["Name", "Address", "Port", "Status", "Leader", "Raft Version", "Build", "Datacenter", "Region"]
     return table(
       [header]
         + members.map {
           [
             $0.text("Name"), $0.text("Addr"), $0.text("Port"), $0.text("Status"), "\(isLeader($0, leaders))",
-            $0.text("ProtocolCur"), tag($0, "build"), tag($0, "dc"), tag($0, "region"),
+            tag($0, "raft_vsn"), tag($0, "build"), tag($0, "dc"), tag($0, "region"),
           ]
         }, emptyCell: "")
   }

@@ -19,29 +19,38 @@ enum StatusCommand {
   private static func run(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
     guard let id = call.arguments.last else { return JobStatusCommand.list(client, call) }
-    let matches: [(context: String, ids: [String])]
     do throws(ClientError) {
-      let answer = try client.json(client.put("/v1/search", [], ["Context": "all", "Prefix": .string(id)]))
-      matches = answer.members("Matches").map { ($0.name, ($0.value.array ?? []).compactMap(\.string)) }
-        .filter { !$0.ids.isEmpty }
+      guard let match = try find(id, client, call) else { return 1 }
+      guard let command = commands[match.context] else { return call.fail("Unable to resolve ID: \"\(id)\"") }
+      return show(id, command, call)
     } catch {
       return call.fail("Error querying search for id: \"\(error.text)\"")
     }
+  }
+
+  /// Nil after printing why there is not exactly one.
+  static func find(_ id: String, _ client: APIClient, _ call: Invocation) throws(ClientError) -> (
+    context: String, id: String
+  )? {
+    let answer = try client.json(client.put("/v1/search", [], ["Context": "all", "Prefix": .string(id)]))
+    let matches: [(context: String, ids: [String])] = answer.members("Matches")
+      .map { ($0.name, ($0.value.array ?? []).compactMap(\.string)) }.filter { !$0.ids.isEmpty }
     // An ID that is exactly this one wins over longer ones.
     let exact = matches.filter { $0.ids.contains(id) }
-    let isUnique = exact.count == 1 || (matches.count == 1 && matches[0].ids.count == 1)
-    if isUnique, let command = commands[(exact.first ?? matches[0]).context] { return show(id, command, call) }
-    if matches.isEmpty || isUnique { return call.fail("Unable to resolve ID: \"\(id)\"") }
+    if exact.count == 1 { return (exact[0].context, id) }
+    if matches.count == 1, matches[0].ids.count == 1 { return (matches[0].context, matches[0].ids[0]) }
     let lists = matches.map { match in
       "\n" + match.context.prefix(1).uppercased() + match.context.dropFirst() + ":\n"
         + match.ids.joined(separator: ", ")
     }
-    return call.fail("Multiple matches found for id \"\(id)\"\n" + lists.joined(separator: "\n"))
+    let several = "Multiple matches found for id \"\(id)\"\n" + lists.joined(separator: "\n")
+    call.console.error(matches.isEmpty ? "Unable to resolve ID: \"\(id)\"" : several)
+    return nil
   }
 
   private static func show(_ id: String, _ command: [String], _ call: Invocation) -> Int32 {
     var words = command
-    for option in ["verbose", "json"] where call.flags.bool(option) { words.append("-" + option) }
+    for option in ["verbose", "json", "no-color"] where call.flags.bool(option) { words.append("-" + option) }
     for option in ["address", "region", "namespace", "token", "t"] where call.flags.isGiven(option) {
       words.append("-\(option)=\(call.flags.string(option))")
     }

@@ -118,6 +118,19 @@ func writeFile(_ path: String, _ bytes: [UInt8]) throws(SystemError) {
   }
 }
 
+/// Replaces the content of a file, which keeps its owner, its mode and the links to it.
+func overwriteFile(_ path: String, _ bytes: [UInt8]) throws(SystemError) {
+  let descriptor = unsafe open(path, O_WRONLY | O_CLOEXEC)
+  guard descriptor >= 0 else { throw SystemError(text: "open \(path): \(systemMessage(errno))") }
+  defer { close(descriptor) }
+  // A full disk must show before the old content is gone.
+  let code = bytes.isEmpty ? 0 : posix_fallocate(descriptor, 0, bytes.count)
+  if code == ENOSPC || code == EDQUOT { throw SystemError(text: "write \(path): \(systemMessage(code))") }
+  guard writeAll(bytes, descriptor: descriptor), ftruncate(descriptor, bytes.count) == 0 else {
+    throw SystemError(text: "write \(path): \(systemMessage(errno))")
+  }
+}
+
 /// Returns random bytes from the kernel, for keys.
 func randomBytes(_ count: Int) -> [UInt8] {
   var generator = SystemRandomNumberGenerator()
@@ -158,8 +171,8 @@ func currentDirectory() -> String {
 }
 
 /// Returns the paths of all files below a folder, relative to it.
-func listFiles(below folder: String, depth: Int = 0) -> [String] {
-  guard depth < 32, let stream = unsafe opendir(folder) else { return [] }
+func listFiles(below folder: String, levels: Int = 32) -> [String] {
+  guard levels > 0, let stream = unsafe opendir(folder) else { return [] }
   defer { unsafe closedir(stream) }
   var files: [String] = []
   while let entry = unsafe readdir(stream) {
@@ -169,7 +182,7 @@ func listFiles(below folder: String, depth: Int = 0) -> [String] {
     }
     if name == "." || name == ".." { continue }
     if isFolder {
-      files += listFiles(below: folder + "/" + name, depth: depth + 1).map { name + "/" + $0 }
+      files += listFiles(below: folder + "/" + name, levels: levels - 1).map { name + "/" + $0 }
     } else {
       files.append(name)
     }

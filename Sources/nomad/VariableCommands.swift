@@ -138,7 +138,7 @@ enum VariableCommands {
       ]
       if times.0.nanoseconds != times.1.nanoseconds { pairs.append(("Modify Time", times.1.text)) }
       call.console.print(keyValues(pairs + [("Check Index", variable.text("ModifyIndex"))]))
-      call.console.print("\nItems\n" + keyValues(items))
+      call.console.section("Items", keyValues(items))
     case "hcl":
       call.console.print(
         """

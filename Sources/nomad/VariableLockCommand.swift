@@ -38,6 +38,8 @@ struct VariableLockCommand {
   private func say(_ text: String) { if call.flags.bool("verbose") { call.console.error(text) } }
 
   private func run() throws(ClientError) {
+    say("Writing to path \(call.arguments[0].goQuoted)")
+    if !call.flags.isGiven("ttl"), !call.flags.isGiven("delay") { say("Using defaults for the lock") }
     say("Attempting to acquire lock")
     guard let id = try acquire() else { return say("Someone else holds the lock") }
     let lock: JSONValue = ["Lock": ["ID": .string(id)]]
@@ -64,8 +66,8 @@ struct VariableLockCommand {
     let line = words.joined(separator: " ")
     if call.flags.bool("shell") || !call.flags.isGiven("shell") { words = ["/bin/sh", "-c", line] }
     say("Variable locked, ready to execute: " + line)
-    let child: ChildProgram
-    do throws(SystemError) { child = try ChildProgram(words, environment: call.system.environment()) } catch {
+    let child: any RunningProgram
+    do throws(SystemError) { child = try call.system.start(words) } catch {
       return error.text
     }
     child.setDeadline(seconds: lifetimeSeconds)

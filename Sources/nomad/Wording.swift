@@ -68,6 +68,8 @@ extension JSONValue {
     case .object(var object):
       if path.count == 1 {
         object.members.removeAll { $0.name == name }
+      } else if name == "*" {
+        object.members = object.members.map { .init(name: $0.name, value: $0.value.without(path.dropFirst())) }
       } else if let value = object[String(name)] {
         object[String(name)] = value.without(path.dropFirst())
       }

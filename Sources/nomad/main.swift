@@ -6,5 +6,6 @@ for command in Dispatcher.everything where command.run == nil && words.starts(wi
 }
 let dispatcher = Dispatcher(
   commands: Dispatcher.everything,
-  console: Console(isLive: true, input: { readLine() }), environment: environment, transport: exchangeOverTCP)
+  console: Console(isLive: true, isTerminal: isTerminal(1) && isTerminal(2), input: { readLine() }),
+  environment: environment, transport: exchangeOverTCP)
 exit(dispatcher.run(words))

@@ -16,7 +16,7 @@ struct CommandBench {
 
   mutating func run(_ line: String) -> Int32 {
     let answers = answers
-    let variables = variables
+    let variables = variables.merging(["NOMAD_CLI_SHOW_HINTS": "0"]) { own, _ in own }
     var input = input
     var requests: [OutgoingRequest] = []
     let console = Console(isLive: false, input: { input.isEmpty ? nil : input.removeFirst() })
@@ -56,10 +56,10 @@ struct CommandBench {
     "GET /v1/status/leader?region=west": #""127.0.2.1:4647""#,
   ]
   static let memberTable = """
-    Name       Address    Port  Status  Leader  Protocol  Build  Datacenter  Region
-    s1.global  127.0.1.1  4648  alive   true    2         1.1.2  dc1         global
-    s2.global  127.0.1.2  4648  failed  false   2         1.1.2  dc1         global
-    w1.west    127.0.2.1  4648  alive   true    2         1.1.2  dc2         west
+    Name       Address    Port  Status  Leader  Raft Version  Build  Datacenter  Region
+    s1.global  127.0.1.1  4648  alive   true    2             1.1.2  dc1         global
+    s2.global  127.0.1.2  4648  failed  false   2             1.1.2  dc1         global
+    w1.west    127.0.2.1  4648  alive   true    2             1.1.2  dc2         west
 
     """
 
@@ -140,7 +140,7 @@ struct CommandBench {
       "server members -client-cert x", 1,
       "Error initializing client: Both client cert and client key must be provided\n"
     ),
-    ("volume status", 1, "\"nomad volume\" is not available in this program.\n"),
+    ("plugin status", 1, "\"nomad plugin\" is not available in this program.\n"),
   ])
   func complainsInTheRealWords(line: String, code: Int32, errors: String) {
     var bench = CommandBench()

@@ -13,12 +13,13 @@ struct Recording {
   var output: String { value["stdout"]?.string ?? "" }
   var errors: String { value["stderr"]?.string ?? "" }
   var isInterrupted: Bool { value["interrupt"] != nil }
+  var hasTerminal: Bool { value["tty"]?.bool == true }
   var isOrdered: Bool { value["unordered"]?.bool != true }
 
   /// `job run`: for the count by command.
   var command: String {
     let words = arguments.prefix { !$0.hasPrefix("-") }
-    let groups: Set = ["job", "alloc", "eval", "deployment", "service", "namespace", "node", "var"]
+    let groups: Set = ["job", "alloc", "eval", "deployment", "service", "namespace", "node", "var", "volume"]
     return groups.contains(words.first ?? "") ? words.prefix(2).joined(separator: " ") : "short names, status"
   }
 

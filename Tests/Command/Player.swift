@@ -23,24 +23,27 @@ final class Player {
     self.recording = recording
     unused = recording.exchanges
     var lines = (recording.value["stdin"]?.string ?? "").split(separator: "\n").map(String.init)
-    console = Console(isLive: false, input: { lines.isEmpty ? nil : lines.removeFirst() })
+    console = Console(
+      isLive: false, isTerminal: recording.hasTerminal, input: { lines.isEmpty ? nil : lines.removeFirst() })
   }
 
-  func run() {
+  func run(in directory: URL) {
     var variables = ["NOMAD_ADDR": "http://\(Self.server):4646", "NOMAD_CLI_SHOW_HINTS": "0"]
     for member in recording.value["env"]?.object?.members ?? [] { variables[member.name] = member.value.string }
     let now = (recording.value["now"]?.integer ?? 0) * 1_000_000
     let input = Array((recording.value["stdin"]?.string ?? "").utf8)
-    let folder = Recording.folder.appending(path: "jobs").path
+    let folder = directory.path
     let system = LocalSystem(
       now: { now }, pause: { _ in },
       sideBySide: { first, second in
         first()
         second()
-      }, terminalSize: { nil },
+      }, terminalSize: { [recording] in recording.hasTerminal ? TerminalSize(rows: 40, columns: 200) : nil },
       converse: { [self] request, kind, handle throws(TransportError) in
-        try converse(request, input: kind == .none ? [] : input, readsInput: kind != .none, handle)
-      }, standardInput: { input }, environment: { variables }, currentDirectory: folder)
+        try converse(
+          request, input: kind == .none ? [] : input, readsInput: kind != .none && !recording.hasTerminal, handle)
+      }, standardInput: { input }, environment: { variables }, currentDirectory: folder,
+      start: { [self] words throws(SystemError) in try start(words) })
     let dispatcher = Dispatcher(
       commands: Dispatcher.everything, console: console, environment: { variables[$0] },
       transport: { [self] request, sink throws(TransportError) in try answer(request, sink) }, system: system)
@@ -49,6 +52,26 @@ final class Player {
     output = (interrupted?.output ?? console.output).replacingOccurrences(of: folder, with: "/jobs")
     errors = (interrupted?.errors ?? console.errors).replacingOccurrences(of: folder, with: "/jobs")
     strayRequests += unused.map { "not asked: \($0["method"]?.string ?? "") \($0["path"]?.string ?? "")" }
+  }
+
+  /// Plays the programs that print or open something. The silent ones really run.
+  private func start(_ words: [String]) throws(SystemError) -> any RunningProgram {
+    struct Ended: RunningProgram {
+      let code: Int32
+      func setDeadline(seconds: Int64) {}
+      func terminate() {}
+      func wait(milliseconds: Int) -> Int32? { code }
+    }
+    switch words {
+    case ["/bin/sh", "-c", "echo held"]:
+      console.print("held")
+      return Ended(code: 0)
+    case ["/bin/sh", "-c", "sh -c"]:
+      console.error("sh: 0: -c requires an argument")
+      return Ended(code: 2)
+    case _ where words[0] == "/bin/sh": return try ChildProgram(words, environment: [:])
+    default: throw SystemError(text: "exec: \"\(words[0])\": executable file not found in $PATH")
+    }
   }
 
   /// Plays the server's part of a WebSocket and compares that of the command.

@@ -1,17 +1,25 @@
+import Foundation
 import HTTP
 import Testing
 
 @testable import nomad
 
 @Suite struct RecordedCommandTests {
-  @Test func `commands print what the real ones print`() {
+  @Test func `commands print what the real ones print`() throws {
+    let (files, jobs) = (FileManager.default, Recording.folder.appending(path: "jobs"))
+    let copies = files.temporaryDirectory.appending(path: "commands-\(UUID())")
+    try files.createDirectory(at: copies, withIntermediateDirectories: true)
+    defer { try? files.removeItem(at: copies) }
+    for name in ["untidy", "web", "syntax", "broken"].map({ $0 + ".nomad.hcl" }) {
+      try Data(contentsOf: jobs.appending(path: name)).write(to: copies.appending(path: name))
+    }
     var agreeing: [String: Int] = [:]
     var total: [String: Int] = [:]
     var known = Disagreements.byNumber
     for recording in Recording.all {
       total[recording.command, default: 0] += 1
       let player = Player(recording)
-      player.run()
+      player.run(in: recording.value["state"]?.string == "files" ? copies : jobs)
       let differences = Self.differences(player)
       let isKnown = known.removeValue(forKey: recording.number) != nil
       if differences.isEmpty {
@@ -23,7 +31,10 @@ import Testing
     }
     for number in known.keys.sorted() { Issue.record("there is no recording \(number)") }
     for command in total.keys.sorted() { print("\(command): \(agreeing[command] ?? 0) of \(total[command] ?? 0)") }
-    print("commands: \(agreeing.values.reduce(0, +)) of \(total.values.reduce(0, +)) agree")
+    print("conformance: commands: \(agreeing.values.reduce(0, +)) of \(total.values.reduce(0, +)) agree")
+    for recording in Recording.all {
+      if let reason = Disagreements.byNumber[recording.number] { print("  \(recording.line): \(reason)") }
+    }
   }
 
   static func differences(_ player: Player) -> [String] {
@@ -32,8 +43,14 @@ import Testing
     let code = Int32(recording.value["exit"]?.integer ?? 0)
     if player.exitCode != code { differences.append("exit \(player.exitCode) instead of \(code)") }
     let isOrdered = recording.isOrdered
+    var output = (real: recording.output, ours: player.output)
+    if recording.hasTerminal {
+      let (real, ours) = (Screen(output.real, typed: recording.value["stdin"]?.string ?? ""), Screen(output.ours))
+      if real.styled != ours.styled { differences.append("styles \(ours.styled) instead of \(real.styled)") }
+      output = (real.text, ours.text)
+    }
     for (name, real, ours) in [
-      ("output", recording.output, player.output), ("errors", recording.errors, player.errors),
+      ("output", output.real, output.ours), ("errors", recording.errors, player.errors),
     ] where !Self.agree(real, ours, isOrdered: isOrdered) {
       differences.append("--- \(name), real\n\(real)\n--- ours\n\(ours)\n---")
     }
@@ -58,15 +75,15 @@ import Testing
   }
 
   /// The time of printing is a placeholder in the recordings.
-  private static func withoutTimes(_ text: String) -> String {
-    let pattern = #/(?m)(^|^    |==> )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ(?=: |$)/#
+  static func withoutTimes(_ text: String) -> String {
+    let pattern = #/(?m)(^|^    |==> |\]     )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ(?=: |$)/#
     return text.replacing(pattern) { "\($0.output.1)0000-00-00T00:00:00Z" }
   }
 
   /// `TEXT` stands for any words, `HELP` for help.
   private static func matches(_ real: String, _ ours: String) -> Bool {
     if real.hasSuffix("HELP\n") || real.hasSuffix("HELP") {
-      return ours.contains("Usage: nomad")
+      return ours.hasPrefix(real.dropLast("HELP\n".count)) && ours.contains("Usage: nomad")
     }
     var rest = ours[...]
     let parts = real.split(separator: "TEXT", omittingEmptySubsequences: false)

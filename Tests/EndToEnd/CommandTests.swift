@@ -6,7 +6,7 @@ extension EndToEnd {
   /// The operator's commands, in the layout of HashiCorp's.
   @Suite struct Commands {
     static let memberHeader = [
-      "Name", "Address", "Port", "Status", "Leader", "Protocol", "Build", "Datacenter", "Region",
+      "Name", "Address", "Port", "Status", "Leader", "Raft Version", "Build", "Datacenter", "Region",
     ]
     static let nodeHeader = ["ID", "Node Pool", "DC", "Name", "Class", "Drain", "Eligibility", "Status"]
     static let peerHeader = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol"]
@@ -81,7 +81,7 @@ extension EndToEnd {
         #expect(row["Port"] == "4648")
         #expect(row["Status"] == "alive")
         #expect(row["Leader"] == (server === leader ? "true" : "false"))
-        #expect(row["Protocol"] == "2")
+        #expect(row["Raft Version"] == "3")
         #expect(row["Datacenter"] == "dc1")
         #expect(row["Region"] == "global")
       }

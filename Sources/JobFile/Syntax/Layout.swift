@@ -1,0 +1,141 @@
+/// The canonical layout of a document, as `nomad fmt` writes it. Only the spaces between tokens change.
+public enum Layout {
+  public static func formatted(_ bytes: [UInt8], name: String) throws(JobFileError) -> [UInt8] {
+    guard bytes.count <= SourceText.maximumBytes else {
+      throw JobFileError(message: "\(name) is larger than \(SourceText.maximumBytes >> 20) MiB")
+    }
+    let source = SourceText(name: name, bytes: bytes)
+    let diagnostics = Parser.body(of: source).diagnostics
+    guard diagnostics.isEmpty else { throw JobFileError(diagnostics) }
+    var lines = LayoutPiece.lines(of: source)
+    indent(&lines)
+    align(&lines) { line in
+      // A value that goes on in the next lines is not aligned.
+      line.dropFirst().firstIndex { $0.kind == .equal }.flatMap { depthChange(line[$0...]) == 0 ? $0 : nil }
+    }
+    align(&lines) { line in line.dropFirst().firstIndex(where: \.isLineComment) }
+    return lines.joined().flatMap(\.spaced)
+  }
+
+  private static func depthChange(_ pieces: ArraySlice<LayoutPiece>) -> Int { pieces.reduce(0) { $0 + $1.depthChange } }
+
+  /// A line that opens brackets indents by one level, however many they are.
+  private static func indent(_ lines: inout [[LayoutPiece]]) {
+    var levels: [Int] = []
+    for index in lines.indices where lines[index][0].kind != .newline {
+      var change = depthChange(lines[index][...])
+      while change < 0, let open = levels.popLast() {
+        if open + change > 0 { levels.append(open + change) }
+        change = min(0, open + change)
+      }
+      lines[index][0].spaces = 2 * levels.count
+      if change > 0 { levels.append(change) }
+    }
+  }
+
+  /// Puts one piece of each line into the same column, for as long as consecutive lines have one.
+  private static func align(_ lines: inout [[LayoutPiece]], piece: ([LayoutPiece]) -> Int?) {
+    var run: [(line: Int, piece: Int, width: Int)] = []
+    for index in 0...lines.count {
+      if index < lines.count, let position = piece(lines[index]) {
+        run.append(
+          (index, position, String(decoding: lines[index][..<position].flatMap(\.spaced), as: UTF8.self).count))
+        continue
+      }
+      let widest = run.map(\.width).max() ?? 0
+      for one in run { lines[one.line][one.piece].spaces = widest - one.width + 1 }
+      run = []
+    }
+  }
+}
+
+/// A token or a comment, with the spaces before it.
+private struct LayoutPiece {
+  /// Nil for a comment.
+  let kind: Token.Kind?
+  let bytes: ArraySlice<UInt8>
+  var spaces = 0
+
+  var spaced: [UInt8] { [UInt8](repeating: 0x20, count: spaces) + bytes }
+  var isLineComment: Bool { kind == nil && !bytes.starts(with: "/*".utf8) }
+
+  var depthChange: Int {
+    switch kind {
+    case .openBrace, .openBracket, .openParenthesis, .openInterpolation, .openDirective: 1
+    case .closeBrace, .closeBracket, .closeParenthesis, .closeTemplate: -1
+    default: 0
+    }
+  }
+
+  /// None is empty. A heredoc belongs to the line that opens it.
+  static func lines(of source: SourceText) -> [[LayoutPiece]] {
+    var lines: [[LayoutPiece]] = []
+    var line: [LayoutPiece] = []
+    func add(_ kind: Token.Kind?, _ range: Range<Int>) {
+      var piece = LayoutPiece(kind: kind, bytes: source.bytes[range])
+      if line.last?.wantsSpace(before: piece, after: line.dropLast().last) == true { piece.spaces = 1 }
+      line.append(piece)
+    }
+    var offset = source.bytes.starts(with: SourceText.byteOrderMark) ? SourceText.byteOrderMark.count : 0
+    for token in Scanner.tokens(of: source) {
+      let gap = offset..<token.range.lowerBound
+      offset = token.range.upperBound
+      // The blanks around a heredoc's closing marker stay.
+      if token.kind == .closeHeredoc || line.last?.kind == .closeHeredoc { add(.heredocText, gap) }
+      for comment in comments(in: gap, of: source) { add(nil, comment) }
+      if token.kind != .end { add(token.kind, token.range) }
+      if token.kind == .newline || token.kind == .end, !line.isEmpty {
+        lines.append(line)
+        line = []
+      }
+    }
+    return lines
+  }
+
+  /// Between two tokens there are only blanks and comments.
+  private static func comments(in gap: Range<Int>, of source: SourceText) -> [Range<Int>] {
+    var found: [Range<Int>] = []
+    var rest = source.bytes[gap]
+    while true {
+      rest = rest.drop { $0 == 0x20 || $0 == 0x09 }
+      if rest.isEmpty { return found }
+      var end = rest.endIndex
+      if rest.starts(with: "/*".utf8),
+        let close = rest.indices.dropFirst(2).first(where: { rest[$0...].starts(with: "*/".utf8) })
+      {
+        end = close + 2
+      }
+      found.append(rest.startIndex..<end)
+      rest = rest[end...]
+    }
+  }
+
+  private func wantsSpace(before next: LayoutPiece, after previous: LayoutPiece?) -> Bool {
+    switch (kind, next.kind) {
+    case (_, .newline), (.name, .openParenthesis), (.doubleColon, _), (_, .doubleColon), (.dot, _), (_, .dot): false
+    case (_, .comma), (_, .ellipsis): false
+    case (.comma, _): true
+    case (.openQuote, _), (.quotedText, _), (.openHeredoc, _), (.heredocText, _): false
+    case (_, .closeQuote), (_, .quotedText), (_, .heredocText): false
+    case (.name, .openBracket): previous?.kind == .name && bytes.elementsEqual("in".utf8)
+    case (_, .openBracket) where kind == .number || depthChange < 0: false
+    case (.not, _): false
+    case (.minus, _): previous?.expectsOperand == false
+    case (.openBrace, .closeBrace): false
+    case (.openBrace, _), (_, .closeBrace): true
+    case (.openInterpolation, .openBrace), (.openDirective, .openBrace), (.closeBrace, .closeTemplate): true
+    case (.closeTemplate, .openInterpolation), (.closeTemplate, .openDirective): false
+    default: depthChange <= 0 && next.depthChange >= 0
+    }
+  }
+
+  /// A minus after this is a sign.
+  private var expectsOperand: Bool {
+    switch kind {
+    case .openParenthesis, .openBrace, .openBracket, .equal, .colon, .comma, .question, .plus, .minus, .star, .slash,
+      .percent, .isEqual, .isNotEqual, .less, .lessOrEqual, .greater, .greaterOrEqual, .and, .or, .not:
+      true
+    default: false
+    }
+  }
+}

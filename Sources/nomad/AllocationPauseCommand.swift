@@ -1,0 +1,36 @@
+import Flags
+import HTTP
+
+/// `nomad alloc pause`.
+enum AllocationPauseCommand {
+  static func make() -> Subcommand {
+    Subcommand(
+      words: ["alloc", "pause"], synopsis: "Set the pause state of a task with a schedule",
+      usage: "[options] <alloc-id> <task>",
+      help: "Overrides the schedule of a task. Only clients of Nomad Enterprise can do this.",
+      options: [
+        .init("task", .string, "<name>", "The task."),
+        .init("state", .string, "<state>", default: "pause", "pause, run or scheduled."), JobCommands.verbose,
+      ], run: run)
+  }
+
+  private static func run(_ call: inout Invocation) -> Int32 {
+    guard (1...2).contains(call.arguments.count) else {
+      return call.misuse("This command takes up to two arguments: <alloc-id> <task>")
+    }
+    let (state, task) = (call.flags.string("state"), AllocationCommands.taskName(call))
+    guard ["pause", "run", "scheduled"].contains(state) else {
+      return call.fail("Pause action must be one of \"pause\", \"run\", or \"scheduled\" but got \(state.goQuoted)")
+    }
+    guard let client = call.client(), let allocation = AllocationLookup.find(call.arguments[0], client, call),
+      AllocationLookup.has(task, allocation, call)
+    else { return 1 }
+    do throws(ClientError) {
+      let path = "/v1/client/allocation/\(allocation.text("ID").percentEncoded())/pause"
+      try client.put(path, [], ["Task": .string(task), "ScheduleState": .string(state)])
+      return 0
+    } catch {
+      return call.fail("Error setting pause state: \(error.text)")
+    }
+  }
+}

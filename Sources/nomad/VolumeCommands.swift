@@ -1,0 +1,141 @@
+import Flags
+import HTTP
+
+/// The subcommands of `nomad volume`, for Nomad's agents. CSI volumes are only shown.
+enum VolumeCommands {
+  static var all: [Subcommand] {
+    let note = "\nOnly Nomad's servers keep dynamic host volumes."
+    return [
+      VolumeStatusCommand.make(),
+      Subcommand(
+        words: ["volume", "create"], synopsis: "Create a dynamic host volume", usage: "[options] <input>",
+        help: "Has a plugin create the volume that a file describes. The path - stands for standard input." + note,
+        options: [.init("detach", help: "Do not wait until it is ready."), JobCommands.verbose]
+      ) { submit(isNew: true, $0) },
+      Subcommand(
+        words: ["volume", "register"], synopsis: "Register a directory as a dynamic host volume",
+        usage: "[options] <input>",
+        help: "Registers the volume that a file describes. The path - stands for standard input." + note
+      ) { submit(isNew: false, $0) },
+      Subcommand(
+        words: ["volume", "delete"], synopsis: "Delete a dynamic host volume", usage: "-type host [options] <vol id>",
+        help: "Deletes a volume with its data." + note,
+        options: [.init("type", .choice(["host", "csi"]), "<type>", default: "csi", "Only host is supported.")],
+        run: delete),
+    ]
+  }
+
+  private static let refusal = "This program changes only volumes of the type \"host\""
+
+  private static func submit(isNew: Bool, _ call: Invocation) -> Int32 {
+    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <input>") }
+    let wanted: JSONValue
+    do throws(SettingsFile.Failure) {
+      let file = try SettingsFile.content(call.arguments[0], call)
+      guard file.text("type") == "host" else { return call.fail(refusal) }
+      wanted = try fields(of: file.without("type"), names: volumeFields)
+    } catch {
+      return call.fail("Error decoding the volume definition: \(error.text)")
+    }
+    guard let client = call.client() else { return 1 }
+    do throws(ClientError) {
+      let (path, body) = ("/v1/volume/host/" + (isNew ? "create" : "register"), JSONValue.object(["Volume": wanted]))
+      let response = try client.sendAny("PUT", path, body: Array(body.text().utf8))
+      if response.status == 404, response.body.isEmpty {
+        throw ClientError(text: "this agent has no dynamic host volumes; use host_volume in a client's configuration")
+      }
+      guard response.status == 200 else { throw ClientError(text: APIClient.refusal(response)) }
+      let answer = try client.json(response)
+      if !answer.text("Warnings").isEmpty { call.console.print("Volume Warnings:\n\(answer.text("Warnings"))\n") }
+      let volume = answer["Volume"] ?? .null
+      let waits = isNew && !call.flags.bool("detach")
+      let verb = waits ? "==> Created" : isNew ? "Created" : "Registered"
+      call.console.print("\(verb) host volume \(volume.text("Name")) with ID \(volume.text("ID"))")
+      if waits { try follow(volume, from: client.index(response), client, call) }
+      return 0
+    } catch {
+      return call.fail("Error \(isNew ? "creating" : "registering") volume: \(error.text)")
+    }
+  }
+
+  private static func follow(
+    _ volume: JSONValue, from first: UInt64, _ client: APIClient, _ call: Invocation
+  ) throws(ClientError) {
+    func say(_ text: String) { call.console.print("==> \(Timestamp(nanoseconds: call.system.now()).text): \(text)") }
+    say("Monitoring volume \"\(IDLength(isVerbose: call.flags.bool("verbose"))(volume.text("ID")))\"...")
+    var index = first
+    while true {
+      let query = [("index", "\(max(1, index))"), ("namespace", volume.text("Namespace")), ("wait", "5000ms")]
+      let answer = try client.getIndexed(VolumeKind.host.path(volume.text("ID")), query)
+      switch answer.value.text("State") {
+      case "ready": return say("Volume \(volume.text("Name").goQuoted) ready")
+      case "pending": index = answer.index
+      case let state: throw ClientError(text: "its state is \(state.goQuoted)")
+      }
+    }
+  }
+
+  private static func delete(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count == 1 else { return call.misuse("This command takes at least one argument: <vol id>") }
+    guard let client = call.client(), let kind = VolumeKind(rawValue: call.flags.string("type")) else { return 1 }
+    var failure = "Could not find existing \(kind.adjective) volume to delete"
+    do throws(ClientError) {
+      guard let (id, client) = try kind.find(call.arguments[0], client, call) else { return 1 }
+      guard kind == .host else { return call.fail(refusal) }
+      failure = "Error deleting volume"
+      try client.delete(kind.path(id), [])
+      call.console.print("Successfully deleted volume \(id.goQuoted)!")
+      return 0
+    } catch {
+      return call.fail("\(failure): \(error.text)")
+    }
+  }
+
+  // MARK: The file
+
+  /// From the names in the file to those of the API.
+  private static let volumeFields = [
+    "id": "ID", "name": "Name", "namespace": "Namespace", "plugin_id": "PluginID", "node_id": "NodeID",
+    "node_pool": "NodePool", "host_path": "HostPath", "parameters": "Parameters", "capacity": "CapacityBytes",
+    "capacity_min": "RequestedCapacityMinBytes", "capacity_max": "RequestedCapacityMaxBytes",
+    "capability": "RequestedCapabilities", "constraint": "Constraints",
+  ]
+  private static let blockFields = [
+    "capability": ["access_mode": "AccessMode", "attachment_mode": "AttachmentMode"],
+    "constraint": ["attribute": "LTarget", "operator": "Operand", "value": "RTarget"],
+  ]
+
+  private static func fields(of block: JSONValue, names: [String: String]) throws(SettingsFile.Failure) -> JSONValue {
+    var result: JSONObject = names["operator"] == nil ? [:] : ["Operand": "="]
+    for key in block.object?.members.map(\.name) ?? [] {
+      guard let name = names[key] else { throw SettingsFile.Failure(text: "unknown setting \(key.goQuoted)") }
+      if let inner = blockFields[key] {
+        var blocks: [JSONValue] = []
+        for one in block[key]?.array ?? [block[key] ?? .null] { blocks.append(try fields(of: one, names: inner)) }
+        result[name] = .array(blocks)
+      } else if let map = block.block(key) {
+        let texts = map.members.map {
+          JSONObject.Member(name: $0.name, value: .string($0.value.string ?? $0.value.text()))
+        }
+        result[name] = .object(JSONObject(members: texts))
+      } else {
+        result[name] = name.hasSuffix("Bytes") ? .integer(try bytes(block.text(key))) : .string(block.text(key))
+      }
+    }
+    return .object(result)
+  }
+
+  /// `10MiB`, `1.5 GB`, `2g` or a number.
+  private static func bytes(_ text: String) throws(SettingsFile.Failure) -> Int64 {
+    let digits = text.prefix { $0.isNumber || $0 == "." }
+    var unit = text.dropFirst(digits.count).drop { $0 == " " }.lowercased()
+    if unit.hasSuffix("b") { unit.removeLast() }
+    let factors: [String: Double] = [
+      "": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12, "ki": 0x1p10, "mi": 0x1p20, "gi": 0x1p30, "ti": 0x1p40,
+    ]
+    guard let number = Double(digits), let factor = factors[unit],
+      let size = Int64(exactly: (number * factor).rounded())
+    else { throw SettingsFile.Failure(text: "\(text.goQuoted) is not a size, such as \"10GiB\"") }
+    return size
+  }
+}

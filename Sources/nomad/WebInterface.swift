@@ -1,0 +1,83 @@
+import Flags
+import HTTP
+
+/// `nomad ui`, and the hints that other commands print. Only Nomad's agents have these pages.
+enum WebInterface {
+  static func make() -> Subcommand {
+    Subcommand(
+      words: ["ui"], synopsis: "Open the Nomad Web UI", usage: "[options] [<identifier>]",
+      help: "Opens the agent's web page, or that of a job, an allocation or a node.\n"
+        + "nomadd agents have only a page of links to the API.",
+      options: [
+        .init("show-url", help: "Print the address instead of opening it."),
+        .init("authenticate", help: "Exchange the token for a one-time token in the address."),
+      ], run: run)
+  }
+
+  private static let pages = ["jobs": "jobs", "allocs": "allocations", "nodes": "clients"]
+
+  private static func run(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count <= 1 else {
+      return call.misuse("This command takes no or one optional argument, [<identifier>]")
+    }
+    guard let client = call.client() else { return 1 }
+    var path = ""
+    var query: [Parameter] = []
+    if let id = call.arguments.first {
+      do throws(ClientError) {
+        guard let match = try StatusCommand.find(id, client, call) else { return 1 }
+        guard let page = pages[match.context] else { return call.fail("Unable to resolve ID: \(id.goQuoted)") }
+        path = "/ui/\(page)/\(match.id.percentEncoded())"
+      } catch {
+        return call.fail("Error querying search with id: \(error.text.goQuoted)")
+      }
+    }
+    if call.flags.bool("authenticate") {
+      do throws(ClientError) {
+        let token = try client.json(client.put("/v1/acl/token/onetime"))["OneTimeToken"]
+        query = [("ott", token?.text("OneTimeSecretID") ?? "")]
+      } catch {
+        return call.fail("Could not get one-time token: \(error.text)")
+      }
+    }
+    let url = client.address.text + client.request("GET", path, query).target
+    guard call.flags.bool("show-url") else {
+      call.console.print("Opening URL \((client.address.text + client.request("GET", path, []).target).goQuoted)")
+      return open(url, call)
+    }
+    call.console.print("URL for web UI: " + url)
+    return 0
+  }
+
+  private static func open(_ url: String, _ call: Invocation) -> Int32 {
+    do throws(SystemError) {
+      // It may stay for as long as the browser does.
+      let code = try call.system.start(["xdg-open", url]).wait(milliseconds: 2000) ?? 0
+      guard code == 0 else { throw SystemError(text: "xdg-open: exit status \(code)") }
+      return 0
+    } catch {
+      return call.fail("Error opening URL: 1 error occurred:\n\t* \(error.text)\n\n")
+    }
+  }
+
+  static func page(ofJob id: String, in namespace: String) -> String {
+    "jobs/\(id.percentEncoded())@\(namespace.isEmpty ? "default" : namespace.percentEncoded())"
+  }
+}
+
+extension Invocation {
+  /// Names the page that shows the same, if the agent says that it has pages and wants hints.
+  func hint(_ text: String, page: String, _ client: APIClient, endsParagraph: Bool = false) {
+    if ["0", "f", "false"].contains(environment("NOMAD_CLI_SHOW_HINTS")?.lowercased() ?? "") { return }
+    var agent = client
+    agent.namespace = ""
+    // The command has done its work, so an agent that does not answer only costs the hint.
+    guard let settings = (try? agent.get("/v1/agent/self"))?["config"]?["UI"], settings.flag("Enabled"),
+      settings.flag("ShowCLIHints")
+    else { return }
+    let head = console.styled("==> \(text) in the Web UI:", .bold, .magenta)
+    let link = console.styled("\(client.address.text)/ui/\(page)", .blue)
+    let lines = (console.usesColor ? "\n" : "\n\n") + "\(head) \(link)\n" + (endsParagraph ? "\n" : "")
+    console.print(bytes: Array(lines.utf8), to: .error)
+  }
+}
