@@ -53,9 +53,9 @@ let package = Package(
     module("Workload", ["Wire"]),
     module("Scheduler", ["Patterns", "Workload"]),
 
-    module("Gossip", ["Wire"]),
+    module("Gossip", ["Monitoring", "Wire"]),
     module("Membership", ["Gossip"]),
-    module("Raft", ["Wire"]),
+    module("Raft", ["Monitoring", "Wire"]),
     module("RPC", ["Wire"]),
     module("Security", ["Base", "COpenSSL"]),
     module("JSON", ["Base"]),

@@ -63,6 +63,9 @@ extension AgentMachine {
     return gauges
   }
 
+  /// The output of this turn has been sent, which ends the time of the calls that it answers.
+  public mutating func outputSent(at now: @autoclosure () -> Instant) { server?.outputSent(at: now()) }
+
   mutating func askForMetrics(_ call: LocalCallID, isPrometheus: Bool) {
     let query = MetricsQuery(
       call: call, isPrometheus: isPrometheus, host: settings.metrics.publishesHost ? client?.nodeLabels : nil,

@@ -1,10 +1,11 @@
 import Base
+import Monitoring
 import RPC
 import Wire
 import Workload
 
 /// The settings of a client agent.
-public struct ClientConfiguration: Hashable, Sendable {
+public struct ClientConfiguration: Sendable {
   public var region = "global"
   /// This machine as it is registered; the client itself sets `id`, `secretID` and `status`.
   public var node: NodeDescription
@@ -25,6 +26,7 @@ public struct ClientConfiguration: Hashable, Sendable {
   /// The agent's own environment, which tasks without an isolated file system inherit.
   public var environment: NameMap<String> = [:]
   public var rpc = ClientConfiguration.defaultRPC
+  public var stopwatch = Stopwatch()
 
   public init(node: NodeDescription) { self.node = node }
 

@@ -21,6 +21,8 @@ extension ClientMachine {
       guard let allocation = AllocationID(request.allocation), let machine = keeper.machines[allocation] else {
         throw .unknown(request.allocation)
       }
+      let start = method == .allocationsRestart ? configuration.stopwatch.start() : nil
+      defer { restartTimes.record(configuration.stopwatch.stop(start)) }
       let question = FileQueryID(request: id)
       switch method {
       case .fileSystemList: emit(.files(.ask(question, .list(allocation, path: request.path))))

@@ -38,6 +38,13 @@ extension ClientMachine {
       metrics.gauge("nomad.client.allocated." + name, allocated, labels)
       metrics.gauge("nomad.client.unallocated." + name, Double(capacity) - allocated, labels)
     }
+    if let network = node.network {
+      let allocated = live.reduce(0.0) { $0 + Double($1.claim.megabits) }
+      let labels = labels + [("device", network.device)]
+      metrics.gauge("nomad.client.allocated.network", allocated, labels)
+      metrics.gauge("nomad.client.unallocated.network", Double(network.megabits) - allocated, labels)
+    }
+    metrics.sample("nomad.client.allocations.restart", restartTimes)
     let limits = live.compactMap { $0.resources() }.flatMap { $0.tasks.map(\.value.memoryLimitMB) }
     metrics.gauge("nomad.client.allocated.max_memory", limits.reduce(0.0, +), labels)
     let stages = machines.map(stage)

@@ -1,4 +1,5 @@
 import Base
+import Monitoring
 import RPC
 import Wire
 import Workload
@@ -68,6 +69,8 @@ public struct ClientMachine: Sendable {
 
   static let logModule = "client"
   static let serverLogModule = "client.server_mgr"
+  /// How long requests to restart an allocation took.
+  var restartTimes = Series()
 
   /// The first round is due at once. Known servers are the configured addresses and the persisted list; the first
   /// events ask for the names to be resolved.

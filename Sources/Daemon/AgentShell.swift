@@ -1,6 +1,7 @@
 import Agent
 import Base
 import Configuration
+import Monitoring
 import Reactor
 import Region
 import Runner
@@ -36,6 +37,8 @@ final class AgentShell: LoopDelegate {
   var isWritingPeers = false
   var host = HostStatistics()
   let taskMeter = TaskMeter()
+  var saturation = Saturation()
+  var gossipWrites = Series()
   var exitStatus: Int32?
   /// Printed to standard error when the loop has ended.
   var exitMessage: String?
@@ -132,6 +135,7 @@ final class AgentShell: LoopDelegate {
     // Network first: a write takes longer to reach a peer's disk than ours.
     network.perform(&agent.effects.outbox)
     startDiskWork()
+    agent.outputSent(at: Loop.monotonicNow())
     feedFollowers()
     var deadline = earliest(agent.deadline, notifier?.deadline)
     deadline = earliest(earliest(deadline, codeReleasedNext), earliest(directoriesCheckedNext, reloadDue))
@@ -155,7 +159,10 @@ final class AgentShell: LoopDelegate {
   private func carryOut(_ event: AgentEvent) {
     switch event {
     case .persistBootstrap(let record): persist(record)
-    case .appendGossip(let lines): appendGossip(lines)
+    case .appendGossip(let lines):
+      let start = Stopwatch.real.start()
+      appendGossip(lines)
+      gossipWrites.record(Stopwatch.real.stop(start))
     case .storeKeyring(let keys): store(keys)
     case .storeClient(let state): store(state)
     case .storeAllocation(let id, let record): store(id, record)

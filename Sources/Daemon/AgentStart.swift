@@ -218,6 +218,7 @@ private struct AgentStart {
       build: NomadVersion.compatible, gossipAdvertise: resolved.advertiseSerf, rpcAdvertise: resolved.advertiseRPC)
     if !resolved.bindSerf.host.isUnspecified { server.ownGossipAddresses = [resolved.bindSerf] }
     guard let settings = configuration.server else { return ServerConfiguration(region: server) }
+    server.stopwatch = .real
     server.bootstrapExpect = settings.bootstrapExpect
     server.bootstrapExpectPlace = configuration.loadedFiles.isEmpty ? "--bootstrap-expect" : "server.bootstrap_expect"
     server.isVoter = !settings.isNonVoter
@@ -295,6 +296,7 @@ private struct AgentStart {
     var result = ClientConfiguration(node: node)
     result.region = configuration.region
     result.machineID = machine
+    result.stopwatch = .real
     configuration.client?.apply(to: &result.rules)
     result.servesStatistics = true
     if configuration.server != nil { result.servers = [resolved.advertiseRPC] }

@@ -1,4 +1,5 @@
 import Base
+import Monitoring
 import Wire
 
 /// Identity, timing and limits of a gossip machine. Start from `wan` (which Nomad uses) or `lan`.
@@ -112,6 +113,7 @@ public struct GossipConfiguration: Sendable {
   }
 
   private static let encryptionBytes = 29
+  public var stopwatch = Stopwatch()
 
   public init(name: String, address: SocketAddress) {
     self.name = Array(name.utf8)

@@ -48,6 +48,7 @@ extension GossipMachine {
         state: node.state, versions: node.versions, into: &message)
     }
     message.append(contentsOf: state)
+    lastStateBytes = message.count
     sendMessage(message, on: id, isDialer: isDialer, effects: &effects)
   }
 

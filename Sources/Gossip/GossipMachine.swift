@@ -1,4 +1,5 @@
 import Base
+import Monitoring
 import Wire
 
 /// memberlist's protocol: tracks who is in the pool, using SWIM with the Lifeguard extensions.
@@ -9,6 +10,10 @@ import Wire
 public struct GossipMachine {
   public let configuration: GossipConfiguration
   public private(set) var statistics = GossipStatistics()
+  /// How long the rounds of gossip took.
+  public private(set) var roundTimes = Series()
+  /// The size of the state that was last sent in an exchange.
+  public internal(set) var lastStateBytes: Int?
   /// Encrypts and decrypts if set; its keys may be changed at any time.
   public var cipher: (any PacketCipher)?
   /// Serf's network coordinate, sent with every direct ack.
@@ -172,7 +177,9 @@ public struct GossipMachine {
     let interval = isHurried || hasLeft ? configuration.leaveGossipInterval : configuration.gossipInterval
     nextGossip += interval
     if nextGossip <= now { nextGossip = now + interval }
+    let start = configuration.stopwatch.start()
     if !queue.isEmpty || above.hasBroadcasts { gossip(at: now, above: &above, effects: &effects) }
+    roundTimes.record(configuration.stopwatch.stop(start))
   }
 
   // MARK: Commands

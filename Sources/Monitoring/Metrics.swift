@@ -35,13 +35,20 @@ public struct Metrics: Sendable {
     entries.append(Entry(name: name, labels: [], value: .counter(total: series.sum, interval: series.last(at: now))))
   }
 
+  /// One counter for several series that count in steps of one.
+  public mutating func counter(_ name: String, adding parts: [Series]) {
+    let interval = Summary(ones: parts.reduce(0) { $0 + $1.last(at: now).count })
+    let total = parts.reduce(0) { $0 + $1.sum }
+    entries.append(Entry(name: name, labels: [], value: .counter(total: total, interval: interval)))
+  }
+
   /// A counter of which only the total is known.
   public mutating func counter(_ name: String, total: Double, _ labels: Labels = []) {
     entries.append(Entry(name: name, labels: labels, value: .counter(total: total, interval: Summary())))
   }
 
-  public mutating func sample(_ name: String, _ series: Series) {
-    entries.append(Entry(name: name, labels: [], value: .sample(series)))
+  public mutating func sample(_ name: String, _ series: Series, _ labels: Labels = []) {
+    entries.append(Entry(name: name, labels: labels, value: .sample(series)))
   }
 
   /// Applies `prefix_filter`: each rule is `+` or `-` and a prefix, and the longest one that fits decides.

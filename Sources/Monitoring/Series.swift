@@ -69,6 +69,10 @@ public struct Summary: Hashable, Sendable {
 
   public init() {}
 
+  init(ones count: Int) {
+    if count > 0 { (self.count, sum, minimum, maximum, mean) = (count, Double(count), 1, 1, 1) }
+  }
+
   /// Adds a value; infinities and NaN are ignored.
   public mutating func add(_ value: Double) {
     guard value.isFinite else { return }

@@ -1,4 +1,5 @@
 import Base
+import Monitoring
 import Wire
 
 /// The votes of one round.
@@ -83,6 +84,7 @@ extension RaftMachine {
       return restartElectionTimer(at: now, effects: &effects)
     }
     if role == .follower {
+      activity.heartbeatTimeouts.add(at: now)
       effects.log.log(
         .warn, "nomad.raft", "heartbeat timeout reached, starting election",
         ["last-leader-addr": leader?.address ?? "", "last-leader-id": leader?.id ?? ""])
@@ -114,6 +116,7 @@ extension RaftMachine {
 
   private mutating func startPreVote(at now: Instant, effects: inout Effects) {
     let asked = role == .preCandidate ? ballot : VoteTally()
+    if role == .follower { activity.becameCandidate.add(at: now) }
     role = .preCandidate
     setRoundDeadline(at: now, effects: &effects)
     ballot = makeBallot(term: term.next, isPreVote: true)
@@ -151,6 +154,7 @@ extension RaftMachine {
     guard term < Term(.max) else {
       return halt("term \(term) is the last possible one; restore a backup of the data directory", effects: &effects)
     }
+    if role == .follower { activity.becameCandidate.add(at: now) }
     role = .candidate
     setLeader(nil)
     persist(HardState(term: term.next, vote: configuration.address))

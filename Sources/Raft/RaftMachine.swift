@@ -1,4 +1,5 @@
 import Base
+import Monitoring
 import Wire
 
 /// Consensus as a value: requests, replies, time and completed disk writes go in; requests, replies, disk directives
@@ -13,6 +14,7 @@ struct RaftMachine {
   /// The state as issued; durable once `hardTicket` is nil.
   var hardState: HardState
   var role = RaftRole.follower
+  var activity = RaftActivity()
   /// Stands for election only after all other servers had ample time to.
   var standsLast: Bool
   var leader: RaftLeader?
@@ -149,6 +151,7 @@ struct RaftMachine {
     let beforeTerm = term
     if newTerm > term, isPlausible(newTerm) { persist(HardState(term: newTerm)) }
     if before == .leader { endLeadership(term: beforeTerm, effects: &effects) }
+    if before != .follower { activity.becameFollower.add(at: now) }
     role = .follower
     ballot = VoteTally()
     setLeader(nil)

@@ -1,4 +1,5 @@
 import Base
+import Monitoring
 import Wire
 
 /// A connection to a peer, for one purpose.
@@ -6,6 +7,7 @@ struct DialledChannel {
   struct Exchange {
     var kind: RaftRequestKind
     var exchange: RaftExchange
+    var sentAt: Instant
     var deadline: Instant
   }
 
@@ -24,6 +26,8 @@ struct DialledChannel {
   /// Requests that were sent and not answered, oldest first.
   var open: [Exchange] = []
   var decoder = RaftReplyDecoder()
+  /// From sending AppendEntries to its reply.
+  var appendTimes = Series()
 
   var deadline: Instant? { open.first?.deadline }
 }
@@ -96,7 +100,7 @@ extension RaftTransport {
     effects: inout Effects
   ) {
     channels[position].open.append(
-      DialledChannel.Exchange(kind: request.kind, exchange: exchange, deadline: now + within))
+      DialledChannel.Exchange(kind: request.kind, exchange: exchange, sentAt: now, deadline: now + within))
     let connection = channels[position].connection
     guard case .installSnapshot(var snapshot) = request else {
       return effects.outbox.send(connection) { request.encode(into: &$0) }
@@ -108,13 +112,14 @@ extension RaftTransport {
     effects.outbox.send(connection, bytes: state)
   }
 
-  mutating func receiveReplies(_ position: Int, _ bytes: RawSpan, effects: inout Effects) {
+  mutating func receiveReplies(_ position: Int, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {
     channels[position].decoder.append(bytes)
     let id = channels[position].server.id
     while let first = channels[position].open.first {
       do throws(WireError) {
         guard let reply = try channels[position].decoder.next(to: first.kind) else { return }
         channels[position].open.removeFirst()
+        if first.kind == .appendEntries { channels[position].appendTimes.record(now - first.sentAt, at: now) }
         arrivals.append(.reply(reply, from: id, first.exchange))
       } catch {
         effects.log.log(.warn, "nomad.raft", "undecodable reply", ["id": id, "error": "\(error)"])

@@ -70,7 +70,7 @@ struct RaftTransport {
     if accepted[id] != nil {
       receiveRequests(id, bytes, at: now, effects: &effects)
     } else if let position = channels.firstIndex(where: { $0.connection == id }) {
-      receiveReplies(position, bytes, effects: &effects)
+      receiveReplies(position, bytes, at: now, effects: &effects)
     }
   }
 

@@ -151,7 +151,7 @@ import Glibc
   }
 
   /// Keeps running while the machine is suspended, as the clocks of its peers do.
-  static func monotonicNow() -> Instant {
+  public static func monotonicNow() -> Instant {
     var time = timespec()
     unsafe clock_gettime(CLOCK_BOOTTIME, &time)
     return Instant(nanoseconds: Int64(time.tv_sec) &* 1_000_000_000 &+ Int64(time.tv_nsec))

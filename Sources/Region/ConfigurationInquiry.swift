@@ -1,4 +1,5 @@
 import Base
+import Monitoring
 import Raft
 import Wire
 
@@ -70,7 +71,10 @@ extension RegionMachine {
   /// Brings the Raft configuration one step nearer to what gossip shows. Raft takes one change at a time; the next step
   /// follows when it is committed.
   mutating func reconcile(_ effects: inout Effects) {
+    let (stopwatch, start) = (configuration.stopwatch, configuration.stopwatch.start())
+    defer { activity.reconciliations.record(stopwatch.stop(start)) }
     guard let step = nextConfigurationStep, isProven(step) else { return }
+    defer { activity.memberChanges.record(stopwatch.stop(start)) }
     do throws(RaftError) {
       _ = try raft.changeConfiguration(step.change, at: now.instant, effects: &effects)
       effects.log.log(.info, "nomad", step.reason)

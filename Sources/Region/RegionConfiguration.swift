@@ -1,5 +1,6 @@
 import Base
 import Membership
+import Monitoring
 import Raft
 import Wire
 
@@ -48,6 +49,7 @@ public struct RegionConfiguration: Sendable {
 
   /// What a simulation does differently; empty in a real server.
   package var rehearsal = Rehearsal()
+  public var stopwatch = Stopwatch()
 
   public init(
     name: String, serverName: String, datacenter: String, id: String, build: String, gossipAdvertise: SocketAddress,

@@ -10,6 +10,7 @@ extension RegionMachine {
     guard !raised.isEmpty else { return false }
     var changed = false
     for event in raised {
+      activity.note(event, at: now.instant)
       switch event {
       case .joined(let member), .updated(let member), .failed(let member), .left(let member):
         changed = note(member, &effects) || changed

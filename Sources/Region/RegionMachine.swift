@@ -44,6 +44,7 @@ public struct RegionMachine {
   var lastLeader: String?
   var announcement: Announcement
   var complaints = Complaints()
+  var activity = RegionActivity()
 
   /// Every alive server of the region as clients are told about it.
   public internal(set) var serversForClients: [ServerInfo] = []
@@ -110,6 +111,7 @@ public struct RegionMachine {
     result.localAddresses = configuration.ownGossipAddresses
     result.rejoinAfterLeave = configuration.rejoinAfterLeave
     result.federation = configuration.federation
+    result.gossip.stopwatch = configuration.stopwatch
     result.awaitsKeyringStorage = true
     if let port = configuration.gossipBindPort { result.gossip.bindPort = port }
     return result

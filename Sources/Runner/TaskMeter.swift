@@ -8,6 +8,8 @@ public final class TaskMeter {
     public let user: Double
     public let system: Double
     public let residentBytes: UInt64
+    /// Of its control group, by the names of Nomad's metrics.
+    public let figures: [(name: String, value: Double)]
   }
 
   private var last: [TaskID: TaskUsage] = [:]
@@ -22,21 +24,24 @@ public final class TaskMeter {
     waiting.append(completion)
     guard waiting.count == 1 else { return }
     let tasks = ids.map { (name: $0.task, where: runner.processes(of: $0)) }
+    let marks = zip(ids, tasks).map { id, task -> String in
+      if case .inGroup(let name)? = task.where { name } else { id.allocation.description }
+    }
     loop.submitWork {
-      TaskUsage.measure(tasks)
+      zip(TaskUsage.measure(tasks), marks).map { ($0, GroupUsage.figures(of: $0, mark: $1)) }
     } completion: { [weak self] usages in
       self?.finish(ids, usages)
     }
   }
 
-  private func finish(_ ids: [TaskID], _ usages: [TaskUsage]) {
+  private func finish(_ ids: [TaskID], _ usages: [(TaskUsage, [(name: String, value: Double)])]) {
     let (before, callers) = (last, waiting)
     (last, waiting) = ([:], [])
     var readings: [TaskID: Reading] = [:]
-    for (id, usage) in zip(ids, usages) {
+    for (id, (usage, figures)) in zip(ids, usages) {
       let share = usage.share(of: nil, since: before[id])
       let memory = usage.processes.reduce(0) { $0 &+ $1.memory }
-      readings[id] = Reading(user: share.user, system: share.system, residentBytes: memory)
+      readings[id] = Reading(user: share.user, system: share.system, residentBytes: memory, figures: figures)
       last[id] = usage
     }
     for caller in callers { caller(readings) }

@@ -5,20 +5,23 @@ import State
 import Wire
 import Workload
 
-/// What a server has done and how long it took. No decision depends on it. Time only moves between turns of the loop,
-/// so what begins and ends within one turn cannot be timed.
+/// What a server has done and how long it took. No decision depends on it.
 struct ServerActivity {
-  private(set) var requests = Series()
-  private(set) var queries = Series()
-  private(set) var unknownMethods = Series()
+  var stopwatch = Stopwatch()
+  var calls = CallActivity()
+  private var applying = ApplyActivity()
+  private var broker = BrokerActivity()
+  private var entrySizes = Series()
   /// By name. The names are constants, so these stay small.
-  private(set) var counters: [String: Series] = [:]
-  private(set) var samples: [String: Series] = [:]
+  private var counters: [String: Series] = [:]
+  private var samples: [String: Series] = [:]
   private(set) var lastDispatchCount = 0
   private(set) var lastCommitCount = 0
   /// The evaluation that the scheduler is working on.
   private(set) var planning: (id: EvaluationID, type: JobType, since: Instant)?
   private var planMadeAt: Instant?
+  private var evaluationsEndedAt: Instant?
+  private var electedAt: Instant?
   private var writing: (since: Instant, isLeader: Bool)?
   /// The last index of each of the leader's batches that is not applied yet.
   private var uncommitted: [(index: LogIndex, since: Instant)] = []
@@ -35,10 +38,13 @@ struct ServerActivity {
     samples[name, default: Series()].record(value: Double(length), at: now)
   }
 
-  mutating func received(_ method: RPCMethod, _ row: MethodRow, at now: Instant) {
-    requests.add(at: now)
-    if case .anyReplica = row.answerer { queries.add(at: now) }
-    if case .unrecognized = method { unknownMethods.add(at: now) }
+  mutating func report(into metrics: inout Metrics) {
+    calls.report(into: &metrics)
+    applying.report(into: &metrics)
+    broker.report(into: &metrics)
+    metrics.sample("nomad.raft.boltdb.logSize", entrySizes)
+    for (name, series) in counters.sorted(by: { $0.key < $1.key }) { metrics.counter(name, series) }
+    for (name, series) in samples.sorted(by: { $0.key < $1.key }) { metrics.sample(name, series) }
   }
 
   // MARK: Raft
@@ -47,6 +53,7 @@ struct ServerActivity {
     for case .write(_, let change) in directives {
       guard let last = change.append.last else { continue }
       writing = (now, isLeader)
+      for entry in change.append { entrySizes.record(value: Double(entry.data.count), at: now) }
       guard isLeader else { continue }
       lastDispatchCount = change.append.count
       count("nomad.raft.apply", lastDispatchCount, at: now)
@@ -57,6 +64,17 @@ struct ServerActivity {
   mutating func writeEnded(at now: Instant) {
     guard let (since, isLeader) = writing.take() else { return }
     record(isLeader ? "nomad.raft.leader.dispatchLog" : "nomad.raft.rpc.appendEntries", now - since, at: now)
+    record("nomad.raft.boltdb.txstats.writeTime", now - since, at: now)
+  }
+
+  mutating func applied(_ entry: LogEntry, since start: Stopwatch.Start?) {
+    applying.record(entry, stopwatch.stop(start))
+  }
+
+  /// The barrier was applied at `now`, and the new leader has taken over the state since `start`.
+  mutating func leadershipEstablished(since start: Stopwatch.Start?, at now: Instant) {
+    if let since = electedAt.take() { record("nomad.nomad.leader.barrier", now - since, at: now) }
+    samples["nomad.nomad.leader.establish_leadership", default: Series()].record(stopwatch.stop(start))
   }
 
   mutating func note(_ event: RaftEvent, at now: Instant) {
@@ -65,9 +83,9 @@ struct ServerActivity {
     case .leadershipGained:
       count("nomad.raft.state.leader", at: now)
       count("nomad.raft.barrier", at: now)
+      electedAt = now
     case .leadershipLost:
-      count("nomad.raft.state.follower", at: now)
-      (uncommitted, planning, planMadeAt) = ([], nil, nil)
+      (uncommitted, planning, planMadeAt, evaluationsEndedAt, broker) = ([], nil, nil, nil, BrokerActivity())
     default: break
     }
   }
@@ -77,6 +95,11 @@ struct ServerActivity {
     lastCommitCount = entries.count
     while let batch = uncommitted.first, batch.index <= last.index {
       record("nomad.raft.commitTime", now - uncommitted.removeFirst().since, at: now)
+    }
+    let update = MessageType.evaluationUpdate.rawValue
+    if let since = evaluationsEndedAt, entries.contains(where: { $0.data.first == update }) {
+      evaluationsEndedAt = nil
+      record("nomad.nomad.worker.update_eval", now - since, at: now)
     }
     if let since = planMadeAt, entries.contains(where: { $0.data.first == MessageType.plan.rawValue }) {
       planMadeAt = nil
@@ -91,15 +114,17 @@ struct ServerActivity {
 
   mutating func planBegan(_ evaluation: Evaluation, at now: Moment) {
     planning = (evaluation.id, evaluation.type, now.instant)
-    if evaluation.status == .pending, evaluation.waitUntil.isZero {
-      record("nomad.nomad.broker.wait_time", now.wall - evaluation.modifyTime, at: now.instant)
-    }
+    broker.began(evaluation, at: now.wall)
   }
+
+  /// All that the plans had to write is applied; that may have been nothing.
+  mutating func plannerIdle() { (planMadeAt, evaluationsEndedAt) = (nil, nil) }
 
   mutating func planMade(at now: Instant) {
     guard let (_, type, since) = planning.take() else { return }
-    planMadeAt = now
-    for name in ["worker.invoke_scheduler." + type.rawValue, "broker.process_time", "plan.evaluate"] {
+    (planMadeAt, evaluationsEndedAt) = (now, now)
+    broker.ended(after: now - since, at: now)
+    for name in ["worker.invoke_scheduler." + type.rawValue, "plan.evaluate"] {
       record("nomad.nomad." + name, now - since, at: now)
     }
   }

@@ -42,6 +42,7 @@ struct ServerCore: ~Copyable {
     replica = Replica(state)
     rpc = RPCMachine(configuration: configuration.rpc)
     replica.watches.journal.capacity = configuration.eventBufferSize
+    activity.stopwatch = configuration.region.stopwatch
   }
 
   mutating func advance(to now: Moment) {
@@ -63,6 +64,7 @@ struct ServerCore: ~Copyable {
   // MARK: Answers
 
   mutating func respond(_ caller: Caller, _ effects: inout Effects, _ body: (inout [UInt8]) -> Void) {
+    activity.calls.answered(caller, at: now.instant)
     switch caller {
     case .remote(let id, _): rpc.respond(to: id, at: now.instant, effects: &effects, body: body)
     case .local(let id):
@@ -73,6 +75,7 @@ struct ServerCore: ~Copyable {
   }
 
   mutating func fail(_ caller: Caller, _ text: String, _ effects: inout Effects) {
+    activity.calls.answered(caller, at: now.instant)
     switch caller {
     case .remote(let id, _): rpc.fail(id, error: text, at: now.instant, effects: &effects)
     case .local(let id): events.append(.answered(id, .failure(RPCErrorMessage(text))))

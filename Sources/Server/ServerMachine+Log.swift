@@ -42,7 +42,9 @@ extension ServerMachine {
   private mutating func apply(_ entries: [LogEntry], _ effects: inout Effects) {
     let couldSnapshot = core.replica.state.canSnapshot
     for entry in entries {
+      let start = core.activity.stopwatch.start()
       let result = core.replica.state.apply(entry, waking: &core.replica.watches)
+      core.activity.applied(entry, since: start)
       if case .failed(let error) = result {
         effects.log.log(.debug, "nomad.fsm", "entry had no effect", ["index": "\(entry.index)", "error": error.text])
       }
@@ -124,8 +126,10 @@ extension ServerMachine {
 
   /// Everything before the barrier is applied: serve, and write what a new region needs.
   private mutating func becomeLeader(_ effects: inout Effects) {
+    let start = core.activity.stopwatch.start()
     core.region.leadershipEstablished()
     takeOverState(&effects)
+    core.activity.leadershipEstablished(since: start, at: core.now.instant)
     core.replica.checks.becomeLeader(at: core.replica.appliedIndex, next: nextStateCheck)
     core.events.append(.leadership(true))
     retryHeld(&effects)

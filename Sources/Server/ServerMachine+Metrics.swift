@@ -14,9 +14,16 @@ extension ServerMachine {
     if isLeader {
       state.forEachEvaluation { if !$0.status.isFinal { open.append($0) } }
       reportJobs(withDispatchedJobs, into: &metrics)
+      core.reportLocks(into: &metrics)
+      core.reportReschedules(waitingFor: open, into: &metrics)
     }
     reportQueue(open.filter { $0.status == .pending }, into: &metrics)
     reportBlocked(open.filter { $0.status == .blocked }, into: &metrics)
+  }
+
+  /// `now` is only evaluated if a timed call was answered.
+  public mutating func outputSent(at now: @autoclosure () -> Instant) {
+    if core.activity.calls.hasAnswered { core.activity.calls.turnEnded(at: now()) }
   }
 
   private mutating func reportActivity(isLeader: Bool, into metrics: inout Metrics) {
@@ -33,13 +40,10 @@ extension ServerMachine {
     for (name, length) in [("Event", queues.events), ("Intent", queues.intents), ("Query", queues.queries)] {
       core.activity.record("nomad.serf.queue." + name, length: length, at: now)
     }
-    let activity = core.activity
+    core.activity.record("nomad.memberlist.queue.broadcasts", length: core.region.membership.gossip.queueDepth, at: now)
     metrics.gauge("nomad.state.snapshotIndex", state.lastIndex)
-    metrics.counter("nomad.nomad.rpc.request", activity.requests)
-    metrics.counter("nomad.nomad.rpc.query", activity.queries)
-    metrics.counter("nomad.nomad.rpc.request_error", activity.unknownMethods)
-    for (name, series) in activity.counters.sorted(by: { $0.key < $1.key }) { metrics.counter(name, series) }
-    for (name, series) in activity.samples.sorted(by: { $0.key < $1.key }) { metrics.sample(name, series) }
+    core.activity.report(into: &metrics)
+    core.region.report(into: &metrics)
   }
 
   private func reportJobs(_ withDispatchedJobs: Bool, into metrics: inout Metrics) {

@@ -12,7 +12,7 @@ extension ServerMachine {
   mutating func serve(_ request: Request, _ effects: inout Effects) {
     var request = request
     let row = request.method.row
-    if request.until == nil { core.activity.received(request.method, row, at: core.now.instant) }
+    if request.until == nil { core.activity.calls.received(request.method, from: request.caller, at: core.now.instant) }
     if case .everyServer(let endpoint) = row.answerer {
       return status.answer(endpoint, request, &core, &effects)
     }

@@ -244,6 +244,7 @@ public struct ServerMachine: ~Copyable {
     case .requestAbandoned(let id):
       if let waiter = core.requests.forget(id) { core.replica.watches.unwatch(waiter) }
       evaluations.forget(id)
+      core.activity.calls.forget(.remote(id))
     case .response(let call, let outcome): handleAnswer(to: call, outcome, in: batch, &effects)
     case .sessionStarted: break
     case .sessionEnded(let session): core.clients.sessionEnded(session)

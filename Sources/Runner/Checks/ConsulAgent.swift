@@ -1,6 +1,7 @@
 import Base
 import Client
 import HTTP
+import Monitoring
 import Reactor
 import Wire
 import Workload
@@ -20,6 +21,8 @@ public final class ConsulAgent {
   private var results: NameMap<JSONValue> = [:]
   private var isPresent = false
   private var isLookDue = true
+  private var registeredServices = Series()
+  private var registeredChecks = Series()
   /// One at a time, so that a removal cannot overtake its registration.
   private var request: EngineRequest?
   private var timer: DelayedCall?
@@ -75,7 +78,12 @@ public final class ConsulAgent {
       registrations[service.id] = service.registration
       for id in service.results.names { results[id] = .none }
       ask("PUT", "service/register?replace-existing-checks=true", service.registration.serialized) { [self] in
-        if $0.failure != nil { refused.insert(service.id) }
+        if $0.failure != nil {
+          refused.insert(service.id)
+        } else {
+          registeredServices.add(at: loop.now)
+          registeredChecks.add(Double(Self.checkCount(service.registration)), at: loop.now)
+        }
       }
     } else if let (id, result) = wanted.values.flatMap(\.results).first(where: { results[$0.name] != $0.value }) {
       results[id] = result
@@ -97,6 +105,17 @@ public final class ConsulAgent {
       if isNew { ask("GET", "self") { [self] in describe($0.json?["Config"]) } }
     }
   }
+
+  /// Nothing counts as registered while Consul does not answer.
+  public func report(into metrics: inout Metrics) {
+    let current = registrations.filter { isPresent && !refused.contains($0.name) }
+    metrics.gauge("nomad.client.consul.services", current.count)
+    metrics.gauge("nomad.client.consul.checks", current.reduce(0) { $0 + Self.checkCount($1.value) })
+    metrics.counter("nomad.client.consul.service_registrations", registeredServices)
+    metrics.counter("nomad.client.consul.check_registrations", registeredChecks)
+  }
+
+  private static func checkCount(_ registration: JSONValue) -> Int { registration["Checks"]?.array?.count ?? 0 }
 
   private func describe(_ config: JSONValue?) {
     guard let version = config?["Version"]?.string else { return }

@@ -116,6 +116,7 @@ extension ServerCore {
   mutating func forward(
     _ request: borrowing Request, to address: SocketAddress, region: String = "", _ effects: inout Effects
   ) {
+    activity.calls.forget(.init(request.caller))
     var relay = Relay(for: request.caller)
     do throws(WireError) {
       try MessagePackPatch.forwarded.apply(to: request.body, into: &relay.body)

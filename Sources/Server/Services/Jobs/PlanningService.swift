@@ -257,6 +257,7 @@ struct PlanningService {
       return deadline = core.now.instant + .seconds(1)
     }
     while case .idle = stage {
+      core.activity.plannerIdle()
       if plan(&core, &effects) || reviewDeployment(&core, &effects) || drain(&core, &effects)
         || launch(&core, &effects) || collectWhenDue(&core, &effects)
       {

@@ -1,0 +1,19 @@
+import Base
+
+/// The share of time that something was busy, from 0 to 1, between one reading and the next.
+public struct Saturation: Sendable {
+  public private(set) var series = Series()
+  private var last: (busy: Double, at: Instant)?
+
+  public init() {}
+
+  /// `busyMilliseconds` is the total so far.
+  public mutating func read(busyMilliseconds busy: Double, at now: Instant) {
+    if let last {
+      // Two scrapers in quick succession would only measure each other.
+      guard now - last.at >= .seconds(1) else { return }
+      series.record(value: min(1, (busy - last.busy) / (now - last.at).milliseconds), at: now)
+    }
+    last = (busy, now)
+  }
+}

@@ -1,0 +1,34 @@
+import Base
+
+/// Times work that begins and ends within one call of a machine. The shell hands in its clock and simulations leave it
+/// out. A reading can only end up in a `Series`, and no decision may depend on it.
+public struct Stopwatch: Sendable {
+  /// The beginning of a measurement.
+  public struct Start: Sendable {
+    fileprivate let instant: Instant
+  }
+
+  /// A finished measurement.
+  public struct Lap: Sendable {
+    fileprivate let start: Instant
+    fileprivate let end: Instant
+  }
+
+  private let clock: (@Sendable () -> Instant)?
+
+  public init(clock: (@Sendable () -> Instant)? = nil) { self.clock = clock }
+
+  /// Nil without a clock.
+  public func start() -> Start? { clock.map { Start(instant: $0()) } }
+
+  public func stop(_ start: Start?) -> Lap? {
+    guard let start, let clock else { return nil }
+    return Lap(start: start.instant, end: clock())
+  }
+}
+
+extension Series {
+  public mutating func record(_ lap: Stopwatch.Lap?) {
+    if let lap { record(lap.end - lap.start, at: lap.end) }
+  }
+}
