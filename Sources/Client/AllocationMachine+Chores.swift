@@ -104,6 +104,7 @@ extension AllocationMachine {
       // A file that has gone is like a deleted variable: the task keeps what it has.
       let hasRun = !tasks[index].state.startedAt.isZero
       handle(hasRun ? .failure(error) : .success(["Error": .string(error.text)]), to: query, of: tasks[index].task.name)
+    case .readFromConsul(let query, let result): handle(result, to: query, of: tasks[index].task.name)
     case .scriptEnded(let script, let result): finishScript(script, result, of: index, at: now)
     case .diskMeasured: break
     }

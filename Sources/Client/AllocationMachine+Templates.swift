@@ -88,7 +88,7 @@ extension AllocationMachine {
 
   private func currentTemplates(of task: JobTask) throws(TaskFailure) -> TaskTemplates {
     if let known = templates[task.name] { return known }
-    let blocks = try job.blocks("Templates", at: task.place)
+    let blocks = try job.templates(of: task)
     guard blocks.count <= TaskTemplates.maximumCount else {
       throw TaskFailure(.setup, "a task can have at most \(TaskTemplates.maximumCount) templates")
     }
@@ -118,7 +118,7 @@ extension AllocationMachine {
     {
       let written = tasks[index].rendered[position]
       if written != nil, template.block["Once"].isTrue { continue }
-      guard let text = try state.list[position].render(inputs, task), text != written else {
+      guard let text = try state.list[position].render(inputs, task, written: written), text != written else {
         state.list[position].change = nil
         continue
       }
@@ -171,14 +171,17 @@ extension AllocationMachine {
       state.list[position].change = nil
       tasks[index].rendered[position] = change.text
       isChanged = true
-      let file = try TaskPreparation(self, task, host).file(of: template.block, change.text)
-      out.append(.write(TaskID(allocation: id, task: task.name), file))
+      if let file = try TaskPreparation(self, task, host).file(of: template.block, change.text) {
+        out.append(.write(TaskID(allocation: id, task: task.name), file))
+      }
+      let renewal = template.identity.map { "Identity[\($0.name)]: new Identity token acquired" }
       switch template.action {
       case .none: break
       case .script(let script): out.append(chore(.runScript(script), of: index))
-      case .signal(let name): _ = signal(task.name, name, reason: "Template re-rendered", at: now, into: &out)
+      case .signal(let name):
+        _ = signal(task.name, name, reason: renewal ?? "Template re-rendered", at: now, into: &out)
       case .restart:
-        _ = restart(task.name, reason: "Template with change_mode restart re-rendered", at: now, into: &out)
+        _ = restart(task.name, reason: renewal ?? "Template with change_mode restart re-rendered", at: now, into: &out)
       }
     }
   }

@@ -216,6 +216,7 @@ struct AllocationMachine: Sendable {
     let (type, detail) =
       switch failure.step {
       case .validation: ("Failed Validation", "validation_error")
+      case .hook: ("Task hook failed", "message")
       case .setup: ("Setup Failure", "setup_error")
       case .driver: ("Driver Failure", "driver_error")
       }

@@ -17,7 +17,7 @@ struct TemplateWatch: Sendable {
   var call: CallID?
   var address: SocketAddress?
   var index: UInt64 = 0
-  /// Nil while a call is open.
+  /// Nil while a call is open, or if the answer holds for ever.
   var nextAt: Instant?
   var backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(15))
 
@@ -41,6 +41,11 @@ extension ClientMachine {
     }
     for key in wanted.subtracting(watches.keys).sorted() where watches.count < TemplateWatch.maximumCount {
       watches[key] = TemplateWatch(nextAt: now)
+      // A new token could restart the task, so the one from before a restart of the agent serves its time.
+      if let token = keeper.machines[key.task.allocation]?.token(for: key.query, of: key.task.task) {
+        let time = NamedIdentity.timeToRenewal(of: token, at: moment(at: now).wall)
+        watches[key]?.nextAt = time.map { now + $0 }
+      }
     }
     for key in watches.filter({ $0.value.nextAt ?? .distantFuture <= now }).keys.sorted() {
       startWatch(key, at: now, effects: &effects)
@@ -63,10 +68,12 @@ extension ClientMachine {
     options.authToken = keeper.machines[key.task.allocation]?.identity(of: key.task.task) ?? ""
     options.minimumQueryIndex = watch.index
     options.maximumQueryTime = TemplateWatch.wait
+    if query.kind == .identity { (options.region, options.authToken) = (keeper.host.region, token) }
     if query.kind == .variables { options.prefix = query.name }
     let (method, fields): (String, [(String, String)]) =
       switch query.kind {
-      case .file, .addresses: preconditionFailure("the shell answers local queries")
+      case .identity: ("Alloc.SignIdentities", [])
+      case .file, .addresses, .consul: preconditionFailure("the shell answers local queries")
       case .variable: ("Variables.Read", [("Path", query.name)])
       case .variables: ("Variables.List", [])
       case .service: ("ServiceRegistration.GetService", [("ServiceName", query.name), ("Choose", query.choice)])
@@ -76,7 +83,8 @@ extension ClientMachine {
     watch.address = address
     let deadline = now + (watch.index == 0 ? .zero : TemplateWatch.wait) + .seconds(15)
     watch.call = rpc.call(named: method, to: address, deadline: deadline, at: now, effects: &effects) { bytes in
-      bytes.packMapHeader(options.fieldCount + fields.count)
+      bytes.packMapHeader(options.fieldCount + fields.count + (query.kind == .identity ? 1 : 0))
+      if query.kind == .identity { NamedIdentity.packRequest(for: query.name, of: key.task, into: &bytes) }
       for (name, text) in fields {
         bytes.pack(name)
         bytes.pack(text)
@@ -90,10 +98,16 @@ extension ClientMachine {
     let result: Result<JSONValue, TaskFailure>
     do throws(TaskFailure) {
       let reply = try Self.decode(answer)
-      result = .success((reply.members["Data"] ?? reply["Services"]).json)
-      watch.index = UInt64(max(1, reply["Index"].int64 ?? 1))
+      if key.query.kind == .identity {
+        let token = try NamedIdentity.token(in: reply)
+        result = .success(.string(token))
+        watch.nextAt = NamedIdentity.timeToRenewal(of: token).map { now + $0 }
+      } else {
+        result = .success((reply.members["Data"] ?? reply["Services"]).json)
+        watch.index = UInt64(max(1, reply["Index"].int64 ?? 1))
+        watch.nextAt = now + TemplateWatch.spacing
+      }
       watch.backoff.reset()
-      watch.nextAt = now + TemplateWatch.spacing
     } catch {
       result = .failure(error)
       watch.index = 0

@@ -85,6 +85,11 @@ extension ClientMachine {
   public mutating func setConsul(_ attributes: [NodeAttribute], at now: Instant) {
     guard attributes != consulAttributes, !isStopped else { return }
     consulAttributes = attributes
+    // Templates for which the native catalogue stood in now ask Consul.
+    for key in watches.keys where key.query.kind == .service || key.query.kind == .services {
+      keeper.change(key.task.allocation) { _ = $0.templates[key.task.task]?.changed?.insert(key.query) }
+      renderAt = now
+    }
     for attribute in attributes { keeper.host.attributes[attribute.name] = attribute.value }
     nodeRevision += 1
     if status.isRegistered, round == nil { nextRound = now }

@@ -1,4 +1,5 @@
 import Base
+import JSON
 import Templates
 import Workload
 
@@ -10,7 +11,8 @@ public enum TaskChore: Hashable, Sendable {
   case fetchDisk(url: String, token: String, tasks: [String])
   /// Ends either of those, without an outcome.
   case cancelFetch
-  /// Answers a template's query about this machine: `.answered`.
+  /// Answers a template's query about this machine: `.answered`. One for Consul gets `.readFromConsul` at each
+  /// change, for as long as it is repeated every minute.
   case answer(TemplateQuery)
   /// Runs the `change_script` of a template in the task: `.scriptEnded`.
   case runScript(ChangeScript)
@@ -24,6 +26,7 @@ public enum ChoreOutcome: Hashable, Sendable {
   case downloaded(failure: String?)
   case diskFetched(failure: String?)
   case answered(TemplateQuery, Result<String, TaskFailure>)
+  case readFromConsul(TemplateQuery, Result<JSONValue, TaskFailure>)
   /// The exit code, which is -1 after a timeout.
   case scriptEnded(ChangeScript, Result<Int, TaskFailure>)
   /// How full the file system of the allocations is.

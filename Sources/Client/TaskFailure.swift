@@ -1,7 +1,7 @@
 /// Why a task could not be started.
 public struct TaskFailure: Error, Hashable, Sendable {
   public enum Step: Hashable, Sendable {
-    case validation, setup, driver
+    case validation, hook, setup, driver
   }
 
   public var step: Step

@@ -39,6 +39,17 @@ extension TaskPreparation {
     return artifact
   }
 
+  /// Containers with only the usual mounts cannot move each other's directories, and `raw_exec` has the host anyway.
+  var hasExposedPaths: Bool {
+    group.tasks.count > 1
+      && group.tasks.contains { other in
+        guard other.driver != "exec", let config = (try? job.specification.details(of: other))?.config else {
+          return true
+        }
+        return config.names.contains { ["volumes", "mount", "mounts"].contains($0) }
+      }
+  }
+
   func mounts() throws(TaskFailure) -> [TaskMount] {
     guard !details.volumeMounts.isEmpty else { return [] }
     guard task.driver != "raw_exec" else {

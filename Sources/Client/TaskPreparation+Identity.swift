@@ -5,10 +5,6 @@ import Workload
 extension TaskPreparation {
   /// Gives the task its default identity where its `identity` block asks for that.
   func addIdentity(to result: inout TaskSpecification) throws(TaskFailure) {
-    if let named = try job.blocks("Identities", at: task.place).first(where: { $0["Env"].isTrue || $0["File"].isTrue })
-    {
-      throw TaskFailure(.validation, "identity \(named["Name"].string.quoted): this client only has default identities")
-    }
     guard task.seesIdentity else { return }
     let (bytes, fields) = (job.specification.fields.bytes, allocation.fields.bytes)
     guard let range = allocation.fields.range(of: "SignedIdentities"),

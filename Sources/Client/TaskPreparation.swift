@@ -40,6 +40,7 @@ struct TaskPreparation {
     result.driver = task.driver
     result.user = task.user
     result.mounts = try mounts()
+    result.hasExposedPaths = hasExposedPaths
     result.cpu = given.cpu
     result.cores = given.cores
     result.memoryMB = memoryMB
@@ -59,9 +60,9 @@ struct TaskPreparation {
         TaskSpecification.File(path: "local/\(details.payloadFile)", bytes: job.specification.payload))
     }
     if let resolver { result.files.append(resolver) }
-    for (position, block) in try job.blocks("Templates", at: task.place).enumerated() {
+    for (position, block) in try job.templates(of: task).enumerated() {
       guard let text = rendered[position] else { continue }
-      result.files.append(file(of: block, text))
+      if let file = file(of: block, text) { result.files.append(file) }
       for (name, value) in try TaskTemplate.variables(of: block, in: text) { result.environment[name] = value }
     }
     let interpolation = Interpolation(variables: result.environment, host: host)
@@ -84,7 +85,8 @@ struct TaskPreparation {
     list["NOMAD_MEMORY_LIMIT"] = "\(memoryMB)"
     if given.memoryMaxMB != 0 { list["NOMAD_MEMORY_MAX_LIMIT"] = "\(given.memoryMaxMB)" }
     list["NOMAD_CPU_LIMIT"] = "\(given.cpu)"
-    list["NOMAD_CPU_CORES"] = given.cores.map { "\($0)" }.joined(separator: ",")
+    list["NOMAD_CPU_CORES"] = coreList
+    list["NOMAD_PARENT_CGROUP"] = TaskSpecification.parentGroup
     list["NOMAD_ALLOC_ID"] = "\(allocation.id)"
     list["NOMAD_SHORT_ALLOC_ID"] = String("\(allocation.id)".prefix(8))
     list["NOMAD_ALLOC_NAME"] = allocation.name
@@ -109,6 +111,14 @@ struct TaskPreparation {
     return list
   }
 
+  /// `0-2,7`. Nomad writes the empty list as a blank.
+  private var coreList: String {
+    let cores = Set(given.cores.map(Int.init))
+    let ranges = zip(
+      cores.filter { !cores.contains($0 - 1) }.sorted(), cores.filter { !cores.contains($0 + 1) }.sorted())
+    return cores.isEmpty ? " " : ranges.map { $0 == $1 ? "\($0)" : "\($0)-\($1)" }.joined(separator: ",")
+  }
+
   private func addMeta(to list: inout NameMap<String>) {
     let interpolation = Interpolation(variables: list, host: host)
     // The innermost value wins.
@@ -123,8 +133,14 @@ struct TaskPreparation {
 
   private func addPorts(to list: inout NameMap<String>) {
     for port in ports { Self.add(port, as: port.label, to: &list) }
+    for port in Self.ports(of: given.networks) {
+      list["NOMAD_IPv\(port.hostIP.contains(":") ? 6 : 4)_" + Self.word(port.label)] = port.hostIP
+    }
     for port in resources.ports {
-      guard let address = network.group?.address, !address.isEmpty else { break }
+      for (alias, name) in [("HOST_IP", "IP"), ("HOST_ADDR", "ADDR"), ("ALLOC_PORT", "PORT")] {
+        list["NOMAD_\(alias)_" + Self.word(port.label)] = list["NOMAD_\(name)_" + Self.word(port.label)]
+      }
+      guard let address = network.group?.address, !address.isEmpty else { continue }
       list["NOMAD_ALLOC_IP_" + Self.word(port.label)] = address
       list["NOMAD_ALLOC_ADDR_" + Self.word(port.label)] = "\(address):\(port.to > 0 ? port.to : port.value)"
       list["NOMAD_ALLOC_INTERFACE_" + Self.word(port.label)] = GroupNetwork.interface
@@ -139,9 +155,9 @@ struct TaskPreparation {
     let label = word(label)
     let inner = port.to > 0 ? port.to : port.value
     let address = port.hostIP.contains(":") ? "[\(port.hostIP)]:\(port.value)" : "\(port.hostIP):\(port.value)"
-    for name in ["NOMAD_IP_", "NOMAD_HOST_IP_"] { list[name + label] = port.hostIP }
-    for name in ["NOMAD_PORT_", "NOMAD_ALLOC_PORT_"] { list[name + label] = "\(inner)" }
-    for name in ["NOMAD_ADDR_", "NOMAD_HOST_ADDR_"] { list[name + label] = address }
+    list["NOMAD_IP_" + label] = port.hostIP
+    list["NOMAD_PORT_" + label] = "\(inner)"
+    list["NOMAD_ADDR_" + label] = address
     list["NOMAD_HOST_PORT_" + label] = "\(port.value)"
   }
 
@@ -184,7 +200,8 @@ struct TaskPreparation {
 
   // MARK: Templates
 
-  func file(of template: DriverValue, _ text: String) -> TaskSpecification.File {
+  func file(of template: DriverValue, _ text: String) -> TaskSpecification.File? {
+    guard template["Identity"] == .null || template["Identity"]["File"].isTrue else { return nil }
     var file = TaskSpecification.File(path: place(template["DestPath"].string), bytes: Array(text.utf8))
     if let mode = UInt32(template["Perms"].string, radix: 8), mode != 0 { file.permissions = mode & 0o777 }
     file.user = template["Uid"].int64.flatMap { UInt32(exactly: $0) }

@@ -30,6 +30,8 @@ public struct TaskSpecification: Hashable, Sendable {
   public var environment: NameMap<String> = [:]
   public var files: [File] = []
   public var mounts: [TaskMount] = []
+  /// Another task could replace a directory that this one mounts with a link, while this one starts.
+  public var hasExposedPaths = false
   /// MHz.
   public var cpu: Int64 = 0
   public var cores: [UInt16] = []
@@ -53,6 +55,9 @@ public struct TaskSpecification: Hashable, Sendable {
   public var logFileMB = 10
 
   public init(id: TaskID) { self.id = id }
+
+  /// Holds the control groups of plain processes with cgroups v2.
+  public static let parentGroup = "nomad.slice"
 
   /// Among `files` when the group has name servers of its own; containers see it as `/etc/resolv.conf`.
   public static let resolverPath = "resolv.conf"

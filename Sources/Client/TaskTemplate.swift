@@ -51,8 +51,18 @@ struct TaskTemplate: Sendable {
     }
   }
 
-  /// Nil while something is missing.
-  mutating func render(_ inputs: TemplateInputs, _ task: TaskPreparation) throws(TaskFailure) -> String? {
+  /// Set if the text is the token of a named identity.
+  var identity: TemplateQuery? { block.members["Identity"].map { TemplateQuery(.identity, $0["Name"].string) } }
+
+  /// Nil while something is missing. `written` is what the task has.
+  mutating func render(_ inputs: TemplateInputs, _ task: TaskPreparation, written: String?) throws(TaskFailure)
+    -> String?
+  {
+    if let identity {
+      let token = inputs.answer(identity)?.string ?? written
+      (queries, missing) = ([identity], token == nil ? [identity] : [])
+      return token
+    }
     if template == nil {
       let source = TemplateQuery(.file, task.place(block["SourcePath"].string))
       guard !source.name.hasPrefix("/") else {
@@ -93,6 +103,7 @@ struct TaskTemplate: Sendable {
   }
 
   static func variables(of block: DriverValue, in text: String) throws(TaskFailure) -> [(name: String, value: String)] {
+    if block["Identity"]["Env"].isTrue { return [("NOMAD_TOKEN_" + block["Identity"]["Name"].string, text)] }
     guard block["Envvars"].isTrue else { return [] }
     do throws(TemplateError) { return try EnvironmentFile.parse(text) } catch {
       throw failure(block, "cannot read environment variables: line \(error.line): \(error.text)")

@@ -63,7 +63,7 @@ final class DriverProbe {
     {
       gateway = "\(IPAddress.v4(base | 1))"
     }
-    let isRootless = info["SecurityOptions"]?.array?.contains("name=rootless") == true
+    let isRootless = info["SecurityOptions"]?.array?.contains("name=rootless") == true || info["Rootless"]?.bool == true
     let runtimes = info["Runtimes"]?.object?.sorted.members.map(\.name) ?? []
     let texts = [("bridge_ip", gateway), ("runtimes", runtimes.joined(separator: ","))].filter { !$0.1.isEmpty }
     let flags = [
@@ -74,7 +74,9 @@ final class DriverProbe {
     for (name, isSet) in flags where isSet { details.append(NodeAttribute("driver.docker.\(name)", "true")) }
     health = "Healthy"
     if isRootless { health += "; rootless, so privileged ports cannot be published" }
-    if info["MemoryLimit"]?.bool == false { health += "; the engine cannot enforce memory limits" }
+    if info["MemoryLimit"]?.bool == false || isRootless && !ControlGroup.isUnified {
+      health += "; the engine cannot enforce memory limits"
+    }
   }
 
   private func found(_ result: Result<HTTPResponse, EngineFailure>) {
@@ -92,6 +94,10 @@ final class DriverProbe {
       isPodman = version?["Components"]?.array?.contains { $0["Name"]?.string == "Podman Engine" } ?? false
       docker = driver
     case .failure:
+      if docker == nil {
+        docker = NodeDriver("docker")
+        docker?.isDetected = false
+      }
       // Tasks may still run there; only new ones go elsewhere.
       docker?.isHealthy = false
       docker?.description = "Failed to connect to docker daemon"

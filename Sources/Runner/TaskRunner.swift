@@ -95,8 +95,8 @@ public final class TaskRunner {
   /// `warn` gets failures that belong to no task.
   public func watchFailures(_ warn: @escaping (String) -> Void) {
     networks.warn = warn
-    if settings.confinesTasks, settings.runsProcesses, !ControlGroup.enable("memory") {
-      warn("raw_exec tasks have no memory limits: the agent cannot use the memory controller in /sys/fs/cgroup")
+    if settings.confinesTasks, settings.runsProcesses || settings.runtime != nil, !ControlGroup.enable("memory") {
+      warn("plain processes have no memory limits: the agent cannot use the memory controller in /sys/fs/cgroup")
     }
   }
 
@@ -134,6 +134,10 @@ public final class TaskRunner {
       do throws(TaskFailure) { try TaskDirectory(settings.allocations, id).write(file) } catch {
         report(id, .notWritten(error))
       }
+    case .chore(let id, .answer(let query)) where query.kind == .consul:
+      let tell = { [report] (answer: ConsulReader.Answer) in report(id, .chore(.readFromConsul(query, answer))) }
+      guard let consul else { return tell(.failure(TaskFailure(.setup, "this agent has no address of Consul"))) }
+      consul.reader.follow(query.name, for: .init(task: id, query: "\(query)"), tell: tell)
     case .chore(let id, let chore): chores.perform(chore, for: id, in: tasks[id])
     case .moveData(let from, let to, let names):
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
@@ -142,15 +146,15 @@ public final class TaskRunner {
       let path = "\(settings.allocations)/\(id)"
       let bundles = "\(settings.records)/runc/bundles"
       loop.submitWork { [root = settings.allocations] in
-        TaskDirectory.unmountSecrets(in: path)
-        HostSystem.removeTree(path)
+        TaskDirectory.remove(allocation: path)
         for name in FileTree.names(in: root) where name.utf8.starts(with: "\(id)\(Fetcher.stageMark)".utf8) {
           HostSystem.removeTree("\(root)/\(name)")
         }
         for name in FileTree.names(in: bundles) where name.hasPrefix("\(id).") {
           HostSystem.removeTree("\(bundles)/\(name)")
         }
-      } completion: { _ in
+      } completion: { [warn = networks.warn] _ in
+        if FileTree.isDirectory(path) { warn("cannot remove all files in \(path)") }
       }
       for name in LogFile.names(in: settings.records) where name.hasPrefix("\(id).") {
         unsafe unlink("\(settings.records)/\(name)")

@@ -7,8 +7,8 @@ import Wire
 enum TaskProcesses: Sendable {
   /// This one, its session and everything below it.
   case below(Int32)
-  /// Those whose control group has this in its name.
-  case inGroup(String)
+  /// Those whose control group has this in its name. A rootless container may have none, and only a first process.
+  case inGroup(String, first: Int32?)
 }
 
 /// What the processes of one task have used, and use now.
@@ -45,8 +45,9 @@ struct TaskUsage: Sendable {
   private static func select(_ place: TaskProcesses?, from all: [Process]) -> [Process] {
     switch place {
     case nil: return []
-    case .inGroup(let name):
-      return all.filter { FileBytes.read("/proc/\($0.id)/cgroup")?.contains(name) ?? false }
+    case .inGroup(let name, let first):
+      let found = all.filter { FileBytes.read("/proc/\($0.id)/cgroup")?.contains(name) ?? false }
+      return found.isEmpty ? select(first.map { .below($0) }, from: all) : found
     case .below(let first):
       var ids: Set<Int32> = [first]
       var count = 0

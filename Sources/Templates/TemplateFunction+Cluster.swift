@@ -41,8 +41,6 @@ extension TemplateFunction {
     },
     "nomadVarList": variables(waits: false),
     "nomadVarListSafe": variables(waits: true),
-    "service": consulService,
-    "services": consulServices,
     "nomadService": Self(1, to: 3, instances),
     "nomadServices": strings(0, to: 1) { given, run throws(TemplateError) in
       let services = (try run.ask(.services, given.first ?? "").array ?? []).flatMap { $0["Services"]?.array ?? [] }
@@ -104,7 +102,7 @@ extension TemplateFunction {
     return .record(result, label: nil)
   }
 
-  private static func sorted(_ records: [JSONValue], by field: String) -> [JSONValue] {
+  static func sorted(_ records: [JSONValue], by field: String) -> [JSONValue] {
     let key = { (record: JSONValue) -> String in record[field]?.string ?? "" }
     return records.sorted { key($0) < key($1) }
   }
@@ -136,7 +134,7 @@ extension TemplateRun {
     return .string(answer.string ?? "")
   }
 
-  private mutating func ask(_ query: TemplateQuery, waits: Bool) throws(TemplateError) -> JSONValue {
+  mutating func ask(_ query: TemplateQuery, waits: Bool) throws(TemplateError) -> JSONValue {
     let inputs = try task()
     guard queries.contains(query) || queries.count < TemplateQuery.maximumCount else {
       throw TemplateError("more than \(TemplateQuery.maximumCount) variables and services")

@@ -1,23 +1,146 @@
-/// Consul's functions for services, where the native catalogue stands in for Consul.
-extension TemplateFunction {
-  static let consulServices = strings(0) { _, run throws(TemplateError) in try native("nomadServices", [], &run) }
+import JSON
 
-  /// The catalogue knows nothing of health, so every filter that includes healthy instances gives all.
-  static let consulService = strings(1, to: 2) { given, run throws(TemplateError) in
-    let parts = given.joined(separator: "|").split(separator: "|", omittingEmptySubsequences: false)
-    guard !parts[0].contains(where: { $0 == "@" || $0 == "~" || $0 == "?" }),
-      parts.dropFirst().allSatisfy({ $0.contains("any") || $0.contains("passing") })
-    else { throw TemplateError("only a name, a tag and the filters any and passing are supported without Consul") }
-    return try native("nomadService", [.string(String(parts[0]))], &run)
+/// Functions that read Consul's catalogue. On a node without Consul, the native one stands in for its services.
+extension TemplateFunction {
+  static let consulCatalogue: Table = [
+    "service": strings(1, to: 2, healthyInstances),
+    "services": strings(0, to: 1) { given, run throws(TemplateError) in
+      if given.isEmpty, try !hasConsul(run) { return try named("nomadServices").body([], &run) }
+      let all = try catalogue("services", given, &run).object?.sorted.members ?? []
+      return .list(all.map { .record(["Name": .string($0.name), "Tags": tags($0.value)], label: nil) })
+    },
+    "byMeta": Self(2) { given, run throws(TemplateError) in
+      let keys = try given[0].string()
+      var groups: [String: [TemplateValue]] = [:]
+      for service in try given[1].list() {
+        let meta = try service.field("ServiceMeta").map()
+        var parts: [String] = []
+        for key in try split(keys, at: ",", &run) {
+          let name = key.hasSuffix("|int") ? String(key.dropLast(4)) : key
+          let text = meta[name]?.text ?? ""
+          try run.pay(text.utf8.count)
+          if name == key {
+            parts.append(text.isEmpty ? "_no_\(name)_" : text)
+          } else {
+            guard let number = text.isEmpty ? 0 : Int64(text) else { throw TemplateError("a value is not a number") }
+            parts.append(try GoFormat.printf("%05d", [.integer(number)], &run))
+          }
+        }
+        groups[parts.joined(separator: "_"), default: []].append(service)
+      }
+      return .map(groups.mapValues { .list($0) })
+    },
+    "datacenters": strings(0) { _, run throws(TemplateError) in tags(try catalogue("datacenters", [], &run)) },
+    "nodes": strings(0, to: 1) { given, run throws(TemplateError) in
+      .list(sorted(try catalogue("nodes", given, &run).array ?? [], by: "Node").map(node))
+    },
+    "node": strings(0, to: 1) { given, run throws(TemplateError) in
+      var name = try ConsulName(given.first ?? "")
+      if name.name.isEmpty {
+        let agent = try run.ask(name.query("agent/self", label: "catalog.node"), waits: true)
+        guard let own = agent["Config"]?["NodeName"]?.string else { return .null }
+        name.name = own
+      }
+      let answer = try run.ask(name.query("catalog/node/", label: "catalog.node"), waits: false)
+      guard let found = answer["Node"] else { return .null }
+      let services = (answer["Services"]?.object?.sorted.members ?? []).map { service -> TemplateValue in
+        var fields = members(["ID", "Service", "Port", "Address", "EnableTagOverride"], of: service.value)
+        fields["Tags"] = tags(service.value["Tags"] ?? .null)
+        fields["Meta"] = textMap(service.value["Meta"])
+        return .record(fields, label: nil)
+      }
+      return .record(["Node": node(found), "Services": .list(services)], label: nil)
+    },
+  ]
+
+  /// From the worst to the best.
+  private static let states = ["maintenance", "critical", "warning", "passing"]
+
+  private static func hasConsul(_ run: borrowing TemplateRun) throws(TemplateError) -> Bool {
+    try run.task().environment("attr.consul.datacenter")?.isEmpty == false
   }
 
-  private static func native(_ name: String, _ given: [TemplateValue], _ run: inout TemplateRun) throws(TemplateError)
+  private static func catalogue(_ noun: String, _ given: [String], _ run: inout TemplateRun) throws(TemplateError)
+    -> JSONValue
+  {
+    let name = try ConsulName(given.first ?? "")
+    guard name.name.isEmpty, !name.text.contains("~") else { throw TemplateError("only @datacenter is supported") }
+    return try run.ask(name.query("catalog/\(noun)", label: "catalog.\(noun)"), waits: false)
+  }
+
+  /// `tag.name@datacenter|passing,warning`
+  private static func healthyInstances(_ given: [String], _ run: inout TemplateRun) throws(TemplateError)
     -> TemplateValue
   {
-    // A real Consul has services that the catalogue lacks, and a file without them would look right.
-    guard try (run.task().environment("attr.consul.datacenter") ?? "").isEmpty else {
-      throw TemplateError("reading from a Consul agent is not supported; \(name) lists the services of jobs")
+    let parts = given.joined(separator: "|").split(separator: "|", maxSplits: 1, omittingEmptySubsequences: false)
+    let filter = (parts.dropFirst().first ?? "passing").split(separator: ",").map { String($0).trimmed() }
+    guard filter.allSatisfy({ $0 == "any" || states.contains($0) }) else { throw TemplateError("invalid filter") }
+    let wanted = filter.contains("any") ? states : filter
+    var name = try ConsulName(String(parts[0]))
+    guard !name.text.isEmpty else { return .list([]) }
+    guard !name.text.contains(" ") else { throw TemplateError("invalid format") }
+    guard !name.text.contains("~") else { throw TemplateError("sorting by distance is not supported") }
+    // The native catalogue knows nothing of health, so every filter that includes healthy instances gives all.
+    if name.parameters.isEmpty, wanted.contains("passing"), try !hasConsul(run) {
+      return try named("nomadService").body([.string(name.name)], &run)
     }
-    return try named(name).body(given, &run)
+    name.text += "|" + filter.sorted().joined(separator: ",")
+    if let dot = name.name.lastIndex(of: ".") {
+      name.parameters.append("tag=" + String(name.name[..<dot]).percentEncoded())
+      name.name = String(name.name[dot...].dropFirst())
+    }
+    let all = try run.ask(name.query("health/service/", label: "health.service"), waits: false).array ?? []
+    try run.pay(TemplateRun.stepCost, times: all.count)
+    func order(_ entry: JSONValue) -> (String, String) {
+      (entry["Node"]?["Node"]?.string ?? "", entry["Service"]?["ID"]?.string ?? "")
+    }
+    return .list(all.filter { wanted.contains(state($0)) }.sorted { order($0) < order($1) }.map(instance))
+  }
+
+  private static func state(_ entry: JSONValue) -> String {
+    let found = (entry["Checks"]?.array ?? []).map { check -> String? in
+      let id = check["CheckID"]?.string ?? ""
+      return id == "_node_maintenance" || id.hasPrefix("_service_maintenance:")
+        ? "maintenance" : check["Status"]?.string
+    }
+    return states.first { found.contains($0) } ?? "passing"
+  }
+
+  private static func instance(_ entry: JSONValue) -> TemplateValue {
+    let node: JSONValue = entry["Node"] ?? .null
+    let service: JSONValue = entry["Service"] ?? .null
+    var fields = members(["ID", "Address", "Port", "Weights"], of: service)
+    for (name, source) in [("Node", "Node"), ("NodeID", "ID"), ("NodeAddress", "Address")] {
+      fields[name] = .string(node[source]?.string ?? "")
+    }
+    if fields["Address"]?.isTrue != true { fields["Address"] = fields["NodeAddress"] }
+    fields["Name"] = .string(service["Service"]?.string ?? "")
+    fields["Tags"] = tags(service["Tags"] ?? .null)
+    fields["Status"] = .string(state(entry))
+    fields["Checks"] = TemplateValue(entry["Checks"] ?? .null)
+    fields["NodeMeta"] = textMap(node["Meta"])
+    fields["NodeTaggedAddresses"] = textMap(node["TaggedAddresses"])
+    fields["ServiceMeta"] = textMap(service["Meta"])
+    fields["ServiceTaggedAddresses"] = TemplateValue(service["TaggedAddresses"] ?? .null)
+    return .record(fields, label: nil)
+  }
+
+  private static func node(_ node: JSONValue) -> TemplateValue {
+    var fields = members(["ID", "Node", "Address", "Datacenter"], of: node)
+    for name in ["Meta", "TaggedAddresses"] { fields[name] = textMap(node[name]) }
+    return .record(fields, label: nil)
+  }
+
+  static func members(_ names: [String], of record: JSONValue) -> [String: TemplateValue] {
+    Dictionary(names.map { ($0, TemplateValue(record[$0] ?? .null)) }) { $1 }
+  }
+
+  private static func tags(_ list: JSONValue) -> TemplateValue {
+    .strings((list.array ?? []).compactMap(\.string).sorted())
+  }
+
+  private static func textMap(_ map: JSONValue?) -> TemplateValue {
+    .items(
+      Dictionary((map?.object?.members ?? []).map { ($0.name, TemplateValue($0.value)) }) { $1 }, metadata: .textMap)
   }
 }

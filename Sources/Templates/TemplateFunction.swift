@@ -20,7 +20,9 @@ struct TemplateFunction: Sendable {
   }
 
   static func named(_ name: String) throws(TemplateError) -> TemplateFunction {
-    for table in [builtIn, texts, values, cluster, wording, codings, numbers, collections, times] {
+    for table in [
+      builtIn, texts, values, cluster, wording, codings, numbers, collections, times, consulKeys, consulCatalogue,
+    ] {
       if let function = table[name] ?? aliases[name].flatMap({ table[$0] }) { return function }
     }
     // As in Nomad, these only fail when they are reached.
@@ -68,8 +70,7 @@ struct TemplateFunction: Sendable {
   }()
 
   private static let foreign = [
-    ("Consul", ["key", "keyExists", "keyOrDefault", "ls", "safeLs", "tree", "safeTree", "byKey", "explode"]),
-    ("Consul", ["connect", "node", "nodes", "datacenters"]),
+    ("Consul Connect", ["connect", "caLeaf", "caRoots"]),
     ("Vault", ["secret", "secrets", "pkiCert"]),
   ]
 
@@ -141,6 +142,7 @@ struct TemplateFunction: Sendable {
     switch value {
     case .null: return .null
     case .map(let map): return map[try key.string()] ?? .null
+    case .items(let map, .textMap): return map[try key.string()] ?? .string("")
     case .items(let map, _): return map[try key.string()] ?? .item("", "")
     default:
       let index = Int(clamping: try key.integer())

@@ -21,7 +21,7 @@ public struct TemplateInputs {
 /// Something that a template wants to know from the servers, or from the machine.
 public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvertible {
   public enum Kind: String, Sendable {
-    case file
+    case file, consul, identity
     case addresses = "sockaddr"
     case variable = "nomad.var.block"
     case variables = "nomad.var.list"
@@ -30,24 +30,27 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
   }
 
   public let kind: Kind
-  /// A path, a prefix, or the name of a service.
+  /// A path, a prefix, or the name of a service or identity. For Consul, what follows `/v1/` in the URL.
   public let name: String
   public var namespace: String
   public var region: String
   /// `count|key`: the servers choose so many instances.
   public var choice = ""
+  /// What events call a query for Consul.
+  var label = ""
 
   static let maximumCount = 256
   static let maximumBytes = 512
 
   public var description: String {
-    if isLocal { return "\(kind.rawValue)(\(name))" }
+    if kind == .consul { return label }
+    if isLocal || kind == .identity { return "\(kind.rawValue)(\(name))" }
     return "\(kind.rawValue)(\(name)@\(kind == .variable || kind == .variables ? namespace + "." : "")\(region))"
   }
 
   public static func < (a: Self, b: Self) -> Bool {
-    (a.kind.rawValue, a.name, a.namespace, a.region, a.choice) < (
-      b.kind.rawValue, b.name, b.namespace, b.region, b.choice
+    (a.kind.rawValue, a.name, a.namespace, a.region, a.choice, a.label) < (
+      b.kind.rawValue, b.name, b.namespace, b.region, b.choice, b.label
     )
   }
 }
@@ -55,6 +58,7 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
 extension TemplateQuery {
   public init(_ kind: Kind, _ name: String) { self.init(kind: kind, name: name, namespace: "", region: "") }
 
-  /// The machine answers it: with a string, or with an object whose `Error` says why not.
-  public var isLocal: Bool { kind == .file || kind == .addresses }
+  /// The machine answers it: with a string, or with an object whose `Error` says why not. Consul answers with
+  /// its JSON.
+  public var isLocal: Bool { kind == .file || kind == .addresses || kind == .consul }
 }

@@ -14,6 +14,9 @@ enum TemplateValue: Hashable, Sendable {
   /// The items of a Nomad variable: a map that also has methods.
   indirect case items([String: TemplateValue], metadata: TemplateValue)
 
+  /// As the metadata of `items`: Go's `map[string]string`, which has no methods and the empty string for what it lacks.
+  static let textMap = TemplateValue.string("")
+
   /// Go reads every number of a JSON text as a float, which `hasOnlyFloats` imitates.
   init(_ json: JSONValue, hasOnlyFloats: Bool = false) {
     let convert = { TemplateValue($0, hasOnlyFloats: hasOnlyFloats) }
@@ -117,6 +120,7 @@ enum TemplateValue: Hashable, Sendable {
     case .null: if !isStrict { return .null }
     case .map(let map): if let value = map[name] ?? (isStrict ? nil : .null) { return value }
     case .record(let fields, _): if let value = fields[name] { return value }
+    case .items(let map, .textMap): if let value = map[name] ?? (isStrict ? nil : .string("")) { return value }
     case .items(let map, let metadata):
       switch name {
       case "Keys": return .strings(map.ordered.map(\.key))

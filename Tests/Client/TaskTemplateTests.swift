@@ -62,8 +62,34 @@ import Testing
     #expect(player.status == "failed: Failed tasks")
   }
 
+  @Test func `a task waits for its named identity, keeps it when the agent restarts, and hears of the next`() throws {
+    let block: Tree = ["Name": "aws", "File": true, "ChangeMode": "signal", "ChangeSignal": "HUP"]
+    var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Identities", [block])])]))
+    let query = try #require(player.machine.templates["main"]?.queries.first)
+    #expect(player.take() == [])
+    player.machine.handle(.success("one"), to: query, of: "main")
+    player.advance()
+    #expect(player.take() == ["start main"])
+    player.report("main", .started)
+    player = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now)
+    player.report("main", .recovered)
+    #expect(player.machine.token(for: query, of: "main") == "one")
+    player.machine.handle(.success("two"), to: query, of: "main")
+    player.advance()
+    #expect(player.take() == ["recover main", "write secrets/nomad_aws.jwt two", "signal main HUP"])
+  }
+
+  @Test func `an identity is renewed after half of its life`() {
+    // Issued at 100, expires at 160.
+    let token = "e30.eyJpYXQiOjEwMCwgImV4cCI6MTYwfQ.x"
+    #expect(NamedIdentity.timeToRenewal(of: token) == .seconds(30))
+    #expect(NamedIdentity.timeToRenewal(of: token, at: WallTime(unixNanoseconds: 120_000_000_000)) == .seconds(10))
+    #expect(NamedIdentity.timeToRenewal(of: token, at: WallTime(unixNanoseconds: 999_000_000_000)) == .zero)
+    #expect(NamedIdentity.timeToRenewal(of: "e30.e30.x") == nil)
+  }
+
   @Test func `what is not supported fails the task and is named`() throws {
-    #expect(try play("{{key `x`}}").messages("main").contains { $0.contains("needs Consul") })
+    #expect(try play("{{secret `x`}}").messages("main").contains { $0.contains("needs Vault") })
     #expect(try play(mode: "other").status == "failed: Failed tasks")
   }
 }

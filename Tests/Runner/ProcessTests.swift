@@ -19,6 +19,19 @@ import Workload
     #expect(host.text("alloc/logs/web.stderr.0") == "oops\n")
   }
 
+  @Test func `a command that is a link does not make a file of the host executable`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let directory = TaskDirectory(host.directory + "/alloc", RunnerHost.task("web", "").id)
+    try directory.build([.init(path: "local/own", bytes: [])])
+    let outside = host.directory + "/outside"
+    FileBytes.replace(outside, with: [])
+    try FileManager.default.createSymbolicLink(atPath: directory.task + "/local/link", withDestinationPath: outside)
+    for name in ["own", "link"] { _ = try ExecConfig(["command": .text(name)]).program(in: directory) }
+    #expect(FileManager.default.isExecutableFile(atPath: directory.task + "/local/own"))
+    #expect(!FileManager.default.isExecutableFile(atPath: outside))
+  }
+
   @Test func `a signal ends the process and is told`() throws {
     let host = try RunnerHost()
     defer { host.end() }

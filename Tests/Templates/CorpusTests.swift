@@ -6,7 +6,7 @@ import Security
 import Templates
 import Testing
 
-/// Templates and what Nomad 2.0.5 made of them, without those that read Consul or Vault.
+/// Templates and what Nomad 2.0.5 made of them, without those that read Vault.
 @Suite struct CorpusTests {
   private static let now: Int64 = 1_797_492_099
 
@@ -19,10 +19,10 @@ import Testing
       let example = try JSONValue(parsing: Array(line))
       counts[judge(example), default: 0] += 1
     }
-    // Refused: Consul and Vault, cryptography, `spew`, complex numbers, bytes that are not text.
+    // Refused: Connect, Vault, cryptography, `spew`, complex numbers, bytes that are not text.
     // Accepted: Nomad is stricter about a type or nil, or fails before its data have arrived.
     // Differs: Go's types show, as in `%T`; YAML's octal numbers and dates.
-    #expect(counts == [.agrees: 1146, .refused: 13, .accepted: 19, .differs: 7])
+    #expect(counts == [.agrees: 1265, .refused: 18, .accepted: 22, .differs: 7])
   }
 
   private func judge(_ example: JSONValue) -> Verdict {
@@ -53,10 +53,13 @@ import Testing
     let given = example["given"] ?? .null
     var inputs = TemplateInputs()
     inputs.failsOnMissingKey = example["options"]?["error_on_missing_key"]?.bool == true
-    inputs.environment = { given["env"]?[$0]?.string }
+    inputs.environment = { $0 == "attr.consul.datacenter" ? "dc1" : given["env"]?[$0]?.string }
     inputs.time = WallTime(unixNanoseconds: Self.now * 1_000_000_000)
     inputs.place = { $0.hasPrefix("ALLOC/t/") ? $0 : nil }
-    inputs.answer = { $0.isLocal || $0.region == "global" ? .some(answer($0, given)) : .none }
+    inputs.answer = {
+      if $0.kind == .consul, given["consul"]?.string == "away" { return .none }
+      return $0.isLocal || $0.region == "global" ? .some(answer($0, given)) : .none
+    }
     return inputs
   }
 
@@ -90,6 +93,8 @@ import Testing
       services[record["Name"]?.string ?? "", default: []].append(.object(record))
     }
     switch query.kind {
+    case .identity: return .null
+    case .consul: return RecordedConsul(data: given["consul"] ?? .null).answer(query.name)
     case .file: return given["files"]?[query.name] ?? ["Error": "no such file"]
     case .addresses:
       let loopback = [("127.0.0.1", 8), ("::1", 128)].compactMap { text, length in

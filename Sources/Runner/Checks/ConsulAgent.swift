@@ -9,7 +9,8 @@ import Workload
 public final class ConsulAgent {
   private let loop: Loop
   private let address: SocketAddress
-  private let token: String
+  private let headers: [HTTPHeader]
+  let reader: ConsulReader
   private let nodeID: String
   private let found: ([NodeAttribute]) -> Void
   private let warn: (String) -> Void
@@ -37,7 +38,8 @@ public final class ConsulAgent {
   ) {
     self.loop = loop
     self.address = address
-    self.token = token
+    headers = [HTTPHeader("Connection", "close")] + (token.isEmpty ? [] : [HTTPHeader("X-Consul-Token", token)])
+    reader = ConsulReader(at: address, headers: headers, on: loop)
     self.nodeID = nodeID
     self.found = found
     self.warn = warn
@@ -51,6 +53,7 @@ public final class ConsulAgent {
   }
 
   func close() {
+    reader.close()
     timer?.cancel()
     request?.cancel()
   }
@@ -125,7 +128,6 @@ public final class ConsulAgent {
       advance()
     }
     self.request = request
-    let headers = [HTTPHeader("Connection", "close")] + (token.isEmpty ? [] : [HTTPHeader("X-Consul-Token", token)])
     let bytes = HTTPClient.request(method, "/v1/agent/" + path, host: "\(address)", headers: headers, body: body)
     request.begin("\(address)", bytes, within: .seconds(5))
   }

@@ -50,6 +50,8 @@ final class DockerEngine {
 
 /// One request to the engine. Kept alive by its connection until it ends.
 final class EngineRequest {
+  /// For callers that need the headers of an error.
+  var acceptsAnyStatus = false
   private let loop: Loop
   private var parser = HTTPClient(maximumBodyBytes: 64 << 20)
   private let stream: (([UInt8]) -> Void)?
@@ -112,7 +114,7 @@ final class EngineRequest {
   }
 
   private func deliver(_ response: HTTPResponse) {
-    guard response.status < 400 else {
+    guard response.status < 400 || acceptsAnyStatus else {
       var text = String(decoding: response.body, as: UTF8.self)
       if let message = Self.json(response.body)?["message"]?.string { text = message }
       return finish(.failure(EngineFailure(status: response.status, text: "Error response from daemon: \(text)")))

@@ -10,6 +10,7 @@ final class DockerTask: DriverTask {
   private let specification: TaskSpecification
   private let settings: DockerSettings
   private let directory: TaskDirectory
+  private let pins: PinnedMounts?
   private let mark: String
   private let loop: Loop
   private let engine: DockerEngine
@@ -18,6 +19,7 @@ final class DockerTask: DriverTask {
 
   private var config: DockerConfig?
   private var container = ""
+  private var process: Int32?
   private var wait: EngineRequest?
   private var logs: ContainerLogs?
   private var timer: DelayedCall?
@@ -39,6 +41,7 @@ final class DockerTask: DriverTask {
     self.loop = loop
     self.report = report
     directory = TaskDirectory(settings.allocations, specification.id)
+    pins = settings.confinesTasks ? PinnedMounts(settings.allocations, specification.id) : nil
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
   }
 
@@ -73,10 +76,11 @@ final class DockerTask: DriverTask {
     let request = ContainerRequest(
       specification: specification, config: config, settings: settings, directory: directory,
       readFile: { FileBytes.read($0, maximum: 1 << 20) })
-    let body: JSONValue
+    var body: JSONValue
     do throws(TaskFailure) {
       body = try request.body()
       if let hosts = try request.hostsFile() { try directory.write(hosts) }
+      if specification.hasExposedPaths, !settings.allowsVolumes, let pins { body = try pins.pinSources(in: body) }
     } catch {
       guard error.step == .driver else { return end(.failed(error)) }
       return fail(
@@ -112,9 +116,9 @@ final class DockerTask: DriverTask {
         let text = "Failed to start container \(container): \(failure.text)"
         return remove(.failed(TaskFailure(.driver, text, isFinal: !failure.isPassing)))
       }
-      guard specification.wantsAddress else { return started() }
+      guard specification.wantsAddress || getuid() != 0 else { return started() }
       engine.ask("GET", "/containers/\(container)/json") { [self] result in
-        reportAddress(result.json)
+        describe(result.json)
         started()
       }
     }
@@ -125,7 +129,8 @@ final class DockerTask: DriverTask {
     follow(resuming: false)
   }
 
-  private func reportAddress(_ state: JSONValue?) {
+  private func describe(_ state: JSONValue?) {
+    if getuid() != 0, let id = state?["State"]?["Pid"]?.integer, id > 0 { process = Int32(exactly: id) }
     let prefersIPv6 = specification.config["advertise_ipv6_address"] == .bool(true)
     guard specification.wantsAddress, let state, let address = ContainerAddress(state, prefersIPv6: prefersIPv6) else {
       return
@@ -146,7 +151,7 @@ final class DockerTask: DriverTask {
         let state = EngineRequest.json(response.body)
         container = state?["Id"]?.string ?? name
         if state?["State"]?["Status"]?.string == "created" { return remove(.lost) }
-        reportAddress(state)
+        describe(state)
         if state?["State"]?["Running"]?.bool == true { report(.recovered) }
         follow(resuming: true)
       case .failure(let failure) where failure.status == 404: end(.lost)
@@ -215,6 +220,7 @@ final class DockerTask: DriverTask {
   private func end(_ outcome: TaskReport) {
     guard !hasEnded else { return }
     leave()
+    pins?.release()
     report(outcome)
   }
 
@@ -268,10 +274,13 @@ final class DockerTask: DriverTask {
       directory: "/", environment: [:])
   }
 
-  var processes: TaskProcesses? { isRunning && !container.isEmpty ? .inGroup(container) : nil }
+  var processes: TaskProcesses? { isRunning && !container.isEmpty ? .inGroup(container, first: process) : nil }
 
   /// The engine carries it out after the agent is gone.
-  func kill() { engine.ask("DELETE", "/containers/\(name.percentEncoded())?force=1") { _ in } }
+  func kill() {
+    pins?.release()
+    engine.ask("DELETE", "/containers/\(name.percentEncoded())?force=1") { _ in }
+  }
 
   func leave() {
     hasEnded = true

@@ -1,6 +1,7 @@
 import Base
 import Client
 import Glibc
+import Reactor
 import Workload
 
 /// The directories of one allocation below `<data_dir>/alloc`:
@@ -26,7 +27,7 @@ struct TaskDirectory {
     }
     try Self.make(allocation, mode: 0o755, isShared: false)
     for path in ["alloc", "alloc/data", "alloc/logs", "alloc/tmp"] { try Self.make("\(allocation)/\(path)") }
-    try Self.make(task)
+    try Self.make(task, isShared: false)
     for path in ["local", "secrets"] { try Self.make("\(task)/\(path)") }
     try Self.make("\(task)/tmp", mode: 0o1777)
     // These are mounted into containers or written by the agent, so a link would hand out whatever it leads to.
@@ -109,6 +110,16 @@ struct TaskDirectory {
   static var reason: String { unsafe String(cString: strerror(errno)) }
 
   // MARK: Whole allocations
+
+  /// Blocks.
+  static func remove(allocation path: String) {
+    unmountSecrets(in: path)
+    HostSystem.removeTree(path)
+    // Files of rootless containers belong to subordinate users, whom the engines' tools can act for.
+    for tool in [["podman", "unshare"], ["rootlesskit"]] where getuid() != 0 && FileTree.isDirectory(path) {
+      HostSystem.run(tool + ["rm", "-rf", "--one-file-system", "--", path])
+    }
+  }
 
   /// Moves what outlives an allocation into the next one's directory.
   static func moveData(in root: String, from: AllocationID, to: AllocationID, tasks: [String]) {

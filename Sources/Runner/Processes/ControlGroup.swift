@@ -10,7 +10,8 @@ struct ControlGroup: Sendable {
   let cpu: String
 
   private static let root = "/sys/fs/cgroup"
-  private static let isUnified = FileTree.status("\(root)/cgroup.controllers") != nil
+  static let isUnified = FileTree.status("\(root)/cgroup.controllers") != nil
+  static let parentName = isUnified ? TaskSpecification.parentGroup : "nomad"
 
   init(_ id: TaskID) {
     memory = "\(Self.parent("memory"))/\(id.allocation).\(id.task)"
@@ -18,7 +19,7 @@ struct ControlGroup: Sendable {
   }
 
   private static func parent(_ controller: String) -> String {
-    isUnified ? "\(root)/nomad" : "\(root)/\(controller)/nomad"
+    isUnified ? "\(root)/\(parentName)" : "\(root)/\(controller)/\(parentName)"
   }
 
   /// False: this machine does not let the agent use the controller.
@@ -30,8 +31,9 @@ struct ControlGroup: Sendable {
 
   /// Returns the directories to join; empty where the machine has no such controller.
   func make(for task: TaskSpecification) throws(TaskFailure) -> (memory: String, cpu: String) {
-    guard Self.enable("memory") else { return ("", "") }
     _ = remove()
+    // With cgroups v2 a group holds the processes even without the controller, which small boards turn off.
+    guard Self.enable("memory") else { return (Self.isUnified && Self.makeDirectory(memory) ? memory : "", "") }
     guard Self.makeDirectory(memory) else { throw TaskDirectory.failure("make \(memory)") }
     let limit = max(task.memoryMB, task.memoryMaxMB) << 20
     if task.memoryMaxMB >= 0, limit > 0 {

@@ -30,7 +30,8 @@ struct ExecRecipe: ProcessRecipe {
   func detachedProcess(_ task: TaskSpecification) -> Int32? {
     guard let id = FileBytes.read(pidFile(task)).flatMap({ Int32($0) }) else { return nil }
     // The number may have changed hands.
-    return FileBytes.read("/proc/\(id)/cgroup")?.contains("/nomad/\(name(task))\n") == true ? id : nil
+    return FileBytes.read("/proc/\(id)/cgroup")?.contains("/\(ControlGroup.parentName)/\(name(task))\n") == true
+      ? id : nil
   }
 
   func removalCommand(_ task: TaskSpecification) -> [String]? {
@@ -83,7 +84,7 @@ struct ExecRecipe: ProcessRecipe {
 
   private static func user(_ name: String) throws(TaskFailure) -> User {
     let name = name.isEmpty ? "nobody" : name
-    guard name != "root" else { throw TaskFailure(.driver, "validate: running as user \"root\" is disallowed") }
+    guard name != "root" else { throw TaskFailure(.hook, "validate: running as user \"root\" is disallowed") }
     guard let entry = unsafe getpwnam(name) else {
       throw TaskFailure(
         .driver, "failed host user validation: failed to identify user \"\(name)\": user: unknown user \(name)")
@@ -116,29 +117,35 @@ struct ExecRecipe: ProcessRecipe {
     var namespaces: [JSONValue] = [["type": "mount"]]
     if !config.sharesProcesses { namespaces.append(["type": "pid"]) }
     if !config.sharesMemory { namespaces.append(["type": "ipc"]) }
-    let memory = max(task.memoryMB, task.memoryMaxMB) << 20
-    var limits: JSONObject = JSONObject()
-    limits["cpu"] = [
-      "cpus": .string(task.cores.map { "\($0)" }.joined(separator: ",")), "shares": .integer(max(2, task.cpu)),
-    ]
-    if task.memoryMaxMB >= 0, memory > 0 {
-      limits["memory"] = [
-        "limit": .integer(memory), "swap": .integer(memory),
-        "reservation": .integer(task.memoryMaxMB > task.memoryMB ? task.memoryMB << 20 : 0),
-      ]
-    }
     return [
       "linux": [
-        "cgroupsPath": .string("/nomad/\(name(task))"),
+        "cgroupsPath": .string("/\(ControlGroup.parentName)/\(name(task))"),
         "maskedPaths": ["/proc/kcore", "/sys/firmware"],
         "namespaces": .array(namespaces),
         "readonlyPaths": ["/proc/bus", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"],
-        "resources": .object(limits),
+        "resources": .object(limits(task)),
       ],
       "mounts": .array(mounts(directory, volumes: task.mounts) + (try resolver(task))), "ociVersion": "1.0.2",
       "process": process,
       "root": ["path": .string(directory.task), "readonly": false],
     ]
+  }
+
+  /// The runtime fails on a limit whose controller the kernel lacks.
+  private func limits(_ task: TaskSpecification) -> JSONObject {
+    let has = { !ControlGroup.isUnified || ControlGroup.enable($0) }
+    var cpu = Members()
+    if has("cpu") { cpu.add("shares", max(2, task.cpu)) }
+    if has("cpuset") { cpu.add("cpus", task.cores.map { "\($0)" }.joined(separator: ",")) }
+    var limits: JSONObject = ["cpu": .object(cpu.object)]
+    let bytes = max(task.memoryMB, task.memoryMaxMB) << 20
+    guard task.memoryMaxMB >= 0, bytes > 0, has("memory") else { return limits }
+    var memory = Members()
+    memory.add("limit", bytes)
+    memory.add("reservation", task.memoryMaxMB > task.memoryMB ? task.memoryMB << 20 : 0)
+    if ControlGroup.isUnified { memory.add("swap", bytes) } else { memory.object["swappiness"] = 0 }
+    limits["memory"] = .object(memory.object)
+    return limits
   }
 
   private func mounts(_ directory: TaskDirectory, volumes: [TaskMount]) -> [JSONValue] {
@@ -166,85 +173,5 @@ struct ExecRecipe: ProcessRecipe {
       + volumes.map {
         mount($0.destination, "bind", $0.source, ["rbind", $0.isReadOnly ? "ro" : "rw", $0.propagation])
       }
-  }
-}
-
-/// The `config` block of an `exec` task.
-struct ExecConfig {
-  var command = ""
-  var arguments: [String] = []
-  var workDirectory = ""
-  var sharesProcesses = false
-  var sharesMemory = false
-  private var added: [String] = []
-  private var dropped: [String] = []
-
-  init(_ config: NameMap<DriverValue>) throws(TaskFailure) {
-    for (name, value) in config {
-      switch name {
-      case "command": command = try value.text(name)
-      case "args": arguments = try value.texts(name)
-      case "work_dir": workDirectory = try value.text(name)
-      case "cap_add": added = try value.texts(name)
-      case "cap_drop": dropped = try value.texts(name)
-      case "pid_mode": sharesProcesses = try Self.isShared(name, value)
-      case "ipc_mode": sharesMemory = try Self.isShared(name, value)
-      default: throw DriverValue.unknown(name)
-      }
-    }
-    guard !command.isEmpty else {
-      throw TaskFailure.config(
-        "Missing required argument: The argument \"command\" is required, but no definition was found.")
-    }
-    guard workDirectory.isEmpty || workDirectory.hasPrefix("/") else {
-      throw TaskFailure(
-        .driver,
-        "failed driver config validation: work_dir must be absolute but got relative path \"\(workDirectory)\"")
-    }
-  }
-
-  private static func isShared(_ name: String, _ value: DriverValue) throws(TaskFailure) -> Bool {
-    let mode = try value.text(name)
-    guard ["", "host", "private"].contains(mode) else {
-      throw TaskFailure(
-        .driver, "failed driver config validation: \(name) must be \"private\" or \"host\", got \"\(mode)\"")
-    }
-    return mode == "host"
-  }
-
-  /// What the task may do beyond its user's rights.
-  func capabilities() throws(TaskFailure) -> [String] {
-    let plain = { (name: String) in
-      let name = name.lowercased()
-      return name.hasPrefix("cap_") ? String(name.dropFirst(4)) : name
-    }
-    let allowed = DockerSettings.engineCapabilities.filter { $0 != "net_raw" }
-    if let unknown = added.map(plain).first(where: { $0 != "all" && !DockerSettings.capabilities.contains($0) }) {
-      throw TaskFailure(
-        .driver,
-        "failed driver config validation: cap_add configured with capabilities not supported by system: \(unknown)")
-    }
-    let refused = added.map(plain).filter { !allowed.contains($0) }.sorted()
-    guard refused.isEmpty else {
-      throw TaskFailure(
-        .driver, "driver does not allow the following capabilities: \(refused.joined(separator: ", "))")
-    }
-    let dropped = Set(dropped.map(plain))
-    let kept = allowed.filter { !dropped.contains($0) && !dropped.contains("all") }
-    return Set(kept + added.map(plain)).sorted().map { "CAP_" + $0.uppercased() }
-  }
-
-  /// The path inside the container: below the task's directory, else in one of the host's.
-  func program(in directory: TaskDirectory) throws(TaskFailure) -> String {
-    let inside = ["/local/\(command)", "/\(command)"].map { (ContainerRequest.clean($0), directory.task) }
-    let places = ["/usr/local/bin", "/usr/bin", "/bin"].map { "\($0)/\(command)" }
-    let outside = (command.contains("/") ? [command] : places).map { (ContainerRequest.clean($0), "") }
-    for (path, root) in command.contains("..") ? [] : inside + outside where path.hasPrefix("/") {
-      var status = stat()
-      guard unsafe stat(root + path, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { continue }
-      if !root.isEmpty, status.st_mode & 0o111 == 0 { unsafe chmod(root + path, status.st_mode & 0o7777 | 0o555) }
-      return path
-    }
-    throw TaskFailure(.driver, "file \(command) not found under path \(directory.task)")
   }
 }

@@ -38,6 +38,12 @@ struct RawExecRecipe: ProcessRecipe {
     where config.deniedVariables.contains(where: { unsafe fnmatch($0, name, 0) == 0 }) {
       command.environment[name] = nil
     }
+    if !task.cores.isEmpty {
+      // Unlike a cpuset, this needs neither root nor a controller.
+      let cores = task.cores.map { "\($0)" }.joined(separator: ",")
+      command.arguments = ["--cpu-list", cores, command.program] + command.arguments
+      command.program = "/usr/bin/taskset"
+    }
     if config.outOfMemoryScore > 0 {
       command.arguments = ["-n", "\(config.outOfMemoryScore)", "--", command.program] + command.arguments
       command.program = "/usr/bin/choom"

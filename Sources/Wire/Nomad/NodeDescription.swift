@@ -142,8 +142,46 @@ public struct NodeDescription: Hashable, Sendable {
   }
 
   private func encodeResources(into bytes: inout [UInt8]) {
+    // The attributes `numa.node0.cores` and so on have lists such as `0-3,8`.
+    var zones: [(id: UInt8, bounds: [[UInt16]])] = []
+    for attribute in attributes where attribute.name.hasPrefix("numa.node") {
+      guard let id = UInt8(attribute.name.dropFirst("numa.node".count).prefix { $0 != "." }) else { continue }
+      zones.append(
+        (id, attribute.value.split(separator: ",").map { $0.split(separator: "-").compactMap { UInt16($0) } }))
+    }
+    func pack(_ numbers: KeyValuePairs<String, Int64>) {
+      for (name, number) in numbers {
+        bytes.pack(name)
+        bytes.pack(unsigned: UInt64(clamping: number))
+      }
+    }
+    // Since Nomad 1.7, servers place `cores` by this.
+    func packProcessors() {
+      bytes.pack("Processors")
+      bytes.packMapHeader(1)
+      bytes.pack("Topology")
+      bytes.packMapHeader(5)
+      bytes.pack("Cores")
+      bytes.packArrayHeader(Int(cores))
+      for core in 0..<cores {
+        let zone = zones.first { $0.bounds.contains { core >= ($0.first ?? .max) && core <= ($0.last ?? 0) } }
+        let node = Int64((zone ?? zones[0]).id)
+        bytes.packMapHeader(8)
+        pack(["BaseSpeed": cpuShares / Int64(cores)])
+        bytes.pack("Disable")
+        bytes.pack(reservableCores?.contains(core) == false)
+        bytes.pack("Grade")
+        bytes.pack(true)
+        pack(["GuessSpeed": 0, "ID": Int64(core), "MaxSpeed": 0, "NodeID": node, "SocketID": 0])
+      }
+      bytes.packNil("Distances")
+      bytes.pack("Nodes")
+      Self.encode(cores: zones.map { UInt16($0.id) }, into: &bytes)
+      pack(["OverrideTotalCompute": cpuShares, "OverrideWitholdCompute": reserved.cores.isEmpty ? reserved.cpu : 0])
+    }
     bytes.pack("NodeResources")
-    bytes.packMapHeader(dynamicPorts == nil ? 6 : 8)
+    bytes.packMapHeader((dynamicPorts == nil ? 6 : 8) + (zones.isEmpty ? 0 : 1))
+    if !zones.isEmpty { packProcessors() }
     if let dynamicPorts {
       bytes.pack("MinDynamicPort")
       bytes.pack(signed: Int64(dynamicPorts.lowerBound))

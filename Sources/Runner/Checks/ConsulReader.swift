@@ -1,0 +1,107 @@
+import Base
+import Client
+import HTTP
+import Reactor
+
+/// Follows what templates read from Consul, with one blocking query for all tasks that ask the same.
+final class ConsulReader {
+  typealias Answer = Result<JSONValue, TaskFailure>
+
+  struct Reader: Hashable {
+    let task: TaskID
+    /// Different functions can need the same URL.
+    let query: String
+  }
+
+  private final class Watch {
+    var readers: [(id: Reader, until: Instant, tell: (Answer) -> Void)] = []
+    var answer: Answer?
+    var index: UInt64 = 0
+    var request: EngineRequest?
+    var timer: DelayedCall?
+  }
+
+  private let loop: Loop
+  private let address: SocketAddress
+  private let headers: [HTTPHeader]
+  private var watches: [String: Watch] = [:]
+  private var blockingCount = 0
+
+  /// The client repeats its queries every minute.
+  private static let lease = Interval.seconds(90)
+  /// Consul takes 200 connections from one address. Further queries are polled.
+  private static let blockingMax = 100
+  private static let pause = Interval.seconds(5)
+  private static let maximumBytes = 4 << 20
+
+  init(at address: SocketAddress, headers: [HTTPHeader], on loop: Loop) {
+    self.loop = loop
+    self.address = address
+    self.headers = headers
+  }
+
+  /// `path` ends with a query, which may be empty.
+  func follow(_ path: String, for reader: Reader, tell: @escaping (Answer) -> Void) {
+    let watch = watches[path] ?? Watch()
+    watch.readers.removeAll { $0.id == reader }
+    watch.readers.append((reader, loop.now + Self.lease, tell))
+    if let answer = watch.answer { tell(answer) }
+    if watches.updateValue(watch, forKey: path) == nil { ask(path) }
+  }
+
+  func close() {
+    for watch in watches.values {
+      watch.request?.cancel()
+      watch.timer?.cancel()
+    }
+    watches = [:]
+  }
+
+  private func ask(_ path: String) {
+    guard let watch = watches[path] else { return }
+    watch.readers.removeAll { $0.until < loop.now }
+    guard !watch.readers.isEmpty else { return watches[path] = nil }
+    let blocks = watch.index > 0 && blockingCount < Self.blockingMax
+    if blocks { blockingCount += 1 }
+    let request = EngineRequest(on: loop, stream: nil) { [self] result in
+      if blocks { blockingCount -= 1 }
+      finish(path, result)
+    }
+    request.acceptsAnyStatus = true
+    watch.request = request
+    let target = "/v1/\(path)" + (blocks ? "&index=\(watch.index)&wait=60s" : "")
+    let bytes = HTTPClient.request("GET", target, host: "\(address)", headers: headers, body: [])
+    request.begin("\(address)", bytes, within: .seconds(blocks ? 75 : 15))
+  }
+
+  private func finish(_ path: String, _ result: Result<HTTPResponse, EngineFailure>) {
+    guard let watch = watches[path] else { return }
+    let answer = Self.answer(result, isKey: path.hasPrefix("kv/"))
+    watch.index = 0
+    if case .success = answer, case .success(let response) = result {
+      watch.index =
+        response.headers.first { $0.name.lowercased() == "x-consul-index" }.flatMap { UInt64($0.value) } ?? 0
+    }
+    let canBlock = watch.index > 0 && blockingCount < Self.blockingMax
+    watch.timer = DelayedCall(on: loop, after: canBlock ? .milliseconds(250) : Self.pause) { [weak self] in
+      self?.ask(path)
+    }
+    guard answer != watch.answer else { return }
+    watch.answer = answer
+    for reader in watch.readers { reader.tell(answer) }
+  }
+
+  static func answer(_ result: Result<HTTPResponse, EngineFailure>, isKey: Bool) -> Answer {
+    let problem: String
+    switch result {
+    case .failure(let failure): problem = "does not answer: \(failure.text)"
+    case .success(let response) where response.status == 404 && isKey: return .success(.null)
+    case .success(let response) where response.status != 200:
+      problem = "answers \(response.status): \(String(decoding: response.body.prefix(100), as: UTF8.self))"
+    case .success(let response):
+      if response.body.count <= maximumBytes, let value = result.json { return .success(value) }
+      problem = "does not answer with JSON of at most \(maximumBytes >> 20) MiB"
+    }
+    return .failure(TaskFailure(.setup, "Consul \(problem)"))
+  }
+}

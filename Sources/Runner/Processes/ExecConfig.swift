@@ -1,0 +1,94 @@
+import Client
+import Glibc
+import Workload
+
+/// The `config` block of an `exec` task.
+struct ExecConfig {
+  var command = ""
+  var arguments: [String] = []
+  var workDirectory = ""
+  var sharesProcesses = false
+  var sharesMemory = false
+  private var added: [String] = []
+  private var dropped: [String] = []
+
+  init(_ config: NameMap<DriverValue>) throws(TaskFailure) {
+    for (name, value) in config {
+      switch name {
+      case "command": command = try value.text(name)
+      case "args": arguments = try value.texts(name)
+      case "work_dir": workDirectory = try value.text(name)
+      case "cap_add": added = try value.texts(name)
+      case "cap_drop": dropped = try value.texts(name)
+      case "pid_mode": sharesProcesses = try Self.isShared(name, value)
+      case "ipc_mode": sharesMemory = try Self.isShared(name, value)
+      default: throw DriverValue.unknown(name)
+      }
+    }
+    guard !command.isEmpty else {
+      throw TaskFailure.config(
+        "Missing required argument: The argument \"command\" is required, but no definition was found.")
+    }
+    guard workDirectory.isEmpty || workDirectory.hasPrefix("/") else {
+      throw TaskFailure(
+        .driver,
+        "failed driver config validation: work_dir must be absolute but got relative path \"\(workDirectory)\"")
+    }
+  }
+
+  private static func isShared(_ name: String, _ value: DriverValue) throws(TaskFailure) -> Bool {
+    let mode = try value.text(name)
+    guard ["", "host", "private"].contains(mode) else {
+      throw TaskFailure(
+        .driver, "failed driver config validation: \(name) must be \"private\" or \"host\", got \"\(mode)\"")
+    }
+    return mode == "host"
+  }
+
+  /// What the task may do beyond its user's rights.
+  func capabilities() throws(TaskFailure) -> [String] {
+    let plain = { (name: String) in
+      let name = name.lowercased()
+      return name.hasPrefix("cap_") ? String(name.dropFirst(4)) : name
+    }
+    let allowed = DockerSettings.engineCapabilities.filter { $0 != "net_raw" }
+    if let unknown = added.map(plain).first(where: { $0 != "all" && !DockerSettings.capabilities.contains($0) }) {
+      throw TaskFailure(
+        .driver,
+        "failed driver config validation: cap_add configured with capabilities not supported by system: \(unknown)")
+    }
+    let refused = added.map(plain).filter { !allowed.contains($0) }.sorted()
+    guard refused.isEmpty else {
+      throw TaskFailure(
+        .driver, "driver does not allow the following capabilities: \(refused.joined(separator: ", "))")
+    }
+    let dropped = Set(dropped.map(plain))
+    let kept = allowed.filter { !dropped.contains($0) && !dropped.contains("all") }
+    return Set(kept + added.map(plain)).sorted().map { "CAP_" + $0.uppercased() }
+  }
+
+  /// The path inside the container: below the task's directory, else in one of the host's.
+  func program(in directory: TaskDirectory) throws(TaskFailure) -> String {
+    let inside = ["/local/\(command)", "/\(command)"].map { (ContainerRequest.clean($0), directory.task) }
+    let places = ["/usr/local/bin", "/usr/bin", "/bin"].map { "\($0)/\(command)" }
+    let outside = (command.contains("/") ? [command] : places).map { (ContainerRequest.clean($0), "") }
+    for (path, root) in command.contains("..") ? [] : inside + outside where path.hasPrefix("/") {
+      var status = stat()
+      guard unsafe stat(root + path, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { continue }
+      if !root.isEmpty, status.st_mode & 0o111 == 0 { try Self.makeExecutable(path, in: directory) }
+      return path
+    }
+    throw TaskFailure(
+      .driver,
+      "failed to launch command with executor: rpc error: code = Unknown desc = file \(command) not found under path"
+        + (command.contains("/") ? " \(directory.task)" : ""))
+  }
+
+  /// Follows no link, which could lead to any file of the host.
+  private static func makeExecutable(_ path: String, in directory: TaskDirectory) throws(TaskFailure) {
+    try directory.withParent(of: path) { parent, name in
+      let file = FoundFile(descriptor: unsafe openat(parent, name, FoundFile.pathOnly | O_NOFOLLOW | O_CLOEXEC))
+      if let mode = file.status?.st_mode, mode & S_IFMT == S_IFREG { unsafe chmod(file.link, mode & 0o777 | 0o555) }
+    }
+  }
+}

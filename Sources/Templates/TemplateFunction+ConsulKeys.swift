@@ -1,0 +1,93 @@
+import JSON
+
+/// Functions that read Consul's key-value store.
+extension TemplateFunction {
+  static let consulKeys: Table = [
+    "key": strings(1) { given, run throws(TemplateError) in .string(try key(given[0], waits: true, &run) ?? "") },
+    "keyExists": strings(1) { given, run throws(TemplateError) in .bool(try key(given[0], waits: false, &run) != nil) },
+    "keyOrDefault": strings(2) { given, run throws(TemplateError) in
+      let value = try key(given[0], waits: false, &run) ?? ""
+      return .string(value.isEmpty ? given[1] : value)
+    },
+    "ls": pairs(isDeep: false, waits: false), "safeLs": pairs(isDeep: false, waits: true),
+    "tree": pairs(isDeep: true, waits: false), "safeTree": pairs(isDeep: true, waits: true),
+    "explode": Self(1) { given, run throws(TemplateError) in
+      var map: [String: TemplateValue] = [:]
+      for pair in try given[0].list() { map[try pair.field("Key").text] = try pair.field("Value") }
+      return try named("explodeMap").body([.map(map)], &run)
+    },
+    "byKey": Self(1) { given, _ throws(TemplateError) in
+      var groups: [String: [String: TemplateValue]] = [:]
+      for pair in try given[0].list() {
+        let parts = try pair.field("Key").text.split(separator: "/", maxSplits: 1).map(String.init)
+        guard parts.count == 2, case .record(var fields, _) = pair else { continue }
+        fields["Key"] = .string(parts[1])
+        groups[parts[0], default: [:]][parts[1]] = .record(fields, label: nil)
+      }
+      return .map(groups.mapValues { .map($0) })
+    },
+  ]
+
+  private static func key(_ text: String, waits: Bool, _ run: inout TemplateRun) throws(TemplateError) -> String? {
+    guard !text.isEmpty else { return nil }
+    let name = try ConsulName(text)
+    let answer = try run.ask(name.query("kv/", label: waits ? "kv.block" : "kv.get"), waits: waits)
+    guard let pair = answer.array?.first else { return nil }
+    return try value(of: pair, &run)
+  }
+
+  private static func value(of pair: JSONValue, _ run: inout TemplateRun) throws(TemplateError) -> String {
+    let text = pair["Value"]?.string ?? ""
+    try run.pay(text.utf8.count)
+    return try decoded(text)
+  }
+
+  private static func pairs(isDeep: Bool, waits: Bool) -> Self {
+    strings(1) { given, run throws(TemplateError) in
+      guard !given[0].isEmpty else { return .list([]) }
+      var name = try ConsulName(given[0])
+      name.parameters.append("recurse")
+      let all = try run.ask(name.query("kv/", label: "kv.list"), waits: waits).array ?? []
+      try run.pay(TemplateRun.stepCost, times: all.count)
+      var list: [TemplateValue] = []
+      for pair in sorted(all, by: "Key") {
+        let path = pair["Key"]?.string ?? ""
+        let key = String(path.dropFirst(name.name.count).drop { $0 == "/" })
+        guard !key.isEmpty, !key.hasSuffix("/"), isDeep || !key.contains("/") else { continue }
+        var fields = members(["CreateIndex", "ModifyIndex", "LockIndex", "Flags"], of: pair)
+        fields["Session"] = .string(pair["Session"]?.string ?? "")
+        fields["Path"] = .string(path)
+        fields["Key"] = .string(key)
+        fields["Value"] = .string(try value(of: pair, &run))
+        list.append(.record(fields, label: nil))
+      }
+      return .list(list)
+    }
+  }
+}
+
+/// The argument of a function for Consul: `name@datacenter`.
+struct ConsulName {
+  /// As events show it.
+  var text: String
+  var name: String
+  var parameters: [String]
+
+  init(_ argument: String) throws(TemplateError) {
+    text = String(argument.drop { $0 == "/" })
+    let parts = text.split(separator: "@", omittingEmptySubsequences: false).map(String.init)
+    guard parts.count <= 2, text.utf8.count <= TemplateQuery.maximumBytes else { throw TemplateError("invalid format") }
+    guard !text.contains("?") else { throw TemplateError("namespaces, partitions and peers are not supported") }
+    name = parts[0]
+    parameters = parts.dropFirst().map { "dc=" + $0.percentEncoded() }
+  }
+
+  func query(_ path: String, label: String) throws(TemplateError) -> TemplateQuery {
+    let encoded = name.percentEncoded(isPath: true)
+    // The request carries the agent's token, and must not get to other endpoints.
+    guard !encoded.split(separator: "/").contains("..") else { throw TemplateError("invalid format") }
+    var query = TemplateQuery(.consul, "\(path)\(encoded)?\(parameters.joined(separator: "&"))")
+    query.label = text.isEmpty ? label : "\(label)(\(text))"
+    return query
+  }
+}

@@ -1,0 +1,27 @@
+import Client
+import Foundation
+import HTTP
+import Testing
+
+@testable import Runner
+
+@Suite struct PinnedMountTests {
+  @Test func `a source that becomes a link stays what was checked, and is refused from then on`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let id = RunnerHost.task("web", "").id
+    let directory = TaskDirectory(host.directory + "/alloc", id)
+    let pins = PinnedMounts(host.directory + "/alloc", id)
+    defer { pins.release() }
+    try directory.build([.init(path: "../alloc/data/inside", bytes: [])])
+    let source = directory.allocation + "/alloc/data"
+    let body: JSONValue = ["HostConfig": ["Binds": [.string(source + ":/data")]]]
+    let bind = try pins.pinSources(in: body)["HostConfig"]?["Binds"]?.array?.first?.string ?? ""
+    let pinned = String(bind.prefix { $0 != ":" })
+    try FileManager.default.moveItem(atPath: source, toPath: source + ".moved")
+    try FileManager.default.createSymbolicLink(atPath: source, withDestinationPath: host.directory)
+    // Without the right to mount, the source stays as it is.
+    #expect(pinned == source || FileManager.default.fileExists(atPath: pinned + "/inside"))
+    #expect(throws: TaskFailure.self) { try pins.pinSources(in: body) }
+  }
+}
