@@ -25,7 +25,7 @@ public final class TaskMeter {
     guard waiting.count == 1 else { return }
     let tasks = ids.map { (name: $0.task, where: runner.processes(of: $0)) }
     let marks = zip(ids, tasks).map { id, task -> String in
-      if case .inGroup(let name)? = task.where { name } else { id.allocation.description }
+      if case .inGroup(let name, _)? = task.where { name } else { id.allocation.description }
     }
     loop.submitWork {
       zip(TaskUsage.measure(tasks), marks).map { ($0, GroupUsage.figures(of: $0, mark: $1)) }
