@@ -167,6 +167,7 @@ extension ServerMachine {
       var connection: ConnectionSurveys.Connection?
       if case .reply(let range) = outcome { connection = .init(batch.bytes(range), server: server) }
       surveyAnswered(id, connection, &effects)
+    case .legacyKey: if case .reply(let range) = outcome { core.legacyKeyFetched(batch.bytes(range), &effects) }
     case .surveyPing(let id, let peer):
       surveyAnswered(id, outcome.isAnswer ? .init(server: nil, since: .zero, peer: peer) : nil, &effects)
     case .ping(let caller, let since, let peer):

@@ -100,7 +100,7 @@ public struct ServerMachine: ~Copyable {
   /// Everything here that has a deadline. One list, so that none can be forgotten in `deadline` or in `handleTimeout`.
   private enum Timer: CaseIterable {
     case region, rpc, requests, stateCheck, replica, nodes, operators, evaluations, planning, streams
-    case rotation, locks, subscribers
+    case rotation, legacyKeys, locks, subscribers
   }
 
   private func deadline(of timer: Timer) -> Instant? {
@@ -116,6 +116,7 @@ public struct ServerMachine: ~Copyable {
     case .planning: core.region.isEstablished ? planning.deadline : nil
     case .streams: streams.deadline
     case .rotation: core.region.isEstablished ? core.keyring.deadline : nil
+    case .legacyKeys: core.legacyKeysDeadline
     case .locks: core.region.isEstablished ? core.lockTimers.next : nil
     case .subscribers: streams.subscribers.heartbeatAt
     }
@@ -145,6 +146,7 @@ public struct ServerMachine: ~Copyable {
       case .planning: planning.handleTimeout(&core, &effects)
       case .streams: streams.handleTimeout(&core, &effects)
       case .rotation: core.continueRotation(&effects)
+      case .legacyKeys: core.copyLegacyKeys(&effects)
       case .locks: core.expireLocks(&effects)
       case .subscribers: streams.sendEventHeartbeats(&core, &effects)
       }

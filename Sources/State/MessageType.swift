@@ -33,6 +33,7 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
   public static let serviceDelete = MessageType(rawValue: 48)
   public static let serviceDeleteByNode = MessageType(rawValue: 49)
   public static let variable = MessageType(rawValue: 50)
+  public static let legacyKeyUpsert = MessageType(rawValue: 51)
   public static let rootKeyDelete = MessageType(rawValue: 52)
   public static let nodePoolUpsert = MessageType(rawValue: 59)
   public static let nodePoolDelete = MessageType(rawValue: 60)
@@ -63,7 +64,7 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
     case 12, 20, 22, 34, 36, 40, 45, 46, 52, 54, 56, 58, 76, 77: .shrinks
     // Of very old plans.
     case 8: .grows(.allocations)
-    case 50, 51: .grows(.variables)
+    case 50: .grows(.variables)
     case 11, 19, 21, 23, 33, 35, 37, 39, 44, 53, 55, 57, 63, 66...75: .grows(.other)
     default: .unknown
     }

@@ -67,7 +67,8 @@ public struct SnapshotEncoder: Sendable {
     case .catalog(let number, let position):
       guard let table = CatalogTable.allCases.dropFirst(number).first else { return stage = .settings }
       guard let fields = state.catalog.fields(of: table, at: position) else { return stage = .catalog(number + 1, 0) }
-      out.append(table.snapshotType)
+      let isLegacyKey = table == .rootKeys && state.catalog.rootKeys[at: position].isLegacy
+      out.append(isLegacyKey ? SnapshotRecord.legacyKey : table.snapshotType)
       out += fields.encoded
       stage = .catalog(number, position + 1)
     case .settings:

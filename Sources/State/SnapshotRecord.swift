@@ -19,12 +19,12 @@ public struct SnapshotRecord: Hashable, Sendable {
   static let cluster: UInt8 = 14
   /// Derived from the jobs when a snapshot is written, and skipped when one is read.
   static let scalingPolicy: UInt8 = 16
+  static let legacyKey: UInt8 = 24
 
   /// Which tables the record says are in use. Precondition: of a type that is not modelled.
   var foreignTables: ForeignTables {
     switch type {
     case Self.timeTable: []
-    case 24: .variables
     case 8, 11, 12, 15, 17, 18, 20, 25...27, 31: .other
     default: .all
     }

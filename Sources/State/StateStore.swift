@@ -125,7 +125,8 @@ public struct StateStore: Hashable, Sendable {
     case .noEffect:
       return .done
     case .shrinks:
-      if hasForeignData { foreignEntries &+= 1 }
+      // A root key that cannot be used is modelled all the same.
+      if !foreignTables.isSubset(of: .variables) { foreignEntries &+= 1 }
       return .done
     case .grows(let table):
       foreignEntries &+= 1

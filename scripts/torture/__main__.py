@@ -38,6 +38,8 @@ def begin(number, directory, wanted):
     # When this process ends for any reason, so does the round.
     words = ["setpriv", "--pdeathsig", "KILL"]
     words += ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    # The shell stays as process 1, and collects the orphans of killed clients.
+    words += ["bash", "-c", '"$@"; exit', "bash"]
     words += [sys.executable, os.path.dirname(os.path.abspath(__file__)), "--play", home]
     words += ["--seed", str(wanted.seed), "--round", str(number), "--bin", os.path.abspath(wanted.bin)]
     if wanted.faults:
@@ -52,6 +54,9 @@ def play(wanted):
     from cluster import run
     run("mount", "-t", "tmpfs", "run", "/run")
     os.mkdir("/run/netns")
+    # The control groups of tasks would outlast the round.
+    if os.path.isdir("/sys/fs/cgroup"):
+        run("mount", "-t", "tmpfs", "-o", "ro", "none", "/sys/fs/cgroup")
     try:
         cluster = game.play(wanted.seed, wanted.round, wanted.play, wanted.bin, wanted.faults)
     except Exception:
@@ -60,7 +65,8 @@ def play(wanted):
     print("\n".join(cluster.story))
     if cluster.findings:
         return 1
-    print(f"{cluster.writes} writes, recovered after {cluster.healed_after:.1f} s")
+    print(f"{cluster.writes} writes, {cluster.operator.changes} changes to jobs and variables, "
+          f"recovered after {cluster.healed_after:.1f} s")
     return 0
 
 

@@ -10,18 +10,18 @@ import time
 QUIET_SECONDS = 3
 # Share of one processor. Gossip, heartbeats and Raft among a few agents need less than a hundredth.
 IDLE_SHARE = 0.05
-FILES_MAX = 100
+FILES_MAX, FILES_OF_PROCESS = 100, 6
 # Repetitions of one log line in one round.
 FLOOD = 100
 # Kilobytes per agent, and per node in its state: the state itself, a copy that is being encoded or read, and the log.
 RESIDENT_MAX, RESIDENT_OF_NODE = 80_000, 16
 
 
-def eventually(limit, defect):
+def eventually(limit, defect, pause=0.2):
     """Calls `defect` until it returns None, and returns its last result."""
     end = time.monotonic() + limit
     while (last := defect()) is not None and time.monotonic() < end:
-        time.sleep(0.2)
+        time.sleep(pause)
     return last
 
 
@@ -131,7 +131,7 @@ def excess(cluster):
         if flood := repeated_line(host, 0, FLOOD):
             return f"{host.name} said {flood}"
         _, resident, files = host.usage()
-        if resident > resident_max or files > FILES_MAX:
+        if resident > resident_max or files > FILES_MAX + FILES_OF_PROCESS * (len(host.processes()) - 1):
             return f"{host.name} has {resident} KiB and {files} open files"
     return None
 

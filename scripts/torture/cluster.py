@@ -3,14 +3,16 @@ with its own start, and an agent.
 
 Everything runs in the namespaces of the round that created it (see __main__.py) and vanishes with it.
 """
+import contextlib
 import http.client
 import json
 import os
-import shutil
 import signal
 import subprocess
 import time
 import urllib.request
+
+from jobs import DATACENTER
 
 FAKETIME = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
 DISK_MEGABYTES = 512
@@ -31,7 +33,7 @@ class Host:
         self.clock = os.path.join(self.directory, "clock")
         self.process, self.is_frozen, self.may_end = None, False, False
         os.makedirs(self.disk)
-        run("mount", "-t", "tmpfs", "-o", f"size={DISK_MEGABYTES}m", "disk", self.disk)
+        self.wipe()
         run("ip", "-batch", "-", text=f"""
             netns add {self.machine}
             link add cable{number} type veth peer name eth0 netns {self.machine}
@@ -113,6 +115,17 @@ class Host:
 
     # The machine around it
 
+    def processes(self):
+        return [int(word) for word in subprocess.check_output(["ip", "netns", "pids", self.machine]).split()]
+
+    def power_off(self):
+        """Ends the agent and its tasks."""
+        self.kill()
+        while numbers := self.processes():
+            for number in numbers:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(number, signal.SIGKILL)
+
     def plug(self, is_in):
         run("ip", "link", "set", f"cable{self.number}", "up" if is_in else "down")
 
@@ -141,8 +154,8 @@ class Host:
         run("mount", "-o", f"remount,size={DISK_MEGABYTES}m", self.disk)
 
     def wipe(self):
-        for name in os.listdir(self.disk):
-            shutil.rmtree(os.path.join(self.disk, name))
+        """Puts an empty disk over the old one, on which tasks may have mounts."""
+        run("mount", "-t", "tmpfs", "-o", f"size={DISK_MEGABYTES}m", "disk", self.disk)
 
     def set_clock(self, offset):
         """Sets the wall clock, as an offset that libfaketime understands."""
@@ -223,7 +236,7 @@ class Cluster:
         self.hosts = self.servers + self.clients
         # The servers that start first form the cluster.
         self.expect = len(self.servers)
-        self.writers = None
+        self.writers, self.operator = None, None
 
     def __str__(self):
         settings = " ".join(f"{name}={value}" for name, value in self.settings.items() if value is not None)
@@ -238,7 +251,8 @@ class Cluster:
         # The checks run on the bridge.
         text += 'trusted_networks = ["10.0.0.254/32"]\n'
         if not host.is_server:
-            return text + f"client {{\n  enabled = true\n  servers = [{known}]\n}}\n"
+            text += f'datacenter = "{DATACENTER}"\nplugin "raw_exec" {{\n  config {{ enabled = true }}\n}}\n'
+            return text + f'client {{\n  enabled = true\n  servers = [{known}]\n  network_interface = "eth0"\n}}\n'
         settings = "".join(f"  {name} = {value}\n" for name, value in self.settings.items() if value is not None)
         return text + (f"server {{\n  enabled = true\n  bootstrap_expect = {self.expect}\n{settings}"
                        f"  server_join {{\n    retry_join = [{known}]\n    retry_interval = \"2s\"\n  }}\n}}\n")

@@ -114,11 +114,18 @@ def clock(cluster, draw):
 
 
 def client(cluster, draw):
-    """Kills a client and starts it again."""
+    """Kills a client and starts it again. Its machine may reboot meanwhile, or be replaced."""
     yield draw.uniform(0, 3)
     victim = draw.choice(cluster.clients)
     cluster.say(f"kill {victim.name}")
     victim.kill()
+    fate = draw.choice(["stays", "stays", "stays", "reboots", "reboots", "is replaced"])
+    cluster.say(f"the machine of {victim.name} {fate}")
+    if fate != "stays":
+        victim.power_off()
+    if fate == "is replaced":
+        victim.wipe()
+        victim.name = f"{victim.machine}-new"
     yield draw.uniform(0, 2)
     cluster.say(f"start {victim.name}")
     victim.start()

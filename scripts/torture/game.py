@@ -2,16 +2,19 @@
 import heapq
 import os
 import random
-import shutil
 import time
 
 import checks
 import faults
-from cluster import Cluster, FAKETIME
+import job_checks
+from cluster import Cluster, FAKETIME, run
+from jobs import Operator
 
 FORM_LIMIT = 60
 HISTORY_LIMIT = 40
 HEAL_LIMIT = 90
+# A replaced machine is missed when its heartbeat is overdue, and only then do its allocations move.
+JOBS_LIMIT = 180
 QUIET_LIMIT = 60
 
 
@@ -19,6 +22,7 @@ def play(seed, number, directory, programs, wanted):
     """Runs round `number` of `seed` and returns the cluster with its story and findings."""
     draw = random.Random(f"{seed}/{number}")
     cluster = Cluster(draw, directory, programs)
+    cluster.operator = Operator(cluster, random.Random(f"{seed}/{number}/jobs"))
     try:
         torture(cluster, draw, wanted)
     except Exception as error:  # A round that cannot be checked is a finding too.
@@ -60,11 +64,15 @@ def torture(cluster, draw, wanted):
     if waits and (defect := checks.eventually(FORM_LIMIT, lambda: checks.incomplete(cluster))):
         return cluster.find(f"not formed within {FORM_LIMIT} s: {defect}")
     if waits:
+        cluster.operator.prepare()
         checks.eventually(HISTORY_LIMIT, lambda: checks.lacks_history(cluster))
     cluster.say("faults start")
+    cluster.operator.thread.start()
     run_faults(cluster, [fault(cluster, random.Random(draw.random())) for fault in chosen])
     for host in cluster.hosts:
         host.heal()
+    # Later changes would repair what the faults have left undone.
+    cluster.operator.is_over.set()
     cluster.say("faults are over")
     time.sleep(draw.uniform(0, 2))
     judge(cluster)
@@ -88,9 +96,13 @@ def judge(cluster):
     cluster.healed_after = time.monotonic() - healed
     if defect:
         cluster.find(f"not recovered {HEAL_LIMIT} s after the faults: {defect}")
+    cluster.operator.thread.join()
     acknowledged = cluster.end_writers()
     cluster.writes = sum(acknowledged.values())
     cluster.say(f"{cluster.writes} writes acknowledged")
+    if defect := checks.eventually(JOBS_LIMIT, lambda: job_checks.defect(cluster), pause=0.5):
+        cluster.find(f"jobs are not right within {JOBS_LIMIT} s: {defect}")
+    cluster.say("jobs are checked")
     if defect := checks.eventually(QUIET_LIMIT, lambda: checks.unrest(cluster)):
         cluster.find(f"not quiet within {QUIET_LIMIT} s: {defect}")
     if defect := checks.eventually(10, lambda: checks.difference(cluster)):
@@ -105,11 +117,14 @@ def judge(cluster):
 
 
 def keep(cluster):
-    """Keeps what is needed to understand a finding: each agent's own status, and its disk."""
+    """Keeps what is needed to understand a finding: each agent's own status and disk, and the state of the jobs."""
     for host in cluster.hosts:
         with open(os.path.join(host.directory, "self.json"), "wb") as file:
             file.write(host.get("/v1/agent/self") or b"")
+    for table in ("jobs", "evaluations", "allocations", "deployments"):
+        with open(os.path.join(cluster.directory, f"{table}.json"), "wb") as file:
+            file.write(cluster.leader().get(f"/v1/{table}?stale") or b"")
     for host in cluster.hosts:
-        host.kill()
+        host.power_off()
         # The disk is in memory that only this round can see.
-        shutil.copytree(host.disk, os.path.join(host.directory, "kept"))
+        run("cp", "-a", host.disk, os.path.join(host.directory, "kept"))

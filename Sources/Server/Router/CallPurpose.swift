@@ -13,6 +13,8 @@ enum CallPurpose: Sendable {
   case surveyPing(SurveyID, peer: String)
   /// The same ping for another server, which asked whether the client is alive.
   case ping(for: Caller, since: WallTime, peer: String)
+  /// `Keyring.Get`, asked of another server.
+  case legacyKey
   case region(RegionQuery.Purpose)
 }
 

@@ -267,7 +267,7 @@ extension RPCMethod {
 
     case .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit, .deploymentReap:
       MethodRow(.nomad, .server)
-    case .keyringGet: MethodRow(.nomad, .keysRead)
+    case .keyringGet: MethodRow(.anyReplica(.catalog(.rootKey)), .keysRead)
     case .jobBatchDeregister: MethodRow(.nomad, .namespaceWrite)
     case .namespaceGetNamespaces, .agentHost, .agentProfile, .unrecognized:
       MethodRow(.nomad, .management)

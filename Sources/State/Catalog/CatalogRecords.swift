@@ -103,17 +103,20 @@ public struct ServiceRegistration: CatalogRecord, Hashable, Sendable {
 public struct WrappedRootKey: CatalogRecord, Hashable, Sendable {
   public let key: String
   public private(set) var state: String
-  /// It comes with an RSA key.
+  /// Made by Nomad 1.4 to 1.8, which keeps the secret in files. nomadd adds it to the record, where they ignore it.
+  public let isLegacy: Bool
+  /// It comes with an RSA key, or must stay active because the Nomad that made it could not read a new one.
   public let signsIdentities: Bool
   /// The log does not hold the key that unwraps it.
-  let isExternal: Bool
+  public let isExternal: Bool
   public internal(set) var fields: FieldMap
 
-  init(_ fields: FieldMap) throws(WireError) {
+  init(_ fields: FieldMap, isLegacy: Bool) throws(WireError) {
+    self.isLegacy = isLegacy
     key = try fields.text("KeyID")
     state = try fields.text("State")
     let wrapped = try fields.maps("WrappedKeys")
-    signsIdentities = wrapped.contains { $0.has("WrappedRSAKey") }
+    signsIdentities = wrapped.contains { isLegacy || $0.has("WrappedRSAKey") }
     isExternal = try wrapped.map { one throws(WireError) in try one.bytes("KeyEncryptionKey") }.allSatisfy(\.isEmpty)
     self.fields = fields
   }

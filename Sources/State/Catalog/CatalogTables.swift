@@ -90,7 +90,9 @@ extension Table where Record: CatalogRecord {
 extension StateStore {
   /// Takes a record of a snapshot. False: it is of another kind.
   mutating func restoreCatalog(_ record: SnapshotRecord) throws(WireError) -> Bool {
-    guard let table = CatalogTable.allCases.first(where: { $0.snapshotType == record.type }) else { return false }
+    let isLegacyKey = record.type == SnapshotRecord.legacyKey
+    guard let table = isLegacyKey ? .rootKeys : CatalogTable.allCases.first(where: { $0.snapshotType == record.type })
+    else { return false }
     let fields = try FieldMap(record.encoded.bytes)
     switch table {
     case .namespaces: catalog.namespaces.store(try NamedRecord(fields))
@@ -101,7 +103,7 @@ extension StateStore {
     case .submissions: catalog.submissions.store(try JobSubmission(fields))
     case .variables: catalog.variables.store(try ScopedRecord(fields, by: "Path"))
     case .rootKeys:
-      let key = try WrappedRootKey(fields)
+      let key = try WrappedRootKey(fields, isLegacy: isLegacyKey)
       catalog.rootKeys.store(key)
       if key.isExternal { foreignTables.insert(.variables) }
     }

@@ -38,10 +38,11 @@ extension StateStore {
     case .scalingEvent: try addScalingEvent(try FieldMap(body), &change)
     case .jobVersionTag: return try tagVersion(try FieldMap(body), &change)
     case .variable: return try applyVariable(try FieldMap(body), &change)
-    case .rootKeyUpsert: try upsertRootKey(try FieldMap(body), &change)
+    case .rootKeyUpsert, .legacyKeyUpsert:
+      try upsertRootKey(try FieldMap(body), isLegacy: type == .legacyKeyUpsert, &change)
     case .rootKeyDelete:
       guard catalog.rootKeys.remove(try FieldMap(body).text("KeyID")) != nil else { return nil }
-      touch(.rootKeys, &change)
+      rootKeysChanged(&change)
     default: return nil
     }
     return .done
@@ -142,8 +143,12 @@ extension StateStore {
     return .checked(true)
   }
 
-  private mutating func upsertRootKey(_ message: FieldMap, _ change: inout Change) throws(WireError) {
-    let key = try WrappedRootKey(try message.map("WrappedRootKeys"))
+  private mutating func upsertRootKey(_ message: FieldMap, isLegacy: Bool, _ change: inout Change) throws(WireError) {
+    var fields = try message.map(isLegacy ? "RootKeyMeta" : "WrappedRootKeys")
+    if isLegacy, !fields.has("WrappedKeys") {
+      fields.adopt("WrappedKeys", from: rootKey(try fields.text("KeyID"))?.fields)
+    }
+    let key = try WrappedRootKey(fields, isLegacy: isLegacy)
     let rekeys = try message.flag("Rekey")
     if key.isActive, rootKey(key.key)?.isActive != true {
       for var other in rootKeys where other.isActive || rekeys && other.state == "inactive" {
@@ -152,8 +157,17 @@ extension StateStore {
       }
     }
     catalog.rootKeys.store(key, at: change.index)
+    if isLegacy { indexes["root_key_meta"] = change.index }
+    rootKeysChanged(&change)
+  }
+
+  private mutating func rootKeysChanged(_ change: inout Change) {
     touch(.rootKeys, &change)
-    if key.isExternal { foreignTables.insert(.variables) }
+    if rootKeys.contains(where: \.isExternal) {
+      foreignTables.insert(.variables)
+    } else if foreignTables == .variables, foreignEntries == 0 {
+      foreignTables = []
+    }
   }
 }
 

@@ -8,7 +8,7 @@ enum CatalogRead {
   case namespaces, namespace, nodePools, nodePool
   case services, service, jobServices, allocationServices
   case variables, variable, identity
-  case rootKeys, publicKeys, issuer, submission
+  case rootKeys, rootKey, publicKeys, issuer, submission
   case scaleStatus, scalingPolicies, scalingPolicy
   case prefixSearch, fuzzySearch
 
@@ -18,7 +18,7 @@ enum CatalogRead {
     case .services, .service, .jobServices, .allocationServices, .scaleStatus, .scalingPolicies, .scalingPolicy:
       .allocations
     // Where there may be tokens, only a server that checks them may hand out secrets.
-    case .variables, .variable: [.variables, .other]
+    case .variables, .variable, .rootKey: [.variables, .other]
     case .identity: .other
     case .rootKeys, .publicKeys, .issuer: .variables
     case .submission: .allocations
@@ -43,7 +43,7 @@ extension ServerCore {
     case .nodePools, .nodePool: table = .nodePools
     case .services, .service, .jobServices, .allocationServices: table = .services
     case .variables, .variable: table = .variables
-    case .rootKeys, .publicKeys, .issuer: table = .rootKeys
+    case .rootKeys, .rootKey, .publicKeys, .issuer: table = .rootKeys
     case .submission: return (.jobs, state.jobsIndex)
     case .identity, .prefixSearch, .fuzzySearch: return (.jobs, max(1, state.lastIndex))
     case .scalingPolicies, .scalingPolicy:
@@ -81,6 +81,7 @@ extension ServerCore {
     case .variables: try VariableService(query: query).list()
     case .variable: try VariableService(query: query).read()
     case .rootKeys: KeyringService(query: query).list()
+    case .rootKey: try KeyringService(query: query).export()
     case .publicKeys: try KeyringService(query: query).publicKeys()
     case .issuer: KeyringService.discovery(issuer: configuration.identityIssuer)
     case .submission: try VersionService(query: query).submission()
@@ -142,6 +143,6 @@ extension ServerCore {
 
   private static let firstReleases: [MessageType: String] = [
     .serviceUpsert: "1.3.0", .serviceDelete: "1.3.0", .nodePoolUpsert: "1.6.0", .nodePoolDelete: "1.6.0",
-    .variable: "1.9.0", .rootKeyUpsert: "1.9.0", .rootKeyDelete: "1.9.0", .jobVersionTag: "1.9.0",
+    .variable: "1.4.0", .rootKeyUpsert: "1.9.0", .rootKeyDelete: "1.9.0", .jobVersionTag: "1.9.0",
   ]
 }

@@ -13,6 +13,11 @@ extension PlanningService {
   // MARK: Deployments
 
   mutating func reviewDeployment(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+    if let order = rollouts.takeHealthy(core.replica.state, at: core.now.wall) {
+      core.writeOwn(.deploymentHealth, &effects) { order.pack($0, into: &$1) }
+      awaitWrites(core)
+      return true
+    }
     guard let (deployment, actions) = rollouts.review(core.replica.state, at: core.now.wall) else { return false }
     let versions = core.replica.state.versions(of: deployment.jobKey)
     for action in actions { carryOut(action, deployment, versions, &core, &effects) }

@@ -253,7 +253,7 @@ struct PlanningService {
   /// Does the next thing that is due, if nothing is in progress.
   mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.isEstablished, core.region.raft.role == .leader else { return }
-    guard !core.leavesSchedulingToNomad, !core.keyring.awaitsFirstKey else {
+    guard !core.leavesSchedulingToNomad, !core.awaitsSigningKey else {
       return deadline = core.now.instant + .seconds(1)
     }
     while case .idle = stage {

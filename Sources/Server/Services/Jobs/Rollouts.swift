@@ -1,6 +1,7 @@
 import Base
 import Scheduler
 import State
+import Wire
 import Workload
 
 /// The deployments that the leader watches. A review costs what has changed since the last one, however large the job.
@@ -9,11 +10,13 @@ struct Rollouts {
     var watch = DeploymentWatch()
     /// Allocations whose health the next review must see.
     var judged: Set<AllocationID> = []
+    var unreported = UnreportedHealth()
     var isDue = false
   }
 
   private var rollouts: [DeploymentID: Rollout] = [:]
   private var progressDeadlines: [DeploymentID: WallTime] = [:]
+  private var healthDeadlines: [DeploymentID: WallTime] = [:]
   private var due: ArraySlice<DeploymentID> = []
 
   init() {}
@@ -23,7 +26,7 @@ struct Rollouts {
     if !rollouts.isEmpty { state.forEachAllocation { note($0) } }
   }
 
-  var deadline: WallTime? { progressDeadlines.values.min() }
+  var deadline: WallTime? { [progressDeadlines, healthDeadlines].compactMap { $0.values.min() }.min() }
 
   mutating func note(_ id: DeploymentID, _ deployment: Deployment?) {
     guard let deployment, !deployment.status.isFinal else { return (rollouts[id], progressDeadlines[id]) = (nil, nil) }
@@ -33,13 +36,30 @@ struct Rollouts {
   }
 
   mutating func note(_ allocation: Allocation) {
-    guard let id = allocation.deploymentID, allocation.health?.isHealthy != nil else { return }
+    guard let id = allocation.deploymentID else { return }
+    if allocation.job?.type == .system {
+      rollouts[id]?.unreported.note(allocation)
+      healthDeadlines[id] = rollouts[id]?.unreported.deadline
+    }
+    guard allocation.health?.isHealthy != nil else { return }
     rollouts[id]?.judged.insert(allocation.id)
     markDue(id)
   }
 
   mutating func expire(at now: WallTime) {
     for id in progressDeadlines.filter({ $0.value <= now }).keys.sorted() { markDue(id) }
+  }
+
+  /// The next allocations that the leader must declare healthy; nil if none are due.
+  mutating func takeHealthy(_ state: StateStore, at now: WallTime) -> DeploymentOrder? {
+    for id in healthDeadlines.filter({ $0.value <= now }).keys.sorted() {
+      var order = DeploymentOrder(id)
+      order.healthy = rollouts[id]?.unreported.takeHealthy(state, at: now) ?? []
+      order.time = GoTime(now)
+      healthDeadlines[id] = rollouts[id]?.unreported.deadline
+      if !order.healthy.isEmpty { return order }
+    }
+    return nil
   }
 
   private mutating func markDue(_ id: DeploymentID) {

@@ -68,7 +68,7 @@ extension IdentitySigner {
 }
 
 extension Node {
-  fileprivate var runsNomadd: Bool { attribute(ServersChanged.attribute.name) != nil }
+  var runsNomadd: Bool { attribute(ServersChanged.attribute.name) != nil }
 
   /// A Nomad client of 1.4 or later, which uses its own secret wherever a task has no identity. Its releases report the
   /// commit they were built from; nodes that a load generator makes up do not, and they run no tasks.

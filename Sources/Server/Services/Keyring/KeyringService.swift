@@ -17,11 +17,17 @@ struct KeyringService {
     return metadata
   }
 
+  /// `Keyring.Get`, by which Nomad's servers get the secret of a legacy key.
+  func export() throws -> FieldMap {
+    let stored = query.state.rootKey(try query.fields.text("KeyID"))
+    return FieldMap("Key", map: try stored.map { try RootKey($0).exported(with: Self.metadata(of: $0.fields)) })
+  }
+
   func publicKeys() throws -> FieldMap {
     let keys = try query.state.rootKeys.filter { $0.state != "deprecated" }.map { stored in
       let key = try RootKey(stored)
       guard let bytes = key.publicKey else { throw RequestError.refused("root key \(key.id) is damaged") }
-      var entry = FieldMap(texts: ["Algorithm": key.signingKey == nil ? "EdDSA" : "RS256", "Use": "sig"])
+      var entry = FieldMap(texts: ["Algorithm": key.signingAlgorithm, "Use": "sig"])
       entry.adopt("KeyID", "CreateTime", from: stored.fields)
       entry.set("PublicKey", bytes: bytes)
       return entry

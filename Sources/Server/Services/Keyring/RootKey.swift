@@ -37,10 +37,34 @@ struct RootKey {
     throw RequestError.notModelled
   }
 
+  /// From the answer to `Keyring.Get`.
+  init(exported fields: FieldMap) throws {
+    guard let cipher = AESGCM(key: try fields.bytes("Key")) else { throw RequestError.refused("root key not found") }
+    let signingKey = try fields.bytes("RSAKey")
+    id = try fields.map("Meta").text("KeyID")
+    self.cipher = cipher
+    self.signingKey = signingKey.isEmpty ? nil : RSAKey(encoded: signingKey)
+  }
+
+  func exported(with metadata: FieldMap) -> FieldMap {
+    var fields = FieldMap("Meta", map: metadata)
+    fields.set("Key", bytes: cipher.key)
+    if let signingKey { fields.set("RSAKey", bytes: signingKey.encoded) }
+    return fields
+  }
+
+  var signingAlgorithm: String { signingKey == nil ? "EdDSA" : "RS256" }
+
+  func sign(_ messages: [[UInt8]]) -> [[UInt8]]? {
+    if let signingKey { return signingKey.sign(messages) }
+    let signatures = messages.compactMap { Ed25519.sign($0, seed: cipher.key) }
+    return signatures.count == messages.count ? signatures : nil
+  }
+
   var publicKey: [UInt8]? { signingKey == nil ? Ed25519.publicKey(seed: cipher.key) : signingKey?.publicKey }
 
-  /// The log message that adds this key.
-  func message(_ rotation: KeyWork.Rotation, at now: WallTime) throws(RequestError) -> FieldMap {
+  /// The secret as the log holds it.
+  func wrapped() throws(RequestError) -> FieldMap {
     let wrapper = try AESGCM.generate()
     var sealed = FieldMap("KeyInfo", map: FieldMap(texts: ["KeyId": id]))
     sealed.set("Ciphertext", bytes: try wrapper.encrypt(cipher.key))
@@ -51,11 +75,16 @@ struct RootKey {
       sealed.set("Ciphertext", bytes: try wrapper.encrypt(signingKey.encoded))
       wrapped.set("WrappedRSAKey", map: sealed)
     }
+    return wrapped
+  }
+
+  /// The log message that adds this key.
+  func message(_ rotation: KeyWork.Rotation, at now: WallTime) throws(RequestError) -> FieldMap {
     var key = FieldMap(texts: ["KeyID": id, "Algorithm": Self.algorithm])
     key.set("State", rotation.publishTime > 0 ? "prepublished" : "active")
     key.set("PublishTime", signed: rotation.publishTime)
     key.set("CreateTime", signed: now.unixNanoseconds)
-    key.set("WrappedKeys", maps: [wrapped])
+    key.set("WrappedKeys", maps: [try wrapped()])
     var message = FieldMap("WrappedRootKeys", map: key)
     message.set("Rekey", flag: rotation.isFull)
     return message

@@ -18,6 +18,7 @@ struct KeyringDuties {
   /// When to continue with a rotation.
   var deadline: Instant?
   fileprivate var seenIndex: UInt64 = 0
+  var copies = KeyCopies()
 }
 
 /// A region gets its first root key when something needs one. Until then it stays open to Nomad servers before 1.9,
@@ -62,6 +63,7 @@ extension ServerCore {
 
   mutating func takeOverKeyring(_ effects: inout Effects) {
     keyring.seenIndex = 0
+    copyLegacyKeys(&effects)
     let state = replica.state
     if lacksRootKey { state.forEachJob { prepareIdentities(for: $0, &effects) } }
   }

@@ -43,6 +43,7 @@ extension ServerCore {
   private mutating func change(_ key: WrappedRootKey, to state: String, _ effects: inout Effects) throws {
     var fields = key.fields
     fields.set("State", state)
-    proposeOwn(try entry(.rootKeyUpsert, FieldMap("WrappedRootKeys", map: fields)), &effects)
+    let message = FieldMap(key.isLegacy ? "RootKeyMeta" : "WrappedRootKeys", map: fields)
+    proposeOwn(try entry(key.isLegacy ? .legacyKeyUpsert : .rootKeyUpsert, message), &effects)
   }
 }

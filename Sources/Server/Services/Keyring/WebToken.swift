@@ -43,9 +43,9 @@ struct WebToken {
     func encode(_ object: JSONObject) -> String {
       Base64.encodeForURL(Array(JSONValue.object(object.sorted).text().utf8))
     }
-    let header = encode(["alg": "RS256", "kid": .string(key.id), "typ": "JWT"])
+    let header = encode(["alg": .string(key.signingAlgorithm), "kid": .string(key.id), "typ": "JWT"])
     let contents = claims.map { header + "." + encode($0) }
-    guard let signatures = key.signingKey?.sign(contents.map { Array($0.utf8) }) else {
+    guard let signatures = key.sign(contents.map { Array($0.utf8) }) else {
       throw .refused("root key \(key.id) cannot sign identities; rotate it")
     }
     return zip(contents, signatures).map { $0 + "." + Base64.encodeForURL($1) }

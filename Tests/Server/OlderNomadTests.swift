@@ -1,0 +1,62 @@
+import Base
+import JSON
+import State
+import Testing
+import Wire
+import Workload
+
+@testable import Server
+
+/// What clients and servers of older Nomad versions need.
+@Suite struct OlderNomadTests {
+  private let server: LoneServer
+
+  init() throws { server = try LoneServer() }
+
+  @Test(arguments: ["1.1.2", "1.10.5", "1.11.0"], [false, true])
+  func `the leader judges a system job where the client does not`(version: String, isOurs: Bool) throws {
+    try server.addNode(isOurs: isOurs, attributes: ["nomad.version": .string(version)])
+    let second: Int64 = 1_000_000_000
+    let update: JSONValue = [
+      "MaxParallel": 1, "HealthCheck": "checks", "Stagger": .integer(second), "MinHealthyTime": .integer(5 * second),
+      "HealthyDeadline": .integer(60 * second), "ProgressDeadline": .integer(90 * second),
+    ]
+    let id = try server.run(group: ["Update": update], type: "system")
+    // The restart begins the time anew.
+    for status: JSONValue in ["running", "pending", "running"] {
+      let report: JSONValue = ["ID": id, "ClientStatus": status, "TaskStates": ["t": ["State": status]]]
+      _ = try server.call(.nodeUpdateAllocation, ["Alloc": [report]])
+      server.pass(.seconds(3))
+      #expect(server.allocation?.health?.isHealthy == nil)
+    }
+    server.pass(.seconds(3))
+    let deployment = server.state.deployment(try #require(server.allocation?.deploymentID))
+    #expect(deployment?.status == (isOurs || version == "1.11.0" ? .running : .successful))
+  }
+
+  @Test func `a root key from the files of Nomad is stored, used and handed back`() throws {
+    let metadata = FieldMap(texts: ["KeyID": "old", "Algorithm": RootKey.algorithm, "State": "active"])
+    let entry = [MessageType.legacyKeyUpsert.rawValue] + FieldMap("RootKeyMeta", map: metadata).encoded
+    let variable: JSONObject = ["Op": "set", "Var": ["Path": "a", "Namespace": "default", "Items": ["b": "c"]]]
+    server.drive { machine, _, effects in machine.core.proposeOwn(entry, &effects) }
+    try server.addNode()
+    #expect(try server.refusal(.variablesApply, variable) == RequestError.notModelled.text)
+
+    let secret = String(repeating: "k", count: 32)
+    var key = FieldMap("Meta", map: metadata)
+    key.set("Key", secret)
+    let reply = FieldMap("Key", map: key).encoded
+    server.drive { machine, _, effects in machine.core.legacyKeyFetched(reply.bytes, &effects) }
+    server.pass(.seconds(2))
+    _ = try server.call(.variablesApply, variable)
+
+    // Nomad writes the record without the secret whenever it changes it.
+    server.drive { machine, _, effects in machine.core.proposeOwn(entry, &effects) }
+    try server.run(task: ["Identity": ["Env": true]])
+    #expect(server.allocation?.signingKeyID == "old")
+    #expect(try server.call(.keyringGet, ["KeyID": "old"])["Key"]?["Key"] == .string(secret))
+    let snapshot = server.state.encodedSnapshot()
+    let restored = try StateStore(snapshot: snapshot.bytes, index: server.state.lastIndex)
+    #expect(!restored.hasForeignData && restored.rootKeys.map(\.isLegacy) == [true])
+  }
+}
