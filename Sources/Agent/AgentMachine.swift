@@ -80,7 +80,6 @@ public struct AgentMachine: ~Copyable {
     startedAt = now.instant
     http = HTTPMachine(limits: settings.http)
     api = APIMachine(settings: settings.api)
-    self.client?.handleTimeout(at: now.instant, effects: &self.effects)
   }
 
   // MARK: Inputs

@@ -187,6 +187,10 @@ extension ClientMachine {
       status.lastHeartbeat = now
       keeper.lastContact = now
       nextRound = nodeRevision == registeredRevision ? now + period : now
+      if nodeRevision == registeredRevision, let stray = strayRevision, stray != nodeRevision {
+        // The next round registers again. No server holds a request for that long.
+        (registeredRevision, strayRevision) = (stray, nil)
+      }
       effects.log.log(.trace, Self.logModule, "next heartbeat", ["period": "\(period.seconds)s"])
     }
     status.heartbeatPeriod = period
@@ -277,6 +281,7 @@ extension ClientMachine {
   mutating func endRound(at now: Instant, effects: inout Effects) {
     guard let ended = round else { return }
     round = nil
+    if ended.kind == .registration, !ended.attempts.isEmpty { strayRevision = strayRevision ?? ended.nodeRevision }
     for attempt in ended.attempts { rpc.cancel(attempt.call, at: now, effects: &effects) }
   }
 }

@@ -35,6 +35,8 @@ public struct ClientMachine: Sendable {
   var nodeRevision = 0
   /// The revision that the servers have.
   var registeredRevision = 0
+  /// Of a registration that a slow server may still carry out, over a later one.
+  var strayRevision: Int?
   var round: Round?
   /// When the next round starts; `nil` while one is running.
   var nextRound: Instant?

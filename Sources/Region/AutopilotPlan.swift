@@ -95,6 +95,8 @@ extension RegionMachine {
       health.isHealthy =
         entry?.status == .alive && behind <= settings.maxTrailingLogs
         && health.lastContact <= settings.lastContactThreshold + .milliseconds(200)
+      // In a short log, even a new server that cannot read our snapshot is not far behind.
+      if !server.isVoter, health.lastIndex == .none { health.isHealthy = false }
       return health
     }
   }

@@ -108,6 +108,9 @@ public struct SnapshotDecoder: Sendable {
       switch try reader.readRaw() {
       case "Key": key = try reader.readString()
       case "Value": index = try reader.readUInt64()
+      case "NomaddSubmission":
+        state.catalog.submissions.store(try JobSubmission(try FieldMap(try reader.skip())))
+        return
       default: try reader.skip()
       }
     }

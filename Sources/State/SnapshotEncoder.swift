@@ -67,9 +67,7 @@ public struct SnapshotEncoder: Sendable {
     case .catalog(let number, let position):
       guard let table = CatalogTable.allCases.dropFirst(number).first else { return stage = .settings }
       guard let fields = state.catalog.fields(of: table, at: position) else { return stage = .catalog(number + 1, 0) }
-      let isLegacyKey = table == .rootKeys && state.catalog.rootKeys[at: position].isLegacy
-      out.append(isLegacyKey ? SnapshotRecord.legacyKey : table.snapshotType)
-      out += fields.encoded
+      pack(fields, of: table, at: position, &out)
       stage = .catalog(number, position + 1)
     case .settings:
       packSettings(&out)
@@ -98,6 +96,20 @@ public struct SnapshotEncoder: Sendable {
     out.pack(row.key)
     out.pack("Value")
     out.pack(unsigned: row.value)
+  }
+
+  private func pack(_ fields: FieldMap, of table: CatalogTable, at position: Int, _ out: inout [UInt8]) {
+    var (type, record) = (table.snapshotType, fields)
+    if table == .rootKeys, state.catalog.rootKeys[at: position].isLegacy {
+      type = SnapshotRecord.legacyKey
+    } else if table == .submissions, state.activeRootKey?.isLegacy == true {
+      // The Nomad that this region came from may refuse a snapshot with job files. It ignores unknown fields.
+      (type, record) = (SnapshotRecord.index, FieldMap(texts: ["Key": table.rawValue]))
+      record.set("Value", unsigned: state.index(ofCatalog: table))
+      record.set("NomaddSubmission", map: fields)
+    }
+    out.append(type)
+    out += record.encoded
   }
 
   private func packSettings(_ out: inout [UInt8]) {

@@ -7,4 +7,5 @@ if words.starts(with: ["operator", "raft", "recover"]) { exit(runRecover(argumen
 if words.starts(with: ["operator", "discover"]) { exit(runDiscover(arguments: words.dropFirst(2))) }
 if words.first == "task-supervisor" { exit(runTaskSupervisor()) }
 if words.first == "task-fetcher" { exit(runTaskFetcher()) }
-exit(runAgent(arguments: Array(words)))
+// `exit` would tear OpenSSL down under a thread that has outlasted the shutdown. The agent buffers no output.
+_exit(runAgent(arguments: Array(words)))

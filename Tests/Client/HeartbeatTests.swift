@@ -239,6 +239,35 @@ import Wire
     #expect(restored.signedIdentity == "signed")
   }
 
+  @Test func aChangeIsRegisteredAgainIfASlowServerMayUndoIt() {
+    let world = World(World.configuration([1, 2]))
+    let servers = [1, 2].map { world.addServer($0, list: [1, 2]) }
+    for server in servers { server.holds = [.nodeRegister] }
+    world.run(.milliseconds(500))
+    for server in servers { server.holds = [] }
+    for server in servers { server.knowsNode = true }
+    world.client.setDrivers([NodeDriver("docker")], at: world.now, effects: &world.clientEffects)
+    world.run(.seconds(6))
+    #expect(world.count(.nodeRegister) == 3)
+    world.run(.seconds(60))
+    #expect(world.count(.nodeRegister) == 4)
+  }
+
+  @Test func anOperatorReadsAndRenewsTheIdentity() throws {
+    let world = World(World.configuration([1]))
+    let server = world.addServer(1, list: [1])
+    server.signedIdentity = "e30.eyJleHAiOjF9.c2lnbmVk"
+    world.run(.seconds(1))
+    server.signedIdentity = "renewed"
+    for method in [RPCMethod.nodeIdentityGet, .nodeIdentityRenew] {
+      server.call(method, at: world.now)
+      world.run(.milliseconds(100))
+    }
+    #expect(server.answers == ["", ""])
+    #expect(try tokens(server).contains(World.identity.secretID))
+    #expect(world.client.persisted.signedIdentity == "renewed")
+  }
+
   /// The record was purged, or the signed identity has expired.
   @Test func aHeartbeatThatIsDeniedLeadsToARegistrationWithoutToken() throws {
     let world = World(World.configuration([1]))

@@ -52,11 +52,13 @@ import Workload
 
     // Nomad writes the record without the secret whenever it changes it.
     server.drive { machine, _, effects in machine.core.proposeOwn(entry, &effects) }
-    try server.run(task: ["Identity": ["Env": true]])
+    try server.run(task: ["Identity": ["Env": true]], source: "job file")
     #expect(server.allocation?.signingKeyID == "old")
     #expect(try server.call(.keyringGet, ["KeyID": "old"])["Key"]?["Key"] == .string(secret))
     let snapshot = server.state.encodedSnapshot()
     let restored = try StateStore(snapshot: snapshot.bytes, index: server.state.lastIndex)
     #expect(!restored.hasForeignData && restored.rootKeys.map(\.isLegacy) == [true])
+    #expect(String(decoding: snapshot, as: UTF8.self).contains("NomaddSubmission"))
+    #expect(restored.submission(of: JobKey(id: "web"), version: 0) != nil && restored.digest() == server.state.digest())
   }
 }

@@ -1,5 +1,5 @@
 """The steps of docs/CHANGE-OVER.md, there and back, while a client of each program runs jobs."""
-from hosts import eventually, expect
+from hosts import eventually, expect, expect_in
 from region import Region
 
 
@@ -46,6 +46,8 @@ def replace(region, is_nomad):
         region.servers.append(region.site.server(max(known) + 1, is_nomad, known))
         region.await_voters()
         expect([line for line in region.servers[-1].log.read_text().splitlines() if "does not model" in line], [])
+        for client in region.clients:
+            eventually(lambda: expect_in(client.ask("agent/servers"), f"{region.servers[-1].address}:4647"))
         old.process.terminate()
         eventually(lambda: expect(old.process.poll() is None, False))
         region.servers.remove(old)

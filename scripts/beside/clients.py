@@ -46,6 +46,8 @@ def run(site, are_nomad):
                        lambda: [step(server, region.instance("web")) for server in entries])
     site.check("everyday commands", commands, region, servers[0])
     site.check("everyday commands through another region", commands, region, far[0])
+    if not are_nomad:
+        site.check("node identity get and renew", renew_identity, region, since=(1, 11))
     site.check("kill -9 of all servers: the same processes", region.undisturbed, region.restart, servers)
     site.check("kill -9 of the clients: the same processes", region.undisturbed, region.restart, region.clients)
     site.check("templates still follow", region.change_variable, since=(1, 4))
@@ -80,7 +82,8 @@ def follow(server, allocation):
 
 
 def execute(server, allocation):
-    expect_in(server.command(f"alloc exec {allocation} /bin/sh", "echo $NOMAD_ALLOC_ID; sleep 1; exit 7\n", 7), allocation)
+    script = "echo $NOMAD_ALLOC_ID; sleep 1; exit 7\n"
+    expect_in(server.command(f"alloc exec {allocation} /bin/sh", script, status=7), allocation)
 
 
 def read(server, allocation):
@@ -104,6 +107,14 @@ def commands(region, server):
     for since, line, text in COMMANDS:
         if region.site.version >= since:
             expect_in(server.command(line.format(**names)), text)
+
+
+def renew_identity(region):
+    node = region.node(region.clients[0])
+    before = region.command(f"node identity get {node}")
+    expect_in(before, node)
+    region.command(f"node identity renew {node}")
+    eventually(lambda: expect(region.command(f"node identity get {node}") == before, False))
 
 
 def purge(region):

@@ -155,7 +155,7 @@ class Agent:
 
     def begin(self, line, output):
         """Starts HashiCorp's command, addressed to this agent."""
-        environment = {"PATH": os.environ["PATH"], "NOMAD_ADDR": f"http://{self.address}:4646", "NOMAD_REGION": "global"}
+        environment = dict(PATH=os.environ["PATH"], NOMAD_ADDR=f"http://{self.address}:4646", NOMAD_REGION="global")
         return subprocess.Popen(["timeout", str(PATIENCE), self.site.nomad, *line.split()], env=environment, text=True,
                                 stdin=subprocess.PIPE, stdout=output, stderr=subprocess.STDOUT)
 

@@ -30,6 +30,10 @@ struct Replica: Sendable {
 
 extension RegionFacts {
   init(_ state: StateStore) {
-    self.init(autopilot: state.autopilot, cluster: state.cluster?.clusterID, holdsForeignData: state.hasForeignData)
+    // A leader adds the secrets of legacy keys by itself.
+    let isMendable = state.foreignTables == .variables && state.rootKeys.allSatisfy(\.isLegacy)
+    self.init(
+      autopilot: state.autopilot, cluster: state.cluster?.clusterID,
+      holdsForeignData: state.hasForeignData && !isMendable)
   }
 }
