@@ -34,6 +34,12 @@ import Workload
     #expect(deployment?.status == (isOurs || version == "1.11.0" ? .running : .successful))
   }
 
+  @Test func `templates on clients without identities make no root key`() throws {
+    try server.addNode(attributes: ["nomad.version": "1.1.2"])
+    try server.run(task: ["Templates": [["EmbeddedTmpl": "x", "DestPath": "local/x"]]])
+    #expect(server.allocation != nil && server.state.rootKeys.isEmpty)
+  }
+
   @Test func `a root key from the files of Nomad is stored, used and handed back`() throws {
     let metadata = FieldMap(texts: ["KeyID": "old", "Algorithm": RootKey.algorithm, "State": "active"])
     let entry = [MessageType.legacyKeyUpsert.rawValue] + FieldMap("RootKeyMeta", map: metadata).encoded

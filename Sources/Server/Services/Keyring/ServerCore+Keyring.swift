@@ -44,7 +44,23 @@ extension ServerCore {
   }
 
   mutating func prepareIdentities(for job: Job, _ effects: inout Effects) {
-    if !job.identityUses.isEmpty { prepareIdentities(&effects) }
+    prepareIdentities(for: Set(job.identityUses.values), &effects)
+  }
+
+  private mutating func prepareIdentities(for uses: Set<IdentityUse>, _ effects: inout Effects) {
+    guard lacksRootKey, !uses.isEmpty else { return }
+    if uses.contains(.byTask) || !hasOnlyOldClients { prepareIdentities(&effects) }
+  }
+
+  /// Nomad's clients here know no identities, and a key would bar the way back to servers of their version.
+  private var hasOnlyOldClients: Bool {
+    guard let first = BuildNumber("1.4") else { return false }
+    var (hasOld, hasNew) = (false, false)
+    replica.state.forEachNode { node in
+      guard !hasNew, !node.runsNomadd else { return }
+      if let version = BuildNumber(node.version), version < first { hasOld = true } else { hasNew = true }
+    }
+    return hasOld && !hasNew
   }
 
   mutating func prepareIdentities(_ effects: inout Effects) {
@@ -64,8 +80,9 @@ extension ServerCore {
   mutating func takeOverKeyring(_ effects: inout Effects) {
     keyring.seenIndex = 0
     copyLegacyKeys(&effects)
-    let state = replica.state
-    if lacksRootKey { state.forEachJob { prepareIdentities(for: $0, &effects) } }
+    var uses: Set<IdentityUse> = []
+    if lacksRootKey { replica.state.forEachJob { uses.formUnion($0.identityUses.values) } }
+    prepareIdentities(for: uses, &effects)
   }
 
   /// Call when entries are applied or leadership is lost. Returns the requests that need wait no longer.
