@@ -1,6 +1,7 @@
 import Base
 import Scheduler
 import State
+import Wire
 import Workload
 
 /// The deployments that the leader watches. A review costs what has changed since the last one, however large the job.
@@ -9,6 +10,7 @@ struct Rollouts {
     var watch = DeploymentWatch()
     /// Allocations whose health the next review must see.
     var judged: Set<AllocationID> = []
+    var unreported = UnreportedHealth()
     var isDue = false
   }
 
@@ -17,6 +19,7 @@ struct Rollouts {
   /// Until when reports of health are collected for one evaluation.
   private var collecting: [DeploymentID: WallTime] = [:]
   private static let collectingTime = Interval.milliseconds(500)
+  private var healthDeadlines: [DeploymentID: WallTime] = [:]
   private var due: ArraySlice<DeploymentID> = []
 
   init() {}
@@ -26,7 +29,7 @@ struct Rollouts {
     if !rollouts.isEmpty { state.forEachAllocation { note($0) } }
   }
 
-  var deadline: WallTime? { [progressDeadlines.values.min(), collecting.values.min()].compactMap(\.self).min() }
+  var deadline: WallTime? { [progressDeadlines, healthDeadlines, collecting].compactMap { $0.values.min() }.min() }
 
   mutating func note(_ id: DeploymentID, _ deployment: Deployment?) {
     guard let deployment, !deployment.status.isFinal else {
@@ -38,7 +41,12 @@ struct Rollouts {
   }
 
   mutating func note(_ allocation: Allocation) {
-    guard let id = allocation.deploymentID, allocation.health?.isHealthy != nil else { return }
+    guard let id = allocation.deploymentID else { return }
+    if allocation.job?.type == .system {
+      rollouts[id]?.unreported.note(allocation)
+      healthDeadlines[id] = rollouts[id]?.unreported.deadline
+    }
+    guard allocation.health?.isHealthy != nil else { return }
     rollouts[id]?.judged.insert(allocation.id)
     markDue(id)
   }
@@ -46,6 +54,18 @@ struct Rollouts {
   mutating func expire(at now: WallTime) {
     for id in progressDeadlines.filter({ $0.value <= now }).keys.sorted() { markDue(id) }
     for id in collecting.filter({ $0.value <= now }).keys.sorted() { markDue(id) }
+  }
+
+  /// The next allocations that the leader must declare healthy; nil if none are due.
+  mutating func takeHealthy(_ state: StateStore, at now: WallTime) -> DeploymentOrder? {
+    for id in healthDeadlines.filter({ $0.value <= now }).keys.sorted() {
+      var order = DeploymentOrder(id)
+      order.healthy = rollouts[id]?.unreported.takeHealthy(state, at: now) ?? []
+      order.time = GoTime(now)
+      healthDeadlines[id] = rollouts[id]?.unreported.deadline
+      if !order.healthy.isEmpty { return order }
+    }
+    return nil
   }
 
   private mutating func markDue(_ id: DeploymentID) {
