@@ -16,14 +16,10 @@ extension Settings {
 
   /// False: some of it has no effect here.
   mutating func merge(plugin item: Block.Item) throws(ConfigurationError) -> Bool {
-    guard case .block(let block) = item.value.kind else { return false }
+    guard let block = item.value.asBlock else { return false }
     var options: [(path: String, value: Value)] = []
-    if let driver = item.labels.first?.text {
-      Self.collect(block, driver, depth: 0, into: &options)
-    } else {
-      // JSON has no labels.
-      Self.collect(block, "", depth: 0, into: &options)
-    }
+    // JSON has no labels.
+    Self.collect(block, item.labels.first?.text ?? "", depth: 0, into: &options)
     var isKnown = !options.isEmpty
     for (path, var value) in options {
       let keepsName = Self.dockerOptions.contains { "\(path).".hasPrefix("docker.\($0).") }
@@ -47,11 +43,21 @@ extension Settings {
     guard depth < 8 else { return }
     for item in block.items {
       let inner = item.key == "config" ? path : path.isEmpty ? item.key : "\(path).\(item.key)"
-      if case .block(let block) = item.value.kind {
+      if let block = item.value.asBlock {
         collect(block, inner, depth: depth + 1, into: &options)
       } else {
         options.append((item.key == "config" ? "\(path).config" : inner, item.value))
       }
     }
+  }
+}
+
+extension Value {
+  /// Tools that write JSON often put each block into a list.
+  fileprivate var asBlock: Block? {
+    if case .block(let block) = kind { return block }
+    guard case .list(let values) = kind else { return nil }
+    let blocks = values.compactMap(\.asBlock)
+    return blocks.isEmpty || blocks.count < values.count ? nil : Block(items: blocks.flatMap(\.items))
   }
 }

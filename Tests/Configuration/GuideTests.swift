@@ -180,7 +180,10 @@ import Testing
       ])
   }
 
-  @Test func jsonSaysTheSameAsHCL() throws {
+  @Test(arguments: [
+    #"{"raw_exec": {"config": {"enabled": true}}}"#, #"[{"raw_exec": [{"config": [{"enabled": true}]}]}]"#,
+  ])
+  func jsonSaysTheSameAsHCL(plugin: String) throws {
     let json = """
       {
         "data_dir": "/var/lib/nomad",
@@ -188,7 +191,7 @@ import Testing
         "ports": {"http": 5646},
         "server": {"enabled": true, "bootstrap_expect": 3,
           "server_join": {"retry_join": ["10.0.0.2"], "retry_interval": "5s"}},
-        "plugin": {"raw_exec": {"config": {"enabled": true}}},
+        "plugin": \(plugin),
         "client": {"enabled": true, "meta": {"rack": "r\\u0031"}, "node_class": null}
       }
       """
