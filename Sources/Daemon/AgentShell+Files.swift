@@ -12,22 +12,6 @@ import Server
 extension AgentShell {
   // MARK: The server's files
 
-  /// Hands all pending Raft writes to the storage thread; later ones go in the next batch.
-  func startDiskWork() {
-    guard !isDiskBusy, let disk, let storage = serverStorage else { return }
-    let directives = agent.takeStorage()
-    guard !directives.isEmpty else { return }
-    isDiskBusy = true
-    let log = storage.log
-    let snapshots = storage.snapshots
-    disk.submit {
-      ServerStorage.perform(directives, log: log, snapshots: snapshots)
-    } completion: { [unowned self] results in
-      isDiskBusy = false
-      agent.storageCompleted(directives, results, at: loop.moment)
-    }
-  }
-
   func persist(_ record: BootstrapRecord) {
     guard let file = serverStorage?.bootstrapFile else { return }
     var bytes: [UInt8] = []

@@ -1,7 +1,9 @@
 import Agent
 import Base
 import Configuration
+import Durable
 import Monitoring
+import Raft
 import Reactor
 import Region
 import Runner
@@ -143,6 +145,22 @@ final class AgentShell: LoopDelegate {
     printer.print(&agent.effects.log, at: loop.wall, from: agent.settings.logLevel)
     // What must be sent before the end (answers, the leave message) was handed to the network above.
     if exitStatus != nil, !isDiskBusy { loop.stop() }
+  }
+
+  /// Hands all pending Raft writes to the storage thread; later ones go in the next batch.
+  func startDiskWork() {
+    guard !isDiskBusy, let disk, let storage = serverStorage else { return }
+    let directives = agent.takeStorage()
+    guard !directives.isEmpty else { return }
+    isDiskBusy = true
+    let log = storage.log
+    let snapshots = storage.snapshots
+    disk.submit {
+      ServerStorage.perform(directives, log: log, snapshots: snapshots)
+    } completion: { [unowned self] results in
+      isDiskBusy = false
+      agent.storageCompleted(directives, results, at: loop.moment)
+    }
   }
 
   /// Something given to the network has not left yet.

@@ -15,6 +15,37 @@ extension RPCMachine {
     case malformed(position: Int, hasHeader: Bool)
   }
 
+  /// Bytes arrived, in chunks of any size. Ignored for a connection that is not ours.
+  public mutating func handleReceived(
+    _ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects
+  ) {
+    guard let slot = slots[id], bytes.byteCount > 0 else { return }
+    let name = connections.name(slot)
+    var offset = 0
+    if connections[slot].stage == .accepted {
+      offset = 1
+      guard handleFirstByte(slot, bytes, at: now, effects: &effects) else { return }
+    }
+    switch connections[slot].stage {
+    case .plain:
+      let stream = Int(connections[slot].plainStream)
+      if offset < bytes.byteCount {
+        deliver(stream, bytes.extracting(offset..<bytes.byteCount), at: now, effects: &effects)
+      }
+    case .multiplexed:
+      receiveFrames(slot, bytes, from: offset, at: now, effects: &effects)
+    case .accepted, .dialing: break
+    }
+    if connections.find(name) != nil {
+      startWaiting(slot, at: now, effects: &effects)
+      closeIfDrained(slot, at: now, effects: &effects)
+    }
+    flush(&effects)
+    guard connections.find(name) != nil else { return }
+    arm(slot)
+    recount(slot, at: now, effects: &effects)
+  }
+
   mutating func receiveFrames(
     _ slot: Int, _ bytes: RawSpan, from start: Int, at now: Instant, effects: inout Effects
   ) {
@@ -171,6 +202,46 @@ extension RPCMachine {
     case .streamOpening: parseStreamAnswer(stream, bytes)
     default: .incomplete
     }
+  }
+
+  mutating func parseRequest(_ stream: Int, _ bytes: RawSpan) -> Parsed {
+    var reader = MessagePackReader(bytes)
+    let header: RPCRequestHeader
+    do throws(WireError) { header = try RPCRequestHeader(&reader) } catch {
+      return error == .truncated ? .incomplete : .malformed(position: reader.offset, hasHeader: false)
+    }
+    let start = reader.offset
+    do throws(WireError) { try reader.skip() } catch {
+      if error == .truncated { return .incomplete }
+      identify(stream, header, bytes)
+      return .malformed(position: reader.offset, hasHeader: true)
+    }
+    identify(stream, header, bytes)
+    streams[stream].phase = .serving
+    streams[stream].requestNumber &+= 1
+    let body = pending.append(bytes.extracting(start..<reader.offset))
+    let request = RequestID(slot: streams.name(stream), number: streams[stream].requestNumber)
+    pending.events.append(
+      .request(
+        request, session: sessionID(Int(streams[stream].connection)), method: streams[stream].method, body: body))
+    return .complete(reader.offset)
+  }
+
+  /// Remembers what the answer must repeat. Returns false if the bytes do not start with a whole request header.
+  mutating func identify(_ stream: Int, _ bytes: RawSpan) -> Bool {
+    guard streams[stream].phase == .request else { return false }
+    var reader = MessagePackReader(bytes)
+    guard let header = try? RPCRequestHeader(&reader) else { return false }
+    identify(stream, header, bytes)
+    return true
+  }
+
+  private mutating func identify(_ stream: Int, _ header: RPCRequestHeader, _ bytes: RawSpan) {
+    let name = bytes.extracting(header.method)
+    let method = RPCMethod(name)
+    streams[stream].sequence = header.sequence
+    streams[stream].method = method
+    streams[stream].methodName = method == .unrecognized ? name.copy() : []
   }
 
   /// Does what must follow a complete message, once no borrowed bytes are in use any more.

@@ -60,46 +60,6 @@ extension RPCMachine {
     return stream
   }
 
-  mutating func parseRequest(_ stream: Int, _ bytes: RawSpan) -> Parsed {
-    var reader = MessagePackReader(bytes)
-    let header: RPCRequestHeader
-    do throws(WireError) { header = try RPCRequestHeader(&reader) } catch {
-      return error == .truncated ? .incomplete : .malformed(position: reader.offset, hasHeader: false)
-    }
-    let start = reader.offset
-    do throws(WireError) { try reader.skip() } catch {
-      if error == .truncated { return .incomplete }
-      identify(stream, header, bytes)
-      return .malformed(position: reader.offset, hasHeader: true)
-    }
-    identify(stream, header, bytes)
-    streams[stream].phase = .serving
-    streams[stream].requestNumber &+= 1
-    let body = pending.append(bytes.extracting(start..<reader.offset))
-    let request = RequestID(slot: streams.name(stream), number: streams[stream].requestNumber)
-    pending.events.append(
-      .request(
-        request, session: sessionID(Int(streams[stream].connection)), method: streams[stream].method, body: body))
-    return .complete(reader.offset)
-  }
-
-  /// Remembers what the answer must repeat. Returns false if the bytes do not start with a whole request header.
-  mutating func identify(_ stream: Int, _ bytes: RawSpan) -> Bool {
-    guard streams[stream].phase == .request else { return false }
-    var reader = MessagePackReader(bytes)
-    guard let header = try? RPCRequestHeader(&reader) else { return false }
-    identify(stream, header, bytes)
-    return true
-  }
-
-  private mutating func identify(_ stream: Int, _ header: RPCRequestHeader, _ bytes: RawSpan) {
-    let name = bytes.extracting(header.method)
-    let method = RPCMethod(name)
-    streams[stream].sequence = header.sequence
-    streams[stream].method = method
-    streams[stream].methodName = method == .unrecognized ? name.copy() : []
-  }
-
   /// Writes the answer to the stream's current request and continues with the next one.
   mutating func answer(
     _ stream: Int, error: String, at now: Instant, effects: inout Effects, body: (inout [UInt8]) -> Void

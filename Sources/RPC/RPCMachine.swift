@@ -19,7 +19,7 @@ public struct RPCMachine: Sendable {
   /// When the timer heap will check each call slot.
   var callTimers: [Instant] = []
   var pending = RPCEventBatch()
-  private var slots: [ConnectionID: Int] = [:]
+  private(set) var slots: [ConnectionID: Int] = [:]
   /// The connection that new calls to an address use.
   var pool: [SocketAddress: Int] = [:]
   private var accepted: [IPAddress: AddressCount] = [:]
@@ -96,37 +96,6 @@ public struct RPCMachine: Sendable {
     arm(slot)
   }
 
-  /// Bytes arrived, in chunks of any size. Ignored for a connection that is not ours.
-  public mutating func handleReceived(
-    _ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects
-  ) {
-    guard let slot = slots[id], bytes.byteCount > 0 else { return }
-    let name = connections.name(slot)
-    var offset = 0
-    if connections[slot].stage == .accepted {
-      offset = 1
-      guard handleFirstByte(slot, bytes, at: now, effects: &effects) else { return }
-    }
-    switch connections[slot].stage {
-    case .plain:
-      let stream = Int(connections[slot].plainStream)
-      if offset < bytes.byteCount {
-        deliver(stream, bytes.extracting(offset..<bytes.byteCount), at: now, effects: &effects)
-      }
-    case .multiplexed:
-      receiveFrames(slot, bytes, from: offset, at: now, effects: &effects)
-    case .accepted, .dialing: break
-    }
-    if connections.find(name) != nil {
-      startWaiting(slot, at: now, effects: &effects)
-      closeIfDrained(slot, at: now, effects: &effects)
-    }
-    flush(&effects)
-    guard connections.find(name) != nil else { return }
-    arm(slot)
-    recount(slot, at: now, effects: &effects)
-  }
-
   /// A dial failed, or the stream ended.
   public mutating func handleDisconnected(
     _ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects
@@ -170,7 +139,7 @@ public struct RPCMachine: Sendable {
     return slot
   }
 
-  private mutating func handleFirstByte(
+  mutating func handleFirstByte(
     _ slot: Int, _ bytes: RawSpan, at now: Instant, effects: inout Effects
   ) -> Bool {
     connections[slot].handshakeDeadline = nil

@@ -24,24 +24,6 @@ extension RaftMachine {
     events.append(.configurationChanged)
   }
 
-  func checkLeading(isOwn: Bool = false) throws(RaftError) {
-    guard !isHalted else { throw .storageFailed }
-    guard role == .leader else { throw .notLeader }
-    guard leadership.transfer == nil else { throw .leadershipTransferInProgress }
-    guard isOwn || log.lastIndex - commitIndex < configuration.limits.uncommittedEntries else { throw .busy }
-  }
-
-  mutating func propose(
-    _ kind: LogEntry.Kind, _ data: [UInt8], sendsLater: Bool = false, isOwn: Bool = false, at now: Instant,
-    effects: inout Effects
-  ) throws(RaftError) -> LogIndex {
-    try checkLeading(isOwn: isOwn)
-    guard data.count <= configuration.limits.commandBytes else { throw .tooLarge }
-    let index = log.lastIndex.next
-    appendAsLeader([(kind, data)], sendsLater: sendsLater, at: now, effects: &effects)
-    return index
-  }
-
   // MARK: Membership
 
   /// Allows one change at a time, and only after an entry of our own term is committed.

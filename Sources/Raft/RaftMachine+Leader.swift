@@ -22,58 +22,7 @@ extension RaftMachine {
     sendHeartbeats(at: now, effects: &effects)
   }
 
-  /// Appends to our own log and sends at once, or with the owner's next `sendProposals`. Our disk and the peers' work
-  /// in parallel.
-  mutating func appendAsLeader(
-    _ items: [(LogEntry.Kind, [UInt8])], sendsLater: Bool = false, at now: Instant, effects: inout Effects
-  ) {
-    var entries: [LogEntry] = []
-    var index = log.lastIndex
-    for (kind, data) in items {
-      index = index.next
-      entries.append(LogEntry(index: index, term: term, kind: kind, data: data))
-    }
-    log.append(entries)
-    write(LogWrite(append: entries), through: log.lastIndex)
-    if !sendsLater { replicateToAll(at: now, effects: &effects) }
-  }
-
   // MARK: Commit
-
-  /// Commits an entry of our own term once a majority of voters stores it, together with all entries before it. An
-  /// older entry is never committed by counting copies alone.
-  mutating func commitByCounting(at now: Instant, effects: inout Effects) {
-    guard role == .leader else { return }
-    let agreed = quorumValue(own: log.durableIndex, none: 0) { $0.matchIndex }
-    guard agreed > commitIndex, agreed <= log.lastIndex,
-      agreed >= leadership.firstIndex || flaw == .oldTermCommittedByCounting
-    else { return }
-    advanceCommit(to: agreed, effects: &effects)
-    guard role == .leader else { return }
-    for position in leadership.peers.indices where leadership.peers[position].sentCommit < commitIndex {
-      leadership.peers[position].noticeAt = leadership.peers[position].noticeAt ?? now + timings.commitNotice
-    }
-    replicateToAll(at: now, effects: &effects)
-    if history.latestIndex <= commitIndex, !isVoter {
-      effects.log.log(.info, "nomad.raft", "no longer a voter, stepping down")
-      becomeFollower(term: term, at: now, effects: &effects)
-    }
-  }
-
-  /// The highest value that a majority of voters has reached.
-  func quorumValue<V: Comparable>(own: V, none: V, _ value: (PeerProgress) -> V) -> V {
-    var values: [V] = []
-    for server in history.latest.servers where server.isVoter {
-      if configuration.isSelf(server) {
-        values.append(own)
-      } else {
-        values.append(leadership.position(of: server.id).map { value(leadership.peers[$0]) } ?? none)
-      }
-    }
-    guard !values.isEmpty else { return none }
-    values.sort(by: >)
-    return values[values.count / 2]
-  }
 
   // MARK: Time
 

@@ -188,44 +188,6 @@ struct RaftMachine {
 
   // MARK: Commit
 
-  /// Precondition: `index` is in the log and agreed on.
-  mutating func advanceCommit(to index: LogIndex, effects: inout Effects) {
-    guard index > commitIndex else { return }
-    precondition(index <= log.lastIndex)
-    let configurationCommitted = commitIndex < history.latestIndex && history.latestIndex <= index
-    commitIndex = index
-    if configurationCommitted { events.append(.configurationChanged) }
-    deliver(effects: &effects)
-  }
-
-  /// Passes committed entries to the owner, a limited number per call; `deadline` asks for another call.
-  mutating func deliver(effects: inout Effects) {
-    guard deliveredIndex < commitIndex, !isHalted else { return }
-    var budget = configuration.limits.entriesPerDelivery
-    // The owner applies them in one turn of its loop.
-    var bytes = 2 << 20
-    while deliveredIndex < commitIndex, budget > 0, bytes > 0 {
-      let entries = log.entries(from: deliveredIndex.next, through: commitIndex, count: budget, bytes: bytes)
-      guard let last = entries.last else {
-        return halt("cannot read entry \(deliveredIndex.next) of the log", effects: &effects)
-      }
-      budget -= entries.count
-      for entry in entries { bytes -= entry.data.count }
-      deliveredIndex = last.index
-      events.append(.committed(entries: entries))
-    }
-    askForSnapshotWhenLogHasGrown()
-  }
-
-  private mutating func askForSnapshotWhenLogHasGrown() {
-    let grown = deliveredIndex - log.snapshotIndex
-    guard grown >= configuration.limits.snapshotThreshold, !isSavingSnapshot else { return }
-    // A failed snapshot is requested again, but not for every new entry.
-    if let asked = snapshotAskedAt, deliveredIndex - asked < configuration.limits.snapshotThreshold / 4 { return }
-    snapshotAskedAt = deliveredIndex
-    events.append(.snapshotWanted)
-  }
-
   /// The disk can no longer be trusted, so stop answering rather than promise something false.
   mutating func halt(_ reason: String, effects: inout Effects) {
     guard !isHalted else { return }

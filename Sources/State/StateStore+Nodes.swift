@@ -3,35 +3,6 @@ import Wire
 
 /// Effects of the node messages.
 extension StateStore {
-  mutating func registerNode(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    var node: Node?
-    var event: [UInt8]?
-    var createsPool = false
-    try Self.pairs(of: body) { key, values throws(ApplyError) in
-      switch key {
-      case "Node": node = try Self.node(&values)
-      case "CreateNodePool": createsPool = try ApplyError.decoding { () throws(WireError) in try values.readBool() }
-      case "NodeEvent": event = try ApplyError.decoding { () throws(WireError) in try values.readEncoded() }
-      default: try ApplyError.decoding { () throws(WireError) in _ = try values.skip() }
-      }
-    }
-    guard var node else { throw .undecodable(.typeMismatch) }
-    if let stored = nodes[node.id] {
-      node.keepStoredFields(of: stored)
-      if stored.status == Node.down, node.status != Node.down {
-        node.events.append(node.event(NodeEvent.reregistered), createIndex: change.index)
-      }
-    } else {
-      node.createIndex = change.index
-      node.events = NodeEventList()
-      node.events.append(node.event(NodeEvent.registered), createIndex: 0)
-    }
-    try node.append(event, index: change.index)
-    store(node, &change)
-    if createsPool { ensureNodePool(node.nodePool, &change) }
-    indexes[TableIndexes.csiPlugins] = change.index
-  }
-
   mutating func deregisterNode(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
     let request = try NodeChange(decoding: body)
     try remove([try request.nodeID()], &change)
@@ -128,7 +99,7 @@ extension StateStore {
     for node in changed { store(node, &change) }
   }
 
-  private mutating func store(_ node: Node, _ change: inout Change) {
+  mutating func store(_ node: Node, _ change: inout Change) {
     var node = node
     node.modifyIndex = change.index
     nodes.store(node)
@@ -143,19 +114,6 @@ extension StateStore {
 
   static func id(_ text: String) throws(ApplyError) -> NodeID {
     do throws(NodeIDError) { return try NodeID(text) } catch { throw .invalidNodeID(error) }
-  }
-
-  private static func node(_ values: inout MessagePackReader) throws(ApplyError) -> Node? {
-    let bytes = try ApplyError.decoding { () throws(WireError) in try values.readEncoded() }
-    guard let bytes else { return nil }
-    do throws(NodeDecodingError) {
-      return try Node(decoding: bytes.bytes)
-    } catch {
-      switch error {
-      case .wire(let error): throw .undecodable(error)
-      case .id(let error): throw .invalidNodeID(error)
-      }
-    }
   }
 
   static func pairs(

@@ -16,66 +16,9 @@ public struct PreparedChange: Hashable, Sendable {
   public var rival: Registrant?
 }
 
-/// What tells two agents with one node ID apart.
-public struct Registrant: Hashable, Sendable {
-  public var name: String
-  /// `ip:port` of its HTTP interface.
-  public var httpAddress: String
-  /// Empty for clients that do not report it.
-  public var bootID: String
-
-  init(name: String, httpAddress: String, bootID: String) {
-    (self.name, self.httpAddress, self.bootID) = (name, httpAddress, bootID)
-  }
-
-  init(_ node: Node) {
-    self.init(
-      name: node.name, httpAddress: node.httpAddress, bootID: node.attribute(NodeIDTaken.bootAttribute) ?? "")
-  }
-
-  /// Whether both can be the same machine in the same boot.
-  func isSame(as other: Registrant) -> Bool {
-    name == other.name && httpAddress == other.httpAddress
-      && (bootID == other.bootID || bootID.isEmpty || other.bootID.isEmpty)
-  }
-}
-
 /// Validates write requests against the state, in Nomad's order and with its error messages, and builds their log
 /// entries. The body is one encoded map; unknown fields are preserved. `now` is the leader's wall-clock time.
 extension StateStore {
-  /// `Node.Register`.
-  public func prepareRegister(_ body: RawSpan, at now: WallTime) throws(RequestError) -> PreparedChange {
-    guard let encoded = try Self.mapField("Node", of: body) else { throw .missing(.node) }
-    let fields = try RequestError.decoding { () throws(WireError) in try RegistrationFields(decoding: encoded.bytes) }
-    try fields.check()
-    let id = try Self.nodeID(fields.id)
-    if let stored = nodes[id], !stored.secretID.isEmpty, stored.secretID != fields.secretID {
-      throw .secretMismatchOnRegistration
-    }
-    var status = fields.status.isEmpty ? Node.initializing : fields.status
-    // A restarted agent stays ready, since its tasks kept running. One that was down must report that it is back.
-    if status == Node.initializing, nodes[id]?.status == Node.ready { status = Node.ready }
-    let data = try RequestError.decoding { () throws(WireError) in
-      let computedClass = try ComputedClass.text(ofNode: encoded.bytes)
-      let node = try [UInt8].patched(encoded.bytes) { patch in
-        patch.set("Status", text: status)
-        if fields.eligibility.isEmpty { patch.set("SchedulingEligibility", text: Node.eligible) }
-        patch.set("StatusUpdatedAt", signed: now.unixSeconds)
-        patch.set("ComputedClass", text: computedClass)
-      }
-      let pool = fields.nodePool
-      return try Self.entry(.nodeRegister, body) { patch in
-        patch.set("Node", encoded: node)
-        if !pool.isEmpty, nodePool(pool) == nil { patch.set("CreateNodePool") { $0.pack(true) } }
-      }
-    }
-    let registrant = Registrant(name: fields.name, httpAddress: fields.httpAddress, bootID: fields.bootID)
-    let stored = nodes[id].map { Registrant($0) }
-    return PreparedChange(
-      data: data, nodeID: id, status: status, registrant: registrant,
-      rival: stored.flatMap { $0.isSame(as: registrant) ? nil : $0 })
-  }
-
   /// `Node.UpdateStatus`, the heartbeat.
   public func prepareUpdateStatus(_ body: RawSpan, at now: WallTime) throws(RequestError) -> PreparedChange {
     let request = try Self.change(body)
@@ -251,7 +194,7 @@ extension StateStore {
     }
   }
 
-  private static func mapField(_ name: StaticString, of body: RawSpan) throws(RequestError) -> [UInt8]? {
+  static func mapField(_ name: StaticString, of body: RawSpan) throws(RequestError) -> [UInt8]? {
     try RequestError.decoding { () throws(WireError) in try optionalMap(name, of: body) }
   }
 
@@ -264,7 +207,7 @@ extension StateStore {
     return found
   }
 
-  private static func entry(
+  static func entry(
     _ type: MessageType, _ body: RawSpan, _ set: (inout MessagePackPatch) -> Void
   ) throws(WireError) -> [UInt8] {
     var patch = MessagePackPatch()
@@ -303,57 +246,5 @@ extension StateStore {
         patch.set("ForceDeadline") { $0.pack(GoTime(WallTime(unixNanoseconds: overflow ? .max : end))) }
       }
     }
-  }
-}
-
-/// What `Node.Register` looks at in the node.
-struct RegistrationFields {
-  var id = ""
-  var secretID = ""
-  var name = ""
-  var datacenter = ""
-  var status = ""
-  var eligibility = ""
-  var httpAddress = ""
-  var bootID = ""
-  var nodePool = ""
-  var attributeCount = 0
-
-  private static let bootAttribute = Array(NodeIDTaken.bootAttribute.utf8)
-
-  init(decoding node: RawSpan) throws(WireError) {
-    var reader = MessagePackReader(node)
-    let count = try reader.readMapHeader()
-    for _ in 0..<count {
-      switch try reader.readRaw() {
-      case "ID": id = try reader.readString()
-      case "SecretID": secretID = try reader.readString()
-      case "Name": name = try reader.readString()
-      case "Datacenter": datacenter = try reader.readString()
-      case "Status": status = try reader.readString()
-      case "SchedulingEligibility": eligibility = try reader.readString()
-      case "NodePool": nodePool = try reader.readString()
-      case "HTTPAddr": httpAddress = try reader.readString()
-      case "Attributes":
-        attributeCount = try reader.readMapHeader()
-        for _ in 0..<attributeCount {
-          if try reader.readRaw().equals(Self.bootAttribute) {
-            bootID = try reader.readString()
-          } else {
-            _ = try reader.readRaw()
-          }
-        }
-      default: try reader.skip()
-      }
-    }
-  }
-
-  func check() throws(RequestError) {
-    if id.isEmpty { throw .missing(.registrationID) }
-    if datacenter.isEmpty { throw .missing(.datacenter) }
-    if name.isEmpty { throw .missing(.name) }
-    if attributeCount == 0 { throw .missing(.attributes) }
-    if secretID.isEmpty { throw .missing(.secretID) }
-    if !status.isEmpty, !StateStore.isValid(status: status) { throw .invalidStatus }
   }
 }

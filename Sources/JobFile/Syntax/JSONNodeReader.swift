@@ -1,5 +1,5 @@
 /// Why a string is not JSON.
-struct JSONMistake: Error {
+struct JSONSyntaxError: Error {
   var summary: String
   var detail: String
   var range: Range<Int>
@@ -14,7 +14,7 @@ struct JSONNodeReader {
 
   static let maximumDepth = 64
 
-  static func document(_ source: SourceText) throws(JSONMistake) -> JSONNode {
+  static func document(_ source: SourceText) throws(JSONSyntaxError) -> JSONNode {
     var reader = JSONNodeReader(source: source)
     if source.bytes.starts(with: SourceText.byteOrderMark) { reader.offset = SourceText.byteOrderMark.count }
     let node = try reader.value(depth: 0)
@@ -40,7 +40,7 @@ struct JSONNodeReader {
     return true
   }
 
-  private func mistake(_ summary: String, _ detail: String, _ brief: String? = nil) -> JSONMistake {
+  private func mistake(_ summary: String, _ detail: String, _ brief: String? = nil) -> JSONSyntaxError {
     let found: String
     if isAtEnd {
       found = "EOF"
@@ -48,11 +48,11 @@ struct JSONNodeReader {
       let sign = source.text(offset..<offset + 1)
       found = "invalid character '\(sign == "'" ? "\\'" : sign)'"
     }
-    return JSONMistake(
+    return JSONSyntaxError(
       summary: summary, detail: detail, range: offset..<min(offset + 1, source.bytes.count), brief: brief ?? found)
   }
 
-  private mutating func value(depth: Int) throws(JSONMistake) -> JSONNode {
+  private mutating func value(depth: Int) throws(JSONSyntaxError) -> JSONNode {
     skipWhitespace()
     guard depth < Self.maximumDepth else {
       throw mistake("Nested too deeply", "At most \(Self.maximumDepth) levels are allowed.", "nested too deeply")
@@ -70,7 +70,7 @@ struct JSONNodeReader {
     return JSONNode(kind: kind, range: start..<offset)
   }
 
-  private mutating func word() throws(JSONMistake) -> JSONNode.Kind {
+  private mutating func word() throws(JSONSyntaxError) -> JSONNode.Kind {
     let words: [(String, JSONNode.Kind)] = [("true", .bool(true)), ("false", .bool(false)), ("null", .null)]
     for (word, kind) in words where source.text(offset..<offset + word.utf8.count) == word {
       offset += word.utf8.count
@@ -83,7 +83,7 @@ struct JSONNodeReader {
       "Invalid JSON value", "A JSON value must start with a brace, a bracket, a number, a string, or a keyword.")
   }
 
-  private mutating func members(depth: Int) throws(JSONMistake) -> [JSONNode.Member] {
+  private mutating func members(depth: Int) throws(JSONSyntaxError) -> [JSONNode.Member] {
     offset += 1
     var members: [JSONNode.Member] = []
     if take(UInt8(ascii: "}")) { return members }
@@ -118,7 +118,7 @@ struct JSONNodeReader {
     }
   }
 
-  private mutating func elements(depth: Int) throws(JSONMistake) -> [JSONNode] {
+  private mutating func elements(depth: Int) throws(JSONSyntaxError) -> [JSONNode] {
     offset += 1
     var elements: [JSONNode] = []
     if take(UInt8(ascii: "]")) { return elements }
@@ -147,7 +147,7 @@ struct JSONNodeReader {
     return offset - start
   }
 
-  private mutating func number() throws(JSONMistake) -> String {
+  private mutating func number() throws(JSONSyntaxError) -> String {
     let start = offset
     if source[offset] == UInt8(ascii: "-") { offset += 1 }
     let startsWithZero = source[offset] == 0x30
@@ -166,7 +166,7 @@ struct JSONNodeReader {
     return source.text(start..<offset)
   }
 
-  private mutating func string() throws(JSONMistake) -> String {
+  private mutating func string() throws(JSONSyntaxError) -> String {
     offset += 1
     var text: [UInt8] = []
     while !isAtEnd {
@@ -185,7 +185,7 @@ struct JSONNodeReader {
     throw mistake("Unclosed JSON string", "There is no closing quote for this string.")
   }
 
-  private mutating func escape() throws(JSONMistake) -> [UInt8] {
+  private mutating func escape() throws(JSONSyntaxError) -> [UInt8] {
     let letter = source[offset + 1]
     let plain: [UInt8: UInt8] = [
       0x22: 0x22, 0x5C: 0x5C, 0x2F: 0x2F, 0x62: 0x08, 0x66: 0x0C, 0x6E: 0x0A, 0x72: 0x0D, 0x74: 0x09,

@@ -34,7 +34,10 @@ struct NodeService {
           return core.fail(caller, refusal, &effects)
         }
         checkIdentity(of: change.nodeID, request, core)
-        register(change, request, &core, &effects)
+        if change.rival != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
+          return checkForClone(change, request, &core, &effects)
+        }
+        accept(caller, change, &core, &effects)
       case .updateStatus:
         let change = try core.replica.state.prepareUpdateStatus(request.body, at: wall)
         guard change.data != nil else {
@@ -77,6 +80,13 @@ struct NodeService {
     else { return nil }
     return "this region has \(core.replica.state.nodeCount) nodes, which is its limit; "
       + "purge old ones, or raise max_nodes on its servers"
+  }
+
+  mutating func accept(
+    _ caller: Caller, _ change: PreparedChange, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    if let id = change.nodeID { clones.registering[id] = change.registrant }
+    propose(change, .update(change.nodeID, status: change.status), caller, &core, &effects)
   }
 
   /// Proposes a checked change, or answers at once if nothing has to be written.

@@ -41,7 +41,7 @@ struct CloneChecks: Sendable {
 /// One node ID, two agents: a cloned machine, or a copied data directory. An agent that registers with the ID of
 /// another one (different name, HTTP address or boot) is accepted if the other is gone, and refused while it is alive.
 extension NodeService {
-  mutating func register(
+  mutating func checkForClone(
     _ change: PreparedChange, _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     guard let id = change.nodeID, let registrant = change.registrant else { return }
@@ -64,13 +64,6 @@ extension NodeService {
       return accept(caller, change, &core, &effects)
     }
     clones.checks[id] = CloneChecks.Check(waiting: [kept], registrant: registrant, rival: rival)
-  }
-
-  private mutating func accept(
-    _ caller: Caller, _ change: PreparedChange, _ core: inout ServerCore, _ effects: inout Effects
-  ) {
-    if let id = change.nodeID { clones.registering[id] = change.registrant }
-    propose(change, .update(change.nodeID, status: change.status), caller, &core, &effects)
   }
 
   /// The other agent has answered a ping, from `peer`, or it is gone. Returns the registrations that another leader has
