@@ -166,7 +166,13 @@ struct ExecRecipe: ProcessRecipe {
       mount("/sys", "sysfs", "sysfs", safe + ["ro"]),
       mount("/alloc", "bind", "\(directory.allocation)/alloc", ["rbind", "rw"]),
     ]
-    for path in Self.hostDirectories + Self.hostFiles where unsafe access(path, F_OK) == 0 {
+    let shown = Self.hostDirectories + Self.hostFiles
+    // `ro` does not reach what is mounted below a directory, such as a /usr/local of its own.
+    let below = (FileBytes.read("/proc/self/mounts", maximum: 16 << 20) ?? "").utf8.split(separator: 0x0A)
+      .compactMap { $0.split(separator: 0x20, maxSplits: 2).dropFirst().first }
+      .filter { place in shown.contains { place.starts(with: ($0 + "/").utf8) } }
+      .map { String(decoding: $0, as: UTF8.self).replacing("\\040", with: " ") }
+    for path in shown + Set(below).sorted() where unsafe access(path, F_OK) == 0 {
       list.append(mount(path, "bind", path, ["rbind", "ro"]))
     }
     return list
