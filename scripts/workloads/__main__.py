@@ -7,16 +7,14 @@ containernetworking-plugins and busybox-static.
 """
 import argparse
 import os
-import shutil
-import subprocess
 import sys
-import tempfile
 
 sys.dont_write_bytecode = True
 
+import hosts
 import measure
 import proof
-from machine import Failure, Machine
+from machine import Failure, Machine, isolate
 
 
 def options():
@@ -25,6 +23,8 @@ def options():
     parser.add_argument("--measure", action="store_true", help="measure speed and size instead")
     parser.add_argument("--nomad", metavar="PATH", help="measure HashiCorp's program")
     parser.add_argument("--tasks", type=int, default=100, help="number of tasks to measure with")
+    parser.add_argument("--rootless", action="store_true", help="try an ordinary user with rootless Podman instead")
+    parser.add_argument("--cgroups2", action="store_true", help="try plain processes with cgroups v2 instead")
     parser.add_argument("--play", help=argparse.SUPPRESS)
     return parser.parse_args()
 
@@ -32,8 +32,12 @@ def options():
 def play(wanted):
     program = [wanted.nomad, "agent"] if wanted.nomad else [os.path.join(wanted.bin, "nomadd")]
     try:
-        machine = Machine(wanted.play, program)
-        if wanted.measure or wanted.nomad:
+        machine = Machine(wanted.play, program, has_engine=not (wanted.rootless or wanted.cgroups2))
+        if wanted.rootless:
+            hosts.rootless(machine)
+        elif wanted.cgroups2:
+            hosts.unified(machine)
+        elif wanted.measure or wanted.nomad:
             measure.run(machine, wanted.tasks)
         else:
             proof.run(machine)
@@ -45,20 +49,7 @@ def play(wanted):
 
 def main():
     wanted = options()
-    if wanted.play:
-        return play(wanted)
-    home = tempfile.mkdtemp(prefix="workloads-")
-    # When this process ends for any reason, so does everything in the namespaces.
-    words = ["setpriv", "--pdeathsig", "KILL"]
-    words += ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    # The shell stays as process 1, and collects the orphans of killed agents.
-    words += ["bash", "-c", '"$@"; exit', "bash", sys.executable, *sys.argv, "--play", home]
-    status = subprocess.call(words)
-    if status == 0:
-        shutil.rmtree(home)
-    else:
-        print(f"the logs are in {home}")
-    return status
+    return play(wanted) if wanted.play else isolate()
 
 
 sys.exit(main())

@@ -3,7 +3,10 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import subprocess
+import sys
+import tempfile
 import time
 import urllib.request
 
@@ -47,16 +50,34 @@ def processes():
     return found
 
 
+def isolate():
+    """Runs this script again in namespaces of its own, with `--play DIRECTORY`. Returns its exit code."""
+    home = tempfile.mkdtemp(prefix="workloads-")
+    # When this process ends for any reason, so does everything in the namespaces.
+    words = ["setpriv", "--pdeathsig", "KILL"]
+    words += ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    # The shell stays as process 1, and collects the orphans of killed agents.
+    words += ["bash", "-c", '"$@"; exit', "bash", sys.executable, *sys.argv, "--play", home]
+    status = subprocess.call(words)
+    if status == 0:
+        shutil.rmtree(home)
+    else:
+        print(f"the logs are in {home}")
+    return status
+
+
 class Machine:
-    def __init__(self, home, program):
+    def __init__(self, home, program, has_engine=True):
         self.home, self.program = home, program
         os.chmod(home, 0o755)
         os.environ.pop("DOCKER_HOST", None)
-        shell(f"mount -t tmpfs run /run && ip link set lo up && mkdir -p {home}/image/bin")
+        shell(f"mount -t tmpfs run /run && ip link set lo up && mkdir -p {home}/image/bin {home}/image/tmp")
+        shell(f"cd {home}/image && cp /bin/busybox bin && bin/busybox --install bin")
+        if not has_engine:
+            return
         subprocess.Popen(["dockerd", "--data-root", f"{home}/docker", "--storage-driver", "vfs"], **self.log("docker"))
         wait("the engine", lambda: subprocess.call(["docker", "version"], **self.log("docker")) == 0)
-        shell(f"cd {home}/image && cp /bin/busybox bin && bin/busybox --install bin"
-              " && tar -c . | docker import - busybox:1")
+        shell(f"tar -cC {home}/image . | docker import - busybox:1")
 
     def log(self, name):
         return {"stdout": open(f"{self.home}/{name}.log", "a"), "stderr": subprocess.STDOUT}
@@ -83,7 +104,8 @@ class Machine:
             }}
             {extra}""", ["setpriv", "--bounding-set", "-all" + rights]) for number in range(1, client_count + 1)]
         wait("the clients", lambda: client_count == sum(
-            node["Status"] == "ready" and "docker" in (node["Drivers"] or {}) for node in servers[0].ask("nodes")))
+            node["Status"] == "ready" and (node["Drivers"] or {}).get("docker", {}).get("Healthy", False)
+            for node in servers[0].ask("nodes")))
         return servers, clients
 
 

@@ -1,0 +1,55 @@
+"""Known differences: the cases, a pattern that each line of their differences must match, and the reason."""
+import re
+
+ENDING = r"event \+(Task Setup|Started|Killing|Terminated|Killed)|event -|stop \+"
+
+KNOWN = {
+    "docker.jsonl": [
+        ("config-block-twice", "Duplicate logging block", "Nomad adds a position in a text that the user never sees"),
+        ("config-several-mistakes", "Invalid label", "nomadd names only the first mistake"),
+        ("group-network-none", r"request|Setup Failure", "on purpose: nomadd makes its pause image and pulls none"),
+        ("identity-env", "NOMAD_UNIX_ADDR", "nomadd has no API socket for tasks"),
+        ("image-pull-timeout-bad", "-Downloading image", "on purpose: the mistake is found before a download begins"),
+        ("volumes-escape", r"Binds\.4", "the relative path leads to a directory of the recording machine"),
+    ],
+    "docker-life.jsonl": [
+        ("agent-away-container-removed", "Failed Restoring Task", "on purpose: the task starts even without a server"),
+        ("agent-start", "request .(GET|HEAD)", "on purpose: an idle client asks the engine less"),
+        ("auth-file-token", r"\+.*identitytoken", "on purpose: an identity token is sent, where Nomad drops it"),
+        ("bridge-agent-killed", ENDING, "on purpose: the tasks live on, where Nomad fails them"),
+        ("bridge-all-drivers bridge-dns-exec bridge-no-docker", "output of e",
+         "exec tasks see the host's /etc and programs; the recording had a chroot_env"),
+        ("bridge-bad-extra-host bridge-docker-ports", "stop -", "on purpose: the pause container is removed at once"),
+        ("bridge-dns-hosts", r"[xy]\.test", "on purpose: each task has its own extra_hosts, not those of the first"),
+        ("bridge-pause-image-missing", ENDING, "on purpose: nomadd makes its pause image and pulls none"),
+        ("engine-away-3s engine-away-3s-containers-end engine-away-health name-taken-by-running", ENDING + "|logs",
+         "on purpose: a broken connection to the engine is not the end of a task"),
+        ("info-error", ENDING, "on purpose: a start does not ask for /info"),
+        ("log-reader-gone", "logs -", "on purpose: no line is logged twice"),
+        ("mode-none mode-none-no-docker", ENDING, "on purpose: the group runs, where Nomad fails"),
+        ("restart-and-signal", r"valid signal|-Signaling|\+(Received|Task Setup|Started)",
+         "an unknown signal is refused in other words, and leaves no event"),
+        ("start-error-conflict", "event|stop", "the recording has a stop that overtakes a start, which is a race"),
+        ("start-while-engine-away", "event", "on purpose: the restart policy applies, where Nomad gives up"),
+        ("stats", "statistics", "nomadd measures processes, so it lacks the page cache, swap and throttling"),
+    ],
+    "exec.jsonl": [
+        ("root mounts", "stdout", "the host's directories are mounted; there is no private/, api.sock or executor.out"),
+        ("writes", "/(bin|etc)/x", "on purpose: the host's directories are mounted read-only, not copied"),
+        ("cores", "cpuset:", "the cpuset has another path, because there is no shared one"),
+        ("memory-max", "soft_limit", "new kernels ignore the soft limit of cgroups v1"),
+        ("pid-mode-host", r"stdout .\d+$|stderr", "it counts the processes of the machine"),
+    ],
+    "jobs": [
+        ("*", "has a vault block|needs Vault", "needs Vault"),
+        ("*", r"attr\.consul\.grpc", "needs Consul Connect"),
+        ("0927 0930 0957", "bind source path does not exist", "mounts a path that only its owner's machine has"),
+    ],
+}
+
+
+def reason(part, name, lines):
+    for names, pattern, text in KNOWN[part]:
+        if (names == "*" or name in names.split()) and all(re.search(pattern, line) for line in lines):
+            return text
+    return None
