@@ -1,10 +1,9 @@
 import Base
-import JSON
 import RPC
 import Wire
 import Workload
 
-/// Requests about the node as a whole: its metadata, its identity, and garbage collection.
+/// Requests about the node as a whole: its metadata, and garbage collection.
 extension ClientMachine {
   /// Half of what servers accept as a registration, or the node could shut itself out.
   private static let maximumMetaBytes = 128 << 10
@@ -38,14 +37,9 @@ extension ClientMachine {
 
   private mutating func serve(_ method: RPCMethod, _ body: RawSpan, at now: Instant) -> ForwardAnswer {
     var reply: [UInt8] = []
-    if method == .nodeIdentityGet { return claims() }
-    if method == .nodeIdentityRenew {
-      // Nomad's servers answer a heartbeat that presents the secret with a new identity.
-      persisted.signedIdentity = ""
-      emit(.identityChanged)
-      if status.isRegistered, round == nil { nextRound = now }
-      reply.packMapHeader(0)
-      return .reply(reply)
+    // Nomad's servers sign identities only for clients that announce 1.11 or later.
+    if method == .nodeIdentityGet || method == .nodeIdentityRenew {
+      return .error(RPCErrorText.coded(501, "nomadd clients have no node identity; they use their secret"))
     }
     guard method == .nodeMetaRead || method == .nodeMetaApply else {
       for id in keeper.garbage.map(\.id) { emit(keeper.collect(id)) }
@@ -67,25 +61,6 @@ extension ClientMachine {
     for (name, map) in [("Meta", meta), ("Static", configuredMeta)] {
       reply.pack(name)
       reply.pack(meta: NameMap(map.map { (name: $0.name, value: .text($0.value)) }))
-    }
-    return .reply(reply)
-  }
-
-  private func claims() -> ForwardAnswer {
-    guard let payload = persisted.signedIdentity.split(separator: ".").dropFirst().first,
-      let claims = try? JSONValue(parsing: Base64.decodeFromURL(payload.utf8)).object
-    else { return .error("this node has no signed identity; it uses its secret") }
-    var reply: [UInt8] = []
-    reply.packMapHeader(1)
-    reply.pack("Claims")
-    reply.packMapHeader(claims.members.count)
-    for claim in claims.members {
-      reply.pack(claim.name)
-      if let time = claim.value.integer {
-        reply.pack(signed: time)
-      } else {
-        reply.pack(claim.value.string ?? claim.value.text())
-      }
     }
     return .reply(reply)
   }

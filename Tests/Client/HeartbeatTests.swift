@@ -253,19 +253,13 @@ import Wire
     #expect(world.count(.nodeRegister) == 4)
   }
 
-  @Test func anOperatorReadsAndRenewsTheIdentity() throws {
+  @Test func aQuestionAboutTheIdentityIsRefusedWithTheReason() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
-    server.signedIdentity = "e30.eyJleHAiOjF9.c2lnbmVk"
     world.run(.seconds(1))
-    server.signedIdentity = "renewed"
-    for method in [RPCMethod.nodeIdentityGet, .nodeIdentityRenew] {
-      server.call(method, at: world.now)
-      world.run(.milliseconds(100))
-    }
-    #expect(server.answers == ["", ""])
-    #expect(try tokens(server).contains(World.identity.secretID))
-    #expect(world.client.persisted.signedIdentity == "renewed")
+    server.call(.nodeIdentityGet, at: world.now)
+    world.run(.seconds(1))
+    #expect(server.answers.first?.hasSuffix("they use their secret") == true)
   }
 
   /// The record was purged, or the signed identity has expired.

@@ -46,8 +46,6 @@ def run(site, are_nomad):
                        lambda: [step(server, region.instance("web")) for server in entries])
     site.check("everyday commands", commands, region, servers[0])
     site.check("everyday commands through another region", commands, region, far[0])
-    if not are_nomad:
-        site.check("node identity get and renew", renew_identity, region, since=(1, 11))
     site.check("kill -9 of all servers: the same processes", region.undisturbed, region.restart, servers)
     site.check("kill -9 of the clients: the same processes", region.undisturbed, region.restart, region.clients)
     site.check("templates still follow", region.change_variable, since=(1, 4))
@@ -107,14 +105,6 @@ def commands(region, server):
     for since, line, text in COMMANDS:
         if region.site.version >= since:
             expect_in(server.command(line.format(**names)), text)
-
-
-def renew_identity(region):
-    node = region.node(region.clients[0])
-    before = region.command(f"node identity get {node}")
-    expect_in(before, node)
-    region.command(f"node identity renew {node}")
-    eventually(lambda: expect(region.command(f"node identity get {node}") == before, False))
 
 
 def purge(region):
