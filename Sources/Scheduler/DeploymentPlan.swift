@@ -58,8 +58,8 @@ struct DeploymentPlan {
   }
 
   /// Ends the deployment when this pass has found nothing left to do.
-  mutating func finish(isIdle: Bool) {
-    guard isIdle, let current, current.status == .running, current.isComplete else { return }
+  mutating func finish(isIdle: Bool, isHealthyEverywhere: Bool = false) {
+    guard isIdle, let current, current.status == .running, current.isComplete || isHealthyEverywhere else { return }
     updates.append(
       Plan.DeploymentUpdate(id: current.id, status: .successful, description: "Deployment completed successfully"))
   }

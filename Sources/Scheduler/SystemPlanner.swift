@@ -48,10 +48,25 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
       priority: draft.plan.evaluation.priority, at: draft.now, using: &draft.random,
       isFirst: !allocations.contains(where: fates.runsCurrentVersion))
     for index in works.indices { place(&works[index]) }
-    deployments.finish(isIdle: draft.plan.placed.isEmpty && !works.contains(where: \.isDeferring))
+    deployments.finish(
+      isIdle: draft.plan.placed.isEmpty && !works.contains(where: \.isDeferring),
+      isHealthyEverywhere: isHealthyEverywhere)
     draft.plan.deployment = deployments.created
     draft.plan.deploymentUpdates = deployments.updates
     draft.finish(updates, queued, groups: job.groups, blockedNodes: fullNodes.sorted())
+  }
+
+  /// A deployment counts the nodes that were there when it began. One that is lost or drained must not make it fail.
+  private var isHealthyEverywhere: Bool {
+    guard let deployment = deployments.current, deployment.status == .running, onlyNode == nil,
+      queued.values.allSatisfy({ $0 == 0 }),
+      deployment.groups.values.allSatisfy({ $0.desiredCanaries == 0 || $0.isPromoted })
+    else { return false }
+    let stopped = Set(draft.plan.stopped.map(\.id))
+    let present = allocations.filter {
+      !$0.isTerminal && !stopped.contains($0.id) && deployment.groups[$0.groupName] != nil
+    }
+    return !present.isEmpty && present.allSatisfy { $0.deploymentID == deployment.id && $0.health?.isHealthy == true }
   }
 
   private mutating func stopRemovedGroups() {

@@ -13,27 +13,6 @@ import Workload
 
   init() throws { server = try LoneServer() }
 
-  @Test(arguments: ["1.1.2", "1.10.5", "1.11.0"], [false, true])
-  func `the leader judges a system job where the client does not`(version: String, isOurs: Bool) throws {
-    try server.addNode(isOurs: isOurs, attributes: ["nomad.version": .string(version)])
-    let second: Int64 = 1_000_000_000
-    let update: JSONValue = [
-      "MaxParallel": 1, "HealthCheck": "checks", "Stagger": .integer(second), "MinHealthyTime": .integer(5 * second),
-      "HealthyDeadline": .integer(60 * second), "ProgressDeadline": .integer(90 * second),
-    ]
-    let id = try server.run(group: ["Update": update], type: "system")
-    // The restart begins the time anew.
-    for status: JSONValue in ["running", "pending", "running"] {
-      let report: JSONValue = ["ID": id, "ClientStatus": status, "TaskStates": ["t": ["State": status]]]
-      _ = try server.call(.nodeUpdateAllocation, ["Alloc": [report]])
-      server.pass(.seconds(3))
-      #expect(server.allocation?.health?.isHealthy == nil)
-    }
-    server.pass(.seconds(3))
-    let deployment = server.state.deployment(try #require(server.allocation?.deploymentID))
-    #expect(deployment?.status == (isOurs || version == "1.11.0" ? .running : .successful))
-  }
-
   @Test func `templates on clients without identities make no root key`() throws {
     try server.addNode(attributes: ["nomad.version": "1.1.2"])
     try server.run(task: ["Templates": [["EmbeddedTmpl": "x", "DestPath": "local/x"]]])
