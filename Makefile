@@ -19,8 +19,8 @@ DEB = $(DIST)/nomadd_$(VERSION)_$(ARCHITECTURE).deb
 ARCHIVE = $(DIST)/nomadd-$(VERSION)-linux-$(ARCHITECTURE).tar.gz
 RELEASE := -c release --static-swift-stdlib --disable-local-rpath --scratch-path $(SCRATCH)
 
-.PHONY: help deps build release test up down bench bench-gossip fuzz sim sim-soak experiments torture install deb \
-  archive clean
+.PHONY: help deps build release test up down bench bench-gossip fuzz sim sim-soak experiments torture conformance \
+  install deb archive clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -75,6 +75,9 @@ experiments: deps ## Repeat published experiments and write docs/EXPERIMENTS.md;
 
 torture: release ## Break real clusters under load for MINUTES=10, from SEED=...; ROUND=n repeats one. Needs root
 	python3 scripts/torture --seed $(SEED) --minutes $(MINUTES) --bin $(DIST) $(if $(ROUND),--round $(ROUND))
+
+conformance: release ## Count what agrees with the recordings of Nomad in CORPUS=directory. Needs root
+	@SWIFT="$(SWIFT)" scripts/conformance.sh "$(CORPUS)" $(SCRATCH)
 
 install: ## Install programs, manual pages, systemd units, system user, examples and docs below DESTDIR and PREFIX
 	@test -x $(DIST)/nomadd || { echo "make install: run 'make release' first" >&2; exit 1; }

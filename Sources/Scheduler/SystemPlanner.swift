@@ -60,6 +60,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   private var isHealthyEverywhere: Bool {
     guard let deployment = deployments.current, deployment.status == .running, onlyNode == nil,
       queued.values.allSatisfy({ $0 == 0 }),
+      !allocations.contains(where: { $0.deploymentID == deployment.id && $0.clientStatus == .failed }),
       deployment.groups.values.allSatisfy({ $0.desiredCanaries == 0 || $0.isPromoted })
     else { return false }
     let stopped = Set(draft.plan.stopped.map(\.id))
