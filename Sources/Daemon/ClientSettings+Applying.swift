@@ -60,7 +60,8 @@ extension ClientSettings {
       guard unsafe name != text || if_nametoindex(name) != 0 else {
         throw StartFailure(sentence: "Failed to parse network-interface: invalid interface name \(name.quoted)")
       }
-      description.network = HostDescription.network(device: name, among: all)
+      let known = all.contains { $0.name == name } ? all : InterfaceAddress.assigned(to: name)
+      description.network = HostDescription.network(device: name, among: known)
     }
     guard var network = description.network, !network.addresses.isEmpty else {
       return effects.log.log(.warn, "client", "the network interface has no address; restart the agent when it has one")

@@ -1,5 +1,7 @@
+import Base
 import Scheduler
 import State
+import Wire
 import Workload
 
 extension Allocation {
@@ -13,5 +15,31 @@ extension Allocation {
     pack(into: &bytes)
     // The client is the judge of a job that cannot be read.
     out += (try? ConsulSubstitute.rewriting(bytes)) ?? bytes
+  }
+
+  /// Whether this report would undo a later one, as when a frozen server passes it on after its client has turned to
+  /// another. Nothing would correct the status again. The order of task events tells, whatever the clocks say.
+  func isOvertaken(by stored: Allocation) -> Bool {
+    guard clientStatus != stored.clientStatus, !clientStatus.hasEnded, stored.clientStatus != .unknown else {
+      return false
+    }
+    let known = stored.taskStates()
+    return !known.isEmpty
+      && taskStates().contains { name, state in
+        guard let last = try? state.encodedEvents().last, let events = try? known[name]?.encodedEvents() else {
+          return false
+        }
+        return events.last != last && events.contains(last)
+      }
+  }
+}
+
+extension TaskState {
+  fileprivate func encodedEvents() throws(WireError) -> [[UInt8]] {
+    guard let events else { return [] }
+    var reader = MessagePackReader(events.bytes)
+    var list: [[UInt8]] = []
+    for _ in 0..<(try reader.readArrayHeader()) { list.append(try reader.skip().copy()) }
+    return list
   }
 }

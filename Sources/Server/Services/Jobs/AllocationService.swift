@@ -24,7 +24,7 @@ struct AllocationService {
     var reports: [Allocation] = []
     var orders: [JobKey: Evaluation] = [:]
     for var report in message.allocations {
-      guard let old = state.allocation(report.id) else { continue }
+      guard let old = state.allocation(report.id), !report.isOvertaken(by: old) else { continue }
       // The heartbeat must come first, or the scheduler would mark the allocation as unknown again.
       if old.clientStatus == .unknown, let node = old.nodeID.flatMap({ state.node(NodeID($0)) }),
         node.status == Node.disconnected

@@ -1,0 +1,23 @@
+import JSON
+import Testing
+import Wire
+import Workload
+
+@Suite struct LateReportTests {
+  @Test func `a report that was held up does not undo a later one`() throws {
+    let server = try LoneServer()
+    try server.addNode()
+    let id = try server.run()
+    func report(_ status: JSONValue, events count: Int64) throws -> ClientStatus? {
+      let events: [JSONValue] = (1...count).map { ["Type": "Driver", "Time": .integer($0)] }
+      let report: JSONValue = ["ID": id, "ClientStatus": status, "TaskStates": ["t": ["Events": .array(events)]]]
+      _ = try server.call(.nodeUpdateAllocation, ["Alloc": [report]])
+      return server.allocation?.clientStatus
+    }
+    #expect(try report("running", events: 2) == .running)
+    #expect(try report("pending", events: 1) == .running)
+    #expect(try report("pending", events: 3) == .pending)
+    #expect(try report("complete", events: 4) == .complete)
+    #expect(try report("running", events: 2) == .complete)
+  }
+}
