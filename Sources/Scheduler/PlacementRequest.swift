@@ -15,10 +15,21 @@ struct PlacementRequest {
   var name: String
   /// The version to run.
   var job: Job
-  var previous: Allocation?
-  var succession = Succession.follows
-  var isCanary = false
+  /// Most requests have none, and there are many.
+  private let predecessor: Box<Allocation>?
+  var succession: Succession
+  var isCanary: Bool
   var tracker: RescheduleTracker?
   /// The fleet index of the required node; nil for any node.
   var place: Int?
+
+  init(
+    name: String, job: Job, previous: Allocation? = nil, succession: Succession = .follows, isCanary: Bool = false,
+    tracker: RescheduleTracker? = nil, place: Int? = nil
+  ) {
+    (self.name, self.job, self.succession, self.isCanary) = (name, job, succession, isCanary)
+    (predecessor, self.tracker, self.place) = (previous.map(Box.init), tracker, place)
+  }
+
+  var previous: Allocation? { predecessor?.value }
 }

@@ -270,7 +270,7 @@ import Workload
       Allocation(id: AllocationID(using: &random), resources: AllocatedResources(), metric: PlacementMetric())
     }
     #expect(
-      plan.split(allocationsEach: 2).map { [$0.stopped.count, $0.updated.count] } == [[2, 0], [1, 1], [0, 1]])
+      plan.split(allocationsEach: 2) { [$0.stopped.count, $0.updated.count] } == [[2, 0], [1, 1], [0, 1]])
   }
 
   @Test func `the state survives a snapshot`() throws {

@@ -30,12 +30,12 @@ public struct PlanResult: Sendable {
 
   /// The same plan as several entries, because the size of one is limited. Stops come before the placements that need
   /// their room. If only the first entries are committed, the evaluation stays pending and the next leader finishes it.
-  public func split(allocationsEach limit: Int) -> [PlanResult] {
+  public func split<Part>(allocationsEach limit: Int, _ convert: (PlanResult) -> Part) -> [Part] {
     var (stopped, preempted, updated) = (stopped[...], preempted[...], updated[...])
     // Each allocation of an older version carries a whole job.
     let limit = updated.contains { $0.job != nil && $0.job?.version != job?.version } ? min(limit, 8) : limit
     var part = self
-    var parts: [PlanResult] = []
+    var parts: [Part] = []
     repeat {
       var room = limit
       func take<Element>(_ rest: inout ArraySlice<Element>) -> [Element] {
@@ -45,7 +45,7 @@ public struct PlanResult: Sendable {
         return taken
       }
       (part.stopped, part.preempted, part.updated) = (take(&stopped), take(&preempted), take(&updated))
-      parts.append(part)
+      parts.append(convert(part))
       (part.deployment, part.deploymentUpdates, part.preemptionEvaluations) = (nil, [], [])
     } while !stopped.isEmpty || !preempted.isEmpty || !updated.isEmpty
     return parts

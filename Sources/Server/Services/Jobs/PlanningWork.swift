@@ -74,22 +74,26 @@ public struct PlanBatch: Sendable {
     guard !plan.isVoid else { return stillBlocked.append(plan.evaluation) }
     var entries = writes.popLast() ?? []
     if !plan.followUps.isEmpty { entries.append(entry(plan.followUps)) }
-    let parts = plan.changesSomething ? PlanResult(plan, at: now).split(allocationsEach: limit) : []
+    let parts = plan.changesSomething ? PlanResult(plan, at: now).split(allocationsEach: limit, entry) : []
     for (number, part) in parts.enumerated() {
       if number > 0 {
         writes.append(entries)
         entries = []
       }
-      var data = [MessageType.plan.rawValue]
-      data.reserveCapacity(part.updated.reduce(4096) { $0 + $1.fields.bytes.count + 512 })
-      part.pack(into: &data)
-      entries.append(data)
+      entries.append(part)
     }
     var evaluation = plan.evaluation
     evaluation.modifyTime = now
     writes.append(entries + [entry([evaluation])])
     allocations += plan.placed.count + plan.updated.count + plan.stopped.count
     answers += plan.answers.map { (evaluation.jobKey, $0) }
+  }
+
+  private func entry(_ part: PlanResult) -> [UInt8] {
+    var data = [MessageType.plan.rawValue]
+    data.reserveCapacity(part.updated.reduce(4096) { $0 + $1.fields.bytes.count + 448 })
+    part.pack(into: &data)
+    return data
   }
 
   private func entry(_ evaluations: [Evaluation]) -> [UInt8] {
