@@ -62,7 +62,9 @@ final class LikenessScript {
   func playRepeatedSuspicion() throws -> [String] {
     let victim = try ScriptedMember("victim")
     stage.enter(victim)
-    for member in [speaker, listener, victim] { _ = try member.join(place, on: stage) }
+    // News is sent a few times to members chosen at random, so any one of them may miss it.
+    let all = [speaker, listener, victim]
+    for member in all { _ = try member.join(place, on: stage) }
     // The victim answers pings, so that the target does not suspect it on its own.
     victim.stopRefuting()
     var accusation: [UInt8] = []
@@ -70,12 +72,12 @@ final class LikenessScript {
       .suspect, incarnation: 1, node: Array("victim".utf8), from: Array("speaker".utf8), into: &accusation)
     listener.forget()
     speaker.send(accusation, to: place)
-    note("suspicion", try outcome(listener, "suspect victim 1 from speaker", 1))
+    note("suspicion", try outcome(all, "suspect victim 1 from speaker", 1))
     let claim = ScriptedMachine.Claim(name: "victim", address: victim.address, incarnation: 1, state: .suspect)
     _ = try speaker.join(place, on: stage, asJoin: false, about: [claim])
     // Only the agent's message is awaited; ours has a second in which it must stay silent.
     let isExpected = target is SerfAgent
-    note("suspicion in a list", try outcome(listener, "suspect victim 1 from target", isExpected ? 1 : 0))
+    note("suspicion in a list", try outcome(all, "suspect victim 1 from target", isExpected ? 1 : 0))
     return transcript
   }
 
@@ -453,9 +455,9 @@ final class LikenessScript {
 
   /// The same for what the listener receives.
   private func passesOn(_ what: String, _ packet: [UInt8], of kind: String) throws {
-    listener.forget()
+    for member in [speaker, listener] { member.forget() }
     speaker.send(packet, to: place)
-    note("\(what) is passed on", try outcome(listener, kind, 1))
+    note("\(what) is passed on", try outcome([speaker, listener], kind, 1))
   }
 
   private func silence(_ packet: [UInt8], _ kind: String) throws -> String {
