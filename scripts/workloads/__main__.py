@@ -23,6 +23,7 @@ def options():
     parser.add_argument("--measure", action="store_true", help="measure speed and size instead")
     parser.add_argument("--nomad", metavar="PATH", help="measure HashiCorp's program")
     parser.add_argument("--tasks", type=int, default=100, help="number of tasks to measure with")
+    parser.add_argument("--drivers", default="raw_exec,exec,docker", help="drivers to measure with")
     parser.add_argument("--rootless", action="store_true", help="try an ordinary user with rootless Podman instead")
     parser.add_argument("--cgroups2", action="store_true", help="try plain processes with cgroups v2 instead")
     parser.add_argument("--play", help=argparse.SUPPRESS)
@@ -38,7 +39,7 @@ def play(wanted):
         elif wanted.cgroups2:
             hosts.unified(machine)
         elif wanted.measure or wanted.nomad:
-            measure.run(machine, wanted.tasks)
+            measure.run(machine, wanted.tasks, wanted.drivers.split(","))
         else:
             proof.run(machine)
     except Failure as failure:

@@ -70,7 +70,7 @@ def processor_seconds(numbers):
     return sum(int((path / "schedstat").read_text().split()[0]) for path in threads) / 1e9
 
 
-def run(machine, count):
+def run(machine, count, drivers):
     (server,), (client,) = machine.cluster(1, 1, 'plugin "docker" { config { gc { image = false } } }')
     bare, ours = [], []
     for number in range(ROUNDS):
@@ -84,7 +84,7 @@ def run(machine, count):
     print(f"first answer of a container, median of {ROUNDS}: {statistics.median(ours):.0f} ms after the job is "
           f"submitted, {statistics.median(bare):.0f} ms after docker run", flush=True)
 
-    for driver in ["raw_exec", "exec", "docker"]:
+    for driver in drivers:
         many, start = job(server, driver, driver, count), time.monotonic()
         server.ask("jobs", many)
         wait("all tasks", lambda: list(processes().values()).count("sleep 7777 ") == count, 300)

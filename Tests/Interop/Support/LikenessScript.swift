@@ -242,7 +242,7 @@ final class LikenessScript {
     SerfRelay.encodeHeader(destination: listener.address, name: Array(listener.name.utf8), into: &relay)
     SerfQueryResponse.encode(
       lamportTime: 99, id: 99, from: Array(speaker.name.utf8), flags: 0, payload: Array("relayed".utf8), into: &relay)
-    try passesOn("relayed answer", relay, of: "user answer")
+    try passesOn("relayed answer", relay, of: "user answer", to: [listener])
   }
 
   /// Messages that are older than the buffers are dropped; exchanges and streams carry events too.
@@ -454,10 +454,10 @@ final class LikenessScript {
   }
 
   /// The same for what the listener receives.
-  private func passesOn(_ what: String, _ packet: [UInt8], of kind: String) throws {
+  private func passesOn(_ what: String, _ packet: [UInt8], of kind: String, to: [ScriptedMember]? = nil) throws {
     for member in [speaker, listener] { member.forget() }
     speaker.send(packet, to: place)
-    note("\(what) is passed on", try outcome([speaker, listener], kind, 1))
+    note("\(what) is passed on", try outcome(to ?? [speaker, listener], kind, 1))
   }
 
   private func silence(_ packet: [UInt8], _ kind: String) throws -> String {
