@@ -41,7 +41,8 @@ HTTP = [
     ([1054, 1063, 1294, 1368], "^status 501", "no volume claims, scheduler workers, node identities or pool settings"),
     ([1170, 1178, 1179], "entries", "task directories lack Nomad's own files, pipes and sockets"),
     # The replay.
-    ([375, 672, 881, 1246], r"docker|\.Config\.|\.Pids", "the replay runs its one container as a process"),
+    ([375], "entries", "the replay has no Docker engine"),
+    ([672, 881, 1246], r"docker|\.Config\.|\.Pids", "the replay runs its one container as a process"),
     (
         [1570, 1571, 1573, 1574, 1576],
         "entries|nexttoken|is NoneType",
