@@ -14,10 +14,12 @@ public struct DrainRound: Sendable {
   private let now: WallTime
   /// In this round, on any node.
   private var marked: Set<AllocationID> = []
+  /// By job and group: the running allocations with known health that stay. Reading a large group takes long.
+  private var steady: [JobKey: [String: Set<AllocationID>]] = [:]
 
   public init(at now: WallTime) { self.now = now }
 
-  /// `copies` are those on the node; `group` gives all allocations of a group, on any node.
+  /// `allocations` are those on the node; `group` gives all allocations of a group, on any node.
   public mutating func decide(
     _ node: NodeProfile, allocations: [Allocation], group: (JobKey, String) -> [Allocation]
   ) -> Decision {
@@ -40,7 +42,7 @@ public struct DrainRound: Sendable {
       return decision
     }
     for allocation in counted where allocation.type == .service && !isLeaving(allocation) {
-      if mayLeave(allocation, group(allocation.jobKey, allocation.groupName)) {
+      if mayLeave(allocation, group) {
         mark(allocation, in: &decision, isReplaced: true)
       }
     }
@@ -50,12 +52,16 @@ public struct DrainRound: Sendable {
   private func isLeaving(_ allocation: Allocation) -> Bool { allocation.isLeaving || marked.contains(allocation.id) }
 
   /// The number of running allocations with known health must not fall below what `migrate` requires.
-  private func mayLeave(_ allocation: Allocation, _ others: [Allocation]) -> Bool {
+  private mutating func mayLeave(_ allocation: Allocation, _ members: (JobKey, String) -> [Allocation]) -> Bool {
     guard let group = allocation.group, allocation.health?.isHealthy != nil else { return false }
-    let steady = others.filter {
-      !$0.isTerminal && $0.clientStatus == .running && $0.health?.isHealthy != nil && !isLeaving($0)
+    let (job, name) = (allocation.jobKey, allocation.groupName)
+    if steady[job]?[name] == nil {
+      let staying = members(job, name).filter {
+        !$0.isTerminal && $0.clientStatus == .running && $0.health?.isHealthy != nil && !isLeaving($0)
+      }
+      steady[job, default: [:]][name] = Set(staying.map(\.id))
     }
-    return steady.count > group.count - (group.migrate?.maxParallel ?? 1)
+    return steady[job]?[name]?.count ?? 0 > group.count - (group.migrate?.maxParallel ?? 1)
   }
 
   private mutating func mark(_ allocation: Allocation, in decision: inout Decision, isReplaced: Bool) {
@@ -64,6 +70,7 @@ public struct DrainRound: Sendable {
     if !isReplaced, allocation.type == .batch { transition.isNotReplaced = true }
     decision.marks[allocation.id] = transition
     marked.insert(allocation.id)
+    steady[allocation.jobKey]?[allocation.groupName]?.remove(allocation.id)
   }
 }
 

@@ -19,9 +19,12 @@ import Workload
     var node = try #require(player.cluster.nodes[name])
     node.drain = drain
     var round = DrainRound(at: player.cluster.now)
+    var reads = 0
     let decision = round.decide(node, allocations: player.cluster.allocations(on: node.id)) { key, _ in
-      player.cluster.allocations(of: key)
+      reads += 1
+      return player.cluster.allocations(of: key)
     }
+    #expect(reads <= 1, "a group is read once, however many of its allocations are on the node")
     return (decision.marks.count, decision.isDone)
   }
 
