@@ -115,12 +115,17 @@ def log_size(host):
         return log.seek(0, 2)
 
 
-def repeated_line(host, start, times):
-    """Returns a line that occurs at least this often after `start`, ignoring its numbers."""
+def repeated_line(host, start, times, progress=None):
+    """Returns a line that occurs at least this often after `start`, ignoring its numbers. Lines that match
+    `progress` repeat only if what matches is the same."""
+    def kind(line):
+        match = progress and re.search(progress, line)
+        return match[0] if match else re.sub(r"[0-9a-f]*\d[0-9a-f]*", "N", line)
+
     with open(host.log, "rb") as log:
         log.seek(start)
-        text = re.sub(r"[0-9a-f]*\d[0-9a-f]*", "N", log.read().decode(errors="replace"))
-    line, count = (collections.Counter(text.splitlines()).most_common(1) or [("", 0)])[0]
+        lines = log.read().decode(errors="replace").splitlines()
+    line, count = (collections.Counter(map(kind, lines)).most_common(1) or [("", 0)])[0]
     return f"{count} times {line}" if count >= times else None
 
 
@@ -128,7 +133,8 @@ def excess(cluster):
     """Returns the agent whose log lines, memory or open files exceed what it can need."""
     resident_max = RESIDENT_MAX + RESIDENT_OF_NODE * cluster.nodes
     for host in cluster.hosts:
-        if flood := repeated_line(host, 0, FLOOD):
+        # With a log of a few entries, a slow follower needs one snapshot after the other while the writes last.
+        if flood := repeated_line(host, 0, FLOOD, progress=r"installing snapshot: index=\d+"):
             return f"{host.name} said {flood}"
         _, resident, files = host.usage()
         if resident > resident_max or files > FILES_MAX + FILES_OF_PROCESS * (len(host.processes()) - 1):
