@@ -17,6 +17,11 @@ extension TaskPreparation {
     if block["Env"].isTrue { result.environment["NOMAD_TOKEN"] = token }
     guard block["File"].isTrue else { return }
     let path = block["Filepath"].string
-    result.files.append(.init(path: path.isEmpty ? "secrets/nomad_token" : path, bytes: Array(token.utf8)))
+    var file = TaskSpecification.File(path: path.isEmpty ? "secrets/nomad_token" : path, bytes: Array(token.utf8))
+    file.soleReader = hostUser
+    result.files.append(file)
   }
+
+  /// Nil for containers, where the same name may be another user.
+  var hostUser: String? { ["raw_exec", "exec"].contains(task.driver) && !task.user.isEmpty ? task.user : nil }
 }

@@ -204,6 +204,7 @@ struct TaskPreparation {
     guard template["Identity"] == .null || template["Identity"]["File"].isTrue else { return nil }
     var file = TaskSpecification.File(path: place(template["DestPath"].string), bytes: Array(text.utf8))
     if let mode = UInt32(template["Perms"].string, radix: 8), mode != 0 { file.permissions = mode & 0o777 }
+    if template["Identity"] != .null { file.soleReader = hostUser }
     file.user = template["Uid"].int64.flatMap { UInt32(exactly: $0) }
     file.group = template["Gid"].int64.flatMap { UInt32(exactly: $0) }
     return file

@@ -13,6 +13,8 @@ public struct TaskSpecification: Hashable, Sendable {
     /// Nil: the agent's.
     public var user: UInt32?
     public var group: UInt32?
+    /// The name of the only user who may read it, if the host knows that user and the agent may give files away.
+    public var soleReader: String?
 
     public init(path: String, bytes: [UInt8], permissions: UInt32 = 0o644) {
       self.path = path

@@ -22,8 +22,6 @@ extension RaftMachine {
     sendHeartbeats(at: now, effects: &effects)
   }
 
-  // MARK: Commit
-
   // MARK: Time
 
   /// When leadership ends because no majority has answered for the length of the lease.

@@ -186,8 +186,6 @@ struct RaftMachine {
     electionDeadline = now + effects.random.interval(shortest, shortest + (timings.timeoutSpread ?? shortest))
   }
 
-  // MARK: Commit
-
   /// The disk can no longer be trusted, so stop answering rather than promise something false.
   mutating func halt(_ reason: String, effects: inout Effects) {
     guard !isHalted else { return }

@@ -54,7 +54,9 @@ extension ServerMachine {
         request.caller, "the request has \(request.body.byteCount) bytes, the limit is \(Self.maximumReadBytes)",
         &effects)
     }
-    if request.options.allowStale, core.mayAnswerStale(endpoint) { return core.answer(endpoint, request, &effects) }
+    if request.options.allowStale, core.mayAnswerStale(endpoint), !core.leaderMayKnowDeployment(of: request) {
+      return core.answer(endpoint, request, &effects)
+    }
     switch core.route {
     case .here where core.isConfirmedLeader(since: request.until): core.answer(endpoint, request, &effects)
     case .leader(let address): core.forward(request, to: address, &effects)

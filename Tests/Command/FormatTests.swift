@@ -2,6 +2,10 @@ import JobFile
 import Testing
 
 @Suite struct FormatTests {
+  @Test func `a valid file is never made invalid`() {
+    #expect(throws: JobFileError.self) { try Layout.formatted(Array("a = v.0 .1\n".utf8), name: "x") }
+  }
+
   /// As the real command formats them.
   @Test(arguments: [
     ("a=-1\nbbb=x - -2 # c\ncc = 1 // d\n", "a   = -1\nbbb = x - -2 # c\ncc  = 1      // d\n"),

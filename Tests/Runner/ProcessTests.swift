@@ -32,6 +32,19 @@ import Workload
     #expect(!FileManager.default.isExecutableFile(atPath: outside))
   }
 
+  @Test func `a token is private if the host knows its reader`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let directory = TaskDirectory(host.directory + "/alloc", RunnerHost.task("web", "").id)
+    for (reader, mode) in [(NSUserName(), 0o600), ("no-such-user", 0o644)] {
+      var file = TaskSpecification.File(path: "secrets/token", bytes: [])
+      file.soleReader = reader
+      try directory.build([file])
+      let attributes = try FileManager.default.attributesOfItem(atPath: directory.task + "/secrets/token")
+      #expect((attributes[.posixPermissions] as? NSNumber)?.intValue == mode)
+    }
+  }
+
   @Test func `a signal ends the process and is told`() throws {
     let host = try RunnerHost()
     defer { host.end() }

@@ -14,7 +14,12 @@ public enum Layout {
       line.dropFirst().firstIndex { $0.kind == .equal }.flatMap { depthChange(line[$0...]) == 0 ? $0 : nil }
     }
     align(&lines) { line in line.dropFirst().firstIndex(where: \.isLineComment) }
-    return lines.joined().flatMap(\.spaced)
+    let result: [UInt8] = lines.joined().flatMap(\.spaced)
+    // Without its space, `a.0 .1` has other tokens.
+    guard result.count <= SourceText.maximumBytes,
+      Parser.body(of: SourceText(name: name, bytes: result)).diagnostics.isEmpty
+    else { throw JobFileError(message: "\(name) would not be valid after formatting, and is left as it is") }
+    return result
   }
 
   private static func depthChange(_ pieces: ArraySlice<LayoutPiece>) -> Int { pieces.reduce(0) { $0 + $1.depthChange } }

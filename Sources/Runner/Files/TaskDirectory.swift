@@ -96,7 +96,12 @@ struct TaskDirectory {
     let descriptor = unsafe openat(directory, draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw Self.failure(operation) }
     defer { close(descriptor) }
-    guard FileBytes.write(file.bytes, to: descriptor), fchmod(descriptor, file.permissions) == 0,
+    var permissions = file.permissions
+    if let reader = file.soleReader, let entry = unsafe getpwnam(reader) {
+      let user = unsafe entry.pointee.pw_uid
+      if fchown(descriptor, user, gid_t.max) == 0 { permissions = 0o600 }
+    }
+    guard FileBytes.write(file.bytes, to: descriptor), fchmod(descriptor, permissions) == 0,
       (file.user ?? file.group) == nil || fchown(descriptor, file.user ?? .max, file.group ?? .max) == 0,
       unsafe renameat(directory, draft, directory, name) == 0
     else { throw Self.failure(operation) }

@@ -4,6 +4,7 @@ import Raft
 import Region
 import State
 import Wire
+import Workload
 
 /// Where a request can be answered, and how it gets there.
 extension ServerCore {
@@ -63,6 +64,15 @@ extension ServerCore {
     // A Nomad leader knows best what its own entries mean, and may check tokens.
     if case .leader(let address) = route, region.directory.server(address: address)?.isNomad == true { return false }
     return region.raft.leader != nil && region.raft.hasCaughtUp && region.raft.events.isEmpty
+  }
+
+  /// `job run` learns of a deployment from the leader and at once asks for it with `stale`. A follower may not have
+  /// applied it yet, and "not found" would end the command.
+  func leaderMayKnowDeployment(of request: borrowing Request) -> Bool {
+    guard request.method == .deploymentGetDeployment, case .leader = route,
+      let id = DeploymentID(request.text("DeploymentID"))
+    else { return false }
+    return replica.state.deployment(id) == nil
   }
 
   /// A Nomad client repeats a write only after "No cluster leader". Any other error in registering a service makes it

@@ -142,8 +142,8 @@ extension ServerCore {
   }
 
   /// A log entry, unless a server of the region is too old for it: Nomad crashes on a type that it does not know.
-  func entry(_ type: MessageType, _ message: FieldMap) throws(RequestError) -> [UInt8] {
-    if let release = Self.firstReleases[type], let needed = BuildNumber(release) {
+  func entry(_ type: MessageType, _ message: FieldMap, since first: String? = nil) throws(RequestError) -> [UInt8] {
+    if let release = first ?? Self.firstReleases[type], let needed = BuildNumber(release) {
       for server in region.directory.local where server.nomaddVersion == 0 && server.status != .left {
         if let build = BuildNumber(server.build), build >= needed { continue }
         throw .refused(

@@ -81,6 +81,7 @@ extension ServerCore {
     var message = FieldMap("Var", map: variable)
     message.set("Op", operation.rawValue)
     message.adopt("Namespace", from: variable)
-    return try entry(.variable, message)
+    // Older servers skip the entry, so the variable would be gone when one of them leads.
+    return try entry(.variable, message, since: operation == .acquireLock ? "1.7.0" : nil)
   }
 }
