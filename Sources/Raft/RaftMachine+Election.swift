@@ -220,7 +220,8 @@ extension RaftMachine {
   /// any more, so we can get its vote in the next one. Otherwise it would keep failing every second or two, and each
   /// time its higher term would interrupt us.
   mutating func notePeerWithoutLeader(_ address: String, at now: Instant, effects: inout Effects) {
-    guard withoutPreVote.contains(address), mayCampaign else { return }
+    // With a leader, this is the winner's own request, which its first entries have overtaken.
+    guard leader == nil, withoutPreVote.contains(address), mayCampaign else { return }
     withoutLeader.insert(address)
     guard !standsLast else { return }
     electionDeadline = min(electionDeadline, now + effects.random.interval(.zero, timings.campaignStagger))

@@ -96,6 +96,19 @@ import Wire
     #expect(node.machine.role == .candidate && node.machine.term == 6)
   }
 
+  /// Votes and entries travel on different connections, so the winner's first entry can overtake its request.
+  @Test func aLateVoteRequestOfTheLeaderStartsNoElection() throws {
+    var node = try MachineFixture(voters: 3)
+    node.timeout(after: .seconds(3))
+    let (_, id, exchange) = node.takeRequests()[0]
+    node.machine.handleFailure(of: exchange, with: id, closed: true, at: node.now, effects: &node.effects)
+    _ = node.append(3, from: 2, after: 1, 1, [.command(2, 3)])
+    node.sync()
+    #expect(node.vote(3, for: 2, last: 1, 1)?.granted == false)
+    node.timeout(after: node.machine.timings.campaignStagger)
+    #expect(node.machine.role == .follower && node.machine.term == 3)
+  }
+
   @Test func newerPeersThatCloseDoNotCountAsGranting() throws {
     var node = try MachineFixture(voters: 2)
     node.machine.noteIdentity(MachineFixture.header(2))
