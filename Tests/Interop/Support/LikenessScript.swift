@@ -77,7 +77,8 @@ final class LikenessScript {
     _ = try speaker.join(place, on: stage, asJoin: false, about: [claim])
     // Only the agent's message is awaited; ours has a second in which it must stay silent.
     let isExpected = target is SerfAgent
-    note("suspicion in a list", try outcome(all, "suspect victim 1 from target", isExpected ? 1 : 0))
+    // The victim does not count: every ping to a suspect comes with an accusation in the sender's name.
+    note("suspicion in a list", try outcome([speaker, listener], "suspect victim 1 from target", isExpected ? 1 : 0))
     return transcript
   }
 
