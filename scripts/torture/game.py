@@ -44,6 +44,9 @@ def torture(cluster, draw, wanted):
         chosen = draw.sample(faults.COMMON, draw.choice([1, 1, 2, 3]))
     is_alone = any(fault in faults.ALONE for fault in chosen)
     cluster.has_false_clocks = faults.clock in chosen and os.path.exists(FAKETIME)
+    if faults.client in chosen:
+        # At the default of 50, the writers' nodes stretch the time between heartbeats far beyond JOBS_LIMIT.
+        cluster.settings["max_heartbeats_per_second"] = 10_000
     if len(cluster.servers) > 3 and draw.random() < 0.5:
         cluster.expect -= 1
     cluster.say(f"{cluster}: {', '.join(fault.__name__ for fault in chosen)}")
