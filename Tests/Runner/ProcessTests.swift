@@ -32,6 +32,22 @@ import Workload
     #expect(!FileManager.default.isExecutableFile(atPath: outside))
   }
 
+  @Test(.enabled(if: getuid() == 0, "needs root")) func `only the users of its tasks enter an allocation`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let directory = TaskDirectory(host.directory + "/alloc", RunnerHost.task("web", "").id)
+    for (user, mode, group) in [
+      ("", 0o700, "root"), ("root", 0o700, "root"), ("daemon", 0o750, "daemon"), ("daemon", 0o750, "daemon"),
+      ("nobody", 0o755, "daemon"), ("daemon", 0o755, "daemon"),
+    ] {
+      try directory.build([])
+      try directory.admit(user)
+      let attributes = try FileManager.default.attributesOfItem(atPath: directory.allocation)
+      #expect((attributes[.posixPermissions] as? NSNumber)?.intValue == mode)
+      #expect(attributes[.groupOwnerAccountName] as? String == group)
+    }
+  }
+
   @Test func `a token is private if the host knows its reader`() throws {
     let host = try RunnerHost()
     defer { host.end() }

@@ -25,7 +25,7 @@ struct TaskDirectory {
     guard !["", ".", "..", "alloc"].contains(name), !name.utf8.contains(0x2F), !name.utf8.contains(0) else {
       throw TaskFailure(.setup, "\(name.quoted) cannot be the name of a task's directory")
     }
-    try Self.make(allocation, mode: 0o755, isShared: false)
+    try Self.make(allocation, mode: 0o700, isShared: false)
     for path in ["alloc", "alloc/data", "alloc/logs", "alloc/tmp"] { try Self.make("\(allocation)/\(path)") }
     try Self.make(task, isShared: false)
     for path in ["local", "secrets"] { try Self.make("\(task)/\(path)") }
@@ -37,7 +37,21 @@ struct TaskDirectory {
     for file in files { try write(file) }
   }
 
-  /// The task may run as any user; the parent directory restricts access.
+  /// Lets the group of a plain process's user in. Containers need no such right: their directories are mounted.
+  func admit(_ user: String) throws(TaskFailure) {
+    // An unknown user, or one that the agent cannot become, is reported when the process starts.
+    guard getuid() == 0, !["", "root"].contains(user), let group = unsafe getpwnam(user)?.pointee.pw_gid else { return }
+    let operation = "open \(allocation) to \(user)"
+    var status = stat()
+    guard unsafe stat(allocation, &status) == 0 else { throw Self.failure(operation) }
+    // A directory has one group, so a second one opens it to all.
+    let isTaken = status.st_mode & S_IXGRP != 0 && status.st_gid != group
+    guard unsafe isTaken || chown(allocation, .max, group) == 0,
+      unsafe chmod(allocation, status.st_mode | (isTaken ? 0o005 : 0o050)) == 0
+    else { throw Self.failure(operation) }
+  }
+
+  /// The task may run as any user; the allocation's directory restricts access.
   private static func make(_ path: String, mode: mode_t = 0o777, isShared: Bool = true) throws(TaskFailure) {
     if unsafe mkdir(path, mode) != 0 {
       guard errno == EEXIST else { throw failure("make \(path)") }

@@ -56,6 +56,7 @@ final class ProcessTask: DriverTask {
     do throws(TaskFailure) {
       try directory.build(specification.files)
       let command = try recipe.command(specification, in: directory)
+      try directory.admit(command.user)
       let groups = command.pidFile.isEmpty ? try group?.make(for: specification) : group.map { ($0.memory, $0.cpu) }
       var request = ProcessRequest(
         record: record, program: command.program, arguments: [command.program] + command.arguments,
