@@ -167,6 +167,17 @@ import Wire
     #expect(node.disk.durable.entries.map(\.index) == [51])
   }
 
+  @Test func requestsThatASnapshotHasOvertakenAreNoConflict() throws {
+    var node = try MachineFixture(voters: 3)
+    let request = InstallSnapshotRequest(
+      header: MachineFixture.header(2), term: 3, leader: MachineFixture.address(2), lastIndex: 50, lastTerm: 3,
+      configuration: RaftConfiguration((1...3).map(MachineFixture.server)), configurationIndex: 1, state: [1])
+    _ = node.request(.installSnapshot(request))
+    node.sync()
+    for _ in 0..<Disputes.limit { _ = node.append(3, after: 10, 3, [.command(11, 3)], commit: 10) }
+    #expect(!node.machine.isHalted && node.machine.commitIndex == 50)
+  }
+
   @Test func aCrashBetweenSnapshotAndLogIsRepairedAtStart() throws {
     let node = try MachineFixture(voters: 3, log: [.command(2, 1), .command(3, 1)])
     let metadata = SnapshotMetadata(

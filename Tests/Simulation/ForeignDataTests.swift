@@ -101,6 +101,20 @@ import Wire
     }
   }
 
+  @Test(arguments: [("1.6.3", false), ("1.7.0", true)])
+  func locksNeedServersThatKnowThem(build: String, isGranted: Bool) throws {
+    let story = try mixed(originals: 0)
+    // Makes the root key, which needs newer servers still.
+    #expect(try story.request(story.servers[1], "PUT", "/v1/var/v", #"{"Items": {"a": "b"}}"#).status == 200)
+    let old = story.addServer("old", join: story.servers)
+    story.simulation.makeNomadServer(old, build: build)
+    story.simulation.start(old)
+    story.run(.seconds(2))
+    let body = #"{"Items": {"a": "b"}, "Lock": {"TTL": "1h", "LockDelay": "10s"}}"#
+    let response = try story.request(story.servers[1], "PUT", "/v1/var/l?lock-acquire", body)
+    #expect(isGranted ? response.status == 200 : response.text.contains("1.7.0"), "\(response.text)")
+  }
+
   @Test func oursLeadsWhenNobodyElseCanSaysSoAndHandsOver() throws {
     let story = try mixed(originals: 1)
     let original = story.servers[0]

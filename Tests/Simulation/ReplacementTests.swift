@@ -36,6 +36,23 @@ import Testing
     try expectQuiet(story, newcomer: "new")
   }
 
+  @Test func aRestartedServerStopsLookingForOneThatWasReplaced() throws {
+    let story = Story()
+    try story.form()
+    story.run(.seconds(5))
+    let (old, restarted) = (story.followers[0], story.followers[1])
+    for server in [old, restarted] { story.simulation.crash(server) }
+    let host = old.plan.host
+    story.simulation.move(old, to: AgentPlan.host(90))
+    let new = story.addServer("new", expect: 3, join: story.servers.filter { $0 !== old })
+    story.simulation.move(new, to: host)
+    // Until the third server no longer says that the old one is alive.
+    story.run(.minutes(2))
+    for server in [new, restarted] { story.simulation.start(server) }
+    story.run(.minutes(1))
+    #expect((1...2).contains(story.logs("Re-joined to previously known node: \(new.plan.gossipAddress)").count))
+  }
+
   /// A write is on the leader and one follower. The leader is wiped, and that follower is slow to answer.
   @Test func anEmptyDiskDoesNotVoteForItsPredecessor() throws {
     let story = Story()

@@ -102,6 +102,17 @@ final class Story {
     return try #require(agent.answers[id], sourceLocation: place)
   }
 
+  /// The answer of an agent's HTTP API.
+  func request(
+    _ agent: VirtualAgent, _ method: String, _ target: String, _ body: String = "",
+    at place: SourceLocation = #_sourceLocation
+  ) throws -> (status: Int, text: String) {
+    let id = try #require(simulation.request(agent, method, target, body), sourceLocation: place)
+    try wait("an answer to \(target)", at: place) { agent.responses[id] != nil }
+    let response = try #require(agent.responses[id], sourceLocation: place)
+    return (response.status, String(decoding: response.body, as: UTF8.self))
+  }
+
   private var registered = 0
 
   /// Registers so many made-up nodes at once, and waits until the leader has acknowledged all.

@@ -47,7 +47,8 @@ final class LikenessScript {
     note("its event", try outcome(speaker, "user event", 1))
     speaker.forget()
     try target.retag(["kind": "target", "round": "2"], on: stage)
-    note("its new tags", try outcome(speaker, "alive target", 1))
+    // The first incarnation may still be repeated.
+    note("its new tags", try outcome(speaker, "alive target 2", 1))
     speaker.forget()
     try target.leave(on: stage)
     note("its farewell", try outcome(speaker, "user leave", 1))
@@ -197,7 +198,7 @@ final class LikenessScript {
       AccusationMessage.encode(
         kind, incarnation: 100 * UInt32(number + 1), node: Array("target".utf8), from: Array(speaker.name.utf8),
         into: &bytes)
-      try hears("\(kind) about the target", bytes, of: "alive target")
+      try hears("\(kind) about the target", bytes, of: "alive target \(number + 1)0")
     }
   }
 
