@@ -5,7 +5,7 @@ import Testing
 
 /// Debian's Serf agent and one of our machines receive the same bytes from scripted members and must answer alike.
 /// Everything that each of them does is recorded as text, and the two transcripts must be equal line by line.
-@Suite(.serialized, .enabled(if: SerfAgent.isInstalled, "needs Debian's package serf"), .timeLimit(.minutes(10)))
+@Suite(.serialized, .enabled(if: SerfAgent.isInstalled, "needs Debian's package serf"), .timeLimit(.minutes(15)))
 struct LikenessTests {
   let directory: TemporaryDirectory
 

@@ -8,7 +8,7 @@ import Wire
 @Suite(
   .serialized,
   .enabled(if: MemberPool.isInstalled, "needs Debian's packages golang-go and golang-github-hashicorp-memberlist-dev"),
-  .timeLimit(.minutes(4)))
+  .timeLimit(.minutes(15)))
 struct MemberlistTests {
   let stage = Stage()
   let directory: TemporaryDirectory

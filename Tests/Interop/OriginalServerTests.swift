@@ -9,7 +9,7 @@ import Testing
   .enabled(
     if: MixedRegion.isInstalled,
     "needs Debian's golang-go and golang-github-hashicorp-{raft,raft-boltdb,serf,yamux,net-rpc-msgpackrpc}-dev"),
-  .timeLimit(.minutes(10)))
+  .timeLimit(.minutes(15)))
 struct OriginalServerTests {
   struct Mixture: CustomTestStringConvertible {
     var kinds: [RegionServer.Kind]

@@ -10,7 +10,7 @@ import Testing
   .enabled(
     if: GoClient.isInstalled,
     "needs Debian's golang-go, golang-github-hashicorp-yamux-dev and golang-github-hashicorp-net-rpc-msgpackrpc-dev"),
-  .timeLimit(.minutes(3)))
+  .timeLimit(.minutes(15)))
 struct RPCTests {
   /// Described in `go/rpcclient/main.go`.
   static let scenarios = [

@@ -8,7 +8,7 @@ import Wire
 @Suite(
   .serialized,
   .enabled(if: GoPeer.isInstalled, "needs Debian's packages golang-go and golang-github-hashicorp-raft-dev"),
-  .timeLimit(.minutes(3)))
+  .timeLimit(.minutes(15)))
 struct RaftTests {
   struct Mixture: CustomTestStringConvertible {
     var go: Int

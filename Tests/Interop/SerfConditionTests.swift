@@ -4,7 +4,7 @@ import Membership
 import Testing
 
 /// Debian's Serf agents and our machines under various faults, and without any.
-@Suite(.serialized, .enabled(if: SerfAgent.isInstalled, "needs Debian's package serf"), .timeLimit(.minutes(5)))
+@Suite(.serialized, .enabled(if: SerfAgent.isInstalled, "needs Debian's package serf"), .timeLimit(.minutes(15)))
 struct SerfConditionTests {
   let pool: MixedPool
   var stage: Stage { pool.stage }

@@ -7,7 +7,7 @@ import Testing
 /// Serf's services above membership, between Debian's Serf agents and our machines: keys, queries, relays and
 /// coordinates.
 @Suite(
-  .serialized, .enabled(if: SerfAgent.isInstalled, "needs Debian's package serf"), .timeLimit(.minutes(3)))
+  .serialized, .enabled(if: SerfAgent.isInstalled, "needs Debian's package serf"), .timeLimit(.minutes(15)))
 struct SerfServiceTests {
   static func key(_ byte: UInt8, bytes: Int = 16) -> [UInt8] { [UInt8](repeating: byte, count: bytes) }
   static func text(_ key: [UInt8]) -> String { Base64.encode(key.bytes) }

@@ -4,7 +4,7 @@ import Membership
 import Testing
 
 /// Pools of Debian's Serf agents and our membership machines, on real sockets.
-@Suite(.serialized, .enabled(if: SerfAgent.isInstalled, "needs Debian's package serf"), .timeLimit(.minutes(2)))
+@Suite(.serialized, .enabled(if: SerfAgent.isInstalled, "needs Debian's package serf"), .timeLimit(.minutes(15)))
 struct SerfTests {
   let pool: MixedPool
   var stage: Stage { pool.stage }

@@ -40,7 +40,7 @@ final class LikenessScript {
       content.events = [(8, [(Array("old".utf8), Array("news".utf8))])]
     }
     try target.enter(speaker.address, on: stage)
-    note("its list", try outcome(speaker, "list", 1))
+    note("its list", try outcome(speaker, "list join=true", 1))
     note("its intent", try outcome(speaker, "user join", 1))
     note("events of before", target.lastUserEvent)
     try target.sendEvent("deploy", "now", on: stage)
@@ -389,7 +389,7 @@ final class LikenessScript {
       // A member that has left does not refute.
       if state == .left { third.stayMute(true) }
       _ = try speaker.join(place, on: stage, asJoin: false, about: [claim])
-      let news = state == .left ? "dead third" : "suspect third"
+      let news = state == .left ? "dead third" : "suspect third \(incarnation)"
       note("list says \(state)", try rumour(news, state == .alive ? 0 : 1))
       if state == .left {
         try stage.wait("the third's departure", within: .seconds(10), state: { "\(target.view)" }) {
