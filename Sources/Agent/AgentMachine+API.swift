@@ -18,17 +18,36 @@ extension AgentMachine {
     let raised = http.takeEvents()
     for event in raised {
       switch event {
-      case .request(let id, let request): serve(id, request)
+      case .request(let id, let request): queue(id, request)
       case .abandoned(let id):
         unlogged[id] = nil
         if let call = calls.removeValue(forKey: id) {
           waiting[call] = nil
-          server?.cancel(call)
+          server?.cancel(call, effects: &effects)
         }
         abandonStreams(of: id)
       }
     }
     return !raised.isEmpty
+  }
+
+  private mutating func queue(_ id: HTTPRequestID, _ request: HTTPRequest) {
+    let head = request.headers.reduce(request.target.utf8.count) { $0 + $1.name.utf8.count + $1.value.utf8.count }
+    if requests.append((id, request), bytes: 1024 + head + request.body.count, to: request.remote.host.network) {
+      return
+    }
+    effects.log.logSparingly(
+      .warn, "http", "too many requests, closing connection", ["from": "\(request.remote)"], at: now.instant)
+    http.end(id.connection, effects: &effects)
+  }
+
+  /// False if there is none, or no time for one. The shell first does its part of the last request, which counts too.
+  mutating func serveNextRequest() -> Bool {
+    guard !requests.isEmpty, events.isEmpty, budget.admits(), let (id, request) = requests.popFirst() else {
+      return false
+    }
+    if http.isOpen(id.connection) { serve(id, request) }
+    return true
   }
 
   private mutating func serve(_ id: HTTPRequestID, _ request: HTTPRequest) {

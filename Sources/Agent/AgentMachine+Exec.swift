@@ -93,7 +93,6 @@ extension AgentMachine {
     let text = Array(reason.utf8.prefix(123))
     effects.outbox.send(id, bytes: ExecSocket.frame(8, [UInt8(code >> 8), UInt8(code & 255)] + text))
     effects.outbox.close(id)
-    httpStreams.remove(id)
     backlogs[id] = nil
     // Its request is abandoned, and with that the program.
     http.handleDisconnected(id, .finished, at: now.instant, effects: &effects)

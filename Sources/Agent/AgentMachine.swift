@@ -10,7 +10,7 @@ import Server
 ///
 /// Calling order: pass what happened to the `handle...` methods. At the end of a turn call `endTurn` and carry out
 /// `takeEvents()`, again until there are none. Then carry out `effects.outbox`, give the disk `takeStorage()` when it
-/// is idle, print `effects.log`, and wake up at `deadline` to call `handleTimeout`.
+/// is idle, print `effects.log`, call `beginTurn`, and wake up at `deadline` to call `handleTimeout`.
 public struct AgentMachine: ~Copyable {
   public enum Listener: Hashable, Sendable {
     case gossip, rpc, http
@@ -28,7 +28,9 @@ public struct AgentMachine: ~Copyable {
   /// What the shell must do; drained by it.
   var events: [AgentEvent] = []
 
-  var httpStreams: Set<ConnectionID> = []
+  /// Requests of the HTTP API that have not been looked at yet.
+  var requests = FairQueue<IPAddress, (HTTPRequestID, HTTPRequest)>(capacity: 128 << 20)
+  var budget: TurnBudget
   /// Requests of the HTTP API that wait for the server, a peer or the shell.
   var waiting: [LocalCallID: WaitingRequest] = [:]
   /// The same by request, for callers that hang up.
@@ -70,7 +72,7 @@ public struct AgentMachine: ~Copyable {
 
   public init(
     settings: AgentSettings, server: consuming ServerMachine?, client: ClientMachine?, effects: consuming Effects,
-    at now: Moment
+    budget: TurnBudget, at now: Moment
   ) {
     self.settings = settings
     self.server = server
@@ -80,6 +82,9 @@ public struct AgentMachine: ~Copyable {
     startedAt = now.instant
     http = HTTPMachine(limits: settings.http)
     api = APIMachine(settings: settings.api)
+    // One for each port, so that neither starves the other.
+    self.budget = budget
+    self.server?.budget = budget
   }
 
   // MARK: Inputs
@@ -96,9 +101,7 @@ public struct AgentMachine: ~Copyable {
     switch listener {
     case .gossip: server?.handleAccepted(id, from: from, on: .gossip, at: now, effects: &effects)
     case .rpc: server?.handleAccepted(id, from: from, on: .rpc, at: now, effects: &effects)
-    case .http:
-      httpStreams.insert(id)
-      http.handleAccepted(id, from: from, at: now.instant, effects: &effects)
+    case .http: http.handleAccepted(id, from: from, at: now.instant, effects: &effects)
     }
   }
 
@@ -115,7 +118,7 @@ public struct AgentMachine: ~Copyable {
     self.now = now
     if sockets[id] != nil {
       receiveFromSocket(id, bytes)
-    } else if httpStreams.contains(id) {
+    } else if http.isOpen(id) {
       http.handleReceived(id, bytes, at: now.instant, effects: &effects)
     } else if client?.owns(id) ?? false {
       client?.handleReceived(id, bytes, at: now.instant, effects: &effects)
@@ -126,9 +129,9 @@ public struct AgentMachine: ~Copyable {
 
   public mutating func handleDisconnected(_ id: ConnectionID, _ end: StreamEnd, at now: Moment) {
     self.now = now
-    if httpStreams.remove(id) != nil {
-      backlogs[id] = nil
-      sockets[id] = nil
+    backlogs[id] = nil
+    sockets[id] = nil
+    if http.isOpen(id) {
       http.handleDisconnected(id, end, at: now.instant, effects: &effects)
     } else if client?.owns(id) ?? false {
       client?.handleDisconnected(id, end, at: now.instant, effects: &effects)
@@ -150,7 +153,9 @@ public struct AgentMachine: ~Copyable {
 
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
-    earliest(earliest(readServer { $0.deadline } ?? nil, client?.deadline), earliest(http.deadline, followersDue))
+    guard requests.isEmpty else { return now.instant }
+    let machines = earliest(readServer { $0.deadline } ?? nil, client?.deadline)
+    return earliest(machines, earliest(http.deadline, followersDue))
   }
 
   /// Borrows the server; nil if this agent has none.
@@ -172,15 +177,21 @@ public struct AgentMachine: ~Copyable {
   /// Routes events between the machines until none are left.
   public mutating func endTurn(at now: Moment) {
     self.now = now
-    while drainServer() || drainClient() || drainHTTP() {}
+    while drainServer() || drainClient() || drainHTTP() || serveNextRequest() {}
     if !gossipLines.isEmpty {
       events.append(.appendGossip(gossipLines))
       gossipLines.removeAll(keepingCapacity: true)
     }
   }
 
+  /// The shell is about to look for new input.
+  public mutating func beginTurn() {
+    budget.renew()
+    server?.budget.renew()
+  }
+
   /// Connections of the HTTP API.
-  public var httpConnections: Set<ConnectionID> { httpStreams }
+  public var httpConnections: [ConnectionID] { http.openConnections }
 
   public mutating func takeEvents() -> [AgentEvent] {
     if events.isEmpty { return [] }

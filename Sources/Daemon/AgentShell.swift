@@ -142,6 +142,7 @@ final class AgentShell: LoopDelegate {
     var deadline = earliest(agent.deadline, notifier?.deadline)
     deadline = earliest(earliest(deadline, codeReleasedNext), earliest(directoriesCheckedNext, reloadDue))
     loop.setDeadline(deadline)
+    agent.beginTurn()
     printer.print(&agent.effects.log, at: loop.wall, from: agent.settings.logLevel)
     // What must be sent before the end (answers, the leave message) was handed to the network above.
     if exitStatus != nil, !isDiskBusy { loop.stop() }

@@ -114,7 +114,7 @@ private struct AgentStart {
       configuration: configuration, loop: loop, network: network,
       agent: AgentMachine(
         settings: configuration.agentSettings(isManaged: notifier != nil), server: server, client: client,
-        effects: effects, at: loop.moment),
+        effects: effects, budget: TurnBudget(.milliseconds(5), clock: Loop.monotonicNow), at: loop.moment),
       serverStorage: storage, disk: disk, clientStorage: clientStorage, printer: try makePrinter(),
       notifier: notifier, rereading: reread)
     if let clientStorage { try shell.runTasks(clientStorage) }

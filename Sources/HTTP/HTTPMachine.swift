@@ -54,6 +54,10 @@ public struct HTTPMachine {
   /// Open connections.
   public var connectionCount: Int { connections.count }
 
+  public var openConnections: [ConnectionID] { Array(connections.keys) }
+
+  public func isOpen(_ id: ConnectionID) -> Bool { connections.keys.contains(id) }
+
   /// The body of the answer when an address has too many connections, worded as in newer versions of Nomad.
   static let tooManyConnections = "Your IP is issuing too many concurrent connections, please rate limit your calls\n"
 
@@ -158,6 +162,13 @@ public struct HTTPMachine {
     change(id, at: now, effects: &effects) { $0.endStreaming(id.sequence) }
   }
 
+  /// Resets a connection; its open requests are abandoned.
+  public mutating func end(_ id: ConnectionID, effects: inout Effects) {
+    guard let connection = connections.removeValue(forKey: id) else { return }
+    effects.outbox.abort(id)
+    forget(connection)
+  }
+
   /// Closes every connection once its queued answers are sent; open requests are abandoned. Used when the agent shuts
   /// down.
   public mutating func closeAll(effects: inout Effects) {
@@ -195,12 +206,6 @@ public struct HTTPMachine {
         ["from": connections[heaviest].map { "\($0.remote)" } ?? ""], at: now)
       end(heaviest, effects: &effects)
     }
-  }
-
-  private mutating func end(_ id: ConnectionID, effects: inout Effects) {
-    guard let connection = connections.removeValue(forKey: id) else { return }
-    effects.outbox.abort(id)
-    forget(connection)
   }
 
   /// Precondition: the connection is no longer in the table.

@@ -53,6 +53,9 @@ extension RPCMachine {
     find(request).map { streams[$0].nameBytes.bytes.text() }
   }
 
+  /// False once it is answered or abandoned.
+  public func isWaiting(_ request: RequestID) -> Bool { find(request) != nil }
+
   func find(_ request: RequestID) -> Int? {
     guard let stream = streams.find(request.slot), streams[stream].phase == .serving,
       streams[stream].requestNumber == request.number

@@ -24,6 +24,8 @@ import CSystem
   private(set) var state: State
   private var isPaused = false
   private var isPeerFinished = false
+  /// After a full buffer libuv reads again, up to 2 MB in a row. Callers get one buffer in each turn.
+  private var skipsRead = false
 
   private var first: SendBlock?
   private var last: SendBlock?
@@ -99,14 +101,17 @@ import CSystem
       asStream,
       { handle, _, buffer in
         // Callbacks run one at a time, so all streams share one slab.
-        let slab = unsafe StreamEndpoint.of(UnsafeMutablePointer<uv_stream_t>(OpaquePointer(handle!))).shell.slab
+        let endpoint = unsafe StreamEndpoint.of(UnsafeMutablePointer<uv_stream_t>(OpaquePointer(handle!)))
         unsafe buffer!.pointee = uv_buf_init(
-          slab.base.assumingMemoryBound(to: CChar.self), UInt32(ReceiveSlab.streamReadBytes))
+          endpoint.shell.slab.base.assumingMemoryBound(to: CChar.self),
+          endpoint.skipsRead ? 0 : UInt32(ReceiveSlab.streamReadBytes))
       },
       { handle, count, buffer in
         let endpoint = unsafe StreamEndpoint.of(handle!)
         if count > 0 {
           unsafe endpoint.received(UnsafeRawBufferPointer(start: buffer!.pointee.base, count: count))
+        } else if endpoint.skipsRead {
+          endpoint.skipsRead = false
         } else if count < 0 {
           endpoint.readingEnded(Int32(truncatingIfNeeded: count))
         }
@@ -115,6 +120,9 @@ import CSystem
 
   private func received(_ bytes: UnsafeRawBufferPointer) {
     shell.counters.bytesReceived += bytes.count
+    if bytes.count == ReceiveSlab.streamReadBytes, let acceptedFrom {
+      skipsRead = !shell.preferredHosts.contains(acceptedFrom)
+    }
     // While draining and lingering, nobody uses the bytes; they are read only to reach the end of the stream.
     guard case .open = state else { return }
     shell.loop.delegate?.received(id, unsafe bytes.bytes)

@@ -15,6 +15,7 @@ struct ServerCore: ~Copyable {
 
   var rpc: RPCMachine
   var requests = RequestTable()
+  var forwardedReads = ForwardedReads()
   /// Outstanding calls to other agents and their purposes. Replies to any other call are ignored.
   var calls: [CallID: CallPurpose] = [:]
   /// Saves parsing the leader's address for every forwarded request.

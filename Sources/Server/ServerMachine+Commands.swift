@@ -31,7 +31,8 @@ extension ServerMachine {
   }
 
   /// Abandons a call. A reply may still arrive.
-  public mutating func cancel(_ id: LocalCallID) {
+  public mutating func cancel(_ id: LocalCallID, effects: inout Effects) {
+    core.cancelForwardedRead(of: .local(id.number), &effects)
     core.activity.calls.forget(.local(id.number))
     if let waiter = core.requests.forget(id) { core.replica.watches.unwatch(waiter) }
   }

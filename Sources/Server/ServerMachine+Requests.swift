@@ -163,7 +163,7 @@ extension ServerMachine {
   ) {
     switch core.calls.removeValue(forKey: call) {
     case .relay(let relay):
-      core.requests.release(relay)
+      core.release(relay)
       relayAnswered(relay, outcome, in: batch, &effects)
     case .survey(let id, let server):
       var connection: ConnectionSurveys.Connection?
@@ -198,7 +198,7 @@ extension ServerMachine {
       core.clients.noteAnswer(to: relay, error: text)
       core.fail(relay.caller, RPCErrorText.relayed(text), &effects)
     case .failure(let failure):
-      if let kept = core.relayFailed(relay, failure, &effects) { serve(kept, &effects) }
+      if let kept = core.relayFailed(relay, failure, &effects) { queue(kept, .held, &effects) }
     }
   }
 
@@ -223,11 +223,30 @@ extension ServerMachine {
     serve(Request(kept.caller, kept.method, kept.name, kept.body.bytes, until: kept.until), &effects)
   }
 
+  mutating func queue(_ kept: RequestTable.Kept, _ stage: Backlog.Stage, _ effects: inout Effects) {
+    if backlog.append(kept, stage) { return }
+    let text = "too many requests from this address; try again"
+    guard case .remote(let id, _) = kept.caller else { return core.fail(kept.caller, text, &effects) }
+    core.activity.calls.forget(.remote(id))
+    // Otherwise the next request of the stream would follow at once.
+    core.rpc.failAndFinish(id, error: text, at: core.now.instant, effects: &effects)
+  }
+
+  /// False if there is none, or no time for one.
+  mutating func serveFromBacklog(_ effects: inout Effects) -> Bool {
+    guard let (kept, stage) = backlog.next() else { return false }
+    if case .remote(let id, _) = kept.caller, !core.rpc.isWaiting(id) { return true }
+    var request = Request(kept.caller, kept.method, kept.name, kept.body.bytes, until: stage == .new ? nil : kept.until)
+    request.wasBlocked = stage == .woken
+    if stage == .timedOut { core.answerNow(kept, &effects) } else { serve(request, &effects) }
+    return true
+  }
+
   /// Serves what waited for a leader. Called when the leader, or our own readiness, has changed.
   mutating func retryHeld(_ effects: inout Effects) {
     guard core.route.isOpen else { return }
     streams.retryHeld(&core, &effects)
-    for kept in core.requests.takeHeld() { serve(kept, &effects) }
+    for kept in core.requests.takeHeld() { queue(kept, .held, &effects) }
   }
 
   mutating func expireRequests(_ effects: inout Effects) {
@@ -242,7 +261,7 @@ extension ServerMachine {
     }
     for (waiter, kept) in core.requests.takeExpiredBlocked(at: instant) {
       core.replica.watches.unwatch(waiter)
-      core.answerNow(kept, &effects)
+      queue(kept, .timedOut, &effects)
     }
   }
 
@@ -251,11 +270,7 @@ extension ServerMachine {
     if core.replica.watches.hasWoken { core.requests.woken += core.replica.watches.takeWoken() }
     guard !core.requests.woken.isEmpty else { return false }
     let batch = core.requests.takeWokenBatch(at: core.now.instant)
-    for kept in batch {
-      var request = Request(kept.caller, kept.method, kept.name, kept.body.bytes, until: kept.until)
-      request.wasBlocked = true
-      serve(request, &effects)
-    }
+    for kept in batch { queue(kept, .woken, &effects) }
     return !batch.isEmpty
   }
 }

@@ -23,6 +23,7 @@ public struct ServerMachine: ~Copyable {
   var evaluations = EvaluationService()
   var planning = PlanningService()
   var streams = StreamService()
+  var backlog = Backlog()
   /// Reused for the events of each turn.
   private var batch = RPCEventBatch()
 
@@ -100,7 +101,7 @@ public struct ServerMachine: ~Copyable {
   /// Everything here that has a deadline. One list, so that none can be forgotten in `deadline` or in `handleTimeout`.
   private enum Timer: CaseIterable {
     case region, rpc, requests, stateCheck, replica, nodes, operators, evaluations, planning, streams
-    case rotation, legacyKeys, locks, subscribers
+    case rotation, legacyKeys, locks, subscribers, backlog
   }
 
   private func deadline(of timer: Timer) -> Instant? {
@@ -119,6 +120,7 @@ public struct ServerMachine: ~Copyable {
     case .legacyKeys: core.legacyKeysDeadline
     case .locks: core.region.isEstablished ? core.lockTimers.next : nil
     case .subscribers: streams.subscribers.heartbeatAt
+    case .backlog: backlog.isEmpty ? nil : core.now.instant
     }
   }
 
@@ -149,6 +151,7 @@ public struct ServerMachine: ~Copyable {
       case .legacyKeys: core.copyLegacyKeys(&effects)
       case .locks: core.expireLocks(&effects)
       case .subscribers: streams.sendEventHeartbeats(&core, &effects)
+      case .backlog: break
       }
     }
     settle(&effects)
@@ -184,12 +187,18 @@ public struct ServerMachine: ~Copyable {
 
   // MARK: The turn
 
+  /// For requests from peers and those that have waited. The owner paces its own calls.
+  public var budget: TurnBudget {
+    get { backlog.budget }
+    set { backlog.budget = newValue }
+  }
+
   /// Routes events between components until none are left.
   mutating func settle(_ effects: inout Effects) {
     while true {
       let worked =
         core.region.settle(&effects) || drainRegion(&effects) || drainRaft(&effects) || drainRPC(&effects)
-        || drainWatches(&effects)
+        || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked { continue }
       // All requests of this turn are proposed: they travel together.
       if core.region.raft.hasUnsentProposals {
@@ -242,10 +251,13 @@ public struct ServerMachine: ~Copyable {
     switch event {
     case .request(let id, let session, let method, let body):
       let name = method == .unrecognized ? core.rpc.methodName(of: id) ?? "" : ""
-      serve(Request(.remote(id, session), method, name, batch.bytes(body)), &effects)
+      let request = Request(.remote(id, session), method, name, batch.bytes(body))
+      if backlog.admits() { return serve(request, &effects) }
+      queue(core.keep(request, until: core.now.instant), .new, &effects)
     case .requestAbandoned(let id):
       if let waiter = core.requests.forget(id) { core.replica.watches.unwatch(waiter) }
       evaluations.forget(id)
+      core.cancelForwardedRead(of: .remote(id), &effects)
       core.activity.calls.forget(.remote(id))
     case .response(let call, let outcome): handleAnswer(to: call, outcome, in: batch, &effects)
     case .sessionStarted: break

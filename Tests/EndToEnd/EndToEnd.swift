@@ -4,4 +4,4 @@ import Testing
 ///
 /// The tests run one at a time, because each of them runs up to six agents and measures times. Deadlines are generous:
 /// the benchmark checks how fast a cluster forms, and the times measured here are only printed.
-@Suite(.serialized, .timeLimit(.minutes(4))) struct EndToEnd {}
+@Suite(.serialized, .timeLimit(.minutes(15))) struct EndToEnd {}

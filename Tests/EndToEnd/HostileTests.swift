@@ -17,7 +17,7 @@ extension EndToEnd {
         let node = try #require(try await cluster.node(client.name, at: servers[0])?["ID"].text)
 
         for (number, victim) in servers.enumerated() {
-          let attacker = Attacker(from: 0x7F00_4200 + UInt32(number))
+          let attacker = Attacker(from: 0x7F00_4201 + UInt32(number) << 8)
           for message in HostileMessage.all(against: victim, of: servers) {
             attacker.fire(message, at: victim)
             #expect(victim.isRunning, "\(message.name) ended \(victim.name): \(victim.errorText)")

@@ -41,6 +41,19 @@ import Wire
     #expect(try story.ask(stranger, .jobDeregister, ("JobID", "web")).errorText?.contains("403,") == true)
   }
 
+  @Test(arguments: ["/v1/agent/self", "/v1/metrics", "/v1/jobs"])
+  func `pipelined requests are spread over turns`(path: String) throws {
+    let story = Story(servers: 1)
+    story.simulation.requestsPerTurn = 4
+    try story.form()
+    let server = story.servers[0]
+    let requests = story.simulation.request(server, Array(repeating: ("GET", path, ""), count: 40))
+    #expect(requests.count { server.responses[$0] != nil } == 4)
+    try story.wait("all answers", within: .milliseconds(20)) {
+      requests.allSatisfy { server.responses[$0]?.status == 200 }
+    }
+  }
+
   @Test func `a huge registration is refused`() throws {
     let story = Story(servers: 1)
     try story.form()

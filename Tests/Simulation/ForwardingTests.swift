@@ -1,9 +1,10 @@
 import Base
 import Simulator
 import Testing
+import Wire
 import Workload
 
-/// A follower that a partition has left behind.
+/// Requests that a follower passes on to its leader.
 @Suite struct ForwardingTests {
   private let story = Story()
 
@@ -26,6 +27,18 @@ import Workload
     story.simulation.heal()
     try #require(deployment(at: follower) == nil)
     #expect(try story.request(follower, "GET", "/v1/deployment/\(id)?stale").status == 200)
+  }
+
+  @Test func blockingQueriesLeaveRoomForWritesAndEndWithTheirCaller() throws {
+    try story.form()
+    let follower = story.followers[0]
+    var options = QueryOptions(region: "global")
+    options.minimumQueryIndex = 1_000_000
+    let calls = (0..<4200).map { _ in story.simulation.call(follower, .nodeList) { options.encode(into: &$0) } }
+    #expect(try story.ask(follower, .jobDeregister, within: .seconds(1), ("JobID", "web")).errorText == nil)
+    #expect(try story.ask(follower, .nodeList).errorText?.contains("too many reads") == true)
+    for call in calls { story.simulation.cancel(call, at: follower) }
+    #expect(try story.ask(follower, .nodeList).errorText == nil)
   }
 
   /// The connection to the leader times out at some point after the cut, perhaps with the read on it.

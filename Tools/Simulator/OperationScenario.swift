@@ -90,6 +90,7 @@ public final class OperationScenario: Scenario {
       steps.append(Step.allCases[simulation.random.below(Step.allCases.count)])
     }
     self.steps = steps
+    simulation.requestsPerTurn = 1 << simulation.random.below(6)
     configuration = """
       operation: \(count) servers, \(clients.count) clients, \(writers) writers every \(pause.milliseconds) ms
         steps \(steps.map(\.rawValue).joined(separator: ", "))

@@ -43,7 +43,9 @@ extension Simulation {
       client?.setDrivers([NodeDriver("raw_exec")], at: now, effects: &effects)
     }
     agent.process = VirtualProcess(
-      AgentMachine(settings: agent.plan.settings, server: server, client: client, effects: effects, at: moment(agent)))
+      AgentMachine(
+        settings: agent.plan.settings, server: server, client: client, effects: effects,
+        budget: .requests(requestsPerTurn), at: moment(agent)))
     checker.started(agent)
     endTurn(agent)
   }
@@ -207,6 +209,11 @@ extension Simulation {
     agent.answerHandlers[id] = then
     endTurn(agent)
     return id
+  }
+
+  /// The caller of `call` hangs up.
+  public func cancel(_ call: LocalCallID, at agent: VirtualAgent) {
+    turn(agent) { machine, _ in machine.changeServer { $0.cancel(call, effects: &$2) } }
   }
 
   /// Writes a log entry of any type, as a Nomad leader may. Precondition: the agent leads.

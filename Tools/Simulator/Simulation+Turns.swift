@@ -41,6 +41,7 @@ extension Simulation {
     checker.observe(agent, process)
     if agent.hasEnded { return stop(agent) }
     arm(agent, process)
+    process.machine.beginTurn()
   }
 
   private func arm(_ agent: VirtualAgent, _ process: VirtualProcess) {

@@ -40,6 +40,8 @@ public final class Simulation {
   static let timerSlack = Interval.microseconds(300)
   /// More wakes than this at one instant mean that a machine asks for a deadline that it does not clear.
   static let wakesInARowMax = 100
+  /// Stands for the time that agents give to requests in each turn.
+  public var requestsPerTurn = 256
   /// 2026-01-01T00:00:00Z
   static let epoch: Int64 = 1_767_225_600_000_000_000
 

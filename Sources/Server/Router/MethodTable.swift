@@ -26,6 +26,8 @@ struct MethodRow {
   var answerer: Answerer
   var permission: Permission
 
+  var isWrite: Bool { if case .leader = answerer { true } else { false } }
+
   /// A write that finds nothing to do, such as stopping an unknown job, is acknowledged without the log. That is a
   /// read, and a leader that may have been deposed must not answer it.
   var mayChangeNothing: Bool { permission == .namespaceWrite || permission == .nodeWrite || permission == .management }

@@ -169,7 +169,7 @@ struct RequestTable: Sendable {
   }
 
   /// The peer that sent this request is gone. Returns the waiter to take out of the watches. Proposals and forwarded
-  /// requests run their course, and the answer then finds nobody.
+  /// writes run their course, and the answer then finds nobody.
   mutating func forget(_ id: RequestID) -> WaiterID? {
     forget(waiters[id]) { if case .remote(id, _) = $0 { true } else { false } }
   }

@@ -148,6 +148,10 @@ extension ServerCore {
   }
 
   private mutating func send(_ relay: Relay, to address: SocketAddress, _ effects: inout Effects) {
+    let isWrite = relay.method.row.isWrite
+    guard isWrite || forwardedReads.hasRoom(for: relay.host) else {
+      return fail(relay.caller, "too many reads are being forwarded; try again, or allow stale answers", &effects)
+    }
     guard requests.charge(relay) else {
       return fail(relay.caller, "too many large requests are being forwarded; try again", &effects)
     }
@@ -157,6 +161,7 @@ extension ServerCore {
       named: relay.name, to: address, deadline: relay.deadline, at: now.instant, effects: &effects
     ) { $0.append(contentsOf: relay.body) }
     calls[call] = .relay(relay)
+    if !isWrite { forwardedReads.add(relay, as: call) }
   }
 
   /// What to do with a relayed request that got no answer. Returns it when it has to be served again.

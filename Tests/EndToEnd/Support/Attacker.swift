@@ -1,11 +1,11 @@
 import Base
 import Glibc
 
-/// Sends hostile messages from a separate address, so that the limits for honest callers are not affected. It never
+/// Sends hostile messages from separate addresses, so that the limits for honest callers are not affected. It never
 /// waits for the victim.
 @safe final class Attacker {
   private var held: [Int32] = []
-  private let host: UInt32
+  private var host: UInt32
 
   init(from host: UInt32) { self.host = host }
 
@@ -29,6 +29,8 @@ import Glibc
       case .gossipStream, .gossipDatagram: victim.settings.serfAddress.port
       }
     guard case .v4(let target) = victim.settings.address else { return }
+    // Otherwise the limit on an address's connections would keep the later messages out.
+    defer { host += 1 }
     for _ in 0..<message.times {
       let kind = isDatagram ? SOCK_DGRAM : SOCK_STREAM
       let descriptor = socket(AF_INET, Int32(kind.rawValue | SOCK_CLOEXEC.rawValue), 0)

@@ -54,7 +54,7 @@ extension HostileMessage {
         name: "blocking queries without end", port: .http, bytes: text(repeated(query, 500)), times: 10, stays: true),
       HostileMessage(
         name: "requests with unread answers", port: .http,
-        bytes: text(repeated("GET /v1/agent/self HTTP/1.1\r\nHost: h\r\n\r\n", 3000)), times: 4, stays: true),
+        bytes: text(repeated("GET /v1/agent/self HTTP/1.1\r\nHost: h\r\n\r\n", 3000)), times: 30, stays: true),
       HostileMessage(
         name: "two lengths", port: .http,
         bytes: text(
@@ -77,7 +77,13 @@ extension HostileMessage {
     registration.pack("11111111-2222-3333-4444-555555555555")
     registration.pack("Name" as StaticString)
     registration.pack(raw: [UInt8](repeating: 0x61, count: 4 << 20))
+    var list: [UInt8] = []
+    RPCRequestHeader.encode(method: "Status.Members", sequence: 1, into: &list)
+    QueryOptions(region: region, allowStale: true).encode(into: &list)
     return [
+      HostileMessage(
+        name: "pipelined lists", port: .rpc, bytes: [1] + repeatElement(list, count: 2000).joined(), times: 30,
+        stays: true),
       HostileMessage(name: "an unknown first byte", port: .rpc, bytes: [0x47, 0x45], times: 200),
       HostileMessage(name: "TLS where there is none", port: .rpc, bytes: [4, 0x16, 3, 1], times: 20),
       HostileMessage(name: "silence", port: .rpc, bytes: [], times: 30, stays: true),

@@ -1,0 +1,34 @@
+/// The time that requests may take in one turn of the loop, so that Raft and gossip never wait long.
+///
+/// What a request costs depends on the state and cannot be counted beforehand. So the shell lends a clock, which is the
+/// only one that a machine reads by itself.
+public struct TurnBudget {
+  private let length: Interval
+  private let clock: () -> Instant
+  private var end: Instant?
+
+  public init(_ length: Interval, clock: @escaping () -> Instant) {
+    self.length = length
+    self.clock = clock
+  }
+
+  public static var unlimited: TurnBudget { TurnBudget(.seconds(1)) { .start } }
+
+  /// For runs that must be repeatable: every request takes the same time.
+  public static func requests(_ count: Int) -> TurnBudget {
+    var now = Instant.start
+    return TurnBudget(.nanoseconds(Int64(count))) {
+      now = now + .nanoseconds(1)
+      return now
+    }
+  }
+
+  /// Whether another request may start. The first one of a turn always may.
+  public mutating func admits() -> Bool {
+    if let end { return clock() < end }
+    end = clock() + length
+    return true
+  }
+
+  public mutating func renew() { end = nil }
+}

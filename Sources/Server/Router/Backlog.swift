@@ -1,0 +1,32 @@
+import Base
+
+/// Requests that found the turn's budget spent, and are served in the next turns.
+struct Backlog {
+  /// Where a request comes from.
+  enum Stage {
+    case new, held, woken, timedOut
+  }
+
+  /// Reads have their own lane: a follower forwards everybody's requests, and heartbeats must pass a flood of lists.
+  private struct Lane: Hashable {
+    let network: IPAddress
+    let isWrite: Bool
+  }
+
+  var budget = TurnBudget.unlimited
+  private var queue = FairQueue<Lane, (RequestTable.Kept, Stage)>(capacity: 128 << 20)
+
+  var isEmpty: Bool { queue.isEmpty }
+
+  /// Whether a new request may be served at once, without being copied.
+  mutating func admits() -> Bool { queue.isEmpty && budget.admits() }
+
+  /// False if there is no room.
+  mutating func append(_ request: RequestTable.Kept, _ stage: Stage) -> Bool {
+    queue.append(
+      (request, stage), bytes: request.weight << 10 + request.name.utf8.count,
+      to: Lane(network: request.host.network, isWrite: request.method.row.isWrite))
+  }
+
+  mutating func next() -> (RequestTable.Kept, Stage)? { !queue.isEmpty && budget.admits() ? queue.popFirst() : nil }
+}

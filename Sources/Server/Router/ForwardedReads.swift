@@ -1,0 +1,46 @@
+import Base
+import RPC
+
+/// Reads that wait for another server. Each takes a stream of the one session to that server, perhaps for minutes, so
+/// they must leave some for heartbeats and for other callers.
+struct ForwardedReads {
+  private static let streams = RPCConfiguration().streamsPerSession
+  private static let leastShare = 64
+
+  private var calls: [CallActivity.Key: CallID] = [:]
+  private var tally = AddressTally()
+
+  func hasRoom(for host: IPAddress) -> Bool {
+    if tally.total < Self.streams / 2 { return true }
+    return tally.total < Self.streams / 16 * 15
+      && tally[host] < tally.share(of: Self.streams / 2, atLeast: Self.leastShare)
+  }
+
+  subscript(caller: CallActivity.Key) -> CallID? { calls[caller] }
+
+  mutating func add(_ relay: Relay, as call: CallID) {
+    calls[.init(relay.caller)] = call
+    tally.add(1, to: relay.host)
+  }
+
+  mutating func remove(_ relay: Relay) {
+    if calls.removeValue(forKey: .init(relay.caller)) != nil { tally.add(-1, to: relay.host) }
+  }
+}
+
+extension ServerCore {
+  /// The caller is gone. Whatever may change something runs its course.
+  mutating func cancelForwardedRead(of caller: CallActivity.Key, _ effects: inout Effects) {
+    guard let call = forwardedReads[caller], case .relay(let relay)? = calls[call],
+      case .anyReplica = relay.method.row.answerer
+    else { return }
+    calls[call] = nil
+    release(relay)
+    rpc.cancel(call, at: now.instant, effects: &effects)
+  }
+
+  mutating func release(_ relay: Relay) {
+    requests.release(relay)
+    forwardedReads.remove(relay)
+  }
+}
