@@ -22,6 +22,7 @@ import Testing
     try FileManager.default.createSymbolicLink(atPath: source, withDestinationPath: host.directory)
     // Without the right to mount, the source stays as it is.
     #expect(pinned == source || FileManager.default.fileExists(atPath: pinned + "/inside"))
+    #expect(pinned == source || FileTree.status(String(pinned.dropLast(2))).map { $0.st_mode & 0o777 } == 0o700)
     #expect(throws: TaskFailure.self) { try pins.pinSources(in: body) }
   }
 }

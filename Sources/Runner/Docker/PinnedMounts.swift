@@ -16,7 +16,9 @@ struct PinnedMounts {
     directory = TaskDirectory(allocations, id)
   }
 
-  private func place(_ number: Int) -> String { "\(allocations)/.mount\(number).\(ContainerRequest.name(id))" }
+  /// Keeps local users out, because a mount shows the permissions of its source.
+  private var parent: String { "\(allocations)/.mounts.\(ContainerRequest.name(id))" }
+  private func place(_ number: Int) -> String { "\(parent)/\(number)" }
 
   /// Takes and returns the body of `POST /containers/create`.
   func pinSources(in body: JSONValue) throws(TaskFailure) -> JSONValue {
@@ -43,8 +45,9 @@ struct PinnedMounts {
   func release() {
     for number in 0... {
       HostSystem.unmount(place(number))
-      guard unsafe remove(place(number)) == 0 else { return }
+      guard unsafe remove(place(number)) == 0 else { break }
     }
+    unsafe rmdir(parent)
   }
 
   private func pin(_ source: String, makesMissing: Bool, _ count: inout Int) throws(TaskFailure) -> String {
@@ -54,6 +57,7 @@ struct PinnedMounts {
     let file = try open(path)
     let place = place(count)
     let isDirectory = file.status.map { $0.st_mode & S_IFMT } == S_IFDIR
+    unsafe mkdir(parent, 0o700)
     if isDirectory { unsafe mkdir(place, 0o700) } else { FileBytes.replace(place, with: []) }
     count += 1
     // Private, or releasing it would also unmount a `secrets/` below the source.
