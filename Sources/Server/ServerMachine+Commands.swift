@@ -32,6 +32,7 @@ extension ServerMachine {
 
   /// Abandons a call. A reply may still arrive.
   public mutating func cancel(_ id: LocalCallID, effects: inout Effects) {
+    backlog.localCalls.remove(id)
     core.cancelForwardedRead(of: .local(id.number), &effects)
     core.activity.calls.forget(.local(id.number))
     if let waiter = core.requests.forget(id) { core.replica.watches.unwatch(waiter) }

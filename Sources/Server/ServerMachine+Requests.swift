@@ -224,7 +224,10 @@ extension ServerMachine {
   }
 
   mutating func queue(_ kept: RequestTable.Kept, _ stage: Backlog.Stage, _ effects: inout Effects) {
-    if backlog.append(kept, stage) { return }
+    if backlog.append(kept, stage) {
+      if case .local(let id) = kept.caller { backlog.localCalls.insert(id) }
+      return
+    }
     let text = "too many requests from this address; try again"
     guard case .remote(let id, _) = kept.caller else { return core.fail(kept.caller, text, &effects) }
     core.activity.calls.forget(.remote(id))
@@ -236,6 +239,7 @@ extension ServerMachine {
   mutating func serveFromBacklog(_ effects: inout Effects) -> Bool {
     guard let (kept, stage) = backlog.next() else { return false }
     if case .remote(let id, _) = kept.caller, !core.rpc.isWaiting(id) { return true }
+    if case .local(let id) = kept.caller, backlog.localCalls.remove(id) == nil { return true }
     var request = Request(kept.caller, kept.method, kept.name, kept.body.bytes, until: stage == .new ? nil : kept.until)
     request.wasBlocked = stage == .woken
     if stage == .timedOut { core.answerNow(kept, &effects) } else { serve(request, &effects) }

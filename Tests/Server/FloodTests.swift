@@ -1,4 +1,5 @@
 import Base
+import Region
 import Testing
 import Wire
 
@@ -53,6 +54,24 @@ import Wire
   @Test func `another host does not wait for the flood`() {
     for number in 0..<UInt64(50) { send(20, .nodeList, from: 1, over: number) }
     #expect(send(1, .statusMembers, from: 2, over: 50) + answers(to: .statusMembers) == 1)
+  }
+
+  @Test func `a call that is cancelled in the backlog is not served`() {
+    var options = QueryOptions(region: "global", allowStale: true)
+    (options.minimumQueryIndex, options.maximumQueryTime) = (1000, .milliseconds(100))
+    var body: [UInt8] = []
+    options.encode(into: &body)
+    let calls = (1...6).map { LocalCallID(number: $0) }
+    for call in calls { server.drive { $0.call(call, "Node.List", body, at: $1, effects: &$2) } }
+    server.sleep(.seconds(1))
+    _ = answers(to: .nodeList)
+    var answered: [LocalCallID] = []
+    _ = answers(to: .nodeList) {
+      $0.cancel(calls[4], effects: &$2)
+      $0.handleTimeout(at: $1, effects: &$2)
+      for case .answered(let id, _) in $0.takeEvents() { answered.append(id) }
+    }
+    #expect(answered == [calls[5]])
   }
 
   @Test func `queries that time out together are spread over turns`() {

@@ -1,8 +1,10 @@
 import Base
-import Simulator
 import Testing
 import Wire
 import Workload
+
+@testable import Server
+@testable import Simulator
 
 /// Requests that a follower passes on to its leader.
 @Suite struct ForwardingTests {
@@ -39,6 +41,18 @@ import Workload
     #expect(try story.ask(follower, .nodeList).errorText?.contains("too many reads") == true)
     for call in calls { story.simulation.cancel(call, at: follower) }
     #expect(try story.ask(follower, .nodeList).errorText == nil)
+  }
+
+  @Test func aVoterIsTrustedBeforeGossipKnowsIt() throws {
+    try story.form()
+    let (restarted, other) = (story.followers[0], story.followers[1])
+    story.simulation.crash(restarted)
+    story.simulation.start(restarted)
+    try #require(restarted.server?.region.directory.hasServer(at: other.plan.host) == false)
+    let trusted = [other.plan.host, AgentPlan.host(77)].map { host in
+      restarted.process?.machine.readServer { $0.core.isTrusted(host) }
+    }
+    #expect(trusted == [true, false])
   }
 
   /// The connection to the leader times out at some point after the cut, perhaps with the read on it.

@@ -55,7 +55,9 @@ final class JobLoad {
     records[number].isUncertain = true
     simulation.after(.milliseconds(500)) { [self] in
       guard let request, let response = server.responses[request] else { return }
-      if response.status == 400 { simulation.checker.violation(String(decoding: response.body, as: UTF8.self)) }
+      if [400, 403].contains(response.status) {
+        simulation.checker.violation(String(decoding: response.body, as: UTF8.self))
+      }
       guard response.status == 200 else { return }
       (records[number].revision, records[number].isUncertain) = (wanted, false)
       simulation.statistics.jobChanges += 1

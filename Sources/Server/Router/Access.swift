@@ -25,6 +25,8 @@ extension ServerCore {
     guard !host.isUnspecified else { return false }
     return host.isLoopback || region.directory.hasServer(at: host)
       || configuration.trustedNetworks.contains { $0.contains(host) }
+      // A restarted server can lead before gossip has shown it the others.
+      || region.raft.configuration.servers.contains { SocketAddress($0.address)?.host == host }
   }
 
   /// Why a method is refused to a host; nil if it is allowed.

@@ -1,4 +1,5 @@
 import Base
+import Region
 
 /// Requests that found the turn's budget spent, and are served in the next turns.
 struct Backlog {
@@ -15,6 +16,8 @@ struct Backlog {
 
   var budget = TurnBudget.unlimited
   private var queue = FairQueue<Lane, (RequestTable.Kept, Stage)>(capacity: 128 << 20)
+  /// Those of the queue whose callers still wait.
+  var localCalls: Set<LocalCallID> = []
 
   var isEmpty: Bool { queue.isEmpty }
 
