@@ -53,14 +53,22 @@ final class JobLoad {
       ? simulation.request(server, "DELETE", "\(path)?purge=\(simulation.random.chance(0.5))")
       : simulation.request(server, "PUT", path, text(of: records[number]))
     records[number].isUncertain = true
+    let wasPeer = isPeer(server)
     simulation.after(.milliseconds(500)) { [self] in
       guard let request, let response = server.responses[request] else { return }
-      if [400, 403].contains(response.status) {
+      if response.status == 400 || (response.status == 403 && wasPeer && isPeer(server)) {
         simulation.checker.violation(String(decoding: response.body, as: UTF8.self))
       }
       guard response.status == 200 else { return }
       (records[number].revision, records[number].isUncertain) = (wanted, false)
       simulation.statistics.jobChanges += 1
+    }
+  }
+
+  /// A server that was removed, or whose clone has taken its place, is rightly refused.
+  private func isPeer(_ agent: VirtualAgent) -> Bool {
+    simulation.servers(of: "global").allSatisfy {
+      $0.server?.region.raft.configuration.server(address: "\(agent.plan.rpcAddress)") != nil
     }
   }
 

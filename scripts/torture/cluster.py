@@ -32,6 +32,8 @@ class Host:
         self.log = os.path.join(self.directory, "log")
         self.clock = os.path.join(self.directory, "clock")
         self.process, self.is_frozen, self.may_end = None, False, False
+        # Where the lines of the current process begin.
+        self.log_start = 0
         os.makedirs(self.disk)
         self.wipe()
         run("ip", "-batch", "-", text=f"""
@@ -69,6 +71,7 @@ class Host:
                 "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             }
         with open(self.log, "ab") as log:
+            self.log_start = log.tell()
             self.process = subprocess.Popen(
                 words + [self.cluster.program, "--config", configuration], stdout=log, stderr=log,
                 stdin=subprocess.DEVNULL, env=environment)
@@ -97,6 +100,12 @@ class Host:
         except subprocess.TimeoutExpired:
             self.cluster.find(f"{self.name} did not end within 30 s after signal {number}")
         self.kill()
+
+    def is_ending(self):
+        """Whether it still runs, although it has said that it cannot go on."""
+        with open(self.log, "rb") as log:
+            log.seek(self.log_start)
+            return self.runs and b"shutting down" in log.read()
 
     def catches(self, number):
         with open(f"/proc/{self.process.pid}/status") as file:

@@ -2,6 +2,7 @@
 choices come from its own random source and do not depend on the cluster's reactions.
 """
 import signal
+import time
 
 
 def kill(cluster, draw):
@@ -99,6 +100,10 @@ def full_disk(cluster, draw):
     cluster.say(f"disk of {victim.name} has space")
     victim.empty_disk()
     yield 0.5
+    # It waits for work on other threads before it exits.
+    process, end = victim.process, time.monotonic() + 30
+    while victim.process is process and victim.is_ending() and time.monotonic() < end:
+        yield 0.1
     cluster.watch()
     victim.start()
     victim.may_end = False
