@@ -54,6 +54,8 @@ def play(wanted):
     from cluster import run
     run("mount", "-t", "tmpfs", "run", "/run")
     os.mkdir("/run/netns")
+    # libfaketime names its shared memory by process number, and other rounds have the same numbers.
+    run("mount", "-t", "tmpfs", "shm", "/dev/shm")
     # The control groups of tasks would outlast the round.
     if os.path.isdir("/sys/fs/cgroup"):
         run("mount", "-t", "tmpfs", "-o", "ro", "none", "/sys/fs/cgroup")
