@@ -68,7 +68,7 @@ let package = Package(
 
     module("Region", ["Membership", "Raft", "Security"]),
     module("Server", ["JobRules", "Monitoring", "RPC", "Region", "Scheduler", "Security", "State"]),
-    module("Client", ["Monitoring", "RPC", "Templates", "Workload"]),
+    module("Client", ["JobFile", "Monitoring", "RPC", "Templates", "Workload"]),
     module("Configuration", ["Flags"]),
     module("API", ["HTTP", "JobRules"]),
 

@@ -14,12 +14,17 @@ struct AllocationKeeper: Sendable {
   var machines: [AllocationID: AllocationMachine] = [:]
   /// The last valid list: the index at which each allocation last changed for its client.
   private(set) var listed: [AllocationID: UInt64] = [:]
-  /// The highest index that a list was taken from, or that a stored allocation has.
+  /// The index of that list, or the highest that a stored allocation has.
   private(set) var highestIndex: UInt64 = 0
+  private var restoreExpectedBy: Instant?
+  /// Stopped allocations that a restored backup wants to run. They start anew when their tasks have ended.
+  private var revived: [AllocationID: Allocation] = [:]
   /// Allocations that cannot run here, with the index at which that was found.
   private(set) var refused: [AllocationID: (index: UInt64, report: AllocationReport)] = [:]
   private(set) var hasServerAnswered = false
   var lastContact = Instant.start
+  /// When the next heartbeat is overdue.
+  var nextContact = Instant.start
   /// The allocations of which servers may list a service.
   var inCatalogue: Set<AllocationID> = []
   /// Changes not yet reported to the servers.
@@ -32,20 +37,43 @@ struct AllocationKeeper: Sendable {
   var isDiskFull = false
 
   static let maximumCount = 10_000
+  static let restoreTime = Interval.minutes(10)
 
   // MARK: Lists
 
-  /// Applies a list from a server. Returns false if it is stale, as from a new or lagging server; a stale list must not
-  /// stop tasks.
+  /// Whether the list takes back something that this client was told. A server may lag behind, so only the leader is
+  /// believed.
+  func isContradicted(by list: [AllocationID: UInt64], index: UInt64) -> Bool {
+    index < highestIndex || list.contains { $0.value < knownIndex(of: $0.key) }
+      || machines.contains { list[$0.key] == nil && !$0.value.isForgotten }
+  }
+
+  /// Whether the leader's list says that the servers have lost their data, and the operator still has time to restore
+  /// a backup before the tasks end.
+  mutating func awaitsRestore(_ list: [AllocationID: UInt64], index: UInt64, at now: Instant) -> Bool {
+    guard index < highestIndex, list.isEmpty, machines.values.contains(where: { !$0.hasEnded }) else { return false }
+    let end = restoreExpectedBy ?? now + Self.restoreTime
+    restoreExpectedBy = end
+    return now < end
+  }
+
+  /// Returns true if the servers have gone back in time. What they have now is then fetched again.
   mutating func take(list: [AllocationID: UInt64], index: UInt64) -> Bool {
-    guard index >= highestIndex else { return false }
+    var hasGoneBack = index < highestIndex
+    for (id, index) in list where index < knownIndex(of: id) || machines[id]?.isForgotten == true {
+      machines[id]?.allocation.allocModifyIndex = 0
+      (refused[id], collected[id], revived[id]) = (nil, nil, nil)
+      hasGoneBack = true
+    }
+    restoreExpectedBy = nil
     highestIndex = index
     hasServerAnswered = true
     listed = list
-    for id in machines.keys { machines[id]?.isForgotten = list[id] == nil }
+    for id in machines.keys where list[id] == nil { machines[id]?.isForgotten = true }
     for id in refused.keys where list[id] == nil { refused[id] = nil }
     for id in collected.keys where list[id] == nil { collected[id] = nil }
-    return true
+    for id in revived.keys where list[id] == nil { revived[id] = nil }
+    return hasGoneBack
   }
 
   /// The allocations to ask for, in order, with the highest index that one of them has.
@@ -60,12 +88,15 @@ struct AllocationKeeper: Sendable {
   }
 
   private func knownIndex(of id: AllocationID) -> UInt64 {
-    machines[id]?.allocation.allocModifyIndex ?? refused[id]?.index ?? collected[id] ?? 0
+    (revived[id] ?? machines[id]?.allocation)?.allocModifyIndex ?? refused[id]?.index ?? collected[id] ?? 0
   }
 
   mutating func take(_ fresh: Allocation, at now: Moment, _ effects: inout Effects) {
     guard let index = listed[fresh.id], fresh.allocModifyIndex > knownIndex(of: fresh.id) else { return }
-    if machines[fresh.id] != nil {
+    if let isStopping = machines[fresh.id]?.mustStop {
+      revived[fresh.id] = isStopping && !fresh.isTerminal ? fresh : nil
+      guard revived[fresh.id] == nil else { return }
+      machines[fresh.id]?.isForgotten = false
       machines[fresh.id]?.handleUpdate(fresh, at: now)
       // This node was disconnected, and the servers wait to hear what has become of the allocation.
       if fresh.clientStatus == .unknown { unreported.insert(fresh.id) }
@@ -111,6 +142,12 @@ struct AllocationKeeper: Sendable {
       machines[id] = nil
       var directives: [TaskDirective] = []
       machine.advance(context(of: machine), at: now, &effects, into: &directives)
+      if machine.hasEnded, let fresh = revived.removeValue(forKey: id),
+        let next = try? AllocationMachine(fresh, at: now)
+      {
+        machine = next
+        machine.advance(context(of: machine), at: now, &effects, into: &directives)
+      }
       if machine.isForgotten, machine.hasEnded {
         unreported.remove(id)
         outputs += directives.map { .task($0) } + Self.removal(of: machine)
@@ -135,8 +172,7 @@ struct AllocationKeeper: Sendable {
       host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
       isPlaceFree: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine),
       isPreviousHere: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
-      isInCatalogue: inCatalogue.contains(machine.id)
-    )
+      isInCatalogue: inCatalogue.contains(machine.id), nextContact: nextContact)
   }
 
   /// After a job is stopped or purged, the servers hand out its ports again while its tasks are still shutting down.

@@ -58,12 +58,14 @@ extension AllocationMachine {
     services.failure = nil
     var defined = NameMap<OfferedService>()
     do throws(TaskFailure) {
-      for task in [nil] + tasks.map({ Optional($0.task) }) {
-        for block in try job.blocks("Services", at: task?.place ?? group.place) {
-          // A service of the group sees the variables of the task that it names, or of the first.
-          let named = group.tasks.first { $0.name == block["TaskName"].string }
-          guard let scope = task ?? named ?? group.tasks.first else { continue }
-          let service = try OfferedService(block, of: task?.name ?? "", TaskPreparation(self, scope, host))
+      for run in [nil] + tasks.map(Optional.some) {
+        for block in try job.blocks("Services", at: run?.task.place ?? group.place) {
+          // A service of the group is prepared with the task that it names, or with the first.
+          let named = tasks.first { $0.task.name == block["TaskName"].string }
+          guard let scope = run ?? named ?? tasks.first else { continue }
+          let preparation = try TaskPreparation(self, scope.task, host)
+          let service = try OfferedService(
+            block, of: run?.task.name ?? "", preparation, variables: try preparation.variables(with: scope.rendered))
           defined[service.id] = service
         }
       }
@@ -106,7 +108,8 @@ extension AllocationMachine {
 
   private func isOffering(_ task: String) -> Bool {
     guard let run = tasks.first(where: { $0.task.name == task }) else {
-      return ending == nil && tasks.contains { $0.kind != .poststop && $0.phase != .waiting && !$0.isDead }
+      return ending == nil && !isRestartingAll
+        && tasks.contains { $0.kind != .poststop && $0.phase != .waiting && !$0.isDead }
     }
     return run.state.state == .running && run.stop == nil && (ending == nil || run.kind == .poststop)
   }

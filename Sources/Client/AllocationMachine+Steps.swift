@@ -9,7 +9,7 @@ extension AllocationMachine {
     defer { releaseNetwork(into: &out) }
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
     defineServices(context.host)
-    abandonedAt = group.disconnect?.stopOnClientAfter.map { context.lastContact + $0 }
+    abandonedAt = group.disconnect?.stopOnClientAfter.map { max(context.lastContact + $0, context.nextContact) }
     killTimeoutMax = context.host.rules.killTimeoutMax
     if let due = resumesAt, now.instant >= due { resumesAt = nil }
     var before: [TaskRun.Phase]
@@ -25,6 +25,7 @@ extension AllocationMachine {
     } while before != tasks.map(\.phase)
     restartUnhealthy(at: now, into: &out)
     continueRestarts(at: now.instant, into: &out)
+    if !tasks.contains(where: \.isRestartWanted) { isRestartingAll = false }
     offerServices(at: now.instant, into: &out)
     cancelFetches(into: &out)
     followTurn(at: now)
@@ -195,7 +196,7 @@ extension AllocationMachine {
   }
 
   private func specification(of run: TaskRun, _ host: TaskHost) throws(TaskFailure) -> TaskSpecification {
-    var result = try TaskPreparation(self, run.task, host).specification(rendered: run.rendered)
+    var result = try TaskPreparation(self, run.task, host).specification(rendered: run.rendered, written: run.written)
     result.run = run.state.restarts
     result.wantsAddress = services.defined.contains { $0.owner.task == run.task.name }
     return result

@@ -6,6 +6,8 @@ import Workload
 /// The templates of a task, from its first turn to its end.
 struct TaskTemplates: Sendable {
   var list: [TaskTemplate]
+  /// Their files, relative to the task's directory.
+  var destinations: [String] = []
   var answers: [TemplateQuery: JSONValue] = [:]
   /// Why a query has no answer.
   var errors: [TemplateQuery: String] = [:]
@@ -81,6 +83,7 @@ extension AllocationMachine {
     for (position, template) in list.enumerated() {
       guard let change = template.change else { continue }
       tasks[index].rendered[position] = change.text
+      tasks[index].written.remove(position)
       templates[name]?.list[position].change = nil
     }
     return list.indices.allSatisfy { tasks[index].rendered[$0] != nil }
@@ -101,6 +104,7 @@ extension AllocationMachine {
     defer { state.changed = [] }
     guard !state.list.isEmpty else { return }
     let task = try TaskPreparation(self, tasks[index].task, host)
+    if state.destinations.isEmpty { state.destinations = state.list.map { task.place($0.block["DestPath"].string) } }
     let interpolation = Interpolation(variables: task.variables, host: host)
     var inputs = TemplateInputs()
     inputs.namespace = job.specification.key.namespace
@@ -109,15 +113,12 @@ extension AllocationMachine {
     inputs.environment = { interpolation.value($0[...]) }
     inputs.seed = "\(id)".utf8.reduce(0) { $0 &* 31 &+ UInt64($1) }
     inputs.place = task.place(ofAbsolute:)
-    // The payload is only written when the task starts.
-    let payload = task.details.payloadFile.isEmpty ? nil : TemplateQuery(.file, "local/\(task.details.payloadFile)")
-    inputs.answer = { [answers = state.answers] in
-      $0 == payload ? .some(.string(String(decoding: task.job.specification.payload, as: UTF8.self))) : answers[$0]
-    }
     for (position, template) in state.list.enumerated() where state.changed?.isDisjoint(with: template.queries) != true
     {
       let written = tasks[index].rendered[position]
       if written != nil, template.block["Once"].isTrue { continue }
+      let answers = state.answers.merging(unwrittenFiles(state, of: index, task)) { $1 }
+      inputs.answer = { answers[$0] }
       guard let text = try state.list[position].render(inputs, task, written: written), text != written else {
         state.list[position].change = nil
         continue
@@ -139,6 +140,22 @@ extension AllocationMachine {
     }
     state.answers = state.answers.filter { queries.contains($0.key) }
     state.errors = state.errors.filter { queries.contains($0.key) }
+  }
+
+  /// A template may read the payload and the texts of others, which are only written when the task starts.
+  private func unwrittenFiles(
+    _ state: TaskTemplates, of index: Int, _ task: TaskPreparation
+  ) -> [TemplateQuery: JSONValue] {
+    var files: [TemplateQuery: JSONValue] = [:]
+    if !task.details.payloadFile.isEmpty {
+      let payload = String(decoding: job.specification.payload, as: UTF8.self)
+      files[TemplateQuery(.file, "local/\(task.details.payloadFile)")] = .string(payload)
+    }
+    for (position, text) in tasks[index].rendered.sorted(by: { $0.key < $1.key })
+    where state.destinations.indices.contains(position) {
+      files[TemplateQuery(.file, state.destinations[position])] = .string(text)
+    }
+    return files
   }
 
   private mutating func noteMissing(_ state: inout TaskTemplates, of index: Int, at now: Moment) {

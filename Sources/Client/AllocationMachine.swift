@@ -20,6 +20,8 @@ struct AllocationMachine: Sendable {
     var isPreviousHere = true
     /// Servers may still list one of its services.
     var isInCatalogue = false
+    /// Until then, silence is only the pause between two heartbeats.
+    var nextContact = Instant.start
   }
 
   /// Why all tasks must stop.
@@ -66,6 +68,8 @@ struct AllocationMachine: Sendable {
   var resumesAt: Instant?
   /// All tasks end, and then start again in their order.
   var isStartingOver = false
+  /// A user restarts the whole allocation, so the group's services leave the catalogue first.
+  var isRestartingAll = false
   var killTimeoutMax = AllocationRules().killTimeoutMax
   /// When `max_run_duration` has passed.
   var expiresAt: Instant?
@@ -183,6 +187,9 @@ struct AllocationMachine: Sendable {
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
     case .started:
       renewGrace(at: now.instant)
+      tasks[index].written = Set(tasks[index].rendered.keys)
+      // Its templates may have defined variables.
+      services.isStale = true
       tasks[index].phase = .running
       tasks[index].state.state = .running
       tasks[index].state.startedAt = GoTime(now.wall)
@@ -258,11 +265,10 @@ struct AllocationMachine: Sendable {
     isChanged = true
     tasks[index].isRestartWanted = true
     tasks[index].note("Restart Signaled", reason, ["restart_reason": reason], at: now)
-    if services.offered.contains(where: { $0.owner.task == name }) {
-      tasks[index].stop = .delayed(until: now.instant + tasks[index].task.shutdownDelay)
-    } else {
-      sendStop(index, into: &out)
-    }
+    let owners = services.defined.map(\.owner.task)
+    var delay = owners.contains(name) ? tasks[index].task.shutdownDelay : nil
+    if isRestartingAll, owners.contains("") { delay = (delay ?? .zero) + (group.shutdownDelay ?? .zero) }
+    if let delay { tasks[index].stop = .delayed(until: now.instant + delay) } else { sendStop(index, into: &out) }
     return true
   }
 

@@ -12,7 +12,7 @@ struct AllocationPoll: Sendable {
   var nextAt: Instant?
   /// Index of the last answer; 0 asks for an immediate answer.
   var index: UInt64 = 0
-  /// A list lacked one of our allocations. Any server can be wrong about that, so only the leader's answer counts.
+  /// A list has contradicted what this client knows, and only the leader's answer counts.
   var asksLeader = false
   /// By allocation: what lets it fetch the disk of the previous one.
   var migrateTokens = DriverValue.null
@@ -26,7 +26,7 @@ extension ClientMachine {
     if let call = poll.call {
       guard poll.address != address else { return }
       rpc.cancel(call, at: now, effects: &effects)
-      poll.call = nil
+      (poll.call, poll.index) = (nil, 0)
       poll.nextAt = max(now, poll.startedAt + ClientTiming.pollSpacing)
     } else if poll.nextAt == nil {
       poll.nextAt = now
@@ -68,7 +68,6 @@ extension ClientMachine {
         failPoll("cannot decode answer: \(error)", at: now, effects: &effects)
       }
     case .remoteError(let text):
-      poll.index = 0
       failPoll(text, at: now, effects: &effects)
       if text.contains(Self.secretMismatch), status.isRegistered { registerAgain(at: now, effects: &effects) }
     case .failure:
@@ -83,18 +82,22 @@ extension ClientMachine {
 
   private mutating func take(_ list: AllocationList, at now: Instant, effects: inout Effects) {
     guard let allocations = list.allocations else { return }
-    if !poll.asksLeader, list.meta.index >= keeper.highestIndex,
-      keeper.machines.contains(where: { allocations[$0.key] == nil && !$0.value.isForgotten })
-    {
+    let index = list.meta.index
+    if !poll.asksLeader, keeper.isContradicted(by: allocations, index: index) {
       (poll.asksLeader, poll.index, poll.nextAt) = (true, 0, now)
-      return
+      // What it brings could be newer than the leader's answer, which would then look like a restored backup.
+      return endPull(at: now, effects: &effects)
     }
     poll.asksLeader = false
     poll.migrateTokens = list.migrateTokens
-    guard keeper.take(list: allocations, index: list.meta.index) else {
+    if keeper.awaitsRestore(allocations, index: index, at: now) {
       return effects.log.logSparingly(
-        .warn, Self.logModule, "ignoring a stale allocation list",
-        ["index": "\(list.meta.index)", "known": "\(keeper.highestIndex)"], at: now)
+        .warn, Self.logModule, "the servers have lost their data; restore a backup, or this node's tasks will end",
+        ["index": "\(index)", "known": "\(keeper.highestIndex)"], at: now)
+    }
+    if keeper.take(list: allocations, index: index) {
+      keeper.reportAll()
+      registerServicesAgain(at: now)
     }
     // A server would hold the request for an allocation that was purged, and all new ones would wait behind it.
     if pull.call != nil, pull.ids.contains(where: { allocations[$0] == nil }) { endPull(at: now, effects: &effects) }
@@ -103,6 +106,8 @@ extension ClientMachine {
   }
 
   private mutating func failPoll(_ error: String, at now: Instant, effects: inout Effects) {
+    // The next server may have a shorter history, and would never reach the index.
+    poll.index = 0
     poll.nextAt = now + poll.backoff.next(using: &effects.random)
     effects.log.log(.debug, Self.logModule, "error querying node allocations", ["error": error])
   }

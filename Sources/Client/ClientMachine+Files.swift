@@ -41,7 +41,7 @@ extension ClientMachine {
         confirm(id, at: now, effects: &effects)
       case .allocationsRestart where request.isAllTasks && machine.ending == nil && !machine.hasEnded:
         guard request.task.isEmpty else { throw FileFailure(500, "task name cannot be set when restarting all tasks") }
-        keeper.change(allocation) { $0.isStartingOver = true }
+        keeper.change(allocation) { ($0.isStartingOver, $0.isRestartingAll) = (true, true) }
         settle(at: now, effects: &effects)
         confirm(id, at: now, effects: &effects)
       case .allocationsRestart:
@@ -79,6 +79,7 @@ extension ClientMachine {
     }
     for run in machine.tasks where task.isEmpty || run.task.name == task {
       let id = TaskID(allocation: machine.id, task: run.task.name)
+      if task.isEmpty, run.phase == .running { keeper.change(machine.id) { $0.isRestartingAll = true } }
       let isRunning = restartTask(id, reason: reason, at: now, effects: &effects)
       if !task.isEmpty, !isRunning, !run.isRestartWanted { throw FileFailure(500, "Task not running") }
     }

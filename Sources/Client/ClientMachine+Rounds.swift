@@ -185,7 +185,7 @@ extension ClientMachine {
       }
       losses = 0
       status.lastHeartbeat = now
-      keeper.lastContact = now
+      (keeper.lastContact, keeper.nextContact) = (now, now + period + ClientTiming.hedgeDelay * 3)
       nextRound = nodeRevision == registeredRevision ? now + period : now
       if nodeRevision == registeredRevision, let stray = strayRevision, stray != nodeRevision {
         // The next round registers again. No server holds a request for that long.

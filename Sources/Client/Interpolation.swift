@@ -1,3 +1,4 @@
+import JobFile
 import Workload
 
 /// Replaces `${name}` in the strings of a job, as far as clients do it.
@@ -9,6 +10,8 @@ struct Interpolation {
   func value(_ name: Substring) -> String? {
     let name = String(name)
     if let value = variables[name] { return value }
+    // Jobs write labels and keys as they are, as in `NOMAD_PORT_admin-ui`.
+    if name.hasPrefix("NOMAD_") { return variables[TaskPreparation.word(name)] }
     switch name {
     case "node.unique.id": return host.nodeID
     case "node.unique.name": return host.nodeName
@@ -38,31 +41,12 @@ struct Interpolation {
     return result + rest
   }
 
-  /// The strings of a driver's `config` are templates: an unknown name is an error, and `$${` stands for `${`.
+  /// The strings of a driver's `config` are HCL templates: an unknown name is an error, and `$${` stands for `${`.
   func evaluating(_ text: String) throws(TaskFailure) -> String {
-    guard text.contains("$") else { return text }
-    var result = ""
-    var rest = text[...]
-    while let (before, name, after) = Self.next(in: rest) {
-      rest = after
-      if before.hasSuffix("$") {
-        result += before.dropLast() + "${\(name)}"
-        continue
-      }
-      result += before
-      guard let value = value(Self.member(name)) else { throw Self.unknown(name) }
-      result += value
-    }
-    return result + rest
-  }
-
-  private static func unknown(_ name: Substring) -> TaskFailure {
-    let root = name.prefix { $0 != "." }
-    if ["attr", "env", "meta", "node"].contains(root) {
-      let member = name.dropFirst(root.count + 1)
-      return .config("Unsupported attribute: This object does not have an attribute named \"\(member)\".")
-    }
-    return .config("Unknown variable: There is no variable named \"\(root)\".")
+    guard text.utf8.contains(UInt8(ascii: "{")) else { return text }
+    return try DriverText.evaluate(text) { value($0[...]) }.mapError { error in
+      TaskFailure.config(error.diagnostics.first.map { "\($0.summary): \($0.detail)" } ?? error.text)
+    }.get()
   }
 
   func evaluating(_ value: DriverValue) throws(TaskFailure) -> DriverValue {
@@ -76,14 +60,8 @@ struct Interpolation {
 
   func evaluating(_ map: NameMap<DriverValue>) throws(TaskFailure) -> NameMap<DriverValue> {
     var result: NameMap<DriverValue> = [:]
-    for (name, value) in map { result[name] = try evaluating(value) }
+    for (name, value) in map { result[try evaluating(name)] = try evaluating(value) }
     return result
-  }
-
-  /// `env["odd-name"]` accesses names that are not plain words.
-  private static func member(_ name: Substring) -> Substring {
-    let opening = "env[\""
-    return name.hasPrefix(opening) && name.hasSuffix("\"]") ? name.dropFirst(opening.count).dropLast(2) : name
   }
 
   private static func next(in text: Substring) -> (before: Substring, name: Substring, after: Substring)? {

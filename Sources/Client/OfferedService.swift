@@ -17,8 +17,12 @@ struct OfferedService: Hashable, Sendable {
   /// Nil for the provider "nomad".
   private(set) var consul: ConsulService?
 
-  init(_ block: DriverValue, of task: String, _ preparation: TaskPreparation) throws(TaskFailure) {
-    let interpolation = Interpolation(variables: preparation.variables, host: preparation.host)
+  /// `variables` are those of the prepared task, where script checks run even if the service is the group's.
+  init(
+    _ block: DriverValue, of task: String, _ preparation: TaskPreparation, variables: NameMap<String>
+  ) throws(TaskFailure) {
+    let inTask = Interpolation(variables: variables, host: preparation.host)
+    let interpolation = task.isEmpty ? Interpolation(variables: preparation.groupVariables, host: inTask.host) : inTask
     let text = { (value: DriverValue) in interpolation.replacing(value.string) }
     let label = text(block["PortLabel"])
     owner = TaskID(allocation: preparation.allocation.id, task: task)
@@ -47,7 +51,8 @@ struct OfferedService: Hashable, Sendable {
       if !custom.isEmpty, mode.isEmpty { target.host = custom }
       checks.append(
         try ServiceCheck(
-          check, of: self, scope: preparation.task.name, host: target.host, port: target.port, text: text))
+          check, of: self, scope: preparation.task.name, host: target.host, port: target.port,
+          text: check["Type"].string == "script" ? { inTask.replacing($0.string) } : text))
     }
     if block["Provider"].string != "nomad" { consul = ConsulService(self, block, preparation, text: text) }
   }

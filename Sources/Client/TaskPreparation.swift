@@ -12,6 +12,8 @@ struct TaskPreparation {
   let host: TaskHost
   let details: TaskDetails
   let resources: AllocatedResources
+  /// The optional keys of a parameterized job are empty unless they were given.
+  private let optionalMeta: NameMap<String>
 
   init(_ machine: AllocationMachine, _ task: JobTask, _ host: TaskHost) throws(TaskFailure) {
     allocation = machine.allocation
@@ -27,6 +29,10 @@ struct TaskPreparation {
       throw TaskFailure(.setup, "no task resources found on allocation")
     }
     self.resources = resources
+    let rules = job.specification.isParameterized ? job.specification.fields.range(of: "ParameterizedJob") : nil
+    var keys: [DriverValue] = []
+    if let rules { keys = try job.blocks("MetaOptional", at: rules) }
+    optionalMeta = NameMap(keys.map { (name: $0.string, value: "") })
   }
 
   /// Files in the secrets directory count as memory.
@@ -35,7 +41,7 @@ struct TaskPreparation {
 
   var ports: [AllocatedPort] { resources.ports + mapping(Self.ports(of: given.networks)) }
 
-  func specification(rendered: [Int: String] = [:]) throws(TaskFailure) -> TaskSpecification {
+  func specification(rendered: [Int: String] = [:], written: Set<Int> = []) throws(TaskFailure) -> TaskSpecification {
     var result = TaskSpecification(id: TaskID(allocation: allocation.id, task: task.name))
     result.driver = task.driver
     result.user = task.user
@@ -53,17 +59,17 @@ struct TaskPreparation {
     result.keepsLogs = details.keepsLogs
     result.logFiles = max(1, details.logFiles)
     result.logFileMB = max(1, details.logFileMB)
-    result.environment = variables
+    result.environment = try variables(with: rendered)
     try addIdentity(to: &result)
     if !details.payloadFile.isEmpty {
       result.files.append(
         TaskSpecification.File(path: "local/\(details.payloadFile)", bytes: job.specification.payload))
     }
-    if let resolver { result.files.append(resolver) }
+    if let resolver = try resolver() { result.files.append(resolver) }
     for (position, block) in try job.templates(of: task).enumerated() {
-      guard let text = rendered[position] else { continue }
-      if let file = file(of: block, text) { result.files.append(file) }
-      for (name, value) in try TaskTemplate.variables(of: block, in: text) { result.environment[name] = value }
+      guard var file = rendered[position].flatMap({ file(of: block, $0) }) else { continue }
+      file.overwrites = !written.contains(position) || rendersAtRestart
+      result.files.append(file)
     }
     let interpolation = Interpolation(variables: result.environment, host: host)
     result.config = try interpolation.evaluating(details.config)
@@ -76,7 +82,32 @@ struct TaskPreparation {
   private var isIsolated: Bool { task.driver != "raw_exec" }
   private var directory: String { "\(host.allocationsDirectory)/\(allocation.id)" }
 
+  /// With those that the task's templates define.
+  func variables(with rendered: [Int: String]) throws(TaskFailure) -> NameMap<String> {
+    var list = variables
+    for (position, block) in try job.templates(of: task).enumerated() {
+      guard let text = rendered[position] else { continue }
+      for (name, value) in try TaskTemplate.variables(of: block, in: text) { list[name] = value }
+    }
+    return list
+  }
+
   var variables: NameMap<String> {
+    var list = nomadVariables(taskMeta: details.meta)
+    if ["exec", "java", "raw_exec"].contains(task.driver) {
+      for (name, value) in host.environment where list[name] == nil && !TaskHost.privateVariables.contains(name) {
+        list[name] = value
+      }
+    }
+    let interpolation = Interpolation(variables: list, host: host)
+    for (name, value) in details.environment { list[name] = interpolation.replacing(value) }
+    return list
+  }
+
+  /// What blocks of the group see: neither the `env` nor the `meta` of a task.
+  var groupVariables: NameMap<String> { nomadVariables(taskMeta: [:]) }
+
+  private func nomadVariables(taskMeta: NameMap<String>) -> NameMap<String> {
     var list = NameMap<String>()
     let own = "\(directory)/\(task.name)"
     list["NOMAD_ALLOC_DIR"] = isIsolated ? "/alloc" : "\(directory)/alloc"
@@ -100,14 +131,7 @@ struct TaskPreparation {
     list["NOMAD_REGION"] = host.region
     list["NOMAD_NAMESPACE"] = job.specification.key.namespace
     addPorts(to: &list)
-    addMeta(to: &list)
-    if ["exec", "java", "raw_exec"].contains(task.driver) {
-      for (name, value) in host.environment where list[name] == nil && !TaskHost.privateVariables.contains(name) {
-        list[name] = value
-      }
-    }
-    let interpolation = Interpolation(variables: list, host: host)
-    for (name, value) in details.environment { list[name] = interpolation.replacing(value) }
+    addMeta(taskMeta, to: &list)
     return list
   }
 
@@ -119,10 +143,10 @@ struct TaskPreparation {
     return cores.isEmpty ? " " : ranges.map { $0 == $1 ? "\($0)" : "\($0)-\($1)" }.joined(separator: ",")
   }
 
-  private func addMeta(to list: inout NameMap<String>) {
+  private func addMeta(_ taskMeta: NameMap<String>, to list: inout NameMap<String>) {
     let interpolation = Interpolation(variables: list, host: host)
     // The innermost value wins.
-    for level in [job.specification.meta(), job.specification.meta(of: group), details.meta] {
+    for level in [optionalMeta, job.specification.meta(), job.specification.meta(of: group), taskMeta] {
       for (key, value) in level {
         let text = interpolation.replacing(value)
         list["NOMAD_META_" + Self.word(key)] = text
@@ -171,34 +195,29 @@ struct TaskPreparation {
   }
 
   /// Variable names must not contain characters that shells reject.
-  private static func word(_ text: String) -> String {
+  static func word(_ text: String) -> String {
     String(text.map { $0 == "." || $0 == "_" || ($0.isASCII && ($0.isLetter || $0.isNumber)) ? $0 : "_" })
   }
 
   /// The group's own `dns` block as a file for its containers.
-  private var resolver: TaskSpecification.File? {
-    guard let encoded = group.networks.first?.dns else { return nil }
-    var text = ""
-    var reader = MessagePackReader(encoded.bytes)
-    do throws(WireError) {
-      var lists: [String: [String]] = [:]
-      for _ in 0..<(try reader.readMapHeader()) {
-        let key = try reader.readString()
-        var list: [String] = []
-        for _ in 0..<(try reader.readArrayHeader()) { list.append(try reader.readString()) }
-        lists[key] = list
-      }
-      for server in lists["Servers"] ?? [] { text += "nameserver \(server)\n" }
-      for (key, word) in [("Searches", "search"), ("Options", "options")] {
-        if let list = lists[key], !list.isEmpty { text += "\(word) \(list.joined(separator: " "))\n" }
-      }
-    } catch {
-      return nil
+  private func resolver() throws(TaskFailure) -> TaskSpecification.File? {
+    guard group.networks.first?.dns != nil, let block = try job.blocks("Networks", at: group.place).first?["DNS"]
+    else { return nil }
+    let interpolation = Interpolation(variables: variables, host: host)
+    let list = { block[$0].elements.map { interpolation.replacing($0.string) } }
+    var text = list("Servers").map { "nameserver \($0)\n" }.joined()
+    for (word, values) in [("search", list("Searches")), ("options", list("Options"))] where !values.isEmpty {
+      text += "\(word) \(values.joined(separator: " "))\n"
     }
     return text.isEmpty ? nil : TaskSpecification.File(path: TaskSpecification.resolverPath, bytes: Array(text.utf8))
   }
 
   // MARK: Templates
+
+  private var rendersAtRestart: Bool {
+    let bytes = job.specification.fields.bytes
+    return (try? DriverValue(member: "RestartPolicy", of: bytes.bytes(task.place)))?["RenderTemplates"].isTrue == true
+  }
 
   func file(of template: DriverValue, _ text: String) -> TaskSpecification.File? {
     guard template["Identity"] == .null || template["Identity"]["File"].isTrue else { return nil }

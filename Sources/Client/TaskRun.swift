@@ -49,6 +49,8 @@ struct TaskRun: Hashable, Sendable {
   var isUnhealthy = false
   /// What the files of its templates hold, by position. Stored, so that a restarted agent needs no server.
   var rendered: [Int: String] = [:]
+  /// The positions whose files hold that text, unless the task has edited them.
+  var written: Set<Int> = []
 
   init(_ task: JobTask, at now: Instant) {
     self.task = task

@@ -15,6 +15,8 @@ public struct TaskSpecification: Hashable, Sendable {
     public var group: UInt32?
     /// The name of the only user who may read it, if the host knows that user and the agent may give files away.
     public var soleReader: String?
+    /// False if it was written before, and the task may have edited it since.
+    public var overwrites = true
 
     public init(path: String, bytes: [UInt8], permissions: UInt32 = 0o644) {
       self.path = path
@@ -64,6 +66,17 @@ public struct TaskSpecification: Hashable, Sendable {
   /// Among `files` when the group has name servers of its own; containers see it as `/etc/resolv.conf`.
   public static let resolverPath = "resolv.conf"
   public var hasResolver: Bool { files.contains { $0.path == Self.resolverPath } }
+
+  /// Adds the kinds of lines that the group's `dns` block leaves out, from the host's `resolv.conf`.
+  public mutating func completeResolver(from host: String) {
+    guard let index = files.firstIndex(where: { $0.path == Self.resolverPath }) else { return }
+    let keyword = { (line: Substring) in line.prefix { !$0.isWhitespace } }
+    let given = String(decoding: files[index].bytes, as: UTF8.self).split(separator: "\n").map(keyword)
+    let missing = Set<Substring>(["nameserver", "search", "options"]).subtracting(given)
+    for line in host.split(separator: "\n") where missing.contains(keyword(line)) {
+      files[index].bytes += (line + "\n").utf8
+    }
+  }
 }
 
 /// What tasks may know of the machine that they run on.

@@ -5,6 +5,8 @@ public struct AllocationSettings: Hashable, Sendable {
   public var directory: String?
   public var killTimeoutMax: Interval?
   public var allowsExec: Bool
+  /// The host's paths that `exec` tasks see, and where.
+  public var execPaths: [String: String] = [:]
   public var gcInterval: Interval?
   public var gcCount: Int?
   public var gcDiskPercent: Double?
@@ -22,6 +24,12 @@ public struct AllocationSettings: Hashable, Sendable {
     directory = try settings.directory("client.alloc_dir")
     killTimeoutMax = time("max_kill_timeout")
     allowsExec = settings.boolean("client.disable_remote_exec") != true
+    for pair in settings.pairs("client.chroot_env") {
+      guard pair.key.hasPrefix("/") else {
+        throw settings.refused("\(pair.key.quoted) in chroot_env is not an absolute path", "client.chroot_env")
+      }
+      execPaths[pair.key] = pair.value
+    }
     gcInterval = time("gc_interval")
     gcCount = settings.integer("client.gc_max_allocs").flatMap { $0 > 0 ? $0 : nil }
     gcDiskPercent = settings.decimal("client.gc_disk_usage_threshold").flatMap { $0 > 0 ? $0 : nil }

@@ -102,6 +102,7 @@ extension ClientSettings {
       fetching.environment[name] = value
     }
     runner.fetching = fetching
+    if !allocations.execPaths.isEmpty { runner.execPaths = allocations.execPaths }
     runner.addresses = { text in
       do throws(ConfigurationError) { return .success(try HostFacts.current.evaluate("{{ \(text) }}")) } catch {
         return .failure(TaskFailure(.setup, error.message))

@@ -24,6 +24,10 @@ public struct RunnerSettings: Sendable {
   }
   /// The path of `runc`, for isolated processes; nil: there is none.
   public var runtime = RunnerSettings.findRuntime()
+  /// The host's paths that isolated processes see, and where.
+  public var execPaths = Dictionary(
+    uniqueKeysWithValues: ["/bin", "/etc", "/lib", "/lib32", "/lib64", "/sbin", "/usr"].map { ($0, $0) }
+      + ["/run/resolvconf", "/run/systemd/resolve"].map { ($0, $0) })
   public var docker = DockerSettings()
 
   public init(allocations: String, records: String) {
@@ -105,7 +109,10 @@ public final class TaskRunner {
       return report(task.id, .failed(failure))
     }
     switch directive {
-    case .start(let specification):
+    case .start(var specification):
+      if specification.hasResolver {
+        specification.completeResolver(from: FileBytes.read("/etc/resolv.conf", maximum: 64 << 10) ?? "")
+      }
       do throws(TaskFailure) {
         let directory = TaskDirectory(settings.allocations, specification.id)
         if settings.confinesTasks { try directory.mountSecrets(megabytes: specification.secretsMB) }
@@ -209,7 +216,8 @@ public final class TaskRunner {
     case "raw_exec" where settings.runsProcesses:
       task = ProcessTask(specification, RawExecRecipe(), settings, on: loop, report: finish)
     case "exec" where settings.runtime != nil:
-      let recipe = ExecRecipe(runtime: settings.runtime ?? "", state: "\(settings.records)/runc")
+      let recipe = ExecRecipe(
+        runtime: settings.runtime ?? "", state: "\(settings.records)/runc", hostPaths: settings.execPaths)
       task = ProcessTask(specification, recipe, settings, on: loop, report: finish)
     case "docker" where !settings.docker.socket.isEmpty, "podman":
       task = DockerTask(specification, settings, images: images, on: loop, report: finish)

@@ -46,9 +46,24 @@ public enum EvaluationCauses {
   public static func trigger(of new: Allocation, insteadOf old: Allocation, jobExists: Bool) -> String? {
     if !jobExists { return new.clientStatus.hasEnded ? Trigger.jobDeregister : nil }
     if old.clientStatus == .unknown, new.clientStatus != .unknown { return Trigger.reconnect }
+    // Its client has killed it unasked: no server was in reach, or a restored backup has undone its stop.
+    if new.clientStatus == .complete, !old.clientStatus.hasEnded, new.desiredStatus == .run,
+      new.job?.type.ends == false, new.group?.endsByItself == false,
+      new.taskStates().values.contains(where: { $0.decodedEvents().contains { $0.type == "Killing" } })
+    {
+      return Trigger.nodeUpdate
+    }
     guard new.clientStatus == .failed, old.clientStatus != .failed, new.desiredStatus == .run,
       new.followUpEvaluation == nil, let policy = new.group?.reschedulePolicy
     else { return nil }
     return RescheduleRules(policy: policy).next(after: new) == nil ? nil : Trigger.allocationFailure
+  }
+}
+
+extension JobGroup {
+  /// Even as part of a service, so that each replacement would end too.
+  fileprivate var endsByItself: Bool {
+    let steps = tasks.filter { ($0.lifecycle?.hook ?? .none) != .none }
+    return steps.count == tasks.count || steps.contains(where: \.isLeader)
   }
 }

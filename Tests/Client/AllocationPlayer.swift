@@ -12,8 +12,7 @@ struct AllocationPlayer {
   var now = Moment(instant: .start, wall: WallTime(unixNanoseconds: 1_797_492_099_000_000_000))
   var context = AllocationMachine.Context(
     host: TaskHost(), hasServerAnswered: true, lastContact: .start, isPlaceFree: true)
-  private(set) var specifications: [TaskSpecification] = []
-  private var directives: [TaskDirective] = []
+  private(set) var directives: [TaskDirective] = []
 
   init(_ allocation: TestAllocation) throws {
     machine = try AllocationMachine(Self.decode(allocation), at: now)

@@ -152,6 +152,16 @@ import Workload
     #expect(player.take() == ["stop main 5s"])
   }
 
+  @Test func `the pause between two heartbeats is no loss of the servers`() throws {
+    var player = try AllocationPlayer(TestAllocation(group: [("Disconnect", ["StopOnClientAfter": .seconds(5)])]))
+    player.context.nextContact = player.now.instant + .seconds(20)
+    player.report("main", .started)
+    player.wait(.seconds(19))
+    #expect(player.take() == ["start main"])
+    player.wait(.seconds(2))
+    #expect(player.take() == ["stop main 5s"])
+  }
+
   @Test func `health is told after the minimum time, and a restart begins it anew`() throws {
     var allocation = TestAllocation(deployment: "746e58aa-8f0b-f9e7-9e81-696b32c35526")
     allocation.group = [

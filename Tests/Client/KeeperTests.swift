@@ -113,6 +113,22 @@ import Workload
     #expect(world.events.contains(.storeAllocation(main.allocation, nil)))
   }
 
+  @Test func `servers that have lost their data get a while to restore it, unless they bring new work`() {
+    start()
+    (server.allocations, server.allocationIndex) = ([], 5)
+    world.kill(1)
+    server.isUp = true
+    world.run(.minutes(9))
+    #expect(!isStopped)
+    server.allocations = [TestAllocation(id: "58f37e7b-474b-6b28-1f65-17cab3dfe365", index: 6)]
+    server.allocationIndex = 6
+    world.kill(1)
+    server.isUp = true
+    world.run(.seconds(30))
+    #expect(isStopped)
+    #expect(directives.count { if case .start = $0 { true } else { false } } == 2)
+  }
+
   @Test func `only the leader is believed that an allocation is gone`() throws {
     start()
     server.allocations = []

@@ -19,8 +19,10 @@ import Workload
     return host
   }()
 
-  private func prepare(_ members: [(String, Tree)], driver: String = "raw_exec") throws -> TaskSpecification {
-    var allocation = TestAllocation(tasks: [("web", [("Driver", .text(driver))] + members)])
+  private func prepare(
+    _ members: [(String, Tree)], driver: String = "raw_exec", group: [(String, Tree)] = [], job: [(String, Tree)] = []
+  ) throws -> TaskSpecification {
+    var allocation = TestAllocation(tasks: [("web", [("Driver", .text(driver))] + members)], group: group, job: job)
     allocation.ports = [["Label": "http-api", "Value": 21251, "To": 8080, "HostIP": "10.0.0.5"]]
     let machine = try AllocationPlayer(allocation).machine
     let run = machine.tasks[0]
@@ -57,6 +59,45 @@ import Workload
     #expect(task.environment["A"] == "n1 r1 ${unknown.thing}")
     #expect(task.environment["NOMAD_META_OWNER"] == "ops")
     #expect(task.config["args"] == .list([.text("ops"), .text("${HOME}"), .text("dc1"), .text("$x")]))
+  }
+
+  @Test(arguments: [
+    (#"${NOMAD_DC == "dc1" ? "a" : "b"}"#, "a"), ("${upper(substr(NOMAD_DC, 0, 2))}", "DC"),
+    ("${8080 + NOMAD_ALLOC_INDEX + int(1.5)}", "8081"), (#"${meta["rack"]} ${ attr.kernel["name"] }"#, "r1 linux"),
+    ("%%{http_code} $${A:-b} {{ x }} $$", "%{http_code} ${A:-b} {{ x }} $$"), ("%{ if true }yes%{ endif }", "yes"),
+  ])
+  func `the driver's options are templates, their keys too`(text: String, wanted: String) throws {
+    let task = try prepare([("Config", ["labels": .map([(text, .text(text))])])])
+    #expect(task.config["labels"] == .map([wanted: .text(wanted)]))
+  }
+
+  @Test(arguments: ["${A:-b}", "%{http_code}", "${", #"${file("/etc/passwd")}"#, "${[1]}", "${meta.none}"])
+  func `a mistake in such a template fails the task`(text: String) {
+    #expect(throws: TaskFailure.self) { try prepare([("Config", ["command": .text(text)])]) }
+  }
+
+  @Test func `a job may name a variable with the dashes of its label`() throws {
+    let task = try prepare([("Meta", ["a-b": "m"]), ("Env", ["A": "${NOMAD_PORT_http-api} ${NOMAD_META_a-b}"])])
+    #expect(task.environment["A"] == "8080 m")
+  }
+
+  @Test func `a template reads the file of an earlier one`() throws {
+    let first: Tree = ["DestPath": "local/a", "EmbeddedTmpl": "one"]
+    let task = try prepare([("Templates", [first, ["DestPath": "local/b", "EmbeddedTmpl": "{{file `/local/a`}}!"]])])
+    #expect(task.files.last?.bytes == Array("one!".utf8))
+  }
+
+  @Test func `optional keys that a dispatch leaves out are empty`() throws {
+    let rules: Tree = ["MetaOptional": ["a", "b"]]
+    let task = try prepare([], job: [("Dispatched", true), ("ParameterizedJob", rules), ("Meta", ["a": "1"])])
+    #expect(task.environment["NOMAD_META_a"] == "1")
+    #expect(task.environment["NOMAD_META_b"] == "")
+  }
+
+  @Test func `a dns block has variables, and the host fills in what it leaves out`() throws {
+    var task = try prepare([], group: [("Networks", [["DNS": ["Searches": ["${node.datacenter}.example"]]]])])
+    task.completeResolver(from: "# nameserver no\nsearch host.example\nnameserver\t10.0.0.1\n")
+    #expect(task.files.map(\.bytes) == [Array("search dc1.example\nnameserver\t10.0.0.1\n".utf8)])
   }
 
   @Test func `an unknown variable in the driver's options fails the task`() {

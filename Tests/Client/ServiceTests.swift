@@ -29,6 +29,31 @@ import Testing
     #expect(player.take() == ["stop main 5s"])
   }
 
+  @Test func `a task's service sees the variables of its templates, and the group's sees none of the task`() throws {
+    let services: Tree = [["Name": "web", "Provider": "nomad", "Tags": ["${WORD}", "${NOMAD_META_owner}"]]]
+    let templates: Tree = [["DestPath": "e", "EmbeddedTmpl": "WORD=w", "Envvars": true]]
+    let main: [(String, Tree)] = [("Services", services), ("Templates", templates), ("Meta", ["owner": "task"])]
+    var player = try AllocationPlayer(
+      TestAllocation(tasks: [("main", main)], group: [("Services", services), ("Meta", ["owner": "group"])]))
+    player.report("main", .started)
+    #expect(player.machine.services.offered.map(\.tags) == [["${WORD}", "group"], ["w", "task"]])
+  }
+
+  @Test func `a restart of the allocation takes the group's service out first`() throws {
+    let services: Tree = [["Name": "web", "Provider": "nomad"]]
+    var player = try AllocationPlayer(TestAllocation(group: [("Services", services), ("ShutdownDelay", .seconds(3))]))
+    player.report("main", .started)
+    (player.machine.isStartingOver, player.machine.isRestartingAll) = (true, true)
+    player.advance()
+    player.wait(.seconds(2))
+    #expect(player.machine.services.offered.isEmpty)
+    #expect(player.take() == ["start main"])
+    player.wait(.seconds(1))
+    player.exit("main", 0)
+    #expect(player.take() == ["stop main 5s", "start main"])
+    #expect(player.machine.services.offered.count == 1)
+  }
+
   @Test func `health waits for the checks`() throws {
     var player = try AllocationPlayer(allocation())
     player.report("main", .started)

@@ -51,6 +51,19 @@ import Testing
     #expect(player.take() == [])
   }
 
+  @Test(arguments: [false, true])
+  func `a restart leaves the task's edits alone unless the text has changed`(hasChanged: Bool) throws {
+    var player = try play(mode: "noop")
+    set("1", &player)
+    player.report("main", .started)
+    player.exit("main", 1)
+    if hasChanged { set("2", &player) }
+    player.wait(.seconds(3))
+    var files: [TaskSpecification.File] = []
+    for case .start(let task) in player.directives { files += task.files }
+    #expect(files.map(\.overwrites) == [true, hasChanged])
+  }
+
   @Test func `an error stops the task and does not show the value`() throws {
     var player = try play("{{(nomadVar `a`).x.Value | parseInt}}")
     set("1", &player)

@@ -50,6 +50,7 @@ struct TestAllocation {
   /// Each task's members besides its name.
   var tasks: [(String, [(String, Tree)])] = [("main", [])]
   var group: [(String, Tree)] = []
+  var job: [(String, Tree)] = []
   var ports: [Tree] = []
   var restart: Tree = ["Attempts": 2, "Interval": .seconds(60), "Delay": .seconds(2), "Mode": "fail"]
 
@@ -68,7 +69,7 @@ struct TestAllocation {
       "AllocModifyIndex": .number(index), "ModifyIndex": .number(index), "CreateIndex": 10,
       "PreviousAllocation": .text(previous), "DeploymentID": .text(deployment),
       "AllocatedResources": ["Shared": ["Ports": .list(ports)], "Tasks": .map(resources)],
-      "Job": ["ID": "job", "Name": "job", "Type": .text(type), "TaskGroups": [group]],
+      "Job": .map([("ID", "job"), ("Name", "job"), ("Type", .text(type)), ("TaskGroups", [group])] + job),
     ]
     value.pack(into: &bytes)
   }

@@ -32,6 +32,21 @@ import Workload
     #expect(!FileManager.default.isExecutableFile(atPath: outside))
   }
 
+  @Test func `a link or a pipe in place of a log neither redirects nor blocks the agent`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let outside = host.directory + "/outside"
+    FileBytes.replace(outside, with: [])
+    try FileManager.default.createSymbolicLink(atPath: host.directory + "/link.0", withDestinationPath: outside)
+    try #require(unsafe mkfifo(host.directory + "/pipe.0", 0o600) == 0)
+    for name in ["link", "pipe", "file"] {
+      var log = LogFile(directory: host.directory, name: name, filesMax: 2, megabytesMax: 1)
+      log.append(Array("line\n".utf8))
+    }
+    #expect(FileBytes.read(outside) == "")
+    #expect(FileBytes.read(host.directory + "/file.0") == "line\n")
+  }
+
   @Test(.enabled(if: getuid() == 0, "needs root")) func `only the users of its tasks enter an allocation`() throws {
     let host = try RunnerHost()
     defer { host.end() }

@@ -20,4 +20,17 @@ import Workload
     #expect(try report("complete", events: 4) == .complete)
     #expect(try report("running", events: 2) == .complete)
   }
+
+  @Test(arguments: [false, true])
+  func `a service that its client has ended is replaced, unless it would end again`(isStep: Bool) throws {
+    let server = try LoneServer()
+    try server.addNode()
+    let id = try server.run(task: isStep ? ["Lifecycle": ["Hook": "prestart"]] : [:])
+    let report: JSONValue = [
+      "ID": id, "ClientStatus": "complete", "TaskStates": ["t": ["Events": [["Type": "Killing"]]]],
+    ]
+    _ = try server.call(.nodeUpdateAllocation, ["Alloc": [report]])
+    server.pass(.seconds(1))
+    #expect(server.state.allocations(of: JobKey(id: "web")).count == (isStep ? 1 : 2))
+  }
 }

@@ -47,7 +47,7 @@ import Wire
     story.simulation.requestsPerTurn = 4
     try story.form()
     let server = story.servers[0]
-    let requests = story.simulation.request(server, Array(repeating: ("GET", path, ""), count: 40))
+    let requests = story.simulation.request(server, Array(repeating: ("GET", path, []), count: 40))
     #expect(requests.count { server.responses[$0] != nil } == 4)
     try story.wait("all answers", within: .milliseconds(20)) {
       requests.allSatisfy { server.responses[$0]?.status == 200 }

@@ -7,12 +7,16 @@ import Testing
     Seeds.play(OperationScenario.self, runs: 3, test: "nothingIsLostWhileMachinesFailUnderLoad")
   }
 
+  @Test func clientsFollowServersThatWentBackInTime() {
+    Seeds.play(RecoveryScenario.self, runs: 6, test: "clientsFollowServersThatWentBackInTime")
+  }
+
   /// Both are complete in the buffer when the first is answered; nothing else wakes the agent up.
   @Test func pipelinedRequestsAreAnsweredInOneTurn() throws {
     let story = Story(servers: 1)
     try story.form()
     let requests = story.simulation.request(
-      story.servers[0], [("GET", "/v1/agent/members", ""), ("GET", "/v1/agent/health", ""), ("GET", "/v1/regions", "")])
+      story.servers[0], [("GET", "/v1/agent/members", []), ("GET", "/v1/agent/health", []), ("GET", "/v1/regions", [])])
     for request in requests { #expect(story.servers[0].responses[request]?.status == 200) }
   }
 }

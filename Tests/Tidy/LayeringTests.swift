@@ -37,7 +37,7 @@ import Testing
         "JSON", "JobRules", "Patterns", "Region", "Scheduler", "Security", "Workload",
       ])
       .subtracting(["HTTP"]),
-      "Client": foundations.union(["JSON", "RPC", "Security", "Templates", "Workload"]),
+      "Client": foundations.union(["JSON", "JobFile", "RPC", "Security", "Templates", "Workload"]),
       "Configuration": ["Base", "Flags"],
       "API": foundations.union(machines).union(roles).union(["JobRules"]),
       "Reactor": ["Base", "CLibUV", "CSystem"],

@@ -38,6 +38,9 @@ public struct Checker {
     if !isBlind { violations.append(text) }
   }
 
+  /// The operator has thrown the log away.
+  mutating func forgetHistory() { regions = [:] }
+
   /// Distinct first configurations that were committed or stand on a disk, by region.
   public func firstSets(ofRegion name: String) -> [[String]] { regions[name]?.firstSets ?? [] }
 
@@ -93,11 +96,8 @@ public struct Checker {
   /// Election safety: at most one leader in a term.
   private mutating func observeLeader(_ agent: VirtualAgent, _ term: Term) {
     let name = agent.plan.region
-    if let other = regions[name]?.leaders[term] {
-      if other != agent.number { violation("agents \(other) and \(agent.number) both lead term \(term) of \(name)") }
-    } else {
-      regions[name, default: Region()].leaders[term] = agent.number
-    }
+    guard let other = regions[name, default: Region()].leaders.updateValue(agent.number, forKey: term) else { return }
+    if other != agent.number { violation("agents \(other) and \(agent.number) both lead term \(term) of \(name)") }
   }
 
   /// State machine safety: all servers commit the same entry at an index.

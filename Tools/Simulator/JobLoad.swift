@@ -35,6 +35,18 @@ final class JobLoad {
 
   func end() { isOn = false }
 
+  /// The servers have gone back in time, and what they have now counts.
+  func forgetChanges() {
+    let state = simulation.agreedLeader(of: "global")?.server?.state
+    for number in records.indices {
+      records[number].revision = Self.revision(of: state?.job(records[number].key))
+    }
+  }
+
+  private static func revision(of job: Job?) -> Int? {
+    job?.isStopped == false ? job?.specification.meta()["revision"].flatMap { Int($0) } : nil
+  }
+
   private func change() {
     guard isOn else { return }
     simulation.after(simulation.random.interval(.zero, .seconds(4))) { [self] in change() }
@@ -100,7 +112,7 @@ final class JobLoad {
 
   private static func defect(of record: Record, _ live: [Allocation], _ state: StateStore, nodes: Int) -> String? {
     let job = state.job(record.key).flatMap { $0.isStopped ? nil : $0 }
-    let revision = job?.specification.meta()["revision"].flatMap { Int($0) }
+    let revision = revision(of: job)
     if !record.isUncertain, revision != record.revision {
       return "has revision \(revision ?? 0), but \(record.revision ?? 0) was acknowledged"
     }

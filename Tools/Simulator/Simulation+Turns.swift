@@ -53,12 +53,11 @@ extension Simulation {
   }
 
   private func printLog(_ agent: VirtualAgent, _ process: VirtualProcess) {
-    let time = Self.text(now)
     process.machine.effects.log.drain { line in
       checker.logged(line, agent)
       guard let trace else { return }
       let fields = line.fields.map { " \($0.key)=\($0.value)" }.joined()
-      trace("\(time) \(agent.plan.name) [\(line.level)] \(line.module): \(line.message)\(fields)")
+      trace("\(Self.text(now)) \(agent.plan.name) [\(line.level)] \(line.module): \(line.message)\(fields)")
     }
   }
 

@@ -17,14 +17,14 @@ extension Simulation {
   /// Sends requests to the HTTP API of an agent over one connection, all at once, as pipelining clients do. The answers
   /// appear in `responses`.
   @discardableResult
-  public func request(_ agent: VirtualAgent, _ lines: [(method: String, target: String, body: String)])
+  public func request(_ agent: VirtualAgent, _ lines: [(method: String, target: String, body: [UInt8])])
     -> [VirtualRequest]
   {
     guard let process = agent.process else { return [] }
     var bytes: [UInt8] = []
     var requests: [VirtualRequest] = []
     for line in lines {
-      bytes += HTTPClient.request(line.method, line.target, host: "127.0.0.1", body: Array(line.body.utf8))
+      bytes += HTTPClient.request(line.method, line.target, host: "127.0.0.1", body: line.body)
       requests.append(VirtualRequest(number: agent.nextRequest))
       agent.nextRequest += 1
     }
@@ -42,7 +42,7 @@ extension Simulation {
   public func request(
     _ agent: VirtualAgent, _ method: String, _ target: String, _ body: String = ""
   ) -> VirtualRequest? {
-    request(agent, [(method, target, body)]).first
+    request(agent, [(method, target, Array(body.utf8))]).first
   }
 
   func receive(_ bytes: [UInt8], _ id: ConnectionID, _ agent: VirtualAgent) {

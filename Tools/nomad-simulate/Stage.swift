@@ -22,7 +22,8 @@ struct Stage: Sendable {
     Stage("bootstrap") { seed, _ in BootstrapScenario(seed: seed) },
     Stage("formation") { seed, _ in FormationScenario(seed: seed) },
     Stage("clients") { seed, _ in ClientScenario(seed: seed) },
-    Stage("regions") { seed, _ in RegionScenario(seed: seed) }, raft,
+    Stage("regions") { seed, _ in RegionScenario(seed: seed) },
+    Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, raft,
   ]
 
   static let raft = Stage(name: "raft", emptyReport: .raft(SimulationReport())) { seed, flaw, trace in

@@ -19,7 +19,7 @@ extension Evaluator {
       return call.name == "can" ? can(call, in: scope) : convert(call, in: scope)
     default: break
     }
-    guard let function = Function.all[call.name] else { return fail(unknownFunction: call) }
+    guard let function = functions[call.name] else { return fail(unknownFunction: call) }
     guard var arguments = arguments(of: call, in: scope) else { return .unknown }
     let names = function.parameters.map(\.name)
     guard checkCount(call, arguments.map(\.place), names, hasRest: function.rest != nil) else { return .unknown }
@@ -73,7 +73,7 @@ extension Evaluator {
         "Call to unknown function", "There are no functions in namespace \"\(call.name[...separator])\".",
         call.nameRange)
     }
-    let likely = Suggestion.nearest(to: call.name, among: Function.names)
+    let likely = Suggestion.nearest(to: call.name, among: (Array(functions.keys) + Function.special).sorted())
     return fail(
       "Call to unknown function", "There is no function named \"\(call.name)\".\(Suggestion.question(likely))",
       call.nameRange)

@@ -3,6 +3,7 @@ extension Evaluator {
     _ name: String, _ steps: [Expression.Step], _ range: Range<Int>, in scope: Scope
   ) -> Value {
     if let value = scope[name] { return admit(follow(steps, from: value), range) }
+    if let clientVariable { return lookUp(name, steps, range, with: clientVariable) }
     switch unknownNames {
     case .stay: return .string(clientReference(range))
     case .refuse:

@@ -12,6 +12,9 @@ struct Evaluator {
 
   var source: SourceText
   var unknownNames = UnknownNames.stay
+  /// Set on a client, which knows those names.
+  var clientVariable: ((String) -> String?)?
+  var functions = Function.all
   var environment: FunctionEnvironment
   var diagnostics: [Diagnostic] = []
   private var steps = 0

@@ -37,7 +37,6 @@ struct Function: Sendable {
 
   /// These receive their arguments unevaluated.
   static let special = ["can", "convert", "try"]
-  static let names = (Array(all.keys) + special).sorted()
 }
 
 /// Why a function gives no value.

@@ -22,6 +22,8 @@ final class ContainerLogs {
     let hasTerminal: Bool
     var buffer: [UInt8] = []
     private(set) var time = ""
+    private(set) var byteCount = 0
+    private var repeats = (output: RepeatedFrames(), errors: RepeatedFrames())
 
     init(_ specification: TaskSpecification, in directory: String, hasTerminal: Bool) {
       let task = specification.id.task
@@ -37,17 +39,21 @@ final class ContainerLogs {
     func take(_ bytes: [UInt8]) {
       if hasTerminal { return output.append(bytes) }
       buffer += bytes
+      byteCount += bytes.count
       var offset = 0
       while buffer.count - offset >= 8 {
         let length = Int(buffer.bytes.uint32(at: offset + 4))
         guard buffer.count - offset - 8 >= length else { break }
         var part = buffer[(offset + 8)..<(offset + 8 + length)]
+        let isError = buffer[offset] == 2
+        offset += 8 + length
         if let space = part.prefix(40).firstIndex(of: UInt8(ascii: " ")) {
-          time = String(decoding: part[..<space], as: UTF8.self)
+          let stamp = part[..<space]
+          if isError ? repeats.errors.isRepeat(stamp) : repeats.output.isRepeat(stamp) { continue }
+          time = String(decoding: stamp, as: UTF8.self)
           part = part[(space + 1)...]
         }
-        if buffer[offset] == 2 { errors.append(Array(part)) } else { output.append(Array(part)) }
-        offset += 8 + length
+        if isError { errors.append(Array(part)) } else { output.append(Array(part)) }
       }
       buffer.removeFirst(offset)
     }
@@ -76,9 +82,10 @@ final class ContainerLogs {
     ) { [weak self] _ in self?.ended() }
   }
 
-  /// Goes on after the engine was away.
+  /// Goes on after the engine has ended its answer.
   func resume(_ container: String, _ engine: DockerEngine) {
     guard hasEnded else { return }
+    request?.cancel()
     hasEnded = false
     sink.buffer = []
     follow(container, resuming: true, engine)
@@ -87,8 +94,7 @@ final class ContainerLogs {
   private func ended() {
     hasEnded = true
     timer?.cancel()
-    waiter?()
-    waiter = nil
+    waiter.take()?()
   }
 
   /// Calls back at the end of the log, or on timeout.
@@ -98,6 +104,9 @@ final class ContainerLogs {
     timer = DelayedCall(on: loop, after: limit) { [weak self] in self?.ended() }
   }
 
+  /// A container that ends just after the engine has rotated its log may not get its last file sent.
+  var mayLackEnd: Bool { sink.byteCount > 256 << 10 }
+
   func close() {
     request?.cancel()
     timer?.cancel()
@@ -106,6 +115,28 @@ final class ContainerLogs {
 
   /// The container is gone.
   func forget() { unsafe unlink(mark) }
+}
+
+/// When Docker 20.10 rotates a log, it can send the beginning of the new file twice.
+struct RepeatedFrames {
+  /// The times of day of the last frames.
+  private var recent: [UInt64] = []
+  private var isRepeating = false
+
+  private static let memory = 4096
+
+  /// The parts of a long line have the same time, and follow each other.
+  mutating func isRepeat(_ stamp: ArraySlice<UInt8>) -> Bool {
+    let time = stamp.suffix(19).reduce(0 as UInt64) { (0x30...0x39).contains($1) ? $0 &* 10 &+ UInt64($1 - 0x30) : $0 }
+    if let last = recent.last, time < last || (time == last && isRepeating), recent.contains(time) {
+      isRepeating = true
+      return true
+    }
+    isRepeating = false
+    if recent.count >= 2 * Self.memory { recent.removeFirst(Self.memory) }
+    recent.append(time)
+    return false
+  }
 }
 
 /// A time as the engine writes it, `2026-12-18T17:54:29.727176745Z`.

@@ -206,7 +206,10 @@ final class DockerTask: DriverTask {
       }
       // The output of a short container may still be on its way when it has ended.
       guard let logs else { return remove(.exited(exit)) }
-      logs.whenRead(within: .seconds(5), on: loop) { [self] in remove(.exited(exit)) }
+      logs.whenRead(within: .seconds(5), on: loop) { [self] in
+        if logs.mayLackEnd { logs.resume(container, engine) }
+        logs.whenRead(within: .seconds(5), on: loop) { [self] in remove(.exited(exit)) }
+      }
     }
   }
 

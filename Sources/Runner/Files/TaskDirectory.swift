@@ -105,6 +105,7 @@ struct TaskDirectory {
 
   private func write(_ file: TaskSpecification.File, as name: String, in directory: Int32) throws(TaskFailure) {
     let operation = "write \(task)/\(file.path)"
+    if !file.overwrites, unsafe faccessat(directory, name, F_OK, AT_SYMLINK_NOFOLLOW) == 0 { return }
     let draft = ".nomad-draft"
     unsafe unlinkat(directory, draft, 0)
     let descriptor = unsafe openat(directory, draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)

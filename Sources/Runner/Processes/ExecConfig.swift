@@ -68,14 +68,16 @@ struct ExecConfig {
   }
 
   /// The path inside the container: below the task's directory, else in one of the host's.
-  func program(in directory: TaskDirectory) throws(TaskFailure) -> String {
-    let inside = ["/local/\(command)", "/\(command)"].map { (ContainerRequest.clean($0), directory.task) }
+  func program(in directory: TaskDirectory, onHost: (String) -> String? = { $0 }) throws(TaskFailure) -> String {
+    let inside = ["/local/\(command)", "/\(command)"].map { (ContainerRequest.clean($0), true) }
     let places = ["/usr/local/bin", "/usr/bin", "/bin"].map { "\($0)/\(command)" }
-    let outside = (command.contains("/") ? [command] : places).map { (ContainerRequest.clean($0), "") }
-    for (path, root) in command.contains("..") ? [] : inside + outside where path.hasPrefix("/") {
+    let outside = (command.contains("/") ? [command] : places).map { (ContainerRequest.clean($0), false) }
+    for (path, isOwn) in command.contains("..") ? [] : inside + outside where path.hasPrefix("/") {
       var status = stat()
-      guard unsafe stat(root + path, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { continue }
-      if !root.isEmpty, status.st_mode & 0o111 == 0 { try Self.makeExecutable(path, in: directory) }
+      guard let file = isOwn ? directory.task + path : onHost(path), unsafe stat(file, &status) == 0,
+        status.st_mode & S_IFMT == S_IFREG
+      else { continue }
+      if isOwn, status.st_mode & 0o111 == 0 { try Self.makeExecutable(path, in: directory) }
       return path
     }
     throw TaskFailure(

@@ -11,17 +11,36 @@ struct ExecRecipe: ProcessRecipe {
   let runtime: String
   /// Where the runtime keeps what it runs.
   let state: String
+  /// What the task sees of the host, and where.
+  let hostPaths: [String: String]
 
-  private static let hostDirectories = ["/bin", "/etc", "/lib", "/lib32", "/lib64", "/sbin", "/usr"]
-  private static let hostFiles = ["/run/resolvconf", "/run/systemd/resolve"]
+  /// Outer directories first.
+  private var shown: [(source: String, target: String)] {
+    hostPaths.map { (ContainerRequest.clean($0.key), ContainerRequest.clean("/" + $0.value)) }
+      .sorted { ($0.1, $0.0) < ($1.1, $1.0) }
+  }
+
+  private func hostPath(of path: String) -> String? {
+    shown.last { (path + "/").hasPrefix($0.target + "/") }.map { $0.source + path.dropFirst($0.target.count) }
+  }
 
   private func name(_ task: TaskSpecification) -> String { "\(task.id.allocation).\(task.id.task)" }
+
+  /// The runtime takes only letters, digits and `_+-.` in a name.
+  private func container(_ task: TaskSpecification) -> String {
+    name(task).unicodeScalars.map { scalar in
+      let isPlain =
+        scalar.isASCII && (scalar.properties.isAlphabetic || "0123456789_-.".unicodeScalars.contains(scalar))
+      return isPlain ? String(scalar) : "+\(scalar.value)+"
+    }.joined()
+  }
 
   func command(_ words: [String], hasTerminal: Bool, beside task: TaskSpecification, in directory: TaskDirectory)
     throws(TaskFailure) -> ProcessCommand
   {
     ProcessCommand(
-      program: runtime, arguments: ["--root", state, "exec"] + (hasTerminal ? ["--tty"] : []) + [name(task)] + words,
+      program: runtime,
+      arguments: ["--root", state, "exec"] + (hasTerminal ? ["--tty"] : []) + [container(task)] + words,
       directory: "/", environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"])
   }
 
@@ -35,7 +54,7 @@ struct ExecRecipe: ProcessRecipe {
   }
 
   func removalCommand(_ task: TaskSpecification) -> [String]? {
-    [runtime, "--root", state, "delete", "--force", name(task)]
+    [runtime, "--root", state, "delete", "--force", container(task)]
   }
 
   func command(_ task: TaskSpecification, in directory: TaskDirectory) throws(TaskFailure) -> ProcessCommand {
@@ -55,13 +74,13 @@ struct ExecRecipe: ProcessRecipe {
     let pidFile = pidFile(task)
     var command = ProcessCommand(
       program: runtime,
-      arguments: ["--root", state, "run", "--detach", "--pid-file", pidFile, "--bundle", bundle, name(task)],
+      arguments: ["--root", state, "run", "--detach", "--pid-file", pidFile, "--bundle", bundle, container(task)],
       directory: "/",
       environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"], pidFile: pidFile)
     // A start that was cut short has left the container's name taken.
-    if FileTree.isDirectory("\(state)/\(name(task))") {
+    if FileTree.isDirectory("\(state)/\(container(task))") {
       let script = #""$0" --root "$1" delete --force "$2"; shift 2; exec "$0" "$@""#
-      command.arguments = ["-c", script, runtime, state, name(task)] + command.arguments
+      command.arguments = ["-c", script, runtime, state, container(task)] + command.arguments
       command.program = "/bin/sh"
     }
     return command
@@ -101,7 +120,7 @@ struct ExecRecipe: ProcessRecipe {
     for (name, value) in [("HOME", user.home), ("LOGNAME", user.name), ("USER", user.name)] {
       environment[name] = value
     }
-    let arguments = [try config.program(in: directory)] + config.arguments
+    let arguments = [try config.program(in: directory, onHost: hostPath)] + config.arguments
     let capabilities = JSONValue.array(try config.capabilities().map { .string($0) })
     let process: JSONValue = [
       "args": .array(arguments.map { .string($0) }),
@@ -166,14 +185,15 @@ struct ExecRecipe: ProcessRecipe {
       mount("/sys", "sysfs", "sysfs", safe + ["ro"]),
       mount("/alloc", "bind", "\(directory.allocation)/alloc", ["rbind", "rw"]),
     ]
-    let shown = Self.hostDirectories + Self.hostFiles
     // `ro` does not reach what is mounted below a directory, such as a /usr/local of its own.
-    let below = (FileBytes.read("/proc/self/mounts", maximum: 16 << 20) ?? "").utf8.split(separator: 0x0A)
+    let points = (FileBytes.read("/proc/self/mounts", maximum: 16 << 20) ?? "").utf8.split(separator: 0x0A)
       .compactMap { $0.split(separator: 0x20, maxSplits: 2).dropFirst().first }
-      .filter { place in shown.contains { place.starts(with: ($0 + "/").utf8) } }
       .map { String(decoding: $0, as: UTF8.self).replacing("\\040", with: " ") }
-    for path in shown + Set(below).sorted() where unsafe access(path, F_OK) == 0 {
-      list.append(mount(path, "bind", path, ["rbind", "ro"]))
+    for (source, target) in shown {
+      let below = Set(points.filter { $0.hasPrefix(source + "/") }).sorted()
+      for path in [source] + below where unsafe access(path, F_OK) == 0 {
+        list.append(mount(target + path.dropFirst(source.count), "bind", path, ["rbind", "ro"]))
+      }
     }
     return list
       + volumes.map {

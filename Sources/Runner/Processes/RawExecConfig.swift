@@ -38,8 +38,10 @@ struct RawExecConfig {
     var places = ["\(directory.task)/local/\(command)", "\(directory.task)/\(command)"]
     if command.hasPrefix("/") { places.append(command) }
     if !command.contains("/") {
-      let path = path ?? "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-      places += path.split(separator: ":").map { "\($0)/\(command)" }
+      // The agent's comes first, because Nomad looks only there.
+      let own = unsafe getenv("PATH").map { unsafe String(cString: $0) }
+      let paths = [own ?? "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", path ?? ""]
+      places += paths.joined(separator: ":").split(separator: ":").map { "\($0)/\(command)" }
     }
     for place in places {
       var status = stat()

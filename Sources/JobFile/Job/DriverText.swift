@@ -1,0 +1,52 @@
+import Base
+
+/// A string in the `config` of a task. Its client evaluates it once more, as a template with a few functions.
+public enum DriverText {
+  private static let functions = Function.all.filter {
+    [
+      "abs", "coalesce", "concat", "jsondecode", "jsonencode", "length", "lower", "max", "min", "reverse", "strlen",
+      "substr", "upper",
+    ].contains($0.key)
+  }.merging(["int": truncation]) { first, _ in first }
+
+  private static let truncation = Function([.init("num", .number)]) { _, values in
+    let number = values[0].number
+    return .number(number.isInfinite ? number : number.rounded(number.isNegative ? .up : .down))
+  }
+
+  /// `variable` gets whole names, such as `attr.kernel.name`.
+  public static func evaluate(_ text: String, variable: @escaping (String) -> String?) -> Result<String, JobFileError> {
+    let source = SourceText(name: "config", bytes: Array(text.utf8))
+    let (expression, mistakes) = Parser.template(of: source)
+    guard let expression, mistakes.isEmpty else { return .failure(JobFileError(mistakes)) }
+    var evaluator = Evaluator(source: source, environment: FunctionEnvironment(random: RandomSource(seed: 0)))
+    (evaluator.functions, evaluator.clientVariable) = (functions, variable)
+    let value = evaluator.template([.value(expression)], in: Scope())
+    guard case .string(let result) = value, evaluator.allDiagnostics.isEmpty else {
+      return .failure(JobFileError(evaluator.allDiagnostics))
+    }
+    return .success(result)
+  }
+}
+
+extension Evaluator {
+  /// `a.b`, `a["b"]` and `env["a.b"]` are the same variable.
+  mutating func lookUp(
+    _ root: String, _ steps: [Expression.Step], _ range: Range<Int>, with variable: (String) -> String?
+  ) -> Value {
+    let path = steps.map { step in
+      switch step.kind {
+      case .attribute(let name): name
+      case .index(let key): (try? key.converted(to: .string))?.text ?? ""
+      }
+    }
+    if let text = variable((root == "env" ? path : [root] + path).joined(separator: ".")) {
+      return admit(.string(text), range)
+    }
+    guard ["attr", "env", "meta", "node"].contains(root) else {
+      return fail("Unknown variable", "There is no variable named \"\(root)\".", range)
+    }
+    let name = path.joined(separator: ".")
+    return fail("Unsupported attribute", "This object does not have an attribute named \"\(name)\".", range)
+  }
+}

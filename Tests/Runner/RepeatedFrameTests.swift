@@ -1,0 +1,19 @@
+import Testing
+
+@testable import Runner
+
+@Suite struct RepeatedFrameTests {
+  /// `true` for each frame that is dropped.
+  private func repeats(_ seconds: [Int]) -> [Bool] {
+    var frames = RepeatedFrames()
+    return seconds.map { frames.isRepeat(Array("2026-12-18T17:54:0\($0).727176745Z".utf8)[...]) }
+  }
+
+  @Test func `lines that the engine sends again are dropped`() {
+    #expect(repeats([1, 2, 3, 2, 3, 4]) == [false, false, false, true, true, false])
+  }
+
+  @Test func `the parts of a long line stay, and so do lines after the clock was set back`() {
+    #expect(!repeats([5, 5, 5, 6, 1, 2]).contains(true))
+  }
+}
