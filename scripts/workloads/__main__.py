@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Runs a web job on real agents through a rolling update and kill -9 of each: `scripts/workloads --bin .build/dist`.
 
-With --measure it prints how fast a client starts tasks and what they cost it. Everything runs in namespaces of its own
-(network, processes, mounts), with a Docker engine of its own. Needs root and Debian's packages docker.io,
-containernetworking-plugins and busybox-static.
+With --daily it plays scenarios of daily use, and with --measure it prints how fast a client starts tasks and what they
+cost it. Everything runs in namespaces of its own (network, processes, mounts), with a Docker engine of its own. Needs
+root and Debian's packages docker.io, containernetworking-plugins and busybox-static.
 """
 import argparse
 import os
@@ -11,6 +11,7 @@ import sys
 
 sys.dont_write_bytecode = True
 
+import daily
 import hosts
 import measure
 import proof
@@ -20,8 +21,10 @@ from machine import Failure, Machine, isolate
 def options():
     parser = argparse.ArgumentParser(prog="workloads", description=__doc__.splitlines()[0])
     parser.add_argument("--bin", default=".build/dist", help="directory of nomadd")
+    parser.add_argument("--daily", action="store_true", help="play scenarios of daily use instead")
+    parser.add_argument("--command", metavar="PATH", help="the nomad command for those scenarios")
     parser.add_argument("--measure", action="store_true", help="measure speed and size instead")
-    parser.add_argument("--nomad", metavar="PATH", help="measure HashiCorp's program")
+    parser.add_argument("--nomad", metavar="PATH", help="use HashiCorp's program for the agents")
     parser.add_argument("--tasks", type=int, default=100, help="number of tasks to measure with")
     parser.add_argument("--drivers", default="raw_exec,exec,docker", help="drivers to measure with")
     parser.add_argument("--rootless", action="store_true", help="try an ordinary user with rootless Podman instead")
@@ -38,7 +41,9 @@ def play(wanted):
             hosts.rootless(machine)
         elif wanted.cgroups2:
             hosts.unified(machine)
-        elif wanted.measure or wanted.nomad:
+        elif wanted.daily:
+            daily.run(machine, wanted.command or wanted.nomad or os.path.join(wanted.bin, "nomad"), not wanted.nomad)
+        elif wanted.measure:
             measure.run(machine, wanted.tasks, wanted.drivers.split(","))
         else:
             proof.run(machine)

@@ -27,13 +27,13 @@ def fetch(url, body=None, method=None):
         return answer.read().decode()
 
 
-def wait(what, condition, seconds=60, pause=0.1):
+def wait(what, condition, seconds=60, pause=0.1, tolerated=OSError):
     end, problem = time.monotonic() + seconds, ""
     while time.monotonic() < end:
         try:
             if result := condition():
                 return result
-        except OSError as error:
+        except tolerated as error:
             problem = f" ({error})"
         time.sleep(pause)
     raise Failure(f"waited {seconds} s for {what}{problem}")
