@@ -1,4 +1,4 @@
-# 'make help' lists the targets. Everything is built below SCRATCH; only deps and install change the system.
+# 'make help' lists the targets. Everything is built under SCRATCH; only deps and install change the system.
 
 SWIFT   ?= swift
 SCRATCH ?= .build
@@ -25,7 +25,7 @@ RELEASE := -c release --static-swift-stdlib --disable-local-rpath --scratch-path
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-deps: ## Install missing libraries and tools, or say what to install
+deps: ## Install missing libraries and tools, or list what to install
 	@SWIFT="$(SWIFT)" scripts/deps.sh
 
 build: deps ## Build everything for development
@@ -76,10 +76,10 @@ experiments: deps ## Repeat published experiments and write docs/EXPERIMENTS.md;
 torture: release ## Break real clusters under load for MINUTES=10, from SEED=...; ROUND=n repeats one. Needs root
 	python3 scripts/torture --seed $(SEED) --minutes $(MINUTES) --bin $(DIST) $(if $(ROUND),--round $(ROUND))
 
-conformance: release ## Count what agrees with the recordings of Nomad in CORPUS=directory. Needs root
+conformance: release ## Compare with the recordings of Nomad in CORPUS=directory. Needs root
 	@SWIFT="$(SWIFT)" scripts/conformance.sh "$(CORPUS)" $(SCRATCH)
 
-install: ## Install programs, manual pages, systemd units, system user, examples and docs below DESTDIR and PREFIX
+install: ## Install programs, manual pages, systemd units, system user, examples and docs under DESTDIR and PREFIX
 	@test -x $(DIST)/nomadd || { echo "make install: run 'make release' first" >&2; exit 1; }
 	install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)$(PREFIX)/lib/systemd/system $(DESTDIR)$(PREFIX)/lib/sysusers.d \
 	  $(DESTDIR)$(PREFIX)/lib/tmpfiles.d $(DESTDIR)$(PREFIX)/share/doc/nomadd $(DESTDIR)$(PREFIX)/share/man/man1 \

@@ -6,7 +6,7 @@ run=$root/run
 # shellcheck disable=SC2034 # Both read it.
 agents=(server1 server2 server3 client)
 
-# The process ID of an agent, if it is running and ours: a number in an old file may belong to another program by now.
+# The process ID of an agent, if it is running and ours: a PID in a stale file may belong to another program by now.
 pid_of() {
   local pid
   pid=$(cat "$run/$1.pid" 2>/dev/null) || return 1

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs the packages of packages.txt that are missing (on Debian and its relatives, as root or with password-less
-# sudo). Elsewhere it says what to install and fails. Arguments: purposes from the first column; the default is build.
+# Installs the packages of packages.txt that are missing (on Debian and its derivatives, as root or with password-less
+# sudo). Elsewhere it lists what to install and fails. Arguments: purposes from the first column; the default is build.
 set -euo pipefail
 
 fail() {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Stops the cluster that up.sh started: first its jobs, because tasks go on without their agent, then the agents with
-# SIGTERM, and after ten seconds with SIGKILL.
+# Stops the cluster that up.sh started: first its jobs, because tasks keep running without their agent, then the agents
+# with SIGTERM, and after ten seconds with SIGKILL.
 set -euo pipefail
 # shellcheck source=scripts/cluster.sh
 . "$(dirname "$0")/cluster.sh"
@@ -14,7 +14,7 @@ unmount_secrets() {
 }
 trap unmount_secrets EXIT
 
-# Jobs that still have something running, as far as the cluster answers.
+# Jobs that still have something running, if the cluster responds.
 running_jobs() { "$bin/nomad" job status 2>/dev/null | awk 'NR > 1 && $4 != "dead" && NF > 4 { print $1 }'; }
 # A job is dead as soon as its allocations are told to stop, which is before their client has stopped them.
 has_tasks() {
@@ -40,7 +40,7 @@ deadline=$(($(date +%s) + 10))
 for name in "${agents[@]}"; do
   while pid=$(pid_of "$name"); do
     if [ "$(date +%s)" -ge "$deadline" ]; then
-      echo "nomadd: $name (process $pid) does not stop; killing it" >&2
+      echo "nomadd: $name (process $pid) did not stop; killing it" >&2
       kill -KILL "$pid" 2>/dev/null || true
       sleep 0.1
     fi

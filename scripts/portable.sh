@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Links the release build in scratch directory $1 again, into directory $2, with the C libraries of packages.txt inside
-# the programs. Only glibc stays outside: name lookups load the plug-ins of the machine's own glibc, and a program with
-# another glibc inside cannot do that safely.
+# Relinks the release build in scratch directory $1 into directory $2, with the C libraries of packages.txt linked
+# statically. Only glibc stays dynamic: name lookups load the plug-ins of the machine's own glibc, and a program with a
+# static glibc cannot do that safely.
 set -euo pipefail
 
 scratch=$(realpath "$1")

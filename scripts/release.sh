@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What this release is. Argument: version (of the sources), or its date or notes (from CHANGELOG.md).
+# Prints release metadata. Argument: version (of the sources), or its date or notes (from CHANGELOG.md).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

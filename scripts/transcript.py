@@ -20,7 +20,7 @@ REPORT = re.compile(r"^[\dT:-]+Z\nID += (\w+)\n(?s:.*?)^app .*\n", re.M)
 
 
 def run(program, words, interrupts):
-    """A monitor that would wait for ever is interrupted once its canary is healthy, or if nothing fits."""
+    """A monitor that would wait forever is interrupted once its canary is healthy, or if nothing fits."""
     text = ""
     signal.alarm(120)
     with subprocess.Popen([program, *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
@@ -70,7 +70,7 @@ def main():
     if options.update:
         DOCUMENT.write_text(document)
     elif differing:
-        sys.exit("docs/JOBS.md shows another outcome for: " + "; ".join(differing))
+        sys.exit("docs/JOBS.md shows a different outcome for: " + "; ".join(differing))
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Forms a cluster of three servers and a client on 127.0.0.1 to 127.0.0.4 with the configurations in
-# deploy/examples/dev, runs a job that serves a web page, and shows both. Data and logs are in run/. Agents that already
-# run are left alone.
+# deploy/examples/dev, runs a job that serves a web page, and shows both. Data and logs are in run/. Agents that are
+# already running are left alone.
 set -euo pipefail
 # shellcheck source=scripts/cluster.sh
 . "$(dirname "$0")/cluster.sh"

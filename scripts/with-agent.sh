@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a command beside a fresh development agent, in a network of their own. Nothing outlives the command.
+# Runs a command with a fresh development agent, in a private network namespace. Nothing outlives the command.
 #
 # usage: with-agent.sh NOMADD NODE_NAME COMMAND...
 set -euo pipefail

@@ -22,4 +22,4 @@ jobs:
       - name: Install make
         run: apt-get update -q && apt-get install -yq make
       - name: Run all checks
-        run: .ci/run
+        run: FULL=1 .ci/run

@@ -14,7 +14,7 @@ public enum APIAnswer: Hashable, Sendable {
   case health(HealthAnswer)
   case keyring(KeyringAnswer)
   case json(JSONValue)
-  /// The job of a job file as the parser gives it: what the file does not say is null.
+  /// A parsed job file; unset fields are null.
   case parsedJob(JSONObject)
   case text([UInt8], contentType: String)
   /// An archive and the base64 of its SHA-256.

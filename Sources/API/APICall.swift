@@ -16,7 +16,7 @@ public enum APICall: Hashable, Sendable {
   case forceLeave(node: String, prune: Bool)
   /// nomadd only: detach this region from another one, or allow it again; `.done` once the event is sent.
   case detach(region: String, undo: Bool)
-  /// nomadd only: leave the cluster gracefully and stop; `.done`, sent before the agent ends. Unless forced, a server
+  /// nomadd only: leave the cluster gracefully and stop; `.done`, sent before the agent exits. Unless forced, a server
   /// refuses with 409 when the others would lose their quorum.
   case leave(isForced: Bool)
   /// Re-read the configuration files, like SIGHUP; `.done`.
@@ -29,7 +29,7 @@ public enum APICall: Hashable, Sendable {
   case health(APIHealthQuery)
   /// `.keyring`, or a failure such as `1/1 nodes reported failure`.
   case keyring(APIKeyring)
-  /// nomadd only: why there is a leader or not, from local knowledge; `.json`.
+  /// nomadd only: why there is or is not a leader, from local knowledge; `.json`.
   case quorumReport
   /// `.json`, or `.text` for Prometheus.
   case metrics(prometheus: Bool)
@@ -38,8 +38,8 @@ public enum APICall: Hashable, Sendable {
   /// Resource statistics of a client node; an empty ID means this agent's own client. `.reply` with a
   /// `ClientStats.Stats` answer, or failure 404. `rpc` gets them from the servers.
   case clientStats(nodeID: String, rpc: APIRPC)
-  /// Parse a job file, which may take seconds for a hostile one, so not on the loop: `.parsedJob`, or a failure with
-  /// status 400 and `Failed to parse job: ` before the parser's text.
+  /// Parse a job file off the event loop, since a hostile one may take seconds: `.parsedJob`, or a failure with status
+  /// 400 and `Failed to parse job: ` before the parser's text.
   case parseJob(APIJobFile)
   /// A streaming RPC to the client that runs an allocation. Its payloads are the body of the response, one after the
   /// other, until the stream ends or the peer disconnects. An error before the first payload is a `.failure`.
@@ -73,7 +73,7 @@ public struct APIRPC: Hashable, Sendable {
   }
 }
 
-/// `POST /v1/jobs/parse`: a job file from a stranger, so its functions may not read files.
+/// `POST /v1/jobs/parse`: an untrusted job file, so its functions may not read files.
 public struct APIJobFile: Hashable, Sendable {
   public var source: [UInt8]
   /// The text of a variable file; empty for none. It may set variables that the job file does not declare.
@@ -91,7 +91,7 @@ public struct APIFileStream: Hashable, Sendable {
   public var rpc: APIRPC
   /// The payloads are text, not frames.
   public var isPlain: Bool
-  /// A failure is a body with status 200: `cat` and `readat` have sent that status before they look for the file.
+  /// A failure is a body with status 200: `cat` and `readat` send that status before they open the file.
   public var hidesFailures: Bool
 
   public init(rpc: APIRPC, isPlain: Bool, hidesFailures: Bool) {

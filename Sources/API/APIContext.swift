@@ -14,7 +14,7 @@ public struct APIContext: Sendable {
 }
 
 extension APIContext {
-  /// For a caller that gets no JSON of ours.
+  /// For responses that need no JSON conversion.
   public init(host: IPAddress) { self.init(projection: .local, isPretty: false, mayShowKeys: false, host: host) }
 }
 
@@ -37,7 +37,7 @@ enum Projection: Sendable {
   case member(StaticString, ReplyShape, MetaHeaders, missing: String?)
   /// The whole RPC reply, or 404 with this text when the member is missing or empty.
   case wholeWith(StaticString, ReplyShape, MetaHeaders, missing: String)
-  /// A written variable: 409 with the present one after a conflict, 204 after a deletion.
+  /// A written variable: 409 with the current one after a conflict, 204 after a deletion.
   case variable(isDeletion: Bool)
   /// A parsed job file, with the defaults of the API if they were asked for.
   case parsedJob(isCanonical: Bool)
@@ -52,7 +52,7 @@ enum Projection: Sendable {
 
 /// What `APIMachine.handle` decided.
 public enum APIOutcome: Sendable {
-  /// Send this response at once.
+  /// Send this response immediately.
   case respond(HTTPResponse)
   /// Ask the agent, then build the response with `APIMachine.response(to:for:)`.
   case call(APICall, APIContext)
@@ -70,9 +70,9 @@ public struct APISettings: Hashable, Sendable {
   public var prometheus: Bool
   /// `http_api_response_headers`, added to every `/v1/...` answer.
   public var responseHeaders: [HTTPHeader]
-  /// Host names under which browsers may use this agent: its own, and those of `http_api_hosts`.
+  /// Host names that browsers may use to reach this agent: its own, and those of `http_api_hosts`.
   public var hosts: [String] = []
-  /// Addresses of this machine. Callers from them are operators, like those from a private network.
+  /// Addresses of this machine. Without a token, callers from them are operators.
   public var addresses: [IPAddress] = []
   /// `operator_token`; empty for none.
   public var operatorToken = ""

@@ -2,7 +2,7 @@ import Base
 import Wire
 
 extension APIEventStream {
-  /// Events reach the reader as the pieces of a file do, and wait in the same way when it is slow.
+  /// Events are streamed like file contents, with the same backpressure.
   public var transfer: APIFileStream {
     var keys = RPCBody()
     for (name, list) in Dictionary(grouping: topics, by: \.name).sorted(by: { $0.key < $1.key }) {
@@ -27,6 +27,7 @@ extension APIEventStream {
 
   private static let shape = ReplyShape.record(["Events": .list(.record(["Payload": payload]))])
   private static let payload = ReplyShape.record([
-    "Allocation": Shapes.allocationInside, "Job": Shapes.jobInside, "Node": Shapes.node, "NodePool": Shapes.nodePool,
+    "Allocation": Shapes.embeddedAllocation, "Job": Shapes.embeddedJob, "Node": Shapes.node,
+    "NodePool": Shapes.nodePool,
   ])
 }

@@ -1,10 +1,9 @@
 import Base
 import HTTP
 
-/// Access checks. There are no ACLs yet; these checks keep out web pages, and keep strangers from changes that cannot
-/// be undone.
+/// Access checks. There are no ACLs yet; these checks block web pages and keep untrusted callers from making changes.
 extension APIMachine {
-  /// Returns why a request is refused whatever its path is; `nil` for everything that programs send.
+  /// Returns the error for a request that is refused on any path; always `nil` for non-browser clients.
   ///
   /// A web page can reach an agent through the browser of the person who opens it. Browsers reveal this in headers that
   /// scripts cannot remove; the `nomad` command, Go's client, Terraform and curl send none of them.
@@ -13,7 +12,7 @@ extension APIMachine {
     // DNS rebinding: an attacker's own name that resolves to this agent makes the attacker's page "same-origin".
     if isFromBrowser(request), !isOwnHost(host) {
       return APIFailure(
-        "this agent does not answer browsers as \(host.quoted); use its IP address, or add the name to http_api_hosts",
+        "browsers may not use the host \(host.quoted); use an IP address, or add the name to http_api_hosts",
         status: 403)
     }
     return request.method == .get || request.method == .head ? nil : refusal(ofPage: request)
@@ -23,15 +22,15 @@ extension APIMachine {
     let host = request.header("host") ?? ""
     if let origin = request.header("origin") {
       let page = origin.split(separator: "/", omittingEmptySubsequences: true).dropFirst().first.map(String.init) ?? ""
-      guard page.equalsIgnoringCase(host) || isNamedHost(page) else { return Self.foreignPage }
+      guard page.equalsIgnoringCase(host) || isNamedHost(page) else { return Self.crossOrigin }
     } else if let site = request.header("sec-fetch-site"), site != "same-origin", site != "none" {
-      return Self.foreignPage
+      return Self.crossOrigin
     }
     return nil
   }
 
-  private static let foreignPage = APIFailure(
-    "web pages from other origins cannot change anything here; add the page's host to http_api_hosts to allow it",
+  private static let crossOrigin = APIFailure(
+    "cross-origin requests cannot make changes; add the page's host to http_api_hosts to allow it",
     status: 403)
 
   private func isFromBrowser(_ request: HTTPRequest) -> Bool {
@@ -75,18 +74,18 @@ extension APIMachine {
   }
 
   func checkOperator(_ request: HTTPRequest, isServer: (IPAddress) -> Bool) throws(APIFailure) {
-    // Some changes are a GET, which any page can send by showing an image.
+    // Some changes use GET, which any page can trigger by embedding an image.
     if let refusal = refusal(ofPage: request) { throw refusal }
     guard !isOperator(request, isServer: isServer) else { return }
     throw APIFailure(
       settings.operatorToken.isEmpty
         ? "not allowed from \(request.remote.host): run this on one of the servers, or set trusted_networks or "
           + "operator_token in the agent's configuration"
-        : "this needs the operator_token of the agent's configuration: pass it with -token or NOMAD_TOKEN",
+        : "this operation requires the agent's operator_token; pass it with -token or NOMAD_TOKEN",
       status: 403)
   }
 
-  /// Takes the same time wherever the texts differ, so that a token cannot be guessed letter by letter.
+  /// Constant-time comparison, so that timing does not leak the token.
   private static func areEqual(_ a: String, _ b: String) -> Bool {
     let (a, b) = (Array(a.utf8), Array(b.utf8))
     guard a.count == b.count else { return false }
@@ -96,17 +95,17 @@ extension APIMachine {
 
 extension APICall {
   /// Calls that have a body but change nothing. Every other call that is not a GET counts as a change.
-  private static let harmless = ["Search.PrefixSearch", "Search.FuzzySearch", "Job.Validate", "Job.Statuses"]
-  /// Calls that change something or reveal secrets, such as the ID of a lock, although they are a GET.
+  private static let readOnly = ["Search.PrefixSearch", "Search.FuzzySearch", "Job.Validate", "Job.Statuses"]
+  /// Calls that change something or reveal secrets, such as the ID of a lock, although they use GET.
   private static let sensitive = ["ClientAllocations.GarbageCollect", "ClientAllocations.Restart", "Variables."]
 
-  /// Snapshots contain the secrets of all nodes, and whoever sets a client's servers decides what it runs.
+  /// Snapshots contain the secrets of all nodes, and a client's server list controls what it runs.
   func needsOperator(isGet: Bool) -> Bool {
     switch self {
     case .join, .forceLeave, .detach, .leave, .reload, .snapshotSave, .snapshotRestore, .setServers: true
     case .keyring(let operation): operation != .list
     case .rpc(let rpc):
-      isGet ? Self.sensitive.contains(where: rpc.method.hasPrefix) : !Self.harmless.contains(rpc.method)
+      isGet ? Self.sensitive.contains(where: rpc.method.hasPrefix) : !Self.readOnly.contains(rpc.method)
     case .agentSelf, .members, .servers, .health, .quorumReport, .metrics, .host, .clientStats, .parseJob,
       .fileStream, .monitor, .eventStream:
       false

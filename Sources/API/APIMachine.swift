@@ -4,7 +4,7 @@ import JobRules
 import Wire
 
 /// The endpoints of the HTTP API. A request becomes an immediate answer or an `APICall` for the agent, whose answer
-/// becomes JSON. A value without state; status codes and texts are those of Nomad's API.
+/// becomes JSON. Stateless; status codes and messages match Nomad's API.
 ///
 /// Use: call `handle(request)`. On `.call`, carry out the call and pass its answer with the context to
 /// `response(to:for:)`.
@@ -13,7 +13,7 @@ public struct APIMachine: Sendable {
 
   public init(settings: APISettings) { self.settings = settings }
 
-  /// Routes a request. `isServer` says whether a server of the cluster has an address.
+  /// Routes a request. `isServer` reports whether an address belongs to a server of the cluster.
   public func handle(_ request: HTTPRequest, isServer: (IPAddress) -> Bool = { _ in false }) -> APIOutcome {
     if let refusal = refusal(of: request) { return .respond(response(to: .failure(refusal), for: .plain)) }
     if var redirect = redirect(request) {
@@ -64,7 +64,7 @@ public struct APIMachine: Sendable {
   }
 
   private func status(of failure: APIFailure) -> Int {
-    // Nomad maps these two texts to 403 whatever precedes them.
+    // Nomad maps these two messages to 403 regardless of what precedes them.
     if failure.text.hasSuffix("Permission denied") || failure.text.hasSuffix("ACL token not found") { return 403 }
     // The status may come from another server's text, so only an error status is accepted.
     guard let status = failure.status, (400...599).contains(status) else { return 500 }
@@ -158,7 +158,7 @@ public struct APIMachine: Sendable {
       guard let content = try document.content(of: span) else {
         return notFound("OIDC Discovery endpoint disabled", [])
       }
-      // Keys are rotated by hand, so nobody knows for how long the set will hold.
+      // Keys are rotated by hand, so the set's lifetime is unknown.
       let headers = try ReplyMeta(span, .all).headers + [HTTPHeader("Cache-Control", "max-age=900")]
       return jsonResponse(json(content, context), document == .keySet ? headers : [])
     case .serverHealth:
@@ -178,7 +178,7 @@ public struct APIMachine: Sendable {
     }
   }
 
-  /// A conflict is an answer with another status, as the variable that is there tells the caller what to do.
+  /// A conflict returns 409 with the stored variable, so that the caller can resolve it.
   private func variable(
     _ reply: RawSpan, isDeletion: Bool, _ converter: consuming ReplyConverter
   ) throws(WireError) -> HTTPResponse {

@@ -97,6 +97,12 @@ public struct AgentConfigurationAnswer: Hashable, Sendable {
   public var nodeClass = ""
   public var meta: [String: String] = [:]
   public var networkInterface = ""
+  public var allowsExec = true
+  public var killTimeoutMax = Interval.zero
+  public var gcInterval = Interval.zero
+  public var gcCount = 0
+  public var gcDiskPercent = 0.0
+  public var gcInodePercent = 0.0
 
   public var cleansUpDeadServers: Bool?
   public var lastContactThreshold = Interval.zero
@@ -156,9 +162,11 @@ public struct AgentConfigurationAnswer: Hashable, Sendable {
       "AllocDir": .string(allocationDirectory), "BindWildcardDefaultHostNetwork": true, "BridgeNetworkName": "",
       "BridgeNetworkSubnet": "", "CNIConfigDir": "", "CNIPath": "", "CgroupParent": "",
       "ChrootEnv": .object(JSONObject()), "ClientMaxPort": 14512, "ClientMinPort": 14000, "CpuCompute": 0,
-      "DisableRemoteExec": true, "Enabled": .bool(isClient), "GCDiskUsageThreshold": 80.0,
-      "GCInodeUsageThreshold": 70.0, "GCInterval": 60_000_000_000, "GCMaxAllocs": 50, "GCParallelDestroys": 2,
-      "HostNetworks": nil, "HostVolumes": nil, "MaxKillTimeout": "30s", "MemoryMB": 0, "Meta": map(meta),
+      "DisableRemoteExec": .bool(!allowsExec), "Enabled": .bool(isClient),
+      "GCDiskUsageThreshold": .number(gcDiskPercent), "GCInodeUsageThreshold": .number(gcInodePercent),
+      "GCInterval": duration(gcInterval), "GCMaxAllocs": number(gcCount), "GCParallelDestroys": 2,
+      "HostNetworks": nil, "HostVolumes": nil, "MaxKillTimeout": .string(GoDuration.text(killTimeoutMax)),
+      "MemoryMB": 0, "Meta": map(meta),
       "NetworkInterface": .string(networkInterface), "NetworkSpeed": 0, "NoHostUUID": true,
       "NodeClass": .string(nodeClass), "Options": .object(JSONObject()), "ReserveableCores": "",
       "Reserved": ["CPU": 0, "Cores": "", "DiskMB": 0, "MemoryMB": 0, "ReservedPorts": ""],

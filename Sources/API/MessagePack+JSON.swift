@@ -2,8 +2,7 @@ import Base
 import HTTP
 import Wire
 
-/// JSON as the requests of servers carry it. Names and values are the same; what differs is a matter of Go's types, and
-/// `unsignedFields` lists it.
+/// Encodes JSON for RPC requests. Names and values are unchanged; only the Go types of `unsignedFields` differ.
 extension [UInt8] {
   /// Appends any JSON value. Its nesting is bounded by the JSON reader.
   mutating func pack(json value: JSONValue) {
@@ -34,5 +33,5 @@ extension [UInt8] {
   }
 }
 
-/// Whole numbers in a job that Go keeps without a sign. Free trees such as a driver's configuration have only floats.
+/// Job fields that are unsigned in Go. Free-form values such as driver configuration only have floats.
 private let unsignedFields: Set<String> = ["CreateIndex", "JobModifyIndex", "ModifyIndex", "Percent", "Version"]

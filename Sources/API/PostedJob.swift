@@ -2,7 +2,7 @@ import Base
 import HTTP
 import JobRules
 
-/// The job in the body of a registration, a plan or a validation, and where it goes.
+/// The job in the body of a registration, a plan or a validation, with its region and namespace.
 struct PostedJob {
   let body: RequestBody
   /// The job as a server hands it to the leader, with its payload in base64.
@@ -16,7 +16,7 @@ struct PostedJob {
 
   /// `type` is Go's name of the request. `refusal` gets the posted job, `nil` if there is none.
   init(
-    _ route: Route, type: String, refusal: (JSONObject?) -> JobRefusal? = { _ in nil }
+    _ route: Route, type: String, refusal: (JSONObject?) -> JobRejection? = { _ in nil }
   ) throws(APIFailure) {
     var parameters = try route.parameters()
     body = try RequestBody(route.request.body, type: type)
@@ -26,14 +26,14 @@ struct PostedJob {
     func text(_ name: String) -> String { posted.member(ignoringCase: name)?.string ?? "" }
     func first(_ texts: String?...) -> String? { texts.compactMap(\.self).first { !$0.isEmpty } }
 
-    // An explicit parameter wins over the body, and that over the job. `global` is also what jobs without a region say.
+    // Precedence: query parameter, body, job. Jobs without a region also have `global`.
     let region = first(route.request.query.first("region"), try body.string("Region"), text("Region"))
     if let region, region != "global" { parameters.region = region } else { parameters.region = route.settings.region }
     parameters.namespace =
       first(route.request.query.first("namespace"), try body.string("Namespace"), text("Namespace")) ?? "default"
     id = posted.member(ignoringCase: "ID")?.string
     lacksPriority = posted.member(ignoringCase: "Priority")?.integer ?? 0 == 0
-    let isRefused = refusal(posted)
+    let rejection = refusal(posted)
     posted["Region"] = .string(parameters.region)
     posted["Namespace"] = .string(parameters.namespace)
     self.parameters = parameters
@@ -42,11 +42,11 @@ struct PostedJob {
     } catch {
       throw APIFailure(error.text, status: 400)
     }
-    if let isRefused { throw APIFailure(isRefused) }
+    if let rejection { throw APIFailure(rejection) }
     payload = try job["Payload"]?.string.map { text throws(APIFailure) in try decodeBase64(text) }
   }
 
-  /// Old leaders refuse a job without a priority, so it has 50, and a note tells ours to use their own default.
+  /// Old leaders reject a job without a priority, so send 50, plus a flag that makes nomadd use its own default.
   func add(to request: inout RPCBody) {
     request.add("Job", pack)
     if lacksPriority { request.add("LacksPriority", true) }
@@ -66,7 +66,7 @@ struct PostedJob {
 }
 
 extension APIFailure {
-  init(_ refusal: JobRefusal) { self.init(refusal.text, status: refusal.status) }
+  init(_ refusal: JobRejection) { self.init(refusal.text, status: refusal.status) }
 }
 
 /// Decodes a `[]byte` of a JSON body.

@@ -28,12 +28,12 @@ struct QueryParameters: Hashable {
       minIndex = index
     }
     if let text = query.first("stale") {
-      guard let flag = text.isEmpty ? true : goBool(text) else {
+      guard let flag = text.isEmpty ? true : Bool(word: text) else {
         throw APIFailure("Expect `true` or `false` for `stale` query string parameter", status: 400)
       }
       allowStale = flag
     }
-    if let text = query.first("reverse"), let flag = text.isEmpty ? true : goBool(text) { isReversed = flag }
+    if let text = query.first("reverse"), let flag = text.isEmpty ? true : Bool(word: text) { isReversed = flag }
     if let text = query.first("per_page") {
       guard let count = Int32(text) else {
         throw APIFailure("Expect a number for `per_page` query string parameter", status: 400)
@@ -53,15 +53,6 @@ struct QueryParameters: Hashable {
     if let token = request.header("x-nomad-token"), !token.isEmpty { return token }
     let words = (request.header("authorization") ?? "").split(separator: " ", omittingEmptySubsequences: true)
     return words.count == 2 && String(words[0]).equalsIgnoringCase("bearer") ? String(words[1]) : ""
-  }
-}
-
-/// Parses a bool like Go's `strconv.ParseBool`.
-func goBool(_ text: String) -> Bool? {
-  switch text {
-  case "1", "t", "T", "TRUE", "true", "True": true
-  case "0", "f", "F", "FALSE", "false", "False": false
-  default: nil
   }
 }
 

@@ -2,7 +2,7 @@ import Base
 import HTTP
 import Wire
 
-/// Turns a MessagePack reply into JSON as its `ReplyShape` says, without an intermediate tree.
+/// Turns a MessagePack reply into JSON according to its `ReplyShape`, without an intermediate tree.
 struct ReplyConverter {
   private(set) var json: JSONWriter
 
@@ -33,7 +33,7 @@ struct ReplyConverter {
     case .base64: json.write(Base64.encode(try reader.readRaw()))
     case .compressed:
       let raw = try reader.readRaw()
-      // A peer that stores the bytes as they are is still understood.
+      // Also accept peers that store the bytes uncompressed.
       let expanded = Snappy.expand(raw) ?? raw.copy()
       json.write(Base64.encode(expanded.bytes))
     case .duration: json.write(GoDuration.text(.nanoseconds(try reader.readInt64())))
@@ -134,8 +134,8 @@ struct ReplyConverter {
     return reader.offset
   }
 
-  /// Writes the members in the order in which they came, in one pass: lists of jobs and allocations are long. `special`
-  /// are the members that are not `any`.
+  /// Writes the members in their original order, in one pass: lists of jobs and allocations are long. `special` are the
+  /// members that are not `any`.
   private mutating func convertRecord(
     _ bytes: RawSpan, at offset: Int, _ special: [ReplyShape.Field], depth: Int
   ) throws(WireError) -> Int {
@@ -151,9 +151,9 @@ struct ReplyConverter {
         let name = try reader.readRaw()
         if let field = special.first(where: { name.equals($0.utf8.bytes) }) {
           shape = field.shape
-          var isLeftOut = field.omitsNil ? try isEmpty(bytes, at: reader.offset) : false
-          if case .hidden = shape { isLeftOut = true }
-          if isLeftOut {
+          var isOmitted = field.omitsNil ? try isEmpty(bytes, at: reader.offset) : false
+          if case .hidden = shape { isOmitted = true }
+          if isOmitted {
             try reader.skip()
             next = reader.offset
             continue
@@ -209,7 +209,7 @@ struct ReplyConverter {
     case .float: json.write(try reader.readDouble())
     case .raw:
       let raw = try reader.readRaw()
-      // No text begins with these control bytes and has exactly these lengths.
+      // No string begins with these control bytes and has exactly these lengths.
       if raw.byteCount >= 15, raw.byteCount <= 16, let time = GoTime(raw) {
         if time.isZero { json.null() } else { write(time) }
       } else {
@@ -242,7 +242,7 @@ private func isNil(_ bytes: RawSpan, at offset: Int) throws(WireError) -> Bool {
   return try reader.readNil()
 }
 
-/// Whether the value is nil or an empty text, list or map.
+/// Whether the value is nil or an empty string, list or map.
 private func isEmpty(_ bytes: RawSpan, at offset: Int) throws(WireError) -> Bool {
   var reader = MessagePackReader(bytes, at: offset)
   switch try reader.peekKind() {
@@ -254,7 +254,7 @@ private func isEmpty(_ bytes: RawSpan, at offset: Int) throws(WireError) -> Bool
   }
 }
 
-/// Finds a field at once when the reply is sorted; otherwise searches all fields from the expected one on.
+/// Finds a field on the first try when the reply is sorted; otherwise searches all fields from the expected one on.
 private func index(of name: RawSpan, in fields: [ReplyShape.Field], startingAt expected: Int) -> Int? {
   for step in 0..<fields.count {
     let index = (expected + step) % fields.count

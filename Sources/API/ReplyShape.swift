@@ -1,4 +1,4 @@
-/// How a MessagePack value becomes JSON. Shapes describe only what MessagePack itself does not tell: times, byte
+/// How a MessagePack value becomes JSON. Shapes describe only what MessagePack itself cannot express: times, byte
 /// strings, durations, and how a missing or nil value looks.
 indirect enum ReplyShape: Sendable {
   /// Decided by the value's kind; nil is null. Maps keep their order, and a raw value in Go's time form is a time, or
@@ -13,7 +13,7 @@ indirect enum ReplyShape: Sendable {
   case timeOrNull
   /// Bytes as base64; nil is null.
   case base64
-  /// Bytes in Snappy's block format as base64 of what they expand to; nil is null.
+  /// Bytes in Snappy's block format as base64 of the decompressed data; nil is null.
   case compressed
   /// Nanoseconds, shown as a Go duration.
   case duration
@@ -36,8 +36,8 @@ indirect enum ReplyShape: Sendable {
   /// A Go struct: every field is present, sorted by name; nil gives all zero values. Fields that are not in the table
   /// are `any`.
   case structure(Fields)
-  /// A Go struct of which nothing is added or left out, so that fields of newer servers look as they do there. Fields
-  /// that are not in the table are `any`; nil is null.
+  /// A Go struct passed through as is, so that fields from newer servers are preserved. Fields that are not in the
+  /// table are `any`; nil is null.
   case record(Fields)
   /// nil is null.
   case optional(ReplyShape)
@@ -59,7 +59,7 @@ indirect enum ReplyShape: Sendable {
     .structure(Fields(fields, omitted))
   }
 
-  /// Builds a record from those of its fields that `any` does not show as they should be.
+  /// Builds a record from the fields that `any` would render incorrectly.
   static func record(
     _ fields: KeyValuePairs<String, ReplyShape>, omittingEmpty omitted: Set<String> = []
   ) -> ReplyShape {

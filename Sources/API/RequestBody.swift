@@ -2,7 +2,7 @@ import Base
 import HTTP
 
 /// A JSON request body, read as Go reads it into a struct: names match case-insensitively, unknown ones are ignored,
-/// and a value of the wrong kind is an error worded as Go's.
+/// and a value of the wrong kind is an error worded like Go's.
 struct RequestBody {
   private let object: JSONObject
   /// Go's name of the type: `NodeUpdateEligibilityRequest`, or with the path of outer fields `DrainSpec.DrainSpec`.
@@ -53,8 +53,8 @@ struct RequestBody {
     }
   }
 
-  /// The object with these fields, and what else was sent: `null` takes the value of the body, and fields that are not
-  /// known here stay, so that settings of newer versions are not lost.
+  /// Merges the body into `fields`: null fields take the body's value, and unknown fields are kept so that settings of
+  /// newer versions are not lost.
   func completed(_ fields: JSONObject) -> JSONValue {
     var result = fields
     for (index, field) in fields.members.enumerated() where field.value.isNull && field.name != "Hash" {
@@ -120,12 +120,12 @@ struct RequestBody {
     return number
   }
 
-  /// Reads a Go duration; null and the empty text are zero.
+  /// Reads a Go duration; null and the empty string are zero.
   func duration(_ name: String) throws(APIFailure) -> Interval {
     let text = try string(name)
     if text.isEmpty { return .zero }
     guard let interval = GoDuration.parse(text) else {
-      throw APIFailure("time: invalid duration \(goQuoted(text))", status: 400)
+      throw APIFailure("time: invalid duration \(text.goQuoted)", status: 400)
     }
     return interval
   }
@@ -160,20 +160,4 @@ private func kind(_ value: JSONValue) -> String {
   case .array: "array"
   case .object: "object"
   }
-}
-
-/// Quotes like Go's `%q`, for the texts that occur here.
-func goQuoted(_ text: String) -> String {
-  var quoted = "\""
-  for scalar in text.unicodeScalars {
-    switch scalar {
-    case "\"": quoted += "\\\""
-    case "\\": quoted += "\\\\"
-    case "\n": quoted += "\\n"
-    case "\r": quoted += "\\r"
-    case "\t": quoted += "\\t"
-    default: quoted.unicodeScalars.append(scalar)
-    }
-  }
-  return quoted + "\""
 }

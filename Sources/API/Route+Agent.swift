@@ -15,7 +15,7 @@ extension Route {
     case "members":
       try require(.get)
       if settings.isServer {
-        // The answer is local, so that the common parameters are only checked for syntax.
+        // The answer is local, so the common parameters are only checked for syntax.
         _ = try parameters()
         return .call(.members)
       }
@@ -58,7 +58,8 @@ extension Route {
   private func schedulers() throws(APIFailure) -> RouteAction {
     try requireServer()
     guard request.method == .get, segments.dropFirst(2) == ["config"] else {
-      throw APIFailure("nomadd has one planner in the leader, and no scheduler workers to list or change", status: 501)
+      throw APIFailure(
+        "nomadd runs a single planner on the leader and has no scheduler workers to list or change", status: 501)
     }
     return .json([
       "enabled_schedulers": ["service", "batch", "system", "sysbatch", "_core"], "num_schedulers": 1,
@@ -72,7 +73,7 @@ extension Route {
     }
     var prune = false
     if let text = request.query.first("prune") {
-      guard let flag = text.isEmpty ? true : goBool(text) else {
+      guard let flag = text.isEmpty ? true : Bool(word: text) else {
         throw APIFailure("invalid prune value", status: 400)
       }
       prune = flag
@@ -100,15 +101,15 @@ extension Route {
     let types = request.query.all("type")
     let wantsServer = types.isEmpty ? settings.isServer : types.contains("server")
     let wantsClient = types.isEmpty ? settings.isClient : types.contains("client")
-    let question = APIHealthQuery(
+    let query = APIHealthQuery(
       server: wantsServer && settings.isServer, client: wantsClient && settings.isClient,
       region: parameters.region, allowStale: parameters.allowStale)
     let projection = Projection.health(server: wantsServer, client: wantsClient)
     // Checks for roles that this agent does not have need no call.
-    guard question.server || question.client else {
+    guard query.server || query.client else {
       return RouteAction(action: .answer(.health(HealthAnswer())), projection: projection)
     }
-    return .call(.health(question), projection)
+    return .call(.health(query), projection)
   }
 
   private func host() throws(APIFailure) -> RouteAction {
@@ -151,9 +152,9 @@ extension Route {
 
   private func option(_ parameter: String, _ name: String) throws(APIFailure) -> Bool {
     guard let text = request.query.first(parameter), !text.isEmpty else { return false }
-    guard let flag = goBool(text) else {
+    guard let flag = Bool(word: text) else {
       throw APIFailure(
-        "Unknown option for \(name): strconv.ParseBool: parsing \(goQuoted(text)): invalid syntax", status: 400)
+        "Unknown option for \(name): strconv.ParseBool: parsing \(text.goQuoted): invalid syntax", status: 400)
     }
     return flag
   }

@@ -3,12 +3,12 @@ import HTTP
 
 /// Allocations and evaluations.
 extension Route {
-  /// The response to a malformed ID; servers look up 36 characters only.
+  /// Rejects a malformed ID; servers only look up IDs of 36 characters.
   func checkID(_ id: String, _ prefix: String) throws(APIFailure) {
     guard id.utf8.count == 36 else { throw try lookupFailure(prefix, "UUID must be 36 characters") }
   }
 
-  /// Refuses a `prefix` with which no ID can begin. Unlike in Nomad, it may have an odd number of digits.
+  /// Rejects a `prefix` that cannot match any ID. Unlike in Nomad, it may have an odd number of digits.
   func checkIDPrefix(_ context: String) throws(APIFailure) {
     let text = request.query.first("prefix") ?? ""
     if text.utf8.count > 36 {
@@ -19,7 +19,7 @@ extension Route {
     throw try lookupFailure(context, "Invalid UUID: encoding/hex: invalid byte: \(code) '\(Unicode.Scalar(byte))'")
   }
 
-  /// Worded as if it came from the server that would have looked.
+  /// Worded as if it came from the server doing the lookup.
   private func lookupFailure(_ context: String, _ text: String) throws(APIFailure) -> APIFailure {
     let isLocal = try parameters().region == settings.region && settings.isServer
     return APIFailure("\(isLocal ? "" : "rpc error: ")\(context)index error: \(text)")

@@ -2,7 +2,7 @@ import Base
 import HTTP
 import Wire
 
-/// What the client that runs an allocation answers: its tasks, files and logs. Servers pass such calls on.
+/// Endpoints served by an allocation's client: tasks, files and logs. Servers forward these calls.
 extension Route {
   func client() throws(APIFailure) -> RouteAction? {
     switch segments[1] {
@@ -109,7 +109,7 @@ extension Route {
       do throws(APIFailure) {
         return try content(operation, id)
       } catch {
-        // Nomad has sent the status before it looks at the parameters.
+        // Nomad sends the status before it checks the parameters.
         return .response(HTTPResponse(status: 200, text: error.text))
       }
     case "stream": return try stream(id)
@@ -150,7 +150,7 @@ extension Route {
     let text = request.query.first(name) ?? ""
     guard let number = Int64(text) else {
       throw APIFailure(
-        "error parsing \(name): strconv.ParseInt: parsing \(goQuoted(text)): invalid syntax", status: status)
+        "error parsing \(name): strconv.ParseInt: parsing \(text.goQuoted): invalid syntax", status: status)
     }
     return number
   }
@@ -161,9 +161,9 @@ extension Route {
 
   private func option(_ name: String, default initial: Bool) throws(APIFailure) -> Bool {
     guard let text = request.query.first(name), !text.isEmpty else { return initial }
-    guard let flag = goBool(text) else {
+    guard let flag = Bool(word: text) else {
       throw APIFailure(
-        "failed to parse \(name) field to boolean: strconv.ParseBool: parsing \(goQuoted(text)): invalid syntax",
+        "failed to parse \(name) field to boolean: strconv.ParseBool: parsing \(text.goQuoted): invalid syntax",
         status: 400)
     }
     return flag
@@ -178,9 +178,9 @@ extension Route {
   /// `cat` is the whole file, `readat` a part of it.
   private func content(_ operation: String, _ id: String) throws(APIFailure) -> RouteAction {
     let path = try filePath()
-    let isWhole = operation == "cat"
-    let offset = isWhole ? 0 : try number("offset")
-    let limit = isWhole ? 0 : try optionalNumber("limit")
+    let readsAll = operation == "cat"
+    let offset = readsAll ? 0 : try number("offset")
+    let limit = readsAll ? 0 : try optionalNumber("limit")
     try check(allocation: id)
     return try fileStream("FileSystem.Stream", isPlain: true, hidesFailures: true) {
       $0.add("AllocID", id)

@@ -75,7 +75,7 @@ extension Route {
     if let text = request.query.first("index"), !text.isEmpty {
       guard let value = UInt64(text) else {
         throw APIFailure(
-          "Unable to parse index: strconv.Atoi: parsing \(goQuoted(text)): invalid syntax", status: 400)
+          "Unable to parse index: strconv.Atoi: parsing \(text.goQuoted): invalid syntax", status: 400)
       }
       index = value
     }
@@ -126,7 +126,7 @@ extension Route {
 
   func node() throws(APIFailure) -> RouteAction {
     if segments[1] == "pools" || segments[1] == "pool", let plan = try nodePool() { return plan }
-    // The operation is cut off the end, as in Nomad, so that an ID may contain anything.
+    // The operation is taken from the end, as in Nomad, so that an ID may contain anything.
     let id = segments.dropFirst().dropLast(segments.count > 2 ? 1 : 0).joined(separator: "/")
     switch segments.count > 2 ? segments.last : nil {
     case "evaluate": return try nodeWrite("Node.Evaluate", id)
@@ -135,7 +135,7 @@ extension Route {
     case "drain": return try drain(id)
     case "allocations":
       try require(.get)
-      return try read("Node.GetAllocs", .member("Allocs", .rows(Shapes.allocationInside), .all, missing: nil)) {
+      return try read("Node.GetAllocs", .member("Allocs", .rows(Shapes.embeddedAllocation), .all, missing: nil)) {
         $0.add("NodeID", id)
         $0.add("SecretID", "")
       }

@@ -2,7 +2,7 @@ import Base
 import HTTP
 import JobRules
 
-/// One job and everything below it. The operation is cut off the end of the path, as in Nomad: an ID may contain
+/// One job and everything below it. The operation is taken from the end of the path, as in Nomad: an ID may contain
 /// slashes.
 extension Route {
   func job() throws(APIFailure) -> RouteAction? {
@@ -10,12 +10,12 @@ extension Route {
     let path = Array(segments.dropFirst())
     func id(_ operations: Int = 1) -> String { path.dropLast(operations).joined(separator: "/") }
     switch last {
-    case "allocations": return try belongings("Job.Allocations", "Allocations", id(), of: Shapes.allocationStub)
-    case "evaluations": return try belongings("Job.Evaluations", "Evaluations", id(), of: Shapes.evaluation)
-    case "deployments": return try belongings("Job.Deployments", "Deployments", id(), of: Shapes.deployment)
+    case "allocations": return try listForJob("Job.Allocations", "Allocations", id(), of: Shapes.allocationStub)
+    case "evaluations": return try listForJob("Job.Evaluations", "Evaluations", id(), of: Shapes.evaluation)
+    case "deployments": return try listForJob("Job.Deployments", "Deployments", id(), of: Shapes.deployment)
     case "deployment":
       try require(.get)
-      let isAll = request.query.first("all").flatMap(goBool) ?? false
+      let isAll = request.query.first("all").flatMap(Bool.init(word:)) ?? false
       return try read("Job.LatestDeployment", .member("Deployment", Shapes.deployment, .all, missing: nil)) {
         $0.add("JobID", id())
         $0.add("All", isAll)
@@ -66,10 +66,10 @@ extension Route {
   }
 
   /// `all` includes what belonged to an earlier job with the same ID.
-  private func belongings(
+  private func listForJob(
     _ method: String, _ member: StaticString, _ id: String, of shape: ReplyShape = .any
   ) throws(APIFailure) -> RouteAction {
-    let isAll = request.query.first("all").flatMap(goBool) ?? false
+    let isAll = request.query.first("all").flatMap(Bool.init(word:)) ?? false
     return try list(method, member, of: shape) {
       $0.add("JobID", id)
       $0.add("All", isAll)
@@ -77,17 +77,17 @@ extension Route {
   }
 
   private func versions(_ id: String) throws(APIFailure) -> RouteAction {
-    let wantsDifferences = try flag("diffs")
+    let wantsDiffs = try flag("diffs")
     var version: JSONValue = nil
     if let text = request.query.first("diff_version"), !text.isEmpty {
-      guard let number = UInt64(text) else { throw unreadable("diff_version", text, "uint64", "ParseUint") }
+      guard let number = UInt64(text) else { throw parseFailure("diff_version", text, "uint64", "ParseUint") }
       version = .unsigned(number)
     }
     return try read(
       "Job.GetJobVersions", .wholeWith("Versions", Shapes.versions, .all, missing: "job versions not found")
     ) {
       $0.add("JobID", id)
-      $0.add("Diffs", wantsDifferences)
+      $0.add("Diffs", wantsDiffs)
       $0.add("DiffVersion", version)
       $0.add("DiffTagName", request.query.first("diff_tag") ?? "")
     }
@@ -110,7 +110,7 @@ extension Route {
     let isGlobal = try flag("global")
     var priority: Int64 = 0
     if let text = request.query.first("eval_priority"), !text.isEmpty {
-      guard let number = Int64(text) else { throw unreadable("eval_priority", text, "int", "Atoi") }
+      guard let number = Int64(text) else { throw parseFailure("eval_priority", text, "int", "Atoi") }
       priority = number
     }
     try check(priority: priority)
@@ -224,7 +224,7 @@ extension Route {
       $0.add("Count", count)
       $0.add("Target", JSONValue(map: target.filter { $0.key != "Job" } + [("Job", id)]))
       $0.add("Message", message)
-      // A free tree, whose numbers are floats in Go.
+      // A free-form value, whose numbers are floats in Go.
       $0.add("Meta", body.any("Meta").withFloats)
       $0.add("JobModifyIndex") { $0.pack(unsigned: index) }
       for (name, value) in flags { $0.add(name, value) }

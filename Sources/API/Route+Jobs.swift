@@ -2,7 +2,7 @@ import Base
 import HTTP
 import JobRules
 
-/// Lists of jobs, registration, and what can be asked about a job that is not stored yet.
+/// Job lists, registration, and endpoints for jobs that are not stored yet.
 extension Route {
   func jobs() throws(APIFailure) -> RouteAction? {
     switch segments.dropFirst().first {
@@ -41,7 +41,7 @@ extension Route {
     }
   }
 
-  /// The job file from which a job was made, for users to read later. The leader fills in the rest.
+  /// The job's source, stored for later inspection. The leader fills in the rest.
   private func submission(_ body: RequestBody) throws(APIFailure) -> JSONValue {
     guard
       let submission = try body.structure(
@@ -68,14 +68,14 @@ extension Route {
     let posted = try PostedJob(self, type: "JobPlanRequest") { job in
       guard let job else { return nil }
       let given = job.member(ignoringCase: "ID")?.string ?? ""
-      if given.isEmpty { return JobRefusal("Job must have a valid ID", status: 400) }
-      return given == id ? nil : JobRefusal("Job ID does not match", status: 400)
+      if given.isEmpty { return JobRejection("Job must have a valid ID", status: 400) }
+      return given == id ? nil : JobRejection("Job ID does not match", status: 400)
     }
-    let wantsDifference = try posted.body.bool("Diff")
+    let wantsDiff = try posted.body.bool("Diff")
     let overrides = try posted.body.bool("PolicyOverride")
     return try write("Job.Plan", .whole(Shapes.plan, .index), with: posted.parameters) {
       posted.add(to: &$0)
-      $0.add("Diff", wantsDifference)
+      $0.add("Diff", wantsDiff)
       $0.add("PolicyOverride", overrides)
     }
   }
@@ -100,7 +100,7 @@ extension Route {
       .parsedJob(isCanonical: try body.bool("Canonicalize")))
   }
 
-  /// What the job page of the web interface shows.
+  /// Data for the web UI's jobs page.
   private func statuses() throws(APIFailure) -> RouteAction {
     try require(.get, .post)
     var jobs: JSONValue = nil

@@ -2,7 +2,7 @@ import Base
 import HTTP
 import Wire
 
-/// The root keys, and the public documents with which others verify identities.
+/// The root keys, and the public documents used to verify workload identities.
 extension Route {
   func rootKeyring() throws(APIFailure) -> RouteAction {
     switch segments[2] {

@@ -73,7 +73,7 @@ extension Route {
     let body = try RequestBody(request.body, type: "NodePool")
     let named = try body.string("Name")
     if !name.isEmpty, named != name { throw APIFailure("Node pool name does not match request path", status: 400) }
-    // The command sends a duration as text, answers have nanoseconds, and both may come back.
+    // The CLI sends a duration string and responses use nanoseconds, so accept both.
     var lifetime = body.any("NodeIdentityTTL").integer
     if lifetime == nil { lifetime = try body.duration("NodeIdentityTTL").nanoseconds }
     let pool = body.completed([

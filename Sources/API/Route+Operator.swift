@@ -28,7 +28,7 @@ extension Route {
   // MARK: Raft
 
   private func raft() throws(APIFailure) -> RouteAction {
-    // Nomad also matches only the beginning of the path here.
+    // Nomad also matches only a path prefix here.
     let rest = segments[2]
     if rest.hasPrefix("configuration") {
       guard request.method == .get else { return .response(HTTPResponse(status: 405)) }
@@ -107,7 +107,7 @@ extension Route {
     guard let text = request.query.first("cas"), !text.isEmpty else { return nil }
     guard let index = UInt64(text) else {
       throw APIFailure(
-        "Error parsing cas value: strconv.ParseUint: parsing \(goQuoted(text)): invalid syntax", status: 400)
+        "Error parsing cas value: strconv.ParseUint: parsing \(text.goQuoted): invalid syntax", status: 400)
     }
     return index
   }

@@ -1,35 +1,35 @@
 import HTTP
 
-/// The endpoints around jobs. All reads are real calls, because in a mixed region the leader may know more, and so may
-/// other regions.
+/// Job-related endpoints. Reads are always RPCs, because the leader of a mixed region, or another region, may know
+/// more.
 extension Route {
   func scheduling(_ first: String) throws(APIFailure) -> RouteAction? {
-    let isAlone = segments.count == 1
+    let isLeaf = segments.count == 1
     switch first {
     case "jobs": return try jobs()
-    case "job" where !isAlone: return try job()
+    case "job" where !isLeaf: return try job()
     case "validate" where segments == ["validate", "job"]: return try validate()
-    case "allocations" where isAlone: return try allocations()
-    case "allocation" where !isAlone: return try allocation()
+    case "allocations" where isLeaf: return try allocations()
+    case "allocation" where !isLeaf: return try allocation()
     case "evaluations": return try evaluations()
-    case "evaluation" where !isAlone: return try evaluation()
-    case "deployments" where isAlone:
+    case "evaluation" where !isLeaf: return try evaluation()
+    case "deployments" where isLeaf:
       try checkIDPrefix("")
       return try list("Deployment.List", "Deployments", of: Shapes.deployment)
-    case "deployment" where !isAlone: return try deployment()
-    case "namespaces" where isAlone:
+    case "deployment" where !isLeaf: return try deployment()
+    case "namespaces" where isLeaf:
       return try list("Namespace.ListNamespaces", "Namespaces", of: Shapes.namespace)
     case "namespace": return try namespace()
-    case "vars" where isAlone: return try list("Variables.List", "Data", of: Shapes.variable)
-    case "var" where !isAlone: return try variable()
-    case "services" where isAlone: return try list("ServiceRegistration.List", "Services")
-    case "service" where !isAlone: return try service()
+    case "vars" where isLeaf: return try list("Variables.List", "Data", of: Shapes.variable)
+    case "var" where !isLeaf: return try variable()
+    case "services" where isLeaf: return try list("ServiceRegistration.List", "Services")
+    case "service" where !isLeaf: return try service()
     case "scaling": return try scaling()
-    case "plugins" where isAlone:
+    case "plugins" where isLeaf:
       try require(.get)
       guard let type = request.query.first("type") else { return .json([]) }
       return type == "csi" ? try list("CSIPlugin.List", "Plugins") : .response(HTTPResponse(status: 200))
-    case "volumes" where isAlone: return try volumes()
+    case "volumes" where isLeaf: return try volumes()
     case "volumes", "volume": throw APIFailure("nomadd does not support CSI or dynamic host volumes", status: 501)
     case "acl" where segments == ["acl", "token", "self"]:
       try require(.get)

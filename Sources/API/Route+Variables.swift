@@ -24,7 +24,7 @@ extension Route {
   private func checkedIndex() throws(APIFailure) -> UInt64? {
     guard let text = request.query.first("cas"), !text.isEmpty else { return nil }
     guard let index = UInt64(text) else {
-      throw APIFailure("can not parse cas: strconv.ParseUint: parsing \(goQuoted(text)): invalid syntax", status: 400)
+      throw APIFailure("can not parse cas: strconv.ParseUint: parsing \(text.goQuoted): invalid syntax", status: 400)
     }
     return index
   }

@@ -28,7 +28,7 @@ extension APIFailure {
   /// For a server-only endpoint on a client agent, or the reverse.
   static let wrongRole = APIFailure("Invalid method", status: 501)
   static let enterprise = APIFailure("Nomad Enterprise only endpoint", status: 501)
-  static let notModelled = APIFailure("not supported by nomadd; use a HashiCorp Nomad server", status: 501)
+  static let unsupported = APIFailure("not supported by nomadd; use a HashiCorp Nomad server", status: 501)
   static let permissionDenied = APIFailure("Permission denied", status: 403)
 }
 
@@ -57,14 +57,14 @@ struct Route {
 
   func optionalFlag(_ name: String) throws(APIFailure) -> Bool? {
     guard let text = request.query.first(name), !text.isEmpty else { return nil }
-    guard let value = goBool(text) else { throw unreadable(name, text, "bool", "ParseBool") }
+    guard let value = Bool(word: text) else { throw parseFailure(name, text, "bool", "ParseBool") }
     return value
   }
 
-  func unreadable(_ name: String, _ text: String, _ type: String, _ function: String) -> APIFailure {
+  func parseFailure(_ name: String, _ text: String, _ type: String, _ function: String) -> APIFailure {
     APIFailure(
-      "Failed to parse value of \(goQuoted(name)) (\(text)) as a \(type): "
-        + "strconv.\(function): parsing \(goQuoted(text)): invalid syntax")
+      "Failed to parse value of \(name.goQuoted) (\(text)) as a \(type): "
+        + "strconv.\(function): parsing \(text.goQuoted): invalid syntax")
   }
 
   func parameters() throws(APIFailure) -> QueryParameters { try QueryParameters(request, settings) }
@@ -112,18 +112,18 @@ extension APIMachine {
     let route = Route(request, settings)
     guard request.path.hasPrefix("/v1/") else { return try route.wellKnown() }
     guard let first = route.segments.first else { return nil }
-    let isAlone = route.segments.count == 1
+    let isLeaf = route.segments.count == 1
     switch first {
     case "status": return try route.status()
-    case "regions" where isAlone: return try route.regions()
+    case "regions" where isLeaf: return try route.regions()
     case "agent": return try route.agent()
-    case "nodes" where isAlone: return try route.nodes()
-    case "node" where !isAlone: return try route.node()
+    case "nodes" where isLeaf: return try route.nodes()
+    case "node" where !isLeaf: return try route.node()
     case "operator": return try route.operatorEndpoints()
     case "system": return try route.system()
     case "search": return try route.search()
-    case "metrics" where isAlone: return try route.metrics()
-    case "client" where !isAlone: return try route.client()
+    case "metrics" where isLeaf: return try route.metrics()
+    case "client" where !isLeaf: return try route.client()
     case "event" where route.segments == ["event", "stream"]: return try route.eventStream()
     default: return try route.scheduling(first)
     }

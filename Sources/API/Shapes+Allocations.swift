@@ -1,14 +1,15 @@
-/// nomadd leaves empty fields out of allocations to keep them small. Scripts expect every field, so it comes back here.
+/// nomadd leaves empty fields out of allocations to keep them small. Scripts expect every field, so they are restored
+/// here.
 extension Shapes {
-  static let allocation = wholeAllocation(job: job)
-  static let allocationInside = wholeAllocation(job: jobInside)
+  static let allocation = fullAllocation(job: job)
+  static let embeddedAllocation = fullAllocation(job: embeddedJob)
   static let allocationStub = ReplyShape.record(
     [
       "AllocatedResources": allocatedResources, "DeploymentStatus": health, "DesiredTransition": transition,
       "TaskStates": taskStates,
     ], omittingEmpty: ["AllocatedResources"])
 
-  private static func wholeAllocation(job: ReplyShape) -> ReplyShape {
+  private static func fullAllocation(job: ReplyShape) -> ReplyShape {
     .record([
       "AllocatedResources": allocatedResources, "DeploymentStatus": health, "DesiredTransition": transition, "Job": job,
       "NetworkStatus": networkStatus, "Resources": resources, "SignedIdentities": .hidden,

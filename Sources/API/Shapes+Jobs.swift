@@ -3,9 +3,9 @@
 extension Shapes {
   /// A single job; elsewhere payloads stay compressed.
   static let job = ReplyShape.record(["Payload": .compressed])
-  static let jobInside = ReplyShape.record(["Payload": .base64])
+  static let embeddedJob = ReplyShape.record(["Payload": .base64])
 
-  static let versions = ReplyShape.fields(["NextToken": .string, "Versions": .list(jobInside)])
+  static let versions = ReplyShape.fields(["NextToken": .string, "Versions": .list(embeddedJob)])
   static let jobStub = ReplyShape.record(["Meta": .any], omittingEmpty: ["Meta"])
 
   static let deployment = ReplyShape.optional(.fields(["IsMultiregion": .bool]))
@@ -35,12 +35,12 @@ extension Shapes {
     "Warnings": .hidden,
   ])
 
-  /// The metadata of a variable, and its items where they may be seen.
+  /// The metadata of a variable, and its items if the caller may see them.
   static let variable = ReplyShape.record(
     ["Items": .any, "Lock": .record(["LockDelay": .duration, "TTL": .duration])], omittingEmpty: ["Items", "Lock"])
 
   static let file = ReplyShape.record(["ContentType": .string], omittingEmpty: ["ContentType"])
 
-  /// A write that only says at which index it happened.
+  /// A write reply with only an index.
   static let index = ReplyShape.fields(["Index": .integer])
 }

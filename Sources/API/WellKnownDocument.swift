@@ -2,7 +2,7 @@ import Base
 import HTTP
 import Wire
 
-/// Documents whose form is given by OpenID Connect, not by the RPC that answers them.
+/// Documents whose format is defined by OpenID Connect, not by the RPC that answers them.
 enum WellKnownDocument: String, Sendable {
   case keySet = "/.well-known/jwks.json"
   case discovery = "/.well-known/openid-configuration"

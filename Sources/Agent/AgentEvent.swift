@@ -44,7 +44,7 @@ public enum AgentEvent: Sendable {
   /// `answerMetrics`
   case metricsWanted(MetricsQuery)
   /// The client needs a new identity from the system's randomness: `adopt`.
-  case identityWanted
+  case newIdentityNeeded
   /// `reloaded`
   case reload(LocalCallID)
 

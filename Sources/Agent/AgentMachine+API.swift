@@ -92,7 +92,7 @@ extension AgentMachine {
     case .servers:
       respond(id, context, .servers((client?.status.servers ?? []).map(\.description).sorted()))
     case .setServers(let texts): events.append(.resolve(.setServers(expect(id, context), texts)))
-    case .health(let question): health(question, id, context)
+    case .health(let query): health(query, id, context)
     case .quorumReport: respond(id, context, quorumReport)
     case .metrics(let isPrometheus): askForMetrics(expect(id, context), isPrometheus: isPrometheus)
     case .host: respond(id, context, .json(["Hostname": .string(settings.name)]))
@@ -149,7 +149,7 @@ extension AgentMachine {
 
   /// An RPC of this agent: to the local server, or through the client to one it knows.
   private mutating func start(_ method: String, _ body: [UInt8], _ call: LocalCallID) {
-    switch client?.answerOwn(method, body, at: now.instant) {
+    switch client?.answerLocally(method, body, at: now.instant) {
     case .reply(let bytes): return finish(call, .success(bytes))
     case .error(let text): return finish(call, .failure(RPCErrorMessage(text)))
     case nil: break
@@ -255,9 +255,9 @@ extension AgentMachine {
     server?.withRegion(at: now, effects: &effects) { $0.changeKeyring(call, change, effects: &$1) }
   }
 
-  private mutating func health(_ question: APIHealthQuery, _ id: HTTPRequestID, _ context: APIContext) {
+  private mutating func health(_ query: APIHealthQuery, _ id: HTTPRequestID, _ context: APIContext) {
     var answer = HealthAnswer()
-    if question.client {
+    if query.client {
       if client == nil {
         answer.client = .init(isHealthy: false, message: "client not enabled")
       } else {
@@ -265,14 +265,14 @@ extension AgentMachine {
         answer.client = .init(isHealthy: knows, message: knows ? "ok" : "no known servers")
       }
     }
-    guard question.server else { return respond(id, context, .health(answer)) }
+    guard query.server else { return respond(id, context, .health(answer)) }
     guard server != nil else {
       answer.server = .init(isHealthy: false, message: "server not enabled")
       return respond(id, context, .health(answer))
     }
     let call = expect(id, context, .health(answer, wantsServer: true))
     var body: [UInt8] = []
-    QueryOptions(region: question.region, allowStale: question.allowStale).encode(into: &body)
+    QueryOptions(region: query.region, allowStale: query.allowStale).encode(into: &body)
     start("Status.Leader", body, call)
   }
 

@@ -107,7 +107,7 @@ extension AgentMachine {
       "left": "\(members.count { $0.status == .left })", "health_score": "\(server.region.membership.gossip.awareness)",
       "member_time": "\(clocks.members)", "event_time": "\(clocks.events)", "query_time": "\(clocks.queries)",
       "intent_queue": "\(queues.intents)", "event_queue": "\(queues.events)", "query_queue": "\(queues.queries)",
-      "encrypted": "\(server.region.membership.gossip.cipher != nil)",
+      "encrypted": "\(server.region.membership.gossip.isEncrypted)",
       "coordinate_resets": "0",
     ]
   }

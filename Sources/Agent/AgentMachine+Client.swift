@@ -21,7 +21,7 @@ extension AgentMachine {
       storeClient()
       if server == nil, isReady { say(clientStatus) }
     case .resolve(let names): events += names.map { .resolve(.clientServer($0)) }
-    case .identityWanted: events.append(.identityWanted)
+    case .newIdentityNeeded: events.append(.newIdentityNeeded)
     case .identityChanged: storeClient()
     case .connectedTo: break
     case .statisticsRequested(let request):
@@ -84,16 +84,16 @@ extension AgentMachine {
     client?.setDrivers(drivers, at: now.instant, effects: &effects)
   }
 
-  /// The answer to `.identityWanted`.
+  /// The answer to `.newIdentityNeeded`.
   public mutating func adopt(nodeID: String, secretID: String, at now: Moment) {
     self.now = now
     client?.adopt(nodeID: nodeID, secretID: secretID, at: now.instant, effects: &effects)
   }
 
   /// The answer to `.statisticsWanted`: the reply of `ClientStats.Stats`.
-  public mutating func answerStatistics(_ question: StatisticsQuery, _ reply: [UInt8], at now: Moment) {
+  public mutating func answerStatistics(_ query: StatisticsQuery, _ reply: [UInt8], at now: Moment) {
     self.now = now
-    switch question.asker {
+    switch query.asker {
     case .server(let request):
       client?.answer(request, at: now.instant, effects: &effects) { $0.append(contentsOf: reply) }
     case .http(let call): finish(call, .success(reply))

@@ -91,10 +91,10 @@ extension AgentMachine {
 
   /// The answer to `.resolve`; `failures` describes the failed lookups.
   public mutating func resolved(
-    _ question: NameQuery, _ addresses: [SocketAddress], failures: [String] = [], at now: Moment
+    _ query: NameQuery, _ addresses: [SocketAddress], failures: [String] = [], at now: Moment
   ) {
     self.now = now
-    switch question {
+    switch query {
     case .joinEntries:
       for failure in failures {
         effects.log.log(.warn, "agent.joiner", "failed to resolve a join entry", ["error": failure])

@@ -115,7 +115,7 @@ extension AgentMachine {
     case .rendered(let id, let response, let bytes):
       renderingBytes -= bytes
       send(id, response)
-    case .keys(let outcome): server?.keysUsed(outcome, at: now, effects: &effects)
+    case .keys(let outcome): server?.keyWorkFinished(outcome, at: now, effects: &effects)
     case .events(let outcome): server?.eventsEncoded(outcome, at: now, effects: &effects)
     case .parsed(let call, let answer): self.answer(call, answer)
     }

@@ -2,10 +2,10 @@ import CZlib
 
 /// The gzip format, using zlib.
 enum Gzip {
-  private static let pieceBytes = 256 << 10
+  private static let chunkBytes = 256 << 10
 
-  /// Why the bytes are not a valid gzip file. The texts are those of Go's decoder, which operators know and scripts
-  /// match.
+  /// Why the bytes are not a valid gzip file. The messages match Go's decoder, because operators know them and scripts
+  /// match on them.
   enum Failure: Error, Hashable {
     /// No bytes at all.
     case empty
@@ -31,18 +31,18 @@ enum Gzip {
     guard unsafe czlib_deflate_gzip(&stream) == Z_OK else { return nil }
     defer { unsafe deflateEnd(&stream) }
     var result: [UInt8] = []
-    var piece = [UInt8](repeating: 0, count: pieceBytes)
+    var chunk = [UInt8](repeating: 0, count: chunkBytes)
     for (position, part) in parts.enumerated() {
       let isLast = position == parts.count - 1
       var offset = 0
       repeat {
-        let size = min(part.count - offset, pieceBytes)
+        let size = min(part.count - offset, chunkBytes)
         let flush = isLast && offset + size == part.count ? Z_FINISH : Z_NO_FLUSH
         let isDone = unsafe part.withUnsafeBytes { input in
           unsafe stream.next_in = UnsafeMutablePointer(
             mutating: input.baseAddress?.advanced(by: offset).assumingMemoryBound(to: UInt8.self))
           unsafe stream.avail_in = UInt32(size)
-          return unsafe drain(&stream, flush, &piece, &result) { unsafe deflate(&$0, $1) }
+          return unsafe drain(&stream, flush, &chunk, &result) { unsafe deflate(&$0, $1) }
         }
         guard isDone else { return nil }
         offset += size
@@ -52,19 +52,19 @@ enum Gzip {
   }
 
   private static func drain(
-    _ stream: inout z_stream, _ flush: Int32, _ piece: inout [UInt8], _ result: inout [UInt8],
+    _ stream: inout z_stream, _ flush: Int32, _ chunk: inout [UInt8], _ result: inout [UInt8],
     _ step: (inout z_stream, Int32) -> Int32
   ) -> Bool {
     while true {
-      let code = unsafe piece.withUnsafeMutableBufferPointer { output in
+      let code = unsafe chunk.withUnsafeMutableBufferPointer { output in
         unsafe stream.next_out = output.baseAddress
         unsafe stream.avail_out = UInt32(output.count)
         return unsafe step(&stream, flush)
       }
       guard code == Z_OK || code == Z_STREAM_END || code == Z_BUF_ERROR else { return false }
-      let made = unsafe pieceBytes - Int(stream.avail_out)
-      result.append(contentsOf: piece[..<made])
-      if made < pieceBytes { return true }
+      let produced = unsafe chunkBytes - Int(stream.avail_out)
+      result.append(contentsOf: chunk[..<produced])
+      if produced < chunkBytes { return true }
     }
   }
 
@@ -79,12 +79,12 @@ enum Gzip {
     guard unsafe czlib_inflate_gzip(&stream) == Z_OK else { throw .tooLarge }
     defer { unsafe inflateEnd(&stream) }
     var result: [UInt8] = []
-    var piece = [UInt8](repeating: 0, count: pieceBytes)
+    var chunk = [UInt8](repeating: 0, count: chunkBytes)
     var offset = 0
     while true {
       let size = min(bytes.count - offset, 1 << 20)
-      let (code, used, made) = unsafe bytes.withUnsafeBytes { input in
-        unsafe piece.withUnsafeMutableBufferPointer { output in
+      let (code, used, produced) = unsafe bytes.withUnsafeBytes { input in
+        unsafe chunk.withUnsafeMutableBufferPointer { output in
           unsafe stream.next_in = UnsafeMutablePointer(
             mutating: input.baseAddress?.advanced(by: offset).assumingMemoryBound(to: UInt8.self))
           unsafe stream.avail_in = UInt32(size)
@@ -95,8 +95,8 @@ enum Gzip {
         }
       }
       offset += used
-      guard result.count + made <= limit else { throw .tooLarge }
-      result.append(contentsOf: piece[..<made])
+      guard result.count + produced <= limit else { throw .tooLarge }
+      result.append(contentsOf: chunk[..<produced])
       switch code {
       case Z_STREAM_END:
         guard offset == bytes.count else { throw .invalidData }

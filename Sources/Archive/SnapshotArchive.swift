@@ -7,7 +7,7 @@ import Wire
 /// `meta.json`, `state.bin` and `SHA256SUMS`.
 public struct SnapshotArchive: Hashable, Sendable {
   public var metadata: SnapshotArchiveMetadata
-  /// The state as a snapshot stores it: a header object, then records of one type byte and one object each.
+  /// The state as stored in a snapshot: a header object, then records of one type byte and one object each.
   public var state: [UInt8]
 
   /// The largest state that is read from an archive.
@@ -24,7 +24,7 @@ public struct SnapshotArchive: Hashable, Sendable {
   }
 
   public enum Failure: Error, Hashable, Sendable {
-    /// Text worded as in Nomad, without the name of the operation that failed.
+    /// Nomad's message, without the name of the operation that failed.
     case unusable(String)
 
     public var text: String {

@@ -37,7 +37,9 @@ public struct SnapshotState {
   ]
 
   /// Secrets are left out, because people paste this output into tickets.
-  static let secrets: Set<String> = ["SecretID", "Secret", "LeaderACL"]
+  static let secrets: Set<String> = [
+    "SecretID", "Secret", "LeaderACL", "KeyEncryptionKey", "OIDCClientSecret", "PemKey", "OneTimeSecretID",
+  ]
   static let hidden = JSONValue.string("<hidden>")
 
   public init(decoding state: [UInt8]) throws(Failure) {

@@ -1,8 +1,8 @@
 import Base
 
-/// The part of the tar format (POSIX ustar) that a snapshot needs: regular files with short names. Written here because
-/// it takes only a hundred lines, and because the rest that a library would accept (links, sparse files, paths) must be
-/// refused anyway.
+/// The part of the tar format (POSIX ustar) that a snapshot needs: regular files with short names. Implemented here
+/// because it takes only a hundred lines, and everything else a library would accept (links, sparse files, paths) must
+/// be rejected anyway.
 enum Tar {
   static let blockBytes = 512
   /// A snapshot has three files.

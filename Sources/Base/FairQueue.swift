@@ -9,11 +9,11 @@ public struct FairQueue<Key: Hashable, Item> {
   private var lanes: [Key: Lane] = [:]
   private var order = Line<Key>()
   private var bytes = 0
+  /// Stored, because every turn asks, and code that is not specialized for `Key` is slow to find out.
+  public private(set) var isEmpty = true
 
   /// Once the queue holds `capacity` bytes, no lane grows beyond an equal share of them.
   public init(capacity: Int) { self.capacity = capacity }
-
-  public var isEmpty: Bool { lanes.isEmpty }
 
   /// False if there is no room.
   public mutating func append(_ item: Item, bytes size: Int, to key: Key) -> Bool {
@@ -23,6 +23,7 @@ public struct FairQueue<Key: Hashable, Item> {
     lanes[key, default: Lane()].items.append((item, size))
     lanes[key]?.bytes += size
     bytes += size
+    isEmpty = false
     return true
   }
 
@@ -35,6 +36,7 @@ public struct FairQueue<Key: Hashable, Item> {
       lanes[key] = lane
       order.append(key)
     }
+    isEmpty = lanes.isEmpty
     return first.item
   }
 }

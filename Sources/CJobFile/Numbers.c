@@ -106,7 +106,7 @@ cjobfile_number cjobfile_round(cjobfile_rounding rounding, cjobfile_number numbe
   mpfr_t from, value;
   open_number(from, &number);
   if (!mpfr_number_p(from)) return number;
-  // Whole numbers have at least 64 bits here, and more only when they need them.
+  // Integers get at least 64 bits of precision, and more only if needed.
   int64_t needed = number.kind == MPFR_ZERO_KIND || number.kind == -MPFR_ZERO_KIND ? 0 : number.exponent + 1;
   int precision = needed > cjobfile_precision_maximum ? cjobfile_precision_maximum : needed < 64 ? 64 : (int)needed;
   cjobfile_number result = empty_number(precision);

@@ -33,7 +33,7 @@ int cjobfile_bcrypt(const char *password, int cost, const uint8_t salt[16], char
 cjobfile_rsa_result cjobfile_rsa_decrypt(
   const void *key, size_t key_count, const void *cipher, size_t cipher_count, uint8_t *plain, size_t *plain_count) {
   BIO *source = BIO_new_mem_buf(key, (int)key_count);
-  // An empty pass phrase: without it the library would ask on the terminal for that of an encrypted key.
+  // An empty passphrase, or OpenSSL would prompt on the terminal for an encrypted key.
   EVP_PKEY *private_key = source ? PEM_read_bio_PrivateKey(source, NULL, NULL, (void *)"") : NULL;
   BIO_free(source);
   if (private_key == NULL || EVP_PKEY_get_base_id(private_key) != EVP_PKEY_RSA) {

@@ -10,7 +10,7 @@ struct cpatterns_pattern {
 };
 
 static re2::StringPiece piece(const uint8_t *bytes, size_t count) {
-  // An empty text needs an address too: a group without one took no part in the match.
+  // Even empty input needs a non-null address, because null marks an unmatched group.
   return bytes == nullptr ? re2::StringPiece("", 0) : re2::StringPiece(reinterpret_cast<const char *>(bytes), count);
 }
 
@@ -71,9 +71,9 @@ int cpatterns_match(
   if (!pattern->expression.Match(whole, from, count, RE2::UNANCHORED, found.data(), groups)) return 0;
   for (int index = 0; index < groups; index++) {
     const re2::StringPiece &part = found[static_cast<size_t>(index)];
-    const bool is_there = part.data() != nullptr;
-    ranges[2 * index] = is_there ? part.data() - whole.data() : -1;
-    ranges[2 * index + 1] = is_there ? part.data() - whole.data() + static_cast<int64_t>(part.size()) : -1;
+    const bool matched = part.data() != nullptr;
+    ranges[2 * index] = matched ? part.data() - whole.data() : -1;
+    ranges[2 * index + 1] = matched ? part.data() - whole.data() + static_cast<int64_t>(part.size()) : -1;
   }
   return 1;
 }

@@ -165,13 +165,10 @@ int csystem_receive_batch(int descriptor, void *slab, size_t slot_bytes, unsigne
   struct iovec parts[csystem_batch_maximum];
   struct sockaddr_in6 peers[csystem_batch_maximum];
   if (slots > csystem_batch_maximum) slots = csystem_batch_maximum;
-  memset(messages, 0, slots * sizeof messages[0]);
   for (unsigned i = 0; i < slots; i++) {
     parts[i] = (struct iovec){(uint8_t *)slab + i * slot_bytes, slot_bytes};
-    messages[i].msg_hdr.msg_name = &peers[i];
-    messages[i].msg_hdr.msg_namelen = sizeof peers[i];
-    messages[i].msg_hdr.msg_iov = &parts[i];
-    messages[i].msg_hdr.msg_iovlen = 1;
+    messages[i].msg_hdr =
+        (struct msghdr){.msg_name = &peers[i], .msg_namelen = sizeof peers[i], .msg_iov = &parts[i], .msg_iovlen = 1};
   }
   int count;
   do {

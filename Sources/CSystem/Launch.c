@@ -15,7 +15,7 @@
 
 #include "CSystemNetworks.h"
 
-enum { fixed_texts = 9 };
+enum { fixed_strings = 9 };
 
 int csystem_launch_read(int file, struct launch *launch) {
   struct stat facts;
@@ -25,25 +25,25 @@ int csystem_launch_read(int file, struct launch *launch) {
   if (bytes == NULL) return ENOMEM;
   if (pread(file, bytes, total, 0) != (ssize_t)total) return EIO;
   for (size_t i = 0; i < total; i++) count += bytes[i] == 0;
-  if (count < fixed_texts || bytes[total - 1] != 0) return EINVAL;
-  char **texts = launch->texts = calloc(count + 2, sizeof *texts);
-  if (texts == NULL) return ENOMEM;
-  for (size_t i = 0; i < count; i++, bytes += strlen(bytes) + 1) texts[i] = bytes;
-  launch->record = *texts++;
-  launch->user = *texts++;
-  launch->directory = *texts++;
-  launch->program = *texts++;
-  launch->network = *texts++;
-  launch->pid_file = *texts++;
-  launch->memory_group = *texts++;
-  launch->cpu_group = *texts++;
-  size_t arguments = strtoul(*texts++, NULL, 10);
-  if (arguments == 0 || arguments > count - fixed_texts) return EINVAL;
-  launch->arguments = texts;
-  // The environment moves up by one, so that a NULL fits behind the arguments.
-  launch->environment = texts + arguments + 1;
-  memmove(launch->environment, texts + arguments, (count - fixed_texts - arguments) * sizeof *texts);
-  texts[arguments] = NULL;
+  if (count < fixed_strings || bytes[total - 1] != 0) return EINVAL;
+  char **strings = launch->strings = calloc(count + 2, sizeof *strings);
+  if (strings == NULL) return ENOMEM;
+  for (size_t i = 0; i < count; i++, bytes += strlen(bytes) + 1) strings[i] = bytes;
+  launch->record = *strings++;
+  launch->user = *strings++;
+  launch->directory = *strings++;
+  launch->program = *strings++;
+  launch->network = *strings++;
+  launch->pid_file = *strings++;
+  launch->memory_group = *strings++;
+  launch->cpu_group = *strings++;
+  size_t arguments = strtoul(*strings++, NULL, 10);
+  if (arguments == 0 || arguments > count - fixed_strings) return EINVAL;
+  launch->arguments = strings;
+  // Shift the environment by one to make room for the NULL after the arguments.
+  launch->environment = strings + arguments + 1;
+  memmove(launch->environment, strings + arguments, (count - fixed_strings - arguments) * sizeof *strings);
+  strings[arguments] = NULL;
   return 0;
 }
 
@@ -87,7 +87,7 @@ void csystem_launch(const struct launch *launch, int output, int errors, int gat
   }
   require(become(launch->user), NULL, gate);
   require(chdir(launch->directory) != 0 ? errno : 0, NULL, gate);
-  // What the supervisor ignores must not be ignored by the task.
+  // The task must not inherit the supervisor's ignored signals.
   for (int number = 1; number < 32; number++) signal(number, SIG_DFL);
   sigset_t none;
   sigemptyset(&none);

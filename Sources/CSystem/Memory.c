@@ -22,7 +22,7 @@ static int release_object(struct dl_phdr_info *object, size_t size, void *contex
     if (start == getauxval(AT_SYSINFO_EHDR)) continue;
     uintptr_t end = (start + segment->p_memsz) & ~(page - 1);
     start = (start + page - 1) & ~(page - 1);
-    // Fails for locked memory, which then simply stays.
+    // Fails for locked memory, which stays resident.
     if (start < end) (void)madvise((void *)start, end - start, MADV_DONTNEED);
   }
   return 0;

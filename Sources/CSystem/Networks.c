@@ -16,7 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/// On a thread of its own, so that no other work can end up in the new namespace. Returns an errno.
+/// Runs on its own thread, so that no other work ends up in the new namespace. Returns an errno.
 static void *make_namespace(void *path) {
   if (unshare(CLONE_NEWNET) != 0) return (void *)(intptr_t)errno;
   struct ifreq loopback = {.ifr_name = "lo", .ifr_flags = IFF_UP};

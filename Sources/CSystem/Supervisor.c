@@ -18,20 +18,20 @@
 #include "CSystemTasks.h"
 #include "Launch.h"
 
-/// Forgotten when it has neither a process nor a descriptor. Closed descriptors are -1.
+/// Freed when it has neither a process nor a descriptor. Closed descriptors are -1.
 struct task {
   struct task *next;
   struct launch launch;
-  /// 0 before the start and after the end.
+  /// 0 before it starts and after it exits.
   pid_t process;
-  /// The process is a runtime that has yet to leave the task behind.
+  /// The process is a container runtime that has not detached from the task yet.
   bool is_runtime;
-  /// Open until the agent has its answer.
+  /// Open until the agent has been answered.
   int agent;
-  /// Closed by a successful exec, else it carries the reason.
+  /// Closed by a successful exec; otherwise carries the error.
   int gate;
   int logs[2];
-  /// What the record says while the process runs.
+  /// The record's contents while the process runs.
   char line[96];
 };
 
@@ -50,7 +50,7 @@ static char *read_line(const char *path, char *text, size_t size) {
   return text;
 }
 
-/// Replaces the record at once, so that no reader sees half of it.
+/// Replaces the record atomically.
 static int keep(const char *path, const char *text) {
   char temporary[4096];
   if (snprintf(temporary, sizeof temporary, "%s.new", path) >= (int)sizeof temporary) return ENAMETOOLONG;
@@ -71,7 +71,7 @@ static int record_start(struct task *task) {
   return keep(task->launch.record, task->line);
 }
 
-/// The agent deletes a record that it has lost interest in, and may use the name again.
+/// The agent deletes records that it no longer needs, and may reuse the name.
 static bool owns_record(const struct task *task) {
   char text[sizeof task->line];
   return *task->line && strcmp(read_line(task->launch.record, text, sizeof text), task->line) == 0;
@@ -83,7 +83,7 @@ static void answer(struct task *task, const char *failure) {
     if (task->process) kill(task->process, SIGKILL);
     if (owns_record(task)) unlink(task->launch.record);
     dprintf(task->agent, "failed %s\n", failure);
-    // Its end must not touch the control group, which the next attempt may have by then.
+    // Its exit must not touch the cgroup, which may belong to the next attempt by then.
     task->process = 0;
   } else {
     dprintf(task->agent, "%s", task->line);
@@ -111,7 +111,7 @@ static int start(struct task *task) {
   if (process < 0) return error;
   task->process = process;
   if ((error = record_start(task))) return error;
-  // Nothing runs unless its record was there while the agent lived; the next agent would start it a second time.
+  // Run only if the record was written while the agent was alive, or the next agent would start the task again.
   if (has_hung_up(task->agent)) return EPIPE;
   return write(task->gate, "", 1) == 1 ? 0 : errno;
 }
@@ -136,14 +136,14 @@ static void read_gate(struct task *task) {
   if (!task->is_runtime) answer(task, NULL);
 }
 
-/// `end` is not reaped yet, so its number can hit nobody else, and the agent knows that its record is still to come.
-static void note_end(struct task *task, const siginfo_t *end) {
+/// `end` is not reaped yet, so its PID cannot be reused, and the agent knows that its record is still to come.
+static void note_exit(struct task *task, const siginfo_t *end) {
   if (task->process == end->si_pid) read_gate(task);
   if (task->is_runtime) {
     char text[32];
     pid_t child = atoi(read_line(task->launch.pid_file, text, sizeof text));
     siginfo_t state;
-    // The end of a short task may be seen before that of its runtime.
+    // A short task's exit may be seen before its runtime's.
     if (child > 1 && (end->si_pid == task->process || end->si_pid == child) &&
         waitid(P_PID, (id_t)child, &state, WEXITED | WNOHANG | WNOWAIT) == 0) {
       task->process = child;
@@ -171,12 +171,12 @@ static void reap(int signals) {
   for (;;) {
     siginfo_t end = {0};
     if (waitid(P_ALL, 0, &end, WEXITED | WNOHANG | WNOWAIT) != 0 || end.si_pid == 0) return;
-    for (struct task *task = tasks; task != NULL; task = task->next) note_end(task, &end);
+    for (struct task *task = tasks; task != NULL; task = task->next) note_exit(task, &end);
     waitpid(end.si_pid, NULL, 0);
   }
 }
 
-/// A named pipe forgets what nobody has read when its last holder ends, and the agent may be away.
+/// A named pipe discards unread data when its last descriptor is closed, and the agent may be down.
 static bool awaits_reader(int log) {
   struct stat facts;
   int count = 0;
@@ -184,8 +184,8 @@ static bool awaits_reader(int log) {
          (fcntl(log, F_GETFL) & O_ACCMODE) == O_RDWR && ioctl(log, FIONREAD, &count) == 0 && count > 0;
 }
 
-/// Returns whether output of an ended task is still unread.
-static bool forget_ended(void) {
+/// Returns whether an exited task still has unread output.
+static bool free_finished(void) {
   bool is_unread = false;
   for (struct task **link = &tasks, *task; (task = *link) != NULL;) {
     bool has_ended = task->process == 0 && task->agent < 0;
@@ -198,7 +198,7 @@ static bool forget_ended(void) {
     drop(&task->logs[0]);
     drop(&task->logs[1]);
     free(task->launch.bytes);
-    free(task->launch.texts);
+    free(task->launch.strings);
     free(task);
   }
   return is_unread;
@@ -236,7 +236,7 @@ static void serve(int signals, int listener, int milliseconds) {
 }
 
 int csystem_supervise(const char *path) {
-  // Only tasks are stopped; this process ends after them.
+  // Signals stop only tasks; this process exits after them.
   signal(SIGINT, SIG_IGN);
   signal(SIGTERM, SIG_IGN);
   signal(SIGHUP, SIG_IGN);
@@ -251,9 +251,9 @@ int csystem_supervise(const char *path) {
   prctl(PR_SET_NAME, "task-supervisor");
   fcntl(STDIN_FILENO, F_SETFL, O_NONBLOCK);
   for (;;) {
-    bool is_unread = forget_ended(), is_full = is_listening && !accept_all();
+    bool is_unread = free_finished(), is_full = is_listening && !accept_all();
     if (tasks == NULL && is_listening) {
-      // From here on the agent starts another supervisor. Whoever has connected just before is still served.
+      // From here on the agent starts another supervisor. Pending connections are still served.
       unlink(path);
       shutdown(STDIN_FILENO, SHUT_RD);
       accept_all();

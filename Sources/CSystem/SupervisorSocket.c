@@ -37,7 +37,7 @@ int csystem_is_own_user(int socket) {
 static int make_socket(void) { return socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0); }
 
 static int reach(int connection, int directory, const char *name, int *listener) {
-  // The path of the directory may be longer than an address.
+  // The directory's path may be too long for a socket address.
   struct sockaddr_un place = {.sun_family = AF_UNIX};
   snprintf(place.sun_path, sizeof place.sun_path, "/proc/self/fd/%d/%s", directory, name);
   struct sockaddr *address = (struct sockaddr *)&place;

@@ -8,7 +8,7 @@ static void *library;
 static SSL_CTX *context;
 static int has_roots;
 
-/// All of them are in every release of OpenSSL 3.
+/// Every function called this way exists in all OpenSSL 3 releases.
 #define CALL(name) ((__typeof__(&name))dlsym(library, #name))
 
 void *csystem_tls_open(const char *name, int is_address, int verifies, int is_http2) {

@@ -42,7 +42,7 @@ uint64_t csystem_process_start(int process) {
   close(file);
   if (count <= 0) return 0;
   text[count] = 0;
-  // The name in parentheses may hold anything. The state follows as field 3, the start is field 22.
+  // The name in parentheses may contain anything. The state follows as field 3; the start time is field 22.
   char *field = strrchr(text, ')');
   for (int number = 2; field != NULL && number < 22; number++) field = strchr(field + 1, ' ');
   return field == NULL ? 0 : strtoull(field + 1, NULL, 10);

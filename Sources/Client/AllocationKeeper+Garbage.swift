@@ -1,12 +1,12 @@
 import Base
 import Workload
 
-/// What the operator allows allocations, and how long the directories of ended ones stay.
+/// The operator's limits on allocations, and the garbage collection settings.
 public struct AllocationRules: Hashable, Sendable {
   public var killTimeoutMax = Interval.seconds(30)
   public var allowsExec = true
   public var gcInterval = Interval.minutes(1)
-  /// Above this many allocations, live ones included, the oldest ended ones are removed.
+  /// Above this many allocations, live ones included, the oldest terminal ones are collected.
   public var gcCount = 50
   public var gcDiskPercent = 80.0
   public var gcInodePercent = 70.0
@@ -15,10 +15,10 @@ public struct AllocationRules: Hashable, Sendable {
 }
 
 extension AllocationKeeper {
-  /// Users look at the logs of what has just ended, and another node may come for its disk.
-  static let shortestStay = Interval.minutes(1)
+  /// Users read the logs of allocations that have just finished, and another node may migrate their disks.
+  static let minimumRetention = Interval.minutes(1)
 
-  /// What may be removed, oldest first.
+  /// Allocations eligible for garbage collection, oldest first.
   var garbage: [(end: WallTime, id: AllocationID)] {
     let awaited = Set(
       machines.values.filter { $0.disk != .done && !$0.hasEnded }.compactMap(\.allocation.previousAllocation))
@@ -38,18 +38,18 @@ extension AllocationKeeper {
       + [.task(.removeDirectory(machine.id)), .store(machine.id, nil)]
   }
 
-  mutating func makeRoom(at now: Moment) -> [Output] {
+  mutating func collectGarbage(at now: Moment) -> [Output] {
     let rules = host.rules
     if collectsAt == nil, machines.values.contains(where: \.hasEnded) { collectsAt = now.instant + rules.gcInterval }
     guard isDiskFull || now.instant >= collectsAt ?? .distantFuture else { return [] }
-    let old = garbage.filter { $0.end + min(Self.shortestStay, rules.gcInterval) <= now.wall }.map(\.id)
+    let old = garbage.filter { $0.end + min(Self.minimumRetention, rules.gcInterval) <= now.wall }.map(\.id)
     let excess = max(isDiskFull ? 1 : 0, machines.count - rules.gcCount)
     var outputs: [Output] = []
     for id in old.prefix(excess) { outputs += collect(id) }
     if !isDiskFull, let next = old.dropFirst(excess).first {
       outputs.append(.task(.chore(TaskID(allocation: next, task: ""), .measureDisk)))
     }
-    // A removal takes a moment to show on the disk.
+    // Disk usage takes a moment to reflect a removal.
     collectsAt =
       machines.values.contains(where: \.hasEnded) ? now.instant + (isDiskFull ? .seconds(2) : rules.gcInterval) : nil
     isDiskFull = false

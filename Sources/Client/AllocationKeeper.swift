@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// All allocations of this node: those the servers list, and those whose tasks have yet to end.
+/// All allocations on this node: those the servers list, and those whose tasks have not stopped yet.
 struct AllocationKeeper: Sendable {
   enum Output: Hashable {
     /// Nil deletes the record.
@@ -14,25 +14,25 @@ struct AllocationKeeper: Sendable {
   var machines: [AllocationID: AllocationMachine] = [:]
   /// The last valid list: the index at which each allocation last changed for its client.
   private(set) var listed: [AllocationID: UInt64] = [:]
-  /// The index of that list, or the highest that a stored allocation has.
+  /// The index of that list, or the highest index of a stored allocation.
   private(set) var highestIndex: UInt64 = 0
   private var restoreExpectedBy: Instant?
-  /// Stopped allocations that a restored backup wants to run. They start anew when their tasks have ended.
+  /// Stopped allocations that should run according to a restored backup. They restart once their tasks have exited.
   private var revived: [AllocationID: Allocation] = [:]
-  /// Allocations that cannot run here, with the index at which that was found.
+  /// Allocations that cannot run here, with the index at which they were refused.
   private(set) var refused: [AllocationID: (index: UInt64, report: AllocationReport)] = [:]
   private(set) var hasServerAnswered = false
   var lastContact = Instant.start
   /// When the next heartbeat is overdue.
   var nextContact = Instant.start
-  /// The allocations of which servers may list a service.
+  /// Allocations that may have a service registered with the servers.
   var inCatalogue: Set<AllocationID> = []
   /// Changes not yet reported to the servers.
   private(set) var unreported: Set<AllocationID> = []
 
-  /// Ended allocations whose directories were removed to make room, with the index at which that was.
+  /// Garbage-collected allocations, with their index at the time.
   var collected: [AllocationID: UInt64] = [:]
-  /// When garbage is looked for; nil while no allocation has ended.
+  /// The next garbage collection; nil while no allocation is terminal.
   var collectsAt: Instant?
   var isDiskFull = false
 
@@ -41,15 +41,14 @@ struct AllocationKeeper: Sendable {
 
   // MARK: Lists
 
-  /// Whether the list takes back something that this client was told. A server may lag behind, so only the leader is
-  /// believed.
+  /// Whether the list contradicts an earlier one. A server may lag behind, so only the leader is trusted in that case.
   func isContradicted(by list: [AllocationID: UInt64], index: UInt64) -> Bool {
     index < highestIndex || list.contains { $0.value < knownIndex(of: $0.key) }
       || machines.contains { list[$0.key] == nil && !$0.value.isForgotten }
   }
 
-  /// Whether the leader's list says that the servers have lost their data, and the operator still has time to restore
-  /// a backup before the tasks end.
+  /// Whether the leader's list shows that the servers have lost their data, and the operator still has time to restore
+  /// a backup before the tasks are stopped.
   mutating func awaitsRestore(_ list: [AllocationID: UInt64], index: UInt64, at now: Instant) -> Bool {
     guard index < highestIndex, list.isEmpty, machines.values.contains(where: { !$0.hasEnded }) else { return false }
     let end = restoreExpectedBy ?? now + Self.restoreTime
@@ -57,13 +56,13 @@ struct AllocationKeeper: Sendable {
     return now < end
   }
 
-  /// Returns true if the servers have gone back in time. What they have now is then fetched again.
+  /// Returns true if the servers' state has been rolled back. Their current allocations are then fetched again.
   mutating func take(list: [AllocationID: UInt64], index: UInt64) -> Bool {
-    var hasGoneBack = index < highestIndex
+    var isRolledBack = index < highestIndex
     for (id, index) in list where index < knownIndex(of: id) || machines[id]?.isForgotten == true {
       machines[id]?.allocation.allocModifyIndex = 0
       (refused[id], collected[id], revived[id]) = (nil, nil, nil)
-      hasGoneBack = true
+      isRolledBack = true
     }
     restoreExpectedBy = nil
     highestIndex = index
@@ -73,10 +72,10 @@ struct AllocationKeeper: Sendable {
     for id in refused.keys where list[id] == nil { refused[id] = nil }
     for id in collected.keys where list[id] == nil { collected[id] = nil }
     for id in revived.keys where list[id] == nil { revived[id] = nil }
-    return hasGoneBack
+    return isRolledBack
   }
 
-  /// The allocations to ask for, in order, with the highest index that one of them has.
+  /// The allocations to fetch, sorted, and their highest index.
   var missing: (ids: [AllocationID], index: UInt64) {
     var ids: [AllocationID] = []
     var highest: UInt64 = 0
@@ -98,11 +97,11 @@ struct AllocationKeeper: Sendable {
       guard revived[fresh.id] == nil else { return }
       machines[fresh.id]?.isForgotten = false
       machines[fresh.id]?.handleUpdate(fresh, at: now)
-      // This node was disconnected, and the servers wait to hear what has become of the allocation.
+      // This node was disconnected, and the servers are waiting for the allocation's status.
       if fresh.clientStatus == .unknown { unreported.insert(fresh.id) }
       return
     }
-    // It was collected in an earlier run of the agent, and a report would overwrite how it ended.
+    // It was collected in an earlier run of the agent, and a report would overwrite its final status.
     if fresh.clientStatus.hasEnded || collected[fresh.id] != nil {
       collected[fresh.id] = max(index, fresh.allocModifyIndex)
       return
@@ -161,22 +160,22 @@ struct AllocationKeeper: Sendable {
       outputs += directives.map { .task($0) }
       machines[id] = machine
     }
-    return outputs + makeRoom(at: now)
+    return outputs + collectGarbage(at: now)
   }
 
   private func context(of machine: AllocationMachine) -> AllocationMachine.Context {
     let former = [machine.allocation.previousAllocation].compactMap(\.self) + machine.allocation.preemptedAllocations
-    // A change that is listed but not fetched yet may be a stop, so a lost task must not start again before it.
+    // A change that is listed but not yet fetched may be a stop, so a lost task must wait for it before restarting.
     let isCurrent = listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex
     return AllocationMachine.Context(
       host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
-      isPlaceFree: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine),
+      isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine),
       isPreviousHere: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
       isInCatalogue: inCatalogue.contains(machine.id), nextContact: nextContact)
   }
 
-  /// After a job is stopped or purged, the servers hand out its ports again while its tasks are still shutting down.
-  /// The address does not count, since most programs listen on all of them.
+  /// After a job is stopped or purged, the servers reassign its ports while its tasks are still shutting down. The
+  /// address is ignored, since most programs listen on all addresses.
   private func awaitsPort(_ machine: AllocationMachine) -> Bool {
     guard machine.tasks.allSatisfy({ $0.phase == .waiting }) else { return false }
     return machine.allocation.claim.ports.contains { port in
@@ -192,10 +191,10 @@ struct AllocationKeeper: Sendable {
 
   // MARK: Reports
 
-  /// Reports everything again: after a registration, servers may have marked it as lost.
+  /// Reports all allocations again: after a registration, servers may have marked them as lost.
   mutating func reportAll() { unreported = Set(machines.keys) }
 
-  mutating func takeReports(maximum: Int) -> [AllocationReport] {
+  mutating func applyReports(maximum: Int) -> [AllocationReport] {
     let ids = unreported.sorted().prefix(maximum)
     unreported.subtract(ids)
     return ids.compactMap { machines[$0]?.report(nodeID: host.nodeID) ?? refused[$0]?.report }

@@ -6,7 +6,7 @@ import Workload
 /// client.
 struct AllocationList: Sendable {
   var meta = QueryMeta()
-  /// Nil when the answer has no such field: then it says nothing about allocations.
+  /// Nil when the answer lacks the field, which is not the same as an empty list.
   var allocations: [AllocationID: UInt64]?
   var migrateTokens = DriverValue.null
 

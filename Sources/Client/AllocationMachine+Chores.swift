@@ -2,7 +2,7 @@ import Base
 import JSON
 import Workload
 
-/// How the ephemeral disk of the previous allocation gets here.
+/// Migration of the previous allocation's ephemeral disk.
 enum DiskMove: Hashable, Sendable {
   /// -> awaitingEnd, done
   case undecided
@@ -17,7 +17,7 @@ enum DiskMove: Hashable, Sendable {
   case done
 }
 
-/// What is fetched before tasks start, and the outcomes of all chores.
+/// Downloads before tasks start, and the outcomes of all chores.
 extension AllocationMachine {
   /// False while tasks must wait for the disk.
   mutating func prepareDisk(_ context: Context, at now: Moment, into out: inout [TaskDirective]) -> Bool {
@@ -52,7 +52,7 @@ extension AllocationMachine {
     for index in tasks.indices { tasks[index].note("Task Setup", text, ["message": text], at: now) }
   }
 
-  /// One at a time, so that a later artifact reliably overwrites an earlier one. False until all are there.
+  /// One at a time, so that a later artifact reliably overwrites an earlier one. False until all are downloaded.
   mutating func download(for index: Int, _ host: TaskHost, at now: Moment, into out: inout [TaskDirective]) -> Bool {
     guard let block = tasks[index].artifacts.first else { return true }
     guard !tasks[index].isDownloading else { return false }
@@ -73,7 +73,7 @@ extension AllocationMachine {
 
   mutating func cancelFetches(into out: inout [TaskDirective]) {
     if ending != nil {
-      // Before all else, because a poststop task may have just begun a download.
+      // Cancel first, because a poststop task may have just started a download.
       if disk == .fetching { out.insert(chore(.cancelFetch, of: 0), at: 0) }
       disk = .done
     }
@@ -101,7 +101,7 @@ extension AllocationMachine {
     case .answered(let query, .success(let text)):
       handle(.success(.string(text)), to: query, of: tasks[index].task.name)
     case .answered(let query, .failure(let error)):
-      // A file that has gone is like a deleted variable: the task keeps what it has.
+      // A deleted file is treated like a deleted variable: the task keeps the last value.
       let hasRun = !tasks[index].state.startedAt.isZero
       handle(hasRun ? .failure(error) : .success(["Error": .string(error.text)]), to: query, of: tasks[index].task.name)
     case .readFromConsul(let query, let result): handle(result, to: query, of: tasks[index].task.name)

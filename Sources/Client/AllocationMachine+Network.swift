@@ -2,10 +2,10 @@ import Base
 import Wire
 import Workload
 
-/// The addresses of an allocation. They are stored, so that its services stay as they are when the agent restarts.
+/// The addresses of an allocation. Stored, so that its services do not change when the agent restarts.
 struct AllocationNetwork: Sendable {
   enum Phase {
-    /// The shell must make the namespace, or confirm that it is still there. -> asked, released
+    /// The shell must create the namespace, or confirm that it still exists. -> asked, released
     case unknown
     /// -> answered, released
     case asked
@@ -87,8 +87,8 @@ extension AllocationMachine {
     return request
   }
 
-  /// A task may have ended because the engine restarted and took the namespace with it.
-  mutating func doubtNetwork() {
+  /// A task may have exited because the engine restarted and destroyed the namespace.
+  mutating func recheckNetwork() {
     if network.phase == .answered, network.failure?.isFinal != true { network.phase = .unknown }
   }
 
@@ -126,7 +126,7 @@ extension TaskPreparation {
     }
   }
 
-  /// What containers can be labelled with.
+  /// The values available for container labels.
   var labels: NameMap<String> {
     [
       "job_id": job.specification.key.id, "job_name": job.specification.name,

@@ -2,13 +2,13 @@ import Base
 import Wire
 import Workload
 
-/// Tasks that start again for other reasons than their restart policy.
+/// Restarts that are not driven by the restart policy.
 extension AllocationMachine {
-  /// How long servers have to say that a lost task was replaced meanwhile.
+  /// How long to wait for the servers to report that a lost task has been replaced.
   static let resumeDelay = Interval.seconds(5)
 
-  /// What a shutdown has killed has not failed. A task that may end and did so with success stays done.
-  func isEndedByReboot(_ report: TaskReport, _ run: TaskRun) -> Bool {
+  /// A task killed by a shutdown has not failed. A run-to-completion task that succeeded stays complete.
+  func wasKilledByReboot(_ report: TaskReport, _ run: TaskRun) -> Bool {
     guard hasRebooted, run.phase == .recovering, case .exited(let exit) = report else { return false }
     return exit.code != 0 || (run.kind == .main ? !job.type.ends : run.isSidecar)
   }
@@ -17,7 +17,7 @@ extension AllocationMachine {
     tasks[index].phase = .lost
     tasks[index].state.state = .pending
     resumesAt = resumesAt ?? now.instant + Self.resumeDelay
-    let plan = needsServers ? "will not run until server is contacted" : "it starts again unless a server objects"
+    let plan = needsServers ? "will not run until server is contacted" : "will restart unless a server stops it"
     tasks[index].note("Failed Restoring Task", "failed to restore task; " + plan, at: now)
   }
 

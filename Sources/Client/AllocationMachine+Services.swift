@@ -5,21 +5,21 @@ import Workload
 /// The services of one allocation and their checks.
 struct AllocationServices: Sendable {
   var defined: [OfferedService] = []
-  /// Why they cannot be offered.
+  /// Why they cannot be registered.
   var failure: TaskFailure?
   /// The job must be read again.
   var isStale = true
-  /// Those whose tasks run.
+  /// Those whose tasks are running.
   var offered: [OfferedService] = []
   var checks: [CheckRun] = []
   var nextNumber = 0
-  /// In an update, other allocations serve while this one starts, so it must get no request before it can answer.
+  /// During an update, other allocations serve while this one starts, so it must get no traffic until it is ready.
   var isOnProbation = true
 
-  /// Tasks must also end when no server confirms that their services are gone.
-  static let withdrawalTimeout = Interval.seconds(2)
+  /// Tasks must stop even if no server confirms that their services are deregistered.
+  static let deregistrationTimeout = Interval.seconds(2)
 
-  /// How often a check runs that keeps its service out of the catalogue.
+  /// The interval of a check that is keeping its service out of the catalogue.
   static let probationInterval = Interval.milliseconds(500)
 
   /// What belongs in the catalogue now.
@@ -41,7 +41,7 @@ struct AllocationServices: Sendable {
 
   var deadline: Instant? { checks.reduce(nil) { earliest($0, $1.nextAt) } }
 
-  /// What keeps the allocation from being healthy.
+  /// Why the allocation is not healthy.
   var problem: String? {
     for run in checks where run.check.countsForHealth {
       if let problem = run.problem { return "\(run.check.name): \(problem)" }
@@ -51,7 +51,7 @@ struct AllocationServices: Sendable {
 }
 
 extension AllocationMachine {
-  /// After an update that cannot be followed, the former services stay.
+  /// If an update is invalid, the previous services stay.
   mutating func defineServices(_ host: TaskHost) {
     guard services.isStale else { return }
     services.isStale = false
@@ -60,7 +60,7 @@ extension AllocationMachine {
     do throws(TaskFailure) {
       for run in [nil] + tasks.map(Optional.some) {
         for block in try job.blocks("Services", at: run?.task.place ?? group.place) {
-          // A service of the group is prepared with the task that it names, or with the first.
+          // A group service is prepared with the task that it names, or else the first task.
           let named = tasks.first { $0.task.name == block["TaskName"].string }
           guard let scope = run ?? named ?? tasks.first else { continue }
           let preparation = try TaskPreparation(self, scope.task, host)
@@ -114,15 +114,15 @@ extension AllocationMachine {
     return run.state.state == .running && run.stop == nil && (ending == nil || run.kind == .poststop)
   }
 
-  /// Holds back the end until the services have left the catalogue; `shutdown_delay` counts from then.
-  mutating func awaitWithdrawal(_ context: Context, at now: Instant) {
-    guard var ending, !ending.isWithdrawn else { return }
-    let since = ending.withdrawingSince ?? now
-    if context.isInCatalogue, now < since + AllocationServices.withdrawalTimeout {
-      ending.withdrawingSince = since
+  /// Delays stopping until the services are deregistered; `shutdown_delay` counts from then.
+  mutating func awaitDeregistration(_ context: Context, at now: Instant) {
+    guard var ending, !ending.isDeregistered else { return }
+    let since = ending.deregisteringSince ?? now
+    if context.isInCatalogue, now < since + AllocationServices.deregistrationTimeout {
+      ending.deregisteringSince = since
     } else {
-      ending.isWithdrawn = true
-      ending.withdrawingSince = nil
+      ending.isDeregistered = true
+      ending.deregisteringSince = nil
       ending.startsAt += now - since
     }
     self.ending = ending
@@ -138,7 +138,7 @@ extension AllocationMachine {
     if run.problem == nil { run.hasPassed = true }
     let isFailure = outcome.problem != nil && (run.check.restartsOnWarnings || !outcome.isWarning)
     run.failures = isFailure && now.instant >= run.graceEndsAt ? run.failures + 1 : 0
-    // More runs would use up the limit of `check_restart` sooner.
+    // Running more often would reach the `check_restart` limit sooner.
     let isUrgent = services.isOnProbation && !run.hasPassed && run.check.restartLimit == 0 && health != nil
     run.nextAt = now.instant + (isUrgent ? AllocationServices.probationInterval : run.check.interval)
     services.checks[index] = run
@@ -156,7 +156,7 @@ extension AllocationMachine {
     }
   }
 
-  /// The checks of a group outlive its tasks, and each task that starts needs its time.
+  /// Group checks outlive their tasks, and each task that starts needs a new grace period.
   mutating func renewGrace(at now: Instant) {
     for (index, run) in services.checks.enumerated() where run.check.task.isEmpty {
       services.checks[index].graceEndsAt = now + run.check.grace
@@ -164,7 +164,7 @@ extension AllocationMachine {
     }
   }
 
-  /// `check_restart`. Unlike other restarts on request, it counts as a failure.
+  /// `check_restart`. Unlike other requested restarts, it counts as a failure.
   mutating func restartUnhealthy(at now: Moment, into out: inout [TaskDirective]) {
     for (position, run) in services.checks.enumerated() {
       let check = run.check
@@ -179,7 +179,7 @@ extension AllocationMachine {
     }
   }
 
-  /// Sends the signal of a restart when the task's services have had their time to leave.
+  /// Sends a restart's stop signal once the task's services have had time to deregister.
   mutating func continueRestarts(at now: Instant, into out: inout [TaskDirective]) {
     for index in tasks.indices where tasks[index].isRestartWanted {
       if case .delayed(let until) = tasks[index].stop, now >= until { sendStop(index, into: &out) }

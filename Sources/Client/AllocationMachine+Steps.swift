@@ -2,9 +2,9 @@ import Base
 import Wire
 import Workload
 
-/// The order in which tasks start and end.
+/// The order in which tasks start and stop.
 extension AllocationMachine {
-  /// Carries out what the rules ask for now. Call it after every change, and at `deadline`.
+  /// Takes every step that is due. Call it after every change, and at `deadline`.
   mutating func advance(_ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]) {
     defer { releaseNetwork(into: &out) }
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
@@ -13,11 +13,11 @@ extension AllocationMachine {
     killTimeoutMax = context.host.rules.killTimeoutMax
     if let due = resumesAt, now.instant >= due { resumesAt = nil }
     var before: [TaskRun.Phase]
-    // A task that dies can end others, or open the way for a later one.
+    // A task that dies can stop others, or unblock a later one.
     repeat {
       before = tasks.map(\.phase)
       findCause(at: now)
-      awaitWithdrawal(context, at: now.instant)
+      awaitDeregistration(context, at: now.instant)
       endTasks(at: now, into: &out)
       startOver(at: now, into: &out)
       followTemplates(context.host, at: now, &effects, into: &out)
@@ -33,7 +33,7 @@ extension AllocationMachine {
     watchHealth(at: now)
   }
 
-  // MARK: Ending
+  // MARK: Stopping
 
   var mustStop: Bool { isForgotten || allocation.desiredStatus != .run }
 
@@ -76,7 +76,7 @@ extension AllocationMachine {
 
   /// First the leader, alone; then all others; then sidecars, which the others may still need.
   private mutating func endTasks(at now: Moment, into out: inout [TaskDirective]) {
-    guard let ending, ending.isWithdrawn, now.instant >= ending.startsAt else { return }
+    guard let ending, ending.isDeregistered, now.instant >= ending.startsAt else { return }
     self.ending?.hasBegun = true
     let live = tasks.indices.filter { !tasks[$0].isDead && tasks[$0].kind != .poststop }
     let rank = { (task: TaskRun) in task.task.isLeader ? 0 : task.isSidecar ? 2 : 1 }
@@ -122,7 +122,7 @@ extension AllocationMachine {
   private mutating func startTasks(
     _ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
   ) {
-    guard context.isPlaceFree || tasks.contains(where: { $0.phase != .waiting }) else { return }
+    guard context.isUnblocked || tasks.contains(where: { $0.phase != .waiting }) else { return }
     guard !isStartingOver, ending != nil || prepareDisk(context, at: now, into: &out) else { return }
     for index in tasks.indices where tasks[index].stop == nil && (ending == nil || tasks[index].kind == .poststop) {
       switch tasks[index].phase {
@@ -143,7 +143,7 @@ extension AllocationMachine {
       case .starting, .running, .recovering, .delayed, .lost, .dead: continue
       }
       guard prepareNetwork(context.host, into: &out), download(for: index, context.host, at: now, into: &out),
-        takeNewestTexts(of: index)
+        takeLatestOutput(of: index)
       else {
         if !tasks[index].isDead { tasks[index].phase = .rendering }
         continue
@@ -178,7 +178,7 @@ extension AllocationMachine {
     }
   }
 
-  /// After a restart of the agent: looks for every task that its driver may have.
+  /// After an agent restart: recovers every task that a driver may still be running.
   mutating func recover(_ context: Context, at now: Moment, into out: inout [TaskDirective]) {
     hasRebooted = !bootID.isEmpty && bootID != context.host.bootID
     var host = context.host
@@ -187,7 +187,7 @@ extension AllocationMachine {
       do throws(TaskFailure) {
         out.append(.recover(try specification(of: tasks[index], host)))
       } catch {
-        // The node has changed, say by losing a volume, and the task may still run.
+        // The node has changed, for example by losing a volume, but the task may still be running.
         var task = TaskSpecification(id: TaskID(allocation: id, task: tasks[index].task.name))
         (task.driver, task.run) = (tasks[index].task.driver, tasks[index].state.restarts)
         out.append(.recover(task))
@@ -204,7 +204,7 @@ extension AllocationMachine {
 
   // MARK: After a change
 
-  /// Servers compute the time of the next attempt from `FinishedAt`, so a task without one gets the time of the end.
+  /// Servers compute the reschedule time from `FinishedAt`, so it is set for tasks that lack it.
   private mutating func noteEnd(at now: Moment) {
     guard status.0.hasEnded else { return }
     for index in tasks.indices where tasks[index].state.finishedAt.isZero {

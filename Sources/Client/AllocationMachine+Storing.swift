@@ -2,8 +2,8 @@ import Base
 import Wire
 import Workload
 
-/// What survives a restart of the agent: the allocation as the servers sent it, the states of its tasks, and which of
-/// them a driver may hold.
+/// What survives an agent restart: the allocation as the servers sent it, its task states, and which tasks a driver may
+/// hold.
 extension AllocationMachine {
   func encoded() -> [UInt8] {
     var record = allocation
@@ -56,7 +56,7 @@ extension AllocationMachine {
       }
     }
     guard let stored else { throw .malformed }
-    // Its client status is this client's own, and says nothing about what servers want.
+    // The stored client status came from this client, so it does not reflect what the servers want.
     let states = stored.taskStates()
     do throws(TaskFailure) { try self.init(stored, at: now) } catch { throw .malformed }
     if isDataMoved { disk = .done }

@@ -3,7 +3,7 @@ import JSON
 import Templates
 import Workload
 
-/// The templates of a task, from its first turn to its end.
+/// The templates of a task, from its setup until it is dead.
 struct TaskTemplates: Sendable {
   var list: [TaskTemplate]
   /// Their files, relative to the task's directory.
@@ -11,9 +11,9 @@ struct TaskTemplates: Sendable {
   var answers: [TemplateQuery: JSONValue] = [:]
   /// Why a query has no answer.
   var errors: [TemplateQuery: String] = [:]
-  /// Queries with news since the last rendering; nil before the first.
+  /// Queries whose results changed since the last render; nil before the first.
   var changed: Set<TemplateQuery>?
-  /// When an event tells what is missing, and what the last one told.
+  /// When the next event about missing data is due, and the text of the last one.
   var noticeAt: Instant?
   var notice = ""
   var hasRunFirstScripts = false
@@ -39,7 +39,7 @@ extension AllocationMachine {
     }
   }
 
-  /// A task goes on with the last answer while servers fail.
+  /// A task keeps the last answer while queries fail.
   mutating func handle(_ answer: Result<JSONValue, TaskFailure>, to query: TemplateQuery, of task: String) {
     switch answer {
     case .failure(let error): templates[task]?.errors[query] = String(error.text.prefix(200))
@@ -76,8 +76,8 @@ extension AllocationMachine {
     }
   }
 
-  /// A task that starts gets the newest texts without waiting. False while a template has none.
-  mutating func takeNewestTexts(of index: Int) -> Bool {
+  /// A starting task gets the latest output without waiting. False while a template has not rendered.
+  mutating func takeLatestOutput(of index: Int) -> Bool {
     let name = tasks[index].task.name
     guard let list = templates[name]?.list else { return false }
     for (position, template) in list.enumerated() {
@@ -126,7 +126,7 @@ extension AllocationMachine {
       if written == nil {
         tasks[index].rendered[position] = text
       } else if !state.list[position].queries.isEmpty {
-        // Without queries only the restart of the agent has made it differ, and that must not disturb the task.
+        // Without queries, only an agent restart can change the output, and that must not disturb the task.
         state.list[position].schedule(text, at: now.instant, using: &effects.random)
       }
       let texts = Array(tasks[index].rendered.values) + state.list.compactMap(\.change?.text)
@@ -142,7 +142,7 @@ extension AllocationMachine {
     state.errors = state.errors.filter { queries.contains($0.key) }
   }
 
-  /// A template may read the payload and the texts of others, which are only written when the task starts.
+  /// A template may read the payload and other templates' output, which are not written until the task starts.
   private func unwrittenFiles(
     _ state: TaskTemplates, of index: Int, _ task: TaskPreparation
   ) -> [TemplateQuery: JSONValue] {

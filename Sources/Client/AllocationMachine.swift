@@ -2,21 +2,21 @@ import Base
 import Wire
 import Workload
 
-/// One allocation on this node: decides which of its tasks run, and what servers are told.
+/// One allocation on this node: decides which of its tasks run, and what is reported to the servers.
 ///
-/// Every `handle...` method changes what is known and then calls `advance`, which carries out whatever the rules now
-/// ask for. So the order of events never matters, and a restored allocation continues like any other.
+/// Every `handle...` method only updates state; `advance` then takes whatever steps are due. So the order of events
+/// never matters, and a restored allocation continues like any other.
 struct AllocationMachine: Sendable {
-  /// What an allocation needs to know of the rest of the client.
+  /// What an allocation needs from the rest of the client.
   struct Context {
     let host: TaskHost
     /// A server has answered since the agent started.
     var hasServerAnswered: Bool
-    /// When a server was heard last, or the agent started.
+    /// The last contact with a server, or the time the agent started.
     var lastContact: Instant
-    /// The allocations whose resources and data this one waits for have ended.
-    var isPlaceFree: Bool
-    /// The allocation before this one ran on this node.
+    /// The allocations whose resources and data this one needs have stopped.
+    var isUnblocked: Bool
+    /// The previous allocation ran on this node.
     var isPreviousHere = true
     /// Servers may still list one of its services.
     var isInCatalogue = false
@@ -36,14 +36,14 @@ struct AllocationMachine: Sendable {
 
   struct Ending: Hashable {
     let cause: Cause
-    /// The group's `shutdown_delay` is over.
+    /// When the group's `shutdown_delay` ends.
     var startsAt: Instant
     var hasBegun = false
-    /// Set while its services leave the catalogue, which comes first.
-    var withdrawingSince: Instant?
-    var isWithdrawn = false
+    /// Set while its services are being deregistered, which comes first.
+    var deregisteringSince: Instant?
+    var isDeregistered = false
 
-    var deadline: Instant { withdrawingSince.map { $0 + AllocationServices.withdrawalTimeout } ?? startsAt }
+    var deadline: Instant { deregisteringSince.map { $0 + AllocationServices.deregistrationTimeout } ?? startsAt }
   }
 
   var allocation: Allocation
@@ -55,25 +55,25 @@ struct AllocationMachine: Sendable {
   var network = AllocationNetwork()
   var services = AllocationServices()
   var templates = NameMap<TaskTemplates>()
-  /// The servers no longer list it: its directory and its record go when its tasks have ended.
+  /// The servers no longer list it: its directory and record are removed once its tasks have stopped.
   var isForgotten = false
-  /// Something changed that servers or the next run of the agent must know.
+  /// There are changes to report and to store.
   var isChanged = true
   var disk = DiskMove.undecided
   var turn = RestartTurn.none
-  /// The run of the machine in which its tasks were started or found.
+  /// The boot during which its tasks were started or recovered.
   var bootID = ""
   var hasRebooted = false
-  /// When lost tasks start although no server has answered.
+  /// When lost tasks restart even if no server has answered.
   var resumesAt: Instant?
-  /// All tasks end, and then start again in their order.
+  /// All tasks stop, then restart in lifecycle order.
   var isStartingOver = false
-  /// A user restarts the whole allocation, so the group's services leave the catalogue first.
+  /// A user is restarting the whole allocation, so the group's services are deregistered first.
   var isRestartingAll = false
   var killTimeoutMax = AllocationRules().killTimeoutMax
-  /// When `max_run_duration` has passed.
+  /// When `max_run_duration` expires.
   var expiresAt: Instant?
-  /// When the group ends by itself because no server is in reach (`stop_on_client_after`).
+  /// When the group stops because no server is reachable (`stop_on_client_after`).
   var abandonedAt: Instant?
 
   /// Throws when the allocation cannot run at all.
@@ -91,7 +91,7 @@ struct AllocationMachine: Sendable {
     self.group = group
     tasks = group.tasks.map { TaskRun($0, at: now.instant) }
     guard !allocation.isTerminal else {
-      // It ended in an earlier run of the agent.
+      // It became terminal in an earlier run of the agent.
       for index in tasks.indices { tasks[index].end(at: now) }
       ending = Ending(cause: .stopped, startsAt: now.instant)
       return
@@ -104,7 +104,7 @@ struct AllocationMachine: Sendable {
     setExpiry(at: now)
   }
 
-  /// Counted from the creation of the allocation, so that a restart of the agent changes nothing.
+  /// Counted from the allocation's creation, so that an agent restart does not affect it.
   private mutating func setExpiry(at now: Moment) {
     expiresAt = group.maxRunDuration.flatMap {
       $0 > .zero && job.type.ends ? now.instant + (allocation.createTime + $0 - now.wall) : nil
@@ -114,7 +114,7 @@ struct AllocationMachine: Sendable {
   // MARK: State
 
   var id: AllocationID { allocation.id }
-  /// No task runs or will run.
+  /// No task is running or will run.
   var hasEnded: Bool { tasks.allSatisfy(\.isDead) }
 
   var deadline: Instant? {
@@ -180,7 +180,7 @@ struct AllocationMachine: Sendable {
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), !tasks[index].isDead else { return }
     if case .chore(let outcome) = report { return finishChore(outcome, of: index, at: now, &effects) }
     isChanged = true
-    switch isEndedByReboot(report, tasks[index]) ? .lost : report {
+    switch wasKilledByReboot(report, tasks[index]) ? .lost : report {
     case .chore: break
     case .message(let text, let details): tasks[index].note("Driver", text, details, at: now)
     case .checked, .network: break
@@ -234,7 +234,7 @@ struct AllocationMachine: Sendable {
     _ index: Int, _ ending: RestartTracker.Ending, at now: Moment, _ effects: inout Effects
   ) {
     tasks[index].stop = nil
-    doubtNetwork()
+    recheckNetwork()
     if tasks[index].state.hasFailed { return tasks[index].end(at: now) }
     let ending = tasks[index].isUnhealthy ? .failure : ending
     let isFree = tasks[index].isRestartWanted && !tasks[index].isUnhealthy

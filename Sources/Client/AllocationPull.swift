@@ -7,14 +7,14 @@ import Workload
 struct AllocationPull: Sendable {
   var call: CallID?
   var address: SocketAddress?
-  /// What the open request asks for.
+  /// The allocations in the pending request.
   var ids: [AllocationID] = []
   /// When the next one starts, if anything is missing by then.
   var nextAt: Instant?
   var backoff = Backoff(minimum: .seconds(1), maximum: .seconds(30))
 
   static let timeout = Interval.seconds(60)
-  /// Allocations carry their whole job. More follow in the next request.
+  /// Each allocation carries its whole job. The rest follow in the next request.
   static let maximumCount = 256
 }
 
@@ -26,7 +26,7 @@ extension ClientMachine {
     else { return }
     var query = QueryOptions(region: configuration.region, allowStale: true)
     query.authToken = token
-    // A server that lags behind waits until it has them.
+    // A lagging server blocks until it has them.
     query.minimumQueryIndex = missing.index - 1
     query.maximumQueryTime = .seconds(30)
     let ids = missing.ids.prefix(AllocationPull.maximumCount)
@@ -54,7 +54,7 @@ extension ClientMachine {
     settle(at: now, effects: &effects)
     let missing = keeper.missing.ids
     guard !missing.isEmpty, pull.nextAt == nil else { return }
-    // Those that were deleted meanwhile leave the list, too, a little later.
+    // Allocations that were deleted in the meantime drop off the list shortly.
     if missing == before {
       pull.nextAt = now + pull.backoff.next(using: &effects.random)
     } else {
@@ -92,7 +92,7 @@ extension ClientMachine {
     pull = AllocationPull()
   }
 
-  /// What tasks learn of this machine.
+  /// What tasks can see of this machine.
   var taskHost: TaskHost {
     let node = configuration.node
     var host = TaskHost()

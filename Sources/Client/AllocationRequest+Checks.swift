@@ -8,7 +8,7 @@ extension AllocationRequest {
     USR1 USR2 WINCH XCPU XFSZ
     """.split(separator: " ").map { "SIG\($0)" }
 
-  /// A typing error must not reach the task as some other signal.
+  /// A typo must not reach the task as some other signal.
   func checkSignal() throws(FileFailure) {
     guard Self.signals.contains(signal.uppercased()) else {
       throw FileFailure(500, "invalid signal \(signal.quoted); use a name such as SIGHUP")

@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// What the shell does to see whether a service works.
+/// A health check for the shell to run.
 public struct CheckRequest: Hashable, Sendable {
   public enum Kind: String, Sendable {
     case tcp, http, grpc, script

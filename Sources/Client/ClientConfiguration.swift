@@ -21,7 +21,7 @@ public struct ClientConfiguration: Sendable {
   public var watchesAllocations = true
   /// Report `ClientStats.Stats` requests from servers as events for the shell to answer; otherwise reject them.
   public var servesStatistics = false
-  /// Holds a directory for each allocation; tasks learn it from their environment.
+  /// Contains a directory for each allocation; tasks find it in their environment.
   public var allocationsDirectory = ""
   /// The agent's own environment, which tasks without an isolated file system inherit.
   public var environment: NameMap<String> = [:]
@@ -51,7 +51,7 @@ public enum ClientTiming {
   public static let hedgeDelay = Interval.seconds(1)
   /// Limit of parallel requests in one round.
   public static let maximumParallel = 2
-  /// A server without a leader holds a request for 5 s before it says so.
+  /// A server without a leader holds a request for 5 s before failing it.
   public static let callTimeout = Interval.seconds(15)
   /// Bounds for the period that a server sends, so that no answer can make a client spin or fall silent.
   public static let heartbeatMin = Interval.seconds(1)
@@ -62,7 +62,7 @@ public enum ClientTiming {
   public static let resolveMin = Interval.seconds(1)
   /// Allocation queries: shortest time between two, and the longest delay after failures.
   public static let pollSpacing = Interval.seconds(1)
-  public static let pollSpacingAfterNews = Interval.milliseconds(20)
+  public static let pollSpacingAfterChange = Interval.milliseconds(20)
   public static let pollRetryMax = Interval.seconds(60)
   /// A server may hold the query for 300 s plus a sixteenth; the rest is for the network.
   public static let pollTimeout = Interval.seconds(335)

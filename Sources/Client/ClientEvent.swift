@@ -10,21 +10,20 @@ public enum ClientEvent: Hashable, Sendable {
   case serversChanged([SocketAddress])
   /// Another agent uses our node ID, which was created on another machine, so this disk is a copy. Call `adopt` with a
   /// new identity.
-  case identityWanted
+  case newIdentityNeeded
   /// The identity or the node's metadata changed: write `ClientMachine.persisted` to disk.
   case identityChanged
   /// Resolve these names and answer each with `handleResolved`.
   case resolve([String])
   /// There is a session with this server.
   case connectedTo(SocketAddress)
-  /// A server asks for this machine's statistics: reply with `answer` or `refuse`. Only sent when the configuration
-  /// says that they are served.
+  /// A server requests this machine's statistics: reply with `answer` or `refuse`. Only sent with `servesStatistics`.
   case statisticsRequested(RequestID)
   /// The result of a `forward`.
   case answered(ForwardID, ForwardAnswer)
   /// Bytes of an `openStream`.
   case streamBytes(ForwardID, [UInt8])
-  /// The end of an `openStream`, with an error text if it could not begin.
+  /// The end of an `openStream`, with an error message if it could not be opened.
   case streamEnded(ForwardID, String?)
   /// A server wants this agent's log: call `monitored` for each line of at least this level, and without a line about
   /// once a second.
@@ -33,11 +32,11 @@ public enum ClientEvent: Hashable, Sendable {
   case files(FileDirective)
   /// Carry this out and answer with `handleTask`.
   case task(TaskDirective)
-  /// Write this record to disk before carrying out what follows; nil: remove it. `restore` takes it back.
+  /// Write this record to disk before handling later events; nil removes it. `restore` reads it back.
   case storeAllocation(AllocationID, [UInt8]?)
 }
 
-/// Identifies a call that the client makes on behalf of someone else.
+/// Identifies a call that the client forwards.
 public struct ForwardID: Hashable, Sendable {
   let number: UInt64
 }

@@ -12,9 +12,9 @@ struct AllocationPoll: Sendable {
   var nextAt: Instant?
   /// Index of the last answer; 0 asks for an immediate answer.
   var index: UInt64 = 0
-  /// A list has contradicted what this client knows, and only the leader's answer counts.
+  /// A list contradicted the client's state, so only the leader's answer counts.
   var asksLeader = false
-  /// By allocation: what lets it fetch the disk of the previous one.
+  /// By allocation: the token for fetching the previous allocation's disk.
   var migrateTokens = DriverValue.null
   var backoff = Backoff(minimum: ClientTiming.pollSpacing, maximum: ClientTiming.pollRetryMax)
 }
@@ -57,12 +57,13 @@ extension ClientMachine {
       var reader = MessagePackReader(bytes.bytes)
       do throws(WireError) {
         let list = try AllocationList(&reader)
-        // News often comes in bursts, and each task that waits for it starts later.
-        let isNews = poll.index > 0 && list.meta.index > poll.index
-        // A query with index 0 would always be answered at once.
+        // Changes often come in bursts, and any delay here delays the start of tasks.
+        let hasChanged = poll.index > 0 && list.meta.index > poll.index
+        // A query with index 0 would never block.
         poll.index = max(1, list.meta.index)
         poll.backoff.reset()
-        poll.nextAt = max(now, poll.startedAt + (isNews ? ClientTiming.pollSpacingAfterNews : ClientTiming.pollSpacing))
+        poll.nextAt = max(
+          now, poll.startedAt + (hasChanged ? ClientTiming.pollSpacingAfterChange : ClientTiming.pollSpacing))
         take(list, at: now, effects: &effects)
       } catch {
         failPoll("cannot decode answer: \(error)", at: now, effects: &effects)
@@ -85,21 +86,21 @@ extension ClientMachine {
     let index = list.meta.index
     if !poll.asksLeader, keeper.isContradicted(by: allocations, index: index) {
       (poll.asksLeader, poll.index, poll.nextAt) = (true, 0, now)
-      // What it brings could be newer than the leader's answer, which would then look like a restored backup.
+      // The pull's result could be newer than the leader's answer, which would then look like a restored backup.
       return endPull(at: now, effects: &effects)
     }
     poll.asksLeader = false
     poll.migrateTokens = list.migrateTokens
     if keeper.awaitsRestore(allocations, index: index, at: now) {
       return effects.log.logSparingly(
-        .warn, Self.logModule, "the servers have lost their data; restore a backup, or this node's tasks will end",
+        .warn, Self.logModule, "the servers have lost their data; restore a backup, or this node's tasks will stop",
         ["index": "\(index)", "known": "\(keeper.highestIndex)"], at: now)
     }
     if keeper.take(list: allocations, index: index) {
       keeper.reportAll()
       registerServicesAgain(at: now)
     }
-    // A server would hold the request for an allocation that was purged, and all new ones would wait behind it.
+    // A server would block the request for a purged allocation, and all new ones would wait behind it.
     if pull.call != nil, pull.ids.contains(where: { allocations[$0] == nil }) { endPull(at: now, effects: &effects) }
     if pull.call == nil { pull.nextAt = now }
     settle(at: now, effects: &effects)

@@ -23,16 +23,16 @@ extension ClientMachine {
       }
       let start = method == .allocationsRestart ? configuration.stopwatch.start() : nil
       defer { restartTimes.record(configuration.stopwatch.stop(start)) }
-      let question = FileQueryID(request: id)
+      let query = FileQueryID(request: id)
       switch method {
-      case .fileSystemList: emit(.files(.ask(question, .list(allocation, path: request.path))))
-      case .fileSystemStat: emit(.files(.ask(question, .stat(allocation, path: request.path))))
+      case .fileSystemList: emit(.files(.ask(query, .list(allocation, path: request.path))))
+      case .fileSystemStat: emit(.files(.ask(query, .stat(allocation, path: request.path))))
       case .allocationsChecks:
         let time = moment(at: now).wall
         rpc.respond(to: id, at: now, effects: &effects) { machine.packChecks(at: time, into: &$0) }
       case .allocationsStats:
         let tasks = machine.tasks.filter { request.task.isEmpty || $0.task.name == request.task }
-        emit(.files(.ask(question, .usage(allocation, tasks: tasks.map(\.task.name)))))
+        emit(.files(.ask(query, .usage(allocation, tasks: tasks.map(\.task.name)))))
       case .allocationsCollect:
         guard keeper.garbage.contains(where: { $0.id == allocation }) else {
           throw FileFailure(500, "No such allocation on client, or allocation not eligible for GC")
@@ -66,7 +66,7 @@ extension ClientMachine {
     }
   }
 
-  /// One task, or all that run.
+  /// Restarts one task, or all running tasks.
   private mutating func restart(
     _ machine: AllocationMachine, _ task: String, at now: Instant, effects: inout Effects
   ) throws(FileFailure) {
@@ -101,7 +101,7 @@ extension ClientMachine {
     throw FileFailure(500, "\(count) occurred:\n\(failures.joined())\n")
   }
 
-  /// The answer to `.ask`: a function that appends the value of the reply's only field.
+  /// The answer to `.ask`: the encoded reply, or a failure.
   public mutating func answerFiles(
     _ id: FileQueryID, _ result: Result<[UInt8], FileFailure>, at now: Instant, effects: inout Effects
   ) {
@@ -114,7 +114,7 @@ extension ClientMachine {
 
   // MARK: Content
 
-  /// The request of a reader has arrived.
+  /// Handles a reader's request.
   mutating func openFile(
     _ handle: StreamHandle, _ method: RPCMethod, _ request: AllocationRequest
   ) throws(FileFailure) {
@@ -183,7 +183,7 @@ extension ClientMachine {
     }
   }
 
-  /// Sends a piece of what a reader asked for. False: wait for `.resume` before the next one.
+  /// Sends a chunk to a reader. If it returns false, wait for `.resume` before sending the next.
   public mutating func sendFile(
     _ id: FileReaderID, _ payload: [UInt8], at now: Instant, effects: inout Effects
   ) -> Bool {

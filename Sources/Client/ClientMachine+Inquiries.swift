@@ -3,7 +3,7 @@ import RPC
 import Wire
 import Workload
 
-/// A blocking query about other allocations, which one of this node waits for.
+/// A blocking query about other allocations, on behalf of a local one that is waiting for them.
 struct Inquiry: Sendable {
   enum Subject: Hashable {
     case allocation(AllocationID)
@@ -14,11 +14,11 @@ struct Inquiry: Sendable {
   let subject: Subject
   var call: CallID?
   var index: UInt64 = 0
-  /// Nil while a call is open.
+  /// Nil while a call is in flight.
   var nextAt: Instant?
   var backoff = Backoff(minimum: .seconds(1), maximum: .seconds(15))
 
-  /// Short, because the answer can also change its meaning as time passes.
+  /// Short, because the meaning of an answer also depends on the current time.
   static let wait = Interval.seconds(5)
   static let spacing = Interval.milliseconds(250)
 }
@@ -57,7 +57,7 @@ extension ClientMachine {
     case .node(let node): (method, field, value) = (.nodeGetNode, "NodeID", node)
     case .siblings(let job):
       (method, field, value) = (.jobAllocations, "JobID", job.id)
-      // A node may not read jobs, and without ACLs anybody may.
+      // A node's token may not read jobs, but without ACLs an anonymous request may.
       (options.namespace, options.authToken) = (job.namespace, "")
     }
     inquiry.nextAt = nil
@@ -92,7 +92,7 @@ extension ClientMachine {
       inquiry.nextAt = now + inquiry.backoff.next(using: &effects.random)
       effects.log.logSparingly(
         .warn, Self.logModule, "error querying other allocations", ["alloc_id": "\(id)", "error": failure], at: now)
-      // Servers with ACLs never show the queue, which leaves the template's splay.
+      // Servers with ACLs never reveal the queue, so only the template's splay applies.
       if failure.contains(Self.permissionDenied) {
         keeper.change(id) { if case .waiting(let task, _, _) = $0.turn { $0.turn = .granted(task: task) } }
       }

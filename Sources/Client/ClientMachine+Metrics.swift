@@ -3,9 +3,9 @@ import Monitoring
 import Wire
 import Workload
 
-/// A client's metrics, under Nomad's names. What the host and the tasks really use is measured by the shell.
+/// A client's metrics, under Nomad's names. The shell measures actual host and task usage.
 extension ClientMachine {
-  /// Those that have ended count until their directories are removed.
+  /// Terminal allocations count until they are garbage collected.
   public var allocationCount: Int { keeper.machines.count }
 
   public var nodeLabels: Metrics.Labels {
@@ -98,7 +98,7 @@ extension AllocatedResources.Task {
   fileprivate var memoryLimitMB: Double { Double(max(memoryMB, memoryMaxMB)) }
 }
 
-/// What has happened to a task since the agent started.
+/// A task's counters since the agent started.
 struct TaskCounts: Hashable, Sendable {
   private(set) var starts: UInt64 = 0
   private(set) var outOfMemory: UInt64 = 0

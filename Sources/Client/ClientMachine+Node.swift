@@ -5,7 +5,7 @@ import Workload
 
 /// Requests about the node as a whole: its metadata, and garbage collection.
 extension ClientMachine {
-  /// Half of what servers accept as a registration, or the node could shut itself out.
+  /// Half of the servers' size limit for a registration, so that the node cannot lock itself out.
   private static let maximumMetaBytes = 128 << 10
 
   private var configuredMeta: NameMap<String> {
@@ -18,8 +18,8 @@ extension ClientMachine {
     return meta
   }
 
-  /// Answers a call of this agent's HTTP API without a server. Nil: it is not about this node.
-  public mutating func answerOwn(_ name: String, _ body: [UInt8], at now: Instant) -> ForwardAnswer? {
+  /// Answers an HTTP API call locally, without a server. Nil if it is not about this node.
+  public mutating func answerLocally(_ name: String, _ body: [UInt8], at now: Instant) -> ForwardAnswer? {
     guard let method = RPCMethod(rawValue: name), method.isAboutNode, !isStopped,
       let node = try? DriverValue(member: "NodeID", of: body.bytes).string, node.isEmpty || node == persisted.nodeID
     else { return nil }
@@ -65,7 +65,7 @@ extension ClientMachine {
     return .reply(reply)
   }
 
-  /// Returns why nothing was changed.
+  /// Returns an error message if the changes are rejected.
   private mutating func apply(_ changes: NameMap<DriverValue>, at now: Instant) -> String? {
     guard !changes.isEmpty else { return "missing required Meta object" }
     var applied = persisted.appliedMeta

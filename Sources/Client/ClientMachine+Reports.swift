@@ -7,19 +7,19 @@ import Workload
 struct AllocationReports: Sendable {
   var call: CallID?
   var address: SocketAddress?
-  /// What the open request holds.
+  /// The allocations in the pending request.
   var ids: [AllocationID] = []
   var nextAt: Instant?
 
   static let delay = Interval.milliseconds(200)
   static let retryDelay = Interval.seconds(5)
   static let timeout = Interval.seconds(30)
-  /// More follow in the next request.
+  /// The rest follow in the next request.
   static let maximumCount = 512
 }
 
 extension ClientMachine {
-  /// Nothing is reported before the first list of allocations: only then is it known what servers still want.
+  /// Nothing is reported before the first allocation list shows what the servers still want.
   mutating func scheduleReport(at now: Instant) {
     guard reports.call == nil, reports.nextAt == nil, keeper.hasServerAnswered, !keeper.unreported.isEmpty else {
       return
@@ -30,7 +30,7 @@ extension ClientMachine {
   mutating func sendReports(at now: Instant, effects: inout Effects) {
     reports.nextAt = nil
     guard reports.call == nil, status.isRegistered, let address = servers.first else { return }
-    let list = keeper.takeReports(maximum: AllocationReports.maximumCount)
+    let list = keeper.applyReports(maximum: AllocationReports.maximumCount)
     guard !list.isEmpty else { return }
     var write = WriteRequest(region: configuration.region)
     write.authToken = token

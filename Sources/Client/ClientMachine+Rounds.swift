@@ -16,7 +16,7 @@ struct Round: Sendable {
 
   let kind: Kind
   let startedAt: Instant
-  /// Of the node as it is registered in this round.
+  /// The node revision that this round registers.
   let nodeRevision: Int
   /// Servers not asked yet, in order.
   var queue: [SocketAddress]
@@ -104,7 +104,7 @@ extension ClientMachine {
 
   mutating func hedge(at now: Instant, effects: inout Effects) {
     round?.hedgeAt = nil
-    // At the end of the list, wait for the silent server: the fallback is only for when all have failed.
+    // At the end of the list, wait for the slow server: the fallback applies only when all have failed.
     guard let current = round, !current.queue.isEmpty else { return }
     askNext(at: now, effects: &effects)
   }
@@ -161,9 +161,9 @@ extension ClientMachine {
     switch kind {
     case .registration:
       effects.log.log(.info, Self.logModule, "node registration complete")
-      hasToldOfRival = false
+      hasLoggedIDConflict = false
       status.isRegistered = true
-      // Servers may have given up this node's allocations meanwhile.
+      // Servers may have marked this node's allocations as lost in the meantime.
       keeper.reportAll()
       scheduleReport(at: now)
       registerServicesAgain(at: now)
@@ -179,7 +179,7 @@ extension ClientMachine {
             "since_last_heartbeat": "\((now - last).seconds)s",
           ])
       }
-      // The answer that told of a change of status may have been lost, so a long silence counts too.
+      // The answer that reported a status change may have been lost, so a long silence counts too.
       if response.index != 0 || now - keeper.lastContact > status.heartbeatPeriod + ClientTiming.callTimeout {
         registerServicesAgain(at: now)
       }
@@ -217,7 +217,7 @@ extension ClientMachine {
       keep(identity: "")
       nextRound = now
     case .registration, .heartbeat:
-      if text.contains(NodeIDTaken.prefix), isCopy { emit(.identityWanted) }
+      if text.contains(NodeIDTaken.prefix), isCopy { emit(.newIdentityNeeded) }
       let wait = backoff.next(using: &effects.random)
       nextRound = now + wait
       logFailure(kind, text, wait, &effects)
@@ -237,8 +237,8 @@ extension ClientMachine {
   static let permissionDenied = "Permission denied"
   static let secretMismatch = "node secret ID does not match"
 
-  /// Registers a node that the servers do not know, or know with another secret: at once the first time, with a growing
-  /// delay when it is forgotten again and again.
+  /// Registers a node that the servers do not know, or know with another secret: immediately the first time, with
+  /// backoff if they keep forgetting it.
   mutating func registerAgain(at now: Instant, effects: inout Effects) {
     effects.log.log(.info, Self.logModule, "re-registering node")
     status.isRegistered = false
@@ -266,8 +266,8 @@ extension ClientMachine {
   ) {
     // Only the operator can fix this, so it is logged once.
     if error.contains(NodeIDTaken.prefix) {
-      guard !hasToldOfRival else { return }
-      hasToldOfRival = true
+      guard !hasLoggedIDConflict else { return }
+      hasLoggedIDConflict = true
     }
     switch kind {
     case .registration: effects.log.log(.error, Self.logModule, "error registering", ["error": error])

@@ -47,7 +47,7 @@ extension ClientMachine {
     followHead(at: now, effects: &effects)
   }
 
-  /// A connection has ended. If it carried the heartbeats, the next one soon goes to another server.
+  /// A connection has closed. If it carried the heartbeats, the next one is sent early, to another server.
   mutating func sessionEnded(_ session: SessionID, at now: Instant, effects: inout Effects) {
     guard let position = sessions.firstIndex(where: { $0.id == session }) else { return }
     let peer = sessions[position].peer
@@ -69,7 +69,7 @@ extension ClientMachine {
     nextRound = min(due, now + effects.random.interval(ClientTiming.retryMin, spread))
   }
 
-  /// Moves some clients to other servers now and then, so that a restarted server gets its share again.
+  /// Periodically moves some clients to other servers, so that a restarted server gets its share again.
   mutating func rebalance(at now: Instant, effects: inout Effects) {
     if status.isRegistered {
       servers.shuffle(using: &effects.random)
@@ -111,7 +111,7 @@ extension ClientMachine {
     if nextRound != nil { nextRound = now }
   }
 
-  /// Replaces the list with an operator's until a server sends its own. The next round starts at once.
+  /// Replaces the list with an operator's until a server sends its own. The next round starts immediately.
   public mutating func setServers(_ list: [SocketAddress], at now: Instant, effects: inout Effects) {
     guard !list.isEmpty, !isStopped else { return }
     servers = ServerList(list)

@@ -3,12 +3,12 @@ import RPC
 import Wire
 import Workload
 
-/// A service that the servers have, or may have. It has one call at a time, so that a removal cannot overtake its
-/// registration.
+/// A service that is, or may be, registered with the servers. One call at a time, so that a deregistration cannot
+/// overtake its registration.
 struct CatalogueEntry: Sendable {
   var service: OfferedService
   var isWanted = true
-  /// The last call says what is wanted now, and has not failed.
+  /// The last call matches the desired state and has not failed.
   var isSent = false
   var call: CallID?
   var retryAt: Instant?
@@ -18,7 +18,7 @@ struct CatalogueEntry: Sendable {
   static let timeout = Interval.seconds(10)
 }
 
-/// Keeps the servers' catalogue equal to the services that are offered here.
+/// Keeps the servers' catalogue in sync with the local services.
 extension ClientMachine {
   mutating func updateCatalogue(at now: Instant, effects: inout Effects) {
     var offered: [String: OfferedService] = [:]
@@ -92,7 +92,7 @@ extension ClientMachine {
       effects.log.logSparingly(
         .warn, Self.logModule, "error updating service", ["service": entry.service.name, "error": error], at: now)
     }
-    // Servers delete the services of an allocation that has ended, so there is no need to try for ever.
+    // Servers delete the services of a terminal allocation, so there is no need to retry forever.
     let isGone = !entry.isWanted && (entry.isSent || keeper.machines[entry.service.owner.allocation] == nil)
     catalogue[id] = isGone ? nil : entry
     updateCatalogue(at: now, effects: &effects)

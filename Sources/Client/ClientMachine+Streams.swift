@@ -14,7 +14,7 @@ struct ClientStream: Sendable {
   var queue: [SocketAddress]
   var handle: StreamHandle?
   var isOpen = false
-  /// Bytes that were given to a caller who takes no more for now. The sender gets no window for them yet.
+  /// Bytes delivered to a paused caller, for which the sender has not been granted window yet.
   var owed = 0
   var isPaused = false
 }
@@ -25,7 +25,7 @@ struct ClientFollower: Sendable {
   let method: RPCMethod
   /// The bytes of the request so far; empty once it was reported.
   var request: [UInt8] = []
-  var isTold = false
+  var isReported = false
 }
 
 /// Streaming RPCs of a client agent: those it opens at servers, and what it serves to servers.
@@ -132,7 +132,7 @@ extension ClientMachine {
     case .streamDrained(let handle):
       if let position = position(of: handle) {
         pump(position, at: now, effects: &effects)
-      } else if followers.contains(where: { $0.handle == handle && $0.isTold && $0.method != .agentMonitor }) {
+      } else if followers.contains(where: { $0.handle == handle && $0.isReported && $0.method != .agentMonitor }) {
         emit(.files(.resume(FileReaderID(handle: handle))))
       }
     case .streamEnded(let handle): streamEnded(handle, at: now, effects: &effects)
@@ -164,7 +164,7 @@ extension ClientMachine {
     }
     guard let position = followers.firstIndex(where: { $0.handle == handle }) else { return }
     let follower = followers.remove(at: position)
-    guard follower.isTold else { return }
+    guard follower.isReported else { return }
     emit(follower.method == .agentMonitor ? .monitorEnded(handle) : .files(.close(FileReaderID(handle: handle))))
   }
 
@@ -185,23 +185,23 @@ extension ClientMachine {
     of handle: StreamHandle, _ bytes: RawSpan, at now: Instant, effects: inout Effects
   ) {
     guard let position = followers.firstIndex(where: { $0.handle == handle }) else { return }
-    if followers[position].isTold, followers[position].method != .allocationsExec { return }
+    if followers[position].isReported, followers[position].method != .allocationsExec { return }
     followers[position].request.append(contentsOf: bytes)
-    if followers[position].isTold { return takeInput(position, at: now, effects: &effects) }
+    if followers[position].isReported { return takeInput(position, at: now, effects: &effects) }
     let received = followers[position].request
     var reader = MessagePackReader(received.bytes)
     let method = followers[position].method
     do throws(WireError) {
       guard method == .agentMonitor else {
         let request = try AllocationRequest(&reader)
-        followers[position].isTold = true
+        followers[position].isReported = true
         followers[position].request = method == .allocationsExec ? Array(received[reader.offset...]) : []
         defer { takeInput(position, at: now, effects: &effects) }
         return open(handle, method, request, at: now, effects: &effects)
       }
       let request = try MonitorRequest(&reader)
       guard let level = request.level else { return refuse(handle, "Unknown log level", at: now, effects: &effects) }
-      followers[position].isTold = true
+      followers[position].isReported = true
       followers[position].request = []
       emit(.monitorStarted(handle, level: level, json: request.isJSON, plain: request.isPlain))
     } catch {

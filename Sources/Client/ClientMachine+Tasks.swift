@@ -23,7 +23,7 @@ extension ClientMachine {
     settle(at: now.instant, effects: &effects)
   }
 
-  /// What became of a `.task` directive, or of a task that runs.
+  /// Handles the outcome of a `.task` directive, or a report about a running task.
   public mutating func handleTask(_ id: TaskID, _ report: TaskReport, at now: Instant, effects: inout Effects) {
     guard !isStopped else { return }
     keeper.handle(report, of: id, at: moment(at: now), &effects)
@@ -78,7 +78,7 @@ extension ClientMachine {
   }
 
   var settlingDeadline: Instant? {
-    // A call can fail at once, and its event must not wait for the next packet.
+    // A call can fail immediately, and its event must not wait for the next packet.
     if rpc.hasEvents { return clock.instant }
     let next = inquiries.values.reduce(earliest(keeper.deadline, renderAt)) { earliest($0, $1.nextAt) }
     let due = watches.values.reduce(next) { earliest($0, $1.nextAt) }

@@ -5,7 +5,7 @@ import Templates
 import Wire
 import Workload
 
-/// A blocking query for the templates of a task. Tasks share none, because each asks with its own identity.
+/// A blocking query for a task's templates. Not shared between tasks, because each uses its own identity.
 struct TemplateWatch: Sendable {
   struct Key: Hashable, Comparable {
     let task: TaskID
@@ -17,13 +17,13 @@ struct TemplateWatch: Sendable {
   var call: CallID?
   var address: SocketAddress?
   var index: UInt64 = 0
-  /// Nil while a call is open, or if the answer holds for ever.
+  /// Nil while a call is in flight, or if the answer never expires.
   var nextAt: Instant?
   var backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(15))
 
   static let wait = Interval.minutes(1)
   static let spacing = Interval.milliseconds(100)
-  /// Half the streams of a session, so that heartbeats always find one. Further queries wait for room.
+  /// Half of a session's streams, so that heartbeats always get one. Further queries wait for a free slot.
   static let maximumCount = 2048
 }
 
@@ -41,7 +41,7 @@ extension ClientMachine {
     }
     for key in wanted.subtracting(watches.keys).sorted() where watches.count < TemplateWatch.maximumCount {
       watches[key] = TemplateWatch(nextAt: now)
-      // A new token could restart the task, so the one from before a restart of the agent serves its time.
+      // A new token could restart the task, so one from before an agent restart is kept until its renewal is due.
       if let token = keeper.machines[key.task.allocation]?.token(for: key.query, of: key.task.task) {
         let time = NamedIdentity.timeToRenewal(of: token, at: moment(at: now).wall)
         watches[key]?.nextAt = time.map { now + $0 }
@@ -132,7 +132,7 @@ extension ClientMachine {
 }
 
 extension AllocationMachine {
-  /// The token that servers have signed for a task. Without one it asks as nobody, never with the node's secret.
+  /// The token that the servers signed for a task. Without one, queries are anonymous; they never use the node secret.
   fileprivate func identity(of task: String) -> String? {
     let fields = allocation.fields
     guard let range = fields.range(of: "SignedIdentities") else { return nil }

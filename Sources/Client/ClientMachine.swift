@@ -10,9 +10,9 @@ import Workload
 /// Calling order: the shell passes each input to the matching `handle...` method and calls `handleTimeout` when
 /// `deadline` has passed; after each call it takes `takeEvents()`. To start, call `handleTimeout` once after `init`.
 ///
-/// One *round* asks the servers of the list one after the other until one answers. The next server is asked at once
-/// when one fails, and in parallel when one is silent for a second. Only when every server of the list has failed are
-/// the configured ones and the resolved names tried, and the next round is delayed (100 ms, doubling to 15 s).
+/// One *round* tries the listed servers in turn until one answers. The next server is tried immediately when one fails,
+/// and in parallel when one is silent for a second. Only when every listed server has failed are the configured ones
+/// and the resolved names tried, and the next round is delayed (100 ms, doubling to 15 s).
 public struct ClientMachine: Sendable {
   public let configuration: ClientConfiguration
   /// Identity and last server list, to be kept on disk.
@@ -28,7 +28,7 @@ public struct ClientMachine: Sendable {
   var resolved: [(name: String, addresses: [SocketAddress])] = []
   var nextResolve: Instant
   var isStopped = false
-  /// As the servers last said.
+  /// As last reported by the servers.
   var eligibility = "eligible"
 
   /// The available drivers, and their revision.
@@ -36,7 +36,7 @@ public struct ClientMachine: Sendable {
   var nodeRevision = 0
   /// The revision that the servers have.
   var registeredRevision = 0
-  /// Of a registration that a slow server may still carry out, over a later one.
+  /// The revision of a registration that a slow server may still apply, overwriting a later one.
   var strayRevision: Int?
   var round: Round?
   /// When the next round starts; `nil` while one is running.
@@ -44,8 +44,8 @@ public struct ClientMachine: Sendable {
   var backoff = Backoff(minimum: ClientTiming.retryMin, maximum: ClientTiming.retryMax)
   /// How often servers have forgotten the registration since the last successful heartbeat.
   var losses = 0
-  /// Whether the log already says that another agent has the node ID.
-  var hasToldOfRival = false
+  /// Whether the node ID conflict has been logged.
+  var hasLoggedIDConflict = false
   var nextRebalance: Instant
   var poll = AllocationPoll()
   var pull = AllocationPull()
@@ -56,9 +56,9 @@ public struct ClientMachine: Sendable {
   var consulServices: [ConsulService] = []
   var catalogue = NameMap<CatalogueEntry>()
   var watches: [TemplateWatch.Key: TemplateWatch] = [:]
-  /// Set when templates have answers that they have not seen.
+  /// Set when templates have new answers to render.
   var renderAt: Instant?
-  /// Both clocks as they were read last.
+  /// The last reading of both clocks.
   var clock = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
   var sessions: [(id: SessionID, peer: SocketAddress)] = []
   /// The last push that was used, to recognise an older one that arrives later on the same session.
@@ -74,7 +74,7 @@ public struct ClientMachine: Sendable {
   /// How long requests to restart an allocation took.
   var restartTimes = Series()
 
-  /// The first round is due at once. Known servers are the configured addresses and the persisted list; the first
+  /// The first round is due immediately. Known servers are the configured addresses and the persisted list; the first
   /// events ask for the names to be resolved.
   public init(
     configuration: ClientConfiguration, restoring persisted: ClientPersistedState, at now: Instant,
@@ -184,7 +184,7 @@ public struct ClientMachine: Sendable {
     events = []
   }
 
-  /// Continues with a new identity, in answer to `.identityWanted`. Both arguments are UUIDs of 36 characters.
+  /// Continues with a new identity, in answer to `.newIdentityNeeded`. Both arguments are UUIDs of 36 characters.
   public mutating func adopt(nodeID: String, secretID: String, at now: Instant, effects: inout Effects) {
     guard !isStopped else { return }
     effects.log.log(
@@ -211,7 +211,7 @@ public struct ClientMachine: Sendable {
     takeRPCEvents(at: now, effects: &effects)
   }
 
-  /// Answers a server's request with an error text.
+  /// Answers a server's request with an error message.
   public mutating func refuse(_ request: RequestID, error: String, at now: Instant, effects: inout Effects) {
     rpc.fail(request, error: error, at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)

@@ -13,7 +13,7 @@ public struct ClientPersistedState: Hashable, Sendable {
   public var signedIdentity = ""
   /// The last list from a server; tried in addition to the configured ones.
   public var servers: [SocketAddress] = []
-  /// From `node meta apply`: a text, or null for a configured key that was unset.
+  /// From `node meta apply`: a string, or null for a configured key that was unset.
   var appliedMeta: NameMap<DriverValue> = [:]
 
   /// The shell creates the identity from the operating system's random source, since it contains a secret.

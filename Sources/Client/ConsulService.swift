@@ -3,7 +3,7 @@ import JSON
 import Wire
 import Workload
 
-/// A service as a Consul agent is told of it. Consul runs the checks too, so they go on while this agent is away.
+/// A service as registered with a Consul agent. Consul runs the checks too, so they continue while this agent is down.
 public struct ConsulService: Hashable, Sendable {
   public let id: String
   /// The body of `/v1/agent/service/register`.
@@ -11,7 +11,7 @@ public struct ConsulService: Hashable, Sendable {
   /// The bodies of `/v1/agent/check/update` for script checks, by their IDs.
   public var results: NameMap<JSONValue> = [:]
 
-  /// The key in `Meta` that tells this client's services from those of others at the same Consul agent.
+  /// The `Meta` key that distinguishes this client's services from others on the same Consul agent.
   public static let ownerKey = "nomadd-node"
 
   init(_ service: OfferedService, _ block: DriverValue, _ preparation: TaskPreparation, text: (DriverValue) -> String) {
@@ -46,7 +46,7 @@ public struct ConsulService: Hashable, Sendable {
     results["_nomad-check-\(check.id)"] = ["Status": .string(status), "Output": .string(outcome.output(of: .script))]
   }
 
-  /// Empty members are left out, because older agents refuse names that they do not know.
+  /// Empty fields are omitted, because older agents reject unknown fields.
   private static func definition(_ check: ServiceCheck, _ block: DriverValue) -> JSONValue {
     let request = check.request
     var result = JSONObject()
@@ -81,11 +81,11 @@ public struct ConsulService: Hashable, Sendable {
 }
 
 extension ClientMachine {
-  /// What a Consul agent on this machine says about itself. Registers the node again if anything changed.
+  /// Handles a new fingerprint of the local Consul agent. Re-registers the node if anything changed.
   public mutating func setConsul(_ attributes: [NodeAttribute], at now: Instant) {
     guard attributes != consulAttributes, !isStopped else { return }
     consulAttributes = attributes
-    // Templates for which the native catalogue stood in now ask Consul.
+    // Templates that fell back to the native catalogue now query Consul.
     for key in watches.keys where key.query.kind == .service || key.query.kind == .services {
       keeper.change(key.task.allocation) { _ = $0.templates[key.task.task]?.changed?.insert(key.query) }
       renderAt = now

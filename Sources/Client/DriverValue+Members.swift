@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// Reads the parts of jobs and replies that only clients need. As in Go, what is missing has its zero value.
+/// Reads the parts of jobs and replies that only clients need. As in Go, missing fields have their zero value.
 extension DriverValue {
   /// Decodes one member of an encoded map.
   init(member name: StaticString, of map: RawSpan) throws(WireError) {

@@ -8,7 +8,7 @@ public struct FileReaderID: Hashable, Sendable {
   let handle: StreamHandle
 }
 
-/// Names a question of a server about an allocation.
+/// Identifies a server's query about an allocation.
 public struct FileQueryID: Hashable, Sendable {
   let request: RequestID
 }
@@ -21,7 +21,7 @@ public enum FileDirective: Hashable, Sendable {
   case open(FileReaderID, FileRequest)
   /// The same for the ephemeral disk, as a tar archive.
   case snapshot(FileReaderID, AllocationID, tasks: [String])
-  /// Run a program in a task; its output goes where the content of a file would.
+  /// Run a program in a task; its output is sent like file content.
   case execute(FileReaderID, ExecRequest)
   case input(FileReaderID, ExecInput)
   /// The reader has caught up after `sendFile` returned false.
@@ -35,11 +35,11 @@ public enum FileQuery: Hashable, Sendable {
   case list(AllocationID, path: String)
   /// Answer: `Info`
   case stat(AllocationID, path: String)
-  /// What these tasks use; answer: `Stats`
+  /// Resource usage of these tasks; answer: `Stats`
   case usage(AllocationID, tasks: [String])
 }
 
-/// Why a file cannot be read, with the HTTP status that says so.
+/// Why a file cannot be read, with the matching HTTP status.
 public struct FileFailure: Error, Hashable, Sendable {
   public var status: Int
   public var text: String
@@ -67,13 +67,13 @@ public struct FileRequest: Hashable, Sendable {
   public var offset: Int64
   /// The offset counts back from the end.
   public var isFromEnd: Bool
-  /// Bytes at most; 0: all.
+  /// Maximum number of bytes; 0: no limit.
   public var limit: Int64
   /// Send the content itself instead of JSON frames.
   public var isPlain: Bool
-  /// Continue at the end, as the file grows.
+  /// Keep reading as the file grows.
   public var follows: Bool
-  /// The directory is gone: read what `keepLogs` has kept.
+  /// The directory was garbage collected: read what `keepLogs` saved.
   public var isCollected = false
 
   public init(_ allocation: AllocationID, _ content: Content, offset: Int64 = 0, isFromEnd: Bool = false) {
@@ -87,7 +87,7 @@ public struct FileRequest: Hashable, Sendable {
   }
 }
 
-/// The fields that requests about one allocation have. Those that a method does not have stay empty.
+/// The fields of all requests about one allocation. Those that a method does not use stay empty.
 struct AllocationRequest {
   var allocation = ""
   var task = ""

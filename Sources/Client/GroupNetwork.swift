@@ -7,7 +7,7 @@ public struct NetworkRequest: Hashable, Sendable {
   public var mode: String
   public var hostname = ""
   public var ports: [AllocatedPort] = []
-  /// On all addresses of the host, and not only on that of each port.
+  /// Publish ports on all host addresses, not just each port's own.
   public var publishesEverywhere = true
   /// Containers can only join the namespace of another container.
   public var hasContainers = false
@@ -35,10 +35,10 @@ public struct GroupNetwork: Hashable, Sendable {
   }
 }
 
-/// Where a container is in a network of its engine.
+/// A container's address in one of the engine's networks.
 public struct ContainerAddress: Hashable, Sendable {
   public var host: String
-  /// Services use it unless they say otherwise.
+  /// Services use it by default.
   public var isAdvertised: Bool
 
   public init(host: String, isAdvertised: Bool) {
@@ -50,6 +50,6 @@ public struct ContainerAddress: Hashable, Sendable {
 public enum NetworkReport: Hashable, Sendable {
   case ready(GroupNetwork)
   case failed(TaskFailure)
-  /// Comes before `.started`, if the specification wants it.
+  /// Sent before `.started` if the specification has `wantsAddress`.
   case container(ContainerAddress)
 }

@@ -15,7 +15,7 @@ struct HealthWatch: Hashable, Sendable {
   /// When all tasks became healthy.
   private var since: Instant?
 
-  /// Nil when the operator decides.
+  /// Nil when the operator sets health manually.
   init?(_ allocation: Allocation, _ group: JobGroup, at now: Instant) {
     let migrate = group.migrate ?? MigrateStrategy()
     var rule = (check: migrate.healthCheck, minimum: migrate.minHealthyTime, limit: migrate.healthyDeadline)
@@ -29,7 +29,7 @@ struct HealthWatch: Hashable, Sendable {
     end = now + limit
   }
 
-  /// After a restart, where no operator decides.
+  /// For use after a restart, where health is never set manually.
   init(_ update: UpdateStrategy, at now: Instant) {
     usesChecks = update.healthCheck != "task_states"
     minimum = max(.zero, min(update.minHealthyTime, .hours(24)))
@@ -47,11 +47,11 @@ struct HealthWatch: Hashable, Sendable {
   mutating func decide(_ tasks: [TaskRun], _ services: AllocationServices, at now: Instant) -> Decision? {
     let watched = tasks.filter { $0.kind != .poststop }
     if watched.contains(where: \.hasFailed) { return .unhealthy("Unhealthy because of failed task") }
-    let mayEnd = { (task: TaskRun) in task.kind != .main && !task.isSidecar }
-    if watched.contains(where: { $0.isDead && !mayEnd($0) }) {
+    let mayExit = { (task: TaskRun) in task.kind != .main && !task.isSidecar }
+    if watched.contains(where: { $0.isDead && !mayExit($0) }) {
       return .unhealthy("Unhealthy because of dead task")
     }
-    let isUp = watched.allSatisfy { ($0.state.state == .running && !$0.isRestartWanted) || ($0.isDead && mayEnd($0)) }
+    let isUp = watched.allSatisfy { ($0.state.state == .running && !$0.isRestartWanted) || ($0.isDead && mayExit($0)) }
     if let failure = services.failure { return .unhealthy(failure.text) }
     let problem = usesChecks ? services.problem : nil
     if isUp, problem == nil { since = since ?? now } else { since = nil }

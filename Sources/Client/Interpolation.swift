@@ -1,7 +1,7 @@
 import JobFile
 import Workload
 
-/// Replaces `${name}` in the strings of a job, as far as clients do it.
+/// Replaces `${name}` in a job's strings: the client's part of interpolation.
 struct Interpolation {
   let variables: NameMap<String>
   let host: TaskHost
@@ -10,7 +10,7 @@ struct Interpolation {
   func value(_ name: Substring) -> String? {
     let name = String(name)
     if let value = variables[name] { return value }
-    // Jobs write labels and keys as they are, as in `NOMAD_PORT_admin-ui`.
+    // Jobs use labels and keys verbatim, as in `NOMAD_PORT_admin-ui`.
     if name.hasPrefix("NOMAD_") { return variables[TaskPreparation.word(name)] }
     switch name {
     case "node.unique.id": return host.nodeID
@@ -28,7 +28,7 @@ struct Interpolation {
     return nil
   }
 
-  /// Replaces what is known and leaves everything else as it is.
+  /// Replaces known variables and leaves everything else unchanged.
   func replacing(_ text: String) -> String {
     guard text.contains("$") else { return text }
     var result = ""

@@ -5,15 +5,15 @@ import Wire
 import Workload
 
 extension Job {
-  /// The `template` blocks of a task, and one for each named identity that it sees. Those are waited for, written and
-  /// kept across restarts of the agent in the same way, and have the same `change_mode`.
+  /// The `template` blocks of a task, plus one for each named identity exposed to it. Identities are awaited, written
+  /// and kept across agent restarts like templates, and have the same `change_mode`.
   func templates(of task: JobTask) throws(TaskFailure) -> [DriverValue] {
     let identities = try blocks("Identities", at: task.place).filter { $0["Env"].isTrue || $0["File"].isTrue }
     return try blocks("Templates", at: task.place) + identities.map(NamedIdentity.template)
   }
 }
 
-/// A token that the servers sign on request. It is renewed after half of its life.
+/// A token that the servers sign on request. It is renewed halfway through its lifetime.
 enum NamedIdentity {
   static func template(_ identity: DriverValue) -> DriverValue {
     let (path, mode) = (identity["Filepath"].string, identity["ChangeMode"].string)
@@ -41,7 +41,7 @@ enum NamedIdentity {
     return token
   }
 
-  /// Nil: it never expires. Without `now` the token is new, and the servers' clocks need not agree with ours.
+  /// Nil if it never expires. Without `now` the token counts as new, so the servers' clocks need not agree with ours.
   static func timeToRenewal(of token: String, at now: WallTime? = nil) -> Interval? {
     let part = token.split(separator: ".").dropFirst().first ?? ""
     let text =

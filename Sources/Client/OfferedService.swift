@@ -5,7 +5,7 @@ import Workload
 /// A `service` block, with its variables replaced and its ports looked up.
 struct OfferedService: Hashable, Sendable {
   let id: String
-  /// The task is empty for a service of the group.
+  /// The task is empty for a group service.
   let owner: TaskID
   let name: String
   let namespace: String
@@ -17,7 +17,7 @@ struct OfferedService: Hashable, Sendable {
   /// Nil for the provider "nomad".
   private(set) var consul: ConsulService?
 
-  /// `variables` are those of the prepared task, where script checks run even if the service is the group's.
+  /// `variables` are those of the prepared task, where script checks run even for a group service.
   init(
     _ block: DriverValue, of task: String, _ preparation: TaskPreparation, variables: NameMap<String>
   ) throws(TaskFailure) {

@@ -1,12 +1,12 @@
 import Base
 import Workload
 
-/// Decides whether a task that has ended, or could not start, is started again.
+/// Decides whether to restart a task that has exited or failed to start.
 struct RestartTracker: Hashable, Sendable {
   enum Ending: Hashable {
     case success
     case failure
-    /// Trying again cannot help.
+    /// Retrying cannot help.
     case final
   }
 
@@ -24,7 +24,7 @@ struct RestartTracker: Hashable, Sendable {
 
   init(at now: Instant) { windowStart = now }
 
-  /// The policy of a task; servers fill it in, and these are the values they would take.
+  /// A task's restart policy. Servers normally fill it in; the fallbacks are their defaults.
   static func policy(of task: JobTask, in group: JobGroup, _ type: JobType) -> RestartPolicy {
     if let policy = task.restartPolicy ?? group.restartPolicy { return policy }
     var policy = RestartPolicy()
@@ -49,7 +49,7 @@ struct RestartTracker: Hashable, Sendable {
     if ending == .final { return .fail(reason: "Error was unrecoverable") }
     if isDone { return .done }
     if attempts <= policy.attempts {
-      // Up to a quarter more, so that tasks which failed together do not come back together.
+      // Up to 25% jitter, so that tasks that failed together do not restart together.
       let delay = policy.delay + random.interval(.zero, policy.delay / 4)
       return .restart(after: delay, reason: Self.withinPolicy)
     }

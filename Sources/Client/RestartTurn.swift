@@ -1,23 +1,23 @@
 import Base
 import Workload
 
-/// The allocations of a group restart for a changed template `max_parallel` at a time.
+/// When a template changes, a group's allocations restart `max_parallel` at a time.
 ///
-/// They need nothing from the servers but the job's list of allocations, so this works with Nomad's servers too. An
-/// allocation joins the queue with a task event, and the index at which that was stored is its place. Whoever sees its
-/// own event therefore sees all that are ahead. Another event ends the turn when the allocation is healthy again.
+/// This needs only the job's allocation list, so it works with Nomad's servers too. An allocation joins the queue with
+/// a task event, and the index at which that was stored is its position. An allocation that sees its own event
+/// therefore sees all that are ahead of it. Another event ends the turn when the allocation is healthy again.
 enum RestartTurn: Hashable, Sendable {
   /// -> waiting
   case none
-  /// `task` has the events. -> granted, none
+  /// The events are recorded on `task`. -> granted, none
   case waiting(task: Int, ahead: Int?, until: Instant)
   /// -> taken, none
   case granted(task: Int)
   /// -> none
   case taken(task: Int, HealthWatch)
 
-  /// What the events of a task say.
-  enum Sign {
+  /// The queue state according to a task's events.
+  enum Marker {
     case none, waiting, taken
 
     static let detail = "restart_turn"
@@ -51,16 +51,16 @@ extension AllocationMachine {
 
   /// Whether a template may restart the task now. If not, the allocation is in the queue.
   mutating func takeTurn(for index: Int, at now: Moment) -> Bool {
-    // An allocation whose checks fail serves nobody, and the new text may be the cure.
+    // An allocation with failing checks serves no traffic, and the change may fix it.
     guard let pace, services.problem == nil else { return true }
     switch turn {
     case .none:
-      turn = .waiting(task: index, ahead: nil, until: now.instant + patience(pace, ahead: allocation.index ?? 0))
+      turn = .waiting(task: index, ahead: nil, until: now.instant + waitLimit(pace, ahead: allocation.index ?? 0))
       announce(index, at: now)
       return false
     case .waiting(_, _, let until) where now.instant < until: return false
     case .waiting(let task, _, _), .granted(let task), .taken(let task, _):
-      // The others see the turn as taken by the restart that follows the announcement.
+      // The restart event that follows the announcement shows the others that the turn is taken.
       if task != index {
         endTurn(of: task, "Restarting task \(tasks[index].task.name.quoted) first", at: now)
         announce(index, at: now)
@@ -70,45 +70,45 @@ extension AllocationMachine {
     }
   }
 
-  /// Secrets expire, so a queue that stands still does not hold anybody for ever. Even then they go one by one.
-  private func patience(_ pace: UpdateStrategy, ahead: Int) -> Interval {
+  /// Secrets expire, so a stalled queue must not block forever. Even then, restarts are staggered.
+  private func waitLimit(_ pace: UpdateStrategy, ahead: Int) -> Interval {
     let step = max(.zero, min(pace.minHealthyTime, .hours(1))) + .seconds(30)
     let rounds = Int64(min(max(0, ahead), 10_000) / pace.maxParallel)
     let deadline = pace.progressDeadline > .zero ? min(pace.progressDeadline, .hours(24)) : .minutes(10)
     return deadline + .nanoseconds(step.nanoseconds * rounds)
   }
 
-  /// Takes the leader's list of the job's allocations.
+  /// Handles the leader's list of the job's allocations.
   mutating func handle(siblings all: [Allocation], at now: Moment) {
     guard case .waiting(let task, let before, _) = turn, let pace else { return }
-    // Later events have pushed it out, or a restart by hand looks like the turn.
-    guard RestartTurn.Sign(tasks[task].state) == .waiting else { return announce(task, at: now) }
-    guard let own = all.first(where: { $0.id == id }), own.signs.contains(.waiting) else { return }
+    // Later events have displaced the marker, or a manual restart looks like the turn.
+    guard RestartTurn.Marker(tasks[task].state) == .waiting else { return announce(task, at: now) }
+    guard let own = all.first(where: { $0.id == id }), own.markers.contains(.waiting) else { return }
     var (ahead, unavailable) = (0, 0)
     for other in all where other.id != id && other.groupName == group.name && other.desiredStatus == .run {
-      let signs = other.clientStatus == .running ? other.signs : []
-      if signs.contains(.waiting) {
+      let markers = other.clientStatus == .running ? other.markers : []
+      if markers.contains(.waiting) {
         if (other.modifyIndex, other.id) < (own.modifyIndex, id) { ahead += 1 }
-      } else if signs.contains(.taken) || isComingUp(other, pace, at: now.wall) {
+      } else if markers.contains(.taken) || isComingUp(other, pace, at: now.wall) {
         unavailable += 1
       }
     }
     if ahead + unavailable < pace.maxParallel {
       turn = .granted(task: task)
     } else if ahead < before ?? .max {
-      turn = .waiting(task: task, ahead: ahead, until: now.instant + patience(pace, ahead: ahead))
+      turn = .waiting(task: task, ahead: ahead, until: now.instant + waitLimit(pace, ahead: ahead))
     }
   }
 
-  /// A text that breaks the task must not reach the others while the first victim is restarted or replaced.
+  /// A change that breaks the task must not spread while the first allocation is being restarted or replaced.
   private func isComingUp(_ other: Allocation, _ pace: UpdateStrategy, at now: WallTime) -> Bool {
     if other.clientStatus == .failed { return other.nextAllocation == nil && other.followUpEvaluation != nil }
     guard other.clientStatus == .running else { return other.clientStatus == .pending }
     let settled = now + (.zero - max(.zero, min(pace.minHealthyTime, .hours(1))))
-    // One that has ended its turn was healthy, whatever the clock of its node says.
+    // An allocation that has finished its turn was healthy, regardless of its node's clock.
     return other.taskStates().values.contains {
       $0.state == .running && $0.startedAt.wall > settled
-        && $0.decodedEvents().last?.details[RestartTurn.Sign.detail] == nil
+        && $0.decodedEvents().last?.details[RestartTurn.Marker.detail] == nil
     }
   }
 
@@ -129,9 +129,9 @@ extension AllocationMachine {
     }
   }
 
-  /// One that waited leaves the queue, and joins again when its templates have found the change again.
+  /// A waiting allocation leaves the queue, and rejoins when its templates detect the change again.
   mutating func restoreTurn(of index: Int, at now: Instant) {
-    switch RestartTurn.Sign(tasks[index].state) {
+    switch RestartTurn.Marker(tasks[index].state) {
     case .none: break
     case .waiting: turn = .granted(task: index)
     case .taken: turn = .taken(task: index, HealthWatch(group.update ?? UpdateStrategy(), at: now))
@@ -140,17 +140,17 @@ extension AllocationMachine {
 
   private mutating func announce(_ task: Int, at now: Moment) {
     tasks[task].note(
-      "Template", "Changed; waiting for its turn to restart", [RestartTurn.Sign.detail: "waiting"], at: now)
+      "Template", "Changed; waiting for its turn to restart", [RestartTurn.Marker.detail: "waiting"], at: now)
     isChanged = true
   }
 
   private mutating func endTurn(of task: Int, _ text: String, at now: Moment) {
     turn = .none
-    tasks[task].note("Template", text, [RestartTurn.Sign.detail: "done"], at: now)
+    tasks[task].note("Template", text, [RestartTurn.Marker.detail: "done"], at: now)
     isChanged = true
   }
 }
 
 extension Allocation {
-  fileprivate var signs: [RestartTurn.Sign] { taskStates().values.map(RestartTurn.Sign.init) }
+  fileprivate var markers: [RestartTurn.Marker] { taskStates().values.map(RestartTurn.Marker.init) }
 }

@@ -8,13 +8,13 @@ struct ServiceCheck: Hashable, Sendable {
   let id: String
   let name: String
   let service: String
-  /// Empty for a service of the group.
+  /// Empty for a group service.
   let task: String
-  /// Where a script runs.
+  /// The task in which a script runs.
   let scriptTask: String
   let interval: Interval
   let onUpdate: String
-  /// So many failures in a row restart the task; 0 for never.
+  /// This many consecutive failures restart the task; 0 means never.
   let restartLimit: Int64
   let restartsOnWarnings: Bool
   let grace: Interval
@@ -62,13 +62,13 @@ struct ServiceCheck: Hashable, Sendable {
   }
 }
 
-/// A check while its service is offered.
+/// The state of a check while its service is offered.
 struct CheckRun: Sendable {
   let check: ServiceCheck
-  /// Tells its outcomes from those that belong to an earlier run of the task.
+  /// Distinguishes its outcomes from those of an earlier run of the task.
   let number: Int
   var graceEndsAt: Instant
-  /// Nil while the shell is at it.
+  /// Nil while the check is running.
   var nextAt: Instant?
   var outcome: CheckOutcome?
   var finishedAt: WallTime?

@@ -3,20 +3,20 @@ import JSON
 import Templates
 import Workload
 
-/// Work around a task that needs the machine: its disk, or another program. The comment names the outcome.
+/// Auxiliary work for a task that needs the disk or another program. Each comment names the outcome.
 public enum TaskChore: Hashable, Sendable {
   /// `.downloaded`
   case download(Artifact)
   /// Fetches the ephemeral disk of an allocation on another node: `.diskFetched`.
   case fetchDisk(url: String, token: String, tasks: [String])
-  /// Ends either of those, without an outcome.
+  /// Cancels either of those, without an outcome.
   case cancelFetch
-  /// Answers a template's query about this machine: `.answered`. One for Consul gets `.readFromConsul` at each
-  /// change, for as long as it is repeated every minute.
+  /// Answers a template's query about this machine: `.answered`. A Consul query gets `.readFromConsul` on every change,
+  /// as long as it is repeated every minute.
   case answer(TemplateQuery)
   /// Runs the `change_script` of a template in the task: `.scriptEnded`.
   case runScript(ChangeScript)
-  /// Keeps the end of the task's logs beyond the removal of its directory.
+  /// Saves the tail of the task's logs before its directory is removed.
   case keepLogs
   /// `.diskMeasured`
   case measureDisk
@@ -29,7 +29,7 @@ public enum ChoreOutcome: Hashable, Sendable {
   case readFromConsul(TemplateQuery, Result<JSONValue, TaskFailure>)
   /// The exit code, which is -1 after a timeout.
   case scriptEnded(ChangeScript, Result<Int, TaskFailure>)
-  /// How full the file system of the allocations is.
+  /// How full the allocations' file system is.
   case diskMeasured(bytesPercent: Double, inodesPercent: Double)
 }
 

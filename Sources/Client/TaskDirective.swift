@@ -18,27 +18,27 @@ public struct TaskID: Hashable, Comparable, Sendable {
 
 /// What the client wants its shell to do with tasks. Answer with `ClientMachine.handleTask`.
 public enum TaskDirective: Hashable, Sendable {
-  /// Starts a task: `.started` or `.failed`, and `.exited` when it has ended.
+  /// Starts a task: `.started` or `.failed`, and later `.exited`.
   case start(TaskSpecification)
-  /// Looks for a task that an earlier run of this agent has started: `.recovered`, `.exited` or `.lost`.
+  /// Recovers a task that an earlier run of this agent started: `.recovered`, `.exited` or `.lost`.
   case recover(TaskSpecification)
-  /// Sends the signal (empty: the driver's default) and kills the task if it has not ended in time. A task that is
-  /// still being started must not start. Its end follows in any case; `.lost` if it never ran.
+  /// Sends the signal (empty: the driver's default) and kills the task if it has not exited in time. Cancels a start
+  /// that is in progress. A final report always follows; `.lost` if the task never ran.
   case stop(TaskID, signal: String, within: Interval)
   case signal(TaskID, String)
-  /// Makes the network of a group, or confirms the one it has: `.network`, with an empty task name.
+  /// Creates a group's network, or confirms the existing one: `.network`, with an empty task name.
   case connect(NetworkRequest)
   case disconnect(AllocationID)
-  /// All services that a Consul agent on this machine should have, if there is one.
+  /// All services to register with the local Consul agent, if there is one.
   case announce([ConsulService])
   /// Runs a check once: `.checked`. A script runs in this task.
   case check(TaskID, number: Int, CheckRequest)
   /// Replaces a file of a running task. Only a failure is reported: `.notWritten`.
   case write(TaskID, TaskSpecification.File)
   case chore(TaskID, TaskChore)
-  /// Moves the data of an ended allocation to one that is about to start.
+  /// Moves the data of a terminal allocation to one that is about to start.
   case moveData(from: AllocationID, to: AllocationID, tasks: [String])
-  /// Deletes the directory of an allocation. Nothing of it runs any more.
+  /// Deletes the directory of an allocation whose tasks have all stopped.
   case removeDirectory(AllocationID)
 }
 
@@ -48,7 +48,7 @@ public enum TaskReport: Hashable, Sendable {
   case message(String, details: NameMap<String>)
   case chore(ChoreOutcome)
   case started
-  /// Found again, still running: no event, no restart.
+  /// Still running: no event, no restart.
   case recovered
   /// Neither the task nor its exit code can be found.
   case lost
@@ -60,7 +60,7 @@ public enum TaskReport: Hashable, Sendable {
   case notWritten(TaskFailure)
 }
 
-/// How a task ended.
+/// How a task exited.
 public struct TaskExit: Hashable, Sendable {
   /// 128 + signal for a process that was killed by a signal; -1 if unknown.
   public var code: Int

@@ -6,7 +6,7 @@ public struct TaskFailure: Error, Hashable, Sendable {
 
   public var step: Step
   public var text: String
-  /// Trying again cannot help.
+  /// Retrying cannot help.
   public var isFinal: Bool
 
   public init(_ step: Step, _ text: String, isFinal: Bool = true) {
@@ -16,7 +16,7 @@ public struct TaskFailure: Error, Hashable, Sendable {
   }
 
   /// An error in the task's `config` block, worded as in Nomad.
-  public static func config(_ mistake: String) -> TaskFailure {
-    TaskFailure(.validation, "2 errors occurred:\n\t* failed to parse config: \n\t* \(mistake)\n\n")
+  public static func config(_ message: String) -> TaskFailure {
+    TaskFailure(.validation, "2 errors occurred:\n\t* failed to parse config: \n\t* \(message)\n\n")
   }
 }

@@ -39,7 +39,7 @@ extension TaskPreparation {
     return artifact
   }
 
-  /// Containers with only the usual mounts cannot move each other's directories, and `raw_exec` has the host anyway.
+  /// Containers with only the default mounts cannot move each other's directories; `raw_exec` has host access anyway.
   var hasExposedPaths: Bool {
     group.tasks.count > 1
       && group.tasks.contains { other in

@@ -3,16 +3,16 @@ import Wire
 import Workload
 
 extension TaskPreparation {
-  /// Gives the task its default identity where its `identity` block asks for that.
+  /// Exposes the default identity to the task, as its `identity` block specifies.
   func addIdentity(to result: inout TaskSpecification) throws(TaskFailure) {
     guard task.seesIdentity else { return }
     let (bytes, fields) = (job.specification.fields.bytes, allocation.fields.bytes)
     guard let range = allocation.fields.range(of: "SignedIdentities"),
       let block = try? DriverValue(member: "Identity", of: bytes.bytes(task.place))
-    else { throw TaskFailure(.setup, "the servers have signed no identity for this allocation") }
+    else { throw TaskFailure(.setup, "the servers have not signed an identity for this allocation") }
     var reader = MessagePackReader(fields.bytes(range))
     guard let token = (try? DriverValue(&reader))?[task.name].string, !token.isEmpty else {
-      throw TaskFailure(.setup, "the servers have signed no identity for this task")
+      throw TaskFailure(.setup, "the servers have not signed an identity for this task")
     }
     if block["Env"].isTrue { result.environment["NOMAD_TOKEN"] = token }
     guard block["File"].isTrue else { return }

@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// Turns a task of a job into what its driver gets: limits, ports, files, and all variables replaced.
+/// Builds the driver's input for a task: limits, ports and files, with all variables interpolated.
 struct TaskPreparation {
   let allocation: Allocation
   let network: AllocationNetwork
@@ -78,11 +78,11 @@ struct TaskPreparation {
 
   // MARK: Variables
 
-  /// Containers see the directories at fixed places, processes where they are.
+  /// Containers see the directories at fixed paths; plain processes see the host paths.
   private var isIsolated: Bool { task.driver != "raw_exec" }
   private var directory: String { "\(host.allocationsDirectory)/\(allocation.id)" }
 
-  /// With those that the task's templates define.
+  /// Includes the variables that the task's templates define.
   func variables(with rendered: [Int: String]) throws(TaskFailure) -> NameMap<String> {
     var list = variables
     for (position, block) in try job.templates(of: task).enumerated() {
@@ -104,7 +104,7 @@ struct TaskPreparation {
     return list
   }
 
-  /// What blocks of the group see: neither the `env` nor the `meta` of a task.
+  /// The variables of group-level blocks, without any task's `env` or `meta`.
   var groupVariables: NameMap<String> { nomadVariables(taskMeta: [:]) }
 
   private func nomadVariables(taskMeta: NameMap<String>) -> NameMap<String> {
@@ -135,7 +135,7 @@ struct TaskPreparation {
     return list
   }
 
-  /// `0-2,7`. Nomad writes the empty list as a blank.
+  /// `0-2,7`. Nomad writes the empty list as a space.
   private var coreList: String {
     let cores = Set(given.cores.map(Int.init))
     let ranges = zip(
@@ -185,7 +185,7 @@ struct TaskPreparation {
     list["NOMAD_HOST_PORT_" + label] = "\(port.value)"
   }
 
-  /// The ports of the older form, where each task has its own network.
+  /// Ports in the legacy form, where each task has its own network.
   private static func ports(of networks: [NetworkResource]) -> [AllocatedPort] {
     networks.flatMap { network in
       (network.reservedPorts + network.dynamicPorts).map {

@@ -7,15 +7,15 @@ struct TaskRun: Hashable, Sendable {
   enum Phase: Hashable {
     /// Its turn has not come. -> rendering, dead
     case waiting
-    /// It waits for its artifacts, and then its templates for data. -> starting, delayed, dead
+    /// Waiting for artifacts, then for template data. -> starting, delayed, dead
     case rendering
     /// -> running, delayed, dead
     case starting
     /// -> delayed, dead
     case running
-    /// The agent has restarted and looks for it. -> running, delayed, lost, dead
+    /// The agent has restarted and is looking for it. -> running, delayed, lost, dead
     case recovering
-    /// It was not found, and gives the servers a moment to say that it is no longer wanted. -> starting, dead
+    /// Not found; waits briefly in case the servers no longer want it. -> starting, dead
     case lost
     /// Between two runs. -> starting, dead
     case delayed(until: Instant)
@@ -45,11 +45,11 @@ struct TaskRun: Hashable, Sendable {
   var counts = TaskCounts()
   /// A manual restart: immediate, and not counted against the policy.
   var isRestartWanted = false
-  /// A check asked for that restart, so it counts after all.
+  /// A check requested that restart, so it does count.
   var isUnhealthy = false
-  /// What the files of its templates hold, by position. Stored, so that a restarted agent needs no server.
+  /// The output of its templates, by position. Stored, so that a restarted agent needs no server.
   var rendered: [Int: String] = [:]
-  /// The positions whose files hold that text, unless the task has edited them.
+  /// The positions whose output is on disk, though the task may have edited it.
   var written: Set<Int> = []
 
   init(_ task: JobTask, at now: Instant) {
@@ -70,7 +70,7 @@ struct TaskRun: Hashable, Sendable {
   var isDead: Bool { phase == .dead }
   var hasFailed: Bool { isDead && state.hasFailed }
 
-  /// Its driver has it, or is about to.
+  /// Its driver holds it, or is about to.
   var isHeld: Bool { phase == .starting || phase == .running || phase == .recovering }
 
   var takesChanges: Bool { phase == .running && stop == nil }
@@ -94,7 +94,7 @@ struct TaskRun: Hashable, Sendable {
     if state.finishedAt.isZero { state.finishedAt = GoTime(now.wall) }
   }
 
-  /// Gives the task up, whatever the restart policy says. If it runs, `advance` stops it.
+  /// Fails the task regardless of the restart policy. If it is running, `advance` stops it.
   mutating func fail(_ reason: String, at now: Moment) {
     note("Killing", reason, ["fails_task": "true", "kill_reason": reason], at: now)
     state.hasFailed = true

@@ -2,18 +2,18 @@ import Base
 import Wire
 import Workload
 
-/// All that a driver needs to run a task. Variables are already replaced.
+/// Everything a driver needs to run a task. Variables are already interpolated.
 public struct TaskSpecification: Hashable, Sendable {
   /// A file that exists before the task starts.
   public struct File: Hashable, Sendable {
-    /// Relative to the task's directory. It may lead to other places in the allocation's directory.
+    /// Relative to the task's directory. It may point elsewhere in the allocation's directory.
     public var path: String
     public var bytes: [UInt8]
     public var permissions: UInt32
     /// Nil: the agent's.
     public var user: UInt32?
     public var group: UInt32?
-    /// The name of the only user who may read it, if the host knows that user and the agent may give files away.
+    /// The only user who may read it, if that user exists on the host and the agent may change file owners.
     public var soleReader: String?
     /// False if it was written before, and the task may have edited it since.
     public var overwrites = true
@@ -26,7 +26,7 @@ public struct TaskSpecification: Hashable, Sendable {
   }
 
   public var id: TaskID
-  /// How often the task was restarted: names this run.
+  /// The task's restart count, which identifies this run.
   public var run: UInt64 = 0
   public var driver = ""
   public var user = ""
@@ -34,7 +34,7 @@ public struct TaskSpecification: Hashable, Sendable {
   public var environment: NameMap<String> = [:]
   public var files: [File] = []
   public var mounts: [TaskMount] = []
-  /// Another task could replace a directory that this one mounts with a link, while this one starts.
+  /// While this task starts, another could replace a directory that it mounts with a link.
   public var hasExposedPaths = false
   /// MHz.
   public var cpu: Int64 = 0
@@ -48,7 +48,7 @@ public struct TaskSpecification: Hashable, Sendable {
   public var network: GroupNetwork?
   /// Its services may need the address of its container.
   public var wantsAddress = false
-  /// Of its job and node, for the operator to choose from.
+  /// Job and node labels, for the operator to choose from.
   public var labels: NameMap<String> = [:]
   /// The group's ports.
   public var ports: [AllocatedPort] = []
@@ -60,14 +60,14 @@ public struct TaskSpecification: Hashable, Sendable {
 
   public init(id: TaskID) { self.id = id }
 
-  /// Holds the control groups of plain processes with cgroups v2.
+  /// The parent cgroup of plain processes with cgroups v2.
   public static let parentGroup = "nomad.slice"
 
-  /// Among `files` when the group has name servers of its own; containers see it as `/etc/resolv.conf`.
+  /// Included in `files` when the group has its own name servers; containers see it as `/etc/resolv.conf`.
   public static let resolverPath = "resolv.conf"
   public var hasResolver: Bool { files.contains { $0.path == Self.resolverPath } }
 
-  /// Adds the kinds of lines that the group's `dns` block leaves out, from the host's `resolv.conf`.
+  /// Fills in the settings that the group's `dns` block omits from the host's `resolv.conf`.
   public mutating func completeResolver(from host: String) {
     guard let index = files.firstIndex(where: { $0.path == Self.resolverPath }) else { return }
     let keyword = { (line: Substring) in line.prefix { !$0.isWhitespace } }
@@ -79,9 +79,9 @@ public struct TaskSpecification: Hashable, Sendable {
   }
 }
 
-/// What tasks may know of the machine that they run on.
+/// What tasks can see of their host.
 public struct TaskHost: Hashable, Sendable {
-  /// False while the attributes of drivers are still missing, which must not keep a task from being found again.
+  /// False while driver attributes are still missing, which must not prevent a task from being recovered.
   var isFingerprinted = true
   public var nodeID = ""
   public var nodeName = ""
@@ -93,14 +93,14 @@ public struct TaskHost: Hashable, Sendable {
   public var meta: NameMap<String> = [:]
   public var volumes: [NodeVolume] = []
   public var rules = AllocationRules()
-  /// Holds a directory for each allocation.
+  /// Contains a directory for each allocation.
   public var allocationsDirectory = ""
   /// The agent's own environment, for drivers without an isolated file system.
   public var environment: NameMap<String> = [:]
 
   public init() {}
 
-  /// Secrets of the agent and its line to systemd, which no task gets.
+  /// The agent's secrets and its systemd variables, which no task inherits.
   public static let privateVariables: Set<String> = [
     "CONSUL_TOKEN", "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE", "NOMAD_TOKEN", "VAULT_TOKEN",
     "CONSUL_LICENSE", "CONSUL_LICENSE_PATH", "NOMAD_LICENSE", "NOMAD_LICENSE_PATH", "VAULT_LICENSE",

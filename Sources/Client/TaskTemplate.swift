@@ -3,7 +3,7 @@ import JSON
 import Templates
 import Workload
 
-/// A `template` block of a task, and what is about to become of its file.
+/// A task's `template` block, and the pending change to its file.
 struct TaskTemplate: Sendable {
   enum Action: Equatable {
     case restart, none
@@ -11,15 +11,15 @@ struct TaskTemplate: Sendable {
     case script(ChangeScript)
   }
 
-  /// A text that waits for further changes.
+  /// New output that is held back in case more changes follow.
   struct Change {
     let text: String
     let since: Instant
-    /// Keeps the copies of a job from restarting together. The file waits too, so that an agent that ends meanwhile
-    /// finds the change again and the action is never lost.
+    /// Keeps a job's allocations from restarting together. The write is delayed too, so that an agent that exits in the
+    /// meantime detects the change again and the action is never lost.
     let splay: Interval
     let dueAt: Instant
-    /// It is due, and the allocation waits for its turn to restart.
+    /// It is due, and the allocation is waiting for its turn to restart.
     var isQueued = false
   }
 
@@ -51,10 +51,10 @@ struct TaskTemplate: Sendable {
     }
   }
 
-  /// Set if the text is the token of a named identity.
+  /// Set if the output is the token of a named identity.
   var identity: TemplateQuery? { block.members["Identity"].map { TemplateQuery(.identity, $0["Name"].string) } }
 
-  /// Nil while something is missing. `written` is what the task has.
+  /// Nil while data is missing. `written` is the task's current version.
   mutating func render(_ inputs: TemplateInputs, _ task: TaskPreparation, written: String?) throws(TaskFailure)
     -> String?
   {
@@ -91,7 +91,7 @@ struct TaskTemplate: Sendable {
     }
   }
 
-  /// A text is due when nothing has changed for `wait.min`, and at most `wait.max` after the first change.
+  /// A change is due after `wait.min` without further changes, and at most `wait.max` after the first.
   mutating func schedule(_ text: String, at now: Instant, using random: inout RandomSource) {
     guard text != change?.text else { return }
     let since = change?.since ?? now

@@ -123,7 +123,7 @@ struct AddressResolution {
     }
     if case .address(let address) = endpoint.host, address.isUnspecified, service != "http" {
       throw settings.refused(
-        "\(path) is \(address), which other agents cannot reach; write the address that they use for this machine",
+        "\(path) is \(address), which other agents cannot reach; use an address they can reach this machine at",
         path)
     }
     return endpoint
@@ -143,7 +143,7 @@ struct AddressResolution {
         at: settings.place("addresses.\(service)") ?? settings.place("bind_addr"))
     }
     if address.isLoopback, !developmentMode {
-      settings.warn("the agent advertises \(address), so that only agents on this machine can reach it")
+      settings.warn("the agent advertises \(address), so only agents on this machine can reach it")
     }
     return bind
   }

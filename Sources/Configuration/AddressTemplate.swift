@@ -1,7 +1,7 @@
 import Base
 
 /// A go-sockaddr template: text in which each `{{ ... }}` stands for addresses of this machine. Supports what real
-/// configurations use; the rest is refused by name.
+/// configurations use; anything else is rejected with a specific error.
 struct AddressTemplate {
   private var pieces: [Piece] = []
 
@@ -140,7 +140,7 @@ struct AddressTemplate {
       return .addresses(addresses.filter { test($0) == (name == "include") })
     case "limit", "offset":
       guard let count = Int(try argument(0)), count >= 0 else {
-        throw EndpointError(description: "the template function \(name) needs a number of 0 or more; correct it")
+        throw EndpointError(description: "the template function \(name) needs a non-negative number")
       }
       return .addresses(Array(name == "limit" ? addresses.prefix(count) : addresses.dropFirst(count)))
     case "sort": return .addresses(try sorted(addresses, by: argument(0)))

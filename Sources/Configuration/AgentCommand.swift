@@ -1,18 +1,18 @@
 import Flags
 
 extension Command {
-  /// The command line of the agent. Values stay text here: they are checked together with those of files, so that both
-  /// get the same errors.
+  /// The command line of the agent. Values stay strings here: they are validated together with those from files, so
+  /// that both get the same errors.
   static let agent = Command(
     "nomadd", synopsis: "Run a server agent, a client agent, or both",
     help: """
-      Runs the agent of a Nomad cluster: a server, a client, or both.
+      Runs a Nomad agent: a server, a client, or both.
       Settings come from the -config files, in order, and then from the options
       below, which override the files.
 
       One of three servers (same command on each machine):
         nomadd --server --bootstrap-expect 3 --retry-join 10.0.0.1 --data-dir /d
-      A client of them:
+      A client of those servers:
         nomadd --client --servers 10.0.0.1:4647 --data-dir /d
       """,
     options: [
@@ -23,11 +23,11 @@ extension Command {
       Option("advertise", .string, "<address>", "Address to advertise for HTTP, RPC and gossip."),
       Option(
         "servers", .strings, "<addresses>", "RPC addresses of the client's servers, separated by commas. Repeatable."),
-      Option("meta", .strings, "<key>=<value>", "Metadata of this client node. Repeatable."),
+      Option("meta", .strings, "<key>=<value>", "Metadata for this client node. Repeatable."),
     ] + joinSettings.map(\.value) + [Option("version", help: "Print the version.", aliases: ["v"])] + ignored + refused
   )
 
-  /// Options that set what a file can also set, by the path of the setting.
+  /// Options that mirror configuration settings, keyed by setting path.
   static let agentSettings: KeyValuePairs<String, Option> = [
     "server.enabled": Option("server", help: "Enable server mode."),
     "client.enabled": Option("client", help: "Enable client mode."),
@@ -53,12 +53,12 @@ extension Command {
     "server.raft_multiplier": Option(
       "raft-multiplier", .string, "<number>", "Multiplier for the Raft timeouts, 1 to 10."),
     "client.node_class": Option("node-class", .string, "<name>", "Class of this client node."),
-    "client.node_pool": Option("node-pool", .string, "<name>", "Pool of this client node."),
+    "client.node_pool": Option("node-pool", .string, "<name>", "Node pool of this client."),
     "client.state_dir": Option(
       "state-dir", .string, "<directory>", "Absolute path of the directory for the client's identity."),
     "client.network_interface": Option(
       "network-interface", .string, "<name>", "Interface whose address the client node reports."),
-    "client.alloc_dir": Option("alloc-dir", .string, "<directory>", ""),
+    "client.alloc_dir": Option("alloc-dir", .string, "<directory>", "Absolute path of the directory for allocations."),
     "plugin_dir": Option("plugin-dir", .string, "<directory>", ""),
     "acl.enabled": Option("acl-enabled", help: ""),
   ]
@@ -71,7 +71,7 @@ extension Command {
     "start_join": Option(
       "join", .strings, "<address>", "Address to join before the agent starts; fatal if none answers. Repeatable."),
     "retry_max": Option("retry-max", .string, "<number>", "Retries after the first join attempt; 0 retries forever."),
-    "retry_interval": Option("retry-interval", .string, "<duration>", "Pause between join attempts, such as 30s."),
+    "retry_interval": Option("retry-interval", .string, "<duration>", "Time between join attempts, such as 30s."),
   ]
 
   /// Options of Nomad's agent that have no effect here, accepted so that existing command lines work.
@@ -98,6 +98,6 @@ extension Command {
   /// Options that need other programs next to the agent.
   private static let refused = ["dev-connect", "dev-consul", "dev-vault"].map {
     Option(
-      $0, .switch, "", "", use: .refused("starts a development setup that nomadd does not have; use -dev"))
+      $0, .switch, "", "", use: .refused("starts a development setup that nomadd does not support; use -dev"))
   }
 }

@@ -32,7 +32,7 @@ extension AgentConfiguration {
     (bind, advertise) = try AddressResolution(host: host, developmentMode: developmentMode, isServer: isServer)
       .resolve(&settings)
     log = try LogSettings(settings)
-    settings.warnOfSettingsWithoutEffect()
+    settings.warnAboutUnusedSettings()
     leaveOnInterrupt = settings.boolean("leave_on_interrupt") ?? false
     leaveOnTerminate = settings.boolean("leave_on_terminate") ?? false
     enableDebug = settings.boolean("enable_debug") ?? false
@@ -117,8 +117,8 @@ extension Settings {
     return text.count > 1 && text.hasSuffix("/") ? String(text.dropLast()) : text
   }
 
-  func pairs(_ path: String) -> [TextPair] {
-    map(path).map { TextPair(key: $0.key, value: $0.text) }
+  func pairs(_ path: String) -> [KeyValue] {
+    map(path).map { KeyValue(key: $0.key, value: $0.text) }
   }
 
   /// Refuses what would be unsafe to ignore: an operator who asks for protection must not run without it.
@@ -138,7 +138,7 @@ extension Settings {
 
 extension Settings {
   /// Warns about settings that are read and checked but not used.
-  fileprivate mutating func warnOfSettingsWithoutEffect() {
+  fileprivate mutating func warnAboutUnusedSettings() {
     for key in ["disable_upgrade_migration", "enable_custom_upgrades"] {
       warnWithoutEffect("autopilot.\(key)", "it is only stored, for Nomad Enterprise servers")
     }
@@ -222,7 +222,7 @@ extension TelemetrySettings {
     for rule in settings.list("telemetry.prefix_filter") {
       guard rule.text.hasPrefix("+") || rule.text.hasPrefix("-") else {
         throw ConfigurationError(
-          "Filter rule must begin with either '+' or '-': \(rule.text.quoted); put one of them first", at: rule.place)
+          "Filter rule must begin with either '+' or '-': \(rule.text.quoted); add one as a prefix", at: rule.place)
       }
       prefixFilter.append(rule.text)
     }

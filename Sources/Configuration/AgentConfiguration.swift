@@ -20,12 +20,12 @@ public struct AgentConfiguration: Hashable, Sendable {
   public var leaveOnTerminate: Bool
   public var enableDebug: Bool
   /// Headers added to every HTTP response, in the order of the configuration.
-  public var httpResponseHeaders: [TextPair]
-  /// Further host names under which browsers may use this agent.
+  public var httpResponseHeaders: [KeyValue]
+  /// Additional host names that browsers may use to reach this agent.
   public var httpHosts: [String]
-  /// Required for operations that can harm a whole region. When empty, private networks are trusted.
+  /// Required for privileged operations. When empty, this machine, servers and `trustedNetworks` are trusted.
   public var operatorToken: String
-  /// Callers in these networks may do what callers on this machine may.
+  /// Callers in these networks may make changes, like callers on this machine.
   public var trustedNetworks: [IPNetwork]
 
   /// `nil` when server mode is off.
@@ -60,7 +60,7 @@ public struct AdvertisedAddresses: Hashable, Sendable {
   public var serf: HostAndPort
 }
 
-public struct TextPair: Hashable, Sendable {
+public struct KeyValue: Hashable, Sendable {
   public var key: String
   public var value: String
 }
@@ -109,7 +109,7 @@ public struct ServerSettings: Hashable, Sendable {
   public var evaluationGCThreshold: Interval?
   public var batchEvaluationGCThreshold: Interval?
   public var deploymentGCThreshold: Interval?
-  /// Limit of client nodes in the region; registrations beyond it are refused.
+  /// Maximum number of client nodes in the region; registrations beyond it are refused.
   public var nodesMax: Int
   public var jobs: JobSettings
   /// `default_scheduler_config`: what the first leader of a region writes.
@@ -147,13 +147,13 @@ public struct ClientSettings: Hashable, Sendable {
   public var taskNetwork: TaskNetworkSettings
   public var nodeClass: String
   public var nodePool: String
-  public var meta: [TextPair]
-  public var options: [TextPair]
+  public var meta: [KeyValue]
+  public var options: [KeyValue]
   /// Interface whose address the node reports; `nil` uses the default route's.
   public var networkInterface: String?
 }
 
-/// Initial values. Once a leader was elected, the replicated configuration applies.
+/// Initial values. Once a leader has been elected, the replicated configuration applies.
 public struct AutopilotSettings: Hashable, Sendable {
   public var cleanupDeadServers = true
   public var lastContactThreshold = Interval.milliseconds(200)

@@ -1,11 +1,11 @@
 import Base
 
-/// Where a client keeps allocations, for how long, and what they may do. Nil stands for the client's default.
+/// Client settings for allocation storage, garbage collection and limits. Nil means the client's default.
 public struct AllocationSettings: Hashable, Sendable {
   public var directory: String?
   public var killTimeoutMax: Interval?
   public var allowsExec: Bool
-  /// The host's paths that `exec` tasks see, and where.
+  /// Host paths visible to `exec` tasks, mapped to their paths in the chroot.
   public var execPaths: [String: String] = [:]
   public var gcInterval: Interval?
   public var gcCount: Int?

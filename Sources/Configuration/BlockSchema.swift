@@ -27,7 +27,7 @@ struct BlockSchema: Sendable {
     case block(BlockSchema)
     /// Any number of blocks, each with a name.
     case labelled(BlockSchema)
-    /// Accepted whatever its value is.
+    /// Accepted with any value.
     case unchecked
   }
 
@@ -59,7 +59,7 @@ struct BlockSchema: Sendable {
     keys += ignored.map { Key(name: $0, kind: .unchecked, use: .ignored) }
   }
 
-  /// Keys match without regard to case.
+  /// Keys are case-insensitive.
   func key(_ name: String) -> Key? {
     let lower = name.lowercased()
     return keys.first { $0.name == lower }

@@ -46,27 +46,27 @@ extension Settings {
     for path in flags.strings("config") { loaded += try merge(path: path, files: files) }
     if flags.isGiven("encrypt"), flags.string("encrypt").isEmpty {
       throw ConfigurationError(
-        "the key is empty, so gossip would not be encrypted; leave the option out if that is what you want",
+        "the key is empty, so gossip would not be encrypted; omit the option if that is intended",
         at: .option("--encrypt"))
     }
-    // Comes before the options of single services, which override it.
+    // Comes before the per-service options, which override it.
     if flags.isGiven("advertise") { try mergeAdvertise(flags.string("advertise")) }
     for (path, option) in Command.agentSettings { try merge(option, path, flags) }
     let servers = flags.strings("servers").flatMap { $0.split(separator: ",").map { String($0).trimmed } }
     try merge(list: servers.filter { !$0.isEmpty }, "client.servers", from: .option("--servers"))
     for pair in flags.strings("meta") { try mergeMeta(pair) }
-    // The join options belong to the server block, or to the client block when server mode is off. They replace those
-    // of the files, in the old spelling too.
+    // The join options belong to the server block, or to the client block when server mode is off. They override the
+    // files, including the legacy keys.
     let block = boolean("server.enabled") ?? false ? "server.server_join." : "client.server_join."
     for (path, option) in Command.joinSettings { try merge(option, block + path, flags) }
     return loaded
   }
 
   private mutating func merge(_ option: Option, _ path: String, _ flags: Flags) throws(ConfigurationError) {
-    let place = SourcePlace.option("--\(option.name)")
+    let place = ConfigurationLocation.option("--\(option.name)")
     switch option.kind {
     case .strings: try merge(list: flags.strings(option.name), path, from: place)
-    // Switches can only switch on, whatever value they are given.
+    // Switches can only enable a setting; false is ignored.
     case .switch:
       if flags.strings(option.name).contains(where: { Bool(word: $0) == true }) {
         try merge(path, .boolean(true), from: place)
@@ -76,13 +76,13 @@ extension Settings {
   }
 
   private mutating func merge(
-    list texts: [String], _ path: String, from place: SourcePlace
+    list texts: [String], _ path: String, from place: ConfigurationLocation
   ) throws(ConfigurationError) {
-    if !texts.isEmpty { try merge(path, .list(texts.map { Value(.text($0), at: place) }), from: place) }
+    if !texts.isEmpty { try merge(path, .list(texts.map { ConfigurationValue(.text($0), at: place) }), from: place) }
   }
 
   private mutating func mergeDevelopmentDefaults() throws(ConfigurationError) {
-    let defaults: KeyValuePairs<String, Value.Kind> = [
+    let defaults: KeyValuePairs<String, ConfigurationValue.Kind> = [
       "server.enabled": .boolean(true), "client.enabled": .boolean(true), "server.bootstrap_expect": .number("1"),
       "bind_addr": .text("127.0.0.1"), "log_level": .text("DEBUG"), "enable_debug": .boolean(true),
       "telemetry.prometheus_metrics": .boolean(true), "client.network_interface": .text("lo"),
@@ -92,18 +92,18 @@ extension Settings {
   }
 
   private mutating func mergeMeta(_ pair: String) throws(ConfigurationError) {
-    let option = SourcePlace.option("--meta")
+    let option = ConfigurationLocation.option("--meta")
     guard let equals = pair.firstIndex(of: "="), equals > pair.startIndex else {
       throw ConfigurationError("Error parsing Client.Meta value: \(pair); write --meta key=value", at: option)
     }
-    let text = Value(.text(String(pair[pair.index(after: equals)...])), at: option)
+    let text = ConfigurationValue(.text(String(pair[pair.index(after: equals)...])), at: option)
     let item = Block.Item(key: String(pair[..<equals]), place: option, value: text)
     try merge("client.meta", .block(Block(items: [item])), from: option)
   }
 
   /// Sets one address for all three services, which therefore cannot have a port.
   private mutating func mergeAdvertise(_ text: String) throws(ConfigurationError) {
-    let option = SourcePlace.option("--advertise")
+    let option = ConfigurationLocation.option("--advertise")
     if !text.contains("{{") {
       do {
         _ = try HostText(text)

@@ -13,13 +13,13 @@ public enum ConfigurationFileKind: Sendable {
 }
 
 extension Settings {
-  /// More files in one directory are a mistake, such as `--config /`.
+  /// More files than this in one directory suggest a mistake, such as `--config /`.
   static let maximumFiles = 1000
 
   /// Merges a file, or the `.hcl` and `.json` files of a directory in name order, without its subdirectories. Returns
   /// the paths read.
   mutating func merge(path: String, files: some ConfigurationFiles) throws(ConfigurationError) -> [String] {
-    let option = SourcePlace.option("--config")
+    let option = ConfigurationLocation.option("--config")
     guard let kind = files.kind(of: path) else {
       throw ConfigurationError(
         "Error loading configuration from \(path): stat \(path): no such file or directory; correct the path",

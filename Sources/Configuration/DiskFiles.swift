@@ -2,7 +2,7 @@ import Glibc
 
 /// The machine's file system.
 public struct DiskFiles: ConfigurationFiles {
-  /// Keeps a path such as `/dev/zero` from using up the memory.
+  /// Keeps a path such as `/dev/zero` from exhausting memory.
   static let maximumBytes = 64 << 20
 
   public init() {}

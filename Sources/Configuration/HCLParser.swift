@@ -1,6 +1,6 @@
 import Base
 
-/// Parses HCL version 1, as Nomad's agent accepts it, into blocks with places.
+/// Parses HCL version 1, as Nomad's agent accepts it, into blocks with source locations.
 struct HCLParser {
   private var source: TextCursor
   private var depth = 0
@@ -16,7 +16,8 @@ struct HCLParser {
   }
 
   /// `closing` is `}` inside a block and `nil` for the document, which ends with the file.
-  private mutating func items(until closing: UInt8?, openedAt opening: SourcePlace) throws(ConfigurationError) -> Block
+  private mutating func items(until closing: UInt8?, openedAt opening: ConfigurationLocation) throws(ConfigurationError)
+    -> Block
   {
     var block = Block()
     while true {
@@ -73,35 +74,35 @@ struct HCLParser {
 
   private static let maximumLabels = 4
 
-  private mutating func block() throws(ConfigurationError) -> Value {
+  private mutating func block() throws(ConfigurationError) -> ConfigurationValue {
     let place = source.place
     try enter()
     source.advance()
     let block = try items(until: UInt8(ascii: "}"), openedAt: place)
     depth -= 1
-    return Value(.block(block), at: place)
+    return ConfigurationValue(.block(block), at: place)
   }
 
-  private mutating func value(of key: String) throws(ConfigurationError) -> Value {
+  private mutating func value(of key: String) throws(ConfigurationError) -> ConfigurationValue {
     let place = source.place
     switch source.next {
     case UInt8(ascii: "\""):
-      return Value(.text(try source.hclString()), at: place)
+      return ConfigurationValue(.text(try source.hclString()), at: place)
     case UInt8(ascii: "<") where source.peek(1) == UInt8(ascii: "<"):
-      return Value(.text(try source.heredoc()), at: place)
+      return ConfigurationValue(.text(try source.heredoc()), at: place)
     case UInt8(ascii: "["):
       return try list(of: key)
     case UInt8(ascii: "{"):
       return try block()
     case let next? where next.isDigit || next == UInt8(ascii: "-"):
-      return Value(.number(try number()), at: place)
+      return ConfigurationValue(.number(try number()), at: place)
     case let next? where next.isLetter:
       let found = source.found
       let start = source.offset
       while let next = source.next, next.isWordByte { source.advance() }
       switch source.text(from: start) {
-      case "true": return Value(.boolean(true), at: place)
-      case "false": return Value(.boolean(false), at: place)
+      case "true": return ConfigurationValue(.boolean(true), at: place)
+      case "false": return ConfigurationValue(.boolean(false), at: place)
       case let bare:
         throw ConfigurationError(
           "found the unquoted word \(found) as the value of \(key); write \(bare.quoted)", at: place)
@@ -114,11 +115,11 @@ struct HCLParser {
     }
   }
 
-  private mutating func list(of key: String) throws(ConfigurationError) -> Value {
+  private mutating func list(of key: String) throws(ConfigurationError) -> ConfigurationValue {
     let place = source.place
     try enter()
     source.advance()
-    var elements: [Value] = []
+    var elements: [ConfigurationValue] = []
     while true {
       try skipWhitespace(newlines: true)
       if source.next == UInt8(ascii: "]") { break }
@@ -136,10 +137,10 @@ struct HCLParser {
     }
     source.advance()
     depth -= 1
-    return Value(.list(elements), at: place)
+    return ConfigurationValue(.list(elements), at: place)
   }
 
-  private func unclosedList(_ opening: SourcePlace) -> ConfigurationError {
+  private func unclosedList(_ opening: ConfigurationLocation) -> ConfigurationError {
     source.error("the list opened at \(opening) is not closed; add the missing \"]\"")
   }
 

@@ -52,7 +52,8 @@ extension HostText: CustomStringConvertible {
   }
 }
 
-/// Why a text is not an endpoint or join entry: what is wrong and how to fix it. Printed after the place.
+/// Why a string is not a valid endpoint or join entry: what is wrong and how to fix it. Printed after the source
+/// location.
 public struct EndpointError: Error, Hashable, Sendable, CustomStringConvertible {
   public var description: String
 }
@@ -108,18 +109,18 @@ extension HostText {
   /// The longest name that DNS allows.
   static let maximumNameBytes = 253
 
-  /// `whole` is the text to name in errors.
-  init(_ text: Substring, in whole: String) throws(EndpointError) {
+  /// `input` is the full string, for error messages.
+  init(_ text: Substring, in input: String) throws(EndpointError) {
     if let address = IPAddress(text) {
       self = .address(address)
       return
     }
-    func refused(_ reason: String) -> EndpointError { EndpointError(description: "\(whole.quoted) \(reason)") }
+    func refused(_ reason: String) -> EndpointError { EndpointError(description: "\(input.quoted) \(reason)") }
     if text.isEmpty { throw refused("has no host; write host:port or an IP address") }
     if text.contains("<") || text.contains(">") {
       throw refused("is a placeholder; replace it with the address of a server, such as \"10.0.0.1:4648\"")
     }
-    if text.contains("://") || whole.contains("://") { throw refused("is a URL; remove the scheme and the path") }
+    if text.contains("://") || input.contains("://") { throw refused("is a URL; remove the scheme and the path") }
     if text.contains(":") { throw refused("is not an IPv6 address; write [address]:port") }
     if text.utf8.allSatisfy({ $0.isDigit || $0 == 46 }) { throw refused("is not an IPv4 address; correct it") }
     let labels = text.split(separator: ".", omittingEmptySubsequences: false)

@@ -1,6 +1,6 @@
 import Base
 
-/// What the configuration needs to know about the machine. The agent looks it up; tests make it up.
+/// What the configuration needs to know about the machine. The agent detects it; tests supply their own.
 public struct HostFacts: Sendable {
   /// Default of `name`.
   public var hostName: String

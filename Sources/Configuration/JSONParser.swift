@@ -17,7 +17,7 @@ struct JSONParser {
   }
 
   /// Parses a document that is one list. `name` is what errors call it.
-  static func parseList(_ source: TextCursor, of name: String) throws(ConfigurationError) -> [Value] {
+  static func parseList(_ source: TextCursor, of name: String) throws(ConfigurationError) -> [ConfigurationValue] {
     var parser = JSONParser(source: source)
     parser.skipWhitespace()
     guard parser.source.next == UInt8(ascii: "[") else {
@@ -68,23 +68,23 @@ struct JSONParser {
     return block
   }
 
-  private mutating func value(of key: String) throws(ConfigurationError) -> Value? {
+  private mutating func value(of key: String) throws(ConfigurationError) -> ConfigurationValue? {
     let place = source.place
     switch source.next {
     case UInt8(ascii: "\""):
-      return Value(.text(try source.jsonString()), at: place)
+      return ConfigurationValue(.text(try source.jsonString()), at: place)
     case UInt8(ascii: "{"):
-      return Value(.block(try object()), at: place)
+      return ConfigurationValue(.block(try object()), at: place)
     case UInt8(ascii: "["):
-      return Value(.list(try list(of: key)), at: place)
+      return ConfigurationValue(.list(try list(of: key)), at: place)
     default:
       let found = source.found
       let start = source.offset
       while let next = source.next, next.isWordByte || next == UInt8(ascii: "+") { source.advance() }
       let word = source.text(from: start)
       switch word {
-      case "true": return Value(.boolean(true), at: place)
-      case "false": return Value(.boolean(false), at: place)
+      case "true": return ConfigurationValue(.boolean(true), at: place)
+      case "false": return ConfigurationValue(.boolean(false), at: place)
       case "null": return nil
       default:
         guard let first = word.utf8.first, first.isDigit || first == UInt8(ascii: "-"), Double(word) != nil,
@@ -95,16 +95,16 @@ struct JSONParser {
               + "or { ... }",
             at: place)
         }
-        return Value(.number(word), at: place)
+        return ConfigurationValue(.number(word), at: place)
       }
     }
   }
 
-  private mutating func list(of key: String) throws(ConfigurationError) -> [Value] {
+  private mutating func list(of key: String) throws(ConfigurationError) -> [ConfigurationValue] {
     let opening = source.place
     try enter()
     source.advance()
-    var elements: [Value] = []
+    var elements: [ConfigurationValue] = []
     skipWhitespace()
     if source.next == UInt8(ascii: "]") {
       source.advance()
@@ -122,7 +122,7 @@ struct JSONParser {
 
   /// Consumes `,` (true) or the closing bracket (false).
   private mutating func separator(
-    closing: UInt8, of what: String, openedAt opening: SourcePlace
+    closing: UInt8, of what: String, openedAt opening: ConfigurationLocation
   ) throws(ConfigurationError) -> Bool {
     skipWhitespace()
     let bracket = String(decoding: [closing], as: UTF8.self)

@@ -1,6 +1,6 @@
 import Base
 
-/// What a server accepts and keeps of jobs, and how it searches them. Nil stands for the server's default.
+/// Server limits for job submission, retention and search. Nil means the server's default.
 public struct JobSettings: Hashable, Sendable {
   public var countMax: Int?
   public var priorityMax: Int
@@ -31,7 +31,7 @@ public struct JobSettings: Hashable, Sendable {
     sourceBytesMax = Self.bytes(size)
     guard sourceBytesMax != nil else {
       throw settings.refused(
-        "job_max_source_size is \(size.quoted); use a size such as \"1MB\", or \"0\" to keep no job files",
+        "job_max_source_size is \(size.quoted); use a size such as \"1MB\", or \"0\" to store no job sources",
         "server.job_max_source_size")
     }
   }

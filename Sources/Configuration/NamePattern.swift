@@ -1,5 +1,5 @@
 /// The subset of regular expressions that interface names need: text, `.`, `*`, `+`, `?`, `[...]`, `^`, `$`, `\` and
-/// alternatives. Like Go's, it matches anywhere unless anchored. Groups and counts are refused.
+/// alternatives. Like Go's, it matches anywhere unless anchored. Groups and repetition counts are rejected.
 struct NamePattern {
   private enum Atom {
     case any
@@ -100,11 +100,11 @@ struct NamePattern {
 
   private static func matches(_ branch: Branch, step: Int, _ bytes: [UInt8], from start: Int) -> Bool {
     guard step < branch.steps.count else { return !branch.anchoredEnd || start == bytes.count }
-    let now = branch.steps[step]
+    let current = branch.steps[step]
     var end = start
-    let longest = now.repeats ? bytes.count - start : min(1, bytes.count - start)
-    while end - start < longest, accepts(now.atom, bytes[end]) { end += 1 }
-    while end - start >= now.minimum {
+    let longest = current.repeats ? bytes.count - start : min(1, bytes.count - start)
+    while end - start < longest, accepts(current.atom, bytes[end]) { end += 1 }
+    while end - start >= current.minimum {
       if matches(branch, step: step + 1, bytes, from: end) { return true }
       end -= 1
     }

@@ -1,6 +1,6 @@
 import Base
 
-/// What a client offers to the scheduler, where the operator knows better than the fingerprint.
+/// Operator overrides for a client's fingerprinted resources.
 public struct NodeSettings: Hashable, Sendable {
   public struct Volume: Hashable, Sendable {
     public var name: String
@@ -110,7 +110,7 @@ extension BlockSchema {
 }
 
 extension HostFacts {
-  /// Replaces the address templates in a text.
+  /// Replaces the address templates in a string.
   public func evaluate(_ text: String) throws(ConfigurationError) -> String {
     do throws(EndpointError) { return try AddressTemplate(text).evaluate(interfaces) } catch {
       throw ConfigurationError("\(error)")

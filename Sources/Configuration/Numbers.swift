@@ -24,37 +24,3 @@ extension StringProtocol {
     return Int((negative ? "-" : "") + body, radix: radix)
   }
 }
-
-extension String {
-  /// Decodes RFC 4648 base64 with padding; `nil` for anything else.
-  var base64Bytes: [UInt8]? {
-    let digits = Array(utf8)
-    guard digits.count % 4 == 0 else { return nil }
-    var result: [UInt8] = []
-    var bits: UInt32 = 0
-    var padding = 0
-    for (index, digit) in digits.enumerated() {
-      let value: UInt8
-      switch digit {
-      case 65...90: value = digit - 65
-      case 97...122: value = digit - 71
-      case 48...57: value = digit + 4
-      case 43: value = 62
-      case 47: value = 63
-      case 61 where index + 2 >= digits.count:
-        padding += 1
-        value = 0
-      default: return nil
-      }
-      guard padding == 0 || digit == 61 else { return nil }
-      bits = bits << 6 | UInt32(value)
-      if index % 4 == 3 {
-        result += [
-          UInt8(truncatingIfNeeded: bits >> 16), UInt8(truncatingIfNeeded: bits >> 8), UInt8(truncatingIfNeeded: bits),
-        ]
-        bits = 0
-      }
-    }
-    return Array(result.dropLast(padding))
-  }
-}

@@ -21,13 +21,13 @@ public struct RecoveryPeer: Hashable, Sendable {
 /// Parsed strictly: a typo in this file could split one cluster into two, so nothing is guessed and unknown keys are
 /// errors.
 public enum RecoveryPeers {
-  /// More than any region has.
+  /// More than any real region has.
   public static let maximumServers = 256
 
   /// Parses the file. Errors name `path` with line and column.
   public static func parse(_ bytes: [UInt8], path: String) throws(ConfigurationError) -> [RecoveryPeer] {
     let list = try JSONParser.parseList(try TextCursor(bytes, path: path), of: "peers.json")
-    let start = SourcePlace.file(path: path, line: 1, column: 1)
+    let start = ConfigurationLocation.file(path: path, line: 1, column: 1)
     guard !list.isEmpty else {
       throw ConfigurationError("the list is empty; add every server of the new cluster", at: start)
     }
@@ -37,8 +37,8 @@ public enum RecoveryPeers {
     var peers: [RecoveryPeer] = []
     for element in list {
       let peer = try peer(element)
-      if let double = peers.first(where: { $0.id == peer.id || $0.address == peer.address }) {
-        let what = double.id == peer.id ? "id \(peer.id.quoted)" : "address \(peer.address.quoted)"
+      if let duplicate = peers.first(where: { $0.id == peer.id || $0.address == peer.address }) {
+        let what = duplicate.id == peer.id ? "id \(peer.id.quoted)" : "address \(peer.address.quoted)"
         throw ConfigurationError("the \(what) is listed twice; list each server once", at: element.place)
       }
       peers.append(peer)
@@ -50,7 +50,7 @@ public enum RecoveryPeers {
     return peers
   }
 
-  private static func peer(_ value: Value) throws(ConfigurationError) -> RecoveryPeer {
+  private static func peer(_ value: ConfigurationValue) throws(ConfigurationError) -> RecoveryPeer {
     switch value.kind {
     case .text(let text):
       let address = try address(text, at: value.place)
@@ -63,7 +63,7 @@ public enum RecoveryPeers {
     }
   }
 
-  private static func peer(_ block: Block, at place: SourcePlace) throws(ConfigurationError) -> RecoveryPeer {
+  private static func peer(_ block: Block, at place: ConfigurationLocation) throws(ConfigurationError) -> RecoveryPeer {
     var id: String?
     var address: String?
     var isVoter = true
@@ -96,7 +96,7 @@ public enum RecoveryPeers {
     return RecoveryPeer(id: id, address: address, isVoter: isVoter)
   }
 
-  private static func address(_ text: String, at place: SourcePlace) throws(ConfigurationError) -> String {
+  private static func address(_ text: String, at place: ConfigurationLocation) throws(ConfigurationError) -> String {
     guard let address = SocketAddress(text), address.port != 0, !address.host.isUnspecified else {
       throw ConfigurationError(
         "\(text.quoted) is not a server address; write the ip:port of its RPC listener, such as \"10.0.0.5:4647\"",

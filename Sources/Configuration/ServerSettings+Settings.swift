@@ -72,7 +72,8 @@ extension ServerSettings {
     isWitness = settings.boolean("server.witness") ?? false
     if isWitness, isNonVoter {
       throw settings.refused(
-        "a witness votes, but non_voting_server = true says it does not; remove one of them", "server.witness")
+        "witness conflicts with non_voting_server = true, because a witness must vote; remove one of them",
+        "server.witness")
     }
     if isWitness, bootstrapExpect == 1 {
       throw settings.refused(
@@ -87,7 +88,7 @@ extension ServerSettings {
   private static func encryptionKey(_ settings: Settings) throws(ConfigurationError) -> [UInt8]? {
     guard let text = settings.text("server.encrypt") else { return nil }
     let remedy = "use 16, 24 or 32 random bytes in base64, such as the output of \"openssl rand -base64 32\""
-    guard let key = text.base64Bytes else {
+    guard let key = try? Base64.decode(text) else {
       throw settings.refused("Invalid encryption key: illegal base64 data; \(remedy)", "server.encrypt")
     }
     guard [16, 24, 32].contains(key.count) else {
@@ -120,7 +121,8 @@ extension ClientSettings {
     }
     if !isServer, servers.isEmpty, join.retry.isEmpty {
       settings.warn(
-        "the client knows no server and waits to be told one; set servers = [\"address:4647\"], or give --servers")
+        "no servers are configured, so the client will wait; set servers = [\"address:4647\"] or pass --servers"
+      )
     }
     node = try NodeSettings(settings)
     allocations = try AllocationSettings(settings)
@@ -159,7 +161,7 @@ extension JoinSettings {
         let blockPlace = settings.list("\(block).retry_join").first?.place
           ?? (key == "start_join" ? settings.list("\(block).start_join").first?.place : nil)
       else { continue }
-      // Options override files, whichever spelling the files use.
+      // Options override files, whether the files use `server_join` or the legacy keys.
       if case .option = blockPlace { continue }
       throw ConfigurationError(
         "server_join and \(key) cannot both be defined; prefer setting the server_join stanza at \(blockPlace) "
@@ -199,7 +201,7 @@ extension JoinSettings {
       guard let interval = settings.duration("\(path).retry_interval") else { continue }
       guard interval > .zero else {
         throw settings.refused(
-          "retry_interval is zero, which would retry without a pause; use \"1s\" or more", "\(path).retry_interval")
+          "retry_interval is zero, which would retry in a tight loop; use \"1s\" or more", "\(path).retry_interval")
       }
       retryInterval = interval
       break
@@ -211,7 +213,7 @@ extension JoinSettings {
   ) throws(ConfigurationError) -> [JoinEntry] {
     if elements.count > maximumEntries, let last = elements.last {
       throw ConfigurationError(
-        "\(key) has \(elements.count) entries; use at most \(maximumEntries): one that answers is enough",
+        "\(key) has \(elements.count) entries; use at most \(maximumEntries); one reachable address is enough",
         at: last.place)
     }
     var entries: [JoinEntry] = []
@@ -219,7 +221,7 @@ extension JoinSettings {
       do {
         entries.append(try JoinEntry(element.text, defaultPort: defaultPort))
       } catch {
-        // The place already names the option, so the key would only repeat it.
+        // The location already names the option, so the key would only repeat it.
         if case .option = element.place { throw ConfigurationError(error.description, at: element.place) }
         throw ConfigurationError("\(key): \(error)", at: element.place)
       }

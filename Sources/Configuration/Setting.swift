@@ -1,6 +1,6 @@
 import Base
 
-/// One value, converted to the type of its key, with its place.
+/// One value, converted to the type of its key, with its source location.
 struct Setting: Sendable {
   enum Content: Sendable {
     case text(String)
@@ -14,22 +14,22 @@ struct Setting: Sendable {
 
   struct Element: Sendable {
     var text: String
-    var place: SourcePlace
+    var place: ConfigurationLocation
   }
 
   struct Pair: Sendable {
     var key: String
     var text: String
-    var place: SourcePlace
+    var place: ConfigurationLocation
   }
 
   var content: Content
   var kind: BlockSchema.Kind
-  var place: SourcePlace
+  var place: ConfigurationLocation
 
   /// Converts like Nomad: a string setting accepts numbers and booleans, and the others accept their value as a string.
   /// `path` names the setting in error messages.
-  init(_ value: Value, kind: BlockSchema.Kind, path: String) throws(ConfigurationError) {
+  init(_ value: ConfigurationValue, kind: BlockSchema.Kind, path: String) throws(ConfigurationError) {
     self.kind = kind
     place = value.place
     func refused(_ wanted: String) -> ConfigurationError {
@@ -52,11 +52,11 @@ struct Setting: Sendable {
       content = .integer(number)
     case .decimal:
       guard let number = value.numeral.flatMap({ Double($0) }), number.isFinite, number >= 0 else {
-        throw refused("which is not a number of 0 or more; use one such as 50 or 0.5")
+        throw refused("which is not a non-negative number; use a value such as 50 or 0.5")
       }
       content = .decimal(number)
     case .boolean, .choice:
-      guard let flag = value.truth else { throw refused("which is neither true nor false; use one of them") }
+      guard let flag = value.booleanValue else { throw refused("which is neither true nor false; use one of them") }
       content = .boolean(flag)
     case .duration:
       guard let text = value.numeral else { throw refused("but must be a duration, such as \"30s\"") }
@@ -70,7 +70,7 @@ struct Setting: Sendable {
       content = .duration(interval)
     case .appendedList, .replacedList:
       guard case .list(let values) = value.kind else {
-        throw refused("but must be a list, such as \(path.lastWord) = [\(value.scalarText?.quoted ?? "\"...\"")]")
+        throw refused("but must be a list, such as \(path.lastComponent) = [\(value.scalarText?.quoted ?? "\"...\"")]")
       }
       var elements: [Element] = []
       for element in values {
@@ -82,7 +82,7 @@ struct Setting: Sendable {
       content = .list(elements)
     case .map:
       guard case .block(let block) = value.kind else {
-        throw refused("but must be a block, such as \(path.lastWord) { key = \"value\" }")
+        throw refused("but must be a block, such as \(path.lastComponent) { key = \"value\" }")
       }
       var pairs: [Pair] = []
       for item in block.items {
@@ -99,9 +99,9 @@ struct Setting: Sendable {
     }
   }
 
-  /// Merges with the setting `later` from the next file. `surprise` tells that `later` unexpectedly has no effect: a
+  /// Merges with the setting `later` from the next file. `isIgnored` means that `later` unexpectedly has no effect: a
   /// false after a true.
-  func merged(with later: Setting) -> (Setting, surprise: Bool) {
+  func merged(with later: Setting) -> (Setting, isIgnored: Bool) {
     switch (kind, content, later.content) {
     case (_, _, .text(let new)):
       return (new.isEmpty ? self : later, false)
@@ -125,7 +125,7 @@ struct Setting: Sendable {
   }
 }
 
-extension Value {
+extension ConfigurationValue {
   /// A string, or the source text of a number or boolean.
   fileprivate var scalarText: String? {
     switch kind {
@@ -142,7 +142,7 @@ extension Value {
     }
   }
 
-  fileprivate var truth: Bool? {
+  fileprivate var booleanValue: Bool? {
     switch kind {
     case .boolean(let flag): flag
     case .text(let text), .number(let text):
@@ -158,5 +158,5 @@ extension Value {
 
 extension String {
   /// The part after the last dot: `server_join` in `server.server_join`.
-  fileprivate var lastWord: String { lastIndex(of: ".").map { String(self[index(after: $0)...]) } ?? self }
+  fileprivate var lastComponent: String { lastIndex(of: ".").map { String(self[index(after: $0)...]) } ?? self }
 }

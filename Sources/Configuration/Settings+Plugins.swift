@@ -14,10 +14,10 @@ extension Settings {
     "image_pull_timeout", "logging", "pids_limit", "pull_activity_timeout", "volumes.selinuxlabel",
   ]
 
-  /// False: some of it has no effect here.
+  /// Returns false if any of its options are unsupported.
   mutating func merge(plugin item: Block.Item) throws(ConfigurationError) -> Bool {
     guard let block = item.value.asBlock else { return false }
-    var options: [(path: String, value: Value)] = []
+    var options: [(path: String, value: ConfigurationValue)] = []
     // JSON has no labels.
     Self.collect(block, item.labels.first?.text ?? "", depth: 0, into: &options)
     var isKnown = !options.isEmpty
@@ -28,7 +28,7 @@ extension Settings {
         continue
       }
       if case .list = value.kind, case .list(let list) = try Setting(value, kind: .replacedList, path: path).content {
-        value = Value(.text(list.map(\.text).joined(separator: ",")), at: value.place)
+        value = ConfigurationValue(.text(list.map(\.text).joined(separator: ",")), at: value.place)
       }
       let pair = Block.Item(key: name, place: value.place, value: value)
       try merge("client.options", .block(Block(items: [pair])), from: value.place)
@@ -38,7 +38,7 @@ extension Settings {
 
   /// The path of each value, without the word `config`.
   private static func collect(
-    _ block: Block, _ path: String, depth: Int, into options: inout [(path: String, value: Value)]
+    _ block: Block, _ path: String, depth: Int, into options: inout [(path: String, value: ConfigurationValue)]
   ) {
     guard depth < 8 else { return }
     for item in block.items {
@@ -52,7 +52,7 @@ extension Settings {
   }
 }
 
-extension Value {
+extension ConfigurationValue {
   /// Tools that write JSON often put each block into a list.
   fileprivate var asBlock: Block? {
     if case .block(let block) = kind { return block }

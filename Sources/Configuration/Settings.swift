@@ -14,12 +14,14 @@ struct Settings: Sendable {
   }
 
   /// Merges one option or default, given as the text that an operator would type.
-  mutating func merge(_ path: String, _ value: Value.Kind, from place: SourcePlace) throws(ConfigurationError) {
+  mutating func merge(_ path: String, _ value: ConfigurationValue.Kind, from place: ConfigurationLocation)
+    throws(ConfigurationError)
+  {
     guard let kind = Self.kind(of: path) else { preconditionFailure("no setting is called \(path)") }
     do {
-      apply(try Setting(Value(value, at: place), kind: kind, path: path), to: path)
+      apply(try Setting(ConfigurationValue(value, at: place), kind: kind, path: path), to: path)
     } catch {
-      throw Self.worded(error, for: place, path: path)
+      throw Self.reworded(error, for: place, path: path)
     }
   }
 
@@ -34,7 +36,7 @@ struct Settings: Sendable {
     warn("\(place): \(path.split(separator: ".").last ?? "") has no effect here: \(reason)")
   }
 
-  func place(_ path: String) -> SourcePlace? { byPath[path]?.place }
+  func place(_ path: String) -> ConfigurationLocation? { byPath[path]?.place }
 
   func text(_ path: String) -> String? {
     if case .text(let text)? = byPath[path]?.content, !text.isEmpty { text } else { nil }
@@ -65,7 +67,7 @@ struct Settings: Sendable {
   }
 
   private mutating func merge(_ block: Block, schema: BlockSchema, path: String) throws(ConfigurationError) {
-    var seen: [String: SourcePlace] = [:]
+    var seen: [String: ConfigurationLocation] = [:]
     for item in block.items {
       guard let key = schema.key(item.key) else { throw Self.unknown(item, in: schema, path: path) }
       let inner = path.isEmpty ? key.name : "\(path).\(key.name)"
@@ -76,11 +78,11 @@ struct Settings: Sendable {
       switch key.use {
       case .silent: continue
       case .ignored where item.value.kind == .boolean(false):
-        // Disabled here and missing in nomadd: the same.
+        // Disabling an unsupported feature needs no warning.
         continue
       case .ignored where key.name == "plugin":
         if try merge(plugin: item) { continue }
-        warn("\(inner) (\(item.place)) has options that this agent does not have yet")
+        warn("\(inner) (\(item.place)) has options that this agent does not support yet")
         continue
       case .ignored:
         warn("ignored: \(inner) (\(item.place)): nomadd does not use this setting")
@@ -106,9 +108,9 @@ struct Settings: Sendable {
     }
   }
 
-  /// JSON has no labels: there the names are keys, and a list may stand around any block.
+  /// JSON has no labels: there the names are keys, and any block may be wrapped in a list.
   private mutating func merge(
-    labelled value: Value, as name: String?, schema: BlockSchema, path: String
+    labelled value: ConfigurationValue, as name: String?, schema: BlockSchema, path: String
   ) throws(ConfigurationError) {
     switch (value.kind, name) {
     case (.list(let values), _):
@@ -118,7 +120,7 @@ struct Settings: Sendable {
     case (.block(let block), let name?):
       labels[path, default: []].insert(name)
       try merge(block, schema: schema, path: "\(path).\(name)")
-    default: throw ConfigurationError("\(path) must be a block with a name in quotes before its {", at: value.place)
+    default: throw ConfigurationError("\(path) must be a block with a quoted name before the {", at: value.place)
     }
   }
 
@@ -127,9 +129,9 @@ struct Settings: Sendable {
       byPath[path] = setting
       return
     }
-    let (merged, surprise) = earlier.merged(with: setting)
+    let (merged, isIgnored) = earlier.merged(with: setting)
     byPath[path] = merged
-    if surprise {
+    if isIgnored {
       warn(
         "\(setting.place): \(path) = false has no effect, because \(earlier.place) already set it to true; "
           + "remove it there")
@@ -164,7 +166,9 @@ struct Settings: Sendable {
   }
 
   /// An error about an option names the option; the path of the setting behind it would only confuse.
-  private static func worded(_ error: ConfigurationError, for place: SourcePlace, path: String) -> ConfigurationError {
+  private static func reworded(_ error: ConfigurationError, for place: ConfigurationLocation, path: String)
+    -> ConfigurationError
+  {
     guard case .option = place, error.message.hasPrefix(path + " ") else { return error }
     return ConfigurationError("the value" + error.message.dropFirst(path.count), at: place)
   }

@@ -1,14 +1,14 @@
 import Base
 
-/// How the tasks of a client are connected and found.
+/// Task networking and service discovery settings of a client.
 public struct TaskNetworkSettings: Hashable, Sendable {
-  /// Directories of CNI plugins, with colons between them.
+  /// Colon-separated CNI plugin directories.
   public var pluginPath: String?
   public var configurationDirectory: String?
   public var bridgeName: String?
   public var bridgeSubnet: String?
   public var usesHairpin: Bool
-  /// Where the names of services are answered; `nil` when not configured.
+  /// Listen addresses for service DNS; `nil` when not configured.
   public var dnsAddresses: [SocketAddress]?
   /// `nil` when Consul cannot be reached in a way that nomadd supports.
   public var consulAddress: SocketAddress?
@@ -41,13 +41,13 @@ public struct TaskNetworkSettings: Hashable, Sendable {
     consulAddress = SocketAddress(String(consul.trimmingPrefix("http://")).replacing("localhost:", with: "127.0.0.1:"))
     if consulAddress == nil || settings.boolean("consul.ssl") == true {
       consulAddress = nil
-      settings.warn("services are not registered with Consul: nomadd needs plain HTTP at an IP address and a port")
+      settings.warn("services are not registered with Consul: nomadd requires plain HTTP and an ip:port address")
     }
   }
 }
 
 extension BlockSchema {
-  /// Only the services of jobs go to Consul. Agents neither register themselves nor find each other there.
+  /// Only job services are registered in Consul. Agents neither register themselves nor find each other there.
   static let consul = BlockSchema(
     repeats: true, ["address": .text, "token": .text, "ssl": .boolean], silent: ["name", "timeout"],
     ignored: [

@@ -66,7 +66,9 @@ extension TextCursor {
   }
 
   /// Reads `digits` digits that name one Unicode scalar; returns it as UTF-8.
-  mutating func scalarEscape(digits: Int, radix: Int, from opening: SourcePlace) throws(ConfigurationError) -> [UInt8] {
+  mutating func scalarEscape(digits: Int, radix: Int, from opening: ConfigurationLocation) throws(ConfigurationError)
+    -> [UInt8]
+  {
     let start = offset
     for _ in 0..<digits where next != UInt8(ascii: "\"") && next != 10 { advance() }
     let text = text(from: start)

@@ -31,7 +31,7 @@ struct TextCursor {
     }
   }
 
-  var place: SourcePlace { .file(path: path, line: line, column: column) }
+  var place: ConfigurationLocation { .file(path: path, line: line, column: column) }
   var isAtEnd: Bool { offset >= bytes.count }
   var next: UInt8? { peek(0) }
 

@@ -1,6 +1,7 @@
 import API
 import Agent
 import Base
+import Client
 import Configuration
 import HTTP
 import Reactor
@@ -74,10 +75,19 @@ extension AgentConfiguration {
       http: advertise.http.description, rpc: advertise.rpc.description, serf: advertise.serf.description)
     answer.version = NomadVersion.compatible
     if let settings = server { Self.describe(settings, in: &answer) }
+    var rules = AllocationRules()
+    client?.apply(to: &rules)
+    answer.allowsExec = rules.allowsExec
+    answer.killTimeoutMax = rules.killTimeoutMax
+    answer.gcInterval = rules.gcInterval
+    answer.gcCount = rules.gcCount
+    answer.gcDiskPercent = rules.gcDiskPercent
+    answer.gcInodePercent = rules.gcInodePercent
     if let settings = self.client {
       answer.isClient = true
       answer.clientServers = settings.servers.map(\.description)
       answer.stateDirectory = settings.stateDirectory ?? ""
+      answer.allocationDirectory = settings.allocations.directory ?? ""
       answer.nodeClass = settings.nodeClass
       for pair in settings.meta { answer.meta[pair.key] = pair.value }
     }

@@ -5,7 +5,7 @@ import Reactor
 
 /// Resolves addresses for the agent. Never cached, since DNS answers change.
 extension AgentShell {
-  func resolve(_ question: NameQuery) {
+  func resolve(_ query: NameQuery) {
     var entries: [JoinEntry] = []
     var errors: [String] = []
     func read(_ texts: [String], defaultPort: UInt16) {
@@ -15,7 +15,7 @@ extension AgentShell {
         }
       }
     }
-    switch question {
+    switch query {
     case .joinEntries: entries = configuration.server.map { $0.join.start + $0.join.retry } ?? []
     case .join(_, let texts): read(texts, defaultPort: configuration.bind.serf.port)
     case .setServers(_, let texts): read(texts, defaultPort: AgentConfiguration.defaultRPCPort)
@@ -28,7 +28,7 @@ extension AgentShell {
       }
     }
     JoinResolution(loop: loop, entries: entries).run { [unowned self] addresses, failures in
-      agent.resolved(question, addresses, failures: errors + failures, at: loop.moment)
+      agent.resolved(query, addresses, failures: errors + failures, at: loop.moment)
     }
   }
 }

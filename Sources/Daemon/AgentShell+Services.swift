@@ -34,7 +34,7 @@ extension AgentShell {
       }
     }
     names = NameServer(on: loop) { [unowned self] service, namespace in
-      let body = NameQuestion.request(for: service, namespace: namespace, region: configuration.region)
+      let body = DNSQuery.request(for: service, namespace: namespace, region: configuration.region)
       return agent.call("ServiceRegistration.GetService", body, at: loop.moment)
     }
     let usual = SocketAddress(host.isUnspecified ? .loopback : host, port: TaskNetworkSettings.defaultDNSPort)

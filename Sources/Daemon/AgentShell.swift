@@ -150,9 +150,9 @@ final class AgentShell: LoopDelegate {
 
   /// Hands all pending Raft writes to the storage thread; later ones go in the next batch.
   func startDiskWork() {
-    guard !isDiskBusy, let disk, let storage = serverStorage else { return }
+    guard !isDiskBusy else { return }
     let directives = agent.takeStorage()
-    guard !directives.isEmpty else { return }
+    guard !directives.isEmpty, let disk, let storage = serverStorage else { return }
     isDiskBusy = true
     let log = storage.log
     let snapshots = storage.snapshots
@@ -197,13 +197,13 @@ final class AgentShell: LoopDelegate {
       } completion: { [unowned self] in
         agent.finished($0, at: loop.moment)
       }
-    case .resolve(let question): resolve(question)
+    case .resolve(let query): resolve(query)
     case .metricsWanted(let query): measure(query)
-    case .statisticsWanted(let question):
+    case .statisticsWanted(let query):
       var reply: [UInt8] = []
       host.pack(directory: configuration.client?.stateDirectory, at: loop.moment, into: &reply)
-      agent.answerStatistics(question, reply, at: loop.moment)
-    case .identityWanted: takeNewIdentity()
+      agent.answerStatistics(query, reply, at: loop.moment)
+    case .newIdentityNeeded: takeNewIdentity()
     case .answered(let call, let result): names?.finish(call, try? result.get(), using: &agent.effects.random)
     case .reload(let call):
       reloadCallers.append(call)

@@ -130,7 +130,7 @@ private struct AgentStart {
     _ = loop.run(shell, within: Self.lastAnswersWithin) { network.closingCount == 0 && !shell.hasUnsentBytes }
     shell.names?.close()
     shell.files?.close()
-    shell.runner?.close(endingTasks: clientStorage?.keepsTasks == false)
+    shell.runner?.close(killingTasks: clientStorage?.keepsTasks == false)
     shell.printer.print(&shell.agent.effects.log, at: loop.wall, from: shell.agent.settings.logLevel)
     if let words = shell.exitMessage { printText("nomadd: \(words)", to: STDERR_FILENO) }
     return shell.exitStatus ?? 1

@@ -7,7 +7,7 @@ import Region
 /// needs no second one.
 final class NameServer {
   private struct Asker {
-    let question: NameQuestion
+    let question: DNSQuery
     let socket: DatagramSocket
     let address: SocketAddress
 
@@ -33,7 +33,7 @@ final class NameServer {
 
   func listen(at address: SocketAddress) throws(LoopError) {
     sockets[address] = try DatagramSocket(at: address, on: loop) { [weak self] socket, bytes, from in
-      guard let question = NameQuestion(bytes) else { return }
+      guard let question = DNSQuery(bytes) else { return }
       self?.serve(Asker(question: question, socket: socket, address: from), bytes)
     }
   }

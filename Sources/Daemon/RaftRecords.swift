@@ -39,36 +39,6 @@ extension StorageDirective {
   }
 }
 
-extension SnapshotMetadata {
-  func encoded() -> [UInt8] {
-    var out: [UInt8] = []
-    out.packMapHeader(4)
-    out.pack("Index" as StaticString)
-    out.pack(unsigned: index.value)
-    out.pack("Term" as StaticString)
-    out.pack(unsigned: term.value)
-    out.pack("Configuration" as StaticString)
-    out.pack(raw: configuration.encoded)
-    out.pack("ConfigurationIndex" as StaticString)
-    out.pack(unsigned: configurationIndex.value)
-    return out
-  }
-
-  init(decoding bytes: RawSpan) throws(WireError) {
-    self.init(index: .none, term: .none, configuration: RaftConfiguration(), configurationIndex: .none)
-    var reader = MessagePackReader(bytes)
-    for _ in 0..<(try reader.readMapHeader()) {
-      switch try reader.readString() {
-      case "Index": index = LogIndex(try reader.readUInt64())
-      case "Term": term = Term(try reader.readUInt64())
-      case "Configuration": configuration = try RaftConfiguration(decoding: try reader.readRaw())
-      case "ConfigurationIndex": configurationIndex = LogIndex(try reader.readUInt64())
-      default: try reader.skip()
-      }
-    }
-  }
-}
-
 /// Reads of durable entries for replication, straight from the store's memory map.
 final class StoredLogReader: LogReader {
   private let store: LogStore

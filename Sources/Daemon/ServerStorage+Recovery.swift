@@ -58,7 +58,7 @@ extension ServerStorage {
     try StartFailure.reporting { () throws(DurableError) in
       try snapshots.save(
         StoredSnapshot(
-          index: metadata.index.value, term: metadata.term.value, metadata: metadata.encoded(), state: state.bytes))
+          index: metadata.index.value, term: metadata.term.value, metadata: metadata.encoded, state: state.bytes))
       if hasLog { try log.perform([.compact(through: metadata.index.value)]) }
       try file.remove()
     }

@@ -192,7 +192,7 @@ final class ServerStorage {
     do throws(DurableError) {
       try snapshots.save(
         StoredSnapshot(
-          index: metadata.index.value, term: metadata.term.value, metadata: metadata.encoded(), state: state))
+          index: metadata.index.value, term: metadata.term.value, metadata: metadata.encoded, state: state))
       return nil
     } catch {
       return error

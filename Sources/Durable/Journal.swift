@@ -108,7 +108,7 @@ struct Journal: Sendable {
         frame.sequence - lastSequence < UInt64(file.byteCount)
       {
         budget -= frame.payload.count
-        if isWhole(frame, at: offset, in: file) {
+        if isIntact(frame, at: offset, in: file) {
           throw .damaged(path: path, what: "batch \(lastSequence + 1) is unreadable")
         }
       }
@@ -123,7 +123,7 @@ struct Journal: Sendable {
   }
 
   private func record(at offset: Int, in file: RawSpan) -> Frame? {
-    guard let frame = Self.frame(at: offset, in: file), isWhole(frame, at: offset, in: file) else { return nil }
+    guard let frame = Self.frame(at: offset, in: file), isIntact(frame, at: offset, in: file) else { return nil }
     return frame
   }
 
@@ -137,7 +137,7 @@ struct Journal: Sendable {
     return Frame(sequence: sequence, payload: start..<(start + count))
   }
 
-  private func isWhole(_ frame: Frame, at offset: Int, in file: RawSpan) -> Bool {
+  private func isIntact(_ frame: Frame, at offset: Int, in file: RawSpan) -> Bool {
     checksum(file.extracting((offset + 8)..<frame.payload.upperBound)) == file.uint64(at: offset)
   }
 

@@ -50,7 +50,8 @@ public struct Command: Sendable {
 
   private static func describe(_ option: Option) -> String {
     let head = ([option.usage] + option.aliases.map { "-" + $0 }).joined(separator: ", ")
-    return "  \(head)\n" + block(option.help + (option.standard.map { " Default: \($0)" } ?? ""), indentation: "    ")
+    return "  \(head)\n"
+      + block(option.help + (option.defaultValue.map { " Default: \($0)" } ?? ""), indentation: "    ")
   }
 
   private static func block(_ text: String, indentation: String) -> String {
@@ -60,7 +61,7 @@ public struct Command: Sendable {
   }
 }
 
-/// Wraps a text at spaces so that no line is longer than `width`, unless a single word is.
+/// Wraps text at spaces so that no line is longer than `width`, unless a single word is.
 public func wrapped(_ text: String, at width: Int) -> String {
   var lines: [String] = []
   var line = ""

@@ -1,4 +1,4 @@
-/// Why a command does not run.
+/// Why a command was not run.
 public enum FlagError: Error {
   /// Help was requested; this is its text.
   case help(String)
@@ -6,14 +6,14 @@ public enum FlagError: Error {
   case misuse(String)
 }
 
-/// Ends a program that has already printed everything it has to say.
+/// Exits a program that has already printed its output.
 public struct ExitStatus: Error {
   public let code: Int32
 
   public init(_ code: Int32) { self.code = code }
 }
 
-/// Prints why a program ended, unless that was already printed, and returns its exit status.
+/// Prints the error, unless it was already printed, and returns the exit status.
 public func exitStatus(of program: String, after error: any Error) -> Int32 {
   switch error {
   case FlagError.help(let text):

@@ -40,7 +40,7 @@ public struct Flags: Sendable {
     let dashes = word.hasPrefix("--") ? "--" : "-"
     let halves = word.dropFirst(dashes.count).split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
     let name = halves.first ?? ""
-    // As typed, so that people can find it in their command line.
+    // As typed, so that users can find it in their command line.
     let typed = dashes + name
     guard let option = command.option(name) else {
       let near = Spelling.nearest(to: String(name), among: command.options.filter { !$0.isHidden }.map(\.name))
@@ -75,7 +75,7 @@ public struct Flags: Sendable {
   public func isGiven(_ name: String) -> Bool { given[name] != nil }
   public func bool(_ name: String) -> Bool { Bool(word: string(name)) ?? false }
   public func strings(_ name: String) -> [String] { given[name] ?? [] }
-  public func string(_ name: String) -> String { given[name]?.last ?? command.option(name)?.standard ?? "" }
+  public func string(_ name: String) -> String { given[name]?.last ?? command.option(name)?.defaultValue ?? "" }
   public func integer(_ name: String) -> Int { Int(string(name)) ?? 0 }
   public func decimal(_ name: String) -> Double { Double(string(name)) ?? 0 }
   public func duration(_ name: String) -> Interval { GoDuration.parse(string(name)) ?? .zero }

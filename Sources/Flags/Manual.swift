@@ -1,6 +1,6 @@
 /// Forms of the help text that other programs read: `nomadd -help=man`. Not listed anywhere.
 extension Command {
-  /// The text for the first word of a command line, if it asks for one of these forms.
+  /// The requested form, if the first argument asks for one.
   func help(for word: String?) -> String? {
     switch word {
     case "-help=man": manual
@@ -22,8 +22,8 @@ extension Command {
       if !listed.isEmpty { lines.append(".SH " + title) }
       for option in listed {
         let names = [option.usage] + option.aliases.map { "-" + $0 }
-        let standard = option.standard.map { " Default: \($0)" } ?? ""
-        lines += [".TP", ".B " + Self.roff(names.joined(separator: ", ")), Self.roff(option.help + standard)]
+        let defaultValue = option.defaultValue.map { " Default: \($0)" } ?? ""
+        lines += [".TP", ".B " + Self.roff(names.joined(separator: ", ")), Self.roff(option.help + defaultValue)]
       }
     }
     return lines.filter { !$0.isEmpty }.joined(separator: "\n")

@@ -3,7 +3,7 @@ import Base
 /// One option of a command. Parsing, help, completion and error messages are all derived from it.
 public struct Option: Sendable {
   public enum Kind: Sendable {
-    /// On or off. Never takes the next word.
+    /// On or off. Never consumes the next argument.
     case `switch`
     /// True or false; always takes a value.
     case bool
@@ -32,7 +32,7 @@ public struct Option: Sendable {
   /// Placeholder for the value in help texts: `<number>`.
   public let value: String
   /// The default value.
-  public let standard: String?
+  public let defaultValue: String?
   /// One or two sentences. Options without help work but are not listed anywhere.
   public let help: String
   public var aliases: [String] = []
@@ -42,13 +42,13 @@ public struct Option: Sendable {
   public var isGeneral = false
 
   public init(
-    _ name: String, _ kind: Kind, _ value: String, default standard: String? = nil, _ help: String,
+    _ name: String, _ kind: Kind, _ value: String, default defaultValue: String? = nil, _ help: String,
     aliases: [String] = [], use: Use = .honoured, isRequired: Bool = false
   ) {
     self.name = name
     self.kind = kind
     if case .choice(let words) = kind { self.value = words.joined(separator: "|") } else { self.value = value }
-    self.standard = standard
+    self.defaultValue = defaultValue
     self.help = help
     self.aliases = aliases
     self.use = use
@@ -81,16 +81,5 @@ public struct Option: Sendable {
   private static func limits(_ range: ClosedRange<Int>) -> String {
     if range.upperBound < .max { return " from \(range.lowerBound) to \(range.upperBound)" }
     return range.lowerBound > .min ? " of at least \(range.lowerBound)" : ""
-  }
-}
-
-extension Bool {
-  /// The words that Go accepts for true and false.
-  public init?(word: String) {
-    switch word {
-    case "1", "t", "T", "TRUE", "true", "True": self = true
-    case "0", "f", "F", "FALSE", "false", "False": self = false
-    default: return nil
-    }
   }
 }

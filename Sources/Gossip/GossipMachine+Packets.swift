@@ -23,7 +23,7 @@ extension GossipMachine {
       return count(.label)
     }
     let body = bytes.extracting(start..<bytes.byteCount)
-    if cipher == nil {
+    if !isEncrypted {
       handlePlain(body, from: peer, at: now, above: &above, effects: &effects)
     } else {
       var plain = plainScratch

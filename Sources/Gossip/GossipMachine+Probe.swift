@@ -335,7 +335,7 @@ extension GossipMachine {
   // MARK: Reply addresses
 
   /// True if reply addresses are checked. Anyone can write a victim's address into an unencrypted packet.
-  public var verifiesAddresses: Bool { cipher == nil && configuration.verifiesReplyAddresses }
+  public var verifiesAddresses: Bool { !isEncrypted && configuration.verifiesReplyAddresses }
 
   public func isKnown(_ address: SocketAddress) -> Bool {
     nodes.records.contains { $0.address == address && !$0.name.isEmpty }

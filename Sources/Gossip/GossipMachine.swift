@@ -16,6 +16,8 @@ public struct GossipMachine {
   public internal(set) var lastStateBytes: Int?
   /// Encrypts and decrypts if set; its keys may be changed at any time.
   public var cipher: (any PacketCipher)?
+  /// Keys change, but a cipher is never added or removed. Stored, because comparing `cipher` with nil copies it.
+  public let isEncrypted: Bool
   /// Serf's network coordinate, sent with every direct ack.
   public var ackPayload: [UInt8]?
   /// Loops that are stopped until removed from this set, to simulate members that partly hang.
@@ -89,6 +91,7 @@ public struct GossipMachine {
     precondition(!configuration.name.isEmpty && configuration.name.count <= GossipLimits.maximumNameBytes)
     self.configuration = configuration
     self.cipher = cipher
+    isEncrypted = cipher != nil
     queue = BroadcastQueue(
       maximumEntries: configuration.maximumNodes, maximumMessageBytes: configuration.maximumBroadcastBytes)
     far = ProbeLane(next: now + effects.random.interval(.zero, configuration.probeInterval))

@@ -1,7 +1,7 @@
 import Base
 
 /// A record with a unique name.
-public protocol NamedRecord {
+public protocol NameTableRecord {
   var name: [UInt8] { get }
   /// Fills removed slots, so that they hold no memory.
   static var vacant: Self { get }
@@ -11,7 +11,7 @@ public protocol NamedRecord {
 ///
 /// Lookup is a binary search on bytes; insertion moves four bytes for each record after it. IDs are reused after
 /// removal.
-public struct NameTable<Record: NamedRecord> {
+public struct NameTable<Record: NameTableRecord> {
   /// Indexed by ID; slots of removed records are vacant.
   public private(set) var records: [Record] = []
   private var order: [Int32] = []

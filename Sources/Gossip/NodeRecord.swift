@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// What memberlist knows about one node.
-public struct NodeRecord: NamedRecord, Sendable {
+public struct NodeRecord: NameTableRecord, Sendable {
   public let name: [UInt8]
   public internal(set) var address: SocketAddress
   /// Encoded tags.

@@ -53,7 +53,7 @@ struct StreamReader {
   private var required = 1
   private var stage = Stage.label
   /// All envelopes are removed; `buffer` holds the whole message, and no more bytes will follow.
-  private var isWhole = false
+  private var isComplete = false
   private var header: PushPullHeader?
   private var nodesLeft = 0
   private var nodesStart = 0
@@ -78,7 +78,7 @@ struct StreamReader {
     cipher: inout (any PacketCipher)?, label: [UInt8], expander: inout LempelZivWelchDecoder
   ) throws(StreamFailure) -> StreamMessage? {
     while true {
-      guard isWhole || buffer.count >= required else { return nil }
+      guard isComplete || buffer.count >= required else { return nil }
       switch stage {
       case .label:
         guard try takeLabel(label) else { return nil }
@@ -109,7 +109,7 @@ struct StreamReader {
   private mutating func takeEnvelope(
     cipher: inout (any PacketCipher)?, label: [UInt8], expander: inout LempelZivWelchDecoder
   ) throws(StreamFailure) -> Bool {
-    if !isWhole {
+    if !isComplete {
       if buffer[0] == GossipMessageKind.encrypted.rawValue {
         guard cipher != nil else { throw .envelope(.encryptedWithoutKey) }
         guard buffer.count >= 5 else { return wait(for: 5) }
@@ -128,7 +128,7 @@ struct StreamReader {
         guard isOpen else { throw .envelope(.undecryptable) }
         guard !plain.isEmpty else { throw .envelope(.empty) }
         buffer = plain
-        isWhole = true
+        isComplete = true
       } else if cipher != nil {
         throw .envelope(.notEncrypted)
       }
@@ -142,7 +142,7 @@ struct StreamReader {
     let received = buffer
     do throws(WireError) {
       let body = received.bytes.extracting(1..<received.count)
-      if !isWhole {
+      if !isComplete {
         let extent: Int
         do throws(WireError) { extent = try CompressedMessage.extent(body) } catch {
           guard error == .truncated, buffer.count <= Self.maximumValueBytes else { throw error }
@@ -158,7 +158,7 @@ struct StreamReader {
     }
     guard !expanded.isEmpty else { throw .envelope(.empty) }
     buffer = expanded
-    isWhole = true
+    isComplete = true
     return true
   }
 
@@ -175,14 +175,14 @@ struct StreamReader {
         let end = reader.offset + length
         guard buffer.count >= end else {
           required = end
-          if isWhole { throw .truncated }
+          if isComplete { throw .truncated }
           return nil
         }
         return .user(reader.offset..<end)
       default: return .unsupported(buffer[0])
       }
     } catch {
-      if error == .truncated, !isWhole, buffer.count - scanned <= Self.maximumValueBytes { return nil }
+      if error == .truncated, !isComplete, buffer.count - scanned <= Self.maximumValueBytes { return nil }
       throw .body
     }
   }
@@ -212,7 +212,7 @@ struct StreamReader {
     }
     let end = scanned + header.userStateBytes
     guard buffer.count >= end else {
-      if isWhole { throw .truncated }
+      if isComplete { throw .truncated }
       required = end
       return nil
     }

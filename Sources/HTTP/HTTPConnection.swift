@@ -36,10 +36,10 @@ struct HTTPConnection {
     case nothing
   }
 
-  /// Maximum number of requests handed out at the same time.
+  /// Maximum number of requests dispatched at the same time.
   static let maximumPipelined = 16
   /// Bytes kept after a waiting request before reading is paused. While it is paused we do not notice the end of the
-  /// stream, so this is more than honest clients pipeline.
+  /// stream, so this is more than well-behaved clients pipeline.
   static let maximumWaitingBytes = 256 << 10
 
   private enum Input {
@@ -74,7 +74,7 @@ struct HTTPConnection {
     parser = HTTPMessageParser(response: false, limits: limits)
   }
 
-  /// Requests that were handed out and not completely answered.
+  /// Requests that were dispatched and not completely answered.
   var openRequests: [UInt64] {
     exchanges.compactMap {
       switch $0.reply {
@@ -84,7 +84,7 @@ struct HTTPConnection {
     }
   }
 
-  /// Memory used by the peer's input and by answers that wait for their turn.
+  /// Memory used by the peer's input and by queued answers.
   var heldBytes: Int {
     exchanges.reduce(parser.message.heldBytes + waiting.count + (held?.body.count ?? 0)) { sum, exchange in
       switch exchange.reply {
@@ -114,8 +114,8 @@ struct HTTPConnection {
 
   func isOverdue(at now: Instant, _ limits: HTTPLimits) -> Bool {
     switch awaited {
-    case .head: now >= awaitedSince + limits.headWithin
-    case .request: now >= awaitedSince + limits.idleFor + .seconds(Int64(sentBytes / limits.answerBytesPerSecond))
+    case .head: now >= awaitedSince + limits.headerTimeout
+    case .request: now >= awaitedSince + limits.idleTimeout + .seconds(Int64(sentBytes / limits.answerBytesPerSecond))
     case .body:
       now >= awaitedSince + limits.bodyGrace + .seconds(Int64(parser.message.body.count / limits.bodyBytesPerSecond))
     case .nothing: false
@@ -147,9 +147,9 @@ struct HTTPConnection {
       flush(effects: &effects)
       guard !isClosed, input == .open else { return }
       if let request = held {
-        guard mayHandOut(request) else { return }
+        guard mayDispatch(request) else { return }
         held = nil
-        handOut(request, minorVersion: heldMinorVersion, keepAlive: heldKeepAlive, events: &events)
+        dispatch(request, minorVersion: heldMinorVersion, keepAlive: heldKeepAlive, events: &events)
         if !heldKeepAlive { return endInput() }
       }
       if waiting.isEmpty { break }
@@ -204,22 +204,22 @@ struct HTTPConnection {
       return refuse(status: 400, "400 Bad Request")
     }
     let keepAlive = message.keepAlive && request.method != .connect
-    guard mayHandOut(request) else {
+    guard mayDispatch(request) else {
       held = request
       heldMinorVersion = message.minorVersion
       heldKeepAlive = keepAlive
       return
     }
-    handOut(request, minorVersion: message.minorVersion, keepAlive: keepAlive, events: &events)
+    dispatch(request, minorVersion: message.minorVersion, keepAlive: keepAlive, events: &events)
     if !keepAlive { endInput() }
   }
 
-  private func mayHandOut(_ request: HTTPRequest) -> Bool {
+  private func mayDispatch(_ request: HTTPRequest) -> Bool {
     if exchanges.isEmpty { return true }
     return request.method == .get && exchanges.count < Self.maximumPipelined && exchanges.allSatisfy(\.isGet)
   }
 
-  private mutating func handOut(
+  private mutating func dispatch(
     _ request: HTTPRequest, minorVersion: Int, keepAlive: Bool, events: inout [HTTPEvent]
   ) {
     if exchanges.isEmpty { sentBytes = 0 }

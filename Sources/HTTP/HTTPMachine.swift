@@ -13,16 +13,16 @@ public struct HTTPLimits: Hashable, Sendable {
   public var bodies = HTTPBodyLimits()
   /// `limits.http_max_conns_per_client`; 0 means no limit. A connection above it is answered with 429 and closed.
   public var connectionsPerAddress = 100
-  /// Maximum number of connections in total; further ones are closed at once.
+  /// Maximum number of connections in total; further ones are closed immediately.
   public var connections = 8192
-  /// Total size of bodies and queued answers on all connections. Above it, the address that holds most loses its
-  /// largest connection. Enough for one snapshot, and the same amount again.
+  /// Total size of bodies and queued answers on all connections. Above it, the address using the most loses its largest
+  /// connection. Twice the snapshot limit.
   public var heldBytes = 512 << 20
   /// Time for a complete request head after its first byte; for the first request, after the connection was accepted.
   /// Nomad has no such limit, so peers that send a byte now and then can keep its connections open forever.
-  public var headWithin = Interval.seconds(60)
+  public var headerTimeout = Interval.seconds(60)
   /// Time between requests. Go's client keeps connections for 90 seconds, and retries if one has been closed.
-  public var idleFor = Interval.minutes(2)
+  public var idleTimeout = Interval.minutes(2)
   /// A peer that reads a long answer slowly is not idle; it gets the time needed to read at this rate.
   public var answerBytesPerSecond = 16 << 10
   /// After this time, a body must keep arriving at `bodyBytesPerSecond`.
@@ -36,7 +36,7 @@ public struct HTTPLimits: Hashable, Sendable {
 ///
 /// Call `handleAccepted` once for each connection, then `handleReceived` for its bytes in chunks of any size, and drain
 /// `takeEvents()` after each call. Every request must be answered exactly once unless `.abandoned` was emitted.
-/// Requests of one connection are handed out concurrently only while all of them are `GET`. Any other request waits for
+/// Requests of one connection are dispatched concurrently only while all of them are `GET`. Any other request waits for
 /// the answers before it, so that a pipelined read sees the write before it.
 public struct HTTPMachine {
   private var connections: [ConnectionID: HTTPConnection] = [:]
@@ -123,7 +123,7 @@ public struct HTTPMachine {
     forget(connection)
   }
 
-  /// Closes connections whose peers did not continue in time.
+  /// Closes connections that have timed out.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     guard let due = sweepDue, due <= now else { return }
     for id in connections.values.filter({ $0.isOverdue(at: now, limits) }).map(\.id).sorted() {
@@ -144,7 +144,8 @@ public struct HTTPMachine {
     change(id, at: now, effects: &effects) { $0.respond(id.sequence, response) }
   }
 
-  /// Starts an answer whose body is sent in pieces; follow with `stream` and `endStreaming`. The head is sent at once.
+  /// Starts an answer whose body is sent in pieces; follow with `stream` and `endStreaming`. The head is sent
+  /// immediately.
   public mutating func beginStreaming(
     _ id: HTTPRequestID, status: Int, headers: [HTTPHeader], at now: Instant, effects: inout Effects
   ) {
@@ -202,7 +203,7 @@ public struct HTTPMachine {
         of: connections.values.lazy.map { (id: $0.id, host: $0.remote.host, amount: $0.counted) })
     {
       effects.log.logSparingly(
-        .warn, "http", "requests use too much memory, closing the largest connection",
+        .warn, "http", "requests are using too much memory, closing the largest connection",
         ["from": connections[heaviest].map { "\($0.remote)" } ?? ""], at: now)
       end(heaviest, effects: &effects)
     }

@@ -1,8 +1,8 @@
 import Base
 import CHTTPParser
 
-/// A value around the C parser: it takes bytes and stops after each complete message. This is the only file in the
-/// module that uses the C library; all pointers are valid for one call only.
+/// A value-type wrapper around the C parser: it takes bytes and stops after each complete message. This is the only
+/// file in the module that uses the C library; all pointers are valid for one call only.
 @safe struct HTTPMessageParser {
   /// The part of the current message read so far.
   var message = HTTPMessage()

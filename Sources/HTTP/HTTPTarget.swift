@@ -23,7 +23,7 @@ struct HTTPTarget {
       let authority = rest[rest.index(scheme, offsetBy: 3)...]
       rest = authority.firstIndex(of: "/").map { authority[$0...] } ?? "/"
     }
-    guard let path = percentDecoded(rest, plusIsBlank: false) else { throw .malformed }
+    guard let path = percentDecoded(rest, plusIsSpace: false) else { throw .malformed }
     self.path = path
     self.query = HTTPQuery(String(queryText))
   }
@@ -48,8 +48,8 @@ public struct HTTPQuery: Hashable, Sendable {
     self.text = text
     for pair in text.split(separator: "&", omittingEmptySubsequences: true).prefix(Self.maximumItems) {
       let halves = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-      guard let name = percentDecoded(halves[0], plusIsBlank: true),
-        let value = percentDecoded(halves.count > 1 ? halves[1] : "", plusIsBlank: true)
+      guard let name = percentDecoded(halves[0], plusIsSpace: true),
+        let value = percentDecoded(halves.count > 1 ? halves[1] : "", plusIsSpace: true)
       else { continue }
       items.append(Item(name: name, value: value))
     }
@@ -63,8 +63,8 @@ public struct HTTPQuery: Hashable, Sendable {
 }
 
 /// Removes percent-encoding; `nil` if an escape is invalid. Invalid UTF-8 becomes U+FFFD.
-public func percentDecoded(_ text: Substring, plusIsBlank: Bool) -> String? {
-  if !text.utf8.contains(where: { $0 == 0x25 || ($0 == 0x2B && plusIsBlank) }) { return String(text) }
+public func percentDecoded(_ text: Substring, plusIsSpace: Bool) -> String? {
+  if !text.utf8.contains(where: { $0 == 0x25 || ($0 == 0x2B && plusIsSpace) }) { return String(text) }
   var bytes: [UInt8] = []
   bytes.reserveCapacity(text.utf8.count)
   var rest = text.utf8.makeIterator()
@@ -74,7 +74,7 @@ public func percentDecoded(_ text: Substring, plusIsBlank: Bool) -> String? {
       guard let high = rest.next().flatMap(hexadecimalValue), let low = rest.next().flatMap(hexadecimalValue)
       else { return nil }
       bytes.append(high << 4 | low)
-    case 0x2B where plusIsBlank: bytes.append(0x20)
+    case 0x2B where plusIsSpace: bytes.append(0x20)
     default: bytes.append(byte)
     }
   }

@@ -1,2 +1,2 @@
-// Bodies are JSON: whoever imports HTTP wants both.
+// Bodies are JSON: importers of HTTP need both.
 @_exported import JSON

@@ -1,8 +1,8 @@
 import Base
 
-/// Why a text is not valid JSON, with the messages of Go's decoder, which clients show and match.
+/// Why the input is not valid JSON, with the messages of Go's decoder, which clients show and match.
 public enum JSONError: Error, Hashable, Sendable {
-  /// Nothing but white space.
+  /// Only whitespace.
   case empty
   case truncated
   /// A byte that is not allowed in this `context`.
@@ -34,7 +34,7 @@ public enum JSONError: Error, Hashable, Sendable {
 }
 
 extension JSONValue {
-  /// Reads the first value of a text and ignores the rest, as Go's stream decoder does.
+  /// Reads the first value and ignores the rest, as Go's stream decoder does.
   public init(parsing bytes: RawSpan) throws(JSONError) {
     var reader = JSONReader(bytes)
     reader.skipWhitespace()
@@ -45,7 +45,7 @@ extension JSONValue {
   public init(parsing bytes: [UInt8]) throws(JSONError) { try self.init(parsing: bytes.bytes) }
 }
 
-/// A recursive descent parser with a depth limit. Every index is checked, because the text may be anything.
+/// A recursive descent parser with a depth limit. Every index is checked, because the input is untrusted.
 struct JSONReader: ~Escapable {
   let bytes: RawSpan
   var offset = 0
@@ -195,20 +195,20 @@ struct JSONReader: ~Escapable {
     let first = try next()
     guard (0x30...0x39).contains(first) else { throw .invalid(first, context: "in numeric literal") }
     if first != 0x30 { skipDigits() }
-    var isWhole = true
+    var isInteger = true
     if peek == 0x2E {
       offset += 1
-      isWhole = false
+      isInteger = false
       try digits(context: "after decimal point in numeric literal")
     }
     if peek == 0x65 || peek == 0x45 {
       offset += 1
-      isWhole = false
+      isInteger = false
       if peek == 0x2B || peek == 0x2D { offset += 1 }
       try digits(context: "in exponent of numeric literal")
     }
     let text = bytes.extracting(start..<offset).text()
-    if isWhole {
+    if isInteger {
       if let value = Int64(text) { return .integer(value) }
       if let value = UInt64(text) { return .unsigned(value) }
     }

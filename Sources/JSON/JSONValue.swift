@@ -3,7 +3,7 @@ public enum JSONValue: Hashable, Sendable {
   case null
   case bool(Bool)
   case integer(Int64)
-  /// Whole numbers above `Int64.max`.
+  /// Integers above `Int64.max`.
   case unsigned(UInt64)
   case number(Double)
   case string(String)
@@ -21,7 +21,7 @@ public enum JSONValue: Hashable, Sendable {
   public var object: JSONObject? { if case .object(let object) = self { object } else { nil } }
   public var isNull: Bool { self == .null }
 
-  /// A whole number; `nil` when it does not fit.
+  /// `nil` unless the value is an integer that fits.
   public var integer: Int64? {
     switch self {
     case .integer(let value): value

@@ -37,7 +37,7 @@ extension Admission {
     }
   }
 
-  /// Every task with a `vault` block gets the identity that the server is configured to give; nodes that know no such
+  /// Every task with a `vault` block gets the server's default Vault identity; nodes too old to support workload
   /// identities are excluded.
   func addImplicitIdentities(_ job: inout JSONObject) {
     job.changeEach("TaskGroups") { group in
@@ -78,14 +78,14 @@ extension Admission {
     return signals
   }
 
-  /// Appends a constraint unless there is one for the same attribute; `exactly`: unless this very one is there.
+  /// Appends a constraint unless there is one for the same attribute or, with `exactly`, an identical one.
   static func require(
     _ attribute: String, _ operand: String, _ value: String, in owner: inout JSONObject, exactly: Bool = false
   ) {
     let wanted: JSONObject = [
       "LTarget": .string(attribute), "Operand": .string(operand), "RTarget": .string(value),
     ]
-    let isThere = owner.objects("Constraints").contains { exactly ? $0 == wanted : $0.text("LTarget") == attribute }
-    if !isThere { owner.append(wanted, to: "Constraints") }
+    let exists = owner.objects("Constraints").contains { exactly ? $0 == wanted : $0.text("LTarget") == attribute }
+    if !exists { owner.append(wanted, to: "Constraints") }
   }
 }

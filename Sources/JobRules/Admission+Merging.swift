@@ -1,8 +1,8 @@
 import Base
 import JSON
 
-/// Outer blocks are merged into inner ones, then defaults fill what is left. The inner value wins field by field.
-/// All of this works on what `Schema.read` gives: absent means "not given".
+/// Outer blocks are merged into inner ones, then defaults fill what is left. The inner value wins field by field. All
+/// of this works on the output of `Schema.read`, where absent means unset.
 extension Admission {
   func merged(_ given: JSONObject) -> JSONObject {
     var job = given
@@ -20,13 +20,13 @@ extension Admission {
     let migrate = job.object("Migrate")
     let reschedule = job.object("Reschedule")
     job["Update"] = nil
-    if update != nil || type.isLasting { job.put("Update", .object(Self.filled(update, from: JobDefaults.update))) }
+    if update != nil || type.isLongRunning { job.put("Update", .object(Self.filled(update, from: JobDefaults.update))) }
     if let migrate { job.put("Migrate", .object(Self.filled(migrate, from: JobDefaults.migrate))) }
 
     let name = job.text("Name")
     job.changeEach("TaskGroups") { group in
       Self.merge(
-        "Update", update, into: &group, defaults: type.isLasting ? JobDefaults.update : nil, JobDefaults.update)
+        "Update", update, into: &group, defaults: type.isLongRunning ? JobDefaults.update : nil, JobDefaults.update)
       Self.merge(
         "Migrate", migrate, into: &group, defaults: type == .service ? JobDefaults.migrate : nil, JobDefaults.migrate)
       Self.merge("ReschedulePolicy", reschedule, into: &group, defaults: type.reschedule, type.reschedule)
@@ -50,7 +50,7 @@ extension Admission {
   }
 
   /// The stored form of a job's own update block, which clients post back, holds two fields; the others are empty and
-  /// say nothing. All empty: there was none.
+  /// ignored. If all are empty, the job had no update block.
   private static func storedUpdate(_ update: JSONObject) -> JSONObject? {
     var given = JSONObject()
     for name in ["MaxParallel", "Stagger"] where update.integer(name) != 0 { given[name] = update[name] }
@@ -82,7 +82,7 @@ extension Admission {
     }
   }
 
-  /// Where a file goes that has no destination of its own.
+  /// Sets the default destination of a file artifact.
   private static func completeArtifact(_ artifact: inout JSONObject) {
     guard artifact.text("GetterMode") == "file", !artifact.has("RelativeDest") else { return }
     let file = artifact.text("GetterSource").split(separator: "/").last ?? ""

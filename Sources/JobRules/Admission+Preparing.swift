@@ -2,7 +2,7 @@ import JSON
 
 /// What is added when the API's form becomes the stored one.
 extension Admission {
-  /// A draft leaves to the leader what only the leader decides: names and namespaces of services, and identities.
+  /// A draft omits what only the leader sets: service names, service namespaces and identities.
   func prepared(_ merged: JSONObject, isDraft: Bool = false) -> JSONObject {
     var job = merged
     job.change("Update") { update in
@@ -22,7 +22,7 @@ extension Admission {
       if !isDraft {
         group.changeEach("Services") { Self.prepareService(&$0, names: names, namespace: namespace) }
       }
-      Self.dropStrangeVolumes(&group)
+      Self.dropUnknownVolumes(&group)
       group.changeEach("Tasks") { task in
         names.task = task.text("Name")
         if !isDraft {
@@ -60,7 +60,7 @@ extension Admission {
   }
 
   /// Volumes of other types are silently dropped; a task that mounts one is then rejected.
-  private static func dropStrangeVolumes(_ group: inout JSONObject) {
+  private static func dropUnknownVolumes(_ group: inout JSONObject) {
     guard let volumes = group.object("Volumes") else { return }
     let kept = volumes.members.filter { ["host", "csi"].contains($0.value["Type"]?.string ?? "") }
     group.put("Volumes", .object(JSONObject(members: kept)))
@@ -74,8 +74,8 @@ extension Admission {
   }
 }
 
-/// The names that a service's name may refer to. They are replaced when the job is registered; all other references
-/// stay for the client.
+/// The names that a service's name may refer to. They are replaced when the job is registered; all other references are
+/// left for the client.
 struct NameParts {
   var job: String
   var group = ""

@@ -1,18 +1,18 @@
 import JSON
 
-/// What a server does with a submitted job before it stores it. Pure: the same job and settings always give the same.
+/// What a server does with a submitted job before it stores it. A pure function of the job and the settings.
 ///
-/// Order of use: `canonicalize` what a client sent, ask `verdict(on:)`, and store it if there are no errors.
+/// Order of use: `canonicalize` what a client sent, call `verdict(on:)`, and store it if there are no errors.
 public struct Admission: Sendable {
   public var settings: AdmissionSettings
 
   public init(settings: AdmissionSettings = AdmissionSettings()) { self.settings = settings }
 
-  /// A posted job with the defaults of the API and all merging of outer blocks into inner ones, still in the form of
-  /// the API: what `/v1/jobs/parse` answers with `Canonicalize`.
+  /// A posted job with the API's defaults applied and outer blocks merged into inner ones, still in API form: what
+  /// `/v1/jobs/parse` returns with `Canonicalize`.
   public func canonical(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
     var job = Schema.job.posted(merged(try Schema.job.read(posted)))
-    // Nomad's API no longer has the tokens, and leaves the plugin out where there is none.
+    // Nomad's API no longer has the tokens, and omits an unset CSI plugin.
     job.members.removeAll { $0.value.isNull && ["ConsulToken", "VaultToken"].contains($0.name) }
     job.changeEach("TaskGroups") { group in
       group.changeEach("Tasks") { task in task.members.removeAll { $0.value.isNull && $0.name == "CSIPluginConfig" } }
@@ -33,8 +33,8 @@ public struct Admission: Sendable {
     return job
   }
 
-  /// The job as the server that received it hands it to the leader, which may be one of HashiCorp's: complete, but
-  /// without what the leader adds.
+  /// The job as the receiving server forwards it to the leader, which may run HashiCorp Nomad: complete, but without
+  /// what the leader adds.
   public func submitted(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
     Schema.job.stored(prepared(merged(try Schema.job.read(posted)), isDraft: true), isDraft: true)
   }

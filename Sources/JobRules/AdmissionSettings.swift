@@ -1,6 +1,6 @@
 import Base
 
-/// What a server's configuration says about the jobs that it accepts.
+/// The server settings that affect job admission.
 public struct AdmissionSettings: Sendable {
   /// A workload identity that every task with a `vault` block gets.
   public struct DefaultIdentity: Sendable {
@@ -13,7 +13,7 @@ public struct AdmissionSettings: Sendable {
     }
   }
 
-  /// The region of the agent that was asked.
+  /// The region of the agent that received the request.
   public var region = "global"
   /// `job_default_priority`
   public var defaultPriority: Int64 = 50

@@ -20,12 +20,12 @@ extension JSONObject {
     }
   }
 
-  /// Sets what is absent or null.
+  /// Sets a member if it is absent or null.
   mutating func fill(_ name: String, _ value: JSONValue) {
     if !has(name) { put(name, value) }
   }
 
-  /// Sets everything that is absent or null here and given there.
+  /// Fills absent or null members from `other`.
   mutating func fill(from other: JSONObject) {
     for member in other.members where !member.value.isNull { fill(member.name, member.value) }
   }

@@ -5,15 +5,15 @@ import JSON
 enum JobDefaults: String, Sendable {
   case service, batch, system, sysbatch
 
-  /// Runs until it is stopped; only such jobs are updated step by step.
-  var isLasting: Bool { self == .service || self == .system }
+  /// Runs until it is stopped; only such jobs get rolling updates.
+  var isLongRunning: Bool { self == .service || self == .system }
   /// Runs once on every node, so there is nothing to reschedule.
-  var isEverywhere: Bool { self == .system || self == .sysbatch }
+  var runsOnEveryNode: Bool { self == .system || self == .sysbatch }
 
   var restart: JSONObject {
     [
-      "Attempts": isLasting ? 2 : 3, "Delay": .interval(.seconds(15)),
-      "Interval": .interval(isLasting ? .minutes(30) : .hours(24)), "Mode": "fail", "RenderTemplates": false,
+      "Attempts": isLongRunning ? 2 : 3, "Delay": .interval(.seconds(15)),
+      "Interval": .interval(isLongRunning ? .minutes(30) : .hours(24)), "Mode": "fail", "RenderTemplates": false,
     ]
   }
 

@@ -1,11 +1,9 @@
 import Base
 import JSON
 
-/// Scaling policies have identifiers of their own, by which autoscalers know them: they stay when a job is registered
-/// again.
+/// Scaling policies have their own IDs, which autoscalers rely on, so the IDs are kept when a job is re-registered.
 public enum ScalingPolicies {
-  /// Gives every policy of a job that is about to be stored the identifier and the indexes that it has in the stored
-  /// job, else a new identifier.
+  /// Gives every policy of a job that is about to be stored its ID and indexes from the stored job, or else a new ID.
   public static func identify(in job: inout JSONObject, like stored: JSONObject?, using random: inout RandomSource) {
     let known = stored.map(policies) ?? []
     func identify(_ policy: inout JSONObject) {
@@ -20,7 +18,7 @@ public enum ScalingPolicies {
     }
   }
 
-  /// Those of the groups and of their tasks.
+  /// The policies of all groups and their tasks.
   public static func policies(of job: JSONObject) -> [JSONObject] {
     job.objects("TaskGroups").flatMap { group in
       [group.object("Scaling")].compactMap(\.self) + group.objects("Tasks").flatMap { $0.objects("ScalingPolicies") }

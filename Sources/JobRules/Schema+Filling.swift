@@ -1,8 +1,8 @@
 import JSON
 
 extension Schema {
-  /// The object as a posted job has it after the defaults: everything that was given, and the initial values of the
-  /// fields that are filled in early. `/v1/jobs/parse` answers this form.
+  /// The object in a posted job after defaults are applied: everything that was set, and the initial values of the
+  /// fields that are filled in early. `/v1/jobs/parse` returns this form.
   func posted(_ object: JSONObject) -> JSONObject {
     var members: [JSONObject.Member] = []
     members.reserveCapacity(fields.count)
@@ -12,7 +12,7 @@ extension Schema {
     return finished(members, object)
   }
 
-  /// The object as it is stored: every field is there, sorted by name; lists and maps without elements are null.
+  /// The object as it is stored: every field is present, sorted by name; empty lists and maps are null.
   func stored(_ object: JSONObject) -> JSONObject { stored(object, isDraft: false) }
 
   /// A draft lacks the values that only the leader fills in.
@@ -27,11 +27,11 @@ extension Schema {
     return finished(members, object)
   }
 
-  /// Adds what the table does not know.
+  /// Adds the members that are not in the schema.
   private func finished(_ members: [JSONObject.Member], _ object: JSONObject) -> JSONObject {
-    let strangers = object.members.filter { !has($0.name) }
-    let whole = JSONObject(members: members + strangers)
-    return strangers.isEmpty ? whole : whole.sorted
+    let unknown = object.members.filter { !has($0.name) }
+    let whole = JSONObject(members: members + unknown)
+    return unknown.isEmpty ? whole : whole.sorted
   }
 }
 
@@ -68,7 +68,7 @@ extension Field {
 }
 
 extension Field.Kind {
-  /// Changes the objects that the table describes, wherever they stand in this value; free-form trees have floats.
+  /// Transforms every object in this value that has a schema; numbers in free-form trees become floats.
   fileprivate func mapObjects(_ value: JSONValue, _ change: (Schema, JSONObject) -> JSONObject) -> JSONValue {
     switch (self, value) {
     case (.object(let schema), .object(let object)), (.part(let schema), .object(let object)):
@@ -88,7 +88,7 @@ extension Field.Kind {
 }
 
 extension JSONValue {
-  /// What a Go struct holds when nothing was put into it.
+  /// Whether this is a Go zero value.
   var isZero: Bool {
     switch self {
     case .null: true

@@ -1,5 +1,5 @@
 extension Schema {
-  /// The fields of a job, and below those of its smaller parts.
+  /// The fields of a job, followed by those of its smaller blocks.
   static let job = Schema(
     "Job",
     [
@@ -76,7 +76,7 @@ extension Schema {
     "JobUIConfig",
     [.text("Description"), .list("Links", Schema("JobUILink", [.text("Label"), .text("Url")]))])
 
-  /// Zero unless given; `JobDefaults` knows the values that a type of job has.
+  /// Zero unless set; `JobDefaults` has the defaults for each job type.
   static let update = Schema(
     "UpdateStrategy",
     [

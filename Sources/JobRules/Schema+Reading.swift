@@ -8,10 +8,10 @@ public struct JobShapeError: Error, Hashable, Sendable {
 }
 
 extension Schema {
-  /// A posted object with the names as we spell them and without what is null, so that "not given" looks the same
-  /// everywhere. What the table does not know is kept as it is.
+  /// A posted object with canonical field names and without nulls, so that unset fields look the same everywhere.
+  /// Unknown members are kept unchanged.
   ///
-  /// The depth of the recursion is that of the table, inside free-form trees that of the text, which its reader limits.
+  /// Recursion depth is bounded by the schema and, inside free-form trees, by the parser's nesting limit.
   func read(_ object: JSONObject, at path: String = "Job") throws(JobShapeError) -> JSONObject {
     // The exact spelling wins over another one, whatever their order.
     var isExact = [Bool](repeating: false, count: fields.count)

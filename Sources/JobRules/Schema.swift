@@ -1,15 +1,15 @@
 import JSON
 
-/// What an object of a job consists of. One table serves reading, filling in and comparing, so that a new field is one
+/// The fields of an object in a job. One table drives reading, defaulting and comparing, so that a new field is one
 /// line.
 ///
-/// A field that is not in the table survives all of it untouched: newer commands send fields that we do not know.
+/// A field that is not in the table passes through unchanged: newer CLIs send fields that we do not know.
 struct Schema: Sendable {
-  /// What messages about wrong types call it.
+  /// The name used in type errors.
   let name: String
-  /// Sorted by name, which is the order in which a job is answered and stored.
+  /// Sorted by name, which is the order in which a job is returned and stored.
   let fields: [Field]
-  /// Empty fields are omitted of a stored object instead of being written as empty.
+  /// Empty fields are omitted from a stored object instead of being written as empty.
   let omitsEmpty: Bool
   /// Field indexes by exact and lowercase name. An untrusted job may have a million members.
   private let places: [String: Int]
@@ -49,24 +49,24 @@ struct Field: Sendable {
     case map
     /// A map of string lists.
     case lists
-    /// Anything. Its numbers are floats, as Go's decoder makes them: jobs are compared by value, and a 7 that is once
-    /// an integer and once a float would be a new version of the job.
+    /// Anything. Its numbers are floats, as in Go's decoder: jobs are compared by value, so a 7 that changed from
+    /// integer to float would create a new job version.
     case tree
-    /// Kept as it is, whatever it is: blocks that only clients, Consul or Vault understand.
+    /// Passed through unchanged: blocks that only clients, Consul or Vault understand.
     case any
-    /// Null unless given.
+    /// Null unless set.
     case object(Schema)
-    /// There even if nothing was given, with its defaults.
+    /// Always present, with its defaults if unset.
     case part(Schema)
     case list(Schema)
-    /// From a name to an object.
+    /// A map of objects.
     case table(Schema)
   }
 
   /// Which forms of a job have the field.
   enum Stage: Sendable {
     case always
-    /// Filled in when the job is stored; in a posted job it stays as it was.
+    /// Filled in when the job is stored; left unchanged in a posted job.
     case late
     /// Only in posted jobs: it is merged into other fields, or dropped.
     case posted
@@ -78,9 +78,9 @@ struct Field: Sendable {
 
   let name: String
   let kind: Kind
-  /// What a stored job has when nothing was given.
+  /// The stored value when the field is unset.
   let initial: JSONValue
-  /// An empty string or a 0 counts as nothing given.
+  /// An empty string or a 0 counts as unset.
   let replacesEmpty: Bool
   let stage: Stage
 

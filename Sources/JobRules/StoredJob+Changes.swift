@@ -2,26 +2,27 @@ import Base
 import JSON
 
 extension StoredJob {
-  /// What a revert registers: a copy of an earlier version. The caller has looked for it; `nil` = it is not kept.
-  /// `wanted` is the version that the client believes to be the current one.
-  public func reverted(to number: UInt64, _ version: JSONObject?, enforcing wanted: UInt64?) throws(JobRefusal)
+  /// What a revert registers: a copy of an earlier version. The caller looks it up and passes `nil` if it is not
+  /// stored. `wanted` is the version that the client expects to be current.
+  public func reverted(to number: UInt64, _ version: JSONObject?, enforcing wanted: UInt64?) throws(JobRejection)
     -> JSONObject
   {
     let current = job["Version"]?.unsigned ?? 0
     if let wanted, wanted != current {
-      throw JobRefusal("Current job has version \(current); enforcing version \(wanted)")
+      throw JobRejection("Current job has version \(current); enforcing version \(wanted)")
     }
-    if number == current { throw JobRefusal("can't revert to current version") }
+    if number == current { throw JobRejection("can't revert to current version") }
     guard let version else {
-      throw JobRefusal(
+      throw JobRejection(
         "job \(job.text("ID").quoted) in namespace \(job.text("Namespace").quoted) at version \(number) not found")
     }
     return StoredJob(version).fresh
   }
 
   /// Changes a group's count. The result is registered like any job.
-  public func scaled(group name: String, to count: Int64, hasActiveDeployment: Bool) throws(JobRefusal) -> JSONObject {
-    func refusal(_ text: String) -> JobRefusal { JobRefusal(text, status: 400) }
+  public func scaled(group name: String, to count: Int64, hasActiveDeployment: Bool) throws(JobRejection) -> JSONObject
+  {
+    func refusal(_ text: String) -> JobRejection { JobRejection(text, status: 400) }
     guard let group = job.objects("TaskGroups").first(where: { $0.text("Name") == name }) else {
       throw refusal("task group \(name.quoted) specified for scaling does not exist in job")
     }
@@ -46,17 +47,17 @@ extension StoredJob {
 /// A request to change a group's count, or only to record a message, as autoscalers do.
 public struct ScalingRequest: Sendable {
   public let group: String
-  /// `nil`: nothing changes, the message is kept.
+  /// If `nil`, only the message is recorded.
   public let count: Int64?
   private let body: JSONObject
 
   /// The body of `/v1/job/:id/scale`.
-  public init(_ body: JSONObject, job id: String) throws(JobRefusal) {
+  public init(_ body: JSONObject, job id: String) throws(JobRejection) {
     self.body = body
     let target = body.object("Target")
     group = target?.text("Group") ?? ""
     count = body["Count"]?.integer
-    func refusal(_ text: String) -> JobRefusal { JobRefusal(text, status: 400) }
+    func refusal(_ text: String) -> JobRejection { JobRejection(text, status: 400) }
     let job = target?.text("Job") ?? ""
     if !job.isEmpty, job != id { throw refusal("job ID in payload did not match URL") }
     if group.isEmpty { throw refusal("missing task group name for scaling action") }
@@ -65,7 +66,7 @@ public struct ScalingRequest: Sendable {
     if body.flag("Error") { throw refusal("scaling action should not contain count if error is true") }
   }
 
-  /// What is kept about it; the state fills in `CreateIndex`.
+  /// The scaling event to store; the state fills in `CreateIndex`.
   public func event(previousCount: Int64, evaluation: String?, now: WallTime) -> JSONObject {
     [
       "Count": count.map { .integer($0) } ?? nil, "CreateIndex": 0, "Error": .bool(body.flag("Error")),

@@ -4,11 +4,11 @@ import Wire
 
 /// What a client sends to start a child of a parameterized job.
 public struct DispatchRequest: Sendable {
-  /// In base 64.
+  /// Base64-encoded.
   public var payload = ""
   public var meta: [String: String] = [:]
   public var prefix = ""
-  /// 0 = that of the parent.
+  /// 0 means the parent's priority.
   public var priority: Int64 = 0
   /// A child with the same token is not started again.
   public var idempotencyToken = ""
@@ -41,15 +41,15 @@ extension StoredJob {
     return child
   }
 
-  /// The child of a parameterized job with what a client gave it.
+  /// The child of a parameterized job for a dispatch request.
   public func dispatched(
     _ request: DispatchRequest, now: WallTime, using random: inout RandomSource
-  ) throws(JobRefusal) -> JSONObject {
+  ) throws(JobRejection) -> JSONObject {
     let id = job.text("ID").quoted
     guard let rules = job.object("ParameterizedJob"), !job.flag("Dispatched") else {
-      throw JobRefusal("Specified job \(id) is not a parameterized job")
+      throw JobRejection("Specified job \(id) is not a parameterized job")
     }
-    if job.flag("Stop") { throw JobRefusal("Specified job \(id) is stopped") }
+    if job.flag("Stop") { throw JobRejection("Specified job \(id) is stopped") }
     try check(request, by: rules)
 
     var name = "dispatch-"
@@ -59,7 +59,7 @@ extension StoredJob {
     child.put("Dispatched", true)
     child.put("DispatchIdempotencyToken", .string(request.idempotencyToken))
     if !request.payload.isEmpty {
-      guard let plain = try? Base64.decode(request.payload) else { throw JobRefusal("Payload is not valid base64") }
+      guard let plain = try? Base64.decode(request.payload) else { throw JobRejection("Payload is not valid base64") }
       let stored = Snappy.wrap(plain)
       child.put("Payload", .string(Base64.encode(stored.bytes)))
     }
@@ -70,26 +70,26 @@ extension StoredJob {
     return child
   }
 
-  private func check(_ request: DispatchRequest, by rules: JSONObject) throws(JobRefusal) {
+  private func check(_ request: DispatchRequest, by rules: JSONObject) throws(JobRejection) {
     switch rules.text("Payload") {
     case "required" where request.payload.isEmpty:
-      throw JobRefusal("Payload is not provided but required by parameterized job")
+      throw JobRejection("Payload is not provided but required by parameterized job")
     case "forbidden" where !request.payload.isEmpty:
-      throw JobRefusal("Payload provided but forbidden by parameterized job")
+      throw JobRejection("Payload provided but forbidden by parameterized job")
     default: break
     }
     let size = request.payloadBytes
     let largest = DispatchRequest.payloadBytesMax
-    if size > largest { throw JobRefusal("Payload exceeds maximum size; \(size) > \(largest)") }
+    if size > largest { throw JobRejection("Payload exceeds maximum size; \(size) > \(largest)") }
     let required = Set(rules.texts("MetaRequired"))
     let given = Set(request.meta.keys)
-    let strange = given.subtracting(required).subtracting(rules.texts("MetaOptional")).sorted()
-    if !strange.isEmpty {
-      throw JobRefusal("Dispatch request included unpermitted metadata keys: [\(strange.joined(separator: " "))]")
+    let unpermitted = given.subtracting(required).subtracting(rules.texts("MetaOptional")).sorted()
+    if !unpermitted.isEmpty {
+      throw JobRejection("Dispatch request included unpermitted metadata keys: [\(unpermitted.joined(separator: " "))]")
     }
     let missing = required.subtracting(given).sorted()
     if !missing.isEmpty {
-      throw JobRefusal("Dispatch did not provide required meta keys: [\(missing.joined(separator: " "))]")
+      throw JobRejection("Dispatch did not provide required meta keys: [\(missing.joined(separator: " "))]")
     }
   }
 
@@ -103,7 +103,7 @@ extension StoredJob {
     return child
   }
 
-  /// A copy without what belongs to this one registration.
+  /// A copy with the per-registration fields reset.
   var fresh: JSONObject {
     var copy = job
     for name in ["CreateIndex", "JobModifyIndex", "ModifyIndex", "SubmitTime", "Version"] { copy.put(name, 0) }

@@ -1,14 +1,14 @@
 import Base
 import JSON
 
-/// What happens when a job is registered whose identifier is in use: rules about the old job and the new one. Both have
-/// been through `Admission.canonicalize`.
+/// Rules for registering a job whose ID is already in use. Both the old and the new job have been through
+/// `Admission.canonicalize`.
 public struct StoredJob: Sendable {
   public let job: JSONObject
 
   public init(_ job: JSONObject) { self.job = job }
 
-  /// Why the new job may not take this one's place; `nil` when it may.
+  /// Why the new job cannot replace this one; `nil` if it can.
   public func refusal(of new: JSONObject) -> String? {
     if job.text("Type") != new.text("Type") {
       return "cannot update job from type \(job.text("Type").quoted) to \(new.text("Type").quoted)"
@@ -21,7 +21,7 @@ public struct StoredJob: Sendable {
     return job.flag("Dispatched") != new.flag("Dispatched") ? "field 'Dispatched' is read-only" : nil
   }
 
-  /// Why a registration that asks for a certain `JobModifyIndex` is rejected; 0 asks for a job that does not exist. The
+  /// Why a registration that enforces a `JobModifyIndex` is rejected; 0 requires that the job does not exist. The
   /// `nomad` command parses these messages.
   public static func refusal(of wanted: UInt64, stored: UInt64?) -> String? {
     let start = "Enforcing job modify index \(wanted): job "
@@ -30,7 +30,7 @@ public struct StoredJob: Sendable {
     return wanted == stored ? nil : start + "exists with conflicting job modify index: \(stored)"
   }
 
-  /// Whether two jobs are equivalent, so that registering the second one makes no new version.
+  /// Whether two jobs are equivalent, so that registering the second one creates no new version.
   public func hasSameSpecification(as other: JSONObject) -> Bool {
     Self.specification(job) == Self.specification(other)
   }
@@ -43,7 +43,7 @@ public struct StoredJob: Sendable {
     JSONObject(members: job.members.filter { !managed.contains($0.name) })
   }
 
-  /// `PreserveCounts` and `PreserveResources`: groups and tasks that exist already keep what they have.
+  /// `PreserveCounts` and `PreserveResources`: existing groups and tasks keep their current values.
   public func preserve(counts: Bool, resources: Bool, in new: inout JSONObject) {
     new.changeEach("TaskGroups") { group in
       guard let old = job.objects("TaskGroups").first(where: { $0.text("Name") == group.text("Name") }) else { return }

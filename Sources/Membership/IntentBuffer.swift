@@ -3,7 +3,7 @@ import Gossip
 
 /// Intents about members that are not known yet. Gossip is unordered, so "X joins" may arrive before X itself.
 struct IntentBuffer {
-  struct Intent: NamedRecord {
+  struct Intent: NameTableRecord {
     let name: [UInt8]
     var lamportTime: UInt64
     var isLeave: Bool

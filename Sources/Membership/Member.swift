@@ -35,7 +35,7 @@ public struct Member: Hashable, Sendable {
 }
 
 /// A member with the data that only this module needs.
-struct MemberRecord: NamedRecord, Sendable {
+struct MemberRecord: NameTableRecord, Sendable {
   let name: [UInt8]
   var member: Member
   /// When the member failed or left.

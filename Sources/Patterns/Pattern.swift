@@ -51,7 +51,7 @@ public final class Pattern: Sendable {
     return number < 0 ? nil : Int(number)
   }
 
-  /// RE2's objects do not change once they are made, and may be used by several threads.
+  /// RE2 objects are immutable and thread-safe.
   @safe private final class Handle: @unchecked Sendable {
     let pattern: OpaquePointer
 

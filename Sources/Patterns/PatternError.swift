@@ -3,7 +3,7 @@ import CPatterns
 /// Why a regular expression is invalid.
 public struct PatternError: Error, Hashable, Sendable, CustomStringConvertible {
   public var reason: String
-  /// The part of the pattern that is to blame.
+  /// The offending part of the pattern.
   public var part: String
 
   public var description: String { "error parsing regexp: \(reason): `\(part)`" }

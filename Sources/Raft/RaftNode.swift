@@ -12,7 +12,7 @@ public struct RaftNode {
   /// The result of the last request to each peer, by ID, from the time when this server did not lead.
   public private(set) var contacts: [String: RaftContact] = [:]
   /// True if `proposeLater` appended entries that `sendProposals` has not sent yet.
-  public private(set) var hasUnsentProposals = false
+  public internal(set) var hasUnsentProposals = false
 
   /// Addresses of the region's live servers, as the owner knows them from gossip; see `admits`. Nil disables the check,
   /// as in a simulation of consensus alone.
@@ -72,14 +72,6 @@ public struct RaftNode {
 
   public var deadline: Instant? { earliest(machine.deadline, transport.deadline) }
 
-  /// A directive of `storage` was carried out. Precondition: completions arrive in the order of the tickets.
-  public mutating func storageCompleted(
-    _ ticket: StorageTicket, _ result: StorageResult, at now: Instant, effects: inout Effects
-  ) {
-    machine.storageCompleted(ticket, result, at: now, effects: &effects)
-    settle(at: now, effects: &effects)
-  }
-
   // MARK: Commands
 
   /// Writes the first configuration (index 1, term 1) of a new cluster; only allowed on a pristine node. All servers of
@@ -96,34 +88,6 @@ public struct RaftNode {
   /// of a cluster that was just bootstrapped; they take turns by ID. Has no effect while a leader is known.
   public mutating func campaign(at now: Instant, effects: inout Effects) {
     machine.campaign(at: now, effects: &effects)
-    settle(at: now, effects: &effects)
-  }
-
-  /// Appends a command. An event reports the result: `.committed` with this index, or `.proposalsFailed`.
-  public mutating func propose(
-    _ data: [UInt8], at now: Instant, effects: inout Effects
-  ) throws(RaftError) -> LogIndex {
-    defer { settle(at: now, effects: &effects) }
-    return try machine.propose(.command, data, at: now, effects: &effects)
-  }
-
-  /// Like `propose`, but the entry is sent by the next `sendProposals`, so that one request to each peer carries
-  /// everything proposed in between. If that call never comes, entries are delayed but not lost.
-  ///
-  /// `isOwn` marks entries of the leader itself. They are limited in number and not rejected under load, because the
-  /// leader may need them to reduce that load.
-  public mutating func proposeLater(
-    _ data: [UInt8], isOwn: Bool = false, at now: Instant, effects: inout Effects
-  ) throws(RaftError) -> LogIndex {
-    hasUnsentProposals = true
-    return try machine.propose(.command, data, sendsLater: true, isOwn: isOwn, at: now, effects: &effects)
-  }
-
-  /// Sends what `proposeLater` appended.
-  public mutating func sendProposals(at now: Instant, effects: inout Effects) {
-    guard hasUnsentProposals else { return }
-    hasUnsentProposals = false
-    if machine.role == .leader { machine.replicateToAll(at: now, effects: &effects) }
     settle(at: now, effects: &effects)
   }
 
@@ -204,14 +168,6 @@ public struct RaftNode {
   }
 
   // MARK: Outputs
-
-  /// Disk directives. Take all of them and carry them out strictly in order.
-  public var storage: [StorageDirective] { machine.storage }
-
-  public mutating func takeStorage() -> [StorageDirective] {
-    defer { machine.storage.removeAll(keepingCapacity: true) }
-    return machine.storage
-  }
 
   public var events: [RaftEvent] { machine.events }
 
@@ -306,7 +262,7 @@ public struct RaftNode {
   // MARK: Internals
 
   /// Passes incoming messages to the machine and its output to the connections, until nothing is left.
-  private mutating func settle(at now: Instant, effects: inout Effects) {
+  mutating func settle(at now: Instant, effects: inout Effects) {
     while !transport.arrivals.isEmpty || !machine.outputs.isEmpty {
       transport.electionTimeout = machine.pace.electionTimeout
       let outputs = machine.outputs

@@ -144,6 +144,7 @@ import Glibc
   }
 
   private func receive() {
+    let shell = shell
     unsafe withUnsafeTemporaryAllocation(of: csystem_received.self, capacity: ReceiveSlab.slots) { received in
       for _ in 0..<Self.batchesPerTurn {
         guard !isClosed else { return }
@@ -155,14 +156,14 @@ import Glibc
         }
         for index in 0..<Int(count) {
           guard !isClosed else { return }
-          unsafe deliver(received[index], at: index)
+          unsafe deliver(received[index], at: index, to: shell)
         }
         if count < ReceiveSlab.slots { return }
       }
     }
   }
 
-  private func deliver(_ datagram: csystem_received, at index: Int) {
+  private func deliver(_ datagram: csystem_received, at index: Int, to shell: NetworkShell) {
     guard datagram.is_truncated == 0 else {
       shell.counters.datagramErrors += 1
       return

@@ -17,7 +17,7 @@ import Glibc
     at address: SocketAddress, on loop: Loop, receive: @escaping (DatagramSocket, [UInt8], SocketAddress) -> Void
   ) throws(LoopError) {
     let descriptor = socket(address.isIPv6 ? AF_INET6 : AF_INET, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-    guard descriptor >= 0 else { throw LoopError(-errno, "cannot make a socket") }
+    guard descriptor >= 0 else { throw LoopError(-errno, "cannot create a socket") }
     var (system, storage, isOn) = (address.system, sockaddr_storage(), Int32(1))
     unsafe setsockopt(descriptor, Int32(IPPROTO_IP), IP_FREEBIND, &isOn, 4)
     let length = unsafe csystem_to_sockaddr(&system, 0, &storage)

@@ -27,7 +27,7 @@ import Glibc
   /// The check of `run(_:within:until:)`.
   private var afterTurn: (() -> Void)?
   private var postponed: [() -> Void] = []
-  private var shutDownHooks: [() -> Void] = []
+  private var shutDownHooks: [(owner: ObjectIdentifier?, run: () -> Void)] = []
   private var isShutDown = false
   /// Unfinished work on the thread pool, for `shutDown`.
   var work: [ObjectIdentifier: PoolRequest] = [:]
@@ -39,7 +39,7 @@ import Glibc
     let code = unsafe uv_loop_init(raw)
     guard code == 0 else {
       unsafe raw.deallocate()
-      throw LoopError(code, "cannot make an event loop")
+      throw LoopError(code, "cannot create an event loop")
     }
     unsafe mailbox = LoopMailbox(on: raw)
     unsafe prepare = allocateHandle(uv_prepare_t.self)
@@ -203,7 +203,11 @@ import Glibc
   // MARK: Shutting down
 
   /// Runs `hook` at the start of `shutDown`.
-  func atShutDown(_ hook: @escaping () -> Void) { shutDownHooks.append(hook) }
+  func atShutDown(for owner: AnyObject? = nil, _ hook: @escaping () -> Void) {
+    shutDownHooks.append((owner.map { ObjectIdentifier($0) }, hook))
+  }
+
+  func removeShutDownHooks(of owner: ObjectIdentifier) { shutDownHooks.removeAll { $0.owner == owner } }
 
   /// Closes every handle, cancels blocking work that has not started, waits up to `limit` for work that has, and frees
   /// the loop. Cancelled work is never completed. Returns false if work took longer than the limit (a name server that
@@ -212,8 +216,7 @@ import Glibc
   @discardableResult public func shutDown(within limit: Interval = .seconds(5)) -> Bool {
     guard !isShutDown else { return true }
     isShutDown = true
-    for hook in shutDownHooks { hook() }
-    shutDownHooks = []
+    while !shutDownHooks.isEmpty { shutDownHooks.removeFirst().run() }
     for request in work.values { request.cancel() }
     mailbox.close()
     deadlineTimer?.close()

@@ -6,7 +6,7 @@ public enum NetworkNamespace {
   /// Keeps the namespace that `source` refers to, or a new one if that is empty.
   public static func keep(_ source: String, at path: String) throws(LoopError) {
     let code = unsafe csystem_network_keep(source, path)
-    guard code == 0 else { throw LoopError(code, "cannot make the network namespace \(path)") }
+    guard code == 0 else { throw LoopError(code, "cannot create the network namespace \(path)") }
   }
 
   public static func release(_ path: String) { unsafe csystem_network_release(path) }

@@ -12,8 +12,10 @@ extension NetworkShell {
       for stream in touched { unsafe sendChain(of: stream, arena) }
       for endpoint in datagramEndpoints { endpoint.flush() }
     }
-    touched.removeAll(keepingCapacity: true)
-    chain.removeAll(keepingCapacity: true)
+    if !touched.isEmpty {
+      touched.removeAll(keepingCapacity: true)
+      chain.removeAll(keepingCapacity: true)
+    }
     outbox.removeAll()
   }
 

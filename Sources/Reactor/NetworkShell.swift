@@ -56,10 +56,14 @@ import Glibc
     slab = try ReceiveSlab()
     reserve = csystem_open_reserve()
     deadlineTimer = unsafe LoopTimer(on: loop.raw) { [unowned self] in expire() }
-    loop.atShutDown { [weak self] in self?.close() }
+    // Not weak: one weak reference would put every retain of this object, several for each packet, on the slow path.
+    loop.atShutDown(for: self) { [unowned self] in close() }
   }
 
-  deinit { close() }
+  deinit {
+    loop.removeShutDownHooks(of: ObjectIdentifier(self))
+    close()
+  }
 
   /// Streams known to the owner, including dials in progress.
   public var streamCount: Int { streams.count }

@@ -108,7 +108,7 @@ extension RegionMachine {
     var inquiry = ConfigurationInquiry(step: step, waiting: [])
     for claim in step.claims {
       guard let address = SocketAddress(claim.address), inquiry.waiting.insert(claim).inserted else { continue }
-      questions.append(
+      queries.append(
         RegionQuery(
           purpose: .identity(claim), method: .statusRaftStats, address: address, timeout: ConfigurationInquiry.timeout,
           body: [0x80]))

@@ -92,22 +92,23 @@ public struct JoinLoop: Sendable {
   }
 
   /// What to do now, if anything. `missing` lists members to look for beside the configured addresses (Raft peers that
-  /// gossip does not show); `present` the addresses of alive members; `isWhole` says that a leader is known and that no
-  /// expected server is missing.
+  /// gossip does not show); `present` the addresses of alive members; `isRegionComplete` says that a leader is known
+  /// and that no expected server is missing.
   public mutating func poll(
-    isWhole: Bool, present: Set<SocketAddress>, missing: [SocketAddress], at now: Instant, random: inout RandomSource
+    isRegionComplete: Bool, present: Set<SocketAddress>, missing: [SocketAddress], at now: Instant,
+    random: inout RandomSource
   ) -> Directive? {
     guard case .waiting(let until) = state, now >= until else { return nil }
-    if configuration.hasEntries, !(isWhole && hasSucceeded) {
+    if configuration.hasEntries, !(isRegionComplete && hasSucceeded) {
       state = .resolving
       return .resolve
     }
-    return startRound(isWhole: isWhole, present: present, missing: missing, at: now, random: &random)
+    return startRound(isRegionComplete: isRegionComplete, present: present, missing: missing, at: now, random: &random)
   }
 
   /// The configured entries as addresses; names that did not resolve are missing, and `isComplete` is false.
   public mutating func resolved(
-    _ answer: [SocketAddress], isComplete: Bool = true, isWhole: Bool, present: Set<SocketAddress>,
+    _ answer: [SocketAddress], isComplete: Bool = true, isRegionComplete: Bool, present: Set<SocketAddress>,
     missing: [SocketAddress], at now: Instant, random: inout RandomSource
   ) -> Directive? {
     guard state == .resolving else { return nil }
@@ -118,7 +119,7 @@ public struct JoinLoop: Sendable {
       if all.count < Self.maximumAddresses { all.append(address) }
     }
     addresses = all
-    return startRound(isWhole: isWhole, present: present, missing: missing, at: now, random: &random)
+    return startRound(isRegionComplete: isRegionComplete, present: present, missing: missing, at: now, random: &random)
   }
 
   public mutating func joined(_ address: SocketAddress, failure: String?) {
@@ -146,7 +147,8 @@ public struct JoinLoop: Sendable {
     if case .waiting = state { state = .waiting(until: now) } else { isCalled = true }
   }
 
-  public mutating func roundFinished(isWhole: Bool, at now: Instant, random: inout RandomSource) -> Directive? {
+  public mutating func roundFinished(isRegionComplete: Bool, at now: Instant, random: inout RandomSource) -> Directive?
+  {
     guard state == .joining else { return nil }
     attempts += 1
     if !hasSucceeded, configuration.firstRoundIsFatal {
@@ -162,12 +164,12 @@ public struct JoinLoop: Sendable {
         "max join retry exhausted, exiting: retry_join found no server in \(configuration.retryMax) intervals "
           + "(\(lastFailure)); check the addresses or raise retry_max")
     }
-    wait(isWhole: isWhole, at: now, random: &random)
+    wait(isRegionComplete: isRegionComplete, at: now, random: &random)
     return nil
   }
 
   /// Something changed for the worse (a member failed, the leader is gone): look again soon.
-  public mutating func hurry(at now: Instant) {
+  public mutating func retrySoon(at now: Instant) {
     guard case .waiting(let until) = state else { return }
     eagerSince = now
     delay = Self.firstDelay
@@ -175,23 +177,24 @@ public struct JoinLoop: Sendable {
   }
 
   private mutating func startRound(
-    isWhole: Bool, present: Set<SocketAddress>, missing: [SocketAddress], at now: Instant, random: inout RandomSource
+    isRegionComplete: Bool, present: Set<SocketAddress>, missing: [SocketAddress], at now: Instant,
+    random: inout RandomSource
   ) -> Directive? {
     var targets = hasSynced ? addresses.filter { !present.contains($0) } : addresses
     for address in missing where !own.contains(address) && !targets.contains(address) { targets.append(address) }
     // While no leader is known a join to a present member can still bring news that gossip lost.
-    if targets.isEmpty, !isWhole { targets = addresses }
+    if targets.isEmpty, !isRegionComplete { targets = addresses }
     guard !targets.isEmpty else {
-      wait(isWhole: isWhole, at: now, random: &random)
+      wait(isRegionComplete: isRegionComplete, at: now, random: &random)
       return nil
     }
     state = .joining
     return .join(targets)
   }
 
-  private mutating func wait(isWhole: Bool, at now: Instant, random: inout RandomSource) {
+  private mutating func wait(isRegionComplete: Bool, at now: Instant, random: inout RandomSource) {
     let pause: Interval
-    if isWhole {
+    if isRegionComplete {
       pause = configuration.retryInterval
       eagerSince = now
       delay = Self.firstDelay

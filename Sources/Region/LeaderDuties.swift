@@ -94,7 +94,7 @@ extension RegionMachine {
         lastLeader = leader.address
         effects.log.log(.info, "nomad.raft", "leader known", ["address": leader.address])
       } else {
-        joins.loop.hurry(at: now.instant)
+        joins.loop.retrySoon(at: now.instant)
       }
       updateStanding()
       continueLeaving(&effects)

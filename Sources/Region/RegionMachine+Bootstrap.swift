@@ -62,7 +62,7 @@ extension RegionMachine {
     }
     var body: [UInt8] = []
     request.encode(into: &body)
-    questions.append(
+    queries.append(
       RegionQuery(
         purpose: .bootstrap(id), method: .nomaddBootstrap, address: address, timeout: bootstrap.callTimeout, body: body)
     )

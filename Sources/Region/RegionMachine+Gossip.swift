@@ -71,7 +71,7 @@ extension RegionMachine {
     }
     switch entry.status {
     case .left: departed[entry.gossipName] = entry
-    case .failed: joins.loop.hurry(at: now.instant)
+    case .failed: joins.loop.retrySoon(at: now.instant)
     case .alive:
       if previous == nil, entry.gossipName != configuration.gossipName { joins.loop.noteNewcomer(at: now.instant) }
     case .leaving: break

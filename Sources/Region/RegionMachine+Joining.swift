@@ -15,7 +15,7 @@ struct Joins: Sendable {
 
 extension RegionMachine {
   /// A leader is known, and as many servers as expected are alive.
-  var isWhole: Bool {
+  var isRegionComplete: Bool {
     guard raft.leader != nil || raft.role == .leader else { return false }
     return directory.localAlive.count >= max(1, configuration.bootstrapExpect) && missingPeers.isEmpty
   }
@@ -37,7 +37,8 @@ extension RegionMachine {
 
   mutating func pollJoining(_ effects: inout Effects) {
     let directive = joins.loop.poll(
-      isWhole: isWhole, present: presentAddresses, missing: missingPeers, at: now.instant, random: &effects.random)
+      isRegionComplete: isRegionComplete, present: presentAddresses, missing: missingPeers, at: now.instant,
+      random: &effects.random)
     carryOut(directive, &effects)
   }
 
@@ -46,7 +47,8 @@ extension RegionMachine {
     _ addresses: [SocketAddress], isComplete: Bool = true, effects: inout Effects
   ) {
     let directive = joins.loop.resolved(
-      addresses, isComplete: isComplete, isWhole: isWhole, present: presentAddresses, missing: missingPeers,
+      addresses, isComplete: isComplete, isRegionComplete: isRegionComplete, present: presentAddresses,
+      missing: missingPeers,
       at: now.instant, random: &effects.random)
     updateBootstrapView(&effects)
     carryOut(directive, &effects)
@@ -92,7 +94,9 @@ extension RegionMachine {
       } else if joined.isEmpty {
         complainAboutJoin(&effects)
       }
-      carryOut(joins.loop.roundFinished(isWhole: isWhole, at: now.instant, random: &effects.random), &effects)
+      carryOut(
+        joins.loop.roundFinished(isRegionComplete: isRegionComplete, at: now.instant, random: &effects.random), &effects
+      )
     }
     updateBootstrapView(&effects)
   }

@@ -80,7 +80,7 @@ extension RegionMachine {
     }
     var body: [UInt8] = []
     QueryOptions(region: configuration.name, allowStale: true).encode(into: &body)
-    questions.append(
+    queries.append(
       RegionQuery(
         purpose: .removal, method: .operatorRaftGetConfiguration, address: address, timeout: .seconds(1), body: body))
   }

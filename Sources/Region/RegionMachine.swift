@@ -52,7 +52,7 @@ public struct RegionMachine {
   private var reportedConfiguration = RaftConfiguration()
   var status = Status()
   var events: [RegionEvent] = []
-  var questions: [RegionQuery] = []
+  var queries: [RegionQuery] = []
 
   /// What gossip was last told about this server.
   struct Announcement: Hashable, Sendable {
@@ -210,9 +210,9 @@ public struct RegionMachine {
   }
 
   public mutating func takeQueries() -> [RegionQuery] {
-    if questions.isEmpty { return [] }
-    defer { questions = [] }
-    return questions
+    if queries.isEmpty { return [] }
+    defer { queries = [] }
+    return queries
   }
 
   /// Reports each committed configuration once. Not while a later change is in progress, or while it is not yet known

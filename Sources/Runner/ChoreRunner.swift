@@ -4,7 +4,7 @@ import Glibc
 import Reactor
 import Workload
 
-/// Carries out the chores of tasks, in other processes or on the loop's pool.
+/// Runs the chores of tasks, in other processes or on the loop's thread pool.
 final class ChoreRunner {
   private let loop: Loop
   private let settings: RunnerSettings
@@ -21,7 +21,7 @@ final class ChoreRunner {
     self.loop = loop
     self.settings = settings
     self.report = report
-    // What a killed agent has left running is begun again.
+    // Chores that a killed agent left running are started over.
     for name in LogFile.names(in: settings.records) where name.hasSuffix(".chore") {
       ProgramRun.kill("\(settings.records)/\(name)")
     }

@@ -35,10 +35,10 @@ final class DriverProbe {
 
   func begin() {
     if !processes.isEmpty { report(processes) }
-    look()
+    fingerprint()
   }
 
-  private func look() {
+  private func fingerprint() {
     guard let engine else { return }
     request = engine.ask("GET", "/version", within: .seconds(10)) { [weak self] version in
       guard let self else { return }
@@ -51,13 +51,13 @@ final class DriverProbe {
         }
       }
     }
-    timer = DelayedCall(on: loop, after: Self.interval) { [weak self] in self?.look() }
+    timer = DelayedCall(on: loop, after: Self.interval) { [weak self] in self?.fingerprint() }
   }
 
   private func describe(_ info: JSONValue, bridge: JSONValue) {
     let range = bridge["IPAM"]?["Config"]?.array?.first
     var gateway = range?["Gateway"]?.string ?? ""
-    // The engine leaves it out in its first run; it is the first address then.
+    // The engine omits the gateway on its first run; it is then the subnet's first address.
     if gateway.isEmpty, let subnet = range?["Subnet"]?.string,
       case .v4(let base)? = IPAddress(String(subnet.prefix { $0 != "/" }))
     {
@@ -98,7 +98,7 @@ final class DriverProbe {
         docker = NodeDriver("docker")
         docker?.isDetected = false
       }
-      // Tasks may still run there; only new ones go elsewhere.
+      // Existing tasks may still be running; only new placements go elsewhere.
       docker?.isHealthy = false
       docker?.description = "Failed to connect to docker daemon"
     }

@@ -16,7 +16,7 @@ extension DriverValue {
     case .null: return ""
     case .text(let text): return text
     case .integer(let number): return "\(number)"
-    // Jobs come as JSON, which makes every number a floating one.
+    // Jobs arrive as JSON, where every number is floating-point.
     case .number(let number): return Int64(exactly: number).map { "\($0)" } ?? "\(number)"
     case .bool(let flag): return flag ? "true" : "false"
     case .list, .map: throw Self.wrong(name, "string required")
@@ -58,7 +58,7 @@ extension DriverValue {
     throw Self.wrong(name, "a number is required")
   }
 
-  /// A block: written once, it arrives as a map or as a list with one map.
+  /// A single block arrives as a map or as a list with one map.
   func blocks(_ name: String) throws(TaskFailure) -> [NameMap<DriverValue>] {
     switch self {
     case .null: return []

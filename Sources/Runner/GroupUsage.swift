@@ -1,7 +1,7 @@
-/// What the kernel has counted for the control group of a task, with cgroups v1 or v2.
+/// The kernel's counters for a task's cgroup, with cgroups v1 or v2.
 enum GroupUsage {
-  /// By the names of Nomad's metrics, without what this kernel does not count. `groups` is `/proc/PID/cgroup` of one of
-  /// the task's processes. Only a group with `mark` in its path is the task's own.
+  /// Keyed by Nomad's metric names; counters that this kernel lacks are omitted. `groups` is `/proc/PID/cgroup` of one
+  /// of the task's processes. Only a cgroup with `mark` in its path belongs to the task.
   static func figures(groups: String, mark: String, read: (String) -> String?) -> [(name: String, value: Double)] {
     func file(_ controller: Substring, _ name: String) -> [Substring] {
       let lines = groups.split(separator: "\n").filter { $0.contains(mark) }
@@ -28,7 +28,7 @@ enum GroupUsage {
     return figures.compactMap { name, value in value.map { (name, $0) } }
   }
 
-  /// Empty for a task without a group of its own. The first process may be a launcher that stays outside.
+  /// Empty for a task without its own cgroup. The first process may be a launcher that stays outside.
   static func figures(of usage: TaskUsage, mark: String) -> [(name: String, value: Double)] {
     for process in usage.processes {
       guard let groups = FileBytes.read("/proc/\(process.id)/cgroup"), groups.contains(mark) else { continue }

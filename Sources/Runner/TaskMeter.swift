@@ -1,19 +1,19 @@
 import Client
 import Reactor
 
-/// Measures what all running tasks use, for metrics, in one pass over the processes of the machine.
+/// Measures the resource usage of all running tasks, for metrics, in one pass over the machine's processes.
 public final class TaskMeter {
   public struct Reading: Sendable {
     /// Percent of one core since the last measurement.
     public let user: Double
     public let system: Double
     public let residentBytes: UInt64
-    /// Of its control group, by the names of Nomad's metrics.
+    /// Counters of its cgroup, by Nomad's metric names.
     public let figures: [(name: String, value: Double)]
   }
 
   private var last: [TaskID: TaskUsage] = [:]
-  /// Callers that come during a measurement share its result.
+  /// Callers that arrive during a measurement share its result.
   private var waiting: [([TaskID: Reading]) -> Void] = []
 
   public init() {}

@@ -7,15 +7,15 @@ import Workload
 
 /// Where a runner keeps its files, and what it runs.
 public struct RunnerSettings: Sendable {
-  /// Holds a directory for each allocation.
+  /// Contains a directory for each allocation.
   public var allocations: String
-  /// Records of running tasks; only the agent may enter it.
+  /// Records of running tasks; accessible only to the agent.
   public var records: String
   /// The command that becomes the parent of all plain processes; it must call `runSupervisor`.
   public var supervisor = ["/proc/self/exe", "task-supervisor"]
   public var network = NetworkSettings()
   public var runsProcesses = false
-  /// Control groups for plain processes and a tmpfs for `secrets/`, as far as the machine allows.
+  /// Use cgroups for plain processes and a tmpfs for `secrets/`, where the machine allows it.
   public var confinesTasks = false
   public var fetching = FetchSettings()
   /// Evaluates the argument of `sockaddr` in a template.
@@ -24,7 +24,7 @@ public struct RunnerSettings: Sendable {
   }
   /// The path of `runc`, for isolated processes; nil: there is none.
   public var runtime = RunnerSettings.findRuntime()
-  /// The host's paths that isolated processes see, and where.
+  /// Maps host paths to paths inside isolated processes.
   public var execPaths = Dictionary(
     uniqueKeysWithValues: ["/bin", "/etc", "/lib", "/lib32", "/lib64", "/sbin", "/usr"].map { ($0, $0) }
       + ["/run/resolvconf", "/run/systemd/resolve"].map { ($0, $0) })
@@ -44,26 +44,26 @@ public struct RunnerSettings: Sendable {
   }
 }
 
-/// A task as its driver holds it. `TaskRunner` calls it on the loop's thread.
+/// A driver's handle on a task. `TaskRunner` calls it on the loop's thread.
 protocol DriverTask: AnyObject {
   func start()
-  /// Looks for what an earlier run of the agent has started.
+  /// Recovers a task that an earlier run of the agent started.
   func recover()
   func stop(signal: String, within: Interval)
   func signal(_ name: String)
-  /// Runs a script check in the task. The result cancels it.
+  /// Runs a script check in the task. The returned closure cancels it.
   func check(_ words: [String], completion: @escaping (CheckOutcome) -> Void) -> () -> Void
   /// Kills it immediately, without a report.
   func kill()
   /// The agent is shutting down; the task continues.
   func leave()
-  /// Nil: none runs.
+  /// Nil if none is running.
   var processes: TaskProcesses? { get }
   /// How to run a program in the task.
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand
 }
 
-/// The shell of tasks: carries out what the client decides, with processes, containers and files. Decides nothing.
+/// The shell for tasks: carries out the client's decisions with processes, containers and files. Decides nothing.
 public final class TaskRunner {
   private let loop: Loop
   private let settings: RunnerSettings
@@ -79,7 +79,7 @@ public final class TaskRunner {
   private let images: ImageStore
   public var consul: ConsulAgent?
 
-  /// `report` must not call back into the runner at once; it may do so in the same turn.
+  /// `report` must not call back into the runner synchronously; it may do so later in the same turn.
   public init(
     on loop: Loop, settings: RunnerSettings, report: @escaping (TaskID, TaskReport) -> Void
   ) throws(TaskFailure) {
@@ -89,14 +89,14 @@ public final class TaskRunner {
     chores = ChoreRunner(on: loop, settings: settings) { report($0, .chore($1)) }
     // Task users can traverse it but not list it.
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
-      if unsafe mkdir(path, mode) != 0, errno != EEXIST { throw TaskDirectory.failure("make \(path)") }
+      if unsafe mkdir(path, mode) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
     }
     networks = GroupNetworks(settings, on: loop)
     images = ImageStore(settings, on: loop)
     images.sweeper.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
   }
 
-  /// `warn` gets failures that belong to no task.
+  /// `warn` receives failures that do not belong to a task.
   public func watchFailures(_ warn: @escaping (String) -> Void) {
     networks.warn = warn
     if settings.confinesTasks, settings.runsProcesses || settings.runtime != nil, !ControlGroup.enable("memory") {
@@ -142,9 +142,9 @@ public final class TaskRunner {
         report(id, .notWritten(error))
       }
     case .chore(let id, .answer(let query)) where query.kind == .consul:
-      let tell = { [report] (answer: ConsulReader.Answer) in report(id, .chore(.readFromConsul(query, answer))) }
-      guard let consul else { return tell(.failure(TaskFailure(.setup, "this agent has no address of Consul"))) }
-      consul.reader.follow(query.name, for: .init(task: id, query: "\(query)"), tell: tell)
+      let notify = { [report] (answer: ConsulReader.Answer) in report(id, .chore(.readFromConsul(query, answer))) }
+      guard let consul else { return notify(.failure(TaskFailure(.setup, "no Consul address is configured"))) }
+      consul.reader.follow(query.name, for: .init(task: id, query: "\(query)"), notify: notify)
     case .chore(let id, let chore): chores.perform(chore, for: id, in: tasks[id])
     case .moveData(let from, let to, let names):
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
@@ -176,29 +176,29 @@ public final class TaskRunner {
 
   func processes(of id: TaskID) -> TaskProcesses? { tasks[id]?.processes }
 
-  /// Fingerprints the drivers now and every 30 seconds; `report` gets all of them when something has changed.
+  /// Fingerprints the drivers now and every 30 seconds; `report` receives all of them on any change.
   public func watchDrivers(_ report: @escaping ([NodeDriver]) -> Void) {
     probe = DriverProbe(settings, on: loop, report: report)
     probe?.begin()
   }
 
   /// The agent is shutting down. Tasks keep running, unless they could not be recovered later.
-  public func close(endingTasks: Bool = false) {
+  public func close(killingTasks: Bool = false) {
     chores.close()
     probe?.close()
     for check in checks.values { check.cancel() }
     checks = [:]
     for task in tasks.values {
-      if endingTasks { task.kill() }
+      if killingTasks { task.kill() }
       task.leave()
     }
     tasks = [:]
-    for name in endingTasks ? FileTree.names(in: settings.allocations) : [] {
+    for name in killingTasks ? FileTree.names(in: settings.allocations) : [] {
       TaskDirectory.unmountSecrets(in: "\(settings.allocations)/\(name)")
     }
     consul?.close()
     images.close()
-    networks.close(removingAll: endingTasks)
+    networks.close(removingAll: killingTasks)
   }
 
   private func begin(_ specification: TaskSpecification, _ body: (any DriverTask) -> Void) {

@@ -5,13 +5,13 @@ import Wire
 
 /// How to find the processes of a task.
 enum TaskProcesses: Sendable {
-  /// This one, its session and everything below it.
+  /// This process, its session and its descendants.
   case below(Int32)
-  /// Those whose control group has this in its name. A rootless container may have none, and only a first process.
+  /// Those whose cgroup path contains this name. A rootless container may have no cgroup, only a first process.
   case inGroup(String, first: Int32?)
 }
 
-/// What the processes of one task have used, and use now.
+/// The cumulative and current resource usage of one task's processes.
 struct TaskUsage: Sendable {
   struct Process: Sendable {
     let id: Int32
@@ -20,17 +20,17 @@ struct TaskUsage: Sendable {
     /// Hundredths of a second.
     let user: UInt64
     let system: UInt64
-    /// Hundredths of a second after the start of the machine.
+    /// Hundredths of a second after boot.
     let start: UInt64
     let memory: UInt64
   }
 
   let task: String
   let processes: [Process]
-  /// Hundredths of a second since the start of the machine.
+  /// Hundredths of a second since boot.
   let time: UInt64
 
-  /// Looks through all processes of the machine once.
+  /// Scans all processes on the machine once.
   static func measure(_ tasks: [(name: String, where: TaskProcesses?)]) -> [TaskUsage] {
     var all: [Process] = []
     for name in LogFile.names(in: "/proc") {
@@ -75,7 +75,7 @@ struct TaskUsage: Sendable {
 }
 
 extension TaskUsage.Process {
-  /// Nil when it has ended.
+  /// Nil if it has exited.
   init?(_ id: Int32) {
     guard let line = FileBytes.read("/proc/\(id)/stat"), let end = line.lastIndex(of: ")") else { return nil }
     let fields = line[line.index(after: end)...].split(separator: " ")

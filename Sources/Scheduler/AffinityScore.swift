@@ -11,11 +11,12 @@ struct AffinityScore {
   }
 
   /// From -1 to 1.
-  func score(at place: Int, in fleet: Fleet) -> Double {
+  func score(at slot: Int, in fleet: Fleet) -> Double {
     guard weights > 0 else { return 0 }
-    let sum = conditions.reduce(0) { sum, wish in
-      let left = fleet.value(of: wish.condition.left, at: place)
-      return wish.condition.holds(left, fleet.value(of: wish.condition.right, at: place)) ? sum + wish.weight : sum
+    let sum = conditions.reduce(0) { sum, affinity in
+      let left = fleet.value(of: affinity.condition.left, at: slot)
+      return affinity.condition.holds(left, fleet.value(of: affinity.condition.right, at: slot))
+        ? sum + affinity.weight : sum
     }
     return sum / weights
   }

@@ -21,9 +21,10 @@ public struct BlockedEvaluations: Sendable {
     return older.canceled("existing blocked evaluation exists for job \"\(evaluation.jobKey.id)\"")
   }
 
-  /// An evaluation has placed everything, or its job is stopped: nothing waits any more. Returns what is to be written.
+  /// Cancels a job's blocked evaluations once it is fully placed or stopped. Returns them, ready to be written.
   public mutating func cancel(because done: Evaluation) -> [Evaluation] {
-    take { $0.job == done.jobKey && (!done.isAboutOneNode || $0.node == done.nodeID) }.filter { $0.id != done.id }.map {
+    take { $0.job == done.jobKey && (!done.isForSingleNode || $0.node == done.nodeID) }.filter { $0.id != done.id }.map
+    {
       $0.canceled("evaluation \"\(done.id)\" successful")
     }
   }

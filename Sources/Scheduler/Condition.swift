@@ -6,7 +6,7 @@ struct Condition {
   let left: Target
   let right: Target
   private let comparison: Comparison
-  /// As written in the job: the key under which peers count the nodes that fail.
+  /// As written in the job: the key under which placement metrics count the nodes that fail.
   let text: String
 
   private enum Comparison {
@@ -82,6 +82,6 @@ struct Condition {
   }
 
   private static func items(_ text: String) -> Set<Substring> {
-    Set(text.split(separator: ",", omittingEmptySubsequences: false).map(\.trimmingBlanks))
+    Set(text.split(separator: ",", omittingEmptySubsequences: false).map(\.trimmingSpaces))
   }
 }

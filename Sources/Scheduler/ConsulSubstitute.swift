@@ -2,8 +2,8 @@ import Base
 import Wire
 import Workload
 
-/// Lets services that leave `provider` out run on Nomad's own clients where no Consul is: the scheduler waives the
-/// implied constraint, and such a client is sent a job that names the native catalogue. nomadd clients need neither.
+/// Lets services that omit `provider` run on Nomad clients without Consul: the scheduler waives the implied constraint,
+/// and such a client is sent a job that uses the native provider. nomadd clients need neither.
 public enum ConsulSubstitute {
   static let impliedCondition = "${attr.consul.version} semver >= 1.8.0"
 
@@ -11,7 +11,7 @@ public enum ConsulSubstitute {
     attributes["consul.version"] == nil && attributes["nomad.service_discovery"] == "true"
   }
 
-  /// Whether the group has services for Consul, and the native provider can do all that they ask for.
+  /// Whether the group has Consul services and the native provider supports everything they use.
   public static func serves(_ group: JobGroup, of job: Job) -> Bool {
     let constraints = group.constraints + group.tasks.flatMap(\.constraints)
     let bytes = job.specification.fields.bytes
@@ -27,7 +27,7 @@ public enum ConsulSubstitute {
       }
   }
 
-  /// An encoded allocation whose services all have the native provider.
+  /// Rewrites an encoded allocation so that all its services use the native provider.
   public static func rewriting(_ allocation: [UInt8]) throws(WireError) -> [UInt8] {
     var reader = MessagePackReader(allocation.bytes)
     var out: [UInt8] = []

@@ -16,7 +16,7 @@ struct Demand {
   private let amounts: Amounts
   private let cores: Int
   /// Requests only scalar resources, so comparing totals is enough.
-  private let isPlain: Bool
+  private let isScalarOnly: Bool
   /// Requests only scalar resources and ports on the default address.
   private let needsOnlyPorts: Bool
   private let staticPorts: [Int]
@@ -38,39 +38,39 @@ struct Demand {
     let networks = group.networks.prefix(1) + group.tasks.flatMap(\.resources.networks)
     staticPorts = networks.flatMap(\.reservedPorts).map(\.value)
     dynamicPorts = networks.reduce(0) { $0 + $1.dynamicPorts.count }
-    let hasSpecials = cores > 0 || !devices.allSatisfy(\.isEmpty) || networks.contains { $0.megabits > 0 }
-    isPlain = !hasSpecials && staticPorts.isEmpty && dynamicPorts == 0
+    let needsMoreThanPorts = cores > 0 || !devices.allSatisfy(\.isEmpty) || networks.contains { $0.megabits > 0 }
+    isScalarOnly = !needsMoreThanPorts && staticPorts.isEmpty && dynamicPorts == 0
     needsOnlyPorts =
-      !hasSpecials
+      !needsMoreThanPorts
       && networks.flatMap { $0.reservedPorts + $0.dynamicPorts }.allSatisfy {
         ["", "default"].contains($0.hostNetwork)
       }
   }
 
-  /// On nodes of a kind.
+  /// The amounts needed on nodes of this kind.
   func amounts(on kind: NodeKind) -> Amounts {
     amounts + Amounts(cpu: Int64(cores) &* kind.megahertzPerCore, memory: 0, disk: 0, allocations: 0)
   }
 
-  func amounts(at place: Int, in fleet: Fleet) -> Amounts {
-    cores == 0 ? amounts : fleet.kind(at: place).map(amounts(on:)) ?? amounts
+  func amounts(at slot: Int, in fleet: Fleet) -> Amounts {
+    cores == 0 ? amounts : fleet.kind(at: slot).map(amounts(on:)) ?? amounts
   }
 
   /// Fast path: true if the node certainly has all non-scalar resources. Ports are nearly always free.
-  func isEasy(at place: Int, in fleet: Fleet) -> Bool {
-    if isPlain { return true }
-    guard needsOnlyPorts, fleet.hasAddress(at: place) else { return false }
-    return fleet.hasPorts(staticPorts, others: dynamicPorts, at: place)
+  func hasNonScalarResources(at slot: Int, in fleet: Fleet) -> Bool {
+    if isScalarOnly { return true }
+    guard needsOnlyPorts, fleet.hasAddress(at: slot) else { return false }
+    return fleet.hasPorts(staticPorts, others: dynamicPorts, at: slot)
   }
 
-  /// The first exhausted resource, in the order that peers report; nil if the allocation fits.
-  func shortage(at place: Int, in draft: DraftFleet) -> Shortage? {
-    let sum = draft.used(at: place) + amounts(at: place, in: draft.fleet)
-    let capacity = draft.fleet.capacities[place]
+  /// The first exhausted resource, in Nomad's reporting order; nil if the allocation fits.
+  func shortage(at slot: Int, in draft: DraftFleet) -> Shortage? {
+    let sum = draft.used(at: slot) + amounts(at: slot, in: draft.fleet)
+    let capacity = draft.fleet.capacities[slot]
     if sum.allocations > capacity.allocations { return .allocations }
-    if !isPlain {
+    if !isScalarOnly {
       var random = RandomSource(seed: 0)
-      do throws(Shortage) { _ = try grant(at: place, in: draft, using: &random) } catch { return error }
+      do throws(Shortage) { _ = try grant(at: slot, in: draft, using: &random) } catch { return error }
     }
     if sum.cpu > capacity.cpu { return .cpu }
     if sum.memory > capacity.memory { return .memory }
@@ -79,78 +79,78 @@ struct Demand {
   }
 
   /// Affinity score of the free devices, from -1 to 1.
-  func devicePreference(at place: Int, in draft: DraftFleet) -> Double {
+  func devicePreference(at slot: Int, in draft: DraftFleet) -> Double {
     var random = RandomSource(seed: 0)
-    return (try? grant(at: place, in: draft, using: &random))?.devicePreference ?? 0
+    return (try? grant(at: slot, in: draft, using: &random))?.devicePreference ?? 0
   }
 
-  /// What the allocation gets on this node. The amounts are not checked.
+  /// Assigns resources on this node. Does not check scalar capacity.
   func grant(
-    at place: Int, in draft: DraftFleet, using random: inout RandomSource
+    at slot: Int, in draft: DraftFleet, using random: inout RandomSource
   ) throws(Shortage) -> Grant {
-    let machine = draft.fleet.machine(at: place)
-    let occupancy = draft.occupancy(at: place)
+    let node = draft.fleet.details(at: slot)
+    let occupancy = draft.occupancy(at: slot)
     var grant = Grant(resources: AllocatedResources())
     grant.resources.diskMB = Int64(group.disk.megabytes)
     let taskNetworks = group.tasks.flatMap(\.resources.networks)
     let wanted = (group.networks.prefix(1) + taskNetworks).flatMap(\.reservedPorts)
-    var book = PortAllocator(machine, draft.fleet.kind(at: place), occupancy, wanted: wanted)
+    var portAllocator = PortAllocator(node, draft.fleet.kind(at: slot), occupancy, wanted: wanted)
     if let network = group.networks.first {
-      let ports = try grantPorts(of: network, from: &book, using: &random)
+      let ports = try grantPorts(of: network, from: &portAllocator, using: &random)
       grant.resources.ports = ports.reserved + ports.dynamic
-      grant.resources.networks = [Self.network(network, ports, on: machine)]
+      grant.resources.networks = [Self.network(network, ports, on: node)]
     }
     if taskNetworks.contains(where: { $0.megabits > 0 }) {
       let megabits = taskNetworks.reduce(occupancy.megabits) { $0 &+ Int64($1.megabits) }
-      if megabits > machine.megabits { throw .bandwidth }
+      if megabits > node.megabits { throw .bandwidth }
     }
-    var shelf = DeviceAllocator(machine, occupancy)
-    var freeCores = machine.cores.filter { !occupancy.cores.contains($0) }
+    var deviceAllocator = DeviceAllocator(node, occupancy)
+    var freeCores = node.cores.filter { !occupancy.cores.contains($0) }
     for (task, devices) in zip(group.tasks, devices) {
-      var given = AllocatedResources.Task()
+      var assigned = AllocatedResources.Task()
       for network in task.resources.networks {
-        let ports = try grantPorts(of: network, from: &book, using: &random)
-        given.networks.append(Self.network(network, ports, on: machine))
+        let ports = try grantPorts(of: network, from: &portAllocator, using: &random)
+        assigned.networks.append(Self.network(network, ports, on: node))
       }
-      for device in devices { given.devices.append(try shelf.take(device)) }
-      given.cpu = Int64(task.resources.cpu)
-      given.memoryMB = Int64(task.resources.memoryMB)
-      if allowsOversubscription { given.memoryMaxMB = Int64(task.resources.memoryMaxMB) }
+      for device in devices { assigned.devices.append(try deviceAllocator.take(device)) }
+      assigned.cpu = Int64(task.resources.cpu)
+      assigned.memoryMB = Int64(task.resources.memoryMB)
+      if allowsOversubscription { assigned.memoryMaxMB = Int64(task.resources.memoryMaxMB) }
       if task.resources.cores > 0 {
         guard task.resources.cores <= freeCores.count else { throw .cores }
-        given.cores = Array(freeCores.prefix(task.resources.cores))
+        assigned.cores = Array(freeCores.prefix(task.resources.cores))
         freeCores.removeFirst(task.resources.cores)
-        given.cpu = Int64(task.resources.cores) &* (draft.fleet.kind(at: place)?.megahertzPerCore ?? 0)
+        assigned.cpu = Int64(task.resources.cores) &* (draft.fleet.kind(at: slot)?.megahertzPerCore ?? 0)
       }
-      grant.resources.tasks[task.name] = given
+      grant.resources.tasks[task.name] = assigned
       grant.resources.lifecycles[task.name] = task.lifecycle
     }
-    grant.devicePreference = shelf.preference
+    grant.devicePreference = deviceAllocator.preference
     return grant
   }
 
   private typealias Ports = (reserved: [AllocatedPort], dynamic: [AllocatedPort])
 
   private func grantPorts(
-    of network: NetworkResource, from book: inout PortAllocator, using random: inout RandomSource
+    of network: NetworkResource, from portAllocator: inout PortAllocator, using random: inout RandomSource
   ) throws(Shortage) -> Ports {
     var ports: Ports = ([], [])
-    for request in network.reservedPorts { ports.reserved.append(try book.take(request)) }
-    for request in network.dynamicPorts { ports.dynamic.append(try book.takeAny(request, using: &random)) }
+    for request in network.reservedPorts { ports.reserved.append(try portAllocator.take(request)) }
+    for request in network.dynamicPorts { ports.dynamic.append(try portAllocator.takeAny(request, using: &random)) }
     return ports
   }
 
-  /// The network as the group asks for it, with the ports that it got.
-  private static func network(_ request: NetworkResource, _ ports: Ports, on machine: Machine) -> NetworkResource {
+  /// The requested network with its assigned ports filled in.
+  private static func network(_ request: NetworkResource, _ ports: Ports, on node: NodeDetails) -> NetworkResource {
     var network = request
-    network.ip = machine.addresses.first?.address ?? ""
-    for (place, port) in ports.reserved.enumerated() {
-      network.reservedPorts[place].value = port.value
-      network.reservedPorts[place].to = port.to
+    network.ip = node.addresses.first?.address ?? ""
+    for (position, port) in ports.reserved.enumerated() {
+      network.reservedPorts[position].value = port.value
+      network.reservedPorts[position].to = port.to
     }
-    for (place, port) in ports.dynamic.enumerated() {
-      network.dynamicPorts[place].value = port.value
-      network.dynamicPorts[place].to = port.to
+    for (position, port) in ports.dynamic.enumerated() {
+      network.dynamicPorts[position].value = port.value
+      network.dynamicPorts[position].to = port.to
     }
     return network
   }

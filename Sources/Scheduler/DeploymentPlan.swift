@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// What an evaluation does to the deployments of its job.
+/// The changes that an evaluation makes to its job's deployments.
 struct DeploymentPlan {
   private let job: Job
   /// The deployment for this version of the job, finished or not.
@@ -12,7 +12,7 @@ struct DeploymentPlan {
   init(_ job: Job, _ latest: Deployment?, isStopped: Bool) {
     self.job = job
     guard let latest else { return }
-    if latest.isAbout(job), !isStopped {
+    if latest.isFor(job), !isStopped {
       current = latest
     } else if !latest.status.isFinal {
       let text = isStopped ? "Cancelled because job is stopped" : "Cancelled due to newer version of job"
@@ -20,8 +20,8 @@ struct DeploymentPlan {
     }
   }
 
-  /// What a group wants of a new deployment.
-  struct Wish {
+  /// A group's desired counts for a new deployment.
+  struct GroupTarget {
     let group: JobGroup
     /// Allocations to place, replace or change.
     let total: Int
@@ -31,20 +31,20 @@ struct DeploymentPlan {
   /// The progress of each group, including in a newly created deployment.
   var groups: NameMap<DeploymentGroup> { (created ?? current)?.groups ?? [:] }
 
-  /// Makes a deployment when this version places or changes its first allocations. Returns the one that allocations
-  /// belong to.
+  /// Creates a deployment when this version first places or updates allocations. Returns the deployment that
+  /// allocations belong to.
   mutating func start(
-    _ wishes: [Wish], priority: Int, at now: WallTime, using random: inout RandomSource, isFirst: Bool
+    _ targets: [GroupTarget], priority: Int, at now: WallTime, using random: inout RandomSource, isFirst: Bool
   ) -> DeploymentID? {
     if let current { return current.status.isFinal ? nil : current.id }
     guard isFirst, job.type == .service || job.type == .system else { return nil }
     var groups: NameMap<DeploymentGroup> = [:]
-    for wish in wishes {
-      guard let update = wish.group.update, update.maxParallel > 0 else { continue }
+    for target in targets {
+      guard let update = target.group.update, update.maxParallel > 0 else { continue }
       var group = DeploymentGroup(update)
-      group.desiredTotal = wish.total
-      group.desiredCanaries = wish.canaries
-      groups[wish.group.name] = group
+      group.desiredTotal = target.total
+      group.desiredCanaries = target.canaries
+      groups[target.group.name] = group
     }
     guard groups.values.contains(where: { $0.desiredTotal > 0 }) else { return nil }
     var deployment = Deployment(id: DeploymentID(using: &random), job: job)
@@ -58,9 +58,9 @@ struct DeploymentPlan {
     return deployment.id
   }
 
-  /// Ends the deployment when this pass has found nothing left to do.
-  mutating func finish(isIdle: Bool, isHealthyEverywhere: Bool = false) {
-    guard isIdle, let current, current.status == .running, current.isComplete || isHealthyEverywhere else { return }
+  /// Completes the deployment if this pass found nothing left to do.
+  mutating func finish(isIdle: Bool, areAllHealthy: Bool = false) {
+    guard isIdle, let current, current.status == .running, current.isComplete || areAllHealthy else { return }
     updates.append(
       Plan.DeploymentUpdate(id: current.id, status: .successful, description: "Deployment completed successfully"))
   }

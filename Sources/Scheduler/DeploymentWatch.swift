@@ -10,16 +10,16 @@ public struct DeploymentWatch: Sendable {
     case reschedule([AllocationID])
     /// All canaries are healthy, and promotion is automatic.
     case promote
-    /// Give up; `revertTo`: register this older version of the job again.
+    /// Fail the deployment. `revertTo` is the job version to roll back to.
     case fail(description: String, revertTo: UInt64?)
   }
 
-  /// The log index up to which reports of health have led to an evaluation.
+  /// The log index up to which health reports have triggered an evaluation.
   private var evaluatedIndex: UInt64 = 0
 
   public init() {}
 
-  /// What is to be done now. `copies` are those of the deployment, `versions` all versions of its job that are kept.
+  /// The actions to take now. `allocations` are the deployment's; `versions` are the job's stored versions.
   public mutating func review(
     _ deployment: Deployment, allocations: [Allocation], versions: [Job], at now: WallTime
   ) -> [Action] {
@@ -29,7 +29,7 @@ public struct DeploymentWatch: Sendable {
       return [Self.fail(failure, deployment, versions)]
     }
     guard deployment.status == .running else { return [] }
-    if deployment.canPromoteItself { return [.promote] }
+    if deployment.canAutoPromote { return [.promote] }
     var actions: [Action] = []
     let unmarked = bad.filter { $0.transition.reschedules != true }.map(\.id)
     if !unmarked.isEmpty { actions.append(.reschedule(unmarked)) }
@@ -80,8 +80,8 @@ public struct DeploymentWatch: Sendable {
 }
 
 extension Deployment {
-  /// Every group with canaries promotes itself, and all of them are healthy.
-  var canPromoteItself: Bool {
+  /// Every group with canaries has `auto_promote`, and all canaries are healthy.
+  var canAutoPromote: Bool {
     let waiting = groups.values.filter { $0.desiredCanaries > 0 && !$0.isPromoted }
     return !waiting.isEmpty
       && waiting.allSatisfy {
@@ -89,8 +89,8 @@ extension Deployment {
       }
   }
 
-  /// Why the canaries of a group cannot be promoted yet; nil: they can. `names` nil: of all groups.
-  public func objection(toPromoting names: [String]?) -> String? {
+  /// Why the canaries cannot be promoted yet; nil if they can. A nil `names` means all groups.
+  public func promotionError(for names: [String]?) -> String? {
     let objections = groups.compactMap { name, group -> String? in
       guard names?.contains(name) ?? true, group.desiredCanaries > 0, !group.isPromoted,
         group.healthy < group.desiredCanaries

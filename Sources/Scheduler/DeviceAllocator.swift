@@ -2,12 +2,12 @@ import Workload
 
 /// Assigns the devices of one node, for one allocation.
 struct DeviceAllocator {
-  private let machine: Machine
+  private let node: NodeDetails
   private var occupancy: Occupancy
   private var preferences: [Double] = []
 
-  init(_ machine: Machine, _ occupancy: Occupancy) {
-    self.machine = machine
+  init(_ node: NodeDetails, _ occupancy: Occupancy) {
+    self.node = node
     self.occupancy = occupancy
   }
 
@@ -17,7 +17,7 @@ struct DeviceAllocator {
   /// All instances are of one kind: the task's preferred kind among those with enough free.
   mutating func take(_ demand: DeviceDemand) throws(Shortage) -> AllocatedDevice {
     var best: (device: AllocatedDevice, preference: Double)?
-    for stock in machine.devices where demand.accepts(stock.kind, stock.attributes) {
+    for stock in node.devices where demand.accepts(stock.kind, stock.attributes) {
       let free = stock.ids.filter { !occupancy.holdsDevice($0, of: stock.kind) }
       let preference = demand.preference(for: stock.kind, stock.attributes)
       guard free.count >= demand.count, preference > best?.preference ?? -.infinity else { continue }

@@ -1,6 +1,6 @@
 import Workload
 
-/// Devices that a task asks for, and which kinds of device will do.
+/// A task's device request, and which kinds of device satisfy it.
 struct DeviceDemand {
   let name: String
   let count: Int
@@ -31,7 +31,7 @@ struct DeviceDemand {
   }
 }
 
-/// A condition on the properties of a kind of device, whose numbers have units.
+/// A condition on device attributes, whose numbers have units.
 private struct DeviceCondition {
   let holds: Bool
 
@@ -72,7 +72,7 @@ private struct DeviceCondition {
     }
   }
 
-  /// Values of different kinds cannot be compared, and then nothing holds but `!=`.
+  /// Values of different kinds cannot be compared; only `!=` holds for them.
   private static func compare(_ left: DeviceAttribute?, _ operand: String, _ right: DeviceAttribute?) -> Bool {
     let order: Int?
     switch (left, right) {
@@ -103,7 +103,7 @@ extension DeviceAttribute {
   /// As written in a job: `10 GiB`, `true`, `x`.
   fileprivate init(_ text: String) {
     let number = text.prefix { "0123456789.-+eE".contains($0) }
-    let unit = text.dropFirst(number.count).trimmingBlanks
+    let unit = text.dropFirst(number.count).trimmingSpaces
     if let value = Double(number), DeviceUnit(String(unit)) != nil {
       self = .number(value, unit: String(unit))
     } else if text == "true" || text == "false" {

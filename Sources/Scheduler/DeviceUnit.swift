@@ -1,4 +1,4 @@
-/// A unit in which properties of devices are given, and what it measures.
+/// The unit of a device attribute, and the quantity that it measures.
 struct DeviceUnit {
   enum Quantity {
     case count, bytes, bytesPerSecond, hertz, watts

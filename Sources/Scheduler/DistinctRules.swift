@@ -1,7 +1,6 @@
 import Workload
 
-/// The constraints `distinct_hosts` and `distinct_property`: what a node must not have in common with those that
-/// already run allocations.
+/// Enforces the `distinct_hosts` and `distinct_property` constraints.
 struct DistinctRules {
   private struct Property {
     let target: Target
@@ -19,14 +18,14 @@ struct DistinctRules {
 
   init(_ group: JobGroup, of job: Job) {
     self.group = group.name
-    separatesJob = Self.wantsHosts(job.constraints)
-    separatesGroup = Self.wantsHosts(group.constraints + group.tasks.flatMap(\.constraints))
+    separatesJob = Self.requiresDistinctHosts(job.constraints)
+    separatesGroup = Self.requiresDistinctHosts(group.constraints + group.tasks.flatMap(\.constraints))
     properties =
       Self.properties(job.constraints, nil)
       + Self.properties(group.constraints + group.tasks.flatMap(\.constraints), group.name)
   }
 
-  private static func wantsHosts(_ constraints: [Constraint]) -> Bool {
+  private static func requiresDistinctHosts(_ constraints: [Constraint]) -> Bool {
     let no = ["false", "0", "f", "F", "FALSE", "False"]
     return constraints.contains { $0.operand == "distinct_hosts" && !no.contains($0.right) }
   }
@@ -39,8 +38,8 @@ struct DistinctRules {
 
   var isEmpty: Bool { !separatesJob && !separatesGroup && properties.isEmpty }
 
-  /// An allocation changes what is allowed on other nodes too.
-  var reachesOtherNodes: Bool { !properties.isEmpty }
+  /// Whether a placement also affects the feasibility of other nodes.
+  var affectsOtherNodes: Bool { !properties.isEmpty }
 
   /// Recounts. Call before `obstacle` after adding or removing allocations.
   mutating func update(_ presence: Presence, in fleet: Fleet) {
@@ -50,12 +49,12 @@ struct DistinctRules {
     }
   }
 
-  /// Why no further allocation may run there.
-  func obstacle(at place: Int, _ presence: Presence, in fleet: Fleet) -> Obstacle? {
-    if separatesJob, presence.count(at: place) > 0 { return .otherAllocation }
-    if separatesGroup, presence.count(group, at: place) > 0 { return .otherAllocation }
+  /// Why the node cannot take another allocation; nil if it can.
+  func obstacle(at slot: Int, _ presence: Presence, in fleet: Fleet) -> Obstacle? {
+    if separatesJob, presence.count(at: slot) > 0 { return .otherAllocation }
+    if separatesGroup, presence.count(group, at: slot) > 0 { return .otherAllocation }
     for property in properties {
-      guard let value = fleet.value(of: property.target, at: place) else {
+      guard let value = fleet.value(of: property.target, at: slot) else {
         return .missingProperty(property.name)
       }
       let count = property.counts[value] ?? 0
@@ -67,8 +66,8 @@ struct DistinctRules {
 
 extension Fleet {
   /// The value of a target for the node at an index.
-  func value(of target: Target, at place: Int) -> String? {
-    guard place < count, let kind = kinds[kindNumbers[place]] else { return nil }
-    return target.isUnique ? machine(at: place).value(of: target, kind.value) : kind.value.value(of: target)
+  func value(of target: Target, at slot: Int) -> String? {
+    guard slot < count, let kind = kinds[kindIndexes[slot]] else { return nil }
+    return target.isUnique ? details(at: slot).value(of: target, kind.value) : kind.value.value(of: target)
   }
 }

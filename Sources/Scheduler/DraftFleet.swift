@@ -1,6 +1,6 @@
 import Workload
 
-/// The fleet with what the plan in progress has already taken and freed.
+/// The fleet, adjusted for the resources that the draft plan has claimed and freed.
 struct DraftFleet {
   struct Site {
     var used: Amounts
@@ -12,31 +12,31 @@ struct DraftFleet {
 
   init(_ fleet: Fleet) { self.fleet = fleet }
 
-  func hasChanged(_ place: Int) -> Bool { !changes.isEmpty && changes[place] != nil }
+  func hasChanged(_ slot: Int) -> Bool { !changes.isEmpty && changes[slot] != nil }
 
-  func used(at place: Int) -> Amounts {
-    // Asked for every node before anything has changed.
-    changes.isEmpty ? fleet.used[place] : changes[place]?.used ?? fleet.used[place]
+  func used(at slot: Int) -> Amounts {
+    // Called for every node before anything has changed.
+    changes.isEmpty ? fleet.used[slot] : changes[slot]?.used ?? fleet.used[slot]
   }
 
-  func occupancy(at place: Int) -> Occupancy { changes[place]?.occupancy ?? fleet.occupancies[place] }
+  func occupancy(at slot: Int) -> Occupancy { changes[slot]?.occupancy ?? fleet.occupancies[slot] }
 
-  mutating func take(_ claim: ResourceClaim, at place: Int) {
-    change(place) {
+  mutating func take(_ claim: ResourceClaim, at slot: Int) {
+    change(slot) {
       $0.used = $0.used + Amounts(claim)
       $0.occupancy.add(claim)
     }
   }
 
   /// Precondition: the resources were claimed.
-  mutating func free(_ claim: ResourceClaim, at place: Int) {
-    change(place) {
+  mutating func free(_ claim: ResourceClaim, at slot: Int) {
+    change(slot) {
       $0.used = $0.used - Amounts(claim)
       $0.occupancy.remove(claim)
     }
   }
 
-  private mutating func change(_ place: Int, _ body: (inout Site) -> Void) {
-    body(&changes[place, default: Site(used: fleet.used[place], occupancy: fleet.occupancies[place])])
+  private mutating func change(_ slot: Int, _ body: (inout Site) -> Void) {
+    body(&changes[slot, default: Site(used: fleet.used[slot], occupancy: fleet.occupancies[slot])])
   }
 }

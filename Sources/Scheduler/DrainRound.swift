@@ -12,14 +12,15 @@ public struct DrainRound: Sendable {
   }
 
   private let now: WallTime
-  /// In this round, on any node.
+  /// Allocations marked in this round, on any node.
   private var marked: Set<AllocationID> = []
-  /// By job and group: the running allocations with known health that stay. Reading a large group takes long.
+  /// By job and group: the running allocations with known health that stay. Cached, since large groups are slow to
+  /// read.
   private var steady: [JobKey: [String: Set<AllocationID>]] = [:]
 
   public init(at now: WallTime) { self.now = now }
 
-  /// `allocations` are those on the node; `group` gives all allocations of a group, on any node.
+  /// `allocations` are those on the node; `group` returns all allocations of a group, on any node.
   public mutating func decide(
     _ node: NodeProfile, allocations: [Allocation], group: (JobKey, String) -> [Allocation]
   ) -> Decision {
@@ -35,7 +36,7 @@ public struct DrainRound: Sendable {
       decision.hasReachedDeadline = drain.deadline > .zero
       return decision
     }
-    // System allocations serve the others, and go last.
+    // System allocations support the others, so they are drained last.
     if counted.isEmpty {
       for allocation in left where !allocation.isLeaving { mark(allocation, in: &decision, isReplaced: true) }
       decision.isDone = left.isEmpty

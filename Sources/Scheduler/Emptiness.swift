@@ -2,9 +2,9 @@ import Workload
 
 /// How empty a node is: 10 to the power of the free fraction, for CPU and memory.
 ///
-/// The score `binpack` of a node is made of these two numbers as they would be with another allocation. Powers
-/// multiply: the fleet keeps them for each node as it is, and an allocation is one factor for all nodes of equal size.
-/// So thousands of nodes are scored without computing a power for each.
+/// A node's `binpack` score is computed from these two numbers as they would be after the placement. The fleet stores
+/// their current values, and a placement multiplies them by the same factor on all nodes of equal size, so thousands of
+/// nodes are scored without computing a power for each.
 struct Emptiness: Hashable, Sendable {
   var cpu: Double
   var memory: Double

@@ -3,7 +3,7 @@ import Workload
 
 /// Decides which jobs to re-evaluate after an event.
 public enum EvaluationCauses {
-  /// An evaluation for a job, not yet written.
+  /// Creates an evaluation for a job without writing it.
   public static func evaluation(
     of job: Job, _ trigger: String, at now: WallTime, using random: inout RandomSource
   ) -> Evaluation {
@@ -16,7 +16,7 @@ public enum EvaluationCauses {
     return evaluation
   }
 
-  /// A node joined, left, or became eligible. `copies` are those on it; `systemJobs` all jobs that run everywhere.
+  /// A node joined, left, or became eligible. `allocations` are those on the node.
   public static func nodeChanged(
     _ node: NodeProfile, index: UInt64, allocations: [Allocation], systemJobs: [Job], at now: WallTime,
     using random: inout RandomSource
@@ -31,7 +31,7 @@ public enum EvaluationCauses {
     }
     let kind = NodeKind(node)
     for job in systemJobs where job.type == .system && !job.isStopped && node.status == .ready {
-      if Requirements(JobGroup(name: ""), of: job).concerns(kind) { jobs[job.key] = job }
+      if Requirements(JobGroup(name: ""), of: job).isInScope(kind) { jobs[job.key] = job }
     }
     return jobs.sorted { $0.key < $1.key }.map { _, job in
       var evaluation = evaluation(of: job, Trigger.nodeUpdate, at: now, using: &random)
@@ -41,14 +41,14 @@ public enum EvaluationCauses {
     }
   }
 
-  /// What a client's report on an allocation calls for; nil: nothing. `old` is what was stored, `new` what is stored
-  /// now.
-  public static func trigger(of new: Allocation, insteadOf old: Allocation, jobExists: Bool) -> String? {
+  /// The evaluation trigger for a client's allocation update, if any. `old` and `new` are the stored record before and
+  /// after it.
+  public static func trigger(of new: Allocation, replacing old: Allocation, jobExists: Bool) -> String? {
     if !jobExists { return new.clientStatus.hasEnded ? Trigger.jobDeregister : nil }
     if old.clientStatus == .unknown, new.clientStatus != .unknown { return Trigger.reconnect }
-    // Its client has killed it unasked: no server was in reach, or a restored backup has undone its stop.
+    // The client killed it unprompted: no server was reachable, or a snapshot restore undid its stop.
     if new.clientStatus == .complete, !old.clientStatus.hasEnded, new.desiredStatus == .run,
-      new.job?.type.ends == false, new.group?.endsByItself == false,
+      new.job?.type.ends == false, new.group?.exitsOnItsOwn == false,
       new.taskStates().values.contains(where: { $0.decodedEvents().contains { $0.type == "Killing" } })
     {
       return Trigger.nodeUpdate
@@ -61,8 +61,8 @@ public enum EvaluationCauses {
 }
 
 extension JobGroup {
-  /// Even as part of a service, so that each replacement would end too.
-  fileprivate var endsByItself: Bool {
+  /// Whether the group exits on its own even in a service job, as every replacement would.
+  fileprivate var exitsOnItsOwn: Bool {
     let steps = tasks.filter { ($0.lifecycle?.hook ?? .none) != .none }
     return steps.count == tasks.count || steps.contains(where: \.isLeader)
   }

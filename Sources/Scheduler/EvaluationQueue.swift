@@ -5,7 +5,7 @@ import Workload
 ///
 /// Only the leader has one; it is filled from the state when a server becomes leader.
 public struct EvaluationQueue: Sendable {
-  private struct Order: Sendable {
+  private struct Item: Sendable {
     let evaluation: Evaluation
     let notBefore: WallTime
     let number: UInt64
@@ -20,24 +20,24 @@ public struct EvaluationQueue: Sendable {
     let number: UInt64
     let job: JobKey
 
-    init(byImportance order: Order) {
-      self.init(-Int64(order.evaluation.priority), order.evaluation.createIndex, order)
+    init(byPriority item: Item) {
+      self.init(-Int64(item.evaluation.priority), item.evaluation.createIndex, item)
     }
 
-    init(byTime order: Order) { self.init(order.notBefore.unixNanoseconds, 0, order) }
+    init(byTime item: Item) { self.init(item.notBefore.unixNanoseconds, 0, item) }
 
-    private init(_ rank: Int64, _ age: UInt64, _ order: Order) {
+    private init(_ rank: Int64, _ age: UInt64, _ item: Item) {
       self.rank = rank
       self.age = age
-      number = order.number
-      job = order.evaluation.jobKey
+      number = item.number
+      job = item.evaluation.jobKey
     }
 
     static func < (a: Entry, b: Entry) -> Bool { (a.rank, a.age, a.number) < (b.rank, b.age, b.number) }
   }
 
-  /// By job, in the order of their arrival.
-  private var orders: [JobKey: [Order]] = [:]
+  /// By job, in arrival order.
+  private var items: [JobKey: [Item]] = [:]
   /// By priority.
   private var due = Heap<Entry>()
   /// By time.
@@ -47,28 +47,28 @@ public struct EvaluationQueue: Sendable {
 
   public init() {}
 
-  public var isEmpty: Bool { orders.isEmpty }
+  public var isEmpty: Bool { items.isEmpty }
 
-  /// Adds one that is `pending`. A delay counts from when it was made, so that a new leader waits no longer.
+  /// Adds a pending evaluation. Its delay counts from its creation, so a leader change does not extend it.
   public mutating func add(_ evaluation: Evaluation) {
     let notBefore = max(evaluation.waitUntil.isZero ? .distantPast : evaluation.waitUntil.wall, evaluation.delayedUntil)
-    let order = Order(evaluation: evaluation, notBefore: notBefore, number: nextNumber)
+    let item = Item(evaluation: evaluation, notBefore: notBefore, number: nextNumber)
     nextNumber += 1
-    orders[evaluation.jobKey, default: []].append(order)
-    list(order)
+    items[evaluation.jobKey, default: []].append(item)
+    list(item)
   }
 
-  private mutating func list(_ order: Order) {
-    if order.notBefore == .distantPast {
-      due.insert(Entry(byImportance: order))
+  private mutating func list(_ item: Item) {
+    if item.notBefore == .distantPast {
+      due.insert(Entry(byPriority: item))
     } else {
-      delayed.insert(Entry(byTime: order))
+      delayed.insert(Entry(byTime: item))
     }
   }
 
   public mutating func remove(_ id: EvaluationID, of job: JobKey) {
-    orders[job]?.removeAll { $0.evaluation.id == id }
-    if orders[job]?.isEmpty == true { orders[job] = nil }
+    items[job]?.removeAll { $0.evaluation.id == id }
+    if items[job]?.isEmpty == true { items[job] = nil }
   }
 
   /// Returns the next evaluation, and the job's other evaluations that the same pass covers. The job is busy until
@@ -76,45 +76,47 @@ public struct EvaluationQueue: Sendable {
   public mutating func next(at now: WallTime) -> (evaluation: Evaluation, others: [Evaluation])? {
     while let first = delayed.first, first.rank <= now.unixNanoseconds {
       _ = delayed.popFirst()
-      if let place = place(of: first), let order = orders[first.job]?[place] { due.insert(Entry(byImportance: order)) }
+      if let position = position(of: first), let item = items[first.job]?[position] {
+        due.insert(Entry(byPriority: item))
+      }
     }
     while let entry = due.popFirst() {
-      guard let place = place(of: entry) else { continue }
-      orders[entry.job]?[place].isListed = false
+      guard let position = position(of: entry) else { continue }
+      items[entry.job]?[position].isListed = false
       if !busy.contains(entry.job) { return take(entry.job, at: now) }
     }
     return nil
   }
 
-  private func place(of entry: Entry) -> Int? { orders[entry.job]?.firstIndex { $0.number == entry.number } }
+  private func position(of entry: Entry) -> Int? { items[entry.job]?.firstIndex { $0.number == entry.number } }
 
   private mutating func take(_ job: JobKey, at now: WallTime) -> (evaluation: Evaluation, others: [Evaluation])? {
-    let all = orders[job] ?? []
-    guard let chosen = all.filter({ $0.notBefore <= now }).max(by: Self.isLessTelling) else { return nil }
+    let all = items[job] ?? []
+    guard let chosen = all.filter({ $0.notBefore <= now }).max(by: Self.isLessRelevant) else { return nil }
     // An evaluation for a single node does not cover the others.
     let done = all.filter {
-      $0.number != chosen.number && $0.notBefore <= now && !chosen.evaluation.isAboutOneNode
+      $0.number != chosen.number && $0.notBefore <= now && !chosen.evaluation.isForSingleNode
     }
     let finished = Set(done.map(\.number)).union([chosen.number])
     let left = all.filter { !finished.contains($0.number) }
-    orders[job] = left.isEmpty ? nil : left
+    items[job] = left.isEmpty ? nil : left
     busy.insert(job)
     return (chosen.evaluation, done.map(\.evaluation))
   }
 
   /// Keep the evaluation that users will look at: highest priority, then newest.
-  private static func isLessTelling(_ a: Order, _ b: Order) -> Bool {
-    if a.evaluation.isAboutOneNode != b.evaluation.isAboutOneNode { return a.evaluation.isAboutOneNode }
+  private static func isLessRelevant(_ a: Item, _ b: Item) -> Bool {
+    if a.evaluation.isForSingleNode != b.evaluation.isForSingleNode { return a.evaluation.isForSingleNode }
     return (a.evaluation.priority, a.evaluation.modifyIndex, a.number)
       < (b.evaluation.priority, b.evaluation.modifyIndex, b.number)
   }
 
   public mutating func finish(_ job: JobKey) {
     busy.remove(job)
-    for place in orders[job]?.indices ?? 0..<0 {
-      guard let order = orders[job]?[place], !order.isListed else { continue }
-      orders[job]?[place].isListed = true
-      list(order)
+    for position in items[job]?.indices ?? 0..<0 {
+      guard let item = items[job]?[position], !item.isListed else { continue }
+      items[job]?[position].isListed = true
+      list(item)
     }
   }
 
@@ -126,7 +128,7 @@ public struct EvaluationQueue: Sendable {
 
 extension Evaluation {
   /// A system job's evaluation that waits for capacity on one node.
-  var isAboutOneNode: Bool { triggeredBy == Trigger.queuedAllocations && nodeID != nil }
+  var isForSingleNode: Bool { triggeredBy == Trigger.queuedAllocations && nodeID != nil }
 
   fileprivate var delayedUntil: WallTime { wait > .zero ? createTime + wait : .distantPast }
 }

@@ -6,7 +6,7 @@ enum Exponential {
   private static func two(to exponent: Double) -> Double {
     let exponent = max(-1000, min(1000, exponent))
     let whole = exponent.rounded()
-    // 2^x = e^(x ln 2), with |x| at most 1/2: the series of e.
+    // 2^x = e^(x ln 2), with |x| at most 1/2: the Taylor series.
     let x = (exponent - whole) * 0.693_147_180_559_945_3
     let low = 1 + x * (1 + x * (0.5 + x * (1.0 / 6 + x * (1.0 / 24 + x * (1.0 / 120)))))
     let high = 1.0 / 720 + x * (1.0 / 5040 + x * (1.0 / 40_320 + x * (1.0 / 362_880 + x * (1.0 / 3_628_800))))

@@ -6,10 +6,10 @@ import Workload
 /// it costs a few references.
 public struct Fleet: Sendable {
   private(set) var ids: [RecordID<NodeProfile>] = []
-  private var machines: [Machine] = []
-  /// Which of `kinds` each node is.
-  private(set) var kindNumbers: [Int] = []
-  private(set) var takesWork: [Bool] = []
+  private var nodeDetails: [NodeDetails] = []
+  /// Each node's index into `kinds`.
+  private(set) var kindIndexes: [Int] = []
+  private(set) var isSchedulable: [Bool] = []
   private(set) var isDraining: [Bool] = []
   private(set) var statuses: [NodeProfile.Status] = []
   private(set) var capacities: [Amounts] = []
@@ -17,47 +17,46 @@ public struct Fleet: Sendable {
   private(set) var emptiness: [Emptiness] = []
   private(set) var occupancies: [Occupancy] = []
 
-  /// Nil: the number is free.
+  /// Nil entries are unused.
   private(set) var kinds: [Box<NodeKind>?] = []
   private var kindUses: [Int] = []
-  private var numbersOfKinds: [NodeKind: Int] = [:]
+  private var indexByKind: [NodeKind: Int] = [:]
 
   public init() {}
 
   public var count: Int { ids.count }
 
-  func machine(at place: Int) -> Machine { machines[place] }
+  func details(at slot: Int) -> NodeDetails { nodeDetails[slot] }
 
-  /// Whether there is an address for jobs that ask for none by name.
-  func hasAddress(at place: Int) -> Bool { machines[place].addresses.contains { $0.alias == "default" } }
+  /// Whether the node has an address on the default host network.
+  func hasAddress(at slot: Int) -> Bool { nodeDetails[slot].addresses.contains { $0.alias == "default" } }
 
   /// True if these ports, and the given number of others, are certainly free.
-  func hasPorts(_ ports: [Int], others: Int, at place: Int) -> Bool {
-    let held = occupancies[place].ports.count
-    if others > 0, machines[place].dynamicPortCount < held + ports.count + others { return false }
+  func hasPorts(_ ports: [Int], others: Int, at slot: Int) -> Bool {
+    let held = occupancies[slot].ports.count
+    if others > 0, nodeDetails[slot].dynamicPortCount < held + ports.count + others { return false }
     return ports.allSatisfy { port in
-      !machines[place].reserves(port) && !occupancies[place].ports.contains { $0.number == port }
+      !nodeDetails[slot].reserves(port) && !occupancies[slot].ports.contains { $0.number == port }
     }
   }
 
-  /// Every node has one.
-  func kind(at place: Int) -> NodeKind? { kinds[kindNumbers[place]]?.value }
+  /// Never nil in practice: every node has a kind.
+  func kind(at slot: Int) -> NodeKind? { kinds[kindIndexes[slot]]?.value }
 
-  /// Adds a node or replaces what is known of it. `allocations` are those on it that have not ended; they are only
-  /// looked at when the node is new.
+  /// Adds or updates a node. `allocations` are those on the node; they are only read if the node is new.
   public mutating func set(_ profile: NodeProfile, allocations: some Sequence<Allocation> = []) {
-    let place = lowerBound(profile.id)
+    let slot = lowerBound(profile.id)
     let kind = NodeKind(profile)
     let number = claimKind(kind)
-    if place < ids.count, ids[place] == profile.id {
-      releaseKind(kindNumbers[place])
-      machines[place] = Machine(profile)
-      kindNumbers[place] = number
-      takesWork[place] = profile.takesWork
-      isDraining[place] = profile.drain != nil
-      statuses[place] = profile.status
-      capacities[place] = kind.capacity
-      emptiness[place] = Emptiness(used[place], of: kind.capacity)
+    if slot < ids.count, ids[slot] == profile.id {
+      releaseKind(kindIndexes[slot])
+      nodeDetails[slot] = NodeDetails(profile)
+      kindIndexes[slot] = number
+      isSchedulable[slot] = profile.isSchedulable
+      isDraining[slot] = profile.drain != nil
+      statuses[slot] = profile.status
+      capacities[slot] = kind.capacity
+      emptiness[slot] = Emptiness(used[slot], of: kind.capacity)
       return
     }
     var amounts = Amounts()
@@ -66,50 +65,50 @@ public struct Fleet: Sendable {
       amounts = amounts + Amounts(allocation.claim)
       occupancy.add(allocation.claim)
     }
-    ids.insert(profile.id, at: place)
-    machines.insert(Machine(profile), at: place)
-    kindNumbers.insert(number, at: place)
-    takesWork.insert(profile.takesWork, at: place)
-    isDraining.insert(profile.drain != nil, at: place)
-    statuses.insert(profile.status, at: place)
-    capacities.insert(kind.capacity, at: place)
-    used.insert(amounts, at: place)
-    emptiness.insert(Emptiness(amounts, of: kind.capacity), at: place)
-    occupancies.insert(occupancy, at: place)
+    ids.insert(profile.id, at: slot)
+    nodeDetails.insert(NodeDetails(profile), at: slot)
+    kindIndexes.insert(number, at: slot)
+    isSchedulable.insert(profile.isSchedulable, at: slot)
+    isDraining.insert(profile.drain != nil, at: slot)
+    statuses.insert(profile.status, at: slot)
+    capacities.insert(kind.capacity, at: slot)
+    used.insert(amounts, at: slot)
+    emptiness.insert(Emptiness(amounts, of: kind.capacity), at: slot)
+    occupancies.insert(occupancy, at: slot)
   }
 
   public mutating func remove(_ id: RecordID<NodeProfile>) {
-    guard let place = place(of: id) else { return }
-    releaseKind(kindNumbers[place])
-    ids.remove(at: place)
-    machines.remove(at: place)
-    kindNumbers.remove(at: place)
-    takesWork.remove(at: place)
-    isDraining.remove(at: place)
-    statuses.remove(at: place)
-    capacities.remove(at: place)
-    used.remove(at: place)
-    emptiness.remove(at: place)
-    occupancies.remove(at: place)
+    guard let slot = slot(of: id) else { return }
+    releaseKind(kindIndexes[slot])
+    ids.remove(at: slot)
+    nodeDetails.remove(at: slot)
+    kindIndexes.remove(at: slot)
+    isSchedulable.remove(at: slot)
+    isDraining.remove(at: slot)
+    statuses.remove(at: slot)
+    capacities.remove(at: slot)
+    used.remove(at: slot)
+    emptiness.remove(at: slot)
+    occupancies.remove(at: slot)
   }
 
   /// Records an allocation write. Resources are held until the client reports it terminal, even if it was stopped long
   /// ago.
-  public mutating func note(_ new: Allocation?, insteadOf old: Allocation?) {
-    if let old, !old.clientStatus.hasEnded, let place = old.nodeID.flatMap(place(of:)) {
+  public mutating func note(_ new: Allocation?, replacing old: Allocation?) {
+    if let old, !old.clientStatus.hasEnded, let slot = old.nodeID.flatMap(slot(of:)) {
       if let new, !new.clientStatus.hasEnded, new.nodeID == old.nodeID, new.claim == old.claim { return }
-      setUsed(used[place] - Amounts(old.claim), at: place)
-      occupancies[place].remove(old.claim)
+      setUsed(used[slot] - Amounts(old.claim), at: slot)
+      occupancies[slot].remove(old.claim)
     }
-    if let new, !new.clientStatus.hasEnded, let place = new.nodeID.flatMap(place(of:)) {
-      setUsed(used[place] + Amounts(new.claim), at: place)
-      occupancies[place].add(new.claim)
+    if let new, !new.clientStatus.hasEnded, let slot = new.nodeID.flatMap(slot(of:)) {
+      setUsed(used[slot] + Amounts(new.claim), at: slot)
+      occupancies[slot].add(new.claim)
     }
   }
 
-  func place(of id: RecordID<NodeProfile>) -> Int? {
-    let place = lowerBound(id)
-    return place < ids.count && ids[place] == id ? place : nil
+  func slot(of id: RecordID<NodeProfile>) -> Int? {
+    let slot = lowerBound(id)
+    return slot < ids.count && ids[slot] == id ? slot : nil
   }
 
   private func lowerBound(_ id: RecordID<NodeProfile>) -> Int {
@@ -122,13 +121,13 @@ public struct Fleet: Sendable {
     return low
   }
 
-  private mutating func setUsed(_ amounts: Amounts, at place: Int) {
-    used[place] = amounts
-    emptiness[place] = Emptiness(amounts, of: capacities[place])
+  private mutating func setUsed(_ amounts: Amounts, at slot: Int) {
+    used[slot] = amounts
+    emptiness[slot] = Emptiness(amounts, of: capacities[slot])
   }
 
   private mutating func claimKind(_ kind: NodeKind) -> Int {
-    if let number = numbersOfKinds[kind] {
+    if let number = indexByKind[kind] {
       kindUses[number] += 1
       return number
     }
@@ -140,14 +139,14 @@ public struct Fleet: Sendable {
       kinds[number] = Box(kind)
       kindUses[number] = 1
     }
-    numbersOfKinds[kind] = number
+    indexByKind[kind] = number
     return number
   }
 
   private mutating func releaseKind(_ number: Int) {
     kindUses[number] -= 1
     guard kindUses[number] == 0, let kind = kinds[number] else { return }
-    numbersOfKinds[kind.value] = nil
+    indexByKind[kind.value] = nil
     kinds[number] = nil
   }
 }

@@ -1,22 +1,21 @@
 import Workload
 
-/// What equal nodes have in common. A job's conditions are tried once on each kind, not on each node.
+/// What equivalent nodes have in common. A job's constraints are checked once per kind, not per node.
 ///
-/// More than a node's computed class: the health of drivers and the networks count as well, so that a kind never
-/// speaks for a node that differs.
+/// Stricter than a computed node class: driver health and networks count too, so a kind never covers nodes that differ.
 struct NodeKind: Hashable, Sendable {
   var datacenter: String
   var pool: String
   var nodeClass: String
   var attributes: NameMap<String>
   var meta: NameMap<String>
-  /// Healthy ones, sorted.
+  /// Healthy drivers, sorted.
   var drivers: [String]
-  /// By name: may be read only.
+  /// By name: whether the volume is read-only.
   var hostVolumes: NameMap<Bool>
   var networkModes: [String]
   var addressAliases: [String]
-  /// Without the names of the instances.
+  /// Without instance IDs.
   var devices: [DeviceStock]
   /// Allocatable resources: total minus reserved.
   var capacity: Amounts

@@ -1,4 +1,4 @@
-/// What a node lacks to run an allocation of a group.
+/// Why a node cannot run an allocation of a group.
 public enum Obstacle: Hashable, Sendable {
   /// A constraint as written in the job, and what the node has instead.
   case condition(String, found: String?)
@@ -7,7 +7,7 @@ public enum Obstacle: Hashable, Sendable {
   case networkMode(String)
   case hostNetwork(String, port: String)
   case hostVolume(String)
-  /// Volumes of storage plugins, which this server does not attach.
+  /// CSI volumes, which this server does not attach.
   case storage([String])
   /// Another allocation is there, and the job requires distinct hosts.
   case otherAllocation
@@ -17,7 +17,7 @@ public enum Obstacle: Hashable, Sendable {
   /// The node is feasible, but a resource is exhausted.
   case shortage(Shortage)
 
-  /// The key under which peers count such nodes.
+  /// The key under which placement metrics count such nodes.
   var text: String {
     switch self {
     case .condition(let text, _): text

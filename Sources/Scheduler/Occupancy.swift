@@ -1,6 +1,6 @@
 import Workload
 
-/// What the allocations on one node hold, beyond the amounts that are added up.
+/// The bandwidth, ports, cores and devices that a node's allocations hold.
 struct Occupancy: Hashable, Sendable {
   var megabits: Int64 = 0
   var ports: [ResourceClaim.Port] = []
@@ -28,10 +28,10 @@ struct Occupancy: Hashable, Sendable {
 }
 
 extension Array where Element: Equatable {
-  /// Takes out one element for each of `others`.
+  /// Removes one element for each of `others`.
   fileprivate mutating func removeEach(_ others: [Element]) {
     for other in others {
-      if let place = firstIndex(of: other) { remove(at: place) }
+      if let position = firstIndex(of: other) { remove(at: position) }
     }
   }
 }

@@ -1,8 +1,8 @@
 import Base
 import Workload
 
-/// What an evaluation has decided, ready to be written: first `followUps`, then allocations and deployment in one
-/// entry, then `evaluation`.
+/// The result of an evaluation, ready to be written: first `followUps`, then allocations and deployment in one entry,
+/// then `evaluation`.
 public struct Plan: Hashable, Sendable {
   /// An allocation to stop.
   public struct Stop: Hashable, Sendable {
@@ -25,17 +25,17 @@ public struct Plan: Hashable, Sendable {
     public var description: String
   }
 
-  /// The evaluation as it is after the plan.
+  /// The evaluation with its outcome recorded.
   public var evaluation: Evaluation
-  /// A blocked evaluation has found nothing new: there is nothing to write.
-  public var isVoid = false
+  /// A blocked evaluation made no progress, so there is nothing to write.
+  public var isNoOp = false
   public var job: Job?
   public var placed: [Allocation] = []
   /// The complete records of allocations updated in place.
   public var updated: [Allocation] = []
   public var stopped: [Stop] = []
   public var evicted: [Eviction] = []
-  /// A new one.
+  /// A newly created deployment.
   public var deployment: Deployment?
   public var deploymentUpdates: [DeploymentUpdate] = []
   /// Follow-up evaluations, blocked or delayed.
@@ -43,7 +43,7 @@ public struct Plan: Hashable, Sendable {
   /// For the jobs of evicted allocations.
   public var evictionEvaluations: [Evaluation] = []
   /// A one-sentence explanation of each group's placement failure.
-  public var answers: [PlacementAnswer] = []
+  public var answers: [PlacementFailure] = []
 
   init(_ evaluation: Evaluation, _ job: Job?) {
     self.evaluation = evaluation
@@ -51,7 +51,7 @@ public struct Plan: Hashable, Sendable {
   }
 
   /// Whether anything but evaluations changes.
-  public var changesSomething: Bool {
+  public var hasChanges: Bool {
     !placed.isEmpty || !updated.isEmpty || !stopped.isEmpty || !evicted.isEmpty || deployment != nil
       || !deploymentUpdates.isEmpty
   }

@@ -6,7 +6,7 @@ extension PlanDraft {
   /// A follow-up evaluation at `time`. Those due within a few seconds of each other are merged.
   mutating func followUp(_ trigger: String, _ text: String, at time: WallTime) -> EvaluationID {
     let known = plan.followUps.first {
-      $0.triggeredBy == trigger && $0.waitUntil.wall <= time && time <= $0.waitUntil.wall + Self.joinedWithin
+      $0.triggeredBy == trigger && $0.waitUntil.wall <= time && time <= $0.waitUntil.wall + Self.mergeWindow
     }
     if let known { return known.id }
     var next = successor(trigger, text)
@@ -16,7 +16,7 @@ extension PlanDraft {
     return next.id
   }
 
-  private static var joinedWithin: Interval { .seconds(5) }
+  private static var mergeWindow: Interval { .seconds(5) }
 
   private mutating func successor(_ trigger: String, _ text: String) -> Evaluation {
     let cause = plan.evaluation
@@ -50,8 +50,8 @@ extension PlanDraft {
     plan.evaluation.modifyTime = now
     if wasBlocked, !failed.isEmpty {
       // It stays blocked, and is only written if something changed.
-      plan.isVoid = !plan.changesSomething && plan.followUps.isEmpty
-      if !plan.isVoid { answer(groups, queued, &failed) }
+      plan.isNoOp = !plan.hasChanges && plan.followUps.isEmpty
+      if !plan.isNoOp { answer(groups, queued, &failed) }
       plan.evaluation.failedGroups = failed
       return
     }
@@ -83,18 +83,18 @@ extension PlanDraft {
   private mutating func answer(_ group: JobGroup, _ missing: Int) {
     guard let job = plan.job else { return }
     let wanted = job.type.runsEverywhere ? missing + plan.placed.count { $0.groupName == group.name } : group.count
-    let nearest = NearestMachine(group, of: job, in: fleet, snapshot.settings)
+    let nearest = NearestNode(group, of: job, in: fleet, snapshot.settings)
     plan.answers.append(
-      PlacementAnswer(
+      PlacementFailure(
         group: group.name, wanted: wanted, placed: max(0, wanted - missing), reason: nearest.reason(presence)))
   }
 
   // MARK: Failures
 
-  /// Further allocations of a group that fail are counted with the first one; those that want one node are added up.
-  mutating func noteFailure(_ search: Search, _ group: JobGroup, at place: Int?) {
-    if let place {
-      failures[group.name] = search.failure(at: place, after: failures[group.name], in: fleet.fleet)
+  /// Repeated failures of a group are coalesced into the first; failures on specific nodes are summed.
+  mutating func recordFailure(_ search: Search, _ group: JobGroup, at slot: Int?) {
+    if let slot {
+      failures[group.name] = search.failure(at: slot, after: failures[group.name], in: fleet.fleet)
     } else if failures[group.name] == nil {
       failures[group.name] = search.metric
     } else {
@@ -103,17 +103,17 @@ extension PlanDraft {
   }
 
   /// No node is feasible for a system job: report why.
-  mutating func noteExclusion(of group: JobGroup, _ job: Job) {
+  mutating func recordInfeasible(of group: JobGroup, _ job: Job) {
     guard failures[group.name] == nil, !plan.placed.contains(where: { $0.groupName == group.name }) else { return }
     let search = Search(group, of: job, in: fleet, presence, snapshot.settings)
-    guard search.places.isEmpty, search.metric.nodesEvaluated > 0 else { return }
+    guard search.slots.isEmpty, search.metric.nodesEvaluated > 0 else { return }
     var metric = search.metric
     metric.nodesInPool = 0
     metric.nodesAvailable = [:]
     failures[group.name] = metric
   }
 
-  /// What all allocations of a group that found no room asked for.
+  /// The failure metrics, with the total resources that each group's unplaced allocations requested.
   private func failedGroups(_ groups: [JobGroup]) -> NameMap<PlacementMetric> {
     var result = failures
     for group in groups {

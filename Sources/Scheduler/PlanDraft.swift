@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// A plan under construction: what has been decided, and what the fleet looks like with it.
+/// A plan under construction: the decisions so far, and their effect on the fleet.
 struct PlanDraft<Snapshot: SchedulerSnapshot> {
   let snapshot: Snapshot
   let now: WallTime
@@ -13,9 +13,9 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   var deploymentID: DeploymentID?
   /// For the current group.
   private var searches: [SearchKey: Search] = [:]
-  /// Those that failed, with no capacity freed since.
+  /// Searches that failed, with no capacity freed since.
   private var exhausted: Set<SearchKey> = []
-  /// Where revised allocations are in the plan.
+  /// Each revised allocation's index in `plan.updated`.
   private var revisions: [AllocationID: Int] = [:]
   /// By group: how many of its allocations the plan evicts.
   private var losses: [String: Int] = [:]
@@ -42,25 +42,25 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     fleet = DraftFleet(snapshot.fleet)
   }
 
-  /// Counts an allocation of the job that is there already. One that was told to stop counts until it has ended.
-  mutating func notePresent(_ allocation: Allocation) {
-    if let place = place(of: allocation), !allocation.clientStatus.hasEnded {
-      presence.add(allocation.groupName, at: place)
+  /// Counts an existing allocation of the job. A stopped one counts until its client reports it terminal.
+  mutating func recordExisting(_ allocation: Allocation) {
+    if let slot = slot(of: allocation), !allocation.clientStatus.hasEnded {
+      presence.add(allocation.groupName, at: slot)
     }
   }
 
-  func place(of allocation: Allocation) -> Int? { allocation.nodeID.flatMap(fleet.fleet.place(of:)) }
+  func slot(of allocation: Allocation) -> Int? { allocation.nodeID.flatMap(fleet.fleet.slot(of:)) }
 
   // MARK: Existing allocations
 
   mutating func stop(
     _ allocation: Allocation, _ reason: String, clientStatus: ClientStatus? = nil, followUp: EvaluationID? = nil
   ) {
-    noteStop(allocation, reason, clientStatus: clientStatus, followUp: followUp)
+    recordStop(allocation, reason, clientStatus: clientStatus, followUp: followUp)
     release(allocation)
   }
 
-  private mutating func noteStop(
+  private mutating func recordStop(
     _ allocation: Allocation, _ reason: String, clientStatus: ClientStatus? = nil, followUp: EvaluationID? = nil
   ) {
     // A stop overrides any other change.
@@ -76,45 +76,45 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
 
   /// Updates the record of an allocation that is kept.
   mutating func revise(_ allocation: Allocation, _ change: (inout Allocation) -> Void) {
-    let place = revisions[allocation.id] ?? plan.updated.count
-    if place == plan.updated.count {
+    let position = revisions[allocation.id] ?? plan.updated.count
+    if position == plan.updated.count {
       plan.updated.append(allocation)
-      revisions[allocation.id] = place
+      revisions[allocation.id] = position
     }
-    change(&plan.updated[place])
-    plan.updated[place].modifyTime = now
+    change(&plan.updated[position])
+    plan.updated[position].modifyTime = now
   }
 
   /// The plan may reuse an allocation's resources, because its replacement waits for it to stop.
   private mutating func release(_ allocation: Allocation) {
-    guard !allocation.clientStatus.hasEnded, let place = place(of: allocation) else { return }
-    fleet.free(allocation.claim, at: place)
-    presence.remove(allocation.groupName, at: place)
+    guard !allocation.clientStatus.hasEnded, let slot = slot(of: allocation) else { return }
+    fleet.free(allocation.claim, at: slot)
+    presence.remove(allocation.groupName, at: slot)
   }
 
   private mutating func release(_ allocation: Allocation, _ search: inout Search) {
-    guard !allocation.clientStatus.hasEnded, let place = place(of: allocation) else { return }
+    guard !allocation.clientStatus.hasEnded, let slot = slot(of: allocation) else { return }
     release(allocation)
-    noteAllocation(-1, at: place, &search)
+    recordAllocation(-1, at: slot, &search)
   }
 
-  private mutating func take(_ claim: ResourceClaim, _ group: String, at place: Int, _ search: inout Search) {
-    fleet.take(claim, at: place)
-    presence.add(group, at: place)
-    noteAllocation(1, at: place, &search)
+  private mutating func take(_ claim: ResourceClaim, _ group: String, at slot: Int, _ search: inout Search) {
+    fleet.take(claim, at: slot)
+    presence.add(group, at: slot)
+    recordAllocation(1, at: slot, &search)
   }
 
   /// Notifies all searches that an allocation was added (1) or removed (-1).
-  private mutating func noteAllocation(_ change: Int, at place: Int, _ search: inout Search) {
-    search.noteAllocation(change, at: place, in: fleet.fleet)
-    search.update(at: place, fleet, presence)
+  private mutating func recordAllocation(_ change: Int, at slot: Int, _ search: inout Search) {
+    search.recordAllocation(change, at: slot, in: fleet.fleet)
+    search.update(at: slot, fleet, presence)
     for key in Array(searches.keys) {
-      searches[key]?.noteAllocation(change, at: place, in: fleet.fleet)
-      searches[key]?.update(at: place, fleet, presence)
+      searches[key]?.recordAllocation(change, at: slot, in: fleet.fleet)
+      searches[key]?.update(at: slot, fleet, presence)
     }
   }
 
-  /// The allocation continues with the current version of the job.
+  /// Updates an allocation in place to the current job version.
   mutating func update(_ allocation: Allocation) {
     let (job, evaluation, deployment) = (plan.job, plan.evaluation.id, deploymentID)
     revise(allocation) {
@@ -125,7 +125,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     }
   }
 
-  /// Its node is disconnected: it may come back until then.
+  /// Marks an allocation `unknown`; its node has until `end` to reconnect.
   mutating func disconnect(_ allocation: Allocation, until end: WallTime?, replacement: WallTime?) {
     var followUp = replacement.map { self.followUp(Trigger.allocationReschedule, Reason.rescheduling, at: $0) }
     if let end { followUp = self.followUp(Trigger.disconnectTimeout, Reason.disconnectTimeout, at: end) }
@@ -138,7 +138,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     }
   }
 
-  mutating func welcomeBack(_ allocation: Allocation) {
+  mutating func reconnect(_ allocation: Allocation) {
     let change = StatusChange(allocation.clientStatus, at: now)
     revise(allocation) {
       $0.statusChanges.append(change)
@@ -148,7 +148,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
 
   // MARK: New allocations
 
-  /// Ends the work on a group: the next one begins with what is free then.
+  /// Finishes a group, so that the next one starts from the remaining capacity.
   mutating func finishGroup() {
     searches = [:]
     exhausted = []
@@ -158,11 +158,11 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   mutating func place(_ request: PlacementRequest, of group: JobGroup) -> Bool {
     let replaced: Allocation? = if case .replaces = request.succession { request.previous } else { nil }
     let key = SearchKey(request, group)
-    if replaced == nil, request.place == nil, exhausted.contains(key) {
+    if replaced == nil, request.slot == nil, exhausted.contains(key) {
       failures[group.name]?.coalescedFailures += 1
       return false
     }
-    // Taken out, so that changing it copies nothing.
+    // Removed from the dictionary so that mutating it does not copy it.
     var search =
       searches.removeValue(forKey: key)
       ?? Search(group, of: request.job, allocation: key.allocation, in: fleet, presence, snapshot.settings)
@@ -171,27 +171,27 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     var victims: [Allocation] = []
     let choice = choose(request, group, search) ?? evict(for: request, group, &search, &victims)
     guard let choice, let allocation = makeAllocation(request, group, choice, search, evicting: victims) else {
-      noteFailure(search, group, at: request.place)
-      if let replaced, !replaced.clientStatus.hasEnded, let place = place(of: replaced) {
-        take(replaced.claim, group.name, at: place, &search)
+      recordFailure(search, group, at: request.slot)
+      if let replaced, !replaced.clientStatus.hasEnded, let slot = slot(of: replaced) {
+        take(replaced.claim, group.name, at: slot, &search)
       }
-      if request.place == nil { exhausted.insert(key) }
+      if request.slot == nil { exhausted.insert(key) }
       return false
     }
-    if case .replaces(let reason) = request.succession, let replaced { noteStop(replaced, reason) }
+    if case .replaces(let reason) = request.succession, let replaced { recordStop(replaced, reason) }
     if replaced != nil || !victims.isEmpty { exhausted = [] }
-    take(allocation.claim, group.name, at: choice.place, &search)
+    take(allocation.claim, group.name, at: choice.slot, &search)
     plan.placed.append(allocation)
     return true
   }
 
-  /// The scores of the nodes that lost are half of an allocation's size. In a large plan, the first few show them.
+  /// Runner-up scores make up half of an allocation's size, so only a plan's first few placements include them.
   private static var fullyScored: Int { 16 }
 
   private func choose(_ request: PlacementRequest, _ group: JobGroup, _ search: Search) -> Search.Choice? {
-    if let place = request.place { return search.only(place, in: fleet) }
-    return search.only(stickyPlace(request, group), in: fleet)
-      ?? search.best(avoiding: failedPlaces(request), withRunnersUp: plan.placed.count < Self.fullyScored, in: fleet)
+    if let slot = request.slot { return search.only(slot, in: fleet) }
+    return search.only(stickySlot(request, group), in: fleet)
+      ?? search.best(avoiding: failedSlots(request), withRunnersUp: plan.placed.count < Self.fullyScored, in: fleet)
   }
 
   /// Preempts lower-priority allocations, if enabled.
@@ -200,16 +200,16 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   ) -> Search.Choice? {
     guard snapshot.settings.preemptingTypes.contains(request.job.type) else { return nil }
     let preemption = Preemption(for: request.job, search.demand)
-    var best: (place: Int, score: Double)?
-    for place in search.exhaustedPlaces where request.place == nil || request.place == place {
-      let score = search.evictionScores[place] ?? eviction(preemption, request, search, at: place)?.choice.score
-      search.evictionScores[place] = score ?? -.infinity
-      if let score, score > best?.score ?? -.infinity { best = (place, score) }
+    var best: (slot: Int, score: Double)?
+    for slot in search.exhaustedSlots where request.slot == nil || request.slot == slot {
+      let score = search.evictionScores[slot] ?? eviction(preemption, request, search, at: slot)?.choice.score
+      search.evictionScores[slot] = score ?? -.infinity
+      if let score, score > best?.score ?? -.infinity { best = (slot, score) }
     }
     // Recomputed, because preemptions elsewhere may have changed the choice of victims.
-    guard let best, let (choice, evicted) = eviction(preemption, request, search, at: best.place) else { return nil }
+    guard let best, let (choice, evicted) = eviction(preemption, request, search, at: best.slot) else { return nil }
     for victim in evicted {
-      fleet.free(victim.claim, at: choice.place)
+      fleet.free(victim.claim, at: choice.slot)
       losses[victim.groupKey, default: 0] += 1
       evictedJobs[victim.jobKey] = victim.job
       evictedAllocations.insert(victim.id)
@@ -220,39 +220,39 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
 
   /// The allocations to preempt on a node, and the node's resulting score.
   private func eviction(
-    _ preemption: Preemption, _ request: PlacementRequest, _ search: Search, at place: Int
+    _ preemption: Preemption, _ request: PlacementRequest, _ search: Search, at slot: Int
   ) -> (choice: Search.Choice, victims: [Allocation])? {
-    let allocations = snapshot.allocations(on: fleet.fleet.ids[place]).filter { !evictedAllocations.contains($0.id) }
-    let eviction = preemption.choice(at: place, in: fleet, allocations: allocations) {
+    let allocations = snapshot.allocations(on: fleet.fleet.ids[slot]).filter { !evictedAllocations.contains($0.id) }
+    let eviction = preemption.choice(at: slot, in: fleet, allocations: allocations) {
       max(0, losses[$0.groupKey, default: 0] + 1 - ($0.group?.migrate?.maxParallel ?? 1))
     }
     guard let eviction else { return nil }
-    let choice = search.choice(of: place, evicting: eviction, in: fleet, isOnlyOne: request.place != nil)
+    let choice = search.choice(of: slot, evicting: eviction, in: fleet, isOnlyOne: request.slot != nil)
     return (choice, eviction.victims)
   }
 
   /// The node that has the previous allocation's data.
-  private func stickyPlace(_ request: PlacementRequest, _ group: JobGroup) -> Int? {
+  private func stickySlot(_ request: PlacementRequest, _ group: JobGroup) -> Int? {
     guard group.disk.isSticky || group.disk.migrates else { return nil }
-    return request.previous.flatMap(place(of:))
+    return request.previous.flatMap(slot(of:))
   }
 
   /// Nodes on which this allocation has failed.
-  private func failedPlaces(_ request: PlacementRequest) -> [Int] {
-    (request.tracker?.events ?? []).compactMap { $0.previousNode.flatMap(fleet.fleet.place(of:)) }
+  private func failedSlots(_ request: PlacementRequest) -> [Int] {
+    (request.tracker?.events ?? []).compactMap { $0.previousNode.flatMap(fleet.fleet.slot(of:)) }
   }
 
   private mutating func makeAllocation(
     _ request: PlacementRequest, _ group: JobGroup, _ choice: Search.Choice, _ search: Search,
     evicting victims: [Allocation]
   ) -> Allocation? {
-    guard let grant = try? search.demand.grant(at: choice.place, in: fleet, using: &random) else { return nil }
+    guard let grant = try? search.demand.grant(at: choice.slot, in: fleet, using: &random) else { return nil }
     var allocation = Allocation(id: AllocationID(using: &random), resources: grant.resources, metric: choice.metric)
     allocation.jobKey = request.job.key
     allocation.groupName = group.name
     allocation.name = request.name
-    allocation.nodeID = fleet.fleet.ids[choice.place]
-    allocation.nodeName = fleet.fleet.machine(at: choice.place).name
+    allocation.nodeID = fleet.fleet.ids[choice.slot]
+    allocation.nodeName = fleet.fleet.details(at: choice.slot).name
     allocation.job = request.job
     allocation.evaluationID = plan.evaluation.id
     allocation.deploymentID = request.job.version == plan.job?.version ? deploymentID : nil

@@ -3,16 +3,16 @@ import Workload
 
 /// Assigns the ports of one node, for one allocation.
 struct PortAllocator {
-  private let machine: Machine
+  private let node: NodeDetails
   private let kind: NodeKind?
-  /// Held by others, and given out here.
+  /// Ports held by other allocations or already assigned to this one.
   private var taken: [ResourceClaim.Port]
   /// Never assigned as dynamic ports: those in use on any address, and the group's static ports. Users tend to read
   /// ports without the address.
   private var avoided: Set<Int>
 
-  init(_ machine: Machine, _ kind: NodeKind?, _ occupancy: Occupancy, wanted: [PortRequest]) {
-    self.machine = machine
+  init(_ node: NodeDetails, _ kind: NodeKind?, _ occupancy: Occupancy, wanted: [PortRequest]) {
+    self.node = node
     self.kind = kind
     taken = occupancy.ports
     avoided = Set(wanted.map(\.value)).union(taken.map(\.number))
@@ -24,34 +24,34 @@ struct PortAllocator {
     guard let address = addresses.first(where: { isFree(request, on: $0) }) else {
       throw .port(label: request.label, number: request.value)
     }
-    return give(request.value, on: address, to: request)
+    return assign(request.value, on: address, to: request)
   }
 
   /// Binds a request to any free port of the node's range.
   mutating func takeAny(_ request: PortRequest, using random: inout RandomSource) throws(Shortage) -> AllocatedPort {
-    let range = machine.dynamicPorts
+    let range = node.dynamicPorts
     let start = random.below(range.count)
     let addresses = try addresses(for: request)
     for offset in 0..<range.count {
       let port = range.lowerBound + (start + offset) % range.count
-      if !avoided.contains(port), !machine.reservedPorts.contains(port),
+      if !avoided.contains(port), !node.reservedPorts.contains(port),
         let address = addresses.first(where: { !$0.reservedPorts.contains(port) })
       {
-        return give(port, on: address, to: request)
+        return assign(port, on: address, to: request)
       }
     }
     throw .dynamicPorts
   }
 
   private func isFree(_ request: PortRequest, on address: NodeResources.Address) -> Bool {
-    !machine.reservedPorts.contains(request.value) && !address.reservedPorts.contains(request.value)
+    !node.reservedPorts.contains(request.value) && !address.reservedPorts.contains(request.value)
       && !taken.contains {
         $0.number == request.value && ($0.address == address.address || $0.address.isEmpty)
           && !(request.ignoresCollision && $0.ignoresCollision)
       }
   }
 
-  private mutating func give(
+  private mutating func assign(
     _ port: Int, on address: NodeResources.Address, to request: PortRequest
   ) -> AllocatedPort {
     var result = AllocatedPort(
@@ -65,7 +65,7 @@ struct PortAllocator {
 
   private func addresses(for request: PortRequest) throws(Shortage) -> [NodeResources.Address] {
     let name = kind?.hostNetwork(of: request) ?? request.hostNetwork
-    let found = machine.addresses.filter { $0.alias == name }
+    let found = node.addresses.filter { $0.alias == name }
     if found.isEmpty { throw .address(network: name) }
     return found
   }

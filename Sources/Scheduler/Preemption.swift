@@ -4,7 +4,7 @@ import Workload
 struct Preemption {
   struct Choice {
     let victims: [Allocation]
-    /// Those that are in the way by more than their port: peers count them as if they stayed.
+    /// The resources of victims not chosen for a port conflict. Nomad scores the node as if they stayed.
     let countedAsStaying: Amounts
     /// Close to 1 for low-priority victims.
     let score: Double
@@ -17,12 +17,12 @@ struct Preemption {
   /// The minimum priority difference to a victim.
   static let margin = 10
   /// The penalty for a victim whose group has already lost enough allocations.
-  private static let burdenWeight = 50.0
+  private static let penaltyWeight = 50.0
 
   private struct Candidate {
     let allocation: Allocation
     let priority: Int
-    let burden: Double
+    let penalty: Double
   }
 
   init(for job: Job, _ demand: Demand) {
@@ -31,36 +31,36 @@ struct Preemption {
     self.demand = demand
   }
 
-  /// The smallest, lowest-priority set of victims that makes the group fit on a node; nil if there is none. `burden`
+  /// The smallest, lowest-priority set of victims that makes the group fit on a node; nil if there is none. `penalty`
   /// reflects how much of an allocation's group has already been preempted.
   func choice(
-    at place: Int, in draft: DraftFleet, allocations: [Allocation], burden: (Allocation) -> Int
+    at slot: Int, in draft: DraftFleet, allocations: [Allocation], penalty: (Allocation) -> Int
   ) -> Choice? {
     var draft = draft
-    var left = allocations.filter { !$0.isTerminal && $0.jobKey != key }.map {
-      Candidate(allocation: $0, priority: $0.job?.priority ?? 50, burden: Double(burden($0)) * Self.burdenWeight)
+    var candidates = allocations.filter { !$0.isTerminal && $0.jobKey != key }.map {
+      Candidate(allocation: $0, priority: $0.job?.priority ?? 50, penalty: Double(penalty($0)) * Self.penaltyWeight)
     }
-    left.removeAll { $0.priority > priority - Self.margin }
+    candidates.removeAll { $0.priority > priority - Self.margin }
     var victims: [Candidate] = []
     var staying = Amounts()
-    var missing = demand.amounts(at: place, in: draft.fleet)
-    while let shortage = demand.shortage(at: place, in: draft) {
-      guard let index = nextVictim(shortage, left, missing) else { return nil }
-      let victim = left.remove(at: index)
+    var missing = demand.amounts(at: slot, in: draft.fleet)
+    while let shortage = demand.shortage(at: slot, in: draft) {
+      guard let index = nextVictim(shortage, candidates, missing) else { return nil }
+      let victim = candidates.remove(at: index)
       let claim = victim.allocation.claim
       victims.append(victim)
-      draft.free(claim, at: place)
+      draft.free(claim, at: slot)
       missing = missing - Amounts(claim)
       if case .port = shortage {} else { staying = staying + Amounts(claim) }
     }
     // Spare victims that turn out to be unnecessary, highest priority first.
     for victim in victims.sorted(by: { $0.priority > $1.priority }) where victims.count > 1 {
-      draft.take(victim.allocation.claim, at: place)
-      if demand.shortage(at: place, in: draft) == nil {
+      draft.take(victim.allocation.claim, at: slot)
+      if demand.shortage(at: slot, in: draft) == nil {
         victims.removeAll { $0.allocation.id == victim.allocation.id }
         staying = staying - Amounts(victim.allocation.claim)
       } else {
-        draft.free(victim.allocation.claim, at: place)
+        draft.free(victim.allocation.claim, at: slot)
       }
     }
     return Choice(
@@ -68,12 +68,12 @@ struct Preemption {
   }
 
   /// Among those with the lowest priority, the closest match for the shortfall.
-  private func nextVictim(_ shortage: Shortage, _ left: [Candidate], _ missing: Amounts) -> Int? {
+  private func nextVictim(_ shortage: Shortage, _ candidates: [Candidate], _ missing: Amounts) -> Int? {
     var best: (index: Int, distance: Double)?
-    for index in left.indices where left[index].allocation.holds(shortage) {
-      let distance = left[index].burden + Self.distance(left[index].allocation.claim, missing)
+    for index in candidates.indices where candidates[index].allocation.holds(shortage) {
+      let distance = candidates[index].penalty + Self.distance(candidates[index].allocation.claim, missing)
       if let best {
-        let (a, b) = (left[index], left[best.index])
+        let (a, b) = (candidates[index], candidates[best.index])
         guard (a.priority, distance, a.allocation.id) < (b.priority, best.distance, b.allocation.id) else { continue }
       }
       best = (index, distance)
@@ -94,8 +94,8 @@ struct Preemption {
 
   private static func score(_ priorities: [Int]) -> Double {
     let highest = Double(priorities.max() ?? 0)
-    let burden = highest > 0 ? highest + Double(priorities.reduce(0, +)) / highest : 0
-    return 1 / (1 + Exponential.e(to: 0.0048 * (burden - 2048)))
+    let penalty = highest > 0 ? highest + Double(priorities.reduce(0, +)) / highest : 0
+    return 1 / (1 + Exponential.e(to: 0.0048 * (penalty - 2048)))
   }
 }
 

@@ -1,29 +1,29 @@
-/// Where the allocations of a job are, with those that the plan in progress places and without those that it stops.
+/// Where a job's allocations run, including the draft plan's placements and stops.
 struct Presence {
   /// By group, by fleet index.
   private var allocations: [String: [Int: Int]] = [:]
 
-  mutating func add(_ group: String, at place: Int) { allocations[group, default: [:]][place, default: 0] += 1 }
+  mutating func add(_ group: String, at slot: Int) { allocations[group, default: [:]][slot, default: 0] += 1 }
 
-  mutating func remove(_ group: String, at place: Int) {
-    guard let count = allocations[group]?[place] else { return }
-    allocations[group]?[place] = count > 1 ? count - 1 : nil
+  mutating func remove(_ group: String, at slot: Int) {
+    guard let count = allocations[group]?[slot] else { return }
+    allocations[group]?[slot] = count > 1 ? count - 1 : nil
   }
 
   /// By fleet index.
-  func places(of group: String) -> [Int: Int] { allocations[group] ?? [:] }
+  func slots(of group: String) -> [Int: Int] { allocations[group] ?? [:] }
 
-  func count(_ group: String, at place: Int) -> Int { allocations[group]?[place] ?? 0 }
+  func count(_ group: String, at slot: Int) -> Int { allocations[group]?[slot] ?? 0 }
 
-  /// Of all groups.
-  func count(at place: Int) -> Int { allocations.values.reduce(0) { $0 + ($1[place] ?? 0) } }
+  /// Across all groups.
+  func count(at slot: Int) -> Int { allocations.values.reduce(0) { $0 + ($1[slot] ?? 0) } }
 
   /// Counts allocations by their node's `value`, skipping nil. A nil `group` counts all groups.
   func counts(_ group: String?, by value: (Int) -> String?) -> [String: Int] {
     var counts: [String: Int] = [:]
-    for (name, places) in allocations where group == nil || group == name {
-      for (place, count) in places {
-        if let value = value(place) { counts[value, default: 0] += count }
+    for (name, slots) in allocations where group == nil || group == name {
+      for (slot, count) in slots {
+        if let value = value(slot) { counts[value, default: 0] += count }
       }
     }
     return counts

@@ -1,4 +1,4 @@
-/// Why an allocation stops or changed, in the words that commands and scripts know.
+/// Why an allocation stops or changed, in the wording that the CLI and scripts expect.
 enum Reason {
   static let notNeeded = "alloc not needed due to job update"
   static let updating = "alloc is being updated due to job update"

@@ -23,7 +23,7 @@ struct Reconnection {
     allocation.metric()?.scores.first { $0.node == allocation.nodeID }?.final ?? 0
   }
 
-  /// Nil: it does not run.
+  /// Nil if it is not running.
   private func startedAt(_ allocation: Allocation) -> Int64? {
     let times = allocation.taskStates().values.filter { $0.state == .running }.map(\.startedAt.wall.unixNanoseconds)
     return times.max()

@@ -2,7 +2,7 @@ import Workload
 
 /// A group's node requirements that do not depend on existing allocations.
 struct Requirements {
-  /// Of the job, of the group, of its tasks, in this order.
+  /// Job, group and task constraints, in that order.
   private let conditions: [Condition]
   private let uniqueConditions: [Condition]
   private let drivers: [String]
@@ -14,7 +14,7 @@ struct Requirements {
   private let pool: String
   private let canLackConsul: Bool
   /// Some volumes are per allocation, so the result for one allocation does not apply to the others.
-  let dependOnCopy: Bool
+  let dependsOnNameIndex: Bool
 
   /// Operands that do not apply to a single node; `DistinctRules` handles them.
   static let distinctOperands: Set<String> = ["distinct_hosts", "distinct_property"]
@@ -26,7 +26,7 @@ struct Requirements {
     uniqueConditions = all.filter(\.isUnique)
     drivers = Set(group.tasks.map(\.driver)).sorted()
     volumes = group.volumes
-    dependOnCopy = volumes.contains(where: \.isPerAllocation)
+    dependsOnNameIndex = volumes.contains(where: \.isPerAllocation)
     let network = group.networks.first
     networkMode = network.map { $0.mode.isEmpty ? "host" : $0.mode } ?? ""
     ports = network.map { $0.reservedPorts + $0.dynamicPorts } ?? []
@@ -37,7 +37,7 @@ struct Requirements {
   }
 
   /// Whether nodes of the kind are considered at all.
-  func concerns(_ kind: NodeKind) -> Bool {
+  func isInScope(_ kind: NodeKind) -> Bool {
     (pool == "all" || pool == kind.pool)
       && (datacenters.isEmpty || datacenters.contains { Self.matches(kind.datacenter[...], $0[...]) })
   }
@@ -55,7 +55,7 @@ struct Requirements {
     return rest.hasSuffix(last)
   }
 
-  /// Why no node of this kind can run the group; nil: some may. `copy` is the number in the allocation's name.
+  /// Why no node of this kind can run the group; nil if some may. `allocation` is the allocation's name index.
   func obstacle(on kind: NodeKind, allocation: Int = 0) -> Obstacle? {
     let waivesConsul = canLackConsul && ConsulSubstitute.isNeeded(kind.attributes)
     for condition in conditions where !waivesConsul || condition.text != ConsulSubstitute.impliedCondition {
@@ -93,11 +93,11 @@ struct Requirements {
 
   var hasUniqueConditions: Bool { !uniqueConditions.isEmpty }
 
-  /// The same for a single node whose kind has passed.
-  func obstacle(on machine: Machine, _ kind: NodeKind) -> Obstacle? {
+  /// Checks the per-node constraints on a node whose kind is feasible.
+  func obstacle(on node: NodeDetails, _ kind: NodeKind) -> Obstacle? {
     for condition in uniqueConditions {
-      let left = machine.value(of: condition.left, kind)
-      if !condition.holds(left, machine.value(of: condition.right, kind)) {
+      let left = node.value(of: condition.left, kind)
+      if !condition.holds(left, node.value(of: condition.right, kind)) {
         return .condition(condition.text, found: left)
       }
     }
@@ -107,16 +107,16 @@ struct Requirements {
 
 extension Requirements {
   /// Whether the node at an index is feasible for the group, ignoring capacity.
-  func fits(_ place: Int, in fleet: Fleet, allocation: Int = 0) -> Bool {
-    guard let kind = fleet.kind(at: place), concerns(kind), obstacle(on: kind, allocation: allocation) == nil else {
+  func fits(_ slot: Int, in fleet: Fleet, allocation: Int = 0) -> Bool {
+    guard let kind = fleet.kind(at: slot), isInScope(kind), obstacle(on: kind, allocation: allocation) == nil else {
       return false
     }
-    return !hasUniqueConditions || obstacle(on: fleet.machine(at: place), kind) == nil
+    return !hasUniqueConditions || obstacle(on: fleet.details(at: slot), kind) == nil
   }
 }
 
 extension NodeKind {
-  /// Nil: missing, or different on each node.
+  /// Nil if the value is missing or unique to each node.
   func value(of target: Target) -> String? {
     switch target {
     case .literal(let text): text
@@ -129,13 +129,13 @@ extension NodeKind {
     }
   }
 
-  /// The alias of the address that a port is bound to; the job may leave it to each node's meta.
+  /// The alias of the address that a port is bound to; it may be interpolated from node metadata.
   func hostNetwork(of port: PortRequest) -> String {
     port.hostNetwork.isEmpty ? "default" : value(of: Target(port.hostNetwork)) ?? port.hostNetwork
   }
 }
 
-extension Machine {
+extension NodeDetails {
   func value(of target: Target, _ kind: NodeKind) -> String? {
     switch target {
     case .nodeID: id.description

@@ -1,11 +1,11 @@
 import Base
 import Workload
 
-/// When an allocation that failed gets another attempt.
+/// Decides when a failed allocation is rescheduled.
 struct RescheduleRules {
   let policy: ReschedulePolicy
 
-  /// Events that are kept when the number of attempts is unlimited.
+  /// How many events to keep if attempts are unlimited.
   static let keptEvents = 5
 
   struct Attempt {
@@ -13,7 +13,7 @@ struct RescheduleRules {
     let delay: Interval
   }
 
-  /// The next attempt after a failure; nil: none is allowed. `ended`: when it failed, if not when its tasks ended.
+  /// The next attempt after a failure; nil if none is allowed. `ended` defaults to when the last task finished.
   func next(after allocation: Allocation, at ended: WallTime? = nil) -> Attempt? {
     guard policy.isEnabled else { return nil }
     let ended = ended ?? allocation.endedAt
@@ -35,7 +35,7 @@ struct RescheduleRules {
       case .constant, .unset: policy.delay
       }
     guard policy.maxDelay > .zero, delay > policy.maxDelay else { return delay }
-    // It ran for long enough: begin again.
+    // It ran long enough: reset the delay.
     return ended - last.time > policy.maxDelay ? policy.delay : policy.maxDelay
   }
 
@@ -56,7 +56,7 @@ struct RescheduleRules {
 }
 
 extension Allocation {
-  /// When its last task ended; else when it was last changed.
+  /// When its last task finished, or else its modify time.
   var endedAt: WallTime {
     let last = taskStates().values.map(\.finishedAt).filter { !$0.isZero }.map(\.wall).max()
     return last ?? modifyTime

@@ -3,7 +3,7 @@ import Workload
 
 /// Decides where work runs: a pure function from the state, an evaluation and the time to a plan with its reasons.
 public enum Scheduler {
-  /// `random` makes IDs and picks free ports; equal arguments give equal plans.
+  /// `random` generates IDs and picks dynamic ports; the same arguments produce the same plan.
   public static func plan(
     _ evaluation: Evaluation, on snapshot: some SchedulerSnapshot, at now: WallTime, using random: inout RandomSource
   ) -> Plan {

@@ -1,17 +1,17 @@
 import Workload
 
-/// What an evaluation may look at: the state at one index. The store gives it without copying anything.
+/// The state at one index, as an evaluation sees it. The store provides it without copying.
 public protocol SchedulerSnapshot {
   /// The log index of the state.
   var index: UInt64 { get }
   var settings: SchedulerSettings { get }
-  /// All nodes, with what is free on them.
+  /// All nodes, with their free capacity.
   var fleet: Fleet { get }
 
   func job(_ key: JobKey) -> Job?
-  /// Of all versions of the job, ended ones included, in any order.
+  /// For all versions of the job, including terminal allocations, in any order.
   func allocations(of job: JobKey) -> [Allocation]
-  /// Asked only when something may be evicted.
+  /// Only called for preemption.
   func allocations(on node: RecordID<NodeProfile>) -> [Allocation]
   /// The one with the highest create index, finished or not.
   func latestDeployment(of job: JobKey) -> Deployment?

@@ -2,7 +2,7 @@ import Workload
 
 extension Search {
   struct Choice {
-    let place: Int
+    let slot: Int
     var metric: PlacementMetric
 
     var score: Double { metric.scores.first?.final ?? 0 }
@@ -14,18 +14,18 @@ extension Search {
   func best(avoiding avoided: [Int] = [], withRunnersUp: Bool = true, in draft: DraftFleet) -> Choice? {
     var averages = averages
     var parts = parts
-    for place in Set(avoided) {
-      guard let index = index(of: place) else { continue }
+    for slot in Set(avoided) {
+      guard let index = index(of: slot) else { continue }
       averages[index] = (averages[index] * parts[index] - 1) / (parts[index] + 1)
       parts[index] += 1
     }
     if !spreads.isEmpty { averages = addingSpreads(to: averages, parts) }
-    let podium = Podium(averages.span)
-    guard let winner = podium.places.first else { return nil }
-    var choice = Choice(place: places[winner.index], metric: metric)
-    choice.metric.scores = podium.places.prefix(withRunnersUp ? .max : 1).map { place in
-      let isAvoided = avoided.contains(places[place.index])
-      return nodeScore(of: place.index, final: place.score, isAvoided: isAvoided, draft)
+    let top = TopScores(averages.span)
+    guard let winner = top.entries.first else { return nil }
+    var choice = Choice(slot: slots[winner.index], metric: metric)
+    choice.metric.scores = top.entries.prefix(withRunnersUp ? .max : 1).map { entry in
+      let isAvoided = avoided.contains(slots[entry.index])
+      return nodeScore(of: entry.index, final: entry.score, isAvoided: isAvoided, draft)
     }
     return choice
   }
@@ -44,22 +44,22 @@ extension Search {
     return boosts
   }
 
-  /// One node alone, if it has room; nil also without a place.
-  func only(_ place: Int?, in draft: DraftFleet) -> Choice? {
-    guard let place, let index = index(of: place), averages[index] > -.infinity else { return nil }
+  /// Scores a single node. Nil if it has no capacity or `slot` is nil.
+  func only(_ slot: Int?, in draft: DraftFleet) -> Choice? {
+    guard let slot, let index = index(of: slot), averages[index] > -.infinity else { return nil }
     var metric = emptyMetric
     metric.nodesEvaluated = 1
     metric.scores = [nodeScore(of: index, final: averages[index], isAvoided: false, draft)]
-    return Choice(place: place, metric: metric)
+    return Choice(slot: slot, metric: metric)
   }
 
-  /// A node that needs preemption. Peers see its usage including the victims, and the preemption only if there was a
-  /// choice of nodes.
-  func choice(of place: Int, evicting eviction: Preemption.Choice, in draft: DraftFleet, isOnlyOne: Bool) -> Choice {
-    var used = draft.used(at: place) + demand.amounts(at: place, in: draft.fleet)
+  /// A node that needs preemption. As in Nomad, its reported usage may include victims, and there is a preemption score
+  /// only if there was a choice of nodes.
+  func choice(of slot: Int, evicting eviction: Preemption.Choice, in draft: DraftFleet, isOnlyOne: Bool) -> Choice {
+    var used = draft.used(at: slot) + demand.amounts(at: slot, in: draft.fleet)
     used = used - eviction.victims.reduce(Amounts()) { $0 + Amounts($1.claim) } + eviction.countedAsStaying
-    let fitness = Emptiness(used, of: draft.fleet.capacities[place]).fitness(algorithm)
-    var score = PlacementMetric.NodeScore(node: draft.fleet.ids[place])
+    let fitness = Emptiness(used, of: draft.fleet.capacities[slot]).fitness(algorithm)
+    var score = PlacementMetric.NodeScore(node: draft.fleet.ids[slot])
     score.scores = ["binpack": fitness]
     score.final = fitness
     if !isOnlyOne {
@@ -72,7 +72,7 @@ extension Search {
     metric.constraintFiltered = self.metric.constraintFiltered
     metric.classFiltered = self.metric.classFiltered
     metric.scores = [score]
-    return Choice(place: place, metric: metric)
+    return Choice(slot: slot, metric: metric)
   }
 
   /// A candidate's combined spread score.
@@ -84,7 +84,7 @@ extension Search {
     return sum
   }
 
-  /// By the names that peers print, in their order. The usual ones are listed also when they are of no importance.
+  /// Uses Nomad's score names, sorted. The common ones are listed even if they do not apply.
   private func nodeScore(
     of index: Int, final: Double, isAvoided: Bool, _ draft: DraftFleet
   ) -> PlacementMetric.NodeScore {
@@ -92,25 +92,25 @@ extension Search {
     var scores: [(name: String, value: Double)] = []
     scores.reserveCapacity(6)
     if boost != 0 { scores.append(("allocation-spread", boost)) }
-    scores.append(("binpack", fitness(at: places[index], draft)))
-    if demand.hasDeviceAffinities { scores.append(("devices", demand.devicePreference(at: places[index], in: draft))) }
-    scores.append(("job-anti-affinity", antiAffinity(at: places[index])))
+    scores.append(("binpack", fitness(at: slots[index], draft)))
+    if demand.hasDeviceAffinities { scores.append(("devices", demand.devicePreference(at: slots[index], in: draft))) }
+    scores.append(("job-anti-affinity", antiAffinity(at: slots[index])))
     scores.append(("node-affinity", affinities.isEmpty ? 0 : affinities[index]))
     scores.append(("node-reschedule-penalty", isAvoided ? -1 : 0))
-    var result = PlacementMetric.NodeScore(node: draft.fleet.ids[places[index]])
+    var result = PlacementMetric.NodeScore(node: draft.fleet.ids[slots[index]])
     result.scores = NameMap(sorted: scores)
     result.final = final
     return result
   }
 
-  /// The best few of a scan.
-  private struct Podium {
-    private(set) var places: [(index: Int, score: Double)] = []
-    /// What the next one must exceed.
+  /// The highest scores of a scan.
+  private struct TopScores {
+    private(set) var entries: [(index: Int, score: Double)] = []
+    /// The score to beat.
     private(set) var lowest = -Double.infinity
 
     init(_ scores: Span<Double>) {
-      places.reserveCapacity(PlacementMetric.maximumScores + 1)
+      entries.reserveCapacity(PlacementMetric.maximumScores + 1)
       var bar = lowest
       for index in scores.indices where scores[index] > bar {
         add(index, scores[index])
@@ -121,10 +121,10 @@ extension Search {
     @inline(never)
     private mutating func add(_ index: Int, _ score: Double) {
       // Insert after equal scores, so that the lowest ID stays first.
-      let rank = places.firstIndex { $0.score < score } ?? places.count
-      places.insert((index, score), at: rank)
-      if places.count > PlacementMetric.maximumScores { places.removeLast() }
-      if places.count == PlacementMetric.maximumScores { lowest = places[places.count - 1].score }
+      let rank = entries.firstIndex { $0.score < score } ?? entries.count
+      entries.insert((index, score), at: rank)
+      if entries.count > PlacementMetric.maximumScores { entries.removeLast() }
+      if entries.count == PlacementMetric.maximumScores { lowest = entries[entries.count - 1].score }
     }
   }
 }

@@ -3,34 +3,33 @@ import Workload
 
 /// The placement search for one group.
 ///
-/// What does not depend on the allocations is found out once: conditions for each kind of node, then one entry for each
-/// node that passes, in flat arrays. An allocation costs one scan over the scores; afterwards only the node that got it
-/// is rescored.
+/// Feasibility is computed once: constraints are checked per node kind, and each feasible node gets an entry in flat
+/// arrays. A placement costs one scan over the scores, after which only the chosen node is rescored.
 struct Search {
   let group: JobGroup
   let demand: Demand
   let algorithm: SchedulerSettings.Algorithm
   var distinct: DistinctRules
   private(set) var spreads: [SpreadScore]
-  /// By spread, by candidate: the number of the node's value; -1: it has none.
+  /// By spread, then by candidate: the index of the node's value, or -1 if it has none.
   private(set) var values: [[Int]] = []
-  /// From -1 to 1, of each candidate; empty: the job has no affinities.
+  /// Each candidate's affinity score, from -1 to 1; empty if the job has no affinities.
   private(set) var affinities: [Double] = []
 
   /// Candidates: the fleet indexes of feasible nodes, ascending.
-  private(set) var places: [Int] = []
+  private(set) var slots: [Int] = []
   // For each candidate, excluding spreads: the mean of the applicable scores (minus infinity if full), and their
   // number.
   var averages: [Double] = []
   var parts: [Double] = []
-  /// Of each candidate: which of `obstacles` is in the way now; -1: none.
-  var obstacleNumbers: [Int] = []
+  /// Each candidate's current index into `obstacles`, or -1 for none.
+  var obstacleIndexes: [Int] = []
   var obstacles: [Obstacle] = []
-  /// Of the group, by fleet index.
+  /// The group's allocation counts, by fleet index.
   var allocations: [Int: Int] = [:]
   /// The scores of full nodes after preemption, by fleet index. Invalidated when the node changes.
   var evictionScores: [Int: Double] = [:]
-  /// Counts how the nodes were judged.
+  /// Counts of evaluated, filtered and exhausted nodes.
   var metric = PlacementMetric()
 
   init(
@@ -41,19 +40,19 @@ struct Search {
     algorithm = settings.algorithm
     demand = Demand(group, settings)
     distinct = DistinctRules(group, of: job)
-    let wishes = job.spreads + group.spreads
-    let weights = wishes.reduce(0) { $0 + $1.weight }
-    spreads = wishes.map { SpreadScore($0, weights: weights, allocations: group.count) }
+    let allSpreads = job.spreads + group.spreads
+    let weights = allSpreads.reduce(0) { $0 + $1.weight }
+    spreads = allSpreads.map { SpreadScore($0, weights: weights, allocations: group.count) }
     metric.nodePool = job.nodePool.isEmpty ? "default" : job.nodePool
     findCandidates(Requirements(group, of: job), allocation, in: draft.fleet)
     let wanted = job.affinities + group.affinities + group.tasks.flatMap(\.affinities)
     if !wanted.isEmpty {
       let score = AffinityScore(wanted)
-      affinities = places.map { score.score(at: $0, in: draft.fleet) }
+      affinities = slots.map { score.score(at: $0, in: draft.fleet) }
     }
-    judgeAll(draft, presence)
+    evaluateAll(draft, presence)
     for number in spreads.indices {
-      values.append(spreads[number].numbers(at: places, in: draft.fleet))
+      values.append(spreads[number].numbers(at: slots, in: draft.fleet))
       spreads[number].count(group.name, presence, in: draft.fleet)
     }
   }
@@ -61,27 +60,27 @@ struct Search {
   private mutating func findCandidates(_ requirements: Requirements, _ allocation: Int, in fleet: Fleet) {
     struct Finding {
       var obstacle: Obstacle?
-      var isAsked = false
+      var isInScope = false
       var fits = false
       var nodes = 0
     }
     var findings = fleet.kinds.map { kind in
-      guard let kind, requirements.concerns(kind.value) else { return Finding() }
+      guard let kind, requirements.isInScope(kind.value) else { return Finding() }
       let obstacle = requirements.obstacle(on: kind.value, allocation: allocation)
-      return Finding(obstacle: obstacle, isAsked: true, fits: obstacle == nil)
+      return Finding(obstacle: obstacle, isInScope: true, fits: obstacle == nil)
     }
-    places.reserveCapacity(fleet.count)
-    for place in 0..<fleet.count where fleet.takesWork[place] {
-      let number = fleet.kindNumbers[place]
-      guard findings[number].isAsked else { continue }
+    slots.reserveCapacity(fleet.count)
+    for slot in 0..<fleet.count where fleet.isSchedulable[slot] {
+      let number = fleet.kindIndexes[slot]
+      guard findings[number].isInScope else { continue }
       findings[number].nodes += 1
       guard findings[number].fits else { continue }
       if requirements.hasUniqueConditions, let kind = fleet.kinds[number]?.value,
-        let obstacle = requirements.obstacle(on: fleet.machine(at: place), kind)
+        let obstacle = requirements.obstacle(on: fleet.details(at: slot), kind)
       {
         metric.note(obstacle, kind.nodeClass, 1)
       } else {
-        places.append(place)
+        slots.append(slot)
       }
     }
     for (finding, kind) in zip(findings, fleet.kinds) where finding.nodes > 0 {
@@ -94,17 +93,17 @@ struct Search {
   }
 
   /// An allocation of this group was added (1) or removed (-1).
-  mutating func noteAllocation(_ change: Int, at place: Int, in fleet: Fleet) {
-    for number in spreads.indices { spreads[number].note(change, at: place, in: fleet) }
+  mutating func recordAllocation(_ change: Int, at slot: Int, in fleet: Fleet) {
+    for number in spreads.indices { spreads[number].note(change, at: slot, in: fleet) }
   }
 
-  func index(of place: Int) -> Int? {
+  func index(of slot: Int) -> Int? {
     var low = 0
-    var high = places.count
+    var high = slots.count
     while low < high {
       let middle = (low + high) / 2
-      if places[middle] < place { low = middle + 1 } else { high = middle }
+      if slots[middle] < slot { low = middle + 1 } else { high = middle }
     }
-    return low < places.count && places[low] == place ? low : nil
+    return low < slots.count && slots[low] == slot ? low : nil
   }
 }

@@ -1,4 +1,5 @@
-/// The resource that is exhausted on a feasible node. The text is the key under which peers count such nodes.
+/// The resource that is exhausted on a feasible node. The text is the key under which placement metrics count such
+/// nodes.
 public enum Shortage: Error, Hashable, Sendable {
   case allocations, cpu, memory, disk, cores, devices, bandwidth, dynamicPorts
   case port(label: String, number: Int)

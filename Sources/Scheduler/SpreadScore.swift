@@ -1,7 +1,7 @@
 import Workload
 
-/// The score that one `spread` gives each value of its attribute. It is the same for all nodes with that value, so that
-/// an allocation changes a few numbers and not one for each node.
+/// The score that one `spread` gives each value of its attribute. It is the same for all nodes with that value, so a
+/// placement updates a few scores instead of one per node.
 struct SpreadScore {
   private let target: Target
   private let weight: Double
@@ -20,7 +20,7 @@ struct SpreadScore {
   private var levels: [Double] = [0]
   private var valuesWithCount: [Int] = [0]
 
-  /// Of nodes that have no such attribute.
+  /// The score of nodes that lack the attribute.
   static let missing = -1.0
 
   /// `weights` is the sum over all spreads of the group and its job.
@@ -30,7 +30,7 @@ struct SpreadScore {
     isEven = spread.targets.isEmpty
     let percent = spread.targets.reduce(0) { $0 + $1.percent }
     rest = percent < 100 ? Double(100 - percent) / 100 * Double(allocations) : nil
-    for wish in spread.targets { wanted[number(of: wish.value)] = Double(wish.percent) / 100 * Double(allocations) }
+    for entry in spread.targets { wanted[number(of: entry.value)] = Double(entry.percent) / 100 * Double(allocations) }
   }
 
   private mutating func number(of value: String) -> Int {
@@ -42,15 +42,15 @@ struct SpreadScore {
     return counts.count - 1
   }
 
-  /// The number of each node's value; -1 where it has none.
-  mutating func numbers(at places: [Int], in fleet: Fleet) -> [Int] {
-    if target.isUnique { numbers.reserveCapacity(places.count) }
-    return places.map { number(at: $0, in: fleet) ?? -1 }
+  /// The index of each node's value; -1 if it has none.
+  mutating func numbers(at slots: [Int], in fleet: Fleet) -> [Int] {
+    if target.isUnique { numbers.reserveCapacity(slots.count) }
+    return slots.map { number(at: $0, in: fleet) ?? -1 }
   }
 
-  /// The number of the value on a node; nil: the node has none.
-  private mutating func number(at place: Int, in fleet: Fleet) -> Int? {
-    fleet.value(of: target, at: place).map { number(of: $0) }
+  /// The index of the node's value; nil if it has none.
+  private mutating func number(at slot: Int, in fleet: Fleet) -> Int? {
+    fleet.value(of: target, at: slot).map { number(of: $0) }
   }
 
   func score(of number: Int) -> Double { isEven ? levels[counts[number]] : scores[number] }
@@ -69,14 +69,14 @@ struct SpreadScore {
     for (value, count) in presence.counts(group, by: { fleet.value(of: target, at: $0) }) {
       change(number(of: value), to: count)
     }
-    rate()
+    rescore()
   }
 
   /// An allocation was added (1) or removed (-1) on a node.
-  mutating func note(_ change: Int, at place: Int, in fleet: Fleet) {
-    guard let number = number(at: place, in: fleet) else { return }
+  mutating func note(_ change: Int, at slot: Int, in fleet: Fleet) {
+    guard let number = number(at: slot, in: fleet) else { return }
     self.change(number, to: max(0, counts[number] + change))
-    rate()
+    rescore()
   }
 
   private mutating func change(_ number: Int, to count: Int) {
@@ -86,19 +86,19 @@ struct SpreadScore {
     counts[number] = count
   }
 
-  private mutating func rate() { if isEven { rateLevels() } else { rateTargets() } }
+  private mutating func rescore() { if isEven { scoreLevels() } else { scoreTargets() } }
 
-  private mutating func rateTargets() {
+  private mutating func scoreTargets() {
     let others = zip(wanted, counts).reduce(0) { $1.0 == nil ? $0 + $1.1 : $0 }
     var unwanted: [Int] = []
     for number in counts.indices {
-      guard let wish = wanted[number] ?? rest else {
+      guard let desired = wanted[number] ?? rest else {
         scores[number] = -1
         continue
       }
       let count = wanted[number] == nil ? others : counts[number]
-      if wish > 0 {
-        scores[number] = (wish - Double(count + 1)) / wish * weight
+      if desired > 0 {
+        scores[number] = (desired - Double(count + 1)) / desired * weight
         lowest = min(lowest, scores[number])
       } else {
         unwanted.append(number)
@@ -108,7 +108,7 @@ struct SpreadScore {
     for number in unwanted { scores[number] = lowest }
   }
 
-  private mutating func rateLevels() {
+  private mutating func scoreLevels() {
     // Only values that have allocations are compared.
     guard let low = valuesWithCount.firstIndex(where: { $0 > 0 }),
       let high = valuesWithCount.lastIndex(where: { $0 > 0 })

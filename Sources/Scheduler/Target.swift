@@ -27,7 +27,7 @@ enum Target: Hashable {
     }
   }
 
-  /// Nodes that are equal otherwise may differ in it.
+  /// Whether the value can differ between nodes of the same kind.
   var isUnique: Bool {
     switch self {
     case .nodeID, .nodeName: true

@@ -1,11 +1,11 @@
 /// A version such as `v1.2.3-beta1+ent`.
 struct VersionNumber {
-  /// Missing ones are 0.
+  /// Missing components count as 0.
   private(set) var numbers: [UInt64] = []
   /// Parts of the pre-release; empty for a release.
   private(set) var prerelease: [Substring] = []
 
-  /// Nil unless it begins with numbers between dots.
+  /// Nil unless the string starts with dot-separated numbers.
   init?(_ text: some StringProtocol) {
     var rest = Substring(text)
     if rest.first == "v" { rest.removeFirst() }
@@ -20,7 +20,7 @@ struct VersionNumber {
     }
   }
 
-  subscript(place: Int) -> UInt64 { place < numbers.count ? numbers[place] : 0 }
+  subscript(position: Int) -> UInt64 { position < numbers.count ? numbers[position] : 0 }
 
   func hasSameNumbers(as other: VersionNumber) -> Bool {
     (0..<max(numbers.count, other.numbers.count)).allSatisfy { self[$0] == other[$0] }
@@ -31,7 +31,9 @@ extension VersionNumber: Comparable {
   static func == (a: VersionNumber, b: VersionNumber) -> Bool { !(a < b) && !(b < a) }
 
   static func < (a: VersionNumber, b: VersionNumber) -> Bool {
-    for place in 0..<max(a.numbers.count, b.numbers.count) where a[place] != b[place] { return a[place] < b[place] }
+    for position in 0..<max(a.numbers.count, b.numbers.count) where a[position] != b[position] {
+      return a[position] < b[position]
+    }
     // A release is newer than all of its pre-releases.
     if a.prerelease.isEmpty || b.prerelease.isEmpty { return !a.prerelease.isEmpty && b.prerelease.isEmpty }
     for (first, second) in zip(a.prerelease, b.prerelease) where first != second {

@@ -12,16 +12,16 @@ struct VersionRange {
   }
 
   private let parts: [(comparison: Comparison, version: VersionNumber)]
-  /// The rules of semantic versions: pre-releases take part in the order like others, and there is no `~>`.
+  /// Semver rules: pre-releases are ordered like any other version, and there is no `~>`.
   private let isSemantic: Bool
 
   /// Nil if any part is invalid.
   init?(_ text: String, isSemantic: Bool) {
     var parts: [(Comparison, VersionNumber)] = []
     for part in text.split(separator: ",", omittingEmptySubsequences: false) {
-      let words = part.trimmingBlanks
+      let words = part.trimmingSpaces
       let comparison = Comparison.allCases.first { words.hasPrefix($0.rawValue) }
-      let number = words.dropFirst(comparison?.rawValue.count ?? 0).trimmingBlanks
+      let number = words.dropFirst(comparison?.rawValue.count ?? 0).trimmingSpaces
       guard let version = VersionNumber(number), !(isSemantic && comparison == .compatible) else { return nil }
       parts.append((comparison ?? .equal, version))
     }
@@ -57,7 +57,7 @@ struct VersionRange {
 }
 
 extension StringProtocol {
-  var trimmingBlanks: SubSequence {
+  var trimmingSpaces: SubSequence {
     var part = self[...]
     while part.first == " " { part = part.dropFirst() }
     while part.last == " " { part = part.dropLast() }

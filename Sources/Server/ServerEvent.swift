@@ -24,7 +24,7 @@ public enum ServerEvent: Sendable {
   case plan(PlanningWork)
   /// Make a list off the loop, by `carryOut`, and call `listed`.
   case list(LongList)
-  /// `carryOut` off the loop, and call `keysUsed`.
+  /// `carryOut` off the loop, and call `keyWorkFinished`.
   case useKeys(KeyWork)
   /// `carryOut` off the loop, and call `eventsEncoded`.
   case encodeEvents(EventWork)

@@ -107,9 +107,9 @@ extension ServerMachine {
   }
 
   /// The answer to `.useKeys`.
-  public mutating func keysUsed(_ outcome: KeyWork.Outcome, at now: Moment, effects: inout Effects) {
+  public mutating func keyWorkFinished(_ outcome: KeyWork.Outcome, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
-    core.keysUsed(outcome, &effects)
+    core.keyWorkFinished(outcome, &effects)
     settle(&effects)
   }
 
@@ -176,7 +176,7 @@ extension ServerMachine {
       ("requests held", core.requests.held.count), ("blocking queries", core.requests.blocked.count),
       ("proposals", core.requests.proposals.count), ("calls", core.calls.count), ("surveys", core.surveys.count),
       ("waiting workers", evaluations.waitingCount),
-      ("dry runs", planning.trialCount), ("watches", core.replica.watches.count),
+      ("dry runs", planning.dryRunCount), ("watches", core.replica.watches.count),
       ("heartbeat timers", nodes.watch.timers.entryCount), ("registrations", nodes.clones.registering.count),
       ("streams", streams.tasks.count), ("clients", core.clients.sessions.count),
       ("connections", core.rpc.connectionCount), ("first quorum calls", status.waitingCount),

@@ -81,7 +81,7 @@ extension ServerMachine {
     if request.method.row.permission == .namespaceWrite, request.method != .serviceRegistrationDeleteByID,
       core.leavesSchedulingToNomad
     {
-      return core.fail(request.caller, RequestError.notModelled.text, &effects)
+      return core.fail(request.caller, RequestError.unsupported.text, &effects)
     }
     switch endpoint {
     case .node(let endpoint): nodes.answer(endpoint, request, &core, &effects)
@@ -90,7 +90,7 @@ extension ServerMachine {
       operators.answer(endpoint, request, &nodes, &core, &effects)
     case .job(let endpoint): JobService().answer(endpoint, request, &core, &effects)
     case .catalog(let endpoint): core.write(catalog: endpoint, request, &effects)
-    case .jobPlan: planning.tryOut(request, &core, &effects)
+    case .jobPlan: planning.dryRun(request, &core, &effects)
     case .allocationReport:
       core.rememberClient(request)
       AllocationService().report(request, &core, &effects)

@@ -171,8 +171,8 @@ public struct ServerMachine: ~Copyable {
 
   /// Raft's disk directives, in order; to be taken when the disk is idle, so that later writes join earlier ones.
   public mutating func takeStorage() -> [StorageDirective] {
-    guard hasStorage else { return [] }
     let directives = core.region.raft.takeStorage()
+    if directives.isEmpty { return [] }
     core.activity.writeBegan(directives, isLeader: core.region.raft.role == .leader, at: core.now.instant)
     return directives
   }
@@ -215,13 +215,13 @@ public struct ServerMachine: ~Copyable {
   }
 
   private mutating func drainRegion(_ effects: inout Effects) -> Bool {
-    let questions = core.region.takeQueries()
-    for question in questions {
+    let queries = core.region.takeQueries()
+    for query in queries {
       let call = core.rpc.call(
-        question.method, to: question.address, deadline: core.now.instant + question.timeout, at: core.now.instant,
+        query.method, to: query.address, deadline: core.now.instant + query.timeout, at: core.now.instant,
         effects: &effects
-      ) { $0.append(contentsOf: question.body) }
-      core.calls[call] = .region(question.purpose)
+      ) { $0.append(contentsOf: query.body) }
+      core.calls[call] = .region(query.purpose)
     }
     let raised = core.region.takeEvents()
     for event in raised {
@@ -233,7 +233,7 @@ public struct ServerMachine: ~Copyable {
         core.events.append(.region(event))
       }
     }
-    return !questions.isEmpty || !raised.isEmpty
+    return !queries.isEmpty || !raised.isEmpty
   }
 
   private mutating func drainRPC(_ effects: inout Effects) -> Bool {

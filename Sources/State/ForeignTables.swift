@@ -1,4 +1,4 @@
-/// What a region may hold that `StateStore` does not model, as far as the answers differ.
+/// Data in a region that `StateStore` does not model, grouped by how it affects responses.
 public struct ForeignTables: OptionSet, Hashable, Sendable {
   public let rawValue: UInt8
   public init(rawValue: UInt8) { self.rawValue = rawValue }
@@ -6,7 +6,7 @@ public struct ForeignTables: OptionSet, Hashable, Sendable {
   public static let none: ForeignTables = []
   /// Tokens, policies, volumes.
   public static let other = ForeignTables(rawValue: 2)
-  /// Allocations that came in a form which this store cannot read.
+  /// Allocations in a format that this store cannot read.
   public static let allocations = ForeignTables(rawValue: 4)
   /// Root keys that are kept outside the log, or that only an external key service can unwrap.
   public static let variables = ForeignTables(rawValue: 8)

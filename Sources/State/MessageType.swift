@@ -42,12 +42,12 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
   public static let namespaceUpsert = MessageType(rawValue: 64)
   public static let namespaceDelete = MessageType(rawValue: 65)
 
-  /// "Ignore if unknown": masked off before a type is looked at.
+  /// "Ignore if unknown": masked off before the type is read.
   public static let ignoreUnknownFlag: UInt8 = 0x80
 
   /// What the store does with a type that it does not model.
   enum Foreign {
-    /// Leaves no trace in any state: withdrawn messages.
+    /// Obsolete messages that change no state.
     case noEffect
     /// Changes or deletes records of tables that this store does not model: no effect while there are none.
     case shrinks
@@ -62,7 +62,7 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
     case 41...43, 127: .noEffect
     // Deletions and expiry.
     case 12, 20, 22, 34, 36, 40, 45, 46, 52, 54, 56, 58, 76, 77: .shrinks
-    // Of very old plans.
+    // Written by very old plans.
     case 8: .grows(.allocations)
     case 50: .grows(.variables)
     case 11, 19, 21, 23, 33, 35, 37, 39, 44, 53, 55, 57, 63, 66...75: .grows(.other)

@@ -12,8 +12,8 @@ public struct NodeStubFields: OptionSet, Hashable, Sendable {
 }
 
 extension Node {
-  /// Appends the complete encoded node: snapshot record and reply of `Node.GetNode`. Readers other than servers of the
-  /// region get it with `blankingSecret`: an empty `SecretID`.
+  /// Appends the complete encoded node: snapshot record and reply of `Node.GetNode`. `blankingSecret` empties
+  /// `SecretID`, for readers other than the region's servers.
   public func pack(into out: inout [UInt8], blankingSecret: Bool) {
     let optional = (lastMissedHeartbeatIndex == nil ? 0 : 1) + (lastAllocUpdateIndex == nil ? 0 : 1)
     out.packMapHeader(pairCount + 8 + optional)
@@ -98,7 +98,7 @@ extension Node {
     packText("Version", slots.version, into: &out)
   }
 
-  /// A text field goes out as the client encoded it, an absent one as the empty string.
+  /// Writes a string field as the client encoded it, or the empty string if absent.
   private func packText(_ key: StaticString, _ slot: UInt32, into out: inout [UInt8]) {
     out.pack(key)
     if slot == Slots.absent { out.pack("") } else { pack(slot, into: &out) }

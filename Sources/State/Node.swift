@@ -5,13 +5,13 @@ import Wire
 ///
 /// What the client sent is kept once, as its encoded pairs, fields of any version included; only what the store itself
 /// changes (status, eligibility, drain, events, indexes) is decoded and written back by the encoders. A record costs
-/// about 350 bytes beside its encoded form.
+/// about 350 bytes in addition to its encoded form.
 public struct Node: Hashable, Sendable {
   public let id: NodeID
   /// Encoded pairs, without a map header and without the fields below.
   let pairs: [UInt8]
   let pairCount: Int
-  /// Where in `pairs` the values lie that queries read.
+  /// Offsets in `pairs` of the values that queries read.
   let slots: Slots
 
   public internal(set) var status: String
@@ -83,7 +83,7 @@ public struct Node: Hashable, Sendable {
         if key.equals(wanted.bytes) { found = try values.readString() } else { try values.skip() }
       }
     } catch {
-      return nil  // The decoder saw the map; a value that is no string counts as absent.
+      return nil  // The decoder saw the map; a non-string value counts as absent.
     }
     return found
   }

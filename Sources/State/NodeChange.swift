@@ -92,7 +92,7 @@ struct DrainBatch {
   }
 }
 
-/// How the last drain of a node went. Fields of later versions are not kept: the record is the store's own.
+/// The outcome of a node's last drain. Fields of later versions are not kept: the record is the store's own.
 struct LastDrain {
   /// Unix seconds.
   var startedAt: Int64 = 0

@@ -12,7 +12,7 @@ struct NodeEventList: Hashable, Sendable {
 
   init() {}
 
-  /// Reads a Go `[]*NodeEvent`; nil elements are dropped, of a longer list the last ten stay.
+  /// Reads a Go `[]*NodeEvent`; drops nil elements and keeps the last ten.
   init(decoding reader: inout MessagePackReader) throws(WireError) {
     let total = try reader.readArrayHeader()
     for _ in 0..<total {
@@ -35,7 +35,7 @@ struct NodeEventList: Hashable, Sendable {
     append(encoded: stamped.bytes)
   }
 
-  /// Appends an event that the store itself makes.
+  /// Appends an event that the store itself creates.
   mutating func append(_ event: NodeEvent, createIndex: UInt64) {
     var bytes: [UInt8] = []
     event.pack(into: &bytes, createIndex: createIndex)

@@ -1,7 +1,7 @@
 import Base
 
-/// The key of a client node: a UUID as 16 bytes. Text in either case and with hyphens anywhere names the same node, as
-/// in Nomad's own index; the spelling that the client registered stays in its record.
+/// The key of a client node: a UUID as 16 bytes. Case and hyphen positions do not matter, as in Nomad's own index; the
+/// spelling that the client registered stays in its record.
 public struct NodeID: Hashable, Comparable, Sendable, CustomStringConvertible {
   public let high: UInt64
   public let low: UInt64
@@ -77,7 +77,7 @@ public enum NodeIDError: Error, Hashable, Sendable {
 }
 
 /// The IDs that begin with some hexadecimal digits, as a closed range. Hyphens are ignored and any number of digits is
-/// accepted: Nomad 1.1 asks for an even number, later versions do not.
+/// accepted: Nomad 1.1 requires an even number, later versions do not.
 public struct NodeIDPrefix: Hashable, Sendable {
   public let first: NodeID
   public let last: NodeID

@@ -20,8 +20,8 @@ public enum RequestError: Error, Hashable, Sendable {
   case noEventsForNode(String)
   case noAllocations
   /// The region holds work that `StateStore` does not model.
-  case notModelled
-  /// Any other reason, as the caller reads it.
+  case unsupported
+  /// Any other reason, as a message for the caller.
   case refused(String)
 
   public enum Missing: Hashable, Sendable {
@@ -47,10 +47,9 @@ public enum RequestError: Error, Hashable, Sendable {
     case .noEvents: "no node events given"
     case .noEventsForNode(let id): "no node events given for node \"\(id)\""
     case .noAllocations: "must update at least one allocation"
-    // Coded as Nomad codes its errors, so that every HTTP interface on the way answers 501. Clients keep their tasks
-    // and ask again.
-    case .notModelled:
-      "RPC Error:: 501,this region holds data that nomadd does not know, and a nomadd server leads it; "
+    // Uses Nomad's coded error format, so that any forwarding agent returns 501. Clients keep their tasks and retry.
+    case .unsupported:
+      "RPC Error:: 501,this region holds data that nomadd does not support, and its leader is a nomadd server; "
         + "let a Nomad server lead"
     }
   }

@@ -84,7 +84,7 @@ public struct SchedulerConfiguration: Hashable, Sendable {
   public func pack(into out: inout [UInt8]) { out.append(contentsOf: encoded) }
 }
 
-/// The identity of a region's cluster, made once by its first leader.
+/// The identity of a region's cluster, created once by its first leader.
 public struct ClusterMetadata: Hashable, Sendable {
   public var clusterID: String
   /// Unix nanoseconds.

@@ -6,13 +6,13 @@ import Wire
 /// Calling order: `feed` until the source is exhausted, then `finish` once. After an error the decoder is discarded;
 /// the state in use is untouched until the owner replaces it.
 public struct SnapshotDecoder: Sendable {
-  /// Largest single record; a node has a few kilobytes, a job of a foreign region may have megabytes.
+  /// Largest single record; a node has a few kilobytes, a job may have megabytes.
   public static let maximumRecordBytes = 64 << 20
 
   private var state = StateStore()
   private var pending: [UInt8] = []
   private var sawHeader = false
-  /// Namespaces are replaced by those of the snapshot; `default` stays if it has none.
+  /// The snapshot's log index.
   private let index: UInt64
 
   /// `index` is the log index of the snapshot, from its metadata.
@@ -131,7 +131,7 @@ public enum SnapshotError: Error, Hashable, Sendable {
 }
 
 extension StateStore {
-  /// Decodes a whole snapshot in one piece; `index` is the log index it stands for.
+  /// Decodes a whole snapshot in one piece; `index` is its log index.
   public init(snapshot bytes: RawSpan, index: UInt64) throws(SnapshotError) {
     var decoder = SnapshotDecoder(index: index)
     // The decoder copies what it is fed.

@@ -103,7 +103,7 @@ public struct SnapshotEncoder: Sendable {
     if table == .rootKeys, state.catalog.rootKeys[at: position].isLegacy {
       type = SnapshotRecord.legacyKey
     } else if table == .submissions, state.activeRootKey?.isLegacy == true {
-      // The Nomad that this region came from may refuse a snapshot with job files. It ignores unknown fields.
+      // The Nomad version this region migrated from may reject a snapshot with job sources. It ignores unknown fields.
       (type, record) = (SnapshotRecord.index, FieldMap(texts: ["Key": table.rawValue]))
       record.set("Value", unsigned: state.index(ofCatalog: table))
       record.set("NomaddSubmission", map: fields)
@@ -171,7 +171,7 @@ extension WorkTables {
     return true
   }
 
-  /// Takes a record of a snapshot. False: it is of another kind.
+  /// Restores a snapshot record. Returns false for other record types.
   mutating func restore(_ record: SnapshotRecord) throws(WireError) -> Bool {
     var reader = MessagePackReader(record.encoded.bytes)
     switch record.type {

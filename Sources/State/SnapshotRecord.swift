@@ -1,4 +1,4 @@
-/// A record of Nomad's snapshot format that is kept as it came.
+/// A record of Nomad's snapshot format that is kept verbatim.
 public struct SnapshotRecord: Hashable, Sendable {
   public var type: UInt8
   /// One encoded value.
@@ -21,7 +21,7 @@ public struct SnapshotRecord: Hashable, Sendable {
   static let scalingPolicy: UInt8 = 16
   static let legacyKey: UInt8 = 24
 
-  /// Which tables the record says are in use. Precondition: of a type that is not modelled.
+  /// The unmodelled tables that this record implies. Precondition: its type is not modelled.
   var foreignTables: ForeignTables {
     switch type {
     case Self.timeTable: []

@@ -16,7 +16,7 @@ public struct StateCheck: Hashable, Sendable {
   static let type = MessageType(rawValue: 120)
   private static var firstByte: UInt8 { type.rawValue | MessageType.ignoreUnknownFlag }
 
-  /// Nil: another entry, or one of a later version.
+  /// Nil for any other entry, or one from a later version.
   public init?(_ entry: LogEntry) {
     guard entry.kind == .command, entry.data.first == Self.firstByte else { return nil }
     var index: UInt64 = 0
@@ -52,9 +52,8 @@ public struct StateCheck: Hashable, Sendable {
 }
 
 extension StateStore {
-  /// A number that is equal for equal states, also after a restart from a snapshot: of the snapshot's bytes, without
-  /// the time table. It finds mistakes, not forgeries. Takes as long as a snapshot. Nil when this store does not model
-  /// the whole state.
+  /// A hash of the snapshot bytes without the time table, so equal states match even after a restore. It detects bugs,
+  /// not tampering. Takes as long as a snapshot. Nil when this store does not model the whole state.
   public func digest() -> UInt64? {
     guard !hasForeignData else { return nil }
     var state = self

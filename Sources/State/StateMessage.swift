@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Encoders of the log entries that a leader makes itself: the type byte and the body, keys sorted.
+/// Encoders of the log entries that the leader creates itself: the type byte and the body, keys sorted.
 ///
 /// Requests of clients and operators become entries through `StateStore.prepare...`, which keep unknown fields.
 /// Everything that must be equal on all servers, time included, is in the arguments.
@@ -116,7 +116,7 @@ public enum StateMessage {
     }
   }
 
-  /// Type 29: drains that have nothing left to move are over.
+  /// Type 29: completes drains that have nothing left to migrate.
   public static func drainsComplete(nodeIDs: [NodeID], at time: WallTime, write: WriteRequest) -> [UInt8] {
     message(.batchNodeUpdateDrain, pairs: 3 + write.fieldCount) { out in
       packOptions(write, into: &out)
@@ -241,7 +241,7 @@ public enum StateMessage {
 
 /// How a node is drained, with the times that the leader has set.
 public struct DrainStrategy: Hashable, Sendable {
-  /// Above zero relative to the start, zero for no deadline, below zero to force at once.
+  /// Relative to the start if positive; zero means no deadline; negative forces the drain immediately.
   public var deadline: Interval
   public var ignoreSystemJobs: Bool
   public var forceDeadline = GoTime.zero

@@ -17,14 +17,14 @@ extension StateStore {
     }
   }
 
-  /// The job as a new version. Its status follows at the end of the entry.
+  /// Stores the job as a new version. Its status is updated at the end of the entry.
   @discardableResult
   mutating func storeVersion(of wanted: Job, file: FieldMap? = nil, _ change: inout Change) -> Job {
     let old = work.jobs[wanted.key]
     var job = wanted
     if let old {
-      let (next, isOver) = old.version.addingReportingOverflow(1)
-      job.version = max(isOver ? old.version : next, job.version)
+      let (next, overflow) = old.version.addingReportingOverflow(1)
+      job.version = max(overflow ? old.version : next, job.version)
     }
     job.createIndex = old?.createIndex ?? change.index
     job.modifyIndex = change.index
@@ -36,7 +36,7 @@ extension StateStore {
     let earlier = history.versions
     history.add(job, keeping: change.historyLength)
     work.histories.store(history)
-    // A stopped, scaled or reverted job still bears the number of the version it was copied from.
+    // A stopped, scaled or reverted job still has the number of the version it was copied from.
     keep(file ?? submission(of: job.key, version: wanted.version), for: job, earlier: earlier)
     var summary = work.summaries[job.key] ?? JobSummary(of: job, at: change.index)
     for group in job.groups where summary.groups[group.name] == nil {
@@ -45,20 +45,21 @@ extension StateStore {
     }
     work.summaries.store(summary)
     indexes[TableIndexes.jobs] = change.index
-    noteLaunch(of: job, change.index)
+    recordLaunch(of: job, change.index)
     change.touch(job.key)
     return job
   }
 
-  /// A child's ID says when its periodic parent launched it.
-  private mutating func noteLaunch(of job: Job, _ index: UInt64) {
-    // A Nomad server cannot take office while a periodic job lacks this record.
+  /// A child's ID contains the time its periodic parent launched it.
+  private mutating func recordLaunch(of job: Job, _ index: UInt64) {
+    // A Nomad server cannot become leader while a periodic job lacks this record.
     if job.isPeriodic, work.launches[job.key] == nil {
       work.launches.store(
         PeriodicLaunch(key: job.key, time: GoTime(job.submitTime), createIndex: index, modifyIndex: index))
       indexes[TableIndexes.launches] = index
     }
-    guard let parent = job.parentKey, let start = job.key.id.range(after: "/periodic-"), let time = Int64(start)
+    guard let parent = job.parentKey, let last = job.key.id.split(separator: "/").last, last.hasPrefix("periodic-"),
+      let time = Int64(last.dropFirst("periodic-".count))
     else { return }
     let old = work.launches[parent]
     work.launches.store(
@@ -175,17 +176,17 @@ extension StateStore {
 
   // MARK: Allocations
 
-  mutating func store(_ new: Allocation, insteadOf old: Allocation?, _ change: inout Change) {
+  mutating func store(_ new: Allocation, replacing old: Allocation?, _ change: inout Change) {
     work.store(new)
     if new.clientStatus.hasEnded { removeServices(of: new.id, &change) }
     indexes[TableIndexes.allocations] = change.index
     if let id = new.deploymentID, var deployment = work.deployments[id] {
-      deployment.note(new, insteadOf: old, at: change.index)
+      deployment.note(new, replacing: old, at: change.index)
       if deployment.modifyIndex == change.index { store(deployment, &change) }
     }
     if var summary = work.summaries[new.jobKey], new.job?.createIndex == work.jobs.read(new.jobKey, { $0.createIndex })
     {
-      summary.note(new, insteadOf: old, at: change.index)
+      summary.note(new, replacing: old, at: change.index)
       work.summaries.store(summary)
       indexes[TableIndexes.jobSummary] = change.index
     }
@@ -194,7 +195,7 @@ extension StateStore {
       previous.modifyIndex = change.index
       work.store(previous)
     }
-    change.touch(new, insteadOf: old)
+    change.touch(new, replacing: old)
   }
 
   private mutating func delete(_ allocation: Allocation, _ change: inout Change) {
@@ -202,29 +203,29 @@ extension StateStore {
     removeServices(of: allocation.id, &change)
     indexes[TableIndexes.allocations] = change.index
     indexes[TableIndexes.deletedAllocations] = change.index
-    change.touch(nil, insteadOf: allocation)
+    change.touch(nil, replacing: allocation)
   }
 
-  mutating func takeReports(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
+  mutating func applyReports(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
     let message = try ApplyError.decoding { () throws(WireError) in try ClientReport(body) }
     for report in message.allocations {
       guard let old = work.allocations[report.id] else { continue }
       var new = old
       new.take(report: report, at: change.index)
-      store(new, insteadOf: old, &change)
+      store(new, replacing: old, &change)
     }
     for evaluation in message.evaluations { store(evaluation, &change) }
   }
 
-  mutating func orderTransitions(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let message = try ApplyError.decoding { () throws(WireError) in try TransitionOrder(body) }
+  mutating func applyTransitions(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
+    let message = try ApplyError.decoding { () throws(WireError) in try TransitionUpdate(body) }
     for (id, transition) in message.transitions {
       guard let old = work.allocations[id] else { continue }
       var new = old
       new.transition.merge(transition)
       new.modifyIndex = change.index
       new.allocModifyIndex = change.index
-      store(new, insteadOf: old, &change)
+      store(new, replacing: old, &change)
     }
     for evaluation in message.evaluations { store(evaluation, &change) }
   }
@@ -252,14 +253,14 @@ extension StateStore {
           status, text, clientStatus: ending.clientStatus, followUp: ending.followUpEvaluation,
           modifyTime: ending.modifyTime, at: change.index)
         new.preemptedBy = ending.preemptedBy ?? new.preemptedBy
-        store(new, insteadOf: old, &change)
+        store(new, replacing: old, &change)
       }
     }
     for allocation in plan.updated {
       let old = work.allocations[allocation.id]
-      // The job was stopped or deleted while the plan was made.
+      // The job was stopped or deleted while the plan was being computed.
       if old == nil, work.jobs.read(allocation.jobKey, { $0.isStopped }) ?? true { continue }
-      store(allocation.planned(over: old, job: plan.job, at: change.index), insteadOf: old, &change)
+      store(allocation.planned(over: old, job: plan.job, at: change.index), replacing: old, &change)
     }
     for evaluation in plan.preemptionEvaluations { store(evaluation, &change) }
   }
@@ -286,7 +287,7 @@ extension StateStore {
 
   /// `promotes`: the entry is of type 15.
   mutating func changeDeployment(_ body: RawSpan, promotes: Bool, _ change: inout Change) throws(ApplyError) {
-    let order = try ApplyError.decoding { () throws(WireError) in try DeploymentOrder(body, promotes: promotes) }
+    let order = try ApplyError.decoding { () throws(WireError) in try DeploymentChange(body, promotes: promotes) }
     if let groups = order.promotedGroups, let id = order.id, var deployment = work.deployments[id] {
       let names = groups.isEmpty ? nil : groups
       deployment.promote(names, at: order.time.wall, index: change.index)
@@ -319,7 +320,7 @@ extension StateStore {
     var new = old
     body(&new)
     new.modifyIndex = change.index
-    store(new, insteadOf: old, &change)
+    store(new, replacing: old, &change)
   }
 
   mutating func deleteDeployments(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
@@ -342,7 +343,7 @@ extension StateStore {
 
   // MARK: Derived state
 
-  /// The statuses of all jobs that the entry has touched.
+  /// Recomputes the status of every job that the entry touched.
   mutating func refreshJobs(_ change: inout Change) {
     for key in change.jobs.sorted() {
       guard var job = work.jobs[key] else { continue }
@@ -365,20 +366,8 @@ extension StateStore {
 
   private mutating func noteChild(_ job: Job, from old: JobStatus?, to new: JobStatus?, _ index: UInt64) {
     guard let parent = job.parentKey, var summary = work.summaries[parent] else { return }
-    summary.noteChild(new, insteadOf: old, at: index)
+    summary.noteChild(new, replacing: old, at: index)
     work.summaries.store(summary)
     indexes[TableIndexes.jobSummary] = index
-  }
-}
-
-extension String {
-  /// The text after the last occurrence of a word.
-  fileprivate func range(after word: String) -> Substring? {
-    var rest = self[...]
-    while !rest.isEmpty {
-      if rest.hasPrefix(word) { return rest.dropFirst(word.count) }
-      rest = rest.dropFirst()
-    }
-    return nil
   }
 }

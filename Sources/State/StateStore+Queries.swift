@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Reads. None changes the state; each says what it costs when it is not O(log n).
+/// Reads. None changes the state; costs other than O(log n) are noted.
 extension StateStore {
   public var nodeCount: Int { nodes.count }
 
@@ -16,7 +16,7 @@ extension StateStore {
     nodes.forEach(from: start, limit: limit, body)
   }
 
-  /// Nodes that are down and have not changed since `index`: what the collector may deregister. O(n), at most `maximum`
+  /// Nodes that are down and have not changed since `index`: candidates for garbage collection. O(n), at most `maximum`
   /// IDs.
   public func collectableNodes(notChangedSince index: UInt64, maximum: Int) -> [NodeID] {
     var ids: [NodeID] = []
@@ -76,17 +76,17 @@ extension StateStore {
     out.pack(encoded: scheduler?.encoded)
   }
 
-  // MARK: Requests of reads
+  // MARK: Read requests
 
-  /// Checks the body of `Node.GetNode` and `Node.GetAllocs` and gives the ID.
+  /// Checks the body of `Node.GetNode` and `Node.GetAllocs` and returns the ID.
   public func checkNodeQuery(_ body: RawSpan) throws(RequestError) -> NodeID {
     let request = try Self.change(body)
     guard !request.nodeIDText.isEmpty else { throw .missing(.id) }
     return try Self.nodeID(request.nodeIDText)
   }
 
-  /// Checks the body of `Node.GetClientAllocs` and gives the ID. An unknown node is not an error: a server that lags
-  /// answers it with nothing.
+  /// Checks the body of `Node.GetClientAllocs` and returns the ID. An unknown node is not an error: a lagging server
+  /// returns an empty result.
   public func checkAllocationQuery(_ body: RawSpan) throws(RequestError) -> NodeID {
     let request = try Self.change(body)
     guard !request.nodeIDText.isEmpty else { throw .missing(.allocationsID) }

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Effects of the messages that set something for the whole region.
+/// Effects of the messages that change region-wide settings.
 extension StateStore {
   /// False on a check-and-set index mismatch.
   mutating func applyAutopilot(_ body: RawSpan, _ change: inout Change) throws(ApplyError) -> Bool {

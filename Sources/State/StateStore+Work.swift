@@ -47,8 +47,8 @@ extension StateStore {
     work.deployments(of: job).max { $0.createIndex < $1.createIndex }
   }
 
-  /// Index of an allocation query: of the node's allocations, or of the last deletion of any, which a client must hear
-  /// of too. At least 1, or clients spin.
+  /// Index of an allocation query: of the node's allocations, or of the last deletion of any, which the client must
+  /// also see. At least 1, or clients spin.
   public func index(ofAllocationsOf id: NodeID) -> UInt64 {
     let newest = work.allocationsOnNode[id].compactMap { work.allocations.read($0) { $0.modifyIndex } }.max() ?? 0
     return max(1, newest, indexes[TableIndexes.deletedAllocations])

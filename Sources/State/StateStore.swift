@@ -105,8 +105,8 @@ public struct StateStore: Hashable, Sendable {
       let message = try ApplyError.decoding { () throws(WireError) in try EvaluationUpdate(body) }
       for evaluation in message.evaluations { store(evaluation, &change) }
     case .evaluationDelete: try deleteWork(body, &change)
-    case .allocationClientUpdate: try takeReports(body, &change)
-    case .allocationTransition: try orderTransitions(body, &change)
+    case .allocationClientUpdate: try applyReports(body, &change)
+    case .allocationTransition: try applyTransitions(body, &change)
     case .plan: try applyPlan(body, &change)
     case .deploymentStatus, .deploymentHealth: try changeDeployment(body, promotes: false, &change)
     case .deploymentPromotion: try changeDeployment(body, promotes: true, &change)
@@ -193,7 +193,7 @@ public struct StateStore: Hashable, Sendable {
       records.append(.evaluationDeleted(evaluation))
     }
 
-    mutating func touch(_ new: Allocation?, insteadOf old: Allocation?) {
+    mutating func touch(_ new: Allocation?, replacing old: Allocation?) {
       guard let one = new ?? old else { return }
       if lastJob != one.jobKey {
         lastJob = one.jobKey

@@ -7,9 +7,9 @@ protocol TableRecord: Hashable, Sendable {
 /// Records in the order of their keys, so that lists, prefixes and snapshots need no sorting and no hash order can
 /// leak.
 ///
-/// A list of short sorted lists: a look-up is O(log n), and an insertion moves at most one short list. Records are
-/// boxed and immutable: a copy of the table (a snapshot in progress, the planner's view) shares them, and a change
-/// after the copy costs one retain per record of its short list.
+/// A list of small sorted chunks: a lookup is O(log n), and an insertion shifts at most one chunk. Records are boxed
+/// and immutable: a copy of the table (a snapshot in progress, the planner's view) shares them, and a change after the
+/// copy costs one retain per record in its chunk.
 struct Table<Record: TableRecord>: Sendable {
   typealias Key = Record.Key
 
@@ -23,12 +23,12 @@ struct Table<Record: TableRecord>: Sendable {
     init(_ record: Record) { self.record = record }
   }
 
-  /// Longest list; a longer one is cut in half.
+  /// Maximum chunk length; a longer one is split in half.
   static var maximumChunk: Int { 256 }
 
-  /// None is empty.
+  /// No chunk is empty.
   private var chunks: [[Entry]] = []
-  /// The position of each list's first record.
+  /// The position of each chunk's first record.
   private var starts: [Int] = []
   private(set) var count = 0
 
@@ -110,7 +110,7 @@ struct Table<Record: TableRecord>: Sendable {
     return place
   }
 
-  /// In the only list that may hold the key: the place of the first entry that is not below it, or the list's end.
+  /// The first entry not below the key in the only chunk that may hold it, or that chunk's end.
   private func lowerPlace(_ key: Key) -> (chunk: Int, offset: Int) {
     guard !chunks.isEmpty else { return (0, 0) }
     let chunk = max(0, Self.first(of: chunks.count) { key < chunks[$0][0].key } - 1)
@@ -215,7 +215,7 @@ extension Table where Record == Node {
     }
   }
 
-  /// Positions of the nodes of a prefix.
+  /// Positions of the nodes that match a prefix.
   func positions(_ prefix: NodeIDPrefix) -> Range<Int> {
     let start = lowerBound(prefix.first)
     var end = lowerBound(prefix.last)

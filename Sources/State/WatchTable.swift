@@ -1,6 +1,6 @@
 import Workload
 
-/// Identifies a blocking query for its owner, who chooses the number and never uses it twice.
+/// Identifies a blocking query to its owner, which picks the number and never reuses it.
 public struct WaiterID: Hashable, Comparable, Sendable {
   public let number: UInt64
   public init(number: UInt64) { self.number = number }
@@ -29,12 +29,12 @@ public enum WatchTopic: Hashable, Sendable {
   case autopilot
 }
 
-/// Blocking queries that wait for a change. Beside the state, not in it: waiters are local to a server.
+/// Blocking queries that wait for a change. Not part of the replicated state: waiters are local to a server.
 ///
 /// Calling order: `watch` after a query whose index was not above the caller's; after each `apply` or restore take the
-/// woken, run their queries again, and watch again where the index is still too low. A waiter is woken once.
+/// woken waiters, run their queries again, and watch again where the index is still too low. A waiter is woken once.
 public struct WatchTable: Sendable {
-  /// Waiters accepted; beyond it `watch` answers false and the query is answered immediately.
+  /// Maximum number of waiters; beyond it `watch` returns false and the query is answered immediately.
   public static let maximumWaiters = 1 << 20
 
   private var waiters: [WatchTopic: Set<WaiterID>] = [:]
@@ -57,7 +57,7 @@ public struct WatchTable: Sendable {
     return true
   }
 
-  /// Forgets a waiter whose time is up or whose caller is gone; a waiter that is unknown or already woken is ignored.
+  /// Forgets a waiter that timed out or whose caller is gone; a waiter that is unknown or already woken is ignored.
   public mutating func unwatch(_ waiter: WaiterID) {
     guard let topic = topics.removeValue(forKey: waiter) else { return woken.removeAll { $0 == waiter } }
     waiters[topic]?.remove(waiter)
@@ -73,7 +73,7 @@ public struct WatchTable: Sendable {
   public var hasWoken: Bool { !woken.isEmpty }
 
   /// Starts or stops tracking changes.
-  public mutating func gatherChanges(_ isWanted: Bool) { changes = isWanted ? [] : nil }
+  public mutating func trackChanges(_ isWanted: Bool) { changes = isWanted ? [] : nil }
 
   mutating func note(_ records: [RecordChange]) { changes?.append(contentsOf: records) }
 
@@ -91,7 +91,7 @@ public struct WatchTable: Sendable {
 
   /// For a restore: every query is run against the new state.
   public mutating func wakeAll() {
-    // The hash order of topics must not show.
+    // Sorted, so that hash order cannot leak.
     woken.append(contentsOf: topics.keys.sorted())
     topics.removeAll()
     waiters.removeAll()

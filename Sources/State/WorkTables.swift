@@ -21,7 +21,7 @@ struct JobHistory: TableRecord {
 
   init(_ key: JobKey) { self.key = key }
 
-  /// The oldest goes when there are too many, unless it is the only stable one: then the second oldest does.
+  /// Drops the oldest untagged version beyond the limit, or the second oldest if the oldest is the only stable one.
   mutating func add(_ job: Job, keeping length: Int) {
     versions.insert(job, at: versions.firstIndex { $0.version < job.version } ?? versions.count)
     let untagged = versions.indices.filter { versions[$0].tagName == nil }
@@ -30,7 +30,7 @@ struct JobHistory: TableRecord {
     versions.remove(at: untagged[untagged.count - (isOnlyStable ? 2 : 1)])
   }
 
-  /// From a snapshot, which holds what is kept and nothing else.
+  /// Adds a version from a snapshot, without trimming.
   mutating func restore(_ job: Job) {
     versions.insert(job, at: versions.firstIndex { $0.version < job.version } ?? versions.count)
   }
@@ -156,7 +156,7 @@ struct WorkTables: Hashable, Sendable {
 }
 
 extension Job {
-  /// The periodic or parameterized job that made this one.
+  /// The periodic or parameterized job that created this one.
   public var parentKey: JobKey? {
     specification.parentID.isEmpty ? nil : JobKey(namespace: key.namespace, id: specification.parentID)
   }

@@ -10,7 +10,7 @@ public struct LogFormatter: Sendable {
   }
 
   public let form: Form
-  private var time = CivilTimeText()
+  private var time = TimestampFormatter()
 
   public init(_ form: Form) { self.form = form }
 

@@ -32,7 +32,7 @@ public enum EnvironmentFile {
     return String(name)
   }
 
-  /// Quotes may stand anywhere, and a `#` outside of them begins a comment.
+  /// Quotes may appear anywhere, and an unquoted `#` begins a comment.
   private static func value(_ text: String) throws(TemplateError) -> String {
     var rest = ArraySlice(text.utf8)
     var value: [UInt8] = []

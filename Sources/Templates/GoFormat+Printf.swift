@@ -31,7 +31,7 @@ extension GoFormat {
         output += letter == "%" ? "%" : "%!\(letter)(\(position == nil ? "MISSING" : "BADINDEX"))"
         continue
       }
-      try run.pay(for: value)
+      try run.charge(for: value)
       let verb = Verb(letter: letter, flags: flags, width: Int(clamping: width.magnitude), precision: precision)
       output += try verb.text(value, &run)
     }
@@ -49,7 +49,7 @@ private struct Verb {
   private var isSyntax: Bool { letter == "v" && flags.contains("#") }
 
   func text(_ value: TemplateValue, _ run: inout TemplateRun) throws(TemplateError) -> String {
-    try run.pay(max(width, precision ?? 0))
+    try run.charge(max(width, precision ?? 0))
     var parts: [String] = []
     let plain: String?
     switch value {
@@ -63,15 +63,15 @@ private struct Verb {
     case .string, .record: plain = string(value.text)
     case .integer(let number): plain = integer(number)
     case .number(let number):
-      try run.pay(TemplateRun.stepCost, times: 64 + (number.isNormal ? abs(number.exponent) : 1024))
+      try run.charge(TemplateRun.stepCost, times: 64 + (number.isNormal ? abs(number.exponent) : 1024))
       plain = float(number)
     case .bool: plain = "tv".contains(letter) ? value.text : nil
     case .null: plain = letter == "v" ? value.text : nil
     }
     guard let plain else { return "%!\(letter)(\(value == .null ? "" : value.typeName + "=")\(value.text))" }
     let text = "XEG".contains(letter) ? plain.uppercased() : plain
-    let blanks = String(repeating: " ", count: max(0, width - text.unicodeScalars.count))
-    return flags.contains("-") ? text + blanks : flags.contains("0") ? GoFormat.padded(text, to: width) : blanks + text
+    let spaces = String(repeating: " ", count: max(0, width - text.unicodeScalars.count))
+    return flags.contains("-") ? text + spaces : flags.contains("0") ? GoFormat.padded(text, to: width) : spaces + text
   }
 
   private func string(_ whole: String) -> String? {
@@ -126,7 +126,7 @@ private struct Verb {
   }
 }
 
-/// All digits of a float, without trailing zeros; `point` of them stand before the decimal point.
+/// All digits of a float, without trailing zeros; `point` of them come before the decimal point.
 private struct ExactDecimal {
   private(set) var digits: [Int] = []
   private(set) var point = 1

@@ -3,7 +3,7 @@ import JSON
 
 /// Text as Go's `fmt` and `encoding/json` write it.
 enum GoFormat {
-  /// `%v` of a float: the shortest digits, with an exponent from a million on.
+  /// `%v` of a float: the shortest digits, with an exponent for a million and above.
   static func text(_ number: Double) -> String {
     guard number.isFinite else { return number.isNaN ? "NaN" : number < 0 ? "-Inf" : "+Inf" }
     let plain = "\(number)"
@@ -17,7 +17,7 @@ enum GoFormat {
     return "\(number < 0 ? "-" : "")\(digits.prefix(1))\(fraction)e+\(padded("\(exponent)", to: 2))"
   }
 
-  /// A blank stands between two values when neither is a string.
+  /// Adds a space between two values when neither is a string.
   static func print(_ values: [TemplateValue]) -> String {
     values.indices.map {
       ($0 > 0 && values[$0].kind != "string" && values[$0 - 1].kind != "string" ? " " : "") + values[$0].text
@@ -54,7 +54,7 @@ enum GoFormat {
     bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
   }
 
-  /// `margin` begins each line; without one, all is on one line.
+  /// `margin` begins each line; without one, the output is a single line.
   static func json(_ value: TemplateValue, margin: String?, escapesHTML: Bool) -> String {
     let inner = margin.map { $0 + "  " }
     let write = { json($0, margin: inner, escapesHTML: escapesHTML) }

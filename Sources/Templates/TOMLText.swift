@@ -9,11 +9,11 @@ enum TOMLText {
     for (name, inner) in members where inner != .null {
       let path = path + [key(name)]
       let title = path.joined(separator: ".")
-      try run.pay(title.utf8.count)
+      try run.charge(title.utf8.count)
       if inner.members != nil {
         tables += "\(path.count == 1 ? "\n" : "")\(margin)[\(title)]\n\(try text(inner, path: path, &run))"
       } else if case .list(let list) = inner, !list.isEmpty, list.allSatisfy({ $0.members != nil }) {
-        try run.pay(title.utf8.count, times: list.count)
+        try run.charge(title.utf8.count, times: list.count)
         for table in list { tables += "\n\(margin)[[\(title)]]\n\(try text(table, path: path, &run))" }
       } else {
         plain += "\(margin)\(key(name)) = \(inline(inner))\n"

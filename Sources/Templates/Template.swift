@@ -2,7 +2,7 @@ import JSON
 
 public struct TemplateError: Error, Hashable, Sendable {
   public var text: String
-  /// Counted from 1; 0 until it is known.
+  /// One-based; 0 if not yet known.
   public var line = 0
 
   init(_ text: String, line: Int = 0) {
@@ -13,7 +13,7 @@ public struct TemplateError: Error, Hashable, Sendable {
 
 /// A template in the language of Go's `text/template`, for the `template` blocks of jobs and the command's `-t`.
 ///
-/// Templates come from strangers and run on the agent's only thread, so their depth, work and output are limited.
+/// Templates are untrusted and run on the agent's only thread, so their depth, work and output are limited.
 public struct Template: Sendable {
   indirect enum Node: Sendable {
     case text(String)
@@ -47,9 +47,9 @@ public struct Template: Sendable {
   }
 
   public struct Rendering: Sendable {
-    /// Means nothing while something is missing.
+    /// Meaningless unless `missing` is empty.
     public let result: Result<String, TemplateError>
-    /// Everything that the template has asked for.
+    /// Every query that the template made.
     public let queries: Set<TemplateQuery>
     public let missing: Set<TemplateQuery>
   }
@@ -59,7 +59,7 @@ public struct Template: Sendable {
 
   static let maximumDepth = 32
 
-  /// Empty delimiters stand for the usual ones.
+  /// Empty delimiters mean the defaults.
   public init(_ text: String, left: String = "", right: String = "") throws(TemplateError) {
     var parser = TemplateParser(
       TemplateScanner(text, left: left.isEmpty ? "{{" : left, right: right.isEmpty ? "}}" : right))

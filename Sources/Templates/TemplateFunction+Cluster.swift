@@ -1,8 +1,8 @@
 import Base
 import JSON
 
-/// Functions that read the task's environment, variables and services. What has not arrived counts as empty, so that
-/// one pass finds as many queries as it can.
+/// Functions that read the task's environment, variables and services. Pending results count as empty, so that one pass
+/// finds as many queries as it can.
 extension TemplateFunction {
   static let cluster: Table = [
     "env": strings(1) { given, run throws(TemplateError) in .string(try run.task().environment(given[0]) ?? "") },
@@ -18,10 +18,10 @@ extension TemplateFunction {
     "file": strings(1) { given, run throws(TemplateError) in
       if given[0].isEmpty { return .string("") }
       guard let place = try run.task().place(given[0]) else { throw TemplateError("the path is outside of sandbox") }
-      return try run.askMachine(TemplateQuery(.file, place))
+      return try run.askHost(TemplateQuery(.file, place))
     },
     "sockaddr": strings(1, to: .max) { given, run throws(TemplateError) in
-      try run.askMachine(TemplateQuery(.addresses, given.joined(separator: " ")))
+      try run.askHost(TemplateQuery(.addresses, given.joined(separator: " ")))
     },
     "byPort": Self(1) { given, _ throws(TemplateError) in
       var groups: [String: [TemplateValue]] = [:]
@@ -84,9 +84,9 @@ extension TemplateFunction {
       name = String(name[dot...].dropFirst())
     }
     guard !name.isEmpty else { return .list([]) }
-    guard !name.contains(" ") else { throw TemplateError("invalid name of a service") }
+    guard !name.contains(" ") else { throw TemplateError("invalid service name") }
     var found = try run.ask(.service, name, choice: choice).array ?? []
-    try run.pay(TemplateRun.stepCost, times: found.count)
+    try run.charge(TemplateRun.stepCost, times: found.count)
     if let tag { found.removeAll { $0["Tags"]?.array?.contains(tag) != true } }
     let fields = [
       "ID": "ID", "Address": "Address", "Port": "Port", "JobID": "JobID", "AllocID": "AllocID", "Node": "NodeID",
@@ -127,7 +127,7 @@ extension TemplateRun {
     return try ask(query, waits: waits)
   }
 
-  fileprivate mutating func askMachine(_ query: TemplateQuery) throws(TemplateError) -> TemplateValue {
+  fileprivate mutating func askHost(_ query: TemplateQuery) throws(TemplateError) -> TemplateValue {
     guard query.name.utf8.count <= TemplateQuery.maximumBytes else { throw TemplateError("the argument is too long") }
     let answer = try ask(query, waits: false)
     if let error = answer["Error"]?.string { throw TemplateError(error) }

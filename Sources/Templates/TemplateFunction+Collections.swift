@@ -1,12 +1,12 @@
-/// Maps, further functions of lists, and `scratch`.
+/// Map functions, more list functions, and `scratch`.
 extension TemplateFunction {
-  /// These change the map that is their first argument.
+  /// These mutate the map passed as their first argument.
   static let mutators: Set = [
     "sprig_set", "sprig_unset", "sprig_merge", "sprig_mergeOverwrite", "sprig_mustMerge", "sprig_mustMergeOverwrite",
   ]
 
   static let collections: Table = [
-    "scratch": Self(0) { _, _ in pad },
+    "scratch": Self(0) { _, _ in scratchPad },
     "sprig_set": Self(3) { given, _ throws(TemplateError) in try given[0].setting(given[2], at: [given[1].string()]) },
     "sprig_unset": keys(areKept: false), "sprig_omit": keys(areKept: false), "sprig_pick": keys(areKept: true),
     "sprig_values": Self(1) { given, _ throws(TemplateError) in .list(try given[0].map().ordered.map(\.value)) },
@@ -24,7 +24,7 @@ extension TemplateFunction {
     "explodeMap": Self(1) { given, run throws(TemplateError) in
       var result = TemplateValue.map([:])
       let map = try given[0].map()
-      try run.pay(map.count, times: map.count)
+      try run.charge(map.count, times: map.count)
       for (key, value) in map.ordered { result = try result.setting(value, at: split(key, at: "/", &run)[...]) }
       return result
     },
@@ -82,7 +82,7 @@ extension TemplateFunction {
     Self(1, to: .max) { given, run throws(TemplateError) in
       var result = TemplateValue.map([:])
       for value in given {
-        try run.pay(for: result)
+        try run.charge(for: result)
         result = merged(result, .map(try value.map()), overwrites: overwrites)
       }
       return result
@@ -98,15 +98,15 @@ extension TemplateFunction {
 
   /// A method with arguments, as a function that takes its receiver first.
   static func method(_ name: String, of receiver: TemplateValue) throws(TemplateError) -> Self {
-    guard let method = receiver == pad ? padMethods[name] : timeMethods[name] else {
+    guard let method = receiver == scratchPad ? scratchMethods[name] : timeMethods[name] else {
       throw TemplateError("\(name) is not a method but has arguments")
     }
     return method
   }
 
-  private static let pad = TemplateValue.record([:], label: "scratch")
+  private static let scratchPad = TemplateValue.record([:], label: "scratch")
 
-  private static let padMethods: Table = [
+  private static let scratchMethods: Table = [
     "Key": Self(2) { given, run throws(TemplateError) in .bool(run.scratch[try given[1].string()] != nil) },
     "Get": Self(2) { given, run throws(TemplateError) in run.scratch[try given[1].string()] ?? .null },
     "MapValues": Self(2) { given, run throws(TemplateError) in
@@ -136,7 +136,7 @@ extension TemplateFunction {
 }
 
 extension TemplateValue {
-  /// Makes the maps that are missing on the way.
+  /// Creates missing intermediate maps.
   func setting(_ value: TemplateValue, at path: ArraySlice<String>) throws(TemplateError) -> TemplateValue {
     guard let key = path.first else { return value }
     guard path.count < Template.maximumDepth else { throw TemplateError("too deep") }

@@ -1,12 +1,13 @@
 import JSON
 
-/// Functions that read Consul's catalogue. On a node without Consul, the native one stands in for its services.
+/// Functions that read Consul's catalog. On a node without Consul, service lookups fall back to Nomad's service
+/// discovery.
 extension TemplateFunction {
-  static let consulCatalogue: Table = [
+  static let consulCatalog: Table = [
     "service": strings(1, to: 2, healthyInstances),
     "services": strings(0, to: 1) { given, run throws(TemplateError) in
       if given.isEmpty, try !hasConsul(run) { return try named("nomadServices").body([], &run) }
-      let all = try catalogue("services", given, &run).object?.sorted.members ?? []
+      let all = try catalog("services", given, &run).object?.sorted.members ?? []
       return .list(all.map { .record(["Name": .string($0.name), "Tags": tags($0.value)], label: nil) })
     },
     "byMeta": Self(2) { given, run throws(TemplateError) in
@@ -18,7 +19,7 @@ extension TemplateFunction {
         for key in try split(keys, at: ",", &run) {
           let name = key.hasSuffix("|int") ? String(key.dropLast(4)) : key
           let text = meta[name]?.text ?? ""
-          try run.pay(text.utf8.count)
+          try run.charge(text.utf8.count)
           if name == key {
             parts.append(text.isEmpty ? "_no_\(name)_" : text)
           } else {
@@ -30,9 +31,9 @@ extension TemplateFunction {
       }
       return .map(groups.mapValues { .list($0) })
     },
-    "datacenters": strings(0) { _, run throws(TemplateError) in tags(try catalogue("datacenters", [], &run)) },
+    "datacenters": strings(0) { _, run throws(TemplateError) in tags(try catalog("datacenters", [], &run)) },
     "nodes": strings(0, to: 1) { given, run throws(TemplateError) in
-      .list(sorted(try catalogue("nodes", given, &run).array ?? [], by: "Node").map(node))
+      .list(sorted(try catalog("nodes", given, &run).array ?? [], by: "Node").map(node))
     },
     "node": strings(0, to: 1) { given, run throws(TemplateError) in
       var name = try ConsulName(given.first ?? "")
@@ -53,14 +54,14 @@ extension TemplateFunction {
     },
   ]
 
-  /// From the worst to the best.
+  /// From worst to best.
   private static let states = ["maintenance", "critical", "warning", "passing"]
 
   private static func hasConsul(_ run: borrowing TemplateRun) throws(TemplateError) -> Bool {
     try run.task().environment("attr.consul.datacenter")?.isEmpty == false
   }
 
-  private static func catalogue(_ noun: String, _ given: [String], _ run: inout TemplateRun) throws(TemplateError)
+  private static func catalog(_ noun: String, _ given: [String], _ run: inout TemplateRun) throws(TemplateError)
     -> JSONValue
   {
     let name = try ConsulName(given.first ?? "")
@@ -80,7 +81,7 @@ extension TemplateFunction {
     guard !name.text.isEmpty else { return .list([]) }
     guard !name.text.contains(" ") else { throw TemplateError("invalid format") }
     guard !name.text.contains("~") else { throw TemplateError("sorting by distance is not supported") }
-    // The native catalogue knows nothing of health, so every filter that includes healthy instances gives all.
+    // Nomad's service catalog has no health status, so any filter that includes `passing` returns all instances.
     if name.parameters.isEmpty, wanted.contains("passing"), try !hasConsul(run) {
       return try named("nomadService").body([.string(name.name)], &run)
     }
@@ -90,7 +91,7 @@ extension TemplateFunction {
       name.name = String(name.name[dot...].dropFirst())
     }
     let all = try run.ask(name.query("health/service/", label: "health.service"), waits: false).array ?? []
-    try run.pay(TemplateRun.stepCost, times: all.count)
+    try run.charge(TemplateRun.stepCost, times: all.count)
     func order(_ entry: JSONValue) -> (String, String) {
       (entry["Node"]?["Node"]?.string ?? "", entry["Service"]?["ID"]?.string ?? "")
     }

@@ -38,7 +38,7 @@ extension TemplateFunction {
 
   private static func value(of pair: JSONValue, _ run: inout TemplateRun) throws(TemplateError) -> String {
     let text = pair["Value"]?.string ?? ""
-    try run.pay(text.utf8.count)
+    try run.charge(text.utf8.count)
     return try decoded(text)
   }
 
@@ -48,7 +48,7 @@ extension TemplateFunction {
       var name = try ConsulName(given[0])
       name.parameters.append("recurse")
       let all = try run.ask(name.query("kv/", label: "kv.list"), waits: waits).array ?? []
-      try run.pay(TemplateRun.stepCost, times: all.count)
+      try run.charge(TemplateRun.stepCost, times: all.count)
       var list: [TemplateValue] = []
       for pair in sorted(all, by: "Key") {
         let path = pair["Key"]?.string ?? ""
@@ -66,9 +66,9 @@ extension TemplateFunction {
   }
 }
 
-/// The argument of a function for Consul: `name@datacenter`.
+/// The argument of a Consul function: `name@datacenter`.
 struct ConsulName {
-  /// As events show it.
+  /// As shown in task events.
   var text: String
   var name: String
   var parameters: [String]
@@ -84,7 +84,7 @@ struct ConsulName {
 
   func query(_ path: String, label: String) throws(TemplateError) -> TemplateQuery {
     let encoded = name.percentEncoded(isPath: true)
-    // The request carries the agent's token, and must not get to other endpoints.
+    // The request carries the agent's token, so it must not reach other endpoints.
     guard !encoded.split(separator: "/").contains("..") else { throw TemplateError("invalid format") }
     var query = TemplateQuery(.consul, "\(path)\(encoded)?\(parameters.joined(separator: "&"))")
     query.label = text.isEmpty ? label : "\(label)(\(text))"

@@ -1,6 +1,6 @@
 import Base
 
-/// Sprig's arithmetic, which takes whatever is not a number as 0.
+/// Sprig's arithmetic, which treats non-numbers as 0.
 extension TemplateFunction {
   static let numbers: Table = [
     "sprig_int": Self(1) { given, _ in .integer(given[0].looseInteger) },
@@ -41,7 +41,7 @@ extension TemplateFunction {
   {
     var (list, next, isOver) = ([TemplateValue](), start, step == 0)
     while !isOver, step > 0 ? next < end : next > end {
-      try run.pay(TemplateRun.stepCost)
+      try run.charge(TemplateRun.stepCost)
       list.append(.integer(next))
       (next, isOver) = next.addingReportingOverflow(step)
     }

@@ -2,7 +2,7 @@ import Base
 import JSON
 import Patterns
 
-/// Functions of strings. The string to work on comes last, so that it can be piped.
+/// String functions. The input string comes last, so that it can be piped.
 extension TemplateFunction {
   static let texts: Table = [
     "toLower": text { $0.lowercased() }, "sprig_lower": text { $0.lowercased() },
@@ -17,7 +17,7 @@ extension TemplateFunction {
     "replaceAll": replace, "sprig_replace": replace,
     "regexMatch": match, "sprig_mustRegexMatch": match,
     "sprig_regexMatch": Self(2) { given, run throws(TemplateError) in
-      // To Sprig, a wrong pattern matches nothing.
+      // In Sprig, an invalid pattern matches nothing.
       let source = try given[0].string()
       return (try? Pattern(source)) == nil ? .bool(false) : try match.body(given, &run)
     },
@@ -103,13 +103,13 @@ extension TemplateFunction {
 
   private static let replace = strings(3) { given, run throws(TemplateError) in
     let parts = try split(given[2], at: given[0], &run)
-    try run.pay(given[1].utf8.count, times: parts.count)
+    try run.charge(given[1].utf8.count, times: parts.count)
     return .string((given[0].isEmpty ? [""] + parts + [""] : parts).joined(separator: given[1]))
   }
 
   private static let join = Self(2) { given, run throws(TemplateError) in
     let (separator, parts) = (try given[0].string(), try given[1].list())
-    try run.pay(separator.utf8.count, times: parts.count)
+    try run.charge(separator.utf8.count, times: parts.count)
     return .string(parts.map(\.text).joined(separator: separator))
   }
 
@@ -127,21 +127,21 @@ extension TemplateFunction {
   {
     let count = Int(clamping: try count.integer())
     guard count >= 0 else { throw TemplateError("the count is negative") }
-    try run.pay(text.utf8.count + 1, times: count)
+    try run.charge(text.utf8.count + 1, times: count)
     return String(repeating: text, count: count)
   }
 
-  /// Compares bytes, as Go does: to Swift, CR LF is one character.
+  /// Compares bytes, as Go does: Swift treats CR LF as one character.
   static func split(_ text: String, at separator: String, _ run: inout TemplateRun) throws(TemplateError) -> [String] {
     let (bytes, mark) = (Array(text.utf8), Array(separator.utf8))
     guard !mark.isEmpty else {
-      try run.pay(TemplateRun.stepCost, times: bytes.count)
+      try run.charge(TemplateRun.stepCost, times: bytes.count)
       return text.unicodeScalars.map { String($0) }
     }
     var parts: [String] = []
     var start = 0
     for index in bytes.indices where index >= start && bytes[index] == mark[0] {
-      try run.pay(TemplateRun.stepCost + mark.count)
+      try run.charge(TemplateRun.stepCost + mark.count)
       guard bytes[index...].starts(with: mark) else { continue }
       parts.append(String(bytes: bytes[start..<index]))
       start = index + mark.count
@@ -189,7 +189,7 @@ extension TemplateFunction {
     do throws(PatternError) { pattern = try Pattern(source) } catch {
       throw TemplateError("error parsing regexp: \(error.reason)")
     }
-    try run.pay(pattern.size, times: TemplateRun.stepCost + text.utf8.count)
+    try run.charge(pattern.size, times: TemplateRun.stepCost + text.utf8.count)
     return pattern
   }
 
@@ -199,8 +199,8 @@ extension TemplateFunction {
     let (pattern, bytes) = (try pattern(source, for: text, &run), Array(text.utf8))
     var (output, copied, offset) = ("", 0, 0)
     while offset <= bytes.count, let groups = pattern.firstMatch(in: bytes, from: offset), let whole = groups[0] {
-      // Each search may read all the rest.
-      try run.pay(TemplateRun.stepCost + replacement.utf8.count + (bytes.count - offset) / 16)
+      // Each search may scan all remaining input.
+      try run.charge(TemplateRun.stepCost + replacement.utf8.count + (bytes.count - offset) / 16)
       output += String(bytes: bytes[copied..<whole.lowerBound])
       // An empty match right after another one does not count.
       var rest = whole.upperBound > copied || whole.lowerBound == 0 ? replacement[...] : ""
@@ -215,7 +215,7 @@ extension TemplateFunction {
         rest = rest.dropFirst(name.count + 2 * braces)
         if let index = Int(name) ?? pattern.group(named: String(name)), index < groups.count, let range = groups[index]
         {
-          try run.pay(range.count)
+          try run.charge(range.count)
           output += String(bytes: bytes[range])
         }
       }

@@ -1,6 +1,6 @@
 import JSON
 
-/// Functions of numbers, lists and maps.
+/// Number, list and map functions.
 extension TemplateFunction {
   static let values: Table = [
     "parseInt": parser(empty: .integer(0)) { Int64($0).map { .integer($0) } },

@@ -1,27 +1,27 @@
-/// A function that templates can call. Its errors never quote an argument, because that may be a secret and the text
+/// A function that templates can call. Its errors never quote an argument, because that may be a secret and the message
 /// ends up in the task's events.
 struct TemplateFunction: Sendable {
   typealias Body = @Sendable ([TemplateValue], inout TemplateRun) throws(TemplateError) -> TemplateValue
   typealias Table = [String: TemplateFunction]
 
-  /// `body` is only called with so many arguments.
+  /// The allowed number of arguments, checked before `body` is called.
   let counts: ClosedRange<Int>
-  /// Its work does not grow with its arguments, and it makes nothing new.
-  let onlyLooks: Bool
-  /// The first argument with this truth is the result, and the rest is not evaluated.
+  /// Its work does not grow with its arguments, and it creates no new values.
+  let isFree: Bool
+  /// Short-circuits: returns the first argument with this truth value without evaluating the rest.
   let stopsAt: Bool?
   let body: Body
 
-  init(_ count: Int, to most: Int? = nil, onlyLooks: Bool = false, stopsAt: Bool? = nil, _ body: @escaping Body) {
+  init(_ count: Int, to most: Int? = nil, isFree: Bool = false, stopsAt: Bool? = nil, _ body: @escaping Body) {
     counts = count...(most ?? count)
-    self.onlyLooks = onlyLooks
+    self.isFree = isFree
     self.stopsAt = stopsAt
     self.body = body
   }
 
   static func named(_ name: String) throws(TemplateError) -> TemplateFunction {
     for table in [
-      builtIn, texts, values, cluster, wording, codings, numbers, collections, times, consulKeys, consulCatalogue,
+      builtIn, texts, values, cluster, sprigStrings, encodings, numbers, collections, times, consulKeys, consulCatalog,
     ] {
       if let function = table[name] ?? aliases[name].flatMap({ table[$0] }) { return function }
     }
@@ -40,7 +40,8 @@ struct TemplateFunction: Sendable {
 
   private static let disabled = ["executeTemplate", "plugin", "writeToFile"]
 
-  /// Making keys and hashing passwords would stall the agent's loop, and most give a new text at each rendering.
+  /// Generating keys and hashing passwords would stall the agent's loop, and most give different output on every
+  /// render.
   private static let unsupported =
     ["call", "spew_dump", "spew_sdump", "spew_printf"]
     + [
@@ -75,9 +76,9 @@ struct TemplateFunction: Sendable {
   ]
 
   private static let builtIn: Table = [
-    "and": Self(1, to: .max, onlyLooks: true, stopsAt: false) { given, _ in given[given.count - 1] },
-    "or": Self(1, to: .max, onlyLooks: true, stopsAt: true) { given, _ in given[given.count - 1] },
-    "not": Self(1, onlyLooks: true) { given, _ in .bool(!given[0].isTrue) },
+    "and": Self(1, to: .max, isFree: true, stopsAt: false) { given, _ in given[given.count - 1] },
+    "or": Self(1, to: .max, isFree: true, stopsAt: true) { given, _ in given[given.count - 1] },
+    "not": Self(1, isFree: true) { given, _ in .bool(!given[0].isTrue) },
     "eq": Self(2, to: .max) { given, _ throws(TemplateError) in
       for other in given.dropFirst() where try isEqual(given[0], other) { return .bool(true) }
       return .bool(false)
@@ -87,11 +88,11 @@ struct TemplateFunction: Sendable {
     "gt": Self(2) { given, _ throws(TemplateError) in .bool(try isLess(given[1], given[0])) },
     "le": Self(2) { given, _ throws(TemplateError) in .bool(try !isLess(given[1], given[0])) },
     "ge": Self(2) { given, _ throws(TemplateError) in .bool(try !isLess(given[0], given[1])) },
-    "len": Self(1, onlyLooks: true) { given, _ throws(TemplateError) in .integer(Int64(try length(given[0]))) },
-    "index": Self(1, to: .max, onlyLooks: true) { given, run throws(TemplateError) in
+    "len": Self(1, isFree: true) { given, _ throws(TemplateError) in .integer(Int64(try length(given[0]))) },
+    "index": Self(1, to: .max, isFree: true) { given, run throws(TemplateError) in
       var value = given[0]
       for key in given.dropFirst() {
-        if case .string(let text) = key { try run.pay(text.utf8.count) }
+        if case .string(let text) = key { try run.charge(text.utf8.count) }
         value = try element(key, of: value)
       }
       return value

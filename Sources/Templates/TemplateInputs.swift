@@ -1,7 +1,7 @@
 import Base
 import JSON
 
-/// What the template of a task can see.
+/// The data available to a task's template.
 public struct TemplateInputs {
   public var namespace = "default"
   public var region = "global"
@@ -12,13 +12,13 @@ public struct TemplateInputs {
   /// Turns the argument of `file` into the name of a query; nil if the task may not read it.
   public var place: (String) -> String? = { _ in nil }
   public var environment: (String) -> String? = { _ in nil }
-  /// What the servers have answered, in the form that the HTTP API has; nil until they have.
+  /// The result of a query, in the HTTP API's format; nil until it arrives.
   public var answer: (TemplateQuery) -> JSONValue? = { _ in nil }
 
   public init() {}
 }
 
-/// Something that a template wants to know from the servers, or from the machine.
+/// Data that a template needs from the servers or from the host.
 public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvertible {
   public enum Kind: String, Sendable {
     case file, consul, identity
@@ -34,9 +34,9 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
   public let name: String
   public var namespace: String
   public var region: String
-  /// `count|key`: the servers choose so many instances.
+  /// `count|key`: the servers choose `count` instances.
   public var choice = ""
-  /// What events call a query for Consul.
+  /// The name of a Consul query in task events.
   var label = ""
 
   static let maximumCount = 256
@@ -58,7 +58,6 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
 extension TemplateQuery {
   public init(_ kind: Kind, _ name: String) { self.init(kind: kind, name: name, namespace: "", region: "") }
 
-  /// The machine answers it: with a string, or with an object whose `Error` says why not. Consul answers with
-  /// its JSON.
+  /// Resolved on the host, to a string or to an object with an `Error`. A Consul query resolves to Consul's JSON.
   public var isLocal: Bool { kind == .file || kind == .addresses || kind == .consul }
 }

@@ -106,11 +106,11 @@ struct TemplateParser {
       repeat {
         guard let name = nextWord, name.hasPrefix("$"), Self.isName(name.dropFirst()), skip(name),
           result.variables.count < (isRange ? 2 : 1)
-        else { throw TemplateError("bad declaration of a variable") }
+        else { throw TemplateError("invalid variable declaration") }
         result.variables.append(name)
       } while skip(",")
       result.isAssignment = skip("=")
-      guard result.isAssignment || skip(":=") else { throw TemplateError("bad declaration of a variable") }
+      guard result.isAssignment || skip(":=") else { throw TemplateError("invalid variable declaration") }
       if !result.isAssignment { variables += result.variables }
       guard variables.count <= Self.maximumVariables else { throw TemplateError("too many variables") }
     }

@@ -2,8 +2,8 @@ import Base
 
 /// One evaluation of a template.
 ///
-/// All work is paid from one budget: a unit for each byte that a function takes or gives, and `stepCost` for each step
-/// and each element. That also limits memory, and values that share their parts cost what they would when printed.
+/// All work is charged to one budget: a unit for each byte that a function takes or returns, and `stepCost` for each
+/// step and each element. That also limits memory, and values that share their parts cost what they would when printed.
 struct TemplateRun {
   private let template: Template
   /// Nil outside of a task.
@@ -39,30 +39,30 @@ struct TemplateRun {
   }
 
   func task() throws(TemplateError) -> TemplateInputs {
-    guard let inputs else { throw TemplateError("only the templates of a task have this function") }
+    guard let inputs else { throw TemplateError("this function is only available in task templates") }
     return inputs
   }
 
   // MARK: Limits
 
-  /// Functions whose result can be much larger than their arguments pay before they make it.
-  mutating func pay(_ cost: Int, times: Int = 1) throws(TemplateError) {
+  /// Functions whose result can be much larger than their arguments are charged before they build it.
+  mutating func charge(_ cost: Int, times: Int = 1) throws(TemplateError) {
     let (total, isOverflow) = cost.multipliedReportingOverflow(by: max(0, times))
-    guard !isOverflow, total <= budget else { throw TemplateError("the template takes too much work") }
+    guard !isOverflow, total <= budget else { throw TemplateError("the template exceeds its work limit") }
     budget -= total
   }
 
-  mutating func pay(for value: TemplateValue, depth: Int = 0) throws(TemplateError) {
-    guard depth < Self.maximumDepth else { throw TemplateError("the template takes too much work") }
-    try pay(Self.stepCost)
+  mutating func charge(for value: TemplateValue, depth: Int = 0) throws(TemplateError) {
+    guard depth < Self.maximumDepth else { throw TemplateError("the template exceeds its work limit") }
+    try charge(Self.stepCost)
     switch value {
     case .null, .bool, .integer, .number: break
-    case .string(let text): try pay(text.utf8.count)
-    case .list(let list): for element in list { try pay(for: element, depth: depth + 1) }
+    case .string(let text): try charge(text.utf8.count)
+    case .list(let list): for element in list { try charge(for: element, depth: depth + 1) }
     case .map(let map), .items(let map, _), .record(let map, _):
       for (key, element) in map {
-        try pay(key.utf8.count)
-        try pay(for: element, depth: depth + 1)
+        try charge(key.utf8.count)
+        try charge(for: element, depth: depth + 1)
       }
     }
   }
@@ -80,7 +80,7 @@ struct TemplateRun {
     depth += 1
     defer { depth -= 1 }
     guard depth < Self.maximumDepth else { throw TemplateError("exceeded maximum template depth") }
-    try pay(Self.stepCost, times: nodes.count + 1)
+    try charge(Self.stepCost, times: nodes.count + 1)
     for node in nodes {
       let outer = variables.count
       var jump: Template.Jump?
@@ -90,7 +90,7 @@ struct TemplateRun {
       case .value(let pipeline):
         let value = try evaluate(pipeline, dot)
         if pipeline.variables.isEmpty { try write(value == .null ? "<no value>" : value.text) }
-        // What it declares lives to the end of the block.
+        // Variables it declares stay in scope until the end of the block.
         continue
       case .choice(let condition, let then, let otherwise):
         jump = try walk(evaluate(condition, dot).isTrue ? then : otherwise, dot)
@@ -101,7 +101,7 @@ struct TemplateRun {
         if try !loop(pipeline, body, dot) { jump = try walk(otherwise, dot) }
       case .template(let name, let pipeline):
         let value = try evaluate(pipeline, dot)
-        try pay(name.utf8.count)
+        try charge(name.utf8.count)
         guard let body = template.definitions[name] else { throw TemplateError("template \"\(name)\" not defined") }
         let saved = variables
         variables = [("$", value)]
@@ -127,11 +127,11 @@ struct TemplateRun {
     case .integer(let count) where pipeline.variables.count < 2: pairs = try numbers(0, count).map { ($0, $0) }
     default: throw TemplateError("range can't iterate over \(value.kind)")
     }
-    try pay(Self.stepCost, times: pairs.count)
+    try charge(Self.stepCost, times: pairs.count)
     let outer = variables.count
     for (key, element) in pairs {
       for (name, value) in zip(pipeline.variables.reversed(), [element, key]) {
-        variables[try place(of: name)].value = value
+        variables[try slot(of: name)].value = value
       }
       if try walk(body, element) == .break { break }
       variables.removeSubrange(outer...)
@@ -141,7 +141,7 @@ struct TemplateRun {
 
   mutating func numbers(_ start: Int64, _ end: Int64) throws(TemplateError) -> [TemplateValue] {
     guard start < end else { return [] }
-    try pay(Self.stepCost, times: Int(clamping: UInt64(bitPattern: end &- start)))
+    try charge(Self.stepCost, times: Int(clamping: UInt64(bitPattern: end &- start)))
     return (start..<end).map { .integer($0) }
   }
 
@@ -168,7 +168,7 @@ struct TemplateRun {
     }
     let value = last ?? .null
     for name in pipeline.variables {
-      if pipeline.isAssignment { variables[try place(of: name)].value = value } else { variables.append((name, value)) }
+      if pipeline.isAssignment { variables[try slot(of: name)].value = value } else { variables.append((name, value)) }
     }
     return value
   }
@@ -176,17 +176,17 @@ struct TemplateRun {
   private mutating func value(
     of operand: Template.Operand, _ dot: TemplateValue
   ) throws(TemplateError) -> TemplateValue {
-    try pay(Self.stepCost + variables.count)
+    try charge(Self.stepCost + variables.count)
     switch operand {
     case .dot: return dot
     case .literal(let value): return value
-    case .variable(let name): return variables[try place(of: name)].value
+    case .variable(let name): return variables[try slot(of: name)].value
     case .group(let pipeline): return try evaluate(pipeline, dot)
     case .function(let name, let function): return try call(name, function, [], dot)
     case .fields(let base, let names):
       var value = try value(of: base, dot)
       for name in names {
-        if case .items(let map, _) = value { try pay(Self.stepCost, times: map.count) }
+        if case .items(let map, _) = value { try charge(Self.stepCost, times: map.count) }
         value = try value.field(name, isStrict: inputs?.failsOnMissingKey == true)
       }
       return value
@@ -201,12 +201,12 @@ struct TemplateRun {
     for operand in operands {
       let argument = try value(of: operand, dot)
       if function.stopsAt == argument.isTrue { return argument }
-      if !function.onlyLooks { try pay(for: argument) }
+      if !function.isFree { try charge(for: argument) }
       arguments.append(argument)
     }
     do throws(TemplateError) {
       let result = try function.body(arguments, &self)
-      if !function.onlyLooks { try pay(for: result) }
+      if !function.isFree { try charge(for: result) }
       if TemplateFunction.mutators.contains(name) { try store(result, in: operands[0]) }
       return result
     } catch {
@@ -214,20 +214,20 @@ struct TemplateRun {
     }
   }
 
-  /// Go changes a map in place. Here maps are values, so the variable that was named gets the new one.
+  /// Go changes a map in place. Here maps are values, so the result is assigned back to the variable.
   private mutating func store(_ value: TemplateValue, in operand: Template.Operand) throws(TemplateError) {
     switch operand {
-    case .variable(let name): variables[try place(of: name)].value = value
+    case .variable(let name): variables[try slot(of: name)].value = value
     case .fields(.variable(let name), let path):
-      let index = try place(of: name)
+      let index = try slot(of: name)
       let whole = try variables[index].value.setting(value, at: path[...])
-      try pay(for: whole)
+      try charge(for: whole)
       variables[index].value = whole
     default: break
     }
   }
 
-  private func place(of name: String) throws(TemplateError) -> Int {
+  private func slot(of name: String) throws(TemplateError) -> Int {
     guard let index = variables.lastIndex(where: { $0.name == name }) else {
       throw TemplateError("undefined variable: \(name)")
     }

@@ -1,4 +1,4 @@
-/// Cuts a template into text and the words of its actions.
+/// Splits a template into text and action tokens.
 struct TemplateScanner {
   enum Token: Equatable {
     case word(String)
@@ -25,9 +25,9 @@ struct TemplateScanner {
     let end = rest.indices.first { rest[$0] == left.first && rest[$0...].starts(with: left) } ?? rest.endIndex
     var text = take(end - rest.startIndex)
     let hasAction = skip(left)
-    if rest.first == UInt8(ascii: "-"), rest.dropFirst().first.map(Self.isBlank) == true {
+    if rest.first == UInt8(ascii: "-"), rest.dropFirst().first.map(Self.isWhitespace) == true {
       take(2)
-      while text.last.map(Self.isBlank) == true { text.removeLast() }
+      while text.last.map(Self.isWhitespace) == true { text.removeLast() }
     }
     return (String(bytes: text), hasAction)
   }
@@ -42,7 +42,7 @@ struct TemplateScanner {
     var tokens: [Token] = []
     while !close() {
       guard let byte = rest.first else { throw TemplateError("unclosed action") }
-      if Self.isBlank(byte) {
+      if Self.isWhitespace(byte) {
         take(1)
       } else if skip(":=".utf8) {
         tokens.append(.word(":="))
@@ -60,7 +60,7 @@ struct TemplateScanner {
   }
 
   private var isAtBoundary: Bool {
-    rest.first.map { Self.isBlank($0) || ")|,=:".utf8.contains($0) || rest.starts(with: right) } ?? true
+    rest.first.map { Self.isWhitespace($0) || ")|,=:".utf8.contains($0) || rest.starts(with: right) } ?? true
   }
 
   private mutating func word() throws(TemplateError) -> String {
@@ -71,11 +71,11 @@ struct TemplateScanner {
   }
 
   private mutating func close() -> Bool {
-    guard rest.first.map(Self.isBlank) == true, rest.dropFirst().starts(with: "-".utf8 + right) else {
+    guard rest.first.map(Self.isWhitespace) == true, rest.dropFirst().starts(with: "-".utf8 + right) else {
       return skip(right)
     }
     take(2 + right.count)
-    take(rest.prefix(while: Self.isBlank).count)
+    take(rest.prefix(while: Self.isWhitespace).count)
     return true
   }
 
@@ -122,7 +122,9 @@ struct TemplateScanner {
     return true
   }
 
-  private static func isBlank(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x09 || byte == 0x0A || byte == 0x0D }
+  private static func isWhitespace(_ byte: UInt8) -> Bool {
+    byte == 0x20 || byte == 0x09 || byte == 0x0A || byte == 0x0D
+  }
 }
 
 extension String {

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// A second in UTC, and Go's layouts for it.
+/// A UTC time in whole seconds, parsed and formatted with Go's layouts.
 struct TemplateTime {
   let unix: Int64
   /// Year, month, day, hour, minute, second.
@@ -15,8 +15,7 @@ struct TemplateTime {
   /// Longer ones first.
   private static let marks = [
     "January", "Jan", "Monday", "Mon", "MST", "2006", "Z07:00", "Z0700", "-07:00", "-0700", "-07", "002", "01", "02",
-    "03",
-    "04", "05", "06", "15", "_2", "1", "2", "3", "4", "5", "PM", "pm",
+    "03", "04", "05", "06", "15", "_2", "1", "2", "3", "4", "5", "PM", "pm",
   ]
   private static let fields = [
     "2006": 0, "06": 0, "01": 1, "1": 1, "02": 2, "_2": 2, "2": 2, "15": 3, "03": 3, "3": 3, "04": 4, "4": 4, "05": 5,
@@ -33,13 +32,11 @@ struct TemplateTime {
 
   init(_ value: TemplateValue) throws(TemplateError) { try self.init(unix: value.field("Unix").integer()) }
 
-  /// Parts beyond their range carry over. Years begin in March, so that the leap day is the last.
+  /// Parts beyond their range carry over.
   private static func seconds(_ parts: [Int64]) -> Int64 {
-    let (year, month) = (parts[0] * 12 + parts[1] - 3).quotientAndRemainder(dividingBy: 12)
-    var days: Int64 = year * 365 + year / 4
-    days += year / 400 - year / 100
-    days += (153 * month + 2) / 5
-    days += parts[2] - 719_469
+    let months = Int(parts[0] * 12 + parts[1] - 1)
+    let month = (months % 12 + 12) % 12
+    let days = CalendarTime.dayNumber((months - month) / 12, month + 1, 1) + parts[2] - 1
     return parts[4...].reduce(days * 24 + parts[3]) { $0 * 60 + $1 }
   }
 
@@ -136,7 +133,7 @@ extension TemplateFunction {
     },
     "sprig_toDate": strings(2) { given, run throws(TemplateError) in
       let layout = try layout(given[0], &run)
-      // Sprig takes what it cannot read as the first day of year 1.
+      // Sprig treats an unparsable time as the first day of year 1.
       if let time = try? TemplateTime(given[1], layout: layout) { return time.value }
       return try TemplateTime("", layout: "").value
     },
@@ -169,7 +166,7 @@ extension TemplateFunction {
   ]
 
   private static func layout(_ text: String, _ run: inout TemplateRun) throws(TemplateError) -> String {
-    try run.pay(TemplateRun.stepCost, times: text.utf8.count)
+    try run.charge(TemplateRun.stepCost, times: text.utf8.count)
     return text
   }
 

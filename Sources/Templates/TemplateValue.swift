@@ -1,6 +1,6 @@
 import JSON
 
-/// What templates compute with.
+/// A value in a template.
 enum TemplateValue: Hashable, Sendable {
   case null
   case bool(Bool)
@@ -14,10 +14,10 @@ enum TemplateValue: Hashable, Sendable {
   /// The items of a Nomad variable: a map that also has methods.
   indirect case items([String: TemplateValue], metadata: TemplateValue)
 
-  /// As the metadata of `items`: Go's `map[string]string`, which has no methods and the empty string for what it lacks.
+  /// As the metadata of `items`: Go's `map[string]string`, which has no methods and returns "" for missing keys.
   static let textMap = TemplateValue.string("")
 
-  /// Go reads every number of a JSON text as a float, which `hasOnlyFloats` imitates.
+  /// Go reads every number in JSON as a float, which `hasOnlyFloats` imitates.
   init(_ json: JSONValue, hasOnlyFloats: Bool = false) {
     let convert = { TemplateValue($0, hasOnlyFloats: hasOnlyFloats) }
     switch json {

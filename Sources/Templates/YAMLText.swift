@@ -2,7 +2,7 @@
 enum YAMLText {
   private static let width = 80
 
-  /// `column` is where the value begins, `margin` where its further lines do.
+  /// `column` is where the value begins, `margin` where its continuation lines do.
   static func text(_ value: TemplateValue, margin: Int = 0, column: Int = 0) -> String {
     if case .list(let list) = value, !list.isEmpty {
       return list.map { "- " + text($0, margin: margin + 2, column: margin + 2) }.joined(separator: newline(margin))
@@ -24,7 +24,7 @@ enum YAMLText {
 
   private static func newline(_ margin: Int) -> String { "\n" + String(repeating: " ", count: margin) }
 
-  /// Signs, then numbers by their value, then letters.
+  /// Symbols, then numbers by value, then letters.
   private static func rank(_ key: String) -> [Int] {
     var (rank, rest) = ([Int](), key.unicodeScalars[...])
     while let first = rest.first {
@@ -39,7 +39,7 @@ enum YAMLText {
   /// Without a margin, it stays on one line.
   private static func string(_ text: String, margin: Int?, column: Int) -> String {
     let isPrintable = text.unicodeScalars.allSatisfy { GoFormat.isPrintable($0) || $0 == "\n" }
-    guard isPrintable, !meansSomethingElse(text) else { return GoFormat.quoted(text) }
+    guard isPrintable, !resolvesToNonString(text) else { return GoFormat.quoted(text) }
     var lines = text.split(separator: "\n", omittingEmptySubsequences: false)
     if lines.count > 1 {
       guard let margin, text.first?.isWhitespace == false, !text.hasSuffix("\n\n"),
@@ -64,7 +64,7 @@ enum YAMLText {
     return result
   }
 
-  private static func meansSomethingElse(_ text: String) -> Bool {
+  private static func resolvesToNonString(_ text: String) -> Bool {
     let words = ["", "~", "null", "true", "false", "yes", "no", "on", "off", "y", "n", ".inf", "-.inf", ".nan", "<<"]
     let shape = String(text.map { $0.isNumber ? "0" : $0 })
     let isClock = shape.first == "0" && shape.allSatisfy { "0:".contains($0) } && !shape.contains(":000")
@@ -74,7 +74,7 @@ enum YAMLText {
 }
 
 extension TemplateValue {
-  /// What an encoder sees of a map or a struct. `String` is a method.
+  /// The members of a map or struct that encoders see. `String` is a method, so it is excluded.
   var members: [String: TemplateValue]? {
     switch self {
     case .map(let map), .items(let map, _): map

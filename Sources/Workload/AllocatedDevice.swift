@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Instances of one kind of device that a task was given.
+/// Instances of one kind of device assigned to a task.
 public struct AllocatedDevice: Hashable, Sendable, DecodedRecord {
   public var kind = DeviceKind()
   public var ids: [String] = []
@@ -33,7 +33,7 @@ public struct AllocatedDevice: Hashable, Sendable, DecodedRecord {
   }
 }
 
-/// What devices of one kind are called: `nvidia/gpu/1080ti`.
+/// The name of a device kind: `nvidia/gpu/1080ti`.
 public struct DeviceKind: Hashable, Sendable {
   public var vendor = ""
   public var type = ""

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// A port of the host that an allocation was given.
+/// A host port assigned to an allocation.
 public struct AllocatedPort: Hashable, Sendable, DecodedRecord {
   public var label = ""
   public var value = 0

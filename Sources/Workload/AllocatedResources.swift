@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What one allocation of a group was given on its node.
+/// The resources assigned to one allocation on its node.
 public struct AllocatedResources: Hashable, Sendable, DecodedRecord {
   public struct Task: Hashable, Sendable {
     /// MHz.
@@ -58,7 +58,7 @@ public struct AllocatedResources: Hashable, Sendable, DecodedRecord {
         }
       }
       fields.add("TaskLifecycles") { out in
-        // A task without one has a nil: clients look the names up.
+        // Tasks without a lifecycle get a nil entry, because clients look them up by name.
         out.packMapHeader(tasks.count)
         for name in tasks.names {
           out.pack(name)

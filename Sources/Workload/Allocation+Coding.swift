@@ -4,7 +4,7 @@ import Wire
 extension Allocation: DecodedRecord {
   // Each consumes the value of a field it knows; false for all others.
 
-  mutating func readPlace(_ key: RawSpan, _ value: inout MessagePackReader) throws(WireError) -> Bool {
+  mutating func readPlacement(_ key: RawSpan, _ value: inout MessagePackReader) throws(WireError) -> Bool {
     switch key {
     case "Namespace": jobKey.namespace = try value.readString()
     case "JobID": jobKey.id = try value.readString()

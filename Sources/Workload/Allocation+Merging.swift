@@ -27,7 +27,7 @@ extension Allocation {
     return new
   }
 
-  /// A plan has told it to end.
+  /// Applies a stop from a plan.
   public mutating func stop(
     _ status: DesiredStatus, _ description: String, clientStatus: ClientStatus? = nil,
     followUp: EvaluationID? = nil, modifyTime: WallTime, at index: UInt64
@@ -41,7 +41,7 @@ extension Allocation {
     allocModifyIndex = index
   }
 
-  /// Its client has reported. `allocModifyIndex` stays: the client need not hear of its own report.
+  /// Applies a client update. `allocModifyIndex` is unchanged, so the client is not notified of its own update.
   public mutating func take(report: Allocation, at index: UInt64) {
     clientStatus = report.clientStatus
     clientDescription = report.clientDescription
@@ -49,8 +49,10 @@ extension Allocation {
     encodedNetworkStatus = report.encodedNetworkStatus
     modifyTime = report.modifyTime
     modifyIndex = index
-    guard let news = report.health, let isHealthy = news.isHealthy, isHealthy != health?.isHealthy else { return }
-    setHealth(isHealthy, timestamp: news.timestamp, at: index)
+    guard let reported = report.health, let isHealthy = reported.isHealthy, isHealthy != health?.isHealthy else {
+      return
+    }
+    setHealth(isHealthy, timestamp: reported.timestamp, at: index)
   }
 
   public mutating func setHealth(_ isHealthy: Bool, timestamp: GoTime, at index: UInt64) {
@@ -64,17 +66,17 @@ extension Allocation {
 
 extension Deployment {
   /// Updates the counts for one allocation. Every server does this on each write.
-  public mutating func note(_ new: Allocation, insteadOf old: Allocation?, at index: UInt64) {
+  public mutating func note(_ new: Allocation, replacing old: Allocation?, at index: UInt64) {
     guard new.deploymentID == id, var group = groups[new.groupName] else { return }
-    let wasPart = old?.deploymentID == id
-    if !wasPart {
+    let wasInDeployment = old?.deploymentID == id
+    if !wasInDeployment {
       group.placed += 1
       if new.health?.isCanary == true { group.placedCanaries.append(new.id) }
       if group.progressDeadline > .zero, group.requireProgressBy.isZero {
         group.requireProgressBy = GoTime(new.modifyTime + group.progressDeadline)
       }
     }
-    let before = wasPart ? old?.health?.isHealthy : nil
+    let before = wasInDeployment ? old?.health?.isHealthy : nil
     let after = new.health?.isHealthy
     if before != after {
       group.healthy += (after == true ? 1 : 0) - (before == true ? 1 : 0)
@@ -106,7 +108,7 @@ extension Deployment {
 }
 
 extension WallTime {
-  /// Saturates at the ends of what 64 bits can hold.
+  /// Saturates instead of overflowing.
   public static func + (time: WallTime, interval: Interval) -> WallTime {
     WallTime(unixNanoseconds: (Interval(nanoseconds: time.unixNanoseconds) + interval).nanoseconds)
   }

@@ -3,8 +3,8 @@ import Wire
 
 /// One instance of a task group on one node.
 ///
-/// What servers and clients change is decoded. What is fixed when the allocation is placed (its resources, placement
-/// metrics, identities) and what this version does not know stays encoded in `fields`.
+/// Fields that servers and clients change are decoded. Those fixed at placement (resources, placement metrics,
+/// identities) and unknown ones stay encoded in `fields`.
 public struct Allocation: Hashable, Sendable {
   public var id: AllocationID
   public var jobKey = JobKey(id: "")
@@ -44,7 +44,7 @@ public struct Allocation: Hashable, Sendable {
   public var createTime = WallTime(unixNanoseconds: 0)
   public var modifyTime = WallTime(unixNanoseconds: 0)
 
-  /// What it takes from its node.
+  /// The resources that it holds on its node.
   public internal(set) var claim = ResourceClaim()
   public internal(set) var fields = EncodedFields()
 
@@ -64,7 +64,7 @@ public struct Allocation: Hashable, Sendable {
     }
   }
 
-  /// Plans leave the sum out, and every server adds it. HashiCorp's `nomad node status` crashes without it.
+  /// Plans omit the resource total, and every server adds it. HashiCorp's `nomad node status` crashes without it.
   mutating func addResourceSum() {
     guard fields.range(of: "Resources") == nil else { return }
     fields.append("Resources") { [claim] in
@@ -72,7 +72,7 @@ public struct Allocation: Hashable, Sendable {
     }
   }
 
-  /// The format from before Nomad 0.9, which its command still reads. Zeros must be written too.
+  /// The format from before Nomad 0.9, which Nomad's CLI still reads. Zeros must be written too.
   private static func packLegacyResources(cpu: Int64, memoryMB: Int64, diskMB: Int64, into out: inout [UInt8]) {
     FieldWriter.map(into: &out) { fields in
       fields.add("CPU") { $0.pack(signed: cpu) }
@@ -85,7 +85,7 @@ public struct Allocation: Hashable, Sendable {
     let map = try reader.skip()
     id = AllocationID(high: 0, low: 0)
     var value = MessagePackReader(map)
-    var isNamed = false
+    var hasID = false
     var kept: [Range<Int>] = []
     kept.reserveCapacity(8)
     for _ in 0..<(try value.readMapHeader()) {
@@ -93,23 +93,23 @@ public struct Allocation: Hashable, Sendable {
       let key = try value.readRaw()
       if key.equals("ID") {
         guard let id: AllocationID = try value.readID() else { throw .malformed }
-        (self.id, isNamed) = (id, true)
+        (self.id, hasID) = (id, true)
       } else if key.equals("AllocatedResources") {
         if let resources: AllocatedResources = try value.readRecordIfPresent() { claim = ResourceClaim(resources) }
         kept.append(start..<value.offset)
-      } else if try !readPlace(key, &value), try !readStatus(key, &value), try !readHistory(key, &value) {
+      } else if try !readPlacement(key, &value), try !readStatus(key, &value), try !readHistory(key, &value) {
         try value.skip()
         kept.append(start..<value.offset)
       }
     }
     fields = EncodedFields(pairs: kept, of: map)
-    guard isNamed else { throw .malformed }
+    guard hasID else { throw .malformed }
   }
 
   /// Terminal: stopped or evicted by the servers, or finished on the client.
   public var isTerminal: Bool { desiredStatus != .run || clientStatus.hasEnded }
 
-  /// The number in its name; nil when there is none.
+  /// The index in its name; nil if there is none.
   public var index: Int? { Self.index(in: name) }
 
   public static func index(in name: String) -> Int? {
@@ -132,7 +132,7 @@ public struct Allocation: Hashable, Sendable {
     }
   }
 
-  /// What its tasks may use; nil when the record has none.
+  /// The allocated resources; nil if the record has none.
   public func resources() -> AllocatedResources? { decoded("AllocatedResources") }
   public func metric() -> PlacementMetric? { decoded("Metrics") }
 

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What a deployment knows of one of its allocations (`DeploymentStatus`).
+/// An allocation's health in its deployment (`DeploymentStatus`).
 public struct AllocationHealth: Hashable, Sendable, DecodedRecord {
   /// Nil: not known yet.
   public var isHealthy: Bool?

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What a client tells its servers about one allocation: an element of `Node.UpdateAlloc`.
+/// A client's update for one allocation: an element of `Node.UpdateAlloc`.
 public struct AllocationReport: Hashable, Sendable {
   public var id: AllocationID
   public var nodeID: String
@@ -24,7 +24,7 @@ public struct AllocationReport: Hashable, Sendable {
       fields.add("ClientStatus", status)
       if let health { fields.add("DeploymentStatus") { health.pack(into: &$0) } }
       fields.add("ID", id)
-      // Nomad clients always send it, and the commands of some versions expect it.
+      // Nomad clients always send it, and some CLI versions expect it.
       fields.add("NetworkStatus") { out in
         out.packMapHeader(3)
         out.pack("Address")

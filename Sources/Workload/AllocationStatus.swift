@@ -7,6 +7,6 @@ public enum DesiredStatus: String, Sendable {
 public enum ClientStatus: String, Sendable {
   case pending, running, complete, failed, lost, unknown
 
-  /// Nothing runs any more, and nothing is held.
+  /// Terminal on the client: nothing is running, and no resources are held.
   public var hasEnded: Bool { self == .complete || self == .failed || self == .lost }
 }

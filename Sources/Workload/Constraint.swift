@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What a node must satisfy: two strings, in which `${...}` stands for a value of the node, and how they are compared.
+/// A condition that a node must satisfy: two strings, in which `${...}` interpolates a node value, and an operator.
 public struct Constraint: Hashable, Sendable, DecodedRecord {
   public var left = ""
   public var right = ""

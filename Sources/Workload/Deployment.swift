@@ -38,8 +38,8 @@ public struct Deployment: Hashable, Sendable {
     jobCreateIndex = job.createIndex
   }
 
-  /// Whether it is about this version of this job, and not of an earlier one that had the same name.
-  public func isAbout(_ job: Job) -> Bool { jobCreateIndex == job.createIndex && jobVersion == job.version }
+  /// Whether it is for this version of this job, and not for an earlier job with the same ID.
+  public func isFor(_ job: Job) -> Bool { jobCreateIndex == job.createIndex && jobVersion == job.version }
 
   /// Canaries were placed but have not been promoted.
   public var waitsForPromotion: Bool {
@@ -60,13 +60,13 @@ extension Deployment: DecodedRecord {
     id = DeploymentID(high: 0, low: 0)
     jobKey = JobKey(id: "")
     var again = MessagePackReader(map)
-    var isNamed = false
+    var hasID = false
     try again.readFields { key, value throws(WireError) in
       switch key {
       case "ID":
         guard let id: DeploymentID = try value.readID() else { throw .malformed }
         self.id = id
-        isNamed = true
+        hasID = true
       case "Namespace": jobKey.namespace = try value.readString()
       case "JobID": jobKey.id = try value.readString()
       case "JobVersion": jobVersion = try value.readUInt64()
@@ -84,10 +84,10 @@ extension Deployment: DecodedRecord {
       default: try value.skip()
       }
     }
-    guard isNamed else { throw .malformed }
+    guard hasID else { throw .malformed }
   }
 
-  /// Every field, as Nomad servers send them.
+  /// Writes every field, as Nomad servers do.
   public func pack(into out: inout [UInt8]) {
     out.packMapHeader(fields.count + Self.managedFields.count)
     out.append(contentsOf: fields.bytes)

@@ -3,7 +3,7 @@ import Wire
 
 /// The progress of one group in a deployment.
 ///
-/// The desired numbers are fixed when the deployment is made; every server counts the others from the allocations.
+/// The desired counts are fixed when the deployment is created; every server derives the others from the allocations.
 public struct DeploymentGroup: Hashable, Sendable, DecodedRecord {
   public var autoRevert = false
   public var autoPromote = false

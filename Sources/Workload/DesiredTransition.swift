@@ -7,10 +7,10 @@ public struct DesiredTransition: Hashable, Sendable, DecodedRecord {
   public var migrates: Bool?
   /// A failed allocation of a deployment may be replaced.
   public var reschedules: Bool?
-  /// It is replaced now, whatever the policy says.
+  /// Reschedule now, regardless of the policy.
   public var forcesReschedule: Bool?
   public var skipsShutdownDelay: Bool?
-  /// Its end at a drain's deadline counts as done.
+  /// If stopped at a drain deadline, it counts as done and is not replaced.
   public var isNotReplaced: Bool?
 
   public init() {}

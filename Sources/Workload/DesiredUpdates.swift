@@ -18,7 +18,7 @@ public struct DesiredUpdates: Hashable, Sendable, DecodedRecord {
 
   public init() {}
 
-  private static var places: [(name: StaticString, path: WritableKeyPath<DesiredUpdates, Int>)] {
+  private static var wireFields: [(name: StaticString, path: WritableKeyPath<DesiredUpdates, Int>)] {
     [
       ("Canary", \.canary), ("DestructiveUpdate", \.destructiveUpdate), ("Disconnect", \.disconnect),
       ("Ignore", \.ignore), ("InPlaceUpdate", \.inPlaceUpdate), ("Migrate", \.migrate), ("Place", \.place),
@@ -28,25 +28,25 @@ public struct DesiredUpdates: Hashable, Sendable, DecodedRecord {
   }
 
   init(_ reader: inout MessagePackReader) throws(WireError) {
-    let places = Self.places
+    let wireFields = Self.wireFields
     try reader.readFields { key, value throws(WireError) in
-      guard let place = places.firstIndex(where: { key.equals($0.name) }) else { return _ = try value.skip() }
-      self[keyPath: places[place].path] = try value.readInt()
+      guard let position = wireFields.firstIndex(where: { key.equals($0.name) }) else { return _ = try value.skip() }
+      self[keyPath: wireFields[position].path] = try value.readInt()
     }
   }
 
-  /// Every field, as Nomad servers send them.
+  /// Writes every field, as Nomad servers do.
   public func pack(into out: inout [UInt8]) {
-    let places = Self.places
-    out.packMapHeader(places.count)
-    for place in places {
-      out.pack(place.name)
-      out.pack(signed: Int64(self[keyPath: place.path]))
+    let wireFields = Self.wireFields
+    out.packMapHeader(wireFields.count)
+    for field in wireFields {
+      out.pack(field.name)
+      out.pack(signed: Int64(self[keyPath: field.path]))
     }
   }
 
-  /// Each count by the name that peers use.
+  /// The counts, keyed by Nomad's field names.
   public var counts: NameMap<Int> {
-    NameMap(Self.places.map { (name: "\($0.name)", value: self[keyPath: $0.path]) })
+    NameMap(Self.wireFields.map { (name: "\($0.name)", value: self[keyPath: $0.path]) })
   }
 }

@@ -3,7 +3,7 @@ import Wire
 
 /// What happens to a group's allocations on a disconnected node.
 public struct DisconnectStrategy: Hashable, Sendable, DecodedRecord {
-  /// Which of the two stays when a node comes back and its allocation has been replaced.
+  /// Which allocation to keep when a node reconnects after its allocation was replaced.
   public enum Reconcile: String, Sendable {
     case bestScore = "best_score"
     case keepOriginal = "keep_original"
@@ -11,9 +11,9 @@ public struct DisconnectStrategy: Hashable, Sendable, DecodedRecord {
     case longestRunning = "longest_running"
   }
 
-  /// How long an allocation is `unknown` before it counts as lost; 0: at once.
+  /// How long an allocation is `unknown` before it counts as lost; 0: immediately.
   public var lostAfter = Interval.zero
-  /// The client ends the allocation by itself after this time.
+  /// The client stops the allocation on its own after this time.
   public var stopOnClientAfter: Interval?
   public var replaces = true
   public var reconcile = Reconcile.bestScore

@@ -3,7 +3,7 @@ import Wire
 
 /// Whether two encoded values are equivalent, however each peer encoded them.
 struct EncodedComparison {
-  /// How absent things count.
+  /// How absent values are treated.
   enum Style {
     /// Parts of a record: nil, zero, an empty string, list or map, and an absent field are all the same.
     case record
@@ -70,7 +70,7 @@ struct EncodedComparison {
     style == .record ? try Self.isEmpty(value, style) : false
   }
 
-  /// Where the value of the first key that is wanted lies in an encoded map.
+  /// The range of the value of the first matching key in an encoded map.
   static func find(in map: RawSpan, where isWanted: (RawSpan) -> Bool) throws(WireError) -> Range<Int>? {
     var reader = MessagePackReader(map)
     for _ in 0..<(try reader.readMapHeader()) {

@@ -1,8 +1,8 @@
 import Base
 import Wire
 
-/// Fields of a record as they came: encoded pairs without the map's header. What this version does not know, or never
-/// changes, is kept here, so that a record of a newer server loses nothing on its way through ours.
+/// A record's fields as received: encoded pairs without the map header. Unknown and immutable fields are kept here, so
+/// that a record from a newer server passes through without loss.
 public struct EncodedFields: Hashable, Sendable {
   public private(set) var count = 0
   public private(set) var bytes: [UInt8] = []
@@ -25,7 +25,7 @@ public struct EncodedFields: Hashable, Sendable {
   }
 
   init(pairs kept: [Range<Int>], of map: RawSpan) {
-    // Records live long, so no capacity is wasted. The spare bytes take an allocation's sum of resources.
+    // Records are long-lived, so reserve no more than needed. The spare bytes are for an allocation's resource total.
     if !kept.isEmpty { bytes.reserveCapacity(kept.reduce(48) { $0 + $1.count }) }
     for range in kept { bytes.append(contentsOf: map.extracting(range)) }
     count = kept.count
@@ -33,7 +33,7 @@ public struct EncodedFields: Hashable, Sendable {
 
   init(capacity: Int) { bytes.reserveCapacity(capacity) }
 
-  /// Where the encoded value of a field lies in `bytes`; nil when the field is absent. O(number of fields).
+  /// The range of a field's encoded value in `bytes`; nil when the field is absent. O(number of fields).
   public func range(of name: StaticString) -> Range<Int>? {
     var reader = MessagePackReader(bytes.bytes)
     do throws(WireError) {

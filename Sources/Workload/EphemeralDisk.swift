@@ -3,10 +3,10 @@ import Wire
 
 /// The disk that the tasks of an allocation share.
 public struct EphemeralDisk: Hashable, Sendable, DecodedRecord {
-  /// The replacement is placed on the same node if possible, and finds the data.
+  /// The replacement is placed on the same node if possible, and keeps the data.
   public var isSticky = false
   public var megabytes = 0
-  /// The data are fetched from another node.
+  /// The data is fetched from another node.
   public var migrates = false
 
   public init() {}

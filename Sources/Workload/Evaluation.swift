@@ -44,12 +44,12 @@ public struct Evaluation: Hashable, Sendable {
   public var nodeModifyIndex: UInt64 = 0
   public var deploymentID: DeploymentID?
   public var wait = Interval.zero
-  /// Not before this time; zero: at once.
+  /// Do not process before this time; zero means no delay.
   public var waitUntil = GoTime.zero
   public var nextEvaluation: EvaluationID?
   public var previousEvaluation: EvaluationID?
   public var blockedEvaluation: EvaluationID?
-  /// By group: why allocations of it could not be placed.
+  /// By group: why its allocations could not be placed.
   public var failedGroups: NameMap<PlacementMetric> = [:]
   /// Unplaced allocations, by group.
   public var queuedAllocations: NameMap<Int> = [:]
@@ -82,19 +82,19 @@ extension Evaluation: DecodedRecord {
     self.init(id: EvaluationID(high: 0, low: 0), jobKey: JobKey(id: ""), triggeredBy: "")
     fields = try EncodedFields(of: map, without: Self.managedFields)
     var again = MessagePackReader(map)
-    var isNamed = false
+    var hasID = false
     try again.readFields { key, value throws(WireError) in
       if key.equals("ID"), let id: EvaluationID = try value.readID() {
         self.id = id
-        isNamed = true
-      } else if try !readOrder(key, &value), try !readOutcome(key, &value) {
+        hasID = true
+      } else if try !readRequest(key, &value), try !readOutcome(key, &value) {
         try value.skip()
       }
     }
-    guard isNamed else { throw .malformed }
+    guard hasID else { throw .malformed }
   }
 
-  private mutating func readOrder(_ key: RawSpan, _ value: inout MessagePackReader) throws(WireError) -> Bool {
+  private mutating func readRequest(_ key: RawSpan, _ value: inout MessagePackReader) throws(WireError) -> Bool {
     switch key {
     case "Namespace": jobKey.namespace = try value.readString()
     case "JobID": jobKey.id = try value.readString()

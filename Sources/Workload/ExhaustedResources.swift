@@ -21,7 +21,7 @@ public struct ExhaustedResources: Hashable, Sendable, DecodedRecord {
     }
   }
 
-  /// Every member of Go's `Resources`: commands print them all.
+  /// Writes every field of Go's `Resources`, because the CLI prints them all.
   func pack(into out: inout [UInt8]) {
     out.packMapHeader(9)
     out.pack("CPU")

@@ -10,7 +10,7 @@ public struct FieldWriter {
   /// Appends a map to `out`; `body` adds its pairs.
   static func map(into out: inout [UInt8], _ body: (inout FieldWriter) -> Void) {
     let start = out.count
-    // The number of pairs is known at the end: a header of three bytes can hold any.
+    // The pair count is only known at the end; a three-byte header fits any count.
     out.append(0xDE)
     out.append(bigEndian: UInt16(0))
     var writer = FieldWriter(taking: &out)
@@ -24,7 +24,7 @@ public struct FieldWriter {
     swap(&bytes, &out)
   }
 
-  /// A pair whose value `body` appends: exactly one.
+  /// Adds a pair; `body` appends exactly one value.
   mutating func add(_ key: StaticString, _ body: (inout [UInt8]) -> Void) {
     bytes.pack(key)
     body(&bytes)
@@ -49,7 +49,7 @@ public struct FieldWriter {
     if flag { add(key) { $0.pack(true) } }
   }
 
-  /// A pointer: false is written, nil is not.
+  /// A Go `*bool`: false is written, nil is not.
   mutating func add(_ key: StaticString, pointer flag: Bool?) {
     if let flag { add(key) { $0.pack(flag) } }
   }

@@ -1,7 +1,7 @@
 import Wire
 
 extension Job {
-  /// The same job with `Stop` set; nil only if its encoded form were damaged.
+  /// The same job with `Stop` set; nil only if its encoded form is corrupt.
   public var stopped: Job? { changed { $0.set("Stop") { $0.pack(true) } } }
 
   /// With some fields of the encoded form replaced.

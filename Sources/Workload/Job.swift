@@ -6,7 +6,7 @@ import Wire
 /// The specification is shared by all copies of this value, so that every allocation can carry its job.
 @dynamicMemberLookup
 public struct Job: Sendable {
-  /// As the command shows it; computed by every server from allocations and evaluations (`JobStatus`).
+  /// As shown by the CLI; computed by every server from allocations and evaluations (`JobStatus`).
   public var status = ""
   public var statusDescription = ""
   /// A deployment of this version has succeeded.
@@ -15,7 +15,7 @@ public struct Job: Sendable {
   public var submitTime = WallTime(unixNanoseconds: 0)
   public var createIndex: UInt64 = 0
   public var modifyIndex: UInt64 = 0
-  /// The index of the specification: status and stability do not move it.
+  /// The index of the last specification change; status and stability do not affect it.
   public var jobModifyIndex: UInt64 = 0
 
   private var body: Body
@@ -31,7 +31,7 @@ public struct Job: Sendable {
 
   public init(_ specification: JobSpecification) { body = Body(specification) }
 
-  /// Gives up its own copy of the specification if the other job has the same. Returns whether it did.
+  /// Shares the other job's specification if it is identical. Returns whether it did.
   @discardableResult
   public mutating func shareSpecification(with other: Job?) -> Bool {
     guard let other, other.version == version, other.body.specification.fields == body.specification.fields else {

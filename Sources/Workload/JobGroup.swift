@@ -19,7 +19,7 @@ public struct JobGroup: Hashable, Sendable {
   public var volumes: [VolumeRequest] = []
   public var shutdownDelay: Interval?
   public var maxRunDuration: Interval?
-  /// Where the group's encoded map lies in the fields of its job.
+  /// Where the group's encoded map is within the job's fields.
   public var place = 0..<0
 
   public init(name: String, count: Int = 1) {
@@ -29,7 +29,7 @@ public struct JobGroup: Hashable, Sendable {
 
   init(_ reader: inout MessagePackReader) throws(WireError) {
     let start = reader.offset
-    var older = OlderDisconnect()
+    var older = LegacyDisconnect()
     try reader.readFields { key, value throws(WireError) in
       switch key {
       case "Name": name = try value.readString()
@@ -59,7 +59,7 @@ public struct JobGroup: Hashable, Sendable {
   }
 
   /// The fields that `disconnect` replaced in Nomad 1.8.
-  private struct OlderDisconnect {
+  private struct LegacyDisconnect {
     private var lostAfter: Interval?
     private var stopAfter: Interval?
     private var isNotReplaced = false
@@ -87,7 +87,7 @@ public struct JobGroup: Hashable, Sendable {
     }
   }
 
-  /// The longest time that one of the tasks may take to end.
+  /// The longest `kill_timeout` of the group's tasks.
   public var longestKillTimeout: Interval { tasks.map(\.killTimeout).max() ?? .zero }
 }
 

@@ -6,16 +6,16 @@ extension JobSpecification {
   public enum Change: Sendable {
     /// The allocation keeps running and is updated in place.
     case inPlace
-    /// A new allocation takes its place.
+    /// A destructive update: the allocation is replaced.
     case replacement
   }
 
-  /// What it takes to bring allocations of `group` from `old` to this version.
+  /// The change needed to bring allocations of `group` from `old` to this version.
   public func change(of group: String, since old: JobSpecification) -> Change {
     guard let new = self.group(group), let previous = old.group(group), new.tasks.count == previous.tasks.count,
       isSame("Meta", .tree, since: old)
     else { return .replacement }
-    let groups = (place: new.place, old: previous.place)
+    let groups = (new: new.place, old: previous.place)
     let isSameGroup =
       isSame(Self.groupFields, .record, groups, old) && isSame("Meta", .tree, groups, old)
       && hasSameConnections(groups, old)
@@ -34,19 +34,19 @@ extension JobSpecification {
     "User", "Vault", "VolumeMounts",
   ]
 
-  private typealias Places = (place: Range<Int>, old: Range<Int>)
+  private typealias Ranges = (new: Range<Int>, old: Range<Int>)
 
   private func isSame(_ task: JobTask, _ former: JobTask, since old: JobSpecification) -> Bool {
-    let places = (place: task.place, old: former.place)
-    return isSame(Self.taskFields, .record, places, old)
-      && ["Config", "Env", "Meta"].allSatisfy { isSame($0, .tree, places, old) }
-      && isSame("Disabled", of: "LogConfig", places, old) && isSame("RenderTemplates", of: "RestartPolicy", places, old)
+    let ranges = (new: task.place, old: former.place)
+    return isSame(Self.taskFields, .record, ranges, old)
+      && ["Config", "Env", "Meta"].allSatisfy { isSame($0, .tree, ranges, old) }
+      && isSame("Disabled", of: "LogConfig", ranges, old) && isSame("RenderTemplates", of: "RestartPolicy", ranges, old)
   }
 
   /// Connect blocks count, their upstreams do not.
-  private func hasSameConnections(_ places: Places, _ old: JobSpecification) -> Bool {
+  private func hasSameConnections(_ ranges: Ranges, _ old: JobSpecification) -> Bool {
     // Connect is only passed through, so any difference counts.
-    connections(places.place) == old.connections(places.old)
+    connections(ranges.new) == old.connections(ranges.old)
   }
 
   private func connections(_ group: Range<Int>) -> [[UInt8]] {
@@ -68,21 +68,21 @@ extension JobSpecification {
   }
 
   private func isSame(
-    _ names: [StaticString], _ style: EncodedComparison.Style, _ places: Places, _ old: JobSpecification
+    _ names: [StaticString], _ style: EncodedComparison.Style, _ ranges: Ranges, _ old: JobSpecification
   ) -> Bool {
-    names.allSatisfy { isSame($0, style, places, old) }
+    names.allSatisfy { isSame($0, style, ranges, old) }
   }
 
   private func isSame(
-    _ name: StaticString, _ style: EncodedComparison.Style, _ places: Places, _ old: JobSpecification
+    _ name: StaticString, _ style: EncodedComparison.Style, _ ranges: Ranges, _ old: JobSpecification
   ) -> Bool {
-    isSame(range(of: name, in: places.place), old.range(of: name, in: places.old), style, old)
+    isSame(range(of: name, in: ranges.new), old.range(of: name, in: ranges.old), style, old)
   }
 
   /// A field of a part that may be absent.
-  private func isSame(_ name: StaticString, of part: StaticString, _ places: Places, _ old: JobSpecification) -> Bool {
-    let new = range(of: part, in: places.place).flatMap { range(of: name, in: $0) }
-    let former = old.range(of: part, in: places.old).flatMap { old.range(of: name, in: $0) }
+  private func isSame(_ name: StaticString, of part: StaticString, _ ranges: Ranges, _ old: JobSpecification) -> Bool {
+    let new = range(of: part, in: ranges.new).flatMap { range(of: name, in: $0) }
+    let former = old.range(of: part, in: ranges.old).flatMap { old.range(of: name, in: $0) }
     return isSame(new, former, .record, old)
   }
 
@@ -101,7 +101,7 @@ extension JobSpecification {
     return EncodedComparison(style: style).areEqual(value.bytes, older.bytes)
   }
 
-  /// Where a field of the encoded map at `map` lies in the job's fields; nil also when there is no map.
+  /// The range, within the job's fields, of a field of the encoded map at `map`; nil if either is missing.
   private func range(of name: StaticString, in map: Range<Int>) -> Range<Int>? {
     let found = try? EncodedComparison.find(in: fields.bytes.bytes(map), where: { $0.equals(name) })
     return found.map { map.lowerBound + $0.lowerBound..<map.lowerBound + $0.upperBound }
@@ -112,12 +112,12 @@ extension JobSpecification {
   /// Whether the specifications are equivalent. Registering an unchanged job creates no new version.
   public func isSame(as other: JobSpecification) -> Bool {
     if fields == other.fields { return true }
-    var mine: [UInt8] = []
-    var others: [UInt8] = []
-    mine.packMapHeader(fields.count)
-    mine += fields.bytes
-    others.packMapHeader(other.fields.count)
-    others += other.fields.bytes
-    return EncodedComparison(style: .record).areEqual(mine.bytes, others.bytes)
+    var ours: [UInt8] = []
+    var theirs: [UInt8] = []
+    ours.packMapHeader(fields.count)
+    ours += fields.bytes
+    theirs.packMapHeader(other.fields.count)
+    theirs += other.fields.bytes
+    return EncodedComparison(style: .record).areEqual(ours.bytes, theirs.bytes)
   }
 }

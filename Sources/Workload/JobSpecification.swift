@@ -24,7 +24,7 @@ public struct JobSpecification: Hashable, Sendable {
   public var isPeriodic = false
   public var isParameterized = false
   public var isDispatched = false
-  /// Patterns: `*` stands for any text.
+  /// Glob patterns: `*` matches any string.
   public var datacenters: [String] = []
   public var nodePool = ""
   public var constraints: [Constraint] = []

@@ -1,5 +1,5 @@
-/// The status of a job as commands show it. Every server computes it whenever the job, its evaluations or its
-/// allocations are written.
+/// A job's status as shown by the CLI. Every server computes it whenever the job, its evaluations or its allocations
+/// are written.
 public enum JobStatus: String, Sendable {
   case pending, running, dead
 
@@ -15,14 +15,14 @@ public enum JobStatus: String, Sendable {
       self = .running
       return
     }
-    var hasBeenLookedAt = false
+    var hasEvaluations = false
     for evaluation in evaluations {
       if !evaluation.status.isFinal {
         self = .pending
         return
       }
-      hasBeenLookedAt = true
+      hasEvaluations = true
     }
-    self = hasBeenLookedAt || job.isStopped ? .dead : .pending
+    self = hasEvaluations || job.isStopped ? .dead : .pending
   }
 }

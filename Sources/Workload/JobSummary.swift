@@ -99,7 +99,7 @@ public struct JobSummary: Hashable, Sendable, DecodedRecord {
     }
   }
 
-  public mutating func note(_ new: Allocation, insteadOf old: Allocation?, at index: UInt64) {
+  public mutating func note(_ new: Allocation, replacing old: Allocation?, at index: UInt64) {
     var counts = groups[new.groupName] ?? Counts()
     counts.move(from: old?.clientStatus, to: new.clientStatus)
     if old == nil { counts.queued = max(0, counts.queued - 1) }
@@ -115,8 +115,8 @@ public struct JobSummary: Hashable, Sendable, DecodedRecord {
     }
   }
 
-  /// A child has another status; `old` nil: it is new, `new` nil: it was deleted.
-  public mutating func noteChild(_ new: JobStatus?, insteadOf old: JobStatus?, at index: UInt64) {
+  /// A child's status changed. `old` is nil for a new child, `new` for a deleted one.
+  public mutating func noteChild(_ new: JobStatus?, replacing old: JobStatus?, at index: UInt64) {
     guard new != old else { return }
     switch old {
     case .pending: children.pending = max(0, children.pending - 1)

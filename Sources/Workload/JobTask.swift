@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// One task of a group, as far as decisions need it. Everything else is found through `place`.
+/// One task of a group, with the fields that scheduling needs. The rest is found through `place`.
 public struct JobTask: Hashable, Sendable {
   public var name = ""
   public var driver = ""
@@ -17,11 +17,11 @@ public struct JobTask: Hashable, Sendable {
   public var shutdownDelay = Interval.zero
   /// `connect-proxy:NAME` and the like.
   public var kind = ""
-  /// Its default identity is in its environment or in a file.
+  /// Its default identity is exposed in its environment or in a file.
   public var seesIdentity = false
   /// It has templates or secrets, for which its client may read variables and services.
   public var readsCluster = false
-  /// Where the task's encoded map lies in the fields of its job.
+  /// Where the task's encoded map is within the job's fields.
   public var place = 0..<0
 
   public init(name: String, driver: String) {
@@ -47,15 +47,15 @@ public struct JobTask: Hashable, Sendable {
       case "ShutdownDelay": shutdownDelay = try value.readInterval()
       case "Kind": kind = try value.readString()
       case "Identity":
-        var isShown = false
+        var isExposed = false
         try value.readFields { key, flag throws(WireError) in
           if key.equals("Env") || key.equals("File") {
-            isShown = try flag.readBool() || isShown
+            isExposed = try flag.readBool() || isExposed
           } else {
             try flag.skip()
           }
         }
-        seesIdentity = isShown
+        seesIdentity = isExposed
       case "Templates", "Secrets":
         for _ in 0..<(try value.readArrayHeader()) {
           readsCluster = true

@@ -1,4 +1,4 @@
-/// Values by name, sorted by name: no hash order reaches a decision, and small maps stay small.
+/// Values by name, sorted by name: no decision depends on hash order, and small maps stay small.
 ///
 /// Inlinable throughout: without it every access from another module searches for the type's metadata, which was a
 /// quarter of the time that placing an allocation took.
@@ -24,16 +24,16 @@
 
   @inlinable public subscript(name: String) -> Value? {
     get {
-      let place = place(of: name)
-      return place < pairs.count && pairs[place].name == name ? pairs[place].value : nil
+      let position = position(of: name)
+      return position < pairs.count && pairs[position].name == name ? pairs[position].value : nil
     }
     set {
-      let place = place(of: name)
-      let isPresent = place < pairs.count && pairs[place].name == name
+      let position = position(of: name)
+      let isPresent = position < pairs.count && pairs[position].name == name
       switch (newValue, isPresent) {
-      case (let value?, true): pairs[place].value = value
-      case (let value?, false): pairs.insert((name, value), at: place)
-      case (nil, true): pairs.remove(at: place)
+      case (let value?, true): pairs[position].value = value
+      case (let value?, false): pairs.insert((name, value), at: position)
+      case (nil, true): pairs.remove(at: position)
       case (nil, false): break
       }
     }
@@ -45,7 +45,7 @@
   }
 
   /// The index or insertion point of the name. Peers send most maps sorted, so the end is checked first.
-  @inlinable func place(of name: String) -> Int {
+  @inlinable func position(of name: String) -> Int {
     guard let last = pairs.last, name <= last.name else { return pairs.count }
     var low = 0
     var high = pairs.count

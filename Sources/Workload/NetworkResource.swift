@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// A network as a group asks for it, as an allocation was given it, or as a node offers it.
+/// A network: requested by a group, assigned to an allocation, or offered by a node.
 public struct NetworkResource: Hashable, Sendable, DecodedRecord {
   /// `host` (also when empty), `bridge`, `none`, `cni/NAME`.
   public var mode = ""

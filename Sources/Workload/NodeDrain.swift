@@ -3,7 +3,7 @@ import Wire
 
 /// How a node is drained.
 public struct NodeDrain: Hashable, Sendable, DecodedRecord {
-  /// 0: none; below 0: everything leaves at once.
+  /// Zero: no deadline. Negative: force the drain immediately.
   public var deadline = Interval.zero
   public var ignoresSystemJobs = false
   /// When the remaining allocations are stopped. Zero: never.

@@ -13,18 +13,18 @@ public struct NodeProfile: Hashable, Sendable {
   public var id: RecordID<NodeProfile>
   public var name = ""
   public var datacenter = ""
-  /// `default` for clients that know no pools.
+  /// `default` for clients that predate node pools.
   public var pool = "default"
   public var nodeClass = ""
   public var status = Status.unset
   public var isEligible = true
-  /// Nil: it is not draining.
+  /// Nil if the node is not draining.
   public var drain: NodeDrain?
   public var attributes: NameMap<String> = [:]
   public var meta: NameMap<String> = [:]
   /// By name: detected and healthy.
   public var drivers: NameMap<Bool> = [:]
-  /// By name: may be read only.
+  /// By name: whether the volume is read-only.
   public var hostVolumes: NameMap<Bool> = [:]
   public var resources = NodeResources()
 
@@ -34,19 +34,19 @@ public struct NodeProfile: Hashable, Sendable {
   }
 
   /// New allocations may be placed here.
-  public var takesWork: Bool { status == .ready && isEligible && drain == nil }
+  public var isSchedulable: Bool { status == .ready && isEligible && drain == nil }
 }
 
 extension NodeProfile: DecodedRecord {
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     self.init(id: RecordID(high: 0, low: 0), name: "")
-    var isNamed = false
+    var hasID = false
     try reader.readFields { key, value throws(WireError) in
       switch key {
       case "ID":
         guard let id: RecordID<NodeProfile> = try value.readID() else { throw .malformed }
         self.id = id
-        isNamed = true
+        hasID = true
       case "Name": name = try value.readString()
       case "Datacenter": datacenter = try value.readString()
       case "NodePool":
@@ -67,7 +67,7 @@ extension NodeProfile: DecodedRecord {
       default: try value.skip()
       }
     }
-    guard isNamed else { throw .malformed }
+    guard hasID else { throw .malformed }
   }
 
   private static func driver(_ reader: inout MessagePackReader) throws(WireError) -> Bool {

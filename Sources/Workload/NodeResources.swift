@@ -4,7 +4,7 @@ import Wire
 /// A node's total and reserved resources.
 public struct NodeResources: Hashable, Sendable {
   public struct Address: Hashable, Sendable {
-    /// What jobs call it; `default` for most.
+    /// The host network name, usually `default`.
     public var alias: String
     public var address: String
     /// Reserved ports.
@@ -27,7 +27,7 @@ public struct NodeResources: Hashable, Sendable {
     public init() {}
   }
 
-  /// MHz of all cores.
+  /// Total MHz across all cores.
   public var cpu: Int64 = 0
   public var coreCount = 0
   public var cores: [UInt16] = []
@@ -169,7 +169,7 @@ extension MessagePackReader {
     try readList { reader throws(WireError) in try reader.readInteger(as: UInt16.self) }
   }
 
-  /// The one number of a small map.
+  /// Reads a single integer field from a map.
   fileprivate mutating func readAmount(_ name: StaticString) throws(WireError) -> Int64 {
     var amount: Int64 = 0
     try readFields { key, value throws(WireError) in

@@ -1,14 +1,14 @@
 import Base
 import Wire
 
-/// The result of a placement search: `AllocMetric`, which commands print verbatim.
+/// The result of a placement search: `AllocMetric`, which the CLI prints verbatim.
 public struct PlacementMetric: Hashable, Sendable, DecodedRecord {
   /// The scores of one node.
   public struct NodeScore: Hashable, Sendable {
     public var node: RecordID<NodeProfile>?
     /// `binpack`, `job-anti-affinity`, ...
     public var scores: NameMap<Double> = [:]
-    /// The average of those that count.
+    /// The mean of the applicable scores.
     public var final = 0.0
 
     public init(node: RecordID<NodeProfile>) { self.node = node }
@@ -27,7 +27,7 @@ public struct PlacementMetric: Hashable, Sendable, DecodedRecord {
   public var nodesExhausted = 0
   public var classExhausted: NameMap<Int> = [:]
   public var dimensionExhausted: NameMap<Int> = [:]
-  /// What all failed allocations asked for, by task.
+  /// The total resources of the failed placements, by task.
   public var resourcesExhausted: NameMap<ExhaustedResources> = [:]
   /// The best nodes, best first.
   public var scores: [NodeScore] = []
@@ -67,7 +67,7 @@ public struct PlacementMetric: Hashable, Sendable, DecodedRecord {
     }
   }
 
-  /// Every field, as Nomad servers send them.
+  /// Writes every field, as Nomad servers do.
   func pack(into out: inout [UInt8]) {
     out.packMapHeader(reason.isEmpty ? 16 : 17)
     out.pack("AllocationTime")

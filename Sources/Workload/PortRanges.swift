@@ -1,4 +1,4 @@
-/// Ports as nodes write them: `22,80,8500-8600`.
+/// A port list as nodes report it: `22,80,8500-8600`.
 public struct PortRanges: Hashable, Sendable {
   public private(set) var ranges: [ClosedRange<Int>] = []
 

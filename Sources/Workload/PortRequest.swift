@@ -1,14 +1,14 @@
 import Base
 import Wire
 
-/// A port that a group asks for, or that it was given.
+/// A requested or assigned port.
 public struct PortRequest: Hashable, Sendable, DecodedRecord {
   public var label = ""
-  /// The port of the host; 0: any free one.
+  /// The host port; 0 for a dynamic port.
   public var value = 0
   /// The port inside the network namespace; 0: not mapped, -1: the same as the host's.
   public var to = 0
-  /// The alias of the host's address; empty: `default`.
+  /// The host network name; empty means `default`.
   public var hostNetwork = ""
   public var ignoresCollision = false
 

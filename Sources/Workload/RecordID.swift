@@ -17,7 +17,7 @@ public struct RecordID<Record>: Hashable, Comparable, Sendable, CustomStringConv
     low = random.next() & 0x3FFF_FFFF_FFFF_FFFF | 0x8000_0000_0000_0000
   }
 
-  /// Nil unless it is 32 hexadecimal digits with hyphens at the usual places.
+  /// Nil unless it is 32 hexadecimal digits with hyphens in the usual positions.
   public init?(_ text: String) { self.init(Array(text.utf8).bytes) }
 
   init?(_ text: RawSpan) {
@@ -79,7 +79,7 @@ public typealias AllocationID = RecordID<Allocation>
 public typealias EvaluationID = RecordID<Evaluation>
 public typealias DeploymentID = RecordID<Deployment>
 
-/// What names a job: IDs are unique within a namespace.
+/// Identifies a job: IDs are unique within a namespace.
 public struct JobKey: Hashable, Comparable, Sendable {
   public var namespace: String
   public var id: String

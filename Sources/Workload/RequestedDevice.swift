@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Devices that a task asks for.
+/// A task's device request.
 public struct RequestedDevice: Hashable, Sendable, DecodedRecord {
   /// `type`, `vendor/type` or `vendor/type/name`.
   public var name = ""

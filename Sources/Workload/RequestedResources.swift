@@ -1,13 +1,13 @@
 import Base
 import Wire
 
-/// What one task asks for.
+/// The resources that one task requests.
 public struct RequestedResources: Hashable, Sendable, DecodedRecord {
   /// MHz; ignored when there are `cores`.
   public var cpu = 0
   public var cores = 0
   public var memoryMB = 0
-  /// What the task may use when the node has it; -1: no limit. Never counted.
+  /// The memory oversubscription limit; -1 for none. Not counted for placement.
   public var memoryMaxMB = 0
   public var secretsMB = 0
   public var devices: [RequestedDevice] = []

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Whether and when a failed allocation gets another attempt, usually on another node.
+/// Whether and when a failed allocation is rescheduled, usually on another node.
 public struct ReschedulePolicy: Hashable, Sendable, DecodedRecord {
   public enum DelayFunction: String, Sendable {
     case constant, exponential, fibonacci
@@ -17,7 +17,7 @@ public struct ReschedulePolicy: Hashable, Sendable, DecodedRecord {
 
   public init() {}
 
-  /// False: never.
+  /// False if failed allocations are never rescheduled.
   public var isEnabled: Bool { isUnlimited || (attempts > 0 && interval > .zero) }
 
   init(_ reader: inout MessagePackReader) throws(WireError) {

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// The attempts that led to an allocation.
+/// The reschedule attempts that led to an allocation.
 public struct RescheduleTracker: Hashable, Sendable, DecodedRecord {
   public struct Event: Hashable, Sendable, DecodedRecord {
     public var time = WallTime(unixNanoseconds: 0)

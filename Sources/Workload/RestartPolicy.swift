@@ -1,12 +1,12 @@
 import Base
 import Wire
 
-/// How often a client starts a task again before it gives up.
+/// How often a client restarts a task before giving up.
 public struct RestartPolicy: Hashable, Sendable, DecodedRecord {
   public var attempts = 0
   public var interval = Interval.zero
   public var delay = Interval.zero
-  /// `fail` or `delay`: what follows when the attempts of an interval are used up.
+  /// `fail` or `delay`: what happens when the attempts of an interval are used up.
   public var mode = ""
   public var rendersTemplates = false
 

@@ -11,9 +11,9 @@ public struct SchedulerSettings: Hashable, Sendable {
   }
 
   public var algorithm = Algorithm.binpack
-  /// Tasks may use more memory than they ask for.
+  /// Tasks may use more memory than they reserve.
   public var allowsMemoryOversubscription = false
-  /// Types of job that may evict less important ones.
+  /// Job types that may preempt lower-priority jobs.
   public var preemptingTypes: Set<JobType> = [.system]
 
   public init() {}

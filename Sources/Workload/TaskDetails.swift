@@ -61,7 +61,7 @@ extension TaskDetails.VolumeMount {
 }
 
 extension MessagePackReader {
-  /// One string of a map; empty when the map or the text is missing.
+  /// Reads a single string field from a map; empty if the map or the field is missing.
   fileprivate mutating func readField(_ name: StaticString) throws(WireError) -> String {
     var text = ""
     try readFields { key, value throws(WireError) in
@@ -72,7 +72,7 @@ extension MessagePackReader {
 }
 
 extension JobSpecification {
-  /// Decodes what only the client needs of one of this job's tasks.
+  /// Decodes the client-only fields of one of this job's tasks.
   public func details(of task: JobTask) throws(WireError) -> TaskDetails {
     guard task.place.upperBound <= fields.bytes.count else { throw .malformed }
     var reader = MessagePackReader(fields.bytes.bytes(task.place))

@@ -3,7 +3,7 @@ import Wire
 
 /// Something that happened to a task, as `nomad alloc status` lists it.
 public struct TaskEvent: Hashable, Sendable {
-  /// `Started`, `Terminated` and so on: tools compare these words.
+  /// `Started`, `Terminated` and so on; tools match on these strings.
   public var type: String
   public var time: WallTime
   /// Human-readable.
@@ -18,15 +18,15 @@ public struct TaskEvent: Hashable, Sendable {
     self.details = details
   }
 
-  /// The members that the commands of Nomad 1.1 read instead of `Details`.
-  private static let olderTexts: [(detail: String, member: StaticString)] = [
+  /// The fields that the Nomad 1.1 CLI reads instead of `Details`.
+  private static let legacyStrings: [(detail: String, member: StaticString)] = [
     ("download_error", "DownloadError"), ("driver_error", "DriverError"), ("failed_sibling", "FailedSibling"),
     ("kill_error", "KillError"), ("kill_reason", "KillReason"), ("message", "Message"),
     ("restart_reason", "RestartReason"), ("setup_error", "SetupError"), ("task_signal", "TaskSignal"),
     ("task_signal_reason", "TaskSignalReason"), ("validation_error", "ValidationError"),
   ]
 
-  private static let olderNumbers: [(detail: String, member: StaticString)] = [
+  private static let legacyNumbers: [(detail: String, member: StaticString)] = [
     ("exit_code", "ExitCode"), ("signal", "Signal"), ("start_delay", "StartDelay"),
   ]
 
@@ -37,8 +37,8 @@ public struct TaskEvent: Hashable, Sendable {
       fields.add("DisplayMessage", message)
       fields.add("Details", details) { $0.pack($1) }
       fields.add("FailsTask", details["fails_task"] == "true")
-      for (detail, member) in Self.olderTexts { fields.add(member, details[detail] ?? "") }
-      for (detail, member) in Self.olderNumbers {
+      for (detail, member) in Self.legacyStrings { fields.add(member, details[detail] ?? "") }
+      for (detail, member) in Self.legacyNumbers {
         fields.add(member, signed: details[detail].flatMap { Int64($0) } ?? 0)
       }
       fields.add("KillTimeout", details["kill_timeout"].flatMap { GoDuration.parse($0) } ?? .zero)

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// How a group moves on to a new version of its job.
+/// How a group is updated to a new job version.
 public struct UpdateStrategy: Hashable, Sendable, DecodedRecord {
   public var stagger = Interval.zero
   /// 0: everything at once, and no deployment.
@@ -12,7 +12,7 @@ public struct UpdateStrategy: Hashable, Sendable, DecodedRecord {
   public var progressDeadline = Interval.zero
   public var autoRevert = false
   public var autoPromote = false
-  /// Allocations; in system jobs percent of the nodes.
+  /// A number of allocations; for system jobs, a percentage of nodes.
   public var canary = 0
 
   public init() {}

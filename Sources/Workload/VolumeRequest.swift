@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// A volume that the nodes of a group must have.
+/// A volume that a group requires on its nodes.
 public struct VolumeRequest: Hashable, Sendable, DecodedRecord {
   public var name = ""
   /// `host` or `csi`.

@@ -37,25 +37,25 @@ struct APIClient {
 
   func delete(_ path: String, _ query: [Parameter]) throws(ClientError) { _ = try send("DELETE", path, query) }
 
-  /// Throws for every status but 200, as HashiCorp's client does.
+  /// Throws for every status but 200, as Nomad's client does.
   func send(
     _ method: String, _ path: String, _ query: [Parameter] = [], body: [UInt8]? = nil,
     sink: (([UInt8]) -> Void)? = nil
   ) throws(ClientError) -> HTTPResponse {
     let response = try sendAny(method, path, query, body: body, sink: sink)
     guard response.status == 200 else {
-      throw ClientError(text: Self.refusal(response))
+      throw ClientError(text: Self.errorMessage(response))
     }
     return response
   }
 
-  /// The body without spaces and line ends around it.
-  static func refusal(_ response: HTTPResponse) -> String {
+  /// The error message for an unexpected status, with the body trimmed.
+  static func errorMessage(_ response: HTTPResponse) -> String {
     let text = String(decoding: response.body, as: UTF8.self).trimmed
     return "Unexpected response code: \(response.status) (\(text))"
   }
 
-  /// Returns the response, whatever its status.
+  /// Returns the response regardless of its status.
   func sendAny(
     _ method: String, _ path: String, _ query: [Parameter] = [], headers: [HTTPHeader] = [], body: [UInt8]? = nil,
     sink: (([UInt8]) -> Void)? = nil
@@ -91,7 +91,7 @@ struct APIClient {
     return request
   }
 
-  /// A space is a plus sign, as Go writes queries.
+  /// Encodes a space as a plus sign, as Go does.
   private func queryEncoded(_ text: String) -> String { text.percentEncoded().replacing("%20", with: "+") }
 
   func json(_ response: HTTPResponse) throws(ClientError) -> JSONValue {

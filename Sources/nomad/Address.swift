@@ -13,7 +13,7 @@ struct Address: Equatable {
   /// `scheme://authority`, or nothing when the URL had no scheme.
   var text: String { scheme.isEmpty ? "" : scheme + "://" + authority }
 
-  /// Why a text is not a URL, worded as Go's parser does.
+  /// A URL parsing error, worded like Go's.
   struct Failure: Error {
     var text: String
   }

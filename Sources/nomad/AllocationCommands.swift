@@ -4,7 +4,7 @@ import HTTP
 /// The subcommands of `nomad alloc`.
 enum AllocationCommands {
   static var all: [Subcommand] {
-    let task = Option("task", .string, "<name>", "The task.")
+    let task = Option("task", .string, "<name>", "Task name.")
     let (status, logs, files) = (AllocationStatusCommand.make(), AllocationLogsCommand.make(), FilesCommand.make())
     let exec = AllocationExecCommand.make()
     return [
@@ -14,7 +14,7 @@ enum AllocationCommands {
         words: ["alloc", "stop"], synopsis: "Stop and reschedule a running allocation",
         usage: "[options] <alloc-id>", help: "Stops an allocation. The scheduler replaces it.",
         options: [
-          JobCommands.detach, .init("no-shutdown-delay", help: "Ignore shutdown_delay of groups and tasks."),
+          JobCommands.detach, .init("no-shutdown-delay", help: "Ignore group and task shutdown_delay."),
           JobCommands.verbose,
         ], run: stop),
       Subcommand(
@@ -28,7 +28,7 @@ enum AllocationCommands {
         words: ["alloc", "signal"], synopsis: "Signal a running allocation", usage: "[options] <alloc-id> <task>",
         help: "Sends a signal to the tasks of an allocation.",
         options: [
-          .init("s", .string, "<signal>", default: "SIGKILL", "The signal."), task, JobCommands.verbose,
+          .init("s", .string, "<signal>", default: "SIGKILL", "Signal to send."), task, JobCommands.verbose,
         ], run: signal),
       Subcommand(
         words: ["alloc", "checks"], synopsis: "Outputs service health check status information",
@@ -41,7 +41,7 @@ enum AllocationCommands {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <alloc-id>") }
     guard let client = call.client(), let allocation = AllocationLookup.find(call.arguments[0], client, call)
     else { return 1 }
-    // The job decides whether a batch allocation that was stopped runs again, unless this is asked for.
+    // A stopped batch allocation is only rescheduled on request.
     var query: [Parameter] =
       ["batch", "sysbatch"].contains(allocation["Job"]?.text("Type") ?? "")
       ? [("reschedule", "true")] : []
@@ -57,7 +57,7 @@ enum AllocationCommands {
     }
   }
 
-  /// The task that an option or the second argument names.
+  /// The task named by `-task` or the second argument.
   static func taskName(_ call: Invocation) -> String {
     let option = call.flags.string("task")
     return option.isEmpty && call.arguments.count > 1 ? call.arguments[1] : option
@@ -138,15 +138,15 @@ enum AllocationCommands {
   }
 }
 
-/// Finds the allocation that a command is about, and its tasks.
+/// Finds a command's target allocation and its tasks.
 enum AllocationLookup {
-  /// To name an allocation by its job.
+  /// Options that select an allocation by its job.
   static let jobOptions: [Option] = [
     .init("job", help: "The first argument is a job; use one of its allocations."),
     .init("group", .string, "<name>", "With -job: an allocation of this group."),
   ]
 
-  /// Finds an allocation by its ID or a prefix. Returns `nil` after printing why there is not exactly one.
+  /// Finds an allocation by its ID or a prefix. Prints an error and returns `nil` unless exactly one matches.
   static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> JSONValue? {
     guard argument.count > 1 else {
       call.console.error("Identifier must contain at least two characters.")
@@ -157,7 +157,7 @@ enum AllocationLookup {
       case let found where found.isEmpty:
         call.console.error("No allocation(s) with prefix or id \"\(argument)\" found")
       case let found where found.count > 1: call.console.error(ambiguity(found, call))
-      case let found: return try whole(found[0], client)
+      case let found: return try full(found[0], client)
       }
     } catch {
       call.console.error("Error querying allocation: \(error.text)")
@@ -169,8 +169,8 @@ enum AllocationLookup {
     try client.get("/v1/allocations", [("prefix", NodeLookup.sanitized(argument))]).array ?? []
   }
 
-  /// The list of allocations has only a part of each.
-  static func whole(_ match: JSONValue, _ client: APIClient) throws(ClientError) -> JSONValue {
+  /// Fetches the full allocation for a list stub.
+  static func full(_ match: JSONValue, _ client: APIClient) throws(ClientError) -> JSONValue {
     let namespace = match.text("Namespace")
     return try client.get("/v1/allocation/\(match.text("ID").percentEncoded())", [("namespace", namespace)])
   }
@@ -180,7 +180,7 @@ enum AllocationLookup {
     return "Prefix matched multiple allocations\n\n" + list
   }
 
-  /// Finds an allocation of a job, preferring those that run. With `isExact` its ID is not looked up again.
+  /// Finds an allocation of a job, preferring running ones. With `isExact` its ID is not looked up again.
   static func find(
     ofJob argument: String, isExact: Bool = false, _ client: APIClient, _ call: Invocation
   ) -> JSONValue? {
@@ -198,7 +198,7 @@ enum AllocationLookup {
               : "task group \"\(group)\" doesn't exist or it has no allocations"))
         return nil
       }
-      return isExact ? try whole(first, client) : find(first.text("ID"), client, call)
+      return isExact ? try full(first, client) : find(first.text("ID"), client, call)
     } catch {
       call.console.error("Error fetching allocations: \(error.text)")
       return nil

@@ -6,8 +6,10 @@ import HTTP
 enum AllocationExecCommand {
   static let terminalOptions: [Option] = [
     .init("i", .switch, "", default: "true", "Forward standard input."),
-    .init("t", help: "Give the program a terminal. Default: if this command has one."),
-    .init("e", .string, "<character>", default: "~", "At line start, followed by a dot, disconnects. none disables."),
+    .init("t", help: "Allocate a pseudo-terminal. Default: on when run from a terminal."),
+    .init(
+      "e", .string, "<character>", default: "~",
+      "Escape character, or none. Type it and a dot at the start of a line to disconnect."),
   ]
 
   static func make() -> Subcommand {
@@ -15,8 +17,8 @@ enum AllocationExecCommand {
       words: ["alloc", "exec"], synopsis: "Execute commands in task", usage: "[options] <allocation> <command>",
       help: "Runs a command inside a task, and exits with its exit code.",
       options: AllocationLookup.jobOptions + [
-        .init("task", .string, "<name>", "The task.")
-      ] + terminalOptions, passesWordsOn: true, run: run)
+        .init("task", .string, "<name>", "Task name.")
+      ] + terminalOptions, forwardsArguments: true, run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
@@ -51,14 +53,14 @@ enum AllocationExecCommand {
     if wantsTerminal, !hasTerminal { return call.fail("failed to exec into task: not a terminal") }
     let words = JSONValue.array(command.map { .string($0) }).text()
     let query = parameters + [("task", task), ("tty", "\(wantsTerminal)"), ("command", escaped(words))]
-    var session = ExecSession(
+    var session = ExecTerminal(
       console: call.console, system: call.system, hasTerminal: wantsTerminal, readsInput: call.flags.bool("i"),
       escape: call.flags.string("e"))
     do throws(ClientError) {
-      let converse = call.system.converse
+      let runWebSocket = call.system.runWebSocket
       try NodeClient(of: allocation, client).attempt { client throws(ClientError) in
         do throws(TransportError) {
-          try converse(client.request("GET", path, query), session.input) { session.handle($0) }
+          try runWebSocket(client.request("GET", path, query), session.input) { session.handle($0) }
         } catch {
           throw ClientError(text: error.text)
         }
@@ -70,7 +72,7 @@ enum AllocationExecCommand {
     return session.exitCode
   }
 
-  /// As Go writes JSON.
+  /// Escapes HTML characters, as Go's JSON encoder does.
   private static func escaped(_ json: String) -> String {
     json.replacing("<", with: "\\u003c").replacing(">", with: "\\u003e").replacing("&", with: "\\u0026")
   }
@@ -81,11 +83,11 @@ enum JobActionCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["job", "action"], synopsis: "Run a pre-defined command from a job context", usage: "[options] <action>",
-      help: "Runs an action that the job file defines, and exits with its exit code.",
+      help: "Runs an action defined in the job, and exits with its exit code.",
       options: [
-        .init("job", .string, "<job>", "The job."), .init("group", .string, "<name>", "The group."),
-        .init("task", .string, "<name>", "The task."),
-        .init("alloc", .string, "<allocation>", "The allocation. Default: any of the group."),
+        .init("job", .string, "<job>", "Job ID."), .init("group", .string, "<name>", "Task group name."),
+        .init("task", .string, "<name>", "Task name."),
+        .init("alloc", .string, "<allocation>", "Allocation ID. Default: any in the group."),
       ] + AllocationExecCommand.terminalOptions, run: run)
   }
 
@@ -110,7 +112,7 @@ enum JobActionCommand {
 }
 
 /// One program that runs in a task.
-private struct ExecSession {
+private struct ExecTerminal {
   let console: Console
   let system: LocalSystem
   let hasTerminal: Bool
@@ -120,7 +122,7 @@ private struct ExecSession {
   private(set) var exitCode: Int32 = 1
   private(set) var failure: String? = "the connection was closed"
   private var size: TerminalSize?
-  /// The end of what was typed, to find the escape character and a dot after the start of a line.
+  /// Recent input, used to detect the escape sequence at the start of a line.
   private var typed: [UInt8] = [UInt8(ascii: "\r")]
 
   init(console: Console, system: LocalSystem, hasTerminal: Bool, readsInput: Bool, escape: String) {
@@ -131,9 +133,9 @@ private struct ExecSession {
     self.escape = escape
   }
 
-  var input: ConversationInput { readsInput ? (hasTerminal ? .keys : .stream) : .none }
+  var input: WebSocketInput { readsInput ? (hasTerminal ? .keys : .stream) : .none }
 
-  mutating func handle(_ event: ConversationEvent) -> [String]? {
+  mutating func handle(_ event: WebSocketEvent) -> [String]? {
     switch event {
     case .connected: return resized() + (readsInput ? [] : [Self.message(["stdin": ["close": true]])])
     case .tick: return resized()

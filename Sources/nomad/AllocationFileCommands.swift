@@ -8,8 +8,8 @@ enum AllocationLogsCommand {
       words: ["alloc", "logs"], synopsis: "Streams the logs of a task",
       usage: "[options] <allocation> <task>", help: "Prints a task's logs.",
       options: AllocationLookup.jobOptions + TailOptions.options + [
-        .init("task", .string, "<name>", "The task."), .init("stdout", help: "Print its standard output. Default."),
-        .init("stderr", help: "Print its standard error."), JobCommands.verbose,
+        .init("task", .string, "<name>", "Task name."), .init("stdout", help: "Print stdout (the default)."),
+        .init("stderr", help: "Print stderr."), JobCommands.verbose,
       ], run: run)
   }
 
@@ -31,9 +31,9 @@ enum AllocationLogsCommand {
     let tail = TailOptions(call.flags)
     if tail.follows { exitQuietlyOnInterrupt() }
     let log = TaskLog(allocation: allocation, task: task, tail: tail, client: client, call: call)
-    // Followed logs show both streams, each where the task wrote it.
+    // When following, show both logs, each on the matching standard stream.
     guard tail.follows, !wanted.output, !wanted.errors else { return log.print(wanted.errors ? .errors : .output) }
-    call.system.sideBySide({ _ = log.print(.output) }, { _ = log.print(.errors, to: .error) })
+    call.system.concurrently({ _ = log.print(.output) }, { _ = log.print(.errors, to: .error) })
     return 0
   }
 
@@ -90,7 +90,7 @@ enum FilesCommand {
       words: ["alloc", "fs"], synopsis: "Inspect the contents of an allocation directory",
       usage: "[options] <allocation> <path>", help: "Lists a directory of an allocation, or prints a file.",
       options: AllocationLookup.jobOptions + TailOptions.options + [
-        .init("H", help: "Print sizes in bytes."), .init("stat", help: "Describe the file instead of printing it."),
+        .init("H", help: "Print sizes in bytes."), .init("stat", help: "Show file metadata instead of its contents."),
         JobCommands.verbose,
       ], run: run)
   }

@@ -7,9 +7,9 @@ enum AllocationPauseCommand {
     Subcommand(
       words: ["alloc", "pause"], synopsis: "Set the pause state of a task with a schedule",
       usage: "[options] <alloc-id> <task>",
-      help: "Overrides the schedule of a task. Only clients of Nomad Enterprise can do this.",
+      help: "Overrides a task's schedule. Requires a Nomad Enterprise client.",
       options: [
-        .init("task", .string, "<name>", "The task."),
+        .init("task", .string, "<name>", "Task name."),
         .init("state", .string, "<state>", default: "pause", "pause, run or scheduled."), JobCommands.verbose,
       ], run: run)
   }

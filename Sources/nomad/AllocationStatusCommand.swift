@@ -32,9 +32,9 @@ enum AllocationStatusCommand {
         call.console.print(AllocationLookup.ambiguity(found, call))
         return 0
       }
-      let allocation = try AllocationLookup.whole(first, client)
+      let allocation = try AllocationLookup.full(first, client)
       if call.wantsData { return call.printData(allocation.without("SharedResources", "SigningKeyID")) }
-      try AllocationReport(allocation: allocation, client: client, call: call).print()
+      try AllocationStatusOutput(allocation: allocation, client: client, call: call).print()
       call.hint("View allocation details", page: "allocations/" + allocation.text("ID"), client)
       return 0
     } catch {
@@ -43,7 +43,7 @@ enum AllocationStatusCommand {
   }
 }
 
-private struct AllocationReport {
+private struct AllocationStatusOutput {
   let allocation: JSONValue
   let client: APIClient
   let call: Invocation
@@ -52,7 +52,7 @@ private struct AllocationReport {
   private var isVerbose: Bool { call.flags.bool("verbose") }
   private var id: IDLength { IDLength(isVerbose: isVerbose) }
   private func age(_ name: String) -> String {
-    isVerbose ? allocation.moment(name).text : allocation.moment(name).age(at: now)
+    isVerbose ? allocation.unixTime(name).text : allocation.unixTime(name).age(at: now)
   }
 
   func print() throws(ClientError) {
@@ -158,7 +158,7 @@ private struct AllocationReport {
 
   // MARK: Tasks
 
-  /// Tasks with a lifecycle come first, sidecars after the others.
+  /// Ephemeral lifecycle tasks first, then sidecars, then main tasks.
   private var tasks: [JSONValue] {
     func rank(_ task: JSONValue) -> Int {
       guard let lifecycle = task["Lifecycle"], !lifecycle.isNull else { return 2 }
@@ -187,7 +187,7 @@ private struct AllocationReport {
       let event = state.rows("Events").last ?? nil
       let lifecycle = lifecycle(task)
       return [
-        task.text("Name"), state.text("State"), event.text("Type"), event.moment("Time").text,
+        task.text("Name"), state.text("State"), event.text("Type"), event.unixTime("Time").text,
         lifecycle.isEmpty ? "main" : lifecycle,
       ]
     }
@@ -211,7 +211,7 @@ private struct AllocationReport {
           ("Total Restarts", "\(state.integer("Restarts"))"), ("Last Restart", time("LastRestart")),
         ]))
     let events = state.rows("Events").reversed().map { event in
-      [event.moment("Time").text, event.text("Type"), event.text("DisplayMessage")]
+      [event.unixTime("Time").text, event.text("Type"), event.text("DisplayMessage")]
     }
     call.console.print("\nRecent Events:\n" + table([["Time", "Type", "Description"]] + events))
   }

@@ -1,7 +1,7 @@
 import Glibc
 import Synchronization
 
-/// Whom the signal handlers address: a process, or a process group if negative.
+/// Where the signal handlers forward to: a process, or a process group if negative.
 private let target = Atomic<Int32>(0)
 
 /// A program that a command has started.
@@ -25,7 +25,7 @@ struct ChildProgram: RunningProgram {
       unsafe posix_spawnattr_destroy(&attributes)
       unsafe (arguments + variables).forEach { unsafe free($0) }
     }
-    // In a group of its own, signals also reach its children. But then it could not read from a terminal.
+    // Its own process group lets signals reach its children, but would stop it reading from a terminal.
     let hasGroup = !isTerminal(0)
     if hasGroup { unsafe posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP)) }
     let name = words.first ?? ""
@@ -45,7 +45,7 @@ struct ChildProgram: RunningProgram {
 
   func terminate() { kill(target.load(ordering: .relaxed), SIGTERM) }
 
-  /// The exit code as a shell reports it; nil if the program still runs after this time.
+  /// The exit code as a shell reports it; nil if the program is still running after this time.
   func wait(milliseconds: Int) -> Int32? {
     var status: Int32 = 0
     for _ in 0...(milliseconds / 20) {

@@ -1,4 +1,4 @@
-/// Where a command writes. The program prints at once; tests collect the text.
+/// Where a command writes. The program prints immediately; tests collect the text.
 final class Console {
   private(set) var output = ""
   private(set) var errors = ""
@@ -36,7 +36,7 @@ final class Console {
 }
 
 extension Console {
-  /// By the numbers of the terminal's escape sequences.
+  /// ANSI SGR codes.
   enum Style: Int {
     case plain = 0
     case bold = 1
@@ -52,7 +52,7 @@ extension Console {
     styles.map(switching).joined() + text + switching(to: .plain)
   }
 
-  /// Prints an empty line, a title and what belongs under it.
+  /// Prints an empty line, a title and the section's text.
   func section(_ title: String, _ text: String? = nil) {
     print("\n" + styled(title, .bold))
     if let text { print(text) }

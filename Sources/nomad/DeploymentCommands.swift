@@ -21,11 +21,11 @@ enum DeploymentCommands {
         run: list),
       Subcommand(
         words: ["deployment", "status"], synopsis: "Display the status of a deployment",
-        usage: "[options] <deployment id>", help: "Shows a deployment, or lists all.",
-        options: [.init("monitor", help: "Watch until the deployment ends."), json, verbose], run: status),
+        usage: "[options] <deployment id>", help: "Shows a deployment, or lists all deployments.",
+        options: [.init("monitor", help: "Monitor the deployment until it finishes."), json, verbose], run: status),
       change(
         "promote", "Promote canaries in a deployment", "Promotes a deployment's canaries.",
-        [.init("group", .strings, "<name>", "Promote only this group. May be repeated.")], promote),
+        [.init("group", .strings, "<name>", "Promote only this group. Repeatable.")], promote),
       change("fail", "Manually fail a deployment", "Marks a deployment as failed.") { call in
         run(&call, "fail", [:], failure: "failing") { answer in
           let version = answer["RevertedJobVersion"]?.integer
@@ -38,7 +38,8 @@ enum DeploymentCommands {
       change("resume", "Resume a paused deployment", "Resumes a paused deployment.") { call in
         run(&call, "pause", ["Pause": false], failure: "resuming") { _ in "resumed" }
       },
-      change("unblock", "Unblock a blocked deployment", "Unblocks a deployment that waits for others.") { call in
+      change("unblock", "Unblock a blocked deployment", "Unblocks a deployment that is waiting on other regions.") {
+        call in
         run(&call, "unblock", [:], failure: "unblocking") { _ in "unblocked" }
       },
     ]
@@ -62,7 +63,7 @@ enum DeploymentCommands {
     }
   }
 
-  /// Finds a deployment by its ID or a prefix. Returns `nil` after printing why there is not exactly one.
+  /// Finds a deployment by its ID or a prefix. Prints an error and returns `nil` unless exactly one matches.
   private static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> JSONValue? {
     do throws(ClientError) {
       if argument.count == 36 { return try client.get("/v1/deployment/\(argument.percentEncoded())") }
@@ -99,7 +100,7 @@ enum DeploymentCommands {
     let name = deployment.text("ID")
     let time = Timestamp(nanoseconds: call.system.now()).text
     call.console.print("\(time): Monitoring deployment \"\(id(name))\"")
-    return DeploymentMonitor(client, call, isOwnCommand: true).follow(name) == .failed ? 1 : 0
+    return DeploymentMonitor(client, call, isStandalone: true).follow(name) == .failed ? 1 : 0
   }
 
   private static func promote(_ call: inout Invocation) -> Int32 {
@@ -113,7 +114,7 @@ enum DeploymentCommands {
     }
   }
 
-  /// Promotes the groups, or all without any.
+  /// Promotes the given groups, or all groups if none are given.
   static func promote(_ id: String, groups: [String], _ client: APIClient) throws(ClientError) -> JSONValue {
     let names: JSONValue = groups.isEmpty ? nil : .array(groups.map { .string($0) })
     return try client.json(
@@ -135,7 +136,7 @@ enum DeploymentCommands {
         client.put("/v1/deployment/\(word)/\(id.percentEncoded())", [], .object(body)))
       call.console.print("Deployment \"\(id)\" \(result(answer))")
       let evaluation = answer.text("EvalID")
-      // A pause has none.
+      // Pausing creates no evaluation.
       guard !evaluation.isEmpty else { return 0 }
       if !call.flags.bool("detach") { call.console.print("") }
       return JobChangeCommands.finish(evaluation, client, call)

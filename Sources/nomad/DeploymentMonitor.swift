@@ -1,6 +1,6 @@
 import HTTP
 
-/// Prints a deployment each time it changes, until it ends. When it is rolled back, the rollback is followed too.
+/// Prints a deployment each time it changes, until it finishes. Also follows a rollback.
 struct DeploymentMonitor {
   enum Outcome {
     case successful
@@ -12,18 +12,18 @@ struct DeploymentMonitor {
 
   let client: APIClient
   let call: Invocation
-  /// For `deployment status -monitor`, which also asks at least every two seconds.
-  var isOwnCommand = false
+  /// For `deployment status -monitor`, which also polls at least every two seconds.
+  var isStandalone = false
 
-  init(_ client: APIClient, _ call: Invocation, isOwnCommand: Bool = false) {
+  init(_ client: APIClient, _ call: Invocation, isStandalone: Bool = false) {
     self.client = client
     self.call = call
-    self.isOwnCommand = isOwnCommand
+    self.isStandalone = isStandalone
   }
 
   func follow(_ first: String) -> Outcome {
     do throws(ClientError) {
-      var index = isOwnCommand ? try client.getIndexed(path(first)).index : 0
+      var index = isStandalone ? try client.getIndexed(path(first)).index : 0
       var current = first
       while true {
         let (deployment, next) = try client.getIndexed(path(current), query(index))
@@ -40,7 +40,7 @@ struct DeploymentMonitor {
           let latest = try client.get("/v1/job/\(deployment.text("JobID").percentEncoded())/deployment").text("ID")
           guard !latest.isEmpty, latest != current else { return .unsuccessful }
           current = latest
-          if !isOwnCommand { index = 0 }
+          if !isStandalone { index = 0 }
         case "cancelled", "blocked": return .unsuccessful
         default: break
         }
@@ -54,13 +54,13 @@ struct DeploymentMonitor {
   private func path(_ id: String) -> String { "/v1/deployment/\(id.percentEncoded())" }
 
   private func query(_ index: UInt64) -> [Parameter] {
-    [("stale", "")] + (index > 0 ? [("index", "\(index)")] : []) + (isOwnCommand ? [("wait", "2000ms")] : [])
+    [("stale", "")] + (index > 0 ? [("index", "\(index)")] : []) + (isStandalone ? [("wait", "2000ms")] : [])
   }
 
   private func print(_ deployment: JSONValue) throws(ClientError) {
     let isVerbose = call.flags.bool("verbose")
     let now = call.system.now()
-    var text = (isOwnCommand ? "\n" : "    \n") + Timestamp(nanoseconds: now).text + "\n"
+    var text = (isStandalone ? "\n" : "    \n") + Timestamp(nanoseconds: now).text + "\n"
     text += deploymentText(deployment, for: call.console, id: IDLength(isVerbose: isVerbose))
     if isVerbose {
       let id = deployment.text("ID").percentEncoded()

@@ -2,14 +2,14 @@ import Base
 import Flags
 import HTTP
 
-/// `nomad server detach`: separates two regions that share a gossip pool by mistake. Not in HashiCorp's command.
+/// `nomad server detach`: separates two regions that share a gossip pool by mistake. Not in Nomad's CLI.
 enum DetachCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["server", "detach"], synopsis: "Stop sharing a gossip pool with another region",
       usage: "[options] <region>",
-      help: "All servers of the agent's region forget the other region's servers and stop answering\n"
-        + "them, so that those see them as failed. This lasts until undone, even across restarts.\n"
+      help: "All servers in this agent's region forget the other region's servers and stop answering\n"
+        + "them, and appear as failed to them. This persists across restarts until undone.\n"
         + "Not in HashiCorp's nomad command.",
       options: [
         .init("dry-run", help: "Show what would be done, without doing it."),
@@ -21,7 +21,7 @@ enum DetachCommand {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <region>") }
     guard let client = call.client() else { return 1 }
     let region = call.arguments[0]
-    let isDry = call.flags.bool("dry-run")
+    let isDryRun = call.flags.bool("dry-run")
     do throws(ClientError) {
       let answer = try client.get("/v1/agent/members")
       let own = answer.text("ServerRegion")
@@ -30,24 +30,24 @@ enum DetachCommand {
           "\(region) is this agent's own region; run this against a server in the region you want to keep")
       }
       let undo = call.flags.bool("undo")
-      if !isDry { try client.put("/v1/agent/detach", [("from", region)] + (undo ? [("undo", "true")] : [])) }
+      if !isDryRun { try client.put("/v1/agent/detach", [("from", region)] + (undo ? [("undo", "true")] : [])) }
       if undo {
-        call.console.print("\(isDry ? "would be " : "")allowed again: \(region)")
+        call.console.print("\(isDryRun ? "would be " : "")allowed again: \(region)")
         return 0
       }
-      tell(answer.rows("Members"), own: own, region: region, isDry: isDry, call)
+      report(answer.rows("Members"), own: own, region: region, isDryRun: isDryRun, call)
       return 0
     } catch {
       return call.fail("Error detaching region \(region): \(error.text)")
     }
   }
 
-  private static func tell(_ members: [JSONValue], own: String, region: String, isDry: Bool, _ call: Invocation) {
+  private static func report(_ members: [JSONValue], own: String, region: String, isDryRun: Bool, _ call: Invocation) {
     let foreign = members.filter { ServerCommands.tag($0, "region") == region }
     if foreign.isEmpty {
-      call.console.print("no servers of region \(region) are known; new ones will be refused")
+      call.console.print("no known servers in region \(region); new ones will be refused")
     }
-    for member in foreign { call.console.print("\(isDry ? "would be " : "")forgotten: \(member.text("Name"))") }
+    for member in foreign { call.console.print("\(isDryRun ? "would be " : "")forgotten: \(member.text("Name"))") }
     for member in members
     where ServerCommands.tag(member, "region") == own && ServerCommands.tag(member, "nomadd").isEmpty {
       call.console.error(

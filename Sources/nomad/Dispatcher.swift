@@ -39,7 +39,7 @@ struct Dispatcher {
       guard let run = command.run else {
         throw wantsHelp
           ? .help(command.commandLine.helpText)
-          : .misuse("'nomad \(command.name)' needs the nomadd program, which is not in this program's directory")
+          : .misuse("'nomad \(command.name)' requires the nomadd binary in the same directory as nomad")
       }
       var invocation = Invocation(
         command: command, console: console, environment: environment, transport: transport,
@@ -74,7 +74,7 @@ struct Dispatcher {
     commands.filter { path.starts(with: $0.words) }.max { $0.words.count < $1.words.count }
   }
 
-  /// Handles options that stand before the command.
+  /// Handles options that come before the command.
   private func flagsFirst(_ arguments: [String], wantsHelp: Bool) -> Int32 {
     let path = Array(arguments.drop { $0.hasPrefix("-") }.prefix { !$0.hasPrefix("-") })
     if path.isEmpty {
@@ -104,7 +104,7 @@ struct Dispatcher {
     return 127
   }
 
-  /// Command groups of HashiCorp's program that this one does not have.
+  /// Nomad command groups that are not implemented here.
   private static let outOfScope: Set<String> = [
     "plugin", "acl", "quota", "recommendation", "sentinel", "license",
     "login", "setup", "tls",

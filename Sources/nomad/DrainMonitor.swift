@@ -1,13 +1,13 @@
 import HTTP
 
-/// Follows a drain. The servers end it once they have told every allocation to stop, but whoever reboots the machine
-/// next needs them to have stopped.
+/// Monitors a drain. Servers complete it once every allocation is marked to stop, but an operator about to reboot the
+/// node needs them to have actually stopped.
 struct DrainMonitor {
   let id: String
   let client: APIClient
   let call: Invocation
 
-  func say(_ text: String) { call.console.print("\(localTime(unixNow())): \(text)") }
+  func log(_ text: String) { call.console.print("\(localTime(unixNow())): \(text)") }
 
   func follow(ignoresSystemJobs: Bool) -> Int32 {
     let path = "/v1/node/" + id.percentEncoded()
@@ -29,11 +29,11 @@ struct DrainMonitor {
           let node = try client.get(path)
           guard node["DrainStrategy"]?.object == nil else { continue }
           if node["LastDrain"]?.text("Status") == "canceled" { return call.fail("The drain was canceled") }
-          say("Drain complete for node \(id)")
+          log("Drain complete for node \(id)")
           isComplete = true
         }
         guard remaining == 0 else { continue }
-        say("All allocations on node \"\(id)\" have stopped")
+        log("All allocations on node \"\(id)\" have stopped")
         return 0
       }
     } catch {
@@ -44,9 +44,9 @@ struct DrainMonitor {
   private func report(_ old: JSONValue, _ new: JSONValue) {
     func migrates(_ allocation: JSONValue) -> Bool { allocation["DesiredTransition"]?.flag("Migrate") ?? false }
     let name = "Alloc \"\(new.text("ID"))\""
-    if migrates(new), !migrates(old) { say(name + " marked for migration") }
-    if migrates(new), new.text("DesiredStatus") != old.text("DesiredStatus") { say(name + " draining") }
+    if migrates(new), !migrates(old) { log(name + " marked for migration") }
+    if migrates(new), new.text("DesiredStatus") != old.text("DesiredStatus") { log(name + " draining") }
     let (before, after) = (old.text("ClientStatus"), new.text("ClientStatus"))
-    if before != after { say("\(name) status \(before) -> \(after)") }
+    if before != after { log("\(name) status \(before) -> \(after)") }
   }
 }

@@ -6,8 +6,10 @@ enum EvaluationCommands {
   static var all: [Subcommand] {
     let status = Subcommand(
       words: ["eval", "status"], synopsis: "Display evaluation status and placement failure reasons",
-      usage: "[options] <evaluation>", help: "Shows what the scheduler decided, and why something was not placed.",
-      options: [.init("monitor", help: "Watch until the evaluation ends."), JobCommands.json, JobCommands.verbose],
+      usage: "[options] <evaluation>", help: "Shows what the scheduler decided, and why any placements failed.",
+      options: [
+        .init("monitor", help: "Monitor the evaluation until it finishes."), JobCommands.json, JobCommands.verbose,
+      ],
       run: status)
     return [
       status, status.also("eval-status"),
@@ -15,8 +17,8 @@ enum EvaluationCommands {
         words: ["eval", "list"], synopsis: "List the set of evaluations tracked by Nomad", usage: "[options]",
         help: "Lists the evaluations, newest first.",
         options: Paging.options + [
-          .init("job", .string, "<job>", "Show only those of a job."),
-          .init("status", .string, "<status>", "Show only those with this status."), JobCommands.json,
+          .init("job", .string, "<job>", "Filter by job."),
+          .init("status", .string, "<status>", "Filter by status."), JobCommands.json,
           JobCommands.verbose,
         ], run: list),
     ] + SchedulerCommands.all
@@ -72,7 +74,7 @@ enum EvaluationCommands {
     let isVerbose = call.flags.bool("verbose")
     let now = call.system.now()
     func time(_ name: String) -> String {
-      isVerbose ? evaluation.moment(name).text : evaluation.moment(name).age(at: now)
+      isVerbose ? evaluation.unixTime(name).text : evaluation.unixTime(name).age(at: now)
     }
     let status = evaluation.text("Status")
     let description = evaluation.text("StatusDescription")
@@ -137,19 +139,19 @@ enum EvaluationCommands {
   }
 }
 
-/// Lists that come in pages.
+/// Pagination of lists.
 enum Paging {
   static let options: [Option] = [
-    .init("per-page", .integer(), "<number>", "Show this many at a time."),
+    .init("per-page", .integer(), "<number>", "Number of results per page."),
     .init("page-token", .string, "<token>", "Continue from a previous page."),
-    .init("filter", .string, "<expression>", "Show only what matches."),
+    .init("filter", .string, "<expression>", "Show only results that match."),
   ]
 
   static func query(_ call: Invocation) -> [Parameter] {
     parameters([("per-page", "per_page"), ("page-token", "next_token"), ("filter", "filter")], call)
   }
 
-  /// The given options among these, under the names of the API.
+  /// Maps the options that were given to their API parameters.
   static func parameters(_ names: [(option: String, parameter: String)], _ call: Invocation) -> [Parameter] {
     names.compactMap { call.flags.isGiven($0.option) ? ($0.parameter, call.flags.string($0.option)) : nil }
   }

@@ -1,6 +1,6 @@
 import HTTP
 
-/// Follows an evaluation, then the deployment that it belongs to, and prints what happens.
+/// Monitors an evaluation and then its deployment, printing progress.
 struct EvaluationMonitor {
   let client: APIClient
   let call: Invocation
@@ -16,7 +16,7 @@ struct EvaluationMonitor {
   private func title(_ text: String) { call.console.print("==> \(time): \(text)") }
   private func detail(_ text: String) { call.console.print("    \(time): \(text)") }
 
-  /// Returns the exit code: 2 when something could not be placed and no deployment succeeded all the same.
+  /// Returns the exit code: 2 if a placement failed, unless the deployment still succeeded.
   func follow(_ first: String) -> Int32 {
     var evaluation = first
     while true {
@@ -30,7 +30,7 @@ struct EvaluationMonitor {
   private enum Outcome {
     /// With this exit code.
     case ended(Int32)
-    /// By the evaluation with this ID.
+    /// Continues with the evaluation with this ID.
     case continued(String)
   }
 

@@ -1,17 +1,17 @@
 import Flags
 import HTTP
 
-/// The `init` commands, which write a file to start from.
+/// The `init` commands, which write example files.
 enum ExampleCommands {
   static var all: [Subcommand] {
     let job = Subcommand(
       words: ["job", "init"], synopsis: "Create an example job file", usage: "[options] [<file>]",
-      help: "Writes a job file to start from, by default example.nomad.hcl.",
+      help: "Writes an example job file, by default example.nomad.hcl.",
       options: [
-        .init("short", help: "Leave out the comments."),
-        .init("connect", help: "Write a job for Consul's service mesh, which only Nomad's clients run."),
-        .init("template", .string, "<name>", "Take the file from the variable nomad/job-templates/<name>."),
-        .init("list-templates", help: "List those templates."),
+        .init("short", help: "Omit comments."),
+        .init("connect", help: "Write a Consul service mesh example. Requires Nomad clients."),
+        .init("template", .string, "<name>", "Use the template in the variable nomad/job-templates/<name>."),
+        .init("list-templates", help: "List the available templates."),
       ], run: job)
     return [
       job, job.also("init"),
@@ -29,7 +29,7 @@ enum ExampleCommands {
   {
     Subcommand(
       words: group + ["init"], synopsis: "Create an example \(noun) specification file", usage: "[options] [<file>]",
-      help: "Writes a \(noun) specification to start from, by default \(file).hcl.",
+      help: "Writes an example \(noun) specification, by default \(file).hcl.",
       options: [
         .init("out", .choice(["hcl", "json"]), "<format>", default: "hcl", "hcl or json."),
         .init("quiet", help: "Print nothing."),
@@ -40,7 +40,7 @@ enum ExampleCommands {
       if call.system.exists(name) { return call.fail("File \(name.goQuoted) already exists") }
       if group == ["var"], format == "json", !call.flags.bool("quiet") {
         call.console.print("Set \"Path\" and \"Items\", then store it with 'nomad var put @\(name)'.")
-        call.console.error("Templates cannot read keys with dots or dashes as fields; they need 'index' for those.")
+        call.console.error("In templates, keys with dots or dashes must be read with 'index'.")
       }
       return save(format == "hcl" ? hcl : json.text(pretty: true), as: name, noun: noun + " specification", call)
     }
@@ -48,20 +48,20 @@ enum ExampleCommands {
 
   private static func job(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
-    let (name, folder) = (call.arguments.first ?? "example.nomad.hcl", "nomad/job-templates/")
+    let (name, prefix) = (call.arguments.first ?? "example.nomad.hcl", "nomad/job-templates/")
     let example = call.flags.bool("connect") ? connectText : jobText
     let lines = example.split(separator: "\n", omittingEmptySubsequences: false)
     var text = lines.filter { !call.flags.bool("short") || !$0.contains("#") }.joined(separator: "\n")
     do throws(ClientError) {
       if call.flags.bool("list-templates") {
-        let found = try client.get("/v1/vars", [("prefix", folder)]).array ?? []
-        for one in found { call.console.print(String(one.text("Path").dropFirst(folder.count))) }
+        let found = try client.get("/v1/vars", [("prefix", prefix)]).array ?? []
+        for one in found { call.console.print(String(one.text("Path").dropFirst(prefix.count))) }
         return found.isEmpty ? call.fail("No variables in nomad/job-templates") : 0
       }
       if call.flags.isGiven("template") {
-        let response = try client.sendAny("GET", "/v1/var/" + folder + call.flags.string("template").percentEncoded())
+        let response = try client.sendAny("GET", "/v1/var/" + prefix + call.flags.string("template").percentEncoded())
         if response.status == 404 { return call.fail("Variable not found") }
-        guard response.status == 200 else { throw ClientError(text: APIClient.refusal(response)) }
+        guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
         text = try client.json(response)["Items"]?.text("template") ?? ""
         if text.isEmpty { return call.fail("The variable has no item \"template\"") }
       }
@@ -87,7 +87,7 @@ enum ExampleCommands {
       group "cache" {
         count = 1
 
-        # A free port of the node leads to port 6379 of the container.
+        # Maps a dynamic port on the node to port 6379 in the container.
         network {
           port "db" {
             to = 6379
@@ -121,14 +121,14 @@ enum ExampleCommands {
     """
 
   private static let connectText = """
-    # Needs Consul, and Nomad's own agent on the clients.
+    # Requires Consul, and clients that run HashiCorp Nomad.
     job "mesh" {
       group "cache" {
         network {
           mode = "bridge"
         }
 
-        # Other groups reach it by naming it in the upstreams of their sidecar.
+        # Other groups reach this service by listing it in their sidecar's upstreams.
         service {
           name     = "redis"
           port     = "6379"

@@ -5,17 +5,17 @@ import JobFile
 struct FormatCommand {
   let call: Invocation
   private var failures: [String] = []
-  private var hasFaultyFile = false
+  private var hasInvalidFile = false
 
   static func make() -> Subcommand {
     Subcommand(
       words: ["fmt"], synopsis: "Rewrites Nomad config and job files to canonical format",
       usage: "[options] [<path>...]",
-      help: "Formats files, or the .nomad and .hcl files of directories, by default of the current one.\n"
-        + "The path - formats standard input to standard output.",
+      help: "Formats files, or the .nomad and .hcl files in directories (default: the current one).\n"
+        + "Use - to format standard input to standard output.",
       options: [
-        .init("check", help: "Change nothing, and exit with 1 if a file is not formatted."),
-        .init("list", .switch, "", default: "true", "Print the names of files that were not formatted."),
+        .init("check", help: "Do not write; exit 1 if any file needs formatting."),
+        .init("list", .switch, "", default: "true", "List the files that need formatting."),
         .init("write", .switch, "", default: "true", "Overwrite the files."),
         .init("recursive", help: "Include subdirectories."),
       ], usesAPI: false
@@ -36,7 +36,7 @@ struct FormatCommand {
         }
       }
     }
-    guard !failures.isEmpty else { return hasFaultyFile ? 1 : 0 }
+    guard !failures.isEmpty else { return hasInvalidFile ? 1 : 0 }
     let list = failures.map { "\t* \($0)\n" }.joined()
     return call.misuse("\(failures.count) error\(failures.count == 1 ? "" : "s") occurred:\n\(list)\n")
   }
@@ -64,14 +64,14 @@ struct FormatCommand {
     if writes, !checks { try overwriteFile(call.system.absolute(file), new) }
   }
 
-  /// Nil after printing what is wrong with the syntax.
+  /// Returns `nil` after printing any syntax errors.
   private mutating func format(_ bytes: [UInt8], name: String) -> [UInt8]? {
     do throws(JobFileError) {
       let result = try Layout.formatted(bytes, name: name)
-      if call.flags.bool("check"), result != bytes { hasFaultyFile = true }
+      if call.flags.bool("check"), result != bytes { hasInvalidFile = true }
       return result
     } catch {
-      hasFaultyFile = true
+      hasInvalidFile = true
       if error.diagnostics.isEmpty { failures.append(error.text) }
       let lines = bytes.split(separator: 0x0A, omittingEmptySubsequences: false)
       for diagnostic in error.diagnostics {

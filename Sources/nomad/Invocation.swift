@@ -16,7 +16,7 @@ struct Invocation {
 
   var arguments: [String] { flags.arguments }
 
-  /// Prints an error and returns the exit code of failures: 1, for `job plan` 255.
+  /// Prints an error and returns the failure exit code: 1, or 255 for `job plan`.
   func fail(_ text: String) -> Int32 {
     console.error(text)
     return command.errorCode

@@ -9,28 +9,28 @@ enum JobChangeCommands {
     return [
       Subcommand(
         words: ["job", "revert"], synopsis: "Revert to a prior version of the job",
-        usage: "[options] <job> <version|tag>", help: "Runs an older version of a job again, as a new version.",
+        usage: "[options] <job> <version|tag>", help: "Reverts a job by resubmitting an earlier version as a new one.",
         options: [detach, verbose], run: revert),
       Subcommand(
         words: ["job", "scale"], synopsis: "Change the count of a Nomad job group",
         usage: "[options] <job> [<group>] <count>", help: "Changes the count of a task group.",
         options: [
-          .init("check-index", .integer(), "<index>", "Scale only if the job has this modify index."), detach,
+          .init("check-index", .integer(), "<index>", "Scale only if the job's modify index matches."), detach,
           .init("policy-override", help: ""), verbose,
         ], run: scale),
       Subcommand(
         words: ["job", "dispatch"], synopsis: "Dispatch an instance of a parameterized job",
         usage: "[options] <parameterized job> [input source]",
-        help: "Starts a parameterized job. The input source is a file, or - for standard input.",
+        help: "Dispatches a parameterized job. The input source is a file, or - for standard input.",
         options: [
-          .init("meta", .strings, "<key>=<value>", "Metadata for the new job. May be repeated."), detach,
-          .init("idempotency-token", .string, "<token>", "Start the job only once for this token."),
-          .init("id-prefix-template", .string, "<text>", "Part of the new job's ID."),
+          .init("meta", .strings, "<key>=<value>", "Metadata for the new job. Repeatable."), detach,
+          .init("idempotency-token", .string, "<token>", "Dispatch at most once per token."),
+          .init("id-prefix-template", .string, "<text>", "Text to include in the new job's ID."),
           .init("priority", .integer(), "<number>", "Priority of the new job."), verbose,
         ], run: dispatch),
       Subcommand(
         words: ["job", "periodic", "force"], synopsis: "Force the launch of a periodic job",
-        usage: "[options] <job id>", help: "Starts a periodic job now.", options: [detach, verbose], run: force),
+        usage: "[options] <job id>", help: "Launches a periodic job now.", options: [detach, verbose], run: force),
       Subcommand(
         words: ["job", "eval"], synopsis: "Force an evaluation for the job", usage: "[options] <job>",
         help: "Creates a new evaluation for a job.",
@@ -40,12 +40,12 @@ enum JobChangeCommands {
       Subcommand(
         words: ["job", "promote"], synopsis: "Promote a job's canaries", usage: "[options] <job id>",
         help: "Promotes the canaries of a job's latest deployment.",
-        options: [.init("group", .strings, "<name>", "Promote only this group. May be repeated."), detach, verbose],
+        options: [.init("group", .strings, "<name>", "Promote only this group. Repeatable."), detach, verbose],
         run: promote),
     ]
   }
 
-  /// Prints the evaluation's ID after `-detach`, or watches it.
+  /// Prints the evaluation's ID with `-detach`; otherwise monitors it.
   static func finish(_ evaluation: String, _ client: APIClient, _ call: Invocation) -> Int32 {
     guard call.flags.bool("detach") else { return EvaluationMonitor(client, call).follow(evaluation) }
     call.console.print("Evaluation ID: \(evaluation)")
@@ -84,7 +84,7 @@ enum JobChangeCommands {
       return call.fail("Command requires at least two arguments and no more than three")
     }
     guard let count = Int64(last) else {
-      return call.fail("Failed to convert count string to int: \(NumberText.mistake(last, function: "Atoi"))")
+      return call.fail("Failed to convert count string to int: \(NumberText.parseError(last, function: "Atoi"))")
     }
     guard let client = call.client(), let match = JobLookup.find(arguments[0], client, call) else { return 1 }
     do throws(ClientError) {

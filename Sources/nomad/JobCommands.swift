@@ -3,7 +3,7 @@ import HTTP
 
 /// The subcommands of `nomad job`, and their short names.
 enum JobCommands {
-  static let detach = Option("detach", help: "Do not watch; print the ID of the evaluation.")
+  static let detach = Option("detach", help: "Print the evaluation ID instead of monitoring it.")
   static let verbose = Option("verbose", help: "Print full IDs and all details.")
   static let json = Option("json", help: "Print JSON.")
 
@@ -27,14 +27,14 @@ enum JobListCommands {
         words: ["job", "allocs"], synopsis: "List allocations for a job", usage: "[options] <job>",
         help: "Lists the allocations of a job.",
         options: [
-          .init("all", help: "Include those of purged jobs with the same ID."), JobCommands.json, JobCommands.verbose,
+          .init("all", help: "Include earlier, purged jobs with the same ID."), JobCommands.json, JobCommands.verbose,
         ], run: allocations),
       Subcommand(
         words: ["job", "deployments"], synopsis: "List deployments for a job", usage: "[options] <job>",
         help: "Lists the deployments of a job.",
         options: [
           .init("latest", help: "Show the latest deployment in detail."),
-          .init("all", help: "Include those of purged jobs with the same ID."), JobCommands.json, JobCommands.verbose,
+          .init("all", help: "Include earlier, purged jobs with the same ID."), JobCommands.json, JobCommands.verbose,
         ], run: deployments),
     ]
   }
@@ -82,11 +82,11 @@ enum JobStopCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["job", "stop"], synopsis: "Stop a running job", usage: "[options] <job>...",
-      help: "Stops jobs and watches until their tasks have stopped.",
+      help: "Stops jobs and monitors the resulting evaluations.",
       options: [
-        JobCommands.detach, .init("purge", help: "Remove the job at once, without keeping its history."),
+        JobCommands.detach, .init("purge", help: "Remove the job and its history immediately."),
         .init("global", help: "Stop the job in all its regions."), .init("yes", help: "Do not ask for confirmation."),
-        .init("no-shutdown-delay", help: "Ignore shutdown_delay of groups and tasks."),
+        .init("no-shutdown-delay", help: "Ignore group and task shutdown_delay."),
         .init("eval-priority", .integer(), "<number>", default: "0", "Priority of the evaluation."),
         JobCommands.verbose,
       ], run: run)

@@ -3,23 +3,23 @@ import Flags
 import HTTP
 import JobFile
 
-/// A job file that a command was given, with what the server keeps of its source.
+/// A parsed job file, with the source to store on the server.
 struct SubmittedJob {
   var job: JSONObject
   var submission: JSONValue
 
   var id: String { JSONValue.object(job).text("ID") }
 
-  /// The options that say how to read a job file.
+  /// Options that control how a job file is parsed.
   static let options: [Option] = [
-    .init("json", help: "The file is the JSON that the API takes, {\"Job\": {...}} or the job itself."),
-    .init("var", .strings, "<name>=<value>", "Set a variable of the job file. May be repeated."),
-    .init("var-file", .strings, "<path>", "Read variables from a file. May be repeated."),
-    .init("hcl2-strict", .switch, "", default: "true", "Refuse values for variables that are not declared."),
+    .init("json", help: "Parse the file as API JSON: either {\"Job\": {...}} or a bare job."),
+    .init("var", .strings, "<name>=<value>", "Set an HCL variable. Repeatable."),
+    .init("var-file", .strings, "<path>", "Read variables from a file. Repeatable."),
+    .init("hcl2-strict", .switch, "", default: "true", "Reject values for undeclared variables."),
     .init("consul-namespace", .string, "<name>", ""), .init("vault-namespace", .string, "<name>", ""),
   ]
 
-  /// Reads the file that the first argument names. Returns `nil` after printing what is wrong.
+  /// Reads the file that the first argument names. Returns `nil` after printing an error.
   static func read(_ call: Invocation) -> SubmittedJob? {
     func refuse(_ text: String) -> SubmittedJob? {
       call.console.error("Error getting job struct: \(text)")

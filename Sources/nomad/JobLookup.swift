@@ -1,6 +1,6 @@
 import HTTP
 
-/// Finds the job that a command is about, by its ID or a prefix.
+/// Finds a command's target job by ID or prefix.
 struct JobLookup {
   enum Kind {
     case any, parameterized, periodic
@@ -26,14 +26,14 @@ struct JobLookup {
   struct Match {
     /// As in the list of jobs.
     var job: JSONValue
-    /// Asks in the namespace of the job.
+    /// A client for the job's namespace.
     var client: APIClient
 
     var id: String { job.text("ID") }
     var path: String { "/v1/job/\(id.percentEncoded())" }
   }
 
-  /// Returns `nil` after printing why there is not exactly one.
+  /// Prints an error and returns `nil` unless exactly one matches.
   static func find(_ argument: String, _ client: APIClient, _ call: Invocation, _ kind: Kind = .any) -> Match? {
     do throws(ClientError) {
       let jobs = try client.get("/v1/jobs", [("prefix", argument), ("per_page", "20")] + kind.filter).array ?? []

@@ -6,14 +6,14 @@ enum JobPlanCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["job", "plan"], synopsis: "Dry-run a job update to determine its effects", usage: "[options] <path>",
-      help: "Shows what would change if the job file were run now. Exit codes: 0 nothing is created or\n"
-        + "destroyed, 1 something is, 255 an error.",
+      help: "Shows what would change if the job file were run now. Exits 0 if no allocations would be\n"
+        + "created or destroyed, 1 if some would, 255 on error.",
       options: SubmittedJob.options + [
         .init("diff", .switch, "", default: "true", "Show the diff against the running job."),
         .init("policy-override", help: "Ignore failed soft mandatory policies."),
         .init("preserve-counts", help: "Keep the current count of each group."),
         .init("preserve-resources", help: "Keep the resources of each task."),
-        .init("verbose", help: "Show all fields of what is new or removed."),
+        .init("verbose", help: "Show all fields of added and removed objects."),
       ], errorCode: 255, run: run)
   }
 
@@ -31,7 +31,7 @@ enum JobPlanCommand {
       let path = "/v1/job/\(submitted.id.percentEncoded())/plan"
       let plan = try client.json(client.put(path, [], .object(body)))
       show(plan, of: submitted, call)
-      return changesSomething(plan) ? 1 : 0
+      return hasChanges(plan) ? 1 : 0
     } catch {
       return call.fail("Error during plan: \(error.text)")
     }
@@ -40,7 +40,7 @@ enum JobPlanCommand {
   private static func show(_ plan: JSONValue, of submitted: SubmittedJob, _ call: Invocation) {
     if call.flags.bool("diff"), let difference = plan["Diff"], !difference.isNull {
       call.console.print(
-        JobDifference(console: call.console, isVerbose: call.flags.bool("verbose")).text(difference) + "\n")
+        JobDiffFormatter(console: call.console, isVerbose: call.flags.bool("verbose")).text(difference) + "\n")
     }
     call.console.print(call.console.styled("Scheduler dry-run:", .bold))
     let failed = FailedGroup.all(plan)
@@ -67,8 +67,8 @@ enum JobPlanCommand {
     call.console.print(
       """
       \(call.console.styled("Job Modify Index: " + index, .bold))
-      To run what was planned here, give the index. If the job has changed in the
-      meantime, it is then refused:
+      To submit the planned job, pass this index. The job is rejected if it has
+      changed in the meantime:
 
       nomad job run -check-index \(index) \(variables(call))\(call.arguments[0])
 
@@ -82,8 +82,8 @@ enum JobPlanCommand {
     return (values + files).joined()
   }
 
-  /// A plan without any difference changes nothing, even if allocations are still missing.
-  private static func changesSomething(_ plan: JSONValue) -> Bool {
+  /// A plan with an empty diff changes nothing, even if allocations are still missing.
+  private static func hasChanges(_ plan: JSONValue) -> Bool {
     guard plan["Diff"]?.text("Type") != "None" else { return false }
     return (plan["Annotations"]?.members("DesiredTGUpdates") ?? []).contains { group in
       ["Place", "Stop", "Migrate", "DestructiveUpdate", "Canary"].contains { group.value.integer($0) > 0 }

@@ -22,27 +22,27 @@ enum JobValidateCommand {
       guard error.text.contains("dial tcp") else { return call.fail("Error validating job: \(error.text)") }
       call.console.print(
         "Driver configuration not validated since connection to Nomad agent couldn't be established.\n")
-      return checkAlone(submitted.job, call)
+      return validateLocally(submitted.job, call)
     }
   }
 
-  private static func checkAlone(_ posted: JSONObject, _ call: Invocation) -> Int32 {
+  private static func validateLocally(_ posted: JSONObject, _ call: Invocation) -> Int32 {
     var admission = Admission()
-    // Only the servers know their limits; these are the highest that they can have.
+    // Only the servers know their limits; assume the most permissive ones.
     (admission.settings.priorityMax, admission.settings.countMax) = (32_766, 0)
     do {
       let verdict = admission.verdict(
         on: try admission.canonicalize(posted),
-        in: JobRules.Surroundings(
+        in: JobRules.ValidationContext(
           hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: NextLaunch.timeZones,
-          regularExpressionMistake: mistake(inPattern:)))
+          regularExpressionError: syntaxError(inPattern:)))
       return show(errors: verdict.errorText, warnings: ["Warnings": .string(verdict.warningText)], call)
     } catch {
       return call.fail("Error validating job: \(error.text)")
     }
   }
 
-  @Sendable private static func mistake(inPattern text: String) -> String? {
+  @Sendable private static func syntaxError(inPattern text: String) -> String? {
     do throws(PatternError) {
       _ = try Pattern(text)
       return nil
@@ -64,7 +64,7 @@ enum JobInspectCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["job", "inspect"], synopsis: "Inspect a submitted job", usage: "[options] <job>",
-      help: "Prints a job as JSON, or as the file that it was submitted with.",
+      help: "Prints a job as JSON, or as the originally submitted source.",
       options: [
         .init("version", .integer(), "<number>", "Print this version."), JobCommands.json,
         .init("hcl", help: "Print the source of the job."),
@@ -126,7 +126,7 @@ enum JobHistoryCommand {
       help: "Lists the versions of a job, newest first.",
       options: [
         .init("p", help: "Show what each version changed."),
-        .init("full", help: "Print the whole job of each version."),
+        .init("full", help: "Print the full job for each version."),
         .init("version", .string, "<number>", "Show only this version."),
         .init("diff-version", .string, "<number>", "With -p: compare with this version."),
         .init("diff-tag", .string, "<name>", "With -p: compare with the version that has this tag."), JobCommands.json,
@@ -154,7 +154,7 @@ enum JobHistoryCommand {
       var shown = versions
       if let word = flags.ifGiven("version", flags.string) {
         guard let number = UInt64(word) else {
-          return call.fail("Error parsing version value \(word.goQuoted): \(NumberText.mistake(word))")
+          return call.fail("Error parsing version value \(word.goQuoted): \(NumberText.parseError(word))")
         }
         guard let position = versions.firstIndex(where: { $0["Version"]?.unsigned == number }) else {
           return call.fail("Version \(number) not found")
@@ -174,7 +174,7 @@ enum JobHistoryCommand {
   {
     var pairs = [
       ("Version", version.text("Version")), ("Stable", "\(version.flag("Stable"))"),
-      ("Submit Date", version.moment("SubmitTime").text),
+      ("Submit Date", version.unixTime("SubmitTime").text),
     ]
     if let tag = version["VersionTag"], !tag.isNull {
       pairs += [("Tag Name", tag.text("Name")), ("Tag Description", tag.text("Description"))]
@@ -183,7 +183,7 @@ enum JobHistoryCommand {
       pairs.append(
         (
           "Diff",
-          "\n" + JobDifference(console: call.console, isVerbose: call.flags.bool("full")).text(differences[position])
+          "\n" + JobDiffFormatter(console: call.console, isVerbose: call.flags.bool("full")).text(differences[position])
         ))
     }
     if call.flags.bool("full") {

@@ -10,12 +10,12 @@ enum JobRestartCommand {
       help: "Restarts the tasks of a job, a few allocations at a time.",
       options: [
         .init("all-tasks", help: "Restart all tasks, including finished ones."),
-        .init("batch-size", .string, "<number>", default: "1", "Allocations at a time: a number, or a percentage."),
-        .init("batch-wait", .string, "<duration>", default: "0s", "Pause between batches, or ask."),
-        .init("group", .strings, "<name>", "Restart only this group. May be repeated."),
-        .init("task", .strings, "<name>", "Restart only this task. May be repeated."),
-        .init("no-shutdown-delay", help: "Ignore shutdown_delay of groups and tasks."),
-        .init("on-error", .string, "<action>", default: "ask", "After an error: ask, or fail."),
+        .init("batch-size", .string, "<number>", default: "1", "Allocations per batch, as a number or percentage."),
+        .init("batch-wait", .string, "<duration>", default: "0s", "Wait between batches, or 'ask' to prompt."),
+        .init("group", .strings, "<name>", "Restart only this group. Repeatable."),
+        .init("task", .strings, "<name>", "Restart only this task. Repeatable."),
+        .init("no-shutdown-delay", help: "Ignore group and task shutdown_delay."),
+        .init("on-error", .string, "<action>", default: "ask", "What to do after an error: ask or fail."),
         .init("reschedule", help: "Replace the allocations instead of restarting them in place."),
         .init("yes", help: "Do not ask for confirmation."), JobCommands.verbose,
       ], run: run)
@@ -23,24 +23,24 @@ enum JobRestartCommand {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
-    if let mistake = mistake(call) { return call.misuse(mistake) }
+    if let error = usageError(call) { return call.misuse(error) }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     do throws(ClientError) {
       _ = try match.client.get(match.path)
       let versions = try match.client.get(match.path + "/versions", [("diffs", "false")]).rows("Versions")
       let all = try match.client.get(match.path + "/allocations", [("all", "true")]).array ?? []
-      let chosen = all.newestFirst.filter { isChosen($0, versions, call.flags) }
-      guard !chosen.isEmpty else {
+      let selected = all.newestFirst.filter { isSelected($0, versions, call.flags) }
+      guard !selected.isEmpty else {
         call.console.print("No allocations to restart")
         return 0
       }
-      return JobRestart(match: match, call: call).run(chosen)
+      return JobRestart(match: match, call: call).run(selected)
     } catch {
       return call.fail("Error restarting job: \(error.text)")
     }
   }
 
-  private static func mistake(_ call: Invocation) -> String? {
+  private static func usageError(_ call: Invocation) -> String? {
     let flags = call.flags
     let (size, wait, action) = (flags.string("batch-size"), flags.string("batch-wait"), flags.string("on-error"))
     let isInteractive = call.system.terminalSize() != nil
@@ -64,7 +64,7 @@ enum JobRestartCommand {
     return flags.bool("reschedule") ? "The -reschedule option cannot be used with -task" : nil
   }
 
-  private static func isChosen(_ allocation: JSONValue, _ versions: [JSONValue], _ flags: Flags) -> Bool {
+  private static func isSelected(_ allocation: JSONValue, _ versions: [JSONValue], _ flags: Flags) -> Bool {
     let (groups, tasks) = (flags.strings("group"), flags.strings("task"))
     let name = allocation.text("TaskGroup")
     guard allocation.text("DesiredStatus") == "run", groups.isEmpty || groups.contains(name) else { return false }
@@ -74,7 +74,7 @@ enum JobRestartCommand {
   }
 }
 
-/// The restart of chosen allocations, batch by batch.
+/// Restarts the selected allocations in batches.
 private struct JobRestart {
   let match: JobLookup.Match
   let call: Invocation
@@ -107,7 +107,7 @@ private struct JobRestart {
       }
       let failures = restart(batch)
       errors += failures
-      if !failures.isEmpty, batch.endIndex < allocations.count, !goesOn() { break }
+      if !failures.isEmpty, batch.endIndex < allocations.count, !shouldContinue() { break }
     }
     guard !errors.isEmpty else {
       title("Job restart finished")
@@ -201,7 +201,7 @@ private struct JobRestart {
 
   // MARK: Prompts
 
-  /// Returns false when the user wants to stop here. Answering with a duration ends the questions.
+  /// Returns false when the user wants to stop here. Answering with a duration stops further prompts.
   private func waitBetweenBatches(_ wait: inout Interval?) -> Bool {
     if let wait {
       call.system.pause(Int(clamping: wait.nanoseconds / 1_000_000))
@@ -209,18 +209,18 @@ private struct JobRestart {
     }
     let answer = ask("Proceed with the next batch? [Y/n/<wait duration>]")
     wait = GoDuration.parse(answer)
-    return wait != nil || Self.consent.contains(answer)
+    return wait != nil || Self.yesAnswers.contains(answer)
   }
 
-  private func goesOn() -> Bool {
+  private func shouldContinue() -> Bool {
     if call.flags.string("on-error") == "fail" || call.flags.bool("yes") { return false }
-    return Self.consent.contains(ask("Proceed with the next batch in spite of errors? [Y/n]"))
+    return Self.yesAnswers.contains(ask("Proceed with the next batch despite errors? [Y/n]"))
   }
 
-  private static let consent = ["", "y", "yes"]
+  private static let yesAnswers = ["", "y", "yes"]
 
-  private func ask(_ question: String) -> String {
-    call.console.print(call.console.styled("==> \(time): \(question)", .bold), terminator: " ")
+  private func ask(_ prompt: String) -> String {
+    call.console.print(call.console.styled("==> \(time): \(prompt)", .bold), terminator: " ")
     return call.console.input()?.lowercased() ?? "n"
   }
 }

@@ -8,12 +8,12 @@ enum JobRunCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["job", "run"], synopsis: "Run a new job or update an existing job", usage: "[options] <path>",
-      help: "Submits a job file and watches until it runs. The path - stands for standard input.",
+      help: "Submits a job file and monitors its rollout. Use - to read from standard input.",
       options: SubmittedJob.options + [
-        .init("detach", help: "Do not watch; print the ID of the evaluation."),
+        .init("detach", help: "Print the evaluation ID instead of monitoring it."),
         .init("output", help: "Print the job as JSON, without registering it."),
-        .init("check-index", .string, "<index>", "Register only if the job has this modify index; 0: if it is new."),
-        .init("eval-priority", .integer(), "<number>", "Priority of the evaluation. Default: the job's."),
+        .init("check-index", .string, "<index>", "Register only if the modify index matches; 0 means a new job."),
+        .init("eval-priority", .integer(), "<number>", "Evaluation priority. Default: the job's priority."),
         .init("policy-override", help: "Ignore failed soft mandatory policies."),
         .init("preserve-counts", help: "Keep the current count of each group."),
         .init("preserve-resources", help: "Keep the resources of each task."),
@@ -32,7 +32,7 @@ enum JobRunCommand {
     var body: JSONObject = ["Submission": submitted.submission, "Job": .object(submitted.job)]
     if let text = call.flags.ifGiven("check-index", call.flags.string) {
       guard let index = UInt64(text) else {
-        return call.fail("Error parsing check-index value \(text.goQuoted): \(NumberText.mistake(text))")
+        return call.fail("Error parsing check-index value \(text.goQuoted): \(NumberText.parseError(text))")
       }
       body["EnforceIndex"] = true
       body["JobModifyIndex"] = .integer(Int64(clamping: index))
@@ -53,7 +53,7 @@ enum JobRunCommand {
       call.hint("View this job", page: page, client, endsParagraph: true)
       return RegistrationOutput.finish(answer, of: .object(submitted.job), verb: "registration", client, call)
     } catch {
-      // The command takes what follows this phrase for the whole answer.
+      // For a check-index conflict, show only the message from this phrase on.
       if let range = error.text.firstRange(of: "Enforcing job modify index") {
         call.console.error(String(error.text[range.lowerBound...].dropLast()))
         return call.fail("Job not updated")
@@ -63,14 +63,14 @@ enum JobRunCommand {
   }
 }
 
-/// What follows the registration of a job, by whatever command.
+/// Output shared by all commands that register a job.
 enum RegistrationOutput {
   static func printWarnings(_ answer: JSONValue, _ call: Invocation) {
     let warnings = answer.text("Warnings")
     if !warnings.isEmpty { call.console.print(call.console.styled("Job Warnings:\n\(warnings)\n", .bold, .yellow)) }
   }
 
-  /// Watches the evaluation, or says what will happen to jobs that are not started now.
+  /// Monitors the evaluation, or prints a summary for detached, periodic and parameterized jobs.
   static func finish(
     _ answer: JSONValue, of job: JSONValue, verb: String, _ client: APIClient, _ call: Invocation
   ) -> Int32 {
@@ -96,19 +96,19 @@ enum RegistrationOutput {
   }
 }
 
-/// When a periodic job starts next.
+/// The next launch time of a periodic job.
 enum NextLaunch {
-  /// `2026-12-18T03:15:00Z (18h37m45s from now)`, by the clock of the job's time zone. `nil`: never.
+  /// `2026-12-18T03:15:00Z (18h37m45s from now)`, in the job's time zone; `nil` if there is no next launch.
   static func next(_ periodic: JSONValue, at now: Int64) -> String? {
-    // The job file's form leaves out what is at its default.
+    // A parsed job file omits default values.
     let job = try? Admission().canonicalize(["Periodic": periodic])
     guard let stored = job?["Periodic"]?.object,
       let launch = PeriodicSchedule(stored, zones: timeZones)?.next(after: WallTime(unixNanoseconds: now))
     else { return nil }
     let (nanoseconds, overflow) = launch.unixSeconds.multipliedReportingOverflow(by: 1_000_000_000)
     guard !overflow else { return launch.text }
-    let moment = Timestamp(nanoseconds: nanoseconds)
-    return "\(launch.text) (\(moment.age(at: now, parts: 3)))"
+    let time = Timestamp(nanoseconds: nanoseconds)
+    return "\(launch.text) (\(time.age(at: now, parts: 3)))"
   }
 
   static var timeZones: TimeZones {
@@ -118,9 +118,9 @@ enum NextLaunch {
   }
 }
 
-/// Errors in numbers, worded as Go's `strconv` does.
+/// Number parsing errors, worded like Go's `strconv`.
 enum NumberText {
-  static func mistake(_ text: String, function: String = "ParseUint") -> String {
+  static func parseError(_ text: String, function: String = "ParseUint") -> String {
     let isNumber = !text.isEmpty && text.utf8.allSatisfy { (0x30...0x39).contains($0) }
     return "strconv.\(function): parsing \(text.goQuoted): " + (isNumber ? "value out of range" : "invalid syntax")
   }

@@ -9,7 +9,7 @@ enum JobStatusCommand {
       words: ["job", "status"], synopsis: "Display status information about a job", usage: "[options] <job>",
       help: "Lists the jobs, or shows one with its allocations.",
       options: [
-        .init("short", help: "Show only the fields of the job."), .init("evals", help: "Show the evaluations."),
+        .init("short", help: "Show only basic job information."), .init("evals", help: "Show the evaluations."),
         .init("all-allocs", help: "Include allocations of purged jobs with the same ID."), JobCommands.json,
         JobCommands.verbose,
       ], canonicalName: "status", run: run)
@@ -81,7 +81,7 @@ private struct JobStatusReport {
 
   func print() throws(ClientError) -> Int32 {
     var pairs = [
-      ("ID", job.text("ID")), ("Name", job.text("Name")), ("Submit Date", job.moment("SubmitTime").text),
+      ("ID", job.text("ID")), ("Name", job.text("Name")), ("Submit Date", job.unixTime("SubmitTime").text),
       ("Type", job.text("Type")), ("Priority", job.text("Priority")),
       ("Datacenters", job.texts("Datacenters").joined(separator: ",")), ("Namespace", job.text("Namespace")),
       ("Node Pool", job.text("NodePool")), ("Status", jobStatus(job)), ("Periodic", "\(has("Periodic"))"),
@@ -130,7 +130,7 @@ private struct JobStatusReport {
     let counts = try match.client.get(match.path + "/summary")["Children"] ?? nil
     let names = ["Pending", "Running", "Dead"]
     section(summaryTitle, table([names, names.map { "\(counts.integer($0))" }]))
-    // The children are asked for in the namespace of the command.
+    // Children are listed in the command's namespace.
     var client = match.client
     client.namespace = call.client()?.namespace ?? ""
     let jobs = try client.get("/v1/jobs", [("prefix", "\(match.id)/\(kind)-")]).array ?? []
@@ -188,7 +188,7 @@ private struct JobStatusReport {
           }))
   }
 
-  /// Failed allocations that will be replaced after a while.
+  /// Failed allocations with a delayed reschedule.
   private func reschedules(_ allocations: [JSONValue]) throws(ClientError) {
     var rows: [[String]] = []
     for allocation in allocations where allocation.text("NextAllocation").isEmpty {

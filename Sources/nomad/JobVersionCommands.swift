@@ -4,18 +4,18 @@ import HTTP
 /// The commands for earlier versions of a job: start it again, tag them, and see how it was scaled.
 enum JobVersionCommands {
   static var all: [Subcommand] {
-    let name = Option("name", .string, "<name>", "The name of the tag.")
+    let name = Option("name", .string, "<name>", "Tag name.")
     return [
       Subcommand(
         words: ["job", "start"], synopsis: "Start a stopped job", usage: "[options] <job>",
-        help: "Runs the last version of a stopped job again.", options: [JobCommands.detach, JobCommands.verbose],
+        help: "Starts the latest version of a stopped job.", options: [JobCommands.detach, JobCommands.verbose],
         run: start),
       Subcommand(
         words: ["job", "tag", "apply"], synopsis: "Save a job version by applying a tag to it",
         usage: "[options] -name <name> <job>", help: "Tags a job version. Tagged versions are retained.",
         options: [
-          name, .init("description", .string, "<text>", "A description."),
-          .init("version", .integer(), "<number>", "The version. Default: the latest one."),
+          name, .init("description", .string, "<text>", "Tag description."),
+          .init("version", .integer(), "<number>", "Version to tag. Default: the latest."),
         ], run: tag),
       Subcommand(
         words: ["job", "tag", "unset"], synopsis: "Remove a tag from a job version",
@@ -90,7 +90,7 @@ enum JobVersionCommands {
         for event in group.value.rows("Events") {
           var row = [group.name, event.text("Count"), event.text("PreviousCount")]
           if isVerbose { row += ["\(event.flag("Error"))", event.text("Message"), event.text("EvalID")] }
-          events.append((event.integer("Time"), row + [event.moment("Time").text]))
+          events.append((event.integer("Time"), row + [event.unixTime("Time").text]))
         }
       }
       let header =

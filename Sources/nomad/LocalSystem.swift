@@ -1,27 +1,27 @@
 import Base
 import JobFile
 
-/// What a command uses of the computer that it runs on, besides the network. Tests bring their own.
+/// A command's access to the local system, apart from the network. Tests substitute their own.
 struct LocalSystem {
   /// Nanoseconds since 1970.
   var now: () -> Int64
   /// Waits for a number of milliseconds.
   var pause: (Int) -> Void
-  /// Runs two endless tasks at the same time.
-  var sideBySide: (() -> Void, () -> Void) -> Void
-  /// `nil` when input or output is no terminal.
+  /// Runs two long-running tasks concurrently.
+  var concurrently: (() -> Void, () -> Void) -> Void
+  /// `nil` when input or output is not a terminal.
   var terminalSize: () -> TerminalSize?
-  var converse: Conversation
+  var runWebSocket: WebSocketSession
   var standardInput: () -> [UInt8]
   var environment: () -> [String: String]
-  /// Relative paths begin here.
+  /// The base for relative paths.
   var currentDirectory: String
   var start: ([String]) throws(SystemError) -> any RunningProgram
 
   static var real: LocalSystem {
     LocalSystem(
-      now: unixNanosecondsNow, pause: sleep(milliseconds:), sideBySide: runSideBySide,
-      terminalSize: nomad.terminalSize, converse: converseOverTCP, standardInput: readStandardInput,
+      now: unixNanosecondsNow, pause: sleep(milliseconds:), concurrently: runConcurrently,
+      terminalSize: nomad.terminalSize, runWebSocket: runWebSocketOverTCP, standardInput: readStandardInput,
       environment: allEnvironmentVariables, currentDirectory: nomad.currentDirectory(),
       start: { words throws(SystemError) in try ChildProgram(words, environment: allEnvironmentVariables()) })
   }
@@ -39,12 +39,12 @@ struct LocalSystem {
 
   func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : currentDirectory + "/" + path }
 
-  /// For the functions of job files that read files.
+  /// The file system for HCL functions that read files.
   var files: JobFileSystem {
-    let folder = currentDirectory
-    @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : folder + "/" + path }
+    let directory = currentDirectory
+    @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : directory + "/" + path }
     return JobFileSystem(
-      currentDirectory: folder, homeDirectory: environment()["HOME"] ?? "/",
+      currentDirectory: directory, homeDirectory: environment()["HOME"] ?? "/",
       read: { path in
         guard fileExists(absolute(path)) else { return .failure(.missing) }
         guard let bytes = try? readFile(absolute(path)) else { return .failure(.unreadable) }

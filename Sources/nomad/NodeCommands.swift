@@ -11,10 +11,10 @@ enum NodeCommands {
       drainCommand(["node", "drain"]), drainCommand(["node-drain"], isHidden: true),
       Subcommand(
         words: ["node", "eligibility"], synopsis: "Toggle scheduling eligibility for a given node",
-        usage: "[options] <node>", help: "Sets whether new work may be placed on a node.",
+        usage: "[options] <node>", help: "Sets whether new allocations may be placed on a node.",
         options: [
-          .init("enable", help: "Allow new work on the node."), .init("disable", help: "Refuse new work on the node."),
-          .init("self", help: "Use the agent's own node."),
+          .init("enable", help: "Mark the node as eligible."), .init("disable", help: "Mark the node as ineligible."),
+          .init("self", help: "Use the local node."),
         ], run: eligibility),
       config, config.formerly("client-config"), NodeMetaCommands.read, NodeMetaCommands.apply,
     ]
@@ -50,7 +50,7 @@ enum NodeCommands {
 
   /// Finds the node named by `-self` or by the argument.
   private static func target(_ client: APIClient, _ call: Invocation, failure: String) -> JSONValue? {
-    let named = call.flags.bool("self") ? NodeLookup.own(client, call, failure: failure) : .found(call.arguments[0])
+    let named = call.flags.bool("self") ? NodeLookup.local(client, call, failure: failure) : .found(call.arguments[0])
     guard case .found(let prefix) = named,
       case .found(let id) = NodeLookup.find(prefix, noun: "prefix or id", length: 36, failure: failure, client, call)
     else { return .none }
@@ -103,16 +103,16 @@ enum NodeCommands {
   private static func drainCommand(_ words: [String], isHidden: Bool = false) -> Subcommand {
     Subcommand(
       words: words, synopsis: "Toggle drain mode on a given node", usage: "[options] <node>",
-      help: "Starts or stops draining a node, which moves its work to other nodes.",
+      help: "Starts or stops draining a node, which migrates its allocations to other nodes.",
       options: [
         .init("enable", help: "Start or change a drain."), .init("disable", help: "Stop a drain."),
-        .init("deadline", .string, "<duration>", "Time after which remaining work is stopped. Default: 1h"),
-        .init("force", help: "Stop everything at once."), .init("no-deadline", help: "Set no deadline."),
+        .init("deadline", .string, "<duration>", "Time until remaining allocations are stopped. Default: 1h"),
+        .init("force", help: "Stop all allocations immediately."), .init("no-deadline", help: "Set no deadline."),
         .init("ignore-system", help: "Keep system jobs running."),
         .init("keep-ineligible", help: "Keep the node ineligible after -disable."),
-        .init("detach", help: "Return at once instead of monitoring the drain."),
+        .init("detach", help: "Return immediately instead of monitoring the drain."),
         .init("monitor", help: "Monitor a drain without changing it."),
-        .init("self", help: "Use the agent's own node."), .init("yes", help: "Do not ask for confirmation."),
+        .init("self", help: "Use the local node."), .init("yes", help: "Do not ask for confirmation."),
         .init("m", .string, "<message>", "Message stored with the drain."),
         .init("meta", .strings, "<key>=<value>", "Metadata stored with the drain. Repeatable."),
       ], isHidden: isHidden, canonicalName: "node drain", run: drain)
@@ -168,7 +168,7 @@ enum NodeCommands {
         return 0
       }
       let monitor = DrainMonitor(id: id, client: client, call: call)
-      monitor.say("Monitoring node \"\(id)\": Ctrl-C to detach monitoring")
+      monitor.log("Monitoring node \"\(id)\": Ctrl-C to detach monitoring")
       return monitor.follow(ignoresSystemJobs: strategy.flag("IgnoreSystemJobs"))
     }
     let verb = enable ? "enable" : "disable"
@@ -176,7 +176,7 @@ enum NodeCommands {
     return change(node, enable: enable, deadline: deadline, client, call)
   }
 
-  /// Asks for confirmation, since a prefix may match another node than intended. Returns the exit code after a no.
+  /// Asks for confirmation, since a prefix may match the wrong node. Returns the exit code if declined.
   private static func declines(_ id: String, _ verb: String, _ call: Invocation) -> Int32? {
     call.console.print("Are you sure you want to \(verb) drain mode for node \"\(id)\"? [y/N] ", terminator: "")
     guard let answer = call.console.input() else { return call.fail("Failed to parse answer: EOF") }
@@ -191,7 +191,7 @@ enum NodeCommands {
     _ node: JSONValue, enable: Bool, deadline: Int64, _ client: APIClient, _ call: Invocation
   ) -> Int32 {
     let id = node.text("ID")
-    // A drain that is changed or canceled keeps its notes; a new one starts without.
+    // A drain that is changed or canceled keeps its metadata; a new one starts with none.
     let isNew = enable && node["DrainStrategy"]?.object == nil
     var meta = (isNew ? nil : node["LastDrain"]?["Meta"]?.object) ?? JSONObject()
     let message = call.flags.string("m")
@@ -221,8 +221,8 @@ enum NodeCommands {
       return 0
     }
     let monitor = DrainMonitor(id: id, client: client, call: call)
-    monitor.say("Ctrl-C to stop monitoring: will not cancel the node drain")
-    monitor.say("Node \"\(id)\" drain strategy set")
+    monitor.log("Ctrl-C to stop monitoring: will not cancel the node drain")
+    monitor.log("Node \"\(id)\" drain strategy set")
     return monitor.follow(ignoresSystemJobs: call.flags.bool("ignore-system"))
   }
 }

@@ -1,7 +1,7 @@
 import Base
 import HTTP
 
-/// Finds a node by the beginning of its ID.
+/// Finds a node by ID prefix.
 enum NodeLookup {
   enum Outcome {
     case found(String)
@@ -55,8 +55,8 @@ enum NodeLookup {
       }
   }
 
-  /// Finds the node ID of the agent itself; prints why when there is none.
-  static func own(_ client: APIClient, _ call: Invocation, failure: String) -> Outcome {
+  /// Finds the agent's own node ID; prints an error if it has none.
+  static func local(_ client: APIClient, _ call: Invocation, failure: String) -> Outcome {
     do throws(ClientError) {
       let answer = try client.get("/v1/agent/self")
       if let id = answer["stats"]?["client"]?["node_id"]?.string, !id.isEmpty { return .found(id) }

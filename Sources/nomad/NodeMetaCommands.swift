@@ -7,7 +7,7 @@ enum NodeMetaCommands {
   static var read: Subcommand {
     Subcommand(
       words: ["node", "meta", "read"], synopsis: "Read node metadata", usage: "[options]",
-      help: "Shows the metadata of a node: all of it, what was applied, and what is configured.",
+      help: "Shows a node's metadata: combined, dynamic and static.",
       options: [node, JobCommands.json],
       run: show)
   }
@@ -15,13 +15,13 @@ enum NodeMetaCommands {
   static var apply: Subcommand {
     Subcommand(
       words: ["node", "meta", "apply"], synopsis: "Modify node metadata", usage: "[options] <key>=<value>...",
-      help: "Changes the metadata of a node. Changes survive a restart of its agent.",
+      help: "Updates a node's dynamic metadata. Changes survive agent restarts.",
       options: [node, .init("unset", .string, "<key>,...", "Remove these keys.")], run: change)
   }
 
-  private static var node: Option { .init("node-id", .string, "<node>", "The node. Default: the agent's own.") }
+  private static var node: Option { .init("node-id", .string, "<node>", "Target node. Default: the local node.") }
 
-  /// Nil after printing why the node was not found.
+  /// Prints an error and returns `nil` if the node is not found.
   private static func target(_ client: APIClient, _ call: Invocation) -> [Parameter]? {
     let prefix = call.flags.string("node-id")
     guard !prefix.isEmpty else { return [] }

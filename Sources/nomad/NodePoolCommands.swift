@@ -15,17 +15,17 @@ enum NodePoolCommands {
         usage: "[options] <node-pool>", help: "Shows a node pool.", options: [json], run: pool),
       Subcommand(
         words: ["node", "pool", "nodes"], synopsis: "Fetch a list of nodes in a node pool",
-        usage: "[options] <node-pool>", help: "Lists the nodes of a pool.",
+        usage: "[options] <node-pool>", help: "Lists the nodes in a pool.",
         options: Paging.options + [json, JobCommands.verbose], run: nodes),
       Subcommand(
         words: ["node", "pool", "jobs"], synopsis: "Fetch a list of jobs in a node pool",
-        usage: "[options] <node-pool>", help: "Lists the jobs of a pool.", options: Paging.options + [json], run: jobs),
+        usage: "[options] <node-pool>", help: "Lists the jobs in a pool.", options: Paging.options + [json], run: jobs),
       Subcommand(
         words: ["node", "pool", "delete"], synopsis: "Delete a node pool", usage: "[options] <node-pool>",
-        help: "Deletes a node pool without nodes and jobs.", run: delete),
+        help: "Deletes a node pool that has no nodes or jobs.", run: delete),
       Subcommand(
         words: ["node", "pool", "apply"], synopsis: "Create or update a node pool", usage: "[options] <input>",
-        help: "Creates or changes a node pool. The input is a file, or - for standard input.",
+        help: "Creates or updates a node pool. The input is a file, or - for standard input.",
         options: [.init("json", help: "The input is JSON.")], run: apply),
     ]
   }
@@ -55,7 +55,7 @@ enum NodePoolCommands {
     return .object(object)
   }
 
-  /// Finds a pool by its name or a prefix. Returns `nil` after printing why there is not exactly one.
+  /// Finds a pool by its name or a prefix. Prints an error and returns `nil` unless exactly one matches.
   private static func find(_ client: APIClient, _ call: Invocation) -> JSONValue? {
     let name = call.arguments[0]
     do throws(ClientError) {

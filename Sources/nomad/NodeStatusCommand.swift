@@ -9,8 +9,8 @@ enum NodeStatusCommand {
       words: words, synopsis: "Display status information about nodes", usage: "[options] <node>",
       help: "Lists the client nodes, or shows the one whose ID begins with <node>.",
       options: [
-        .init("self", help: "Show the agent's own node."),
-        .init("short", help: "Show fewer details of one node."),
+        .init("self", help: "Show the local node."),
+        .init("short", help: "Show a shorter summary of a single node."),
         .init("verbose", help: "Show full IDs and all details."),
         .init("stats", help: "Show detailed resource statistics."),
         .init("allocs", help: "Show the number of running allocations in the list."),
@@ -30,7 +30,7 @@ enum NodeStatusCommand {
     let length = call.flags.bool("verbose") ? 36 : shortID
     var prefix = call.arguments.first
     if call.flags.bool("self") {
-      guard case .found(let id) = NodeLookup.own(client, call, failure: "Error querying agent info") else { return 1 }
+      guard case .found(let id) = NodeLookup.local(client, call, failure: "Error querying agent info") else { return 1 }
       prefix = id
     }
     guard let prefix else { return list(client, call, length: length) }
@@ -143,7 +143,7 @@ enum NodeStatusCommand {
     }
     if isVerbose { driverTable(node, call) }
     events(node, call, isVerbose: isVerbose)
-    resources(node, stats, NodeUse(of: allocations, client), call)
+    resources(node, stats, NodeUsage(of: allocations, client), call)
     if call.flags.bool("stats"), let stats { statistics(stats, call) }
     list(allocations, call)
     if isVerbose {
@@ -232,7 +232,7 @@ enum NodeStatusCommand {
 
   // MARK: Resources
 
-  private static func resources(_ node: JSONValue, _ stats: JSONValue?, _ use: NodeUse, _ call: Invocation) {
+  private static func resources(_ node: JSONValue, _ stats: JSONValue?, _ use: NodeUsage, _ call: Invocation) {
     func total(_ section: String, _ field: String) -> UInt64 {
       let have = node["NodeResources"]?[section]?[field]?.unsigned ?? 0
       let reserved = node["ReservedResources"]?[section]?[field]?.unsigned ?? 0

@@ -18,14 +18,15 @@ enum ObjectCommands {
         help: "Prints a namespace as JSON.", options: [json], run: inspectNamespace),
       Subcommand(
         words: ["namespace", "apply"], synopsis: "Create or update a namespace", usage: "[options] <input>",
-        help: "Creates or changes a namespace. The input is its name, a file, or - for standard input.",
+        help: "Creates or updates a namespace. The input is its name, a file, or - for standard input.",
         options: [
-          .init("description", .string, "<text>", "A description."), .init("quota", .string, "<name>", "A quota."),
+          .init("description", .string, "<text>", "Namespace description."),
+          .init("quota", .string, "<name>", "Quota to attach."),
           json,
         ], run: applyNamespace),
       Subcommand(
         words: ["namespace", "delete"], synopsis: "Delete a namespace", usage: "[options] <namespace>",
-        help: "Deletes a namespace without jobs.", run: deleteNamespace),
+        help: "Deletes a namespace that has no jobs.", run: deleteNamespace),
       Subcommand(
         words: ["service", "list"], synopsis: "Display all registered Nomad services", usage: "[options]",
         help: "Lists the registered services.", options: [json], run: services),
@@ -36,7 +37,7 @@ enum ObjectCommands {
         run: service),
       Subcommand(
         words: ["service", "delete"], synopsis: "Deregister a registered service",
-        usage: "[options] <service_name> <service_id>", help: "Removes a registration that was left behind.",
+        usage: "[options] <service_name> <service_id>", help: "Removes a stale service registration.",
         run: deleteService),
     ]
   }
@@ -51,7 +52,7 @@ enum ObjectCommands {
       [["Name", "Description"]] + found.map { [$0.text("Name"), $0.text("Description")] }.sorted { $0[0] < $1[0] })
   }
 
-  /// A hash that only servers need.
+  /// Removes the hash, which only servers need.
   static func shown(_ value: JSONValue) -> JSONValue {
     guard case .object(var object) = value else { return value }
     object.members.removeAll { $0.name == "Hash" }
@@ -137,7 +138,7 @@ enum ObjectCommands {
     do throws(ClientError) {
       if !isFile {
         let old = try client.sendAny("GET", "/v1/namespace/\(name.percentEncoded())")
-        guard old.status == 200 || old.status == 404 else { throw ClientError(text: APIClient.refusal(old)) }
+        guard old.status == 200 || old.status == 404 else { throw ClientError(text: APIClient.errorMessage(old)) }
         if old.status == 200 { namespace = try client.json(old).object ?? namespace }
         namespace["Name"] = .string(name)
         for (option, field) in [("description", "Description"), ("quota", "Quota")] where call.flags.isGiven(option) {

@@ -12,7 +12,7 @@ func allocationTable(
       + ["Task Group", "Version", "Desired", "Status", "Created", "Modified"]
   ]
   for allocation in allocations.newestFirst {
-    let times = ["CreateTime", "ModifyTime"].map(allocation.moment)
+    let times = ["CreateTime", "ModifyTime"].map(allocation.unixTime)
     var row = [id(allocation.text("ID"))]
     if isVerbose { row.append(id(allocation.text("EvalID"))) }
     row.append(id(allocation.text("NodeID")))
@@ -24,7 +24,7 @@ func allocationTable(
   return table(rows)
 }
 
-/// Lists of a node's allocations have whole jobs, other lists only their version.
+/// A node's allocation list embeds full jobs; other lists only have the version.
 private func version(_ allocation: JSONValue) -> Int64 {
   allocation["JobVersion"]?.integer ?? allocation["Job"]?.integer("Version") ?? 0
 }
@@ -35,11 +35,11 @@ func jobTable(_ jobs: [JSONValue], withNamespace: Bool, isSorted: Bool = true) -
     [["ID"] + (withNamespace ? ["Namespace"] : []) + ["Type", "Priority", "Status", "Submit Date"]]
       + jobs.map { job in
         [job.text("ID")] + (withNamespace ? [job.text("Namespace")] : [])
-          + [jobType(job), job.text("Priority"), jobStatus(job), job.moment("SubmitTime").text]
+          + [jobType(job), job.text("Priority"), jobStatus(job), job.unixTime("SubmitTime").text]
       })
 }
 
-/// `batch/periodic`. The flags are true or objects, in lists and in whole jobs.
+/// `batch/periodic`. These fields are booleans in list stubs and objects in full jobs.
 private func jobType(_ job: JSONValue) -> String {
   func has(_ name: String) -> Bool { job.flag(name) || job[name]?.object != nil }
   if has("Periodic") { return job.text("Type") + "/periodic" }

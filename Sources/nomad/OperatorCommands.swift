@@ -14,7 +14,7 @@ enum OperatorCommands {
       Subcommand(
         words: ["operator", "raft", "remove-peer"], synopsis: "Remove a Nomad server from the Raft configuration",
         usage: "[options]",
-        help: "Removes a server from Raft that is gone for good and was not removed automatically.\n"
+        help: "Removes a permanently lost server from Raft if it was not removed automatically.\n"
           + "A server that is still alive is added again.",
         options: [
           .init("peer-address", .string, "<ip:port>", "Address of the server to remove."),
@@ -28,14 +28,14 @@ enum OperatorCommands {
           .init("peer-id", .string, "<id>", "Raft ID of the new leader."),
         ], run: transferLeadership),
       Subcommand(
-        words: ["operator", "raft", "recover"], synopsis: "Recover a server whose cluster lost its quorum for good",
+        words: ["operator", "raft", "recover"], synopsis: "Recover a server whose cluster has permanently lost quorum",
         usage: "-data-dir=<dir> [options]",
         help: "Works on the data directory of a stopped server: same as 'nomadd operator raft recover'.",
         run: nil),
       Subcommand(
         words: ["operator", "discover"], synopsis: "Show what join addresses resolve to and which ones answer",
         usage: "[options] <entry> ...",
-        help: "Resolves entries of retry_join on this machine and dials the results, without joining:\n"
+        help: "Resolves retry_join entries on this machine and dials the results, without joining:\n"
           + "same as 'nomadd operator discover'.",
         run: nil),
       Subcommand(
@@ -44,7 +44,7 @@ enum OperatorCommands {
         run: getAutopilot),
       Subcommand(
         words: ["operator", "autopilot", "set-config"], synopsis: "Modify the current Autopilot configuration",
-        usage: "[options]", help: "Changes the given settings and keeps the others.",
+        usage: "[options]", help: "Updates the given settings and leaves the rest unchanged.",
         options: autopilotOptions.map(\.option),
         run: setAutopilot),
       Subcommand(
@@ -57,7 +57,7 @@ enum OperatorCommands {
         usage: "[options]", help: "Shows the scheduler configuration.",
         options: [.init("json", help: "Print it as JSON.")], run: getScheduler),
       Subcommand(
-        words: ["operator", "quorum"], synopsis: "Explain why there is a leader, or why there is none",
+        words: ["operator", "quorum"], synopsis: "Explain why the cluster does or does not have a leader",
         usage: "[options]",
         help:
           "Shows what one server knows about the quorum. Works without a leader.\nNot in HashiCorp's nomad command.",
@@ -70,7 +70,7 @@ enum OperatorCommands {
         options: [
           .init("X", .string, "<method>", "HTTP method."),
           .init("H", .strings, "<header>", "Request header, as name: value. Repeatable."),
-          .init("filter", .string, "<expression>", "Filter expression, sent as the parameter filter."),
+          .init("filter", .string, "<expression>", "Filter expression, sent as the filter parameter."),
           .init("dryrun", help: "Print the request instead of sending it."),
           .init("verbose", help: "Print the request line and the response headers to standard error."),
         ], run: api),
@@ -141,7 +141,7 @@ enum OperatorCommands {
   private static let autopilotOptions: [(option: Option, field: String)] = [
     (.init("cleanup-dead-servers", .bool, "true|false", "Remove dead servers automatically."), "CleanupDeadServers"),
     (
-      .init("last-contact-threshold", .duration, "<duration>", "Longest time without contact to the leader."),
+      .init("last-contact-threshold", .duration, "<duration>", "Maximum time without contact with the leader."),
       "LastContactThreshold"
     ),
     (.init("max-trailing-logs", .integer(), "<n>", "Log entries a healthy server may lag behind."), "MaxTrailingLogs"),

@@ -17,12 +17,12 @@ enum OtherCommands {
         words: ["check"], synopsis: "Check health of the local agent", usage: "[options]",
         help: "Exits 0 if the agent is healthy, 2 if not.",
         options: [
-          .init("min-peers", .integer(), "<n>", default: "0", "Lowest number of other servers in Raft."),
-          .init("min-servers", .integer(), "<n>", default: "1", "Lowest number of servers known to a client."),
+          .init("min-peers", .integer(), "<n>", default: "0", "Minimum number of Raft peers."),
+          .init("min-servers", .integer(), "<n>", default: "1", "Minimum number of servers known to a client."),
         ], isHidden: true, run: check),
       Subcommand(
         words: ["monitor"], synopsis: "Stream logs from a Nomad agent", usage: "[options]",
-        help: "Prints the log lines of an agent as they are written.",
+        help: "Streams an agent's logs.",
         options: [
           .init("log-level", .string, "<level>", "trace, debug, info, warn or error. Default: info"),
           .init("node-id", .string, "<node>", "Client node to read logs from."),
@@ -32,7 +32,7 @@ enum OtherCommands {
       StatusCommand.make(),
       Subcommand(
         words: ["system", "gc"], synopsis: "Run the system garbage collection process", usage: "[options]",
-        help: "Removes nodes that are down, without waiting for their threshold.", run: collectGarbage),
+        help: "Runs garbage collection now, ignoring the GC thresholds.", run: collectGarbage),
       Subcommand(
         words: ["system", "reconcile", "summaries"], synopsis: "Reconciles the summaries of all registered jobs",
         usage: "[options]", help: "Has no effect on nomadd servers; kept for scripts.", run: reconcile),

@@ -27,7 +27,7 @@ struct PlacementMetrics {
 
   init(_ value: JSONValue) { self.value = value }
 
-  /// One sentence each. The first one may be the server's own: nomadd says in `Reason` what is missing.
+  /// One sentence each. The first may come from the server: nomadd explains the failure in `Reason`.
   var reasons: [String] {
     var lines: [String] = []
     let reason = value.text("Reason")

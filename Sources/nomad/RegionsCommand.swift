@@ -2,14 +2,14 @@ import Base
 import Flags
 import HTTP
 
-/// `nomad operator regions`: shows the state of all regions. Not in HashiCorp's command; it only uses requests that
-/// every Nomad server answers.
+/// `nomad operator regions`: shows the state of all regions. Not in Nomad's CLI; it only uses requests that every Nomad
+/// server answers.
 enum RegionsCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["operator", "regions"], synopsis: "Show the regions with their servers, leaders and nodes",
       usage: "[options]",
-      help: "Asks all regions known from gossip. Exits 1 if one has no leader or does not answer.\n"
+      help: "Queries all regions known from gossip. Exits 1 if any has no leader or does not respond.\n"
         + "Age is the time since the answering server last heard from its leader.\nNot in HashiCorp's nomad command.",
       options: [.init("json", help: "Print the regions as JSON.")], run: run)
   }

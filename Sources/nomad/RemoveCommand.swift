@@ -2,23 +2,23 @@ import Base
 import Flags
 import HTTP
 
-/// `nomad server remove`: takes a lost server out of gossip, Raft and the clients' lists in one step. Not in
-/// HashiCorp's command; it only uses requests that every Nomad server answers.
+/// `nomad server remove`: takes a lost server out of gossip, Raft and the clients' lists in one step. Not in Nomad's
+/// CLI; it only uses requests that every Nomad server answers.
 enum RemoveCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["server", "remove"], synopsis: "Remove a lost server from gossip, Raft and the clients' lists",
       usage: "[options] <server>",
-      help: "Give the server's name, ID or address. A server that is alive is not removed: use\n"
-        + "nomad server leave for it. Not in HashiCorp's nomad command.",
+      help: "Takes the server's name, ID or address. A live server is not removed; use\n"
+        + "nomad server leave instead. Not in HashiCorp's nomad command.",
       options: [
         .init("dry-run", help: "Show what would be done, without doing it."),
         .init("force", help: "Remove it even if the remaining servers have no quorum."),
       ], run: run)
   }
 
-  /// How often to check Raft's configuration before giving up.
-  private static let patience = 50
+  /// How many times to check the Raft configuration before giving up.
+  private static let maximumAttempts = 50
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <server>") }
@@ -62,7 +62,7 @@ enum RemoveCommand {
     let alive = staying.filter { one in
       members.contains { $0.text("Status") == "alive" && $0.text("Name") == one.text("Node") }
     }
-    if staying.isEmpty { return "It is the only voter: no cluster would be left" }
+    if staying.isEmpty { return "It is the only voter; removing it would leave no cluster" }
     guard alive.count < peers.count(where: { $0.flag("Voter") }) / 2 + 1 else { return nil }
     return "only \(alive.count) of \(staying.count + 1) voters are alive, which is not a quorum: start other servers "
       + "before removing one"
@@ -71,12 +71,12 @@ enum RemoveCommand {
   private static func remove(
     _ member: JSONValue?, _ peer: JSONValue?, _ client: APIClient, _ call: Invocation
   ) throws(ClientError) -> Int32 {
-    let isDry = call.flags.bool("dry-run")
-    func say(_ text: String) { call.console.print((isDry ? "would be " : "") + text) }
+    let isDryRun = call.flags.bool("dry-run")
+    func report(_ text: String) { call.console.print((isDryRun ? "would be " : "") + text) }
     if let member {
       let name = member.text("Name")
-      if !isDry { try client.put("/v1/agent/force-leave", [("node", name), ("prune", "1")]) }
-      say("removed from gossip: \(name) (\(member.text("Status")))")
+      if !isDryRun { try client.put("/v1/agent/force-leave", [("node", name), ("prune", "1")]) }
+      report("removed from gossip: \(name) (\(member.text("Status")))")
     } else {
       call.console.print("not in gossip")
     }
@@ -84,20 +84,20 @@ enum RemoveCommand {
       call.console.print("not in Raft")
       return 0
     }
-    if !isDry, try !removePeer(peer.text("ID"), client) {
+    if !isDryRun, try !removePeer(peer.text("ID"), client) {
       return call.fail("\(peer.text("ID")) is still in Raft; try again, or use nomad operator raft remove-peer")
     }
-    say("removed from Raft: \(peer.text("ID")) (\(peer.text("Address")))")
-    say("removed from the clients' lists: nomadd clients at once, others at their next heartbeat")
+    report("removed from Raft: \(peer.text("ID")) (\(peer.text("Address")))")
+    report("removed from the clients' lists: nomadd clients immediately, others at their next heartbeat")
     return 0
   }
 
-  /// The leader removes servers that left gossip on its own; this only makes sure.
+  /// The leader removes servers that left gossip on its own; this is a fallback.
   private static func removePeer(_ id: String, _ client: APIClient) throws(ClientError) -> Bool {
-    for attempt in 0..<patience {
+    for attempt in 0..<maximumAttempts {
       let peers = try client.get("/v1/operator/raft/configuration").rows("Servers")
       guard peers.contains(where: { $0.text("ID") == id }) else { return true }
-      if attempt == patience / 2 { _ = try client.sendAny("DELETE", "/v1/operator/raft/peer", [("id", id)]) }
+      if attempt == maximumAttempts / 2 { _ = try client.sendAny("DELETE", "/v1/operator/raft/peer", [("id", id)]) }
       sleepBriefly()
     }
     return false

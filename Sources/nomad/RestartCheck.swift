@@ -2,8 +2,8 @@ import Base
 import Flags
 import HTTP
 
-/// `nomad operator restart-check`: can a server be restarted now? Not in HashiCorp's command, but works with every
-/// Nomad server.
+/// `nomad operator restart-check`: can a server be restarted now? Not in Nomad's CLI, but works with every Nomad
+/// server.
 enum RestartCheck {
   static func make() -> Subcommand {
     Subcommand(
@@ -13,7 +13,7 @@ enum RestartCheck {
         + "Restart servers one at a time, the leader last:\n\n"
         + "  nomad operator restart-check -wait 5m && systemctl restart nomadd\n\nNot in HashiCorp's nomad command.",
       options: [
-        .init("wait", .duration, "<duration>", "Keep checking until the answer is yes, for at most this long."),
+        .init("wait", .duration, "<duration>", "Wait up to this long for a restart to become safe."),
         .init("json", help: "Print the result as JSON."),
       ], run: run)
   }
@@ -43,13 +43,13 @@ enum RestartCheck {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 2 }
     let wait = call.flags.duration("wait")
-    var verdict = ask(client)
+    var verdict = check(client)
     // Each check takes at least a tenth of a second with its pause.
     var rounds = max(0, wait.nanoseconds / 100_000_000)
     while verdict.status != 0, rounds > 0 {
       sleepBriefly()
       rounds -= 1
-      verdict = ask(client)
+      verdict = check(client)
     }
     if call.wantsData {
       let code = call.printData(verdict.json)
@@ -59,7 +59,7 @@ enum RestartCheck {
     return verdict.status
   }
 
-  private static func ask(_ client: APIClient) -> Verdict {
+  private static func check(_ client: APIClient) -> Verdict {
     do throws(ClientError) {
       // An unhealthy cluster answers 429, with the same body.
       let response = try client.sendAny("GET", "/v1/operator/autopilot/health")

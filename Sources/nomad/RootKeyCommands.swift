@@ -9,19 +9,20 @@ enum RootKeyCommands {
     return [
       Subcommand(
         words: group + ["list"], synopsis: "Lists the root encryption keys", usage: "[options]",
-        help: "Lists the root keys, without their secret parts.", options: [JobCommands.verbose], run: list),
+        help: "Lists root key metadata.", options: [JobCommands.verbose], run: list),
       Subcommand(
         words: group + ["rotate"], synopsis: "Rotates the root encryption key", usage: "[options]",
         help: "Creates a new root key for future variables and identities.",
         options: [
-          Option("now", help: "Use the new key at once."),
+          Option("now", help: "Activate the new key immediately."),
           Option("prepublish", .duration, "<duration>", "Publish the new key for this long before it is used."),
           Option("full", help: "Also encrypt all existing variables with the new key."), JobCommands.verbose,
         ], run: rotate),
       Subcommand(
         words: group + ["remove"], synopsis: "Removes a root encryption key", usage: "[options] <key ID>",
         help: "Deletes a root key that is not active. Takes the full ID, which 'list -verbose' shows.",
-        options: [Option("force", help: "Even if it is in use. Its variables are lost for good.")], run: remove),
+        options: [Option("force", help: "Remove it even if in use. Variables encrypted with it are lost.")], run: remove
+      ),
     ]
   }
 
@@ -70,7 +71,7 @@ enum RootKeyCommands {
     let rows = keys.map { key in
       [
         String(key.text("KeyID").prefix(call.flags.bool("verbose") ? 36 : 8)), key.text("State"),
-        key.moment("CreateTime").text, key.integer("PublishTime") > 0 ? key.moment("PublishTime").text : "",
+        key.unixTime("CreateTime").text, key.integer("PublishTime") > 0 ? key.unixTime("PublishTime").text : "",
       ]
     }
     call.console.print(table([["Key", "State", "Create Time", "Publish Time"]] + rows))

@@ -10,8 +10,8 @@ enum ScalingCommands {
         words: ["scaling", "policy", "list"], synopsis: "Display all Nomad scaling policies", usage: "[options]",
         help: "Lists the scaling policies.",
         options: shared + [
-          .init("job", .string, "<job>", "Show only those of a job."),
-          .init("type", .string, "<type>", "Show only those of a type."),
+          .init("job", .string, "<job>", "Filter by job."),
+          .init("type", .string, "<type>", "Filter by policy type."),
         ], run: list),
       Subcommand(
         words: ["scaling", "policy", "info"], synopsis: "Display an individual Nomad scaling policy",

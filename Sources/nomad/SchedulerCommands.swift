@@ -6,28 +6,28 @@ enum SchedulerCommands {
   private static let path = "/v1/operator/scheduler/configuration"
   private static let switches = [
     ("memory-oversubscription", "MemoryOversubscriptionEnabled", "Let tasks use memory up to their memory_max."),
-    ("pause-eval-broker", "PauseEvalBroker", "Schedule nothing; evaluations wait."),
+    ("pause-eval-broker", "PauseEvalBroker", "Pause scheduling; evaluations stay pending."),
     ("reject-job-registration", "RejectJobRegistration", "With ACLs: accept jobs from management tokens only."),
   ]
   private static let preemptions = ["Batch", "Service", "SysBatch", "System"].map {
-    ("preempt-\($0.lowercased())-scheduler", $0 + "SchedulerEnabled", "Let \($0.lowercased()) jobs evict others.")
+    ("preempt-\($0.lowercased())-scheduler", $0 + "SchedulerEnabled", "Let \($0.lowercased()) jobs preempt others.")
   }
 
   static var all: [Subcommand] {
     let options: [Option] = [
       .init("scheduler-algorithm", .choice(["binpack", "spread"]), "<name>", "binpack or spread."),
-      .init("check-index", .integer(0 ... .max), "<index>", "Only if the configuration has this modify index."),
+      .init("check-index", .integer(0 ... .max), "<index>", "Update only if the modify index matches."),
     ]
     return [
       Subcommand(
         words: ["operator", "scheduler", "set-config"], synopsis: "Modify the current scheduler configuration",
-        usage: "[options]", help: "Changes the given settings and keeps the others.",
+        usage: "[options]", help: "Updates the given settings and leaves the rest unchanged.",
         options: options + (switches + preemptions).map { Option($0.0, .bool, "<bool>", $0.2) }, run: configure),
       Subcommand(
         words: ["eval", "delete"], synopsis: "Delete evaluations by ID or using a filter",
         usage: "[options] <evaluation>", help: "Deletes evaluations. The eval broker must be paused.",
         options: [
-          .init("filter", .string, "<expression>", "Delete all that match the expression."),
+          .init("filter", .string, "<expression>", "Delete all evaluations that match."),
           .init("yes", help: "Do not ask for confirmation."),
         ], run: delete),
     ]

@@ -20,14 +20,15 @@ enum ServerCommands {
     let forceLeave = Subcommand(
       words: ["server", "force-leave"], synopsis: "Force a server into the 'left' state", usage: "[options] <node>",
       help: "Marks a failed server as left, so that the leader removes it from Raft, and reports what\n"
-        + "was done. Give the server's name (<node>.<region> or <node>), ID or address. A server\n"
-        + "that is alive is left alone.",
-      options: [.init("prune", help: "Also remove the server from the member list at once.")], run: forceLeave)
+        + "was done. Takes the server's name (<node>.<region> or <node>), ID or address. A live\n"
+        + "server is not affected.",
+      options: [.init("prune", help: "Also remove the server from the member list immediately.")], run: forceLeave)
     let leave = Subcommand(
-      words: ["server", "leave"], synopsis: "Make a server leave its cluster for good and stop", usage: "[options]",
-      help: "The agent's server hands over leadership if it has it, leaves gossip and Raft, and stops.\n"
-        + "It refuses when the remaining servers would have no quorum.\nNot in HashiCorp's nomad command.",
-      options: [.init("force", help: "Leave even if the remaining servers lose their quorum.")], run: leave)
+      words: ["server", "leave"], synopsis: "Permanently remove a running server from its cluster and stop it",
+      usage: "[options]",
+      help: "The server transfers leadership if it is the leader, leaves gossip and Raft, and exits.\n"
+        + "It refuses if the remaining servers would lose quorum.\nNot in HashiCorp's nomad command.",
+      options: [.init("force", help: "Leave even if the remaining servers would lose quorum.")], run: leave)
     let old = [
       members.formerly("server-members"), join.formerly("server-join"), forceLeave.formerly("server-force-leave"),
     ]
@@ -170,26 +171,26 @@ enum ServerCommands {
     let name = call.arguments[0]
     var query: [Parameter] = [("node", name)]
     if call.flags.bool("prune") { query.append(("prune", "1")) }
-    // The member list only serves the report: the command works without it.
+    // The member list is only used for the report; the command works without it.
     var members: [JSONValue]?
     do throws(ClientError) { members = try client.get("/v1/agent/members").rows("Members") } catch { members = nil }
     do throws(ClientError) {
       try client.put("/v1/agent/force-leave", query)
-      if let members { tell(name, members, call) }
+      if let members { report(name, members, call) }
       return 0
     } catch {
       return call.fail("Error force-leaving server \(name): \(error.text)")
     }
   }
 
-  private static func tell(_ name: String, _ members: [JSONValue], _ call: Invocation) {
+  private static func report(_ name: String, _ members: [JSONValue], _ call: Invocation) {
     guard let member = member(name, of: members) else {
       return call.console.error("No server has the name, ID or address \"\(name)\"; nothing was done")
     }
     let known = member.text("Name")
     switch member.text("Status") {
     case "alive":
-      call.console.error("\(known) is alive and was left alone: stop it first, or use nomad server leave on it")
+      call.console.error("\(known) is alive and was not changed; stop it first, or use nomad server leave on it")
     case "left":
       call.console.print("\(known) had already left" + (call.flags.bool("prune") ? "; removed from the list" : ""))
     case let status:

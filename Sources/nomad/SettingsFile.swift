@@ -8,7 +8,7 @@ enum SettingsFile {
     var text: String
   }
 
-  /// Reads the file with this name, or standard input for `-`: JSON after `-json`.
+  /// Reads the file with this name, or standard input for `-`: JSON with `-json`.
   static func content(_ name: String, _ call: Invocation) throws(Failure) -> JSONValue {
     let bytes: [UInt8]
     do throws(SystemError) {
@@ -23,7 +23,7 @@ enum SettingsFile {
 
   /// Returns arguments and blocks as they are named in the file.
   ///
-  /// The `config` block of a task takes any content, so the file is read as one.
+  /// The `config` block of a task accepts any content, so the file is read as one.
   static func read(_ bytes: [UInt8], name: String) throws(Failure) -> JSONValue {
     let head = "job \"x\" {\ngroup \"x\" {\ntask \"x\" {\ndriver = \"x\"\nconfig {\n"
     var seed = SystemRandomNumberGenerator()

@@ -9,21 +9,22 @@ enum SnapshotCommands {
     [
       Subcommand(
         words: ["operator", "snapshot", "save"], synopsis: "Save a snapshot of the Nomad server state",
-        usage: "[options] [<file>]", help: "Downloads the cluster's state, checks it and writes it to a file.",
+        usage: "[options] [<file>]",
+        help: "Downloads a snapshot of the cluster state, verifies it and writes it to a file.",
         options: [.init("stale", help: "Let any server answer, even without a leader.")],
         run: save),
       Subcommand(
         words: ["operator", "snapshot", "restore"], synopsis: "Restore snapshot of Nomad server state",
-        usage: "[options] <file>", help: "Replaces the cluster's state with that of a file.", run: restore),
+        usage: "[options] <file>", help: "Replaces the cluster state with a snapshot.", run: restore),
       Subcommand(
         words: ["operator", "snapshot", "inspect"], synopsis: "Displays information about a Nomad snapshot file",
         usage: "[options] <file>",
-        help: "Checks a whole snapshot file and shows its metadata. Needs no agent.",
+        help: "Verifies a snapshot file and shows its metadata. Needs no agent.",
         options: [.init("json", help: "Print as JSON.")], usesAPI: false, run: inspect),
       Subcommand(
         words: ["operator", "snapshot", "state"], synopsis: "Displays a JSON representation of a Nomad snapshot file",
         usage: "<file>",
-        help: "Checks a whole snapshot file and prints all its records as JSON, by table.\nSecrets are left out. "
+        help: "Verifies a snapshot file and prints all its records as JSON, by table.\nSecrets are omitted. "
           + "Needs no agent.",
         usesAPI: false, run: state),
       keygen(["operator", "keygen"]), keygen(["operator", "keygen"]).formerly("keygen"),
@@ -38,7 +39,7 @@ enum SnapshotCommands {
         help: "Prints the agent's metrics as the API returns them.",
         options: [
           .init("pretty", help: "Indent the JSON."), .init("format", .string, "<format>", "json or prometheus"),
-          .init("json", help: "Print as JSON with sorted names."),
+          .init("json", help: "Print as JSON with sorted keys."),
         ], run: metrics),
     ]
   }
@@ -56,7 +57,7 @@ enum SnapshotCommands {
     do throws(ClientError) {
       let query: [Parameter] = call.flags.bool("stale") ? [("stale", "")] : []
       let response = try client.send("GET", "/v1/operator/snapshot", query)
-      if let reason = damage(of: response) { return call.fail("Failed to get snapshot file: \(reason)") }
+      if let reason = verificationError(of: response) { return call.fail("Failed to get snapshot file: \(reason)") }
       do throws(SystemError) {
         try writeFile(file, response.body)
       } catch {
@@ -70,7 +71,7 @@ enum SnapshotCommands {
   }
 
   /// Returns what is wrong with a downloaded archive, or `nil`.
-  private static func damage(of response: HTTPResponse) -> String? {
+  private static func verificationError(of response: HTTPResponse) -> String? {
     guard let digest = response.headers.first(named: "digest") else {
       return "missing or duplicate digest header"
     }

@@ -3,7 +3,7 @@ import Base
 import Glibc
 import HTTP
 
-/// Why a request got no response, worded as Go's `net` package does: `dial tcp 127.0.0.1:4646: connect: connection
+/// Why a request got no response, worded like Go's `net` package: `dial tcp 127.0.0.1:4646: connect: connection
 /// refused`.
 struct TransportError: Error {
   var text: String
@@ -65,9 +65,9 @@ func exchangeOverTCP(
   }
 }
 
-/// Holds a conversation over a WebSocket until one side ends it.
-func converseOverTCP(
-  _ request: OutgoingRequest, _ input: ConversationInput, _ handle: (ConversationEvent) -> [String]?
+/// Runs a WebSocket session until either side closes it.
+func runWebSocketOverTCP(
+  _ request: OutgoingRequest, _ input: WebSocketInput, _ handle: (WebSocketEvent) -> [String]?
 ) throws(TransportError) {
   guard request.address.scheme == "http" else {
     throw TransportError(text: "\(request.address.scheme): this build of the command does not support TLS")
@@ -85,7 +85,7 @@ func converseOverTCP(
   func send(_ texts: [String]) throws(TransportError) {
     for text in texts { try nomad.send(WebSocketReader.frame(1, Array(text.utf8), mask: randomBytes(4)), descriptor) }
   }
-  /// Returns false when the conversation has ended.
+  /// Returns false when the session has ended.
   func handleMessages() throws(TransportError) -> Bool {
     do throws(WebSocketReader.Failure) {
       while let message = try reader.next() {
@@ -130,7 +130,7 @@ func converseOverTCP(
   }
 }
 
-/// Reads the answer to an upgrade. Returns what already follows it.
+/// Reads the upgrade response and returns any bytes after it.
 private func upgraded(_ descriptor: Int32) throws(TransportError) -> [UInt8] {
   var head: [UInt8] = []
   while head.count < 64 << 10 {
@@ -146,7 +146,7 @@ private func upgraded(_ descriptor: Int32) throws(TransportError) -> [UInt8] {
   throw TransportError(text: "the response is too large")
 }
 
-/// Reads what there is; empty at the end, `nil` after an error.
+/// Reads the available bytes; empty at end of stream, `nil` after an error.
 private func receive(_ descriptor: Int32) -> [UInt8]? {
   var chunk = [UInt8](repeating: 0, count: 64 << 10)
   let count = unsafe chunk.withUnsafeMutableBytes { unsafe read(descriptor, $0.baseAddress, $0.count) }

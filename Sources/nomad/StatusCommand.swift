@@ -1,7 +1,7 @@
 import Flags
 import HTTP
 
-/// `nomad status`: shows whatever has an ID.
+/// `nomad status`: shows any object by its ID.
 enum StatusCommand {
   static func make() -> Subcommand {
     Subcommand(
@@ -10,7 +10,7 @@ enum StatusCommand {
       options: [JobCommands.verbose, JobCommands.json], run: run)
   }
 
-  /// The commands that show what a search finds.
+  /// The status command for each search context.
   private static let commands: [String: [String]] = [
     "jobs": ["job", "status"], "allocs": ["alloc", "status"], "evals": ["eval", "status"],
     "deployment": ["deployment", "status"], "nodes": ["node", "status"], "namespaces": ["namespace", "status"],
@@ -28,14 +28,14 @@ enum StatusCommand {
     }
   }
 
-  /// Nil after printing why there is not exactly one.
+  /// Prints an error and returns `nil` unless exactly one object matches.
   static func find(_ id: String, _ client: APIClient, _ call: Invocation) throws(ClientError) -> (
     context: String, id: String
   )? {
     let answer = try client.json(client.put("/v1/search", [], ["Context": "all", "Prefix": .string(id)]))
     let matches: [(context: String, ids: [String])] = answer.members("Matches")
       .map { ($0.name, ($0.value.array ?? []).compactMap(\.string)) }.filter { !$0.ids.isEmpty }
-    // An ID that is exactly this one wins over longer ones.
+    // An exact match wins over prefix matches.
     let exact = matches.filter { $0.ids.contains(id) }
     if exact.count == 1 { return (exact[0].context, id) }
     if matches.count == 1, matches[0].ids.count == 1 { return (matches[0].context, matches[0].ids[0]) }

@@ -6,7 +6,7 @@ import HTTP
 struct StreamFrames {
   private var buffer: [UInt8] = []
   private var depth = 0
-  private var isInText = false
+  private var isInString = false
   private var isEscaped = false
 
   static let maximumFrameBytes = 16 << 20
@@ -18,11 +18,11 @@ struct StreamFrames {
       if buffer.count < Self.maximumFrameBytes { buffer.append(byte) }
       if isEscaped {
         isEscaped = false
-      } else if isInText {
+      } else if isInString {
         if byte == UInt8(ascii: "\\") { isEscaped = true }
-        if byte == UInt8(ascii: "\"") { isInText = false }
+        if byte == UInt8(ascii: "\"") { isInString = false }
       } else if byte == UInt8(ascii: "\"") {
-        isInText = true
+        isInString = true
       } else if byte == UInt8(ascii: "{") {
         depth += 1
       } else if byte == UInt8(ascii: "}") {
@@ -52,7 +52,7 @@ func lastLines(_ count: Int, of bytes: [UInt8]) -> [UInt8] {
 /// Which part of a file `-tail`, `-n` and `-c` ask for.
 struct TailOptions {
   static let options: [Option] = [
-    .init("f", help: "Wait for more, until interrupted."), .init("tail", help: "Show only the end."),
+    .init("f", help: "Follow the output until interrupted."), .init("tail", help: "Show only the end of the file."),
     .init("n", .integer(0 ... .max), "<lines>", "With -tail: the number of lines. Default: 10"),
     .init("c", .integer(0 ... .max), "<bytes>", "With -tail: the number of bytes."),
   ]
@@ -63,7 +63,7 @@ struct TailOptions {
   let isTail: Bool
   let follows: Bool
 
-  /// The usual length of a line is a guess, which decides how much is fetched.
+  /// Estimated line length, used to decide how much to fetch.
   private static let bytesPerLine = 120
 
   init(_ flags: Flags) {

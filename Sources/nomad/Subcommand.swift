@@ -11,10 +11,10 @@ struct Subcommand {
   private(set) var replacedBy: [String]?
   /// The name in "For additional help try ...", which differs from the words for some old commands.
   private(set) var canonicalName: String
-  /// The exit code after any failure, wrong options included.
+  /// The exit code after any failure, including invalid options.
   private(set) var errorCode: Int32
-  /// What follows the first argument belongs to another program, even `-h`.
-  private let passesWordsOn: Bool
+  /// Everything after the first argument belongs to another program, even `-h`.
+  private let forwardsArguments: Bool
   /// `nil` for commands that nomadd runs, because they need the agent's files or its resolver.
   let run: ((inout Invocation) -> Int32)?
 
@@ -22,14 +22,14 @@ struct Subcommand {
   init(
     words: [String], synopsis: String, usage: String, help: String, options: [Option] = [], usesAPI: Bool = true,
     isHidden: Bool = false, canonicalName: String? = nil, errorCode: Int32 = 1,
-    passesWordsOn: Bool = false, run: ((inout Invocation) -> Int32)?
+    forwardsArguments: Bool = false, run: ((inout Invocation) -> Int32)?
   ) {
     let name = words.joined(separator: " ")
     self.words = words
     self.isHidden = isHidden
     self.canonicalName = canonicalName ?? name
     self.errorCode = errorCode
-    self.passesWordsOn = passesWordsOn
+    self.forwardsArguments = forwardsArguments
     self.run = run
     var options = options
     if options.contains(where: { $0.name == "json" }), !Self.withoutTemplate.contains(name) {
@@ -55,7 +55,7 @@ struct Subcommand {
   func flags(_ words: [String]) throws(FlagError) -> Flags {
     var words = words
     let position = firstArgument(of: words)
-    if passesWordsOn, position < words.count, words[position] != "--" { words.insert("--", at: position) }
+    if forwardsArguments, position < words.count, words[position] != "--" { words.insert("--", at: position) }
     return try Flags(words, of: commandLine)
   }
 
@@ -88,9 +88,9 @@ struct Subcommand {
   private static let general: [Option] = [
     Option("address", .string, "<url>", "Address of the agent. Overrides NOMAD_ADDR. Default: \(Address.default)"),
     Option("region", .string, "<region>", "Region to forward the request to. Overrides NOMAD_REGION."),
-    Option("namespace", .string, "<namespace>", ""),
+    Option("namespace", .string, "<namespace>", "Namespace to use, or * for all. Overrides NOMAD_NAMESPACE."),
     Option("token", .string, "<secret>", "Token to authenticate with. Overrides NOMAD_TOKEN."),
-    Option("no-color", help: "Disable coloured output. Overrides NOMAD_CLI_NO_COLOR."),
+    Option("no-color", help: "Disable colored output. Overrides NOMAD_CLI_NO_COLOR."),
     Option("ca-cert", .string, "<path>", "CA certificate to verify the agent with. Overrides NOMAD_CACERT."),
     Option("ca-path", .string, "<path>", "Directory of CA certificates. Overrides NOMAD_CAPATH."),
     Option("client-cert", .string, "<path>", "Client certificate. Overrides NOMAD_CLIENT_CERT."),

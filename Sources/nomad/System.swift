@@ -1,4 +1,5 @@
 // All system calls of the command, except those for sockets.
+import Base
 import Glibc
 import HTTP
 import Synchronization
@@ -49,7 +50,7 @@ struct TerminalSize: Equatable {
   var columns: Int
 }
 
-/// The size of the terminal; `nil` when input or output is none.
+/// The size of the terminal; `nil` when input or output is not a terminal.
 func terminalSize() -> TerminalSize? {
   guard isTerminal(0), isTerminal(1) else { return nil }
   var size = winsize()
@@ -57,10 +58,10 @@ func terminalSize() -> TerminalSize? {
   return TerminalSize(rows: Int(size.ws_row), columns: Int(size.ws_col))
 }
 
-/// Passes every key on as it is typed while `body` runs, if this is wanted and standard input is a terminal.
-func withRawTerminal<Failure: Error>(_ isWanted: Bool, _ body: () throws(Failure) -> Void) throws(Failure) {
+/// Puts the terminal in raw mode while `body` runs, if requested and standard input is a terminal.
+func withRawTerminal<Failure: Error>(_ isEnabled: Bool, _ body: () throws(Failure) -> Void) throws(Failure) {
   var settings = termios()
-  guard isWanted, isTerminal(0), unsafe tcgetattr(0, &settings) == 0 else { return try body() }
+  guard isEnabled, isTerminal(0), unsafe tcgetattr(0, &settings) == 0 else { return try body() }
   let before = settings
   unsafe cfmakeraw(&settings)
   _ = unsafe tcsetattr(0, TCSANOW, &settings)
@@ -118,12 +119,12 @@ func writeFile(_ path: String, _ bytes: [UInt8]) throws(SystemError) {
   }
 }
 
-/// Replaces the content of a file, which keeps its owner, its mode and the links to it.
+/// Overwrites a file in place, preserving its owner, mode and links.
 func overwriteFile(_ path: String, _ bytes: [UInt8]) throws(SystemError) {
   let descriptor = unsafe open(path, O_WRONLY | O_CLOEXEC)
   guard descriptor >= 0 else { throw SystemError(text: "open \(path): \(systemMessage(errno))") }
   defer { close(descriptor) }
-  // A full disk must show before the old content is gone.
+  // Detect a full disk before overwriting the old content.
   let code = bytes.isEmpty ? 0 : posix_fallocate(descriptor, 0, bytes.count)
   if code == ENOSPC || code == EDQUOT { throw SystemError(text: "write \(path): \(systemMessage(code))") }
   guard writeAll(bytes, descriptor: descriptor), ftruncate(descriptor, bytes.count) == 0 else {
@@ -150,7 +151,10 @@ func unixNanosecondsNow() -> Int64 {
   return Int64(now.tv_sec) &* 1_000_000_000 &+ Int64(now.tv_nsec)
 }
 
-func sleep(milliseconds: Int) { usleep(UInt32(clamping: milliseconds * 1000)) }
+func sleep(milliseconds: Int) {
+  var time = timespec(tv_sec: max(0, milliseconds) / 1000, tv_nsec: max(0, milliseconds) % 1000 * 1_000_000)
+  unsafe nanosleep(&time, nil)
+}
 
 /// The environment that this process was started with.
 func allEnvironmentVariables() -> [String: String] {
@@ -170,19 +174,19 @@ func currentDirectory() -> String {
   return unsafe String(cString: text)
 }
 
-/// Returns the paths of all files below a folder, relative to it.
-func listFiles(below folder: String, levels: Int = 32) -> [String] {
-  guard levels > 0, let stream = unsafe opendir(folder) else { return [] }
+/// Returns the paths of all files below a directory, relative to it.
+func listFiles(below directory: String, levels: Int = 32) -> [String] {
+  guard levels > 0, let stream = unsafe opendir(directory) else { return [] }
   defer { unsafe closedir(stream) }
   var files: [String] = []
   while let entry = unsafe readdir(stream) {
-    let isFolder = unsafe entry.pointee.d_type == UInt8(DT_DIR)
+    let isDirectory = unsafe entry.pointee.d_type == UInt8(DT_DIR)
     let name = unsafe withUnsafePointer(to: &entry.pointee.d_name) {
       unsafe $0.withMemoryRebound(to: CChar.self, capacity: 256) { unsafe String(cString: $0) }
     }
     if name == "." || name == ".." { continue }
-    if isFolder {
-      files += listFiles(below: folder + "/" + name, levels: levels - 1).map { name + "/" + $0 }
+    if isDirectory {
+      files += listFiles(below: directory + "/" + name, levels: levels - 1).map { name + "/" + $0 }
     } else {
       files.append(name)
     }
@@ -190,17 +194,17 @@ func listFiles(below folder: String, levels: Int = 32) -> [String] {
   return files
 }
 
-/// The process that runs the second of two tasks, 0 without one.
-private let companion = Atomic<pid_t>(0)
+/// The process forked by `runConcurrently`, or 0.
+private let forkedChild = Atomic<pid_t>(0)
 
-/// Runs two endless tasks at the same time: the second one in a copy of this process.
-func runSideBySide(_ first: () -> Void, _ second: () -> Void) {
+/// Runs two long-running tasks concurrently, the second in a forked process.
+func runConcurrently(_ first: () -> Void, _ second: () -> Void) {
   let child = fork()
   if child == 0 {
     second()
     _exit(0)
   }
-  companion.store(max(0, child), ordering: .relaxed)
+  forkedChild.store(max(0, child), ordering: .relaxed)
   first()
   guard child > 0 else { return second() }
   _ = waitpid(child, nil, 0)
@@ -229,16 +233,13 @@ func unixSeconds(_ text: String) -> Int? {
   guard bytes.count >= 20, bytes.last == 0x5A else { return nil }
   func number(_ range: Range<Int>) -> Int? { Int(String(decoding: bytes[range], as: UTF8.self)) }
   guard let year = number(0..<4), let month = number(5..<7), let day = number(8..<10), let hour = number(11..<13),
-    let minute = number(14..<16), let second = number(17..<19), year > 0, (1...12).contains(month)
+    let minute = number(14..<16), let second = number(17..<19)
   else { return nil }
-  // Counts years from March, so that a leap day is the last day of its year.
-  let shifted = month > 2 ? year : year - 1
-  let dayOfYear = (153 * (month > 2 ? month - 3 : month + 9) + 2) / 5 + day - 1
-  let days = shifted * 365 + shifted / 4 - shifted / 100 + shifted / 400 + dayOfYear - 719_468
-  return days * 86_400 + hour * 3600 + minute * 60 + second
+  let time = CalendarTime(year: year, month: month, day: day, hour: hour, minute: minute, second: second)
+  return time.isValid && year > 0 ? Int(time.seconds) : nil
 }
 
-/// Reads the fraction of a second too: nanoseconds since 1970.
+/// Like `unixSeconds`, but in nanoseconds, including the fraction.
 func unixNanoseconds(_ text: String) -> Int64? {
   guard let seconds = unixSeconds(text) else { return nil }
   let digits = text.utf8.dropFirst(19).dropFirst().dropLast().prefix(9)
@@ -251,7 +252,7 @@ func unixNanoseconds(_ text: String) -> Int64? {
 func exitQuietlyOnInterrupt() {
   for number in [SIGINT, SIGTERM] {
     signal(number) { _ in
-      let child = companion.load(ordering: .relaxed)
+      let child = forkedChild.load(ordering: .relaxed)
       if child > 0 { kill(child, SIGTERM) }
       _exit(0)
     }
@@ -259,7 +260,7 @@ func exitQuietlyOnInterrupt() {
 }
 
 /// Replaces this process with another program from the same directory; returns only when that fails.
-func replaceProcess(byNeighbour name: String, arguments: [String]) {
+func replaceProcess(withSibling name: String, arguments: [String]) {
   var buffer = [CChar](repeating: 0, count: 4096)
   let count = unsafe readlink("/proc/self/exe", &buffer, buffer.count - 1)
   guard count > 0 else { return }

@@ -5,8 +5,8 @@ import Templates
 /// The subcommands of `nomad var`.
 enum VariableCommands {
   static var all: [Subcommand] {
-    let template = Option("template", .string, "<template>", "With -out go-template: the template.")
-    let index = Option("check-index", .string, "<index>", "Only if the variable has this modify index.")
+    let template = Option("template", .string, "<template>", "Template to use with -out=go-template.")
+    let index = Option("check-index", .string, "<index>", "Proceed only if the variable's modify index matches.")
     return [
       Subcommand(
         words: ["var", "list"], synopsis: "List variable metadata", usage: "[options] <prefix>",
@@ -23,10 +23,10 @@ enum VariableCommands {
       Subcommand(
         words: ["var", "put"], synopsis: "Create or update a variable",
         usage: "[options] <path> <key>=<value>... | @<file> | -",
-        help: "Writes a variable. A value that begins with @ is the content of that file.",
+        help: "Writes a variable. A value of the form @<file> is read from that file.",
         options: [
           .init("in", .string, "<format>", "Format of the file: hcl or json."), index,
-          .init("force", help: "Overwrite the variable, whatever its index."),
+          .init("force", help: "Overwrite the variable regardless of its modify index."),
           .init("out", .string, "<format>", "json, table, hcl, none or go-template."), template,
           JobCommands.verbose,
         ], run: put),
@@ -39,7 +39,7 @@ enum VariableCommands {
 
   private static let formats = ["go-template", "hcl", "json", "none", "table"]
 
-  /// The wanted format: tables for users, JSON for programs. `nil` after printing what is wrong.
+  /// The output format; by default a table on a terminal, otherwise JSON. `nil` after printing an error.
   private static func format(_ call: Invocation, of formats: [String]) -> String? {
     let hasTerminal = call.system.terminalSize() != nil
     let format = call.flags.ifGiven("out", call.flags.string) ?? (hasTerminal ? "table" : "json")
@@ -86,7 +86,7 @@ enum VariableCommands {
           table(
             (isTerse ? [] : [["Namespace", "Path", "Last Updated"]])
               + rows.map {
-                [$0.text("Namespace"), $0.text("Path")] + (isTerse ? [] : [$0.moment("ModifyTime").text])
+                [$0.text("Namespace"), $0.text("Path")] + (isTerse ? [] : [$0.unixTime("ModifyTime").text])
               }))
       }
       if let token = response.headers.first(named: "x-nomad-nexttoken"), !token.isEmpty {
@@ -104,7 +104,7 @@ enum VariableCommands {
     do throws(ClientError) {
       let response = try client.sendAny("GET", path(call.arguments[0]))
       if response.status == 404 { return call.fail("Variable not found") }
-      guard response.status == 200 else { throw ClientError(text: APIClient.refusal(response)) }
+      guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
       let variable = try client.json(response)
       guard let key = call.flags.ifGiven("item", call.flags.string) else { return print(variable, format, call) }
       guard let value = variable["Items"]?[key]?.string else {
@@ -132,7 +132,7 @@ enum VariableCommands {
     case "none": break
     case "go-template": return printTemplate(variable, call)
     case "table":
-      let times = (variable.moment("CreateTime"), variable.moment("ModifyTime"))
+      let times = (variable.unixTime("CreateTime"), variable.unixTime("ModifyTime"))
       var pairs = [
         ("Namespace", variable.text("Namespace")), ("Path", variable.text("Path")), ("Create Time", times.0.text),
       ]
@@ -196,7 +196,7 @@ enum VariableCommands {
       let body = Array(variable.json.text().utf8)
       let response = try client.sendAny("PUT", path(variable.path), query, body: body)
       if response.status == 409 { return conflict(variable.index, try client.json(response), call) }
-      guard response.status == 200 else { throw ClientError(text: APIClient.refusal(response)) }
+      guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
       return print(try client.json(response), format, call)
     } catch {
       return call.fail("Error creating variable: \(error.text)")
@@ -211,7 +211,7 @@ enum VariableCommands {
     do throws(ClientError) {
       let response = try client.sendAny("DELETE", path(call.arguments[0]), index.map { [("cas", $0)] } ?? [])
       if response.status == 409 { return conflict(Int64(index ?? "") ?? 0, try client.json(response), call) }
-      guard (200..<300).contains(response.status) else { throw ClientError(text: APIClient.refusal(response)) }
+      guard (200..<300).contains(response.status) else { throw ClientError(text: APIClient.errorMessage(response)) }
       call.console.print("Successfully purged variable \"\(call.arguments[0])\"!")
       return 0
     } catch {
@@ -227,14 +227,14 @@ enum VariableCommands {
     let current = stored.text("ModifyIndex")
     let text =
       "Your provided check-index (\(index)) does not match the server-side index (\(current)). The server-side item "
-      + "was last updated on \(stored.moment("ModifyTime").text). If you are sure you want to perform this "
+      + "was last updated on \(stored.unixTime("ModifyTime").text). If you are sure you want to perform this "
       + "operation, add the -force or -check-index=\(current) flag before the positional arguments."
     let lines = wrapped(text, at: 80).split(separator: "\n").map { "    " + $0 }
     return call.fail("\nCheck-and-Set conflict\n\n\(lines.joined(separator: "\n"))\n")
   }
 }
 
-/// A variable as it is put together from arguments and files.
+/// A variable assembled from arguments and files.
 private struct VariableInput {
   var path = ""
   var index: Int64 = 0
@@ -244,7 +244,7 @@ private struct VariableInput {
 
   var json: JSONValue { ["Path": .string(path), "ModifyIndex": .integer(index), "Items": .object(items)] }
 
-  /// Reads a whole variable from a file or standard input. A path that was given wins.
+  /// Reads a whole variable from a file or standard input. A path given as an argument takes precedence.
   mutating func read(_ source: String, format: String, _ system: LocalSystem) throws(SettingsFile.Failure) {
     let name = source == "-" ? "stdin" : String(source.dropFirst())
     let bytes = source == "-" ? system.standardInput() : try Self.content(name, system)

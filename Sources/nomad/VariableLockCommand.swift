@@ -11,13 +11,13 @@ struct VariableLockCommand {
     Subcommand(
       words: ["var", "lock"], synopsis: "Put a lock on a variable and run a child command if operation is successful",
       usage: "[options] <path> <command>...",
-      help: "Waits for the lock of a variable and holds it while the command runs. Losing the lock stops the command.",
+      help: "Acquires a variable's lock and holds it while the command runs. Losing the lock stops the command.",
       options: [
         .init("ttl", .duration, "<duration>", default: "15s", "How long the lock lasts unless it is renewed."),
-        .init("delay", .duration, "<duration>", default: "15s", "How long nobody gets a lock that has expired."),
-        .init("early-return", help: "Do nothing if someone else holds the lock."),
+        .init("delay", .duration, "<duration>", default: "15s", "How long an expired lock stays unavailable."),
+        .init("early-return", help: "Exit instead of waiting if the lock is already held."),
         .init("shell", help: "Run the command with /bin/sh. On by default."), JobCommands.verbose,
-      ], passesWordsOn: true
+      ], forwardsArguments: true
     ) { call in
       guard call.arguments.count >= 2 else {
         return call.fail("Not enough arguments (expected >2, got \(call.arguments.count))")
@@ -33,15 +33,15 @@ struct VariableLockCommand {
   }
 
   private var path: String { "/v1/var/" + call.arguments[0].percentEncoded(isPath: true) }
-  private var lifetimeSeconds: Int64 { call.flags.duration("ttl").nanoseconds / 1_000_000_000 }
+  private var ttlSeconds: Int64 { call.flags.duration("ttl").nanoseconds / 1_000_000_000 }
 
-  private func say(_ text: String) { if call.flags.bool("verbose") { call.console.error(text) } }
+  private func log(_ text: String) { if call.flags.bool("verbose") { call.console.error(text) } }
 
   private func run() throws(ClientError) {
-    say("Writing to path \(call.arguments[0].goQuoted)")
-    if !call.flags.isGiven("ttl"), !call.flags.isGiven("delay") { say("Using defaults for the lock") }
-    say("Attempting to acquire lock")
-    guard let id = try acquire() else { return say("Someone else holds the lock") }
+    log("Writing to path \(call.arguments[0].goQuoted)")
+    if !call.flags.isGiven("ttl"), !call.flags.isGiven("delay") { log("Using defaults for the lock") }
+    log("Attempting to acquire lock")
+    guard let id = try acquire() else { return log("The lock is already held") }
     let lock: JSONValue = ["Lock": ["ID": .string(id)]]
     let failure = try execute(holding: lock)
     try client.put(path, [("lock-release", "")], lock)
@@ -54,7 +54,7 @@ struct VariableLockCommand {
     while true {
       let response = try client.sendAny("PUT", path, [("lock-acquire", "")], body: Array(body.text().utf8))
       if response.status == 200 { return try client.json(response)["Lock"]?.text("ID") ?? "" }
-      guard response.status == 409 else { throw ClientError(text: APIClient.refusal(response)) }
+      guard response.status == 409 else { throw ClientError(text: APIClient.errorMessage(response)) }
       if call.flags.bool("early-return") { return nil }
       call.system.pause(1000)
     }
@@ -65,25 +65,25 @@ struct VariableLockCommand {
     var words = Array(call.arguments.dropFirst())
     let line = words.joined(separator: " ")
     if call.flags.bool("shell") || !call.flags.isGiven("shell") { words = ["/bin/sh", "-c", line] }
-    say("Variable locked, ready to execute: " + line)
+    log("Variable locked, ready to execute: " + line)
     let child: any RunningProgram
     do throws(SystemError) { child = try call.system.start(words) } catch {
       return error.text
     }
-    child.setDeadline(seconds: lifetimeSeconds)
+    child.setDeadline(seconds: ttlSeconds)
     var failures: [ClientError] = []
     while true {
-      if let code = child.wait(milliseconds: Int(lifetimeSeconds) * 250) {
+      if let code = child.wait(milliseconds: Int(ttlSeconds) * 250) {
         if failures.count >= 3, let last = failures.last { throw ClientError(text: "the lock was lost: " + last.text) }
         return code == 0 ? nil : "exit status \(code)"
       }
       guard failures.count < 3 else { continue }
       do throws(ClientError) {
         try client.put(path, [("lock-renew", "")], lock)
-        child.setDeadline(seconds: lifetimeSeconds)
+        child.setDeadline(seconds: ttlSeconds)
         failures = []
       } catch {
-        // An election may cost a renewal or two. The last quarter of the lock's life is for shutting down.
+        // An election may cost a renewal or two. The last quarter of the TTL is reserved for shutdown.
         failures.append(error)
         if failures.count == 3 { child.terminate() }
       }

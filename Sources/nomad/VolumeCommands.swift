@@ -4,35 +4,35 @@ import HTTP
 /// The subcommands of `nomad volume`, for Nomad's agents. CSI volumes are only shown.
 enum VolumeCommands {
   static var all: [Subcommand] {
-    let note = "\nOnly Nomad's servers keep dynamic host volumes."
+    let note = "\nDynamic host volumes require Nomad servers."
     return [
       VolumeStatusCommand.make(),
       Subcommand(
         words: ["volume", "create"], synopsis: "Create a dynamic host volume", usage: "[options] <input>",
-        help: "Has a plugin create the volume that a file describes. The path - stands for standard input." + note,
-        options: [.init("detach", help: "Do not wait until it is ready."), JobCommands.verbose]
+        help: "Creates the volume described in a file, using its plugin. Use - to read from standard input." + note,
+        options: [.init("detach", help: "Do not wait for the volume to be ready."), JobCommands.verbose]
       ) { submit(isNew: true, $0) },
       Subcommand(
         words: ["volume", "register"], synopsis: "Register a directory as a dynamic host volume",
         usage: "[options] <input>",
-        help: "Registers the volume that a file describes. The path - stands for standard input." + note
+        help: "Registers the volume described in a file. Use - to read from standard input." + note
       ) { submit(isNew: false, $0) },
       Subcommand(
         words: ["volume", "delete"], synopsis: "Delete a dynamic host volume", usage: "-type host [options] <vol id>",
-        help: "Deletes a volume with its data." + note,
+        help: "Deletes a volume and its data." + note,
         options: [.init("type", .choice(["host", "csi"]), "<type>", default: "csi", "Only host is supported.")],
         run: delete),
     ]
   }
 
-  private static let refusal = "This program changes only volumes of the type \"host\""
+  private static let unsupportedType = "This command only supports volumes of type \"host\""
 
   private static func submit(isNew: Bool, _ call: Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <input>") }
     let wanted: JSONValue
     do throws(SettingsFile.Failure) {
       let file = try SettingsFile.content(call.arguments[0], call)
-      guard file.text("type") == "host" else { return call.fail(refusal) }
+      guard file.text("type") == "host" else { return call.fail(unsupportedType) }
       wanted = try fields(of: file.without("type"), names: volumeFields)
     } catch {
       return call.fail("Error decoding the volume definition: \(error.text)")
@@ -44,7 +44,7 @@ enum VolumeCommands {
       if response.status == 404, response.body.isEmpty {
         throw ClientError(text: "this agent has no dynamic host volumes; use host_volume in a client's configuration")
       }
-      guard response.status == 200 else { throw ClientError(text: APIClient.refusal(response)) }
+      guard response.status == 200 else { throw ClientError(text: APIClient.errorMessage(response)) }
       let answer = try client.json(response)
       if !answer.text("Warnings").isEmpty { call.console.print("Volume Warnings:\n\(answer.text("Warnings"))\n") }
       let volume = answer["Volume"] ?? .null
@@ -61,14 +61,14 @@ enum VolumeCommands {
   private static func follow(
     _ volume: JSONValue, from first: UInt64, _ client: APIClient, _ call: Invocation
   ) throws(ClientError) {
-    func say(_ text: String) { call.console.print("==> \(Timestamp(nanoseconds: call.system.now()).text): \(text)") }
-    say("Monitoring volume \"\(IDLength(isVerbose: call.flags.bool("verbose"))(volume.text("ID")))\"...")
+    func log(_ text: String) { call.console.print("==> \(Timestamp(nanoseconds: call.system.now()).text): \(text)") }
+    log("Monitoring volume \"\(IDLength(isVerbose: call.flags.bool("verbose"))(volume.text("ID")))\"...")
     var index = first
     while true {
       let query = [("index", "\(max(1, index))"), ("namespace", volume.text("Namespace")), ("wait", "5000ms")]
       let answer = try client.getIndexed(VolumeKind.host.path(volume.text("ID")), query)
       switch answer.value.text("State") {
-      case "ready": return say("Volume \(volume.text("Name").goQuoted) ready")
+      case "ready": return log("Volume \(volume.text("Name").goQuoted) ready")
       case "pending": index = answer.index
       case let state: throw ClientError(text: "its state is \(state.goQuoted)")
       }
@@ -81,7 +81,7 @@ enum VolumeCommands {
     var failure = "Could not find existing \(kind.adjective) volume to delete"
     do throws(ClientError) {
       guard let (id, client) = try kind.find(call.arguments[0], client, call) else { return 1 }
-      guard kind == .host else { return call.fail(refusal) }
+      guard kind == .host else { return call.fail(unsupportedType) }
       failure = "Error deleting volume"
       try client.delete(kind.path(id), [])
       call.console.print("Successfully deleted volume \(id.goQuoted)!")
@@ -93,7 +93,7 @@ enum VolumeCommands {
 
   // MARK: The file
 
-  /// From the names in the file to those of the API.
+  /// Maps HCL keys to API field names.
   private static let volumeFields = [
     "id": "ID", "name": "Name", "namespace": "Namespace", "plugin_id": "PluginID", "node_id": "NodeID",
     "node_pool": "NodePool", "host_path": "HostPath", "parameters": "Parameters", "capacity": "CapacityBytes",

@@ -9,8 +9,8 @@ struct VolumeStatusCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["volume", "status"], synopsis: "Display status information about a volume", usage: "[options] [<id>]",
-      help: "Lists dynamic host volumes and CSI volumes, or shows one. Only Nomad's servers keep them.\n"
-        + "'nomad node status' shows the host volumes of a client's configuration.",
+      help: "Lists dynamic host volumes and CSI volumes, or shows one. Requires Nomad servers.\n"
+        + "'nomad node status' shows the host volumes configured on a client.",
       options: [.init("type", .string, "<type>", "host or csi. Default: both"), JobCommands.json, JobCommands.verbose]
     ) { call in
       guard call.arguments.count <= 1 else { return call.misuse("This command takes either no arguments or one: <id>") }
@@ -94,7 +94,7 @@ enum VolumeKind: String, CaseIterable {
     return volumes.sorted { $0.text("ID") < $1.text("ID") }
   }
 
-  /// The whole ID, and a client for its namespace. Nil after printing that there are several.
+  /// The full ID and a client for its namespace. `nil` after printing an error if several match.
   func find(_ prefix: String, _ client: APIClient, _ call: Invocation) throws(ClientError) -> (String, APIClient)? {
     let found = try list(client, [("prefix", prefix)])
     guard let first = found.first else {

@@ -6,11 +6,11 @@ enum WebInterface {
   static func make() -> Subcommand {
     Subcommand(
       words: ["ui"], synopsis: "Open the Nomad Web UI", usage: "[options] [<identifier>]",
-      help: "Opens the agent's web page, or that of a job, an allocation or a node.\n"
-        + "nomadd agents have only a page of links to the API.",
+      help: "Opens the web UI, optionally at a job, allocation or node.\n"
+        + "nomadd agents only serve a page of API links.",
       options: [
-        .init("show-url", help: "Print the address instead of opening it."),
-        .init("authenticate", help: "Exchange the token for a one-time token in the address."),
+        .init("show-url", help: "Print the URL instead of opening it."),
+        .init("authenticate", help: "Exchange the token for a one-time token in the URL."),
       ], run: run)
   }
 
@@ -51,7 +51,7 @@ enum WebInterface {
 
   private static func open(_ url: String, _ call: Invocation) -> Int32 {
     do throws(SystemError) {
-      // It may stay for as long as the browser does.
+      // xdg-open may keep running as long as the browser does.
       let code = try call.system.start(["xdg-open", url]).wait(milliseconds: 2000) ?? 0
       guard code == 0 else { throw SystemError(text: "xdg-open: exit status \(code)") }
       return 0
@@ -66,12 +66,12 @@ enum WebInterface {
 }
 
 extension Invocation {
-  /// Names the page that shows the same, if the agent says that it has pages and wants hints.
+  /// Prints a link to the matching UI page, if the agent has the UI and CLI hints enabled.
   func hint(_ text: String, page: String, _ client: APIClient, endsParagraph: Bool = false) {
     if ["0", "f", "false"].contains(environment("NOMAD_CLI_SHOW_HINTS")?.lowercased() ?? "") { return }
     var agent = client
     agent.namespace = ""
-    // The command has done its work, so an agent that does not answer only costs the hint.
+    // The command already succeeded, so a failed request only drops the hint.
     guard let settings = (try? agent.get("/v1/agent/self"))?["config"]?["UI"], settings.flag("Enabled"),
       settings.flag("ShowCLIHints")
     else { return }

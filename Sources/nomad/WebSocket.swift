@@ -1,7 +1,7 @@
 import Base
 import HTTP
 
-/// The frames of a WebSocket (RFC 6455), from the side of the client.
+/// Client-side WebSocket framing (RFC 6455).
 struct WebSocketReader {
   enum Message: Equatable {
     case text([UInt8])
@@ -73,8 +73,8 @@ struct WebSocketReader {
   }
 }
 
-/// What happens while a program runs in a task.
-enum ConversationEvent {
+/// An event in a WebSocket session with a program running in a task.
+enum WebSocketEvent {
   case connected
   case input([UInt8])
   case inputEnded
@@ -84,15 +84,15 @@ enum ConversationEvent {
   case tick
 }
 
-/// Holds a conversation over a WebSocket. The function gets each event and returns what to send, `nil` to end.
-typealias Conversation = (
-  OutgoingRequest, ConversationInput, (ConversationEvent) -> [String]?
+/// Runs a WebSocket session. The handler receives each event and returns messages to send, or `nil` to stop.
+typealias WebSocketSession = (
+  OutgoingRequest, WebSocketInput, (WebSocketEvent) -> [String]?
 ) throws(TransportError) -> Void
 
-enum ConversationInput {
+enum WebSocketInput {
   /// Standard input is not read.
   case none
   case stream
-  /// Each key is passed on as it is typed, Ctrl-C too.
+  /// Raw mode: each key is forwarded as it is typed, including Ctrl-C.
   case keys
 }

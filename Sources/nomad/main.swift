@@ -2,7 +2,7 @@ import Glibc
 
 let words = Array(CommandLine.arguments.dropFirst())
 for command in Dispatcher.everything where command.run == nil && words.starts(with: command.words) {
-  replaceProcess(byNeighbour: "nomadd", arguments: words)
+  replaceProcess(withSibling: "nomadd", arguments: words)
 }
 let dispatcher = Dispatcher(
   commands: Dispatcher.everything,

@@ -4,7 +4,7 @@ import Testing
 
 @testable import API
 
-/// Web pages and strangers are kept out, without any effect on programs.
+/// Web pages and untrusted hosts are kept out, without affecting programs.
 @Suite struct AccessTests {
   private func ask(
     _ line: String, _ headers: [(String, String)] = [], from host: IPAddress = .loopback, token: String = ""
@@ -26,7 +26,7 @@ import Testing
   ]
 
   @Test(arguments: changes)
-  func aWebPageChangesNothing(line: String) throws {
+  func `a web page cannot change anything`(line: String) throws {
     let page = [("Host", "127.0.0.1:4646"), ("Content-Type", "text/plain"), ("Accept-Language", "en")]
     for headers in [
       [("Origin", "https://evil.example"), ("Sec-Fetch-Site", "cross-site")], [("Origin", "https://evil.example")],
@@ -41,13 +41,13 @@ import Testing
   }
 
   @Test(arguments: ["/v1/client/allocation/48f37e7b-474b-6b28-1f65-17cab3dfe365/restart", "/v1/vars"])
-  func `a GET that changes or reveals something is for operators`(path: String) throws {
+  func `a GET that changes or reveals something is for operators only`(path: String) throws {
     #expect(try ask("GET " + path) == nil)
     #expect(try ask("GET " + path, from: .v4(0x0A02_0001))?.status == 403)
     #expect(try ask("GET " + path, [("Sec-Fetch-Site", "cross-site")])?.status == 403)
   }
 
-  @Test func aReboundNameReadsNothing() throws {
+  @Test func `DNS rebinding cannot read anything`() throws {
     let answer = try ask("GET /v1/nodes", [("Host", "evil.example:4646"), ("Accept-Language", "en")])
     #expect(answer?.status == 403)
     #expect(answer?.text.contains("http_api_hosts") == true)
@@ -57,7 +57,7 @@ import Testing
   }
 
   @Test(arguments: changes)
-  func programsNoticeNothing(line: String) throws {
+  func `programs and the agent's own pages are unaffected`(line: String) throws {
     for (host, agent) in [
       ("127.0.0.1:4646", "Go-http-client/1.1"), ("nomad.service.consul:4646", "python-requests/2.31"),
       ("balancer.corp", "curl/8.5"),
@@ -77,7 +77,7 @@ import Testing
     "PUT /v1/agent/detach?from=west", "PUT /v1/agent/force-leave?node=a", "PUT /v1/agent/join?address=a",
     "PUT /v1/system/gc", "DELETE /v1/job/web", "PUT /v1/operator/raft/transfer-leadership?id=a",
   ])
-  func onlyOperatorsDoWhatHarmsARegion(line: String) throws {
+  func `only operators may do what can harm a region`(line: String) throws {
     let stranger = IPAddress.v4(0x0A02_0001)
     #expect(try ask(line, from: stranger)?.status == 403)
     #expect(try ask(line, from: stranger)?.text.contains("operator_token") == true)
@@ -97,12 +97,12 @@ import Testing
     "system/gc", "system/reconcile/summaries", "node/a/evaluate", "node/a/purge",
     #"node/a/drain {"DrainSpec":null}"#, #"node/a/eligibility {"Eligibility":"eligible"}"#,
   ])
-  func nothingIsChangedByGet(path: String) throws {
+  func `a GET never changes anything`(path: String) throws {
     let status = try #require(try ask("GET /v1/" + path)).status
     #expect(status == 405 || status == 404)
   }
 
-  @Test func aStrangerRunsNoCommandInATask() throws {
+  @Test func `an untrusted host cannot run a command in a task`() throws {
     let line = "GET /v1/client/allocation/11111111-2222-4333-8444-555555555555/exec"
     let headers = [("Upgrade", "websocket"), ("Sec-WebSocket-Key", "AAAA")]
     #expect(try ask(line, headers, from: .v4(0x0A02_0001))?.status == 403)
@@ -110,7 +110,7 @@ import Testing
     #expect(try ask(line, headers)?.status != 403)
   }
 
-  @Test func onlyThisMachineSeesGossipKeys() throws {
+  @Test func `gossip keys are shown only to the local machine`() throws {
     func maySee(_ host: IPAddress, token: String = "", _ headers: [HTTPHeader] = []) throws -> Bool? {
       var settings = serverSettings
       settings.operatorToken = token

@@ -26,7 +26,7 @@ import Wire
     return bytes
   }
 
-  @Test func showsTheLeader() throws {
+  @Test func `shows the leader`() throws {
     var reply: [UInt8] = []
     reply.pack("127.0.1.1:4647")
     let response = try answer("GET /v1/status/leader", .reply(reply))
@@ -37,7 +37,7 @@ import Wire
     #expect(try answer("GET /v1/status/peers", .reply([0x91, 0xA1, 0x61])).text == #"["a"]"#)
   }
 
-  @Test func showsTheDefaultAutopilotConfiguration() throws {
+  @Test func `shows the default autopilot configuration`() throws {
     // Recorded from Nomad 1.1.2.
     let reply = bytes(
       """
@@ -84,7 +84,7 @@ import Wire
     return node
   }
 
-  @Test func showsANodeWithEveryField() throws {
+  @Test func `shows a node with every field`() throws {
     var reply: [UInt8] = []
     reply.packMapHeader(4)
     reply.pack("Node" as StaticString); reply += node()
@@ -110,7 +110,7 @@ import Wire
     #expect(response.headers.first(named: "x-nomad-lastcontact") == "54736")
   }
 
-  @Test func aMissingNodeIsNotFoundWithItsIndex() throws {
+  @Test func `a missing node returns not found with an index`() throws {
     var reply: [UInt8] = []
     reply.packMapHeader(2)
     reply.pack("Node" as StaticString); reply.packNil()
@@ -120,7 +120,7 @@ import Wire
     #expect(response.headers.first(named: "x-nomad-index") == "7")
   }
 
-  @Test func emptyListsAreEmpty() throws {
+  @Test func `empty lists are empty`() throws {
     let response = try answer("GET /v1/jobs", .reply(bytes("82 a44a6f6273 c0 a5496e646578 00")))
     #expect(response.text == "[]")
     #expect(response.headers.first(named: "x-nomad-index") == "0")
@@ -128,7 +128,7 @@ import Wire
     #expect(try answer("GET /v1/nodes?pretty=false", .reply([0x80])).text == "[]\n")
   }
 
-  @Test func writesAnswerWithoutAValueOrWithTheirIndex() throws {
+  @Test func `writes return no body or their index`() throws {
     let gone = try answer("DELETE /v1/operator/raft/peer?id=x", .reply([0x80]))
     #expect(gone.status == 200 && gone.body.isEmpty && gone.headers == [HTTPHeader("Vary", "Accept-Encoding")])
     let purge = try answer("PUT /v1/node/a/purge", .reply(bytes("81 a5496e646578 66")))
@@ -141,7 +141,7 @@ import Wire
     #expect(try answer("PUT /v1/operator/autopilot/configuration {}", .reply([0xC3])).text == "true")
   }
 
-  @Test func unhealthyServersAreTooManyRequests() throws {
+  @Test func `unhealthy servers are reported with status 429`() throws {
     var reply: [UInt8] = []
     reply.packMapHeader(3)
     reply.pack("Healthy" as StaticString); reply.pack(false)
@@ -160,7 +160,7 @@ import Wire
         + #""StableSince":"0001-01-01T00:00:00Z","Version":"","Voter":false}]}"#)
   }
 
-  @Test func membersLookTheSameFromHereAndFromAnotherAgent() throws {
+  @Test func `members look the same locally and through another agent`() throws {
     let member = MemberAnswer(
       name: "s1.global", address: "127.0.1.1", port: 4648, status: "alive", tags: ["role": "nomad", "dc": "dc1"])
     let local = try answer(
@@ -196,7 +196,7 @@ import Wire
     #expect(try answer("GET /v1/agent/members", .reply(reply)).text == local.text)
   }
 
-  @Test func joinsReportInsideTheBody() throws {
+  @Test func `join results are reported in the body`() throws {
     #expect(
       try answer("PUT /v1/agent/join?address=a", .join(JoinAnswer(joined: 1, errors: ["x"]))).text
         == #"{"error":"","num_joined":1,"warning":""}"#)
@@ -205,7 +205,7 @@ import Wire
         == #"{"error":"1 error occurred:\n\t* Failed to join a: x\n\n","num_joined":0,"warning":""}"#)
   }
 
-  @Test func healthIsForLoadBalancers() throws {
+  @Test func `the health endpoint reports through its status code`() throws {
     let ok = HealthAnswer(server: .init(isHealthy: true, message: "ok"))
     let healthy = try answer("GET /v1/agent/health", .health(ok))
     #expect(healthy.status == 200 && healthy.text == #"{"server":{"message":"ok","ok":true}}"#)
@@ -220,17 +220,17 @@ import Wire
     ("No cluster leader", 500), ("rpc error: Permission denied", 403), ("ACL token not found", 403),
     ("RPC Error:: 404,Unknown node \"x\"", 500),
   ])
-  func failuresKeepTheirText(text: String, status: Int) throws {
+  func `failures keep their message`(text: String, status: Int) throws {
     let response = try answer("GET /v1/nodes", .failure(APIFailure(text)))
     #expect(response.status == status && response.text == text)
   }
 
   @Test(arguments: [(404, 404), (200, 500), (-7, 500), (100_000, 500)])
-  func aFailureIsAlwaysAnErrorStatus(claimed: Int, status: Int) throws {
+  func `a failure is always an error status`(claimed: Int, status: Int) throws {
     #expect(try answer("GET /v1/nodes", .failure(APIFailure("x", status: claimed))).status == status)
   }
 
-  @Test func hostileRepliesAreFailuresNotTraps() throws {
+  @Test func `hostile replies cause failures, not traps`() throws {
     var random = RandomSource(seed: 5)
     let good = node()
     for _ in 0..<5000 {
@@ -248,7 +248,7 @@ import Wire
     (62_135_596_800, 0, "1970-01-01T00:00:00Z"), (63_850_000_000, 1, "2024-04-29T15:06:40.000000001Z"),
     (315_537_897_599, 0, "9999-12-31T23:59:59Z"),
   ])
-  func timesAreRFC3339(seconds: Int64, nanoseconds: UInt32, text: String) {
+  func `times use RFC 3339`(seconds: Int64, nanoseconds: UInt32, text: String) {
     #expect(GoTime(seconds: seconds, nanoseconds: nanoseconds).text == text)
     #expect(GoTime(seconds: .max, nanoseconds: 0).text == nil)
     #expect(GoTime(seconds: .min, nanoseconds: 0).text == nil)
@@ -259,19 +259,20 @@ import Wire
     ("1h2m3.5s", 3_723_500_000_000),
     ("193.609µs", 193_609), ("-1ns", -1), ("45.1ms", 45_100_000), ("2562047h47m16.854775807s", .max),
   ])
-  func durationsAreGos(text: String, nanoseconds: Int64) {
+  func `durations use Go's format`(text: String, nanoseconds: Int64) {
     #expect(GoDuration.text(.nanoseconds(nanoseconds)) == text)
     #expect(nanoseconds == .max || GoDuration.parse(text) == .nanoseconds(nanoseconds))
   }
 
   @Test(arguments: ["", "5", "x", "1x", ".", "1h-2m", "99999999999999h", "-", "1.s2"])
-  func badDurationsAreRefused(text: String) { #expect(GoDuration.parse(text) == nil) }
+  func `bad durations are refused`(text: String) { #expect(GoDuration.parse(text) == nil) }
 }
 
 @Suite struct AgentSelfTests {
-  @Test func showsEveryKeyOfTheConfiguration() throws {
+  @Test func `shows every key of the configuration`() throws {
     var configuration = AgentConfigurationAnswer()
     configuration.nodeName = "s1"
+    configuration.gcCount = 7
     configuration.advertiseAddresses.rpc = "127.0.1.1:4647"
     configuration.serverJoin.retryJoin = ["127.0.1.2"]
     let machine = APIMachine(settings: APISettings(region: "global", isServer: true, isClient: false))
@@ -287,6 +288,8 @@ import Wire
     let config = try #require(value["config"]?.object)
     #expect(config.members.count == 38)
     #expect(config.members.map(\.name) == config.sorted.members.map(\.name))
+    #expect(value["config"]?["Client"]?["GCMaxAllocs"]?.integer == 7)
+    #expect(value["config"]?["Client"]?["DisableRemoteExec"] == false)
     #expect(value["config"]?["AdvertiseAddrs"]?["RPC"] == "127.0.1.1:4647")
     #expect(value["config"]?["Server"]?["ServerJoin"]?["RetryJoin"] == ["127.0.1.2"])
     #expect(value["config"]?["Telemetry"]?.object?.members.count == 26)
@@ -294,7 +297,7 @@ import Wire
 }
 
 @Suite struct StreamFrameTests {
-  @Test func logLinesAreFramed() {
+  @Test func `log lines are framed`() {
     let plain = APIMonitor(level: .info, isJSON: false, isPlain: true, nodeID: "", serverID: "")
     var framed = plain
     framed.isPlain = false
@@ -310,13 +313,13 @@ import Wire
     ("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg=="), ("fooba", "Zm9vYmE="),
     ("foobar", "Zm9vYmFy"),
   ])
-  func base64IsThatOfTheRFC(text: String, encoded: String) throws {
+  func `base64 follows the RFC`(text: String, encoded: String) throws {
     #expect(Base64.encode(Array(text.utf8).bytes) == encoded)
     #expect(try Base64.decode(encoded) == Array(text.utf8))
   }
 
   @Test(arguments: [("*", 0), ("Zg=", 3), ("Zg", 0), ("Zm9vY", 4), ("Zg==x", 4), ("Z===", 1), ("Zm9v*", 4)])
-  func badBase64NamesItsPlace(text: String, offset: Int) {
+  func `invalid base64 is reported with its position`(text: String, offset: Int) {
     #expect(throws: Base64Error(offset: offset)) { try Base64.decode(text) }
   }
 }

@@ -63,7 +63,7 @@ struct CommandBench {
 
     """
 
-  @Test func listsServers() {
+  @Test func `lists servers`() {
     var bench = CommandBench(Self.leaders)
     #expect(bench.run("server members") == 0)
     #expect(bench.output == Self.memberTable)
@@ -72,7 +72,7 @@ struct CommandBench {
     #expect(bench.output.hasPrefix("Name       Address    Port  Tags\ns1.global  127.0.1.1  4648  build=1.1.2,dc=dc1,"))
   }
 
-  @Test func warnsAboutTheOldSpelling() {
+  @Test func `warns about the old spelling`() {
     var bench = CommandBench(Self.leaders)
     #expect(bench.run("server-members") == 0)
     #expect(bench.output == Self.memberTable)
@@ -86,7 +86,7 @@ struct CommandBench {
         """)
   }
 
-  @Test func aRegionWithoutAnswerFailsAfterTheTable() {
+  @Test func `a region that does not answer fails the command after the table`() {
     var bench = CommandBench(Self.leaders)
     bench.answers["GET /v1/status/leader?region=west"] = (500, "No path to region")
     #expect(bench.run("server members") == 1)
@@ -142,14 +142,14 @@ struct CommandBench {
     ),
     ("plugin status", 1, "\"nomad plugin\" is not available in this program.\n"),
   ])
-  func complainsInTheRealWords(line: String, code: Int32, errors: String) {
+  func `error messages match Nomad's`(line: String, code: Int32, errors: String) {
     var bench = CommandBench()
     #expect(bench.run(line) == code)
     #expect(bench.errors == errors)
     #expect(bench.output == "")
   }
 
-  @Test func exitCodesAndHelpFollowTheRealCommand() {
+  @Test func `exit codes and help match Nomad's command`() {
     var bench = CommandBench()
     #expect(bench.run("") == 127)
     #expect(
@@ -206,14 +206,14 @@ struct CommandBench {
     "GET /v1/client/stats?node_id=f717f0f9-db57-a4ed-2588-74b061d1a2c5": stats,
   ]
 
-  @Test func printsNothingWithoutNodes() {
+  @Test func `prints nothing without nodes`() {
     var bench = CommandBench(Self.nodes)
     bench.answers["GET /v1/nodes"] = (200, "[]")
     #expect(bench.run("node-status") == 0)
     #expect(bench.output == "" && bench.errors == "")
   }
 
-  @Test func showsOneNode() {
+  @Test func `shows one node`() {
     var bench = CommandBench(Self.nodes)
     // An odd digit at the end is dropped before the query.
     #expect(bench.run("node status f717f0f") == 0)
@@ -262,7 +262,7 @@ struct CommandBench {
     #expect(bench.output.hasPrefix("{\n    \"Address\": \"127.0.1.4\",\n    \"Attributes\": {\n"))
   }
 
-  @Test func namesThatAreNotUniqueAreListed() {
+  @Test func `ambiguous names list their matches`() {
     var bench = CommandBench(Self.nodes)
     bench.answers["GET /v1/nodes?prefix=f7"] = (200, "[\(Self.node),\(Self.node)]")
     bench.answers["GET /v1/nodes?prefix=00"] = (200, "[]")
@@ -277,7 +277,7 @@ struct CommandBench {
     #expect(bench.errors == "No node(s) with prefix or id \"00\" found\n")
   }
 
-  @Test func changesNodes() {
+  @Test func `changes nodes`() {
     let id = "f717f0f9-db57-a4ed-2588-74b061d1a2c5"
     var bench = CommandBench(Self.nodes)
     bench.answers["PUT /v1/node/\(id)/eligibility"] = (200, "{}")
@@ -306,7 +306,7 @@ struct CommandBench {
     #expect(bench.sent.allSatisfy { $0.hasPrefix("GET") })
   }
 
-  @Test func aDrainIsFollowedUntilTheAllocationsHaveStopped() {
+  @Test func `a drain is followed until the allocations have stopped`() {
     let path = "/v1/node/f717f0f9-db57-a4ed-2588-74b061d1a2c5"
     var bench = CommandBench(Self.nodes)
     bench.answers["PUT \(path)/drain"] = (200, "{}")
@@ -316,7 +316,7 @@ struct CommandBench {
     #expect(bench.output.contains("status running -> complete\n") && bench.output.hasSuffix("have stopped\n"))
   }
 
-  @Test func joinsAndLeaves() {
+  @Test func `joins and leaves`() {
     var bench = CommandBench([
       "PUT /v1/agent/join?address=127.0.1.2&address=b%3A1": #"{"error":"","num_joined":2}"#,
       "PUT /v1/agent/join?address=x": #"{"error":"1 error occurred:\n\t* Failed to join x: no\n\n","num_joined":0}"#,
@@ -331,7 +331,7 @@ struct CommandBench {
     #expect(bench.output == "" && bench.errors == "")
   }
 
-  @Test func showsRaftPeersInTheNewerOrder() {
+  @Test func `shows Raft peers in the newer order`() {
     var bench = CommandBench([
       "GET /v1/operator/raft/configuration?stale=": #"""
       {"Index":0,"Servers":[
@@ -351,7 +351,7 @@ struct CommandBench {
         """)
   }
 
-  @Test func readsAndChangesAutopilot() {
+  @Test func `reads and changes autopilot`() {
     var bench = CommandBench([
       "GET /v1/operator/autopilot/configuration": #"""
       {"CleanupDeadServers":true,"LastContactThreshold":"200ms","MaxTrailingLogs":250,"MinQuorum":0,
@@ -371,7 +371,7 @@ struct CommandBench {
     #expect(bench.output == "Configuration could not be atomically updated, please try again\n")
   }
 
-  @Test func showsAgentInfoAndQuorum() {
+  @Test func `shows agent info and quorum`() {
     var bench = CommandBench([
       "GET /v1/agent/self":
         #"{"config":{},"stats":{"raft":{"term":"2","state":"Leader","num_peers":"2"},"nomad":{"server":"true"}}}"#,
@@ -402,7 +402,7 @@ struct CommandBench {
         """)
   }
 
-  @Test func findsWhatAnIdBelongsTo() {
+  @Test func `finds what an ID refers to`() {
     var bench = CommandBench(Self.nodes)
     bench.answers["GET /v1/jobs"] = (200, "[]")
     bench.answers["PUT /v1/search"] = (200, #"{"Matches":{"nodes":null,"jobs":null}}"#)
@@ -417,7 +417,7 @@ struct CommandBench {
     #expect(bench.output.hasPrefix("ID              = f717f0f9"))
   }
 
-  @Test func completesWords() {
+  @Test func `completes words`() {
     var bench = CommandBench()
     bench.variables["COMP_LINE"] = "nomad server "
     #expect(bench.run("") == 0)
@@ -431,5 +431,5 @@ struct CommandBench {
     (UInt64(0), "0 B"), (9, "9 B"), (1023, "1023 B"), (1024, "1.0 KiB"), (1536, "1.5 KiB"), (10_240, "10 KiB"),
     (.max, "16 EiB"),
   ])
-  func sizesAreInPowersOf1024(bytes: UInt64, text: String) { #expect(binarySize(bytes) == text) }
+  func `sizes are in powers of 1024`(bytes: UInt64, text: String) { #expect(binarySize(bytes) == text) }
 }

@@ -2,7 +2,7 @@ import Foundation
 import HTTP
 import Testing
 
-/// Recorded answers of a running Nomad 2.0.5, one JSON object a line; see the README beside them.
+/// Recorded responses of Nomad 2.0.5, one JSON object per line; see the README next to them.
 enum Corpus {
   static func lines(_ name: String) -> [JSONObject] {
     let file = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "Corpus/" + name)

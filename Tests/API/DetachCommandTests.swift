@@ -18,7 +18,7 @@ import Testing
     ])
   }
 
-  @Test func namesWhomItForgetsAndWhoStaysInBothPools() {
+  @Test func `lists the servers it forgets and those that stay in both pools`() {
     var bench = bench()
     #expect(bench.run("server detach dev") == 0)
     #expect(bench.output == "forgotten: d1.dev\nforgotten: d2.dev\n")
@@ -28,25 +28,25 @@ import Testing
     #expect(bench.sent.last == "PUT /v1/agent/detach?from=dev")
   }
 
-  @Test func aDryRunOnlyAsks() {
+  @Test func `a dry run changes nothing`() {
     var bench = bench()
     #expect(bench.run("server detach -dry-run dev") == 0)
     #expect(bench.output == "would be forgotten: d1.dev\nwould be forgotten: d2.dev\n")
     #expect(bench.sent.allSatisfy { $0.hasPrefix("GET ") })
   }
 
-  @Test func canBeUndone() {
+  @Test func `a detach can be undone`() {
     var bench = bench()
     #expect(bench.run("server detach -undo dev") == 0)
     #expect(bench.output == "allowed again: dev\n")
   }
 
-  @Test func refusesTheOwnRegionAndTakesAnUnknownOne() {
+  @Test func `refuses the agent's own region and accepts an unknown one`() {
     var bench = bench()
     #expect(bench.run("server detach global") == 1)
     #expect(bench.errors.hasPrefix("global is this agent's own region"))
     #expect(bench.run("server detach west") == 0)
-    #expect(bench.output == "no servers of region west are known; new ones will be refused\n")
+    #expect(bench.output == "no known servers in region west; new ones will be refused\n")
     #expect(bench.run("server detach") == 1)
   }
 }

@@ -4,11 +4,11 @@ import Testing
 
 @testable import API
 
-/// Strangers may send anything to the API, and another server may reply anything.
+/// Any host may send anything to the API, and another server may reply with anything.
 @Suite struct HostileRequestTests {
   let server = APIMachine(settings: APISettings(region: "global", isServer: true, isClient: true))
 
-  @Test func `spoiled requests are answered or passed on`() throws {
+  @Test func `corrupted requests are answered or forwarded`() throws {
     var random = RandomSource(seed: 11)
     for entry in Corpus.lines("requests.jsonl") + Corpus.lines("answers.jsonl") {
       let original = try request(entry["request"]?.string ?? "")
@@ -31,7 +31,7 @@ import Testing
     return random.below(4) == 0 ? UInt8(truncatingIfNeeded: random.next()) : characters[random.below(characters.count)]
   }
 
-  @Test func `spoiled replies are answered`() throws {
+  @Test func `corrupted replies still produce a response`() throws {
     var random = RandomSource(seed: 12)
     for entry in Corpus.lines("replies.jsonl") {
       let request = try request("GET " + (entry["path"]?.string ?? ""))
@@ -46,7 +46,7 @@ import Testing
     }
   }
 
-  @Test func `a job of the wrong shape is refused with its place`() throws {
+  @Test func `a malformed job is refused with the position of the error`() throws {
     for (body, text) in [
       (#"{"Job":5}"#, "json: cannot unmarshal number into Go struct field JobRegisterRequest.Job of type api.Job"),
       (

@@ -6,7 +6,7 @@ import Testing
 @Suite struct JobFileCallTests {
   let server = APIMachine(settings: APISettings(region: "global", isServer: true, isClient: false))
 
-  @Test func `a job file is parsed elsewhere and completed here`() throws {
+  @Test func `a job file is parsed by the shell and completed here`() throws {
     for (isCanonical, priority) in [(false, JSONValue.null), (true, 50)] {
       let body = #"{"JobHCL":"job","Variables":"a = 1","Canonicalize":\#(isCanonical)}"#
       guard case .call(.parseJob(let file), let context) = server.handle(try request("POST /v1/jobs/parse " + body))
@@ -22,7 +22,7 @@ import Testing
     }
   }
 
-  @Test func `files of allocations are streams`() throws {
+  @Test func `allocation files are streamed`() throws {
     func stream(_ line: String) throws -> APIFileStream? {
       let id = "48f37e7b-474b-6b28-1f65-17cab3dfe365"
       let line = line.split(separator: "ID", maxSplits: 1).joined(separator: id)

@@ -5,11 +5,11 @@ import Wire
 
 @testable import API
 
-/// Requests and answers of a real server. What its leader decided is given to our machine as a reply.
+/// Requests and responses recorded from Nomad. Its leader's decisions are fed to our machine as replies.
 @Suite struct RecordedAnswerTests {
   let server = APIMachine(settings: APISettings(region: "global", isServer: true, isClient: false))
 
-  @Test func `requests get the answers of a real server`() throws {
+  @Test func `requests get the same responses as from Nomad`() throws {
     var decidedElsewhere = 0
     var results: [(name: String, problems: [String])] = []
     for entry in Corpus.lines("answers.jsonl") {
@@ -33,7 +33,7 @@ import Wire
     Corpus.check("recorded answers", results, known: Self.known)
   }
 
-  /// Requests that get another answer, and why.
+  /// Requests that get a different response, and why.
   static let known: [String: String] = {
     var known = [
       "DELETE /v1/job/s1?no_shutdown_delay=x": "the real text has a stray letter"
@@ -86,7 +86,7 @@ import Wire
 }
 
 extension [UInt8] {
-  /// The inverse of what answers do with replies, for the few values in which they differ.
+  /// Reverses the conversion from reply to response, for the few values in which they differ.
   fileprivate mutating func packReply(_ value: JSONValue, named name: String = "") {
     switch value {
     case .string("2000-01-01T00:00:00Z"): pack(GoTime(seconds: 63_082_281_600, nanoseconds: 0))

@@ -5,7 +5,7 @@ import Wire
 
 @testable import API
 
-/// What a real server sent to others when it got a request, and what it made of their replies.
+/// The calls that Nomad made for a request, and the responses it built from the replies.
 @Suite struct RecordedCallTests {
   let server = APIMachine(settings: APISettings(region: "global", isServer: true, isClient: false))
 
@@ -15,13 +15,13 @@ import Wire
     return nil
   }
 
-  @Test func `requests become the calls that a real server makes`() throws {
+  @Test func `requests become the same calls as in Nomad`() throws {
     let results = try Corpus.lines("requests.jsonl").map { entry in
       let line = entry["request"]?.string ?? ""
       guard let (rpc, _) = try call(line, entry["body"]?.string ?? "") else { return (line, ["no call"]) }
       var expected = try #require(entry["rpc"]?.object)
       var found = try #require(JSONValue(parsing: Array(try describe(rpc.body).utf8)).object)
-      // Servers change these on the way.
+      // Servers change these in transit.
       for name in ["AllowStale", "AuthToken", "Forwarded", "IdempotencyToken", "MinQueryIndex", "MaxQueryTime"] {
         expected[name] = nil
         found[name] = nil
@@ -38,7 +38,7 @@ import Wire
     Corpus.check("recorded requests", results)
   }
 
-  @Test func `replies become the answers of a real server`() throws {
+  @Test func `replies become the same responses as in Nomad`() throws {
     let results = try Corpus.lines("replies.jsonl").map { entry in
       let path = entry["path"]?.string ?? ""
       guard let (_, context) = try call("GET " + path) else { return (path, ["no call"]) }
@@ -50,7 +50,7 @@ import Wire
     Corpus.check("recorded replies", results)
   }
 
-  @Test func `a dispatched payload is expanded`() throws {
+  @Test func `a dispatched payload is decompressed`() throws {
     // The literal "payload text\n" in Snappy's block format, as a server stores it.
     let text = Array("payload text\n".utf8)
     let stored = [UInt8(text.count), UInt8(text.count - 1) << 2] + text
@@ -65,7 +65,7 @@ import Wire
       server.response(to: .reply(reply), for: context).text == #"{"Payload":"cGF5bG9hZCB0ZXh0Cg=="}"#)
   }
 
-  @Test func `copies in compressed payloads may overlap`() {
+  @Test func `back references in compressed payloads may overlap`() {
     func expand(_ bytes: [UInt8]) -> String? {
       Snappy.expand(bytes.bytes).map { String(decoding: $0, as: UTF8.self) }
     }

@@ -29,40 +29,40 @@ import Testing
     return (code, bench.output + bench.errors)
   }
 
-  @Test func saysYesWhenOneVoterMayGo() {
+  @Test func `says yes when one voter can be stopped`() {
     let (code, text) = check(Self.health(["s1", "s2", "s3"].map { Self.server($0) }))
     #expect(code == 0)
     #expect(text == "Yes: 3 of 3 voters are healthy, and 2 must stay up; restart the leader, s1.global, last\n")
   }
 
-  @Test func saysNoWhileAServerIsNotBack() {
+  @Test func `says no while a server is still down`() {
     let servers = [Self.server("s1"), Self.server("s2"), Self.server("s3", #","Healthy":false"#)]
     let (code, text) = check(Self.health(servers), status: 429)
     #expect(code == 1)
     #expect(text.hasPrefix("No: s3.global is not healthy (alive, last contact 10ms)"))
   }
 
-  @Test func saysNoWhileAServerDoesNotVoteYet() {
+  @Test func `says no while a server is not yet a voter`() {
     let servers = [Self.server("s1"), Self.server("s2"), Self.server("s3", #","Voter":false"#)]
     let (code, text) = check(Self.health(servers))
     #expect(code == 1)
     #expect(text == "No: s3.global is not a voter yet; 2 of 2 voters are healthy, and 2 must stay up\n")
   }
 
-  @Test func saysNoWhenGossipHasAServerThatRaftLacks() {
+  @Test func `says no when gossip has a server that Raft lacks`() {
     let (code, text) = check(Self.health([Self.server("s1"), Self.server("s2"), Self.server("s4")]))
     #expect(code == 1)
     #expect(text == "No: s3.global is alive in gossip but not in Raft\n")
   }
 
-  @Test func saysNoForTheOnlyVoterAndWithoutALeader() {
+  @Test func `says no for the only voter and without a leader`() {
     let (code, text) = check(Self.health([Self.server("s1")]), Self.members([("s1", "alive")]))
     #expect(code == 1)
     #expect(text == "No: there is only one voter, so the cluster is down while it restarts\n")
     #expect(check("No cluster leader", status: 500) == (1, "No: No cluster leader\n"))
   }
 
-  @Test func cannotTellWithoutAnAgent() {
+  @Test func `reports unknown without an agent`() {
     var bench = CommandBench()
     #expect(bench.run("operator restart-check") == 2)
     #expect(bench.errors.hasPrefix("Unknown: Get \"http://127.0.0.1:4646/v1/operator/autopilot/health\""))
@@ -91,19 +91,19 @@ import Testing
   }
 
   @Test(arguments: ["s3.global", "s3", "id-s3", "10.0.0.3:4647", "10.0.0.3:4648", "10.0.0.3"])
-  func removesALostServerFromEverythingAtOnce(name: String) {
+  func `removes a lost server everywhere in one step`(name: String) {
     var bench = bench(Self.failed)
     #expect(bench.run("server remove \(name)") == 0)
     #expect(
       bench.output == """
         removed from gossip: s3.global (failed)
         removed from Raft: id-s3 (10.0.0.3:4647)
-        removed from the clients' lists: nomadd clients at once, others at their next heartbeat
+        removed from the clients' lists: nomadd clients immediately, others at their next heartbeat
 
         """)
   }
 
-  @Test func aDryRunOnlyAsks() {
+  @Test func `a dry run changes nothing`() {
     var bench = bench(Self.failed)
     #expect(bench.run("server remove -dry-run s3") == 0)
     #expect(
@@ -111,7 +111,7 @@ import Testing
     #expect(bench.sent.allSatisfy { $0.hasPrefix("GET ") })
   }
 
-  @Test func removesNobodyWhoIsAliveOrUnknownOrNeeded() {
+  @Test func `does not remove a server that is alive, unknown or needed`() {
     var bench = bench(Self.alive)
     #expect(bench.run("server remove s3") == 1)
     #expect(bench.errors.hasPrefix("s3.global is alive; make it leave with nomad server leave"))
@@ -123,12 +123,12 @@ import Testing
     #expect(!bench.sent.contains { $0.hasPrefix("PUT") })
   }
 
-  @Test func forceLeaveSaysWhatWasDone() {
+  @Test func `force-leave reports what it did`() {
     var bench = bench(Self.failed)
     #expect(bench.run("server force-leave 10.0.0.3:4648") == 0)
     #expect(bench.output == "s3.global (failed) was marked as left; the leader removes it from Raft\n")
     #expect(bench.run("server force-leave s1") == 0)
-    #expect(bench.errors.hasPrefix("s1.global is alive and was left alone"))
+    #expect(bench.errors.hasPrefix("s1.global is alive and was not changed"))
     #expect(bench.run("server force-leave nobody") == 0)
     #expect(bench.errors == "No server has the name, ID or address \"nobody\"; nothing was done\n")
   }

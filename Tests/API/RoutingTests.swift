@@ -33,7 +33,7 @@ extension HTTPResponse {
   let client = APIMachine(settings: clientSettings)
 
   /// The nomad command 2.0.5 writes back what it has read, so fields that we do not know must survive.
-  @Test func settingsOfNewerVersionsPassThrough() throws {
+  @Test func `settings of newer versions pass through`() throws {
     let line =
       #"PUT /v1/operator/scheduler/configuration {"PauseEvalBroker":true,"PreemptionConfig":"#
       + #"{"SysBatchSchedulerEnabled":true},"RejectJobRegistration":true,"ModifyIndex":7}"#
@@ -78,7 +78,7 @@ extension HTTPResponse {
     ("GET /v1/service/web", "ServiceRegistration.GetService"), ("GET /v1/node/pools", "NodePool.List"),
     ("GET /v1/node/pool/gpu", "NodePool.GetNodePool"),
   ])
-  func oneRequestIsOneCallUnderItsRealName(line: String, method: String) throws {
+  func `each request becomes one call with Nomad's method name`(line: String, method: String) throws {
     for machine in [server, client] {
       guard case .call(.rpc(let rpc), _) = machine.handle(try request(line)) else {
         Issue.record("\(line) is not an RPC")
@@ -90,7 +90,7 @@ extension HTTPResponse {
     }
   }
 
-  @Test func readsCarryTheQueryOptions() throws {
+  @Test func `reads carry the query options`() throws {
     let line =
       "GET /v1/nodes?region=west&index=7&wait=1500ms&stale&prefix=ab&namespace=x&per_page=3&next_token=t&resources=true"
     guard
@@ -108,7 +108,7 @@ extension HTTPResponse {
         + #""Prefix":"ab","Region":"west"}"#)
   }
 
-  @Test func writesCarryTheirBody() throws {
+  @Test func `writes carry their body`() throws {
     func body(_ line: String) throws -> String {
       guard
         case .call(.rpc(let rpc), _) = server.handle(
@@ -237,7 +237,7 @@ extension HTTPResponse {
     ("GET /v1/namespace", 405, "Invalid method"),
     (#"PUT /v1/namespace/a {"Name":"b"}"#, 400, "Namespace name does not match request path"),
   ])
-  func refusesInTheRealWords(line: String, status: Int, text: String) throws {
+  func `refusals match Nomad's wording`(line: String, status: Int, text: String) throws {
     guard case .respond(let response) = server.handle(try request(line)) else {
       Issue.record("\(line) became a call")
       return
@@ -257,7 +257,7 @@ extension HTTPResponse {
     ("PUT /v1/agent/join?address=a", 501), ("PUT /v1/agent/force-leave?node=a", 501),
     ("GET /v1/agent/keyring/list", 501),
   ])
-  func clientsRefuseWhatOnlyServersDo(line: String, status: Int) throws {
+  func `clients refuse server-only requests`(line: String, status: Int) throws {
     guard case .respond(let response) = client.handle(try request(line)) else {
       Issue.record("expected a response")
       return
@@ -271,7 +271,7 @@ extension HTTPResponse {
     ("GET /v1/agent/keyring", 307, "/v1/agent/keyring/", "Temporary Redirect"),
     ("GET /?token=x", 307, "/ui/?token=x", "Temporary Redirect"), ("GET /ui", 307, "/ui/", "Temporary Redirect"),
   ])
-  func redirectsAsTheMultiplexerDoes(line: String, status: Int, location: String, name: String) throws {
+  func `redirects like Go's multiplexer`(line: String, status: Int, location: String, name: String) throws {
     guard case .respond(let response) = server.handle(try request(line)) else {
       Issue.record("expected a response")
       return
@@ -281,7 +281,7 @@ extension HTTPResponse {
     #expect(response.text == "<a href=\"\(location)\">\(name)</a>.\n\n")
   }
 
-  @Test func agentCallsStayLocal() throws {
+  @Test func `agent calls stay local`() throws {
     func call(_ machine: APIMachine, _ line: String) throws -> APICall? {
       if case .call(let call, _) = machine.handle(try request(line)) { call } else { nil }
     }

@@ -25,7 +25,7 @@ import Wire
     try body(path)
   }
 
-  @Test func inspectHasTheLayoutOfNomad() throws {
+  @Test func `inspect uses Nomad's layout`() throws {
     try withFile(try archive()) { path in
       var bench = CommandBench()
       #expect(bench.run("operator snapshot inspect \(path)") == 0)
@@ -44,7 +44,7 @@ import Wire
     }
   }
 
-  @Test func inspectSaysWhatIsWrong() throws {
+  @Test func `inspect reports what is wrong`() throws {
     var bench = CommandBench()
     #expect(bench.run("operator snapshot inspect") == 1)
     #expect(bench.errors.hasPrefix("This command takes one argument: <filename>\n"))
@@ -57,7 +57,7 @@ import Wire
     }
   }
 
-  @Test func stateShowsEveryRecordAndNoSecret() throws {
+  @Test func `state shows every record but no secrets`() throws {
     var state: [UInt8] = [0x80]
     state.append(2)
     state.packMapHeader(2)
@@ -73,6 +73,11 @@ import Wire
     state.pack("5634ce77-a7fa-a653-692f-655c4bd2978f")
     state.pack("At")
     state.pack(GoTime(unixSeconds: 1_795_350_595))
+    state += [30, 0x81]
+    state.pack("WrappedKeys")
+    state += [0x91, 0x81]
+    state.pack("KeyEncryptionKey")
+    state.pack("opens every variable")
     state += [200, 0x91, 0xFF]
     let archive = SnapshotArchive(
       metadata: SnapshotArchiveMetadata(
@@ -86,6 +91,7 @@ import Wire
       #expect(shown["Indexes"] == [["Key": "nodes", "Value": 36]])
       #expect(shown["Nodes"]?.array?.first?["At"] == "2026-11-22T12:29:55Z")
       #expect(shown["Nodes"]?.array?.first?["SecretID"] == "<hidden>")
+      #expect(shown["RootKeys"] == [["WrappedKeys": [["KeyEncryptionKey": "<hidden>"]]]])
       #expect(shown["Type200"] == [[-1]])
       #expect(!bench.output.contains("5634ce77") && bench.sent.isEmpty)
     }
@@ -106,7 +112,7 @@ import Wire
   }
 
   /// The bench's agent sends no digest, as if a proxy had dropped it.
-  @Test func nothingUncheckedIsKept() throws {
+  @Test func `an unverified snapshot is not kept`() throws {
     try withFile(nil) { path in
       var bench = CommandBench(["GET /v1/operator/snapshot": "cut off"])
       #expect(bench.run("operator snapshot save \(path)") == 1)
@@ -115,7 +121,7 @@ import Wire
     }
   }
 
-  @Test func restoreShowsTheServersReason() throws {
+  @Test func `restore shows the server's error`() throws {
     try withFile(Array("x".utf8)) { path in
       var bench = CommandBench()
       let reason = "failed to restore from snapshot: failed to decompress snapshot: gzip: invalid header"
@@ -125,7 +131,7 @@ import Wire
     }
   }
 
-  @Test func recoverIsListedAndNeedsItsNeighbour() {
+  @Test func `recover has help and needs the nomadd executable`() {
     var bench = CommandBench()
     #expect(bench.run("operator raft recover -help") == 0)
     #expect(bench.output.contains("nomadd") && bench.output.contains("-data-dir=<dir>"))

@@ -25,7 +25,7 @@ import Testing
     ("{{eq .Port 1 4648}} {{ne .Name `c1`}}", "true false"),
     ("{{range .List}}{{if .Up}}{{range $.List}}{{.ID}}{{end}}{{end}}{{end}}.", "ab."),
   ])
-  func printsAsGoDoes(template: String, text: String) throws {
+  func `prints like Go`(template: String, text: String) throws {
     #expect(try Template(template).text(Self.value) == text)
   }
 
@@ -34,17 +34,17 @@ import Testing
     "{{\"a}}",
     "{{if .A}}{{else}}", "{{index .List 9}}", "{{printf}}",
   ])
-  func refusesWhatItDoesNotKnow(template: String) {
+  func `refuses unsupported syntax`(template: String) {
     #expect(throws: TemplateError.self) { _ = try Template(template).text(Self.value) }
   }
 
-  @Test func deepNestingIsRefused() {
+  @Test func `deep nesting is refused`() {
     let deep = String(repeating: "{{if .A}}", count: 10_000)
     #expect(throws: TemplateError.self) { _ = try Template(deep) }
     #expect(throws: TemplateError.self) { _ = try Template("{{" + String(repeating: "(", count: 10_000) + "}}") }
   }
 
-  @Test func commandsPrintThroughTemplates() {
+  @Test func `commands format their output with templates`() {
     var bench = CommandBench(["GET /v1/agent/self": #"{"config":{"Region":"r"},"stats":{}}"#])
     #expect(bench.run("agent-info -t {{.config.Region}}") == 0)
     #expect(bench.output == "r\n")

@@ -35,7 +35,7 @@ import Wire
   }
 
   /// The line that Nomad 1.1.2 wrote.
-  @Test func describesASnapshotAsNomadDoes() {
+  @Test func `describes a snapshot as Nomad does`() {
     let text =
       #"{"Version":1,"ID":"2-40-1795351479315","Index":40,"Term":2,"Peers":"ka8xMjcuMC41LjE6MTQ2NDc=","#
       + #""Configuration":{"Servers":[{"Suffrage":0,"ID":"4634ce77-a7fa-a653-692f-655c4bd2978f","#
@@ -46,14 +46,14 @@ import Wire
     #expect(String(decoding: metadata.encoded, as: UTF8.self) == text)
   }
 
-  @Test(arguments: [0, 1, 511, 512, 513, 700_000]) func whatIsWrittenIsReadBack(size: Int) throws {
+  @Test(arguments: [0, 1, 511, 512, 513, 700_000]) func `what is written is read back`(size: Int) throws {
     var random = RandomSource(seed: 7)
     let state = (0..<size).map { _ in UInt8(random.below(256)) }
     let whole = archive(state: state)
     #expect(try SnapshotArchive(decoding: whole.encoded(unixSeconds: 1_795_351_479)) == whole)
   }
 
-  @Test func theFilesAreInNomadsOrderWithBothSums() throws {
+  @Test func `the files are in Nomad's order with both checksums`() throws {
     let files = try Tar.decode(try Gzip.expand(try archive().encoded(unixSeconds: 0), limit: 1 << 20))
     #expect(files.map(\.name) == ["meta.json", "state.bin", "SHA256SUMS"])
     let sums = String(decoding: files[2].content, as: UTF8.self).split(separator: "\n")
@@ -62,12 +62,12 @@ import Wire
     #expect(sums.allSatisfy { $0.utf8.count == 64 + 2 + 9 })
   }
 
-  @Test func digestsHaveTheFormOfTheHTTPHeader() throws {
+  @Test func `digests have the form of the HTTP header`() throws {
     // FIPS 180-2, "abc".
     #expect(try SnapshotArchive.digest(of: Array("abc".utf8)) == "sha-256=ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=")
   }
 
-  @Test func acceptsChecksumLinesWithOneSpace() throws {
+  @Test func `accepts checksum lines with one space`() throws {
     let bytes = try changed { files in
       let text = String(decoding: files[2].content, as: UTF8.self)
       files[2].content = Array(text.replacing("  ", with: " ").utf8)
@@ -75,7 +75,7 @@ import Wire
     #expect(refusal(of: bytes) == "accepted 2-40-1795351479315")
   }
 
-  @Test func everyTruncationIsRejected() throws {
+  @Test func `every truncation is rejected`() throws {
     let bytes = try archive().encoded(unixSeconds: 0)
     for count in 0..<bytes.count {
       let text = refusal(of: Array(bytes[..<count]))
@@ -89,7 +89,7 @@ import Wire
         == "failed to read snapshot file: failed to read or write snapshot data: unexpected EOF")
   }
 
-  @Test func everyChangedBitIsRejectedOrHarmless() throws {
+  @Test func `every changed bit is rejected or harmless`() throws {
     let whole = archive()
     let bytes = try whole.encoded(unixSeconds: 0)
     for position in bytes.indices {
@@ -103,18 +103,18 @@ import Wire
     }
   }
 
-  @Test func trailingBytesAreRejected() throws {
+  @Test func `trailing bytes are rejected`() throws {
     let bytes = try archive().encoded(unixSeconds: 0)
     #expect(refusal(of: bytes + [0]) == "failed to read snapshot file: gzip: invalid checksum")
     #expect(refusal(of: bytes + bytes) == "failed to read snapshot file: gzip: invalid checksum")
   }
 
-  @Test func aChangedStateDoesNotMatchItsChecksum() throws {
+  @Test func `a changed state does not match its checksum`() throws {
     let bytes = try changed { $0[1].content[0] ^= 1 }
     #expect(refusal(of: bytes) == "failed checking integrity of snapshot: hash check failed for \"state.bin\"")
   }
 
-  @Test func missingDuplicateAndUnexpectedFilesAreRejected() throws {
+  @Test func `missing, duplicate and unexpected files are rejected`() throws {
     #expect(refusal(of: try changed { $0.remove(at: 1) }) == "failed to read snapshot file: it has no state.bin")
     #expect(
       refusal(of: try changed { $0.append($0[1]) })
@@ -129,7 +129,7 @@ import Wire
   }
 
   /// Small files that expand to huge ones are stopped while they expand.
-  @Test func aZipBombIsStopped() throws {
+  @Test func `a zip bomb is stopped`() throws {
     let bomb = try #require(Gzip.compress([[UInt8](repeating: 0, count: 64 << 20)]))
     #expect(bomb.count < 100_000)
     #expect(refusal(of: bomb) == "failed to read snapshot file: the content is too large")
@@ -148,7 +148,7 @@ import Wire
     ("00000 00001", "archive/tar: invalid tar header (size)"),
     ("           ", "archive/tar: invalid tar header (size)"),
   ])
-  func wrongSizesAreRejected(size: String, text: String) throws {
+  func `wrong sizes are rejected`(size: String, text: String) throws {
     var block = Tar.encode([Tar.File(name: "state.bin", content: [])], unixSeconds: 0)[0]
     for (position, byte) in size.utf8.enumerated() { block[124 + position] = byte }
     for position in 148..<156 { block[position] = 0x20 }
@@ -162,7 +162,7 @@ import Wire
     }
   }
 
-  @Test func aBinarySizeThatIsTooLargeIsRejected() throws {
+  @Test func `a binary size that is too large is rejected`() throws {
     var block = Tar.encode([Tar.File(name: "state.bin", content: [])], unixSeconds: 0)[0]
     for position in 124..<136 { block[position] = 0xFF }
     block[124] = 0x80
@@ -172,7 +172,7 @@ import Wire
     #expect(throws: Tar.Failure.badHeader("size")) { try Tar.decode(block) }
   }
 
-  @Test func tooManyFilesAreRejected() {
+  @Test func `too many files are rejected`() {
     let files = (0..<17).map { Tar.File(name: "f\($0)", content: []) }
     #expect(throws: Tar.Failure.tooManyFiles) {
       try Tar.decode(Tar.encode(files, unixSeconds: 0).flatMap { $0 })
@@ -186,7 +186,7 @@ import Wire
     (#"{"Version":1,"ID":"x","Index":18446744073709551615,"Term":1,"Size":0}"#, "no Index"),
     (#"{"Version":1,"ID":"x","Index":5,"Term":1,"Size":-1}"#, "no Size"),
   ])
-  func invalidMetadataIsRejected(text: String, reason: String) {
+  func `invalid metadata is rejected`(text: String, reason: String) {
     do {
       _ = try SnapshotArchiveMetadata(decoding: Array(text.utf8))
       Issue.record("accepted")

@@ -5,7 +5,7 @@ import Testing
   private let a = IPAddress.v4(1)
   private let b = IPAddress.v4(2)
 
-  @Test func countsAnIPv6NetworkAsOne() throws {
+  @Test func `counts an IPv6 network as one address`() throws {
     var tally = AddressTally()
     tally.add(3, to: try #require(IPAddress("2001:db8::1")))
     tally.add(4, to: try #require(IPAddress("2001:db8::2")))
@@ -16,15 +16,15 @@ import Testing
     #expect(tally.holders == 1 && tally.total == 7)
   }
 
-  @Test func theLargestHoldingOfTheLargestHolderGoesFirst() {
-    // One large holding of an honest peer weighs less than many from one address.
+  @Test func `the largest item of the heaviest address is picked first`() {
+    // One large item from an honest peer weighs less than many from one address.
     let holdings = [(id: 1, host: a, amount: 50), (2, b, 20), (3, b, 25), (4, b, 15)]
     #expect(AddressTally.heaviest(of: holdings) == 3)
     #expect(AddressTally.heaviest(of: [(id: 1, host: a, amount: 5), (2, a, 5)]) == 2)
     #expect(AddressTally.heaviest(of: [(id: 1, host: a, amount: 0)]) == nil)
   }
 
-  @Test func aShareShrinksWithMoreHoldersDownToAMinimum() {
+  @Test func `a share shrinks with more holders down to a minimum`() {
     var tally = AddressTally()
     #expect(tally.share(of: 1000, atLeast: 10) == 1000)
     for host in 0..<4 { tally.add(1, to: .v4(UInt32(host))) }

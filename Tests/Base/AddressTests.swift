@@ -25,7 +25,7 @@ import Testing
     #expect(IPAddress(text) == nil)
   }
 
-  @Test func `socket addresses`() {
+  @Test func `socket addresses are parsed and printed`() {
     #expect(SocketAddress("1.2.3.4:5")?.description == "1.2.3.4:5")
     #expect(SocketAddress("[::1]:4647")?.description == "[::1]:4647")
     #expect(SocketAddress("[fe80::1%3]:1")?.description == "[fe80::1%3]:1")
@@ -62,13 +62,13 @@ import Testing
     ("100.127.255.255", false, true), ("100.128.0.0", false, false), ("fc00::1", false, true), ("fdff::1", false, true),
     ("fe00::1", false, false), ("8.8.8.8", false, false),
   ])
-  func `ranges`(text: String, isLoopback: Bool, isPrivate: Bool) throws {
+  func `loopback and private ranges are recognised`(text: String, isLoopback: Bool, isPrivate: Bool) throws {
     let address = try #require(IPAddress(text))
     #expect(address.isLoopback == isLoopback)
     #expect(address.isPrivate == isPrivate)
   }
 
-  @Test func `unspecified addresses`() {
+  @Test func `unspecified addresses are recognised`() {
     #expect(IPAddress.any4.isUnspecified)
     #expect(IPAddress.any6.isUnspecified)
     #expect(!IPAddress.loopback.isUnspecified)

@@ -17,7 +17,7 @@ import Testing
     #expect(written == [9, 1, 2, 3, 4, 0xAB, 0xCD])
   }
 
-  @Test func `copies, comparison and text`() {
+  @Test func `bytes can be copied, compared and read as text`() {
     #expect(bytes.bytes.copy() == bytes)
     #expect(bytes.bytes(2..<4).copy() == [3, 4])
     #expect(bytes.bytes(4..<4).copy() == [])

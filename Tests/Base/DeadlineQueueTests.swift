@@ -2,8 +2,8 @@ import Base
 import Testing
 
 @Suite struct DeadlineQueueTests {
-  /// Any sequence of calls gives the same result as a sorted array.
-  @Test(arguments: [3, 40, 2000]) func agreesWithASortedArray(keys: Int) {
+  /// Any sequence of calls produces the same result as a sorted array.
+  @Test(arguments: [3, 40, 2000]) func `agrees with a sorted array`(keys: Int) {
     var random = RandomSource(seed: UInt64(keys))
     var queue = DeadlineQueue<Int>()
     var plain: [Int: Instant] = [:]
@@ -34,7 +34,7 @@ import Testing
     }
   }
 
-  @Test func equalDeadlinesComeInTheSameOrderEveryTime() {
+  @Test func `equal deadlines always expire in the same order`() {
     func order() -> [Int] {
       var queue = DeadlineQueue<Int>()
       for key in 0..<100 { queue.set(key, at: .start + .seconds(Int64(key % 3))) }

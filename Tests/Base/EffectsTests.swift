@@ -31,7 +31,7 @@ import Testing
     #expect(outbox.arena.isEmpty)
   }
 
-  @Test func `dials get fresh ids`() {
+  @Test func `dials get fresh IDs`() {
     var outbox = Outbox()
     let first = outbox.connect(to: peer, within: .seconds(1))
     outbox.removeAll()
@@ -75,7 +75,7 @@ import Testing
     #expect(log.dropped == 0)
   }
 
-  @Test func `equal seeds give equal numbers, different ones do not`() {
+  @Test func `equal seeds produce equal numbers and different seeds do not`() {
     var a = RandomSource(seed: 1)
     var b = RandomSource(seed: 1)
     var c = RandomSource(seed: 2)
@@ -105,7 +105,7 @@ import Testing
     #expect(always)
   }
 
-  @Test func `identifiers have the form of version 4`() {
+  @Test func `identifiers are version 4 UUIDs`() {
     var random = RandomSource(seed: 9)
     for _ in 0..<100 {
       let text = Array(random.uuid())

@@ -14,7 +14,7 @@ import Testing
     #expect(order == ["a1", "b1", "c1", "a2", "b2", "a3"] && queue.isEmpty)
   }
 
-  @Test mutating func `a full queue still has room for modest senders`() {
+  @Test mutating func `a full queue still has room for light senders`() {
     #expect(append("a1", "a2", "a3", "a4", "b1", "b2", bytes: 4) == [true, true, true, false, true, false])
     while queue.popFirst() != nil {}
     #expect(append("a5", "a6", bytes: 100) == [true, false])

@@ -2,7 +2,7 @@ import Base
 import Testing
 
 @Suite struct LogThrottleTests {
-  @Test func aRepeatedLogThrottleIsWrittenOnceAndThenSummedUp() {
+  @Test func `a repeated message is logged once and then summarised`() {
     var throttle = LogThrottle()
     var written: [(at: Int64, count: Int)] = []
     for tick in 0..<1200 {
@@ -14,7 +14,7 @@ import Testing
     #expect(written.map(\.count).reduce(0, +) <= 1200)
   }
 
-  @Test func anotherTextIsWrittenAtOnceButNotMoreThanOnceASecond() {
+  @Test func `a different message is logged immediately, at most once a second`() {
     var throttle = LogThrottle()
     #expect(throttle.count("refused", at: .start) == 1)
     #expect(throttle.count("timed out", at: .start + .milliseconds(300)) == nil)

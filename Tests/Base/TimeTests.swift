@@ -45,7 +45,7 @@ import Testing
     #expect(earliest(.start + .seconds(1), .start) == .start)
   }
 
-  @Test func `wall-clock seconds round down, also before 1970`() {
+  @Test func `wall-clock seconds round down, even before 1970`() {
     #expect(WallTime(unixNanoseconds: 1_500_000_000).unixSeconds == 1)
     #expect(WallTime(unixNanoseconds: -1).unixSeconds == -1)
     #expect(WallTime(unixNanoseconds: -1).nanosecondOfSecond == 999_999_999)

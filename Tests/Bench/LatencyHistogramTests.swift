@@ -4,12 +4,12 @@ import Testing
 @testable import nomad_bench
 
 @Suite struct LatencyHistogramTests {
-  @Test func quantilesOfNothingAreZero() {
+  @Test func `quantiles of an empty histogram are zero`() {
     #expect(LatencyHistogram().quantile(0.99) == .zero)
     #expect(LatencyHistogram().maximum == .zero)
   }
 
-  @Test func smallValuesAreExact() {
+  @Test func `small values are exact`() {
     var histogram = LatencyHistogram()
     for value in 0..<100 { histogram.add(Interval(nanoseconds: Int64(value))) }
     #expect(histogram.quantile(0.5) == Interval(nanoseconds: 49))
@@ -17,7 +17,7 @@ import Testing
     #expect(histogram.count == 100)
   }
 
-  @Test func quantilesAreAtMostTwoPercentTooLarge() {
+  @Test func `quantiles are at most two percent too large`() {
     var histogram = LatencyHistogram()
     for value in 1...100_000 { histogram.add(.microseconds(Int64(value))) }
     for share in [0.001, 0.01, 0.25, 0.5, 0.9, 0.99, 0.999] {
@@ -28,7 +28,7 @@ import Testing
     #expect(histogram.quantile(1) == .milliseconds(100))
   }
 
-  @Test func takesTheLargestAndNegativeValues() {
+  @Test func `accepts maximal and negative values`() {
     var histogram = LatencyHistogram()
     histogram.add(Interval(nanoseconds: .max))
     histogram.add(Interval(nanoseconds: -5))

@@ -5,13 +5,13 @@ import Workload
 
 @testable import Client
 
-/// Plays the driver and the clock for one allocation.
+/// Simulates the driver and the clock for one allocation.
 struct AllocationPlayer {
   var machine: AllocationMachine
   var effects = Effects(seed: 1)
   var now = Moment(instant: .start, wall: WallTime(unixNanoseconds: 1_797_492_099_000_000_000))
   var context = AllocationMachine.Context(
-    host: TaskHost(), hasServerAnswered: true, lastContact: .start, isPlaceFree: true)
+    host: TaskHost(), hasServerAnswered: true, lastContact: .start, isUnblocked: true)
   private(set) var directives: [TaskDirective] = []
 
   init(_ allocation: TestAllocation) throws {
@@ -20,7 +20,7 @@ struct AllocationPlayer {
   }
 
   init(restoring record: [UInt8], at now: Moment, hasServerAnswered: Bool = false, host: TaskHost = TaskHost()) throws {
-    context = AllocationMachine.Context(host: host, hasServerAnswered: false, lastContact: .start, isPlaceFree: true)
+    context = AllocationMachine.Context(host: host, hasServerAnswered: false, lastContact: .start, isUnblocked: true)
     self.now = now
     context.hasServerAnswered = hasServerAnswered
     machine = try AllocationMachine(decoding: record, at: now)

@@ -12,7 +12,7 @@ import Workload
     ("pre", [("Lifecycle", ["Hook": "prestart"])]),
   ]
 
-  @Test func `tasks start and end in the order of their lifecycle`() throws {
+  @Test func `tasks start and stop in lifecycle order`() throws {
     var player = try AllocationPlayer(TestAllocation(type: "batch", tasks: Self.lifecycle))
     #expect(player.take() == ["start side", "start pre"])
     player.report("side", .started)
@@ -70,7 +70,7 @@ import Workload
     #expect(player.machine.tasks[0].state.restarts == 2)
   }
 
-  @Test func `with mode delay a task pauses until its interval ends`() throws {
+  @Test func `in delay mode a task waits until its interval ends`() throws {
     var allocation = TestAllocation()
     allocation.restart = ["Attempts": 1, "Interval": .seconds(20), "Delay": .seconds(1), "Mode": "delay"]
     var player = try AllocationPlayer(allocation)
@@ -84,7 +84,7 @@ import Workload
     #expect(player.take() == ["start main"])
   }
 
-  @Test func `a batch task that ends well is done, a service starts again`() throws {
+  @Test func `a successful batch task is done, but a service restarts`() throws {
     var batch = try AllocationPlayer(TestAllocation(type: "batch"))
     batch.exit("main", 0)
     #expect(batch.machine.hasEnded)
@@ -93,7 +93,7 @@ import Workload
     #expect(!service.machine.hasEnded)
   }
 
-  @Test func `a final error is not tried again`() throws {
+  @Test func `an unrecoverable error is not retried`() throws {
     var player = try AllocationPlayer(TestAllocation())
     player.report("main", .failed(TaskFailure(.driver, "binary \"x\" could not be found")))
     #expect(player.events("main").suffix(3) == ["Driver Failure", "Not Restarting", "Alloc Unhealthy"])
@@ -126,7 +126,7 @@ import Workload
     #expect(player.status == "complete: All tasks have completed")
   }
 
-  @Test func `a stopped task is not started again`() throws {
+  @Test func `a stopped task is not restarted`() throws {
     var allocation = TestAllocation()
     var player = try AllocationPlayer(allocation)
     allocation.desiredStatus = "stop"
@@ -138,7 +138,7 @@ import Workload
     #expect(player.machine.hasEnded)
   }
 
-  @Test func `a group can end by itself when no server is in reach`() throws {
+  @Test func `a group can stop itself when no server is reachable`() throws {
     var allocation = TestAllocation()
     allocation.group = [("Disconnect", ["StopOnClientAfter": .seconds(30)])]
     var player = try AllocationPlayer(allocation)
@@ -152,7 +152,7 @@ import Workload
     #expect(player.take() == ["stop main 5s"])
   }
 
-  @Test func `the pause between two heartbeats is no loss of the servers`() throws {
+  @Test func `the gap between two heartbeats does not count as a disconnect`() throws {
     var player = try AllocationPlayer(TestAllocation(group: [("Disconnect", ["StopOnClientAfter": .seconds(5)])]))
     player.context.nextContact = player.now.instant + .seconds(20)
     player.report("main", .started)
@@ -162,7 +162,7 @@ import Workload
     #expect(player.take() == ["stop main 5s"])
   }
 
-  @Test func `health is told after the minimum time, and a restart begins it anew`() throws {
+  @Test func `health is reported after the minimum time, and a restart resets the timer`() throws {
     var allocation = TestAllocation(deployment: "746e58aa-8f0b-f9e7-9e81-696b32c35526")
     allocation.group = [
       ("Update", ["HealthCheck": "checks", "MinHealthyTime": .seconds(10), "HealthyDeadline": .seconds(300)])
@@ -179,7 +179,7 @@ import Workload
     #expect(player.machine.allocation.health?.isHealthy == true)
   }
 
-  @Test func `a failed task makes a deployment's allocation unhealthy at once`() throws {
+  @Test func `a failed task makes a deployment's allocation unhealthy immediately`() throws {
     var allocation = TestAllocation(deployment: "746e58aa-8f0b-f9e7-9e81-696b32c35526")
     allocation.restart = ["Attempts": 0]
     var player = try AllocationPlayer(allocation)
@@ -188,7 +188,7 @@ import Workload
     #expect(player.lastMessage("main") == "Unhealthy because of failed task")
   }
 
-  @Test func `a running task is found again without a new event`() throws {
+  @Test func `a running task is recovered without a new event`() throws {
     var player = try AllocationPlayer(TestAllocation())
     player.report("main", .started)
     let events = player.events("main")
@@ -199,7 +199,7 @@ import Workload
     #expect(next.status == "running: Tasks are running")
   }
 
-  @Test func `a task that ended while the agent was away follows its restart policy`() throws {
+  @Test func `a task that exited while the agent was down follows its restart policy`() throws {
     var player = try AllocationPlayer(TestAllocation())
     player.report("main", .started)
     var next = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now)
@@ -207,7 +207,7 @@ import Workload
     #expect(next.events("main").suffix(2) == ["Terminated", "Restarting"])
   }
 
-  @Test func `a task that cannot be found starts again when a server has answered`() throws {
+  @Test func `a lost task restarts once a server has answered`() throws {
     var player = try AllocationPlayer(TestAllocation())
     player.report("main", .started)
     var next = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now)
@@ -218,7 +218,7 @@ import Workload
     #expect(next.take() == ["start main"])
   }
 
-  @Test func `a restart that somebody asked for follows at once and does not count`() throws {
+  @Test func `a requested restart happens immediately and does not count as an attempt`() throws {
     var allocation = TestAllocation()
     allocation.restart = ["Attempts": 0]
     var player = try AllocationPlayer(allocation)

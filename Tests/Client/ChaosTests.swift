@@ -3,9 +3,9 @@ import Client
 import Testing
 import Wire
 
-/// Random faults, then calm. During the faults the client must not spin; in calm it must soon send heartbeats again.
+/// Random faults, then none. The client must not spin during the faults, and must soon resume heartbeats afterwards.
 @Suite struct ChaosTests {
-  @Test(arguments: 1...25) func clientRecoversFromAnyFaults(_ seed: UInt64) {
+  @Test(arguments: 1...25) func `the client recovers from any sequence of faults`(_ seed: UInt64) {
     var random = RandomSource(seed: seed)
     let world = World(World.configuration([1, 2, 3]), seed: seed)
     for number in 1...5 { world.addServer(number, list: [1, 2, 3, 4, 5]).knowsNode = true }
@@ -44,7 +44,7 @@ import Wire
     #expect(world.turns - before < 120, "seed \(seed): \(world.turns - before) turns in calm")
   }
 
-  @Test func leaderlessRegionThatHoldsRequestsIsServedWhenTheLeaderIsBack() {
+  @Test func `requests held by a leaderless region are served when a leader returns`() {
     let world = World(World.configuration([1, 2, 3]))
     for number in 1...3 { world.addServer(number, list: [1, 2, 3]).knowsNode = true }
     world.run(.seconds(1))
@@ -57,7 +57,7 @@ import Wire
     #expect(world.count(.nodeRegister) == 1)
   }
 
-  @Test func garbageFromAServerCostsOnlyThatServer() {
+  @Test func `garbage from a server affects only that server`() {
     let world = World(World.configuration([1, 2]))
     world.addServer(1, list: [1, 2]).garbles = true
     world.addServer(2, list: [1, 2])
@@ -66,7 +66,7 @@ import Wire
     #expect(world.client.status.lastHeartbeat != nil)
   }
 
-  @Test func statisticsAreAnsweredByTheShell() {
+  @Test func `statistics requests are answered by the shell`() {
     var configuration = World.configuration([1])
     configuration.servesStatistics = true
     let world = World(configuration)

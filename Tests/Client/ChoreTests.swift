@@ -6,13 +6,13 @@ import Workload
 
 @testable import Client
 
-/// What happens before a task starts, and before it starts again.
+/// What happens before a task starts or restarts.
 @Suite struct ChoreTests {
   private let artifacts: (String, Tree) = (
     "Artifacts", [["GetterSource": "http://x/a"], ["GetterSource": "http://x/b"]]
   )
 
-  @Test func `each artifact is downloaded once, before the template whose source it is`() throws {
+  @Test func `each artifact is downloaded once, before the template that uses it`() throws {
     let template: (String, Tree) = ("Templates", [["SourcePath": "${NOMAD_TASK_DIR}/a", "DestPath": "f"]])
     var player = try AllocationPlayer(TestAllocation(tasks: [("main", [artifacts, template])]))
     player.report("main", .chore(.downloaded(failure: nil)))
@@ -27,7 +27,7 @@ import Workload
     #expect(player.machine.tasks[0].rendered == [0: "3"])
   }
 
-  @Test func `a stop ends a download`() throws {
+  @Test func `stopping a task cancels its download`() throws {
     var allocation = TestAllocation(tasks: [("main", [artifacts])])
     var player = try AllocationPlayer(allocation)
     allocation.desiredStatus = "stop"
@@ -66,7 +66,7 @@ import Workload
   }
 
   @Test(arguments: [0, 1, 60, 61, 16384])
-  func `a payload survives Snappy's format`(count: Int) {
+  func `a payload survives a round trip through Snappy`(count: Int) {
     let bytes = (0..<count).map { UInt8(truncatingIfNeeded: $0) }
     let stored = Snappy.wrap(bytes)
     let expanded = Snappy.expand(stored.bytes)

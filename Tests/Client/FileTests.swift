@@ -10,7 +10,7 @@ import Workload
 @Suite struct FileTests {
   private static let allocation = AllocationID(TestAllocation.id)
 
-  /// A client whose only task runs.
+  /// A client with a single running task.
   private static func world() throws -> (World, FakeServer, AllocationID) {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
@@ -37,7 +37,7 @@ import Workload
     world.events.compactMap { if case .files(let directive) = $0 { directive } else { nil } }
   }
 
-  @Test func `the shell is asked for files of allocations that run here`() throws {
+  @Test func `file requests for local allocations go to the shell`() throws {
     let (world, server, id) = try Self.world()
     let asked = Self.ask(world, server, .fileSystemList, ["AllocID": .text(TestAllocation.id), "Path": "/alloc"])
     guard case .ask(let question, .list(id, path: "/alloc"))? = asked.first else {
@@ -57,7 +57,7 @@ import Workload
     #expect(server.answers == ["RPC Error:: 404,Unknown allocation \"\(other)\""])
   }
 
-  @Test func `a task is sent signals and restarts`() throws {
+  @Test func `signals and restarts reach a task`() throws {
     let (world, server, id) = try Self.world()
     let task = TaskID(allocation: id, task: "main")
     _ = Self.ask(world, server, .allocationsSignal, ["AllocID": .text(TestAllocation.id), "Signal": "SIGHUP"])
@@ -68,7 +68,7 @@ import Workload
     #expect(server.answers == ["", "", "RPC Error:: 500,Could not find task runner for task: nope"])
   }
 
-  @Test func `a log goes out in pieces until its reader leaves`() throws {
+  @Test func `a log is streamed in chunks until its reader disconnects`() throws {
     let (world, server, id) = try Self.world()
     let request: Tree = [
       "AllocID": .text(TestAllocation.id), "Task": "main", "LogType": "stdout", "Origin": "end", "Offset": 20,

@@ -4,7 +4,7 @@ import Testing
 import Wire
 
 @Suite struct HeartbeatTests {
-  @Test func beatsAtThePaceOfTheServer() {
+  @Test func `heartbeats follow the interval set by the server`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     server.ttl = .seconds(15)
@@ -14,7 +14,7 @@ import Wire
   }
 
   @Test(arguments: [Int64(0), -1, 1, .max, .min])
-  func anyPeriodIsBounded(_ nanoseconds: Int64) {
+  func `the heartbeat interval is bounded`(_ nanoseconds: Int64) {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     server.ttl = Interval(nanoseconds: nanoseconds)
@@ -22,7 +22,7 @@ import Wire
     #expect((1...62).contains(server.count(.nodeUpdateStatus)))
   }
 
-  @Test func survivesTheLossOfItsServer() {
+  @Test func `survives the loss of its server`() {
     let world = World(World.configuration([1, 2, 3]))
     for number in 1...3 { world.addServer(number, list: [1, 2, 3]).knowsNode = true }
     world.run(.seconds(1))
@@ -36,7 +36,7 @@ import Wire
     #expect(world.client.status.lastHeartbeat.map { world.now - $0 < .seconds(1) } == true)
   }
 
-  @Test func survivesAServerThatFallsSilent() {
+  @Test func `survives a server that goes silent`() {
     let world = World(World.configuration([1, 2]))
     for number in 1...2 { world.addServer(number, list: [1, 2]).knowsNode = true }
     world.run(.seconds(1))
@@ -47,7 +47,7 @@ import Wire
     #expect(world.client.status.lastHeartbeat != beforeSilence)
   }
 
-  @Test func regionWithoutLeaderIsAskedPatiently() {
+  @Test func `backs off while the region has no leader`() {
     let world = World(World.configuration([1, 2, 3]))
     for number in 1...3 {
       let server = world.addServer(number, list: [1, 2, 3])
@@ -64,7 +64,7 @@ import Wire
     #expect(world.count(.nodeRegister) == 1)
   }
 
-  @Test func allServersMoveAndTheConfiguredOneIsFoundAgain() {
+  @Test func `falls back to the configured server when all servers move`() {
     let world = World(World.configuration([1]))
     world.addServer(1, list: [2])
     world.addServer(2, list: [2]).knowsNode = true
@@ -77,7 +77,7 @@ import Wire
     #expect(Set(world.client.status.servers) == [World.address(1), World.address(3)])
   }
 
-  @Test func answerWithoutValidServersKeepsTheList() {
+  @Test func `a response without valid servers keeps the list`() {
     let world = World(World.configuration([1]))
     world.addServer(1, list: [])
     world.run(.seconds(60))
@@ -86,7 +86,7 @@ import Wire
     #expect(world.count(.nodeUpdateStatus) < 10)
   }
 
-  @Test func answerWithAnIndexIsLoggedAsMissed() {
+  @Test func `a response with an index is logged as a missed heartbeat`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     world.run(.seconds(1))
@@ -95,7 +95,7 @@ import Wire
     #expect(world.logs.contains { $0.message == "missed heartbeat" })
   }
 
-  @Test func pushedListIsTakenAtOnceAndAnswered() {
+  @Test func `a pushed list is applied immediately and acknowledged`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     world.addServer(2, list: [1, 2])
@@ -113,7 +113,7 @@ import Wire
     #expect(world.client.status.servers.count == 2)
   }
 
-  @Test func aServerThatLeftTheListIsLeftBeforeTheNextHeartbeatIsDue() {
+  @Test func `a server removed from the list is dropped before the next heartbeat is due`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1, 2])
     for number in 2...3 { world.addServer(number, list: [2, 3]).knowsNode = true }
@@ -133,7 +133,7 @@ import Wire
     #expect(next.pushAnswers == 1)
   }
 
-  @Test func pollIsHeldAndNeverSpins() {
+  @Test func `the allocation poll blocks and never spins`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     world.run(.minutes(4))
@@ -144,7 +144,7 @@ import Wire
     #expect(server.count(.nodeGetClientAllocations) < 610)
   }
 
-  @Test func pollWithAnotherSecretRegistersAgain() {
+  @Test func `a poll that fails on the secret triggers a new registration`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     server.errors[.nodeGetClientAllocations] = "node secret ID does not match"
@@ -155,7 +155,7 @@ import Wire
     #expect(server.requests.count - before < 120, "\(server.requests.count - before)")
   }
 
-  @Test func oneSessionIsEnough() {
+  @Test func `the client opens only one session`() {
     let world = World(World.configuration([1, 2, 3]))
     for number in 1...3 { world.addServer(number, list: [1, 2, 3]).knowsNode = true }
     world.run(.minutes(4))
@@ -163,7 +163,7 @@ import Wire
     #expect(connected == 1)
   }
 
-  @Test func rebalancingMovesToOtherServersInTime() {
+  @Test func `rebalancing eventually moves to other servers`() {
     let world = World(World.configuration([1, 2, 3]))
     for number in 1...3 { world.addServer(number, list: [1, 2, 3]).knowsNode = true }
     world.run(.hours(2))
@@ -171,7 +171,7 @@ import Wire
     #expect(world.count(.nodeRegister) == 1)
   }
 
-  @Test func forwardGoesToAServerThatCanBeReached() {
+  @Test func `a forwarded request goes to a reachable server`() {
     let world = World(World.configuration([1, 2]))
     world.addServer(1, list: [1, 2])
     world.addServer(2, list: [1, 2]).isUp = false
@@ -186,7 +186,7 @@ import Wire
     #expect(world.events.contains(.answered(id, .error("rpc error: No path to region"))))
   }
 
-  @Test func stoppedClientIsQuiet() {
+  @Test func `a stopped client sends nothing`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     world.run(.seconds(1))
@@ -198,7 +198,7 @@ import Wire
     #expect(world.events.isEmpty)
   }
 
-  @Test func oneSeedGivesOneHistory() {
+  @Test func `the same seed produces the same history`() {
     func history() -> [String] {
       let world = World(World.configuration([1, 2, 3]), seed: 42)
       for number in 1...3 { world.addServer(number, list: [3, 2, 1]).knowsNode = true }
@@ -221,14 +221,14 @@ import Wire
     }
   }
 
-  @Test func everythingAfterTheFirstRegistrationCarriesTheSecret() throws {
+  @Test func `everything after the first registration carries the secret`() throws {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     world.run(.milliseconds(10))
     #expect(try tokens(server) == ["", World.identity.secretID, World.identity.secretID])
   }
 
-  @Test func whatTheRegionSignsIsKeptAndShown() throws {
+  @Test func `the signed identity is stored and presented`() throws {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     server.signedIdentity = "signed"
@@ -239,7 +239,7 @@ import Wire
     #expect(restored.signedIdentity == "signed")
   }
 
-  @Test func aChangeIsRegisteredAgainIfASlowServerMayUndoIt() {
+  @Test func `a change is registered again if a slow server might undo it`() {
     let world = World(World.configuration([1, 2]))
     let servers = [1, 2].map { world.addServer($0, list: [1, 2]) }
     for server in servers { server.holds = [.nodeRegister] }
@@ -253,7 +253,7 @@ import Wire
     #expect(world.count(.nodeRegister) == 4)
   }
 
-  @Test func aQuestionAboutTheIdentityIsRefusedWithTheReason() {
+  @Test func `an identity request is refused with the reason`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     world.run(.seconds(1))
@@ -263,7 +263,7 @@ import Wire
   }
 
   /// The record was purged, or the signed identity has expired.
-  @Test func aHeartbeatThatIsDeniedLeadsToARegistrationWithoutToken() throws {
+  @Test func `a denied heartbeat triggers a registration without a token`() throws {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     server.signedIdentity = "signed"

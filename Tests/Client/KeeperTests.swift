@@ -33,7 +33,7 @@ import Workload
     world.run(.seconds(2))
   }
 
-  /// What the last report says.
+  /// The contents of the last report.
   private func reported() throws -> String {
     let body = try #require(server.requests.last { $0.method == .nodeUpdateAllocation }).body
     var reader = MessagePackReader(body.bytes)
@@ -84,7 +84,7 @@ import Workload
     #expect(kinds.prefix(2) == ["store", "task"])
   }
 
-  @Test func `errors of a server end no task`() {
+  @Test func `server errors never stop a task`() {
     start()
     server.errors[.nodeGetClientAllocations] = "No cluster leader"
     world.kill(1)
@@ -93,7 +93,7 @@ import Workload
     #expect(!isStopped)
   }
 
-  @Test func `an empty list that is older than what is known ends no task, a newer one does`() {
+  @Test func `a stale empty list stops no task, but a newer one does`() {
     start()
     server.allocations = []
     server.allocationIndex = 5
@@ -113,7 +113,7 @@ import Workload
     #expect(world.events.contains(.storeAllocation(main.allocation, nil)))
   }
 
-  @Test func `servers that have lost their data get a while to restore it, unless they bring new work`() {
+  @Test func `servers that lost their data get time to restore it, unless they send new work`() {
     start()
     (server.allocations, server.allocationIndex) = ([], 5)
     world.kill(1)
@@ -129,7 +129,7 @@ import Workload
     #expect(directives.count { if case .start = $0 { true } else { false } } == 2)
   }
 
-  @Test func `only the leader is believed that an allocation is gone`() throws {
+  @Test func `only the leader is trusted to report that an allocation is gone`() throws {
     start()
     server.allocations = []
     server.allocationIndex = 50
@@ -165,7 +165,7 @@ import Workload
     #expect(directives.suffix(2) == [.chore(main, .keepLogs), .removeDirectory(main.allocation)])
   }
 
-  @Test func `an answer without a list says nothing`() {
+  @Test func `a response without a list changes nothing`() {
     start()
     server.allocations = nil
     server.allocationIndex = 60
@@ -175,7 +175,7 @@ import Workload
     #expect(!isStopped)
   }
 
-  @Test func `a report that fails is repeated`() throws {
+  @Test func `a failed report is retried`() throws {
     server.errors[.nodeUpdateAllocation] = "No cluster leader"
     start()
     let count = server.count(.nodeUpdateAllocation)
@@ -190,7 +190,7 @@ import Workload
     #expect(server.count(.nodeUpdateAllocation) - end <= 1)
   }
 
-  @Test func `the next run of the agent takes its allocations back`() throws {
+  @Test func `a restarted agent recovers its allocations`() throws {
     start()
     let stored = world.events.reversed().lazy.compactMap { event -> [UInt8]? in
       if case .storeAllocation(_, let record) = event { record } else { nil }
@@ -205,7 +205,7 @@ import Workload
     #expect(recovered)
   }
 
-  @Test func `a driver that appears is registered`() {
+  @Test func `a newly detected driver is registered`() {
     world.run(.seconds(2))
     #expect(server.count(.nodeRegister) == 1)
     world.client.setDrivers([NodeDriver("docker")], at: world.now, effects: &world.clientEffects)

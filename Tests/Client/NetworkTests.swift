@@ -26,7 +26,7 @@ import Testing
     return player
   }
 
-  @Test func `the network comes before the first task and goes after the last`() throws {
+  @Test func `the network is created before the first task and removed after the last`() throws {
     var (player, stopped) = (try running(), allocation)
     stopped.desiredStatus = "stop"
     try player.update(stopped)
@@ -36,7 +36,7 @@ import Testing
     #expect(player.take() == ["disconnect"])
   }
 
-  @Test func `the next agent knows the address at once`() throws {
+  @Test func `a restarted agent knows the address immediately`() throws {
     let first = try running()
     var player = try AllocationPlayer(restoring: first.machine.encoded(), at: first.now)
     #expect(player.take() == ["recover main"])
@@ -52,7 +52,7 @@ import Testing
     #expect(player.take() == ["start main"])
   }
 
-  @Test func `a network that cannot be built fails the tasks and is removed`() throws {
+  @Test func `a network that cannot be created fails the tasks and is removed`() throws {
     var player = try AllocationPlayer(allocation)
     player.report("", .network(.failed(TaskFailure(.setup, "no plugins"))))
     #expect(player.take() == ["connect bridge", "disconnect"])

@@ -5,7 +5,7 @@ import Workload
 
 @testable import Client
 
-/// What drivers get of a job.
+/// What drivers receive from a job.
 @Suite struct PreparationTests {
   private static let host: TaskHost = {
     var host = TaskHost()
@@ -29,7 +29,7 @@ import Workload
     return try TaskPreparation(machine, run.task, Self.host).specification(rendered: run.rendered)
   }
 
-  @Test func `processes find their directories and the agent's environment, without its secrets`() throws {
+  @Test func `processes get their directories and the agent's environment, without its secrets`() throws {
     let environment = try prepare([]).environment
     #expect(environment["NOMAD_TASK_DIR"] == "/data/alloc/\(TestAllocation.id)/web/local")
     #expect(environment["NOMAD_ALLOC_INDEX"] == "0")
@@ -38,20 +38,20 @@ import Workload
     #expect(environment["VAULT_TOKEN"] == nil)
   }
 
-  @Test func `containers find theirs at fixed places`() throws {
+  @Test func `containers get their directories at fixed paths`() throws {
     let environment = try prepare([], driver: "docker").environment
     #expect(environment["NOMAD_TASK_DIR"] == "/local")
     #expect(environment["PATH"] == nil)
   }
 
-  @Test func `a port has an inner and an outer number`() throws {
+  @Test func `a port has a mapped number and a host number`() throws {
     let environment = try prepare([]).environment
     #expect(environment["NOMAD_PORT_http_api"] == "8080")
     #expect(environment["NOMAD_HOST_PORT_http_api"] == "21251")
     #expect(environment["NOMAD_ADDR_http_api"] == "10.0.0.5:21251")
   }
 
-  @Test func `variables are replaced in the environment and in the driver's options`() throws {
+  @Test func `variables are interpolated in the environment and in driver options`() throws {
     let task = try prepare([
       ("Env", ["A": "${node.unique.name} ${meta.rack} ${unknown.thing}"]), ("Meta", ["owner": "ops"]),
       ("Config", ["command": "x", "args": ["${NOMAD_META_owner}", "$${HOME}", "${env[\"NOMAD_DC\"]}", "$x"]]),
@@ -66,35 +66,35 @@ import Workload
     ("${8080 + NOMAD_ALLOC_INDEX + int(1.5)}", "8081"), (#"${meta["rack"]} ${ attr.kernel["name"] }"#, "r1 linux"),
     ("%%{http_code} $${A:-b} {{ x }} $$", "%{http_code} ${A:-b} {{ x }} $$"), ("%{ if true }yes%{ endif }", "yes"),
   ])
-  func `the driver's options are templates, their keys too`(text: String, wanted: String) throws {
+  func `driver options are templates, including their keys`(text: String, wanted: String) throws {
     let task = try prepare([("Config", ["labels": .map([(text, .text(text))])])])
     #expect(task.config["labels"] == .map([wanted: .text(wanted)]))
   }
 
   @Test(arguments: ["${A:-b}", "%{http_code}", "${", #"${file("/etc/passwd")}"#, "${[1]}", "${meta.none}"])
-  func `a mistake in such a template fails the task`(text: String) {
+  func `a template error in a driver option fails the task`(text: String) {
     #expect(throws: TaskFailure.self) { try prepare([("Config", ["command": .text(text)])]) }
   }
 
-  @Test func `a job may name a variable with the dashes of its label`() throws {
+  @Test func `a job may refer to a variable with the dashes of its label`() throws {
     let task = try prepare([("Meta", ["a-b": "m"]), ("Env", ["A": "${NOMAD_PORT_http-api} ${NOMAD_META_a-b}"])])
     #expect(task.environment["A"] == "8080 m")
   }
 
-  @Test func `a template reads the file of an earlier one`() throws {
+  @Test func `a template can read the output of an earlier one`() throws {
     let first: Tree = ["DestPath": "local/a", "EmbeddedTmpl": "one"]
     let task = try prepare([("Templates", [first, ["DestPath": "local/b", "EmbeddedTmpl": "{{file `/local/a`}}!"]])])
     #expect(task.files.last?.bytes == Array("one!".utf8))
   }
 
-  @Test func `optional keys that a dispatch leaves out are empty`() throws {
+  @Test func `optional keys that a dispatch omits are empty`() throws {
     let rules: Tree = ["MetaOptional": ["a", "b"]]
     let task = try prepare([], job: [("Dispatched", true), ("ParameterizedJob", rules), ("Meta", ["a": "1"])])
     #expect(task.environment["NOMAD_META_a"] == "1")
     #expect(task.environment["NOMAD_META_b"] == "")
   }
 
-  @Test func `a dns block has variables, and the host fills in what it leaves out`() throws {
+  @Test func `a dns block is interpolated, and the host fills in what it omits`() throws {
     var task = try prepare([], group: [("Networks", [["DNS": ["Searches": ["${node.datacenter}.example"]]]])])
     task.completeResolver(from: "# nameserver no\nsearch host.example\nnameserver\t10.0.0.1\n")
     #expect(task.files.map(\.bytes) == [Array("search dc1.example\nnameserver\t10.0.0.1\n".utf8)])
@@ -106,7 +106,7 @@ import Workload
     }
   }
 
-  @Test func `templates become files, and variables when they say so`() throws {
+  @Test func `templates become files, and optionally environment variables`() throws {
     let task = try prepare([
       (
         "Templates",

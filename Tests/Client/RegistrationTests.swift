@@ -4,7 +4,7 @@ import Testing
 import Wire
 
 @Suite struct RegistrationTests {
-  @Test func registersAndBeatsWithinMilliseconds() throws {
+  @Test func `registers and sends a heartbeat within milliseconds`() throws {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     world.run(.milliseconds(10))
@@ -17,7 +17,7 @@ import Wire
     #expect(world.logs.contains { $0.message == "node registration complete" })
   }
 
-  @Test func registrationCarriesTheWholeNode() throws {
+  @Test func `a registration carries the whole node`() throws {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     world.run(.milliseconds(10))
@@ -50,7 +50,7 @@ import Wire
     #expect(texts["Status"] == "ready")
   }
 
-  @Test func asksAnotherServerAtOnceWhenOneRefuses() {
+  @Test func `tries another server immediately when one refuses`() {
     let world = World(World.configuration([1, 2]))
     world.addServer(1, list: [1, 2]).isUp = false
     let second = world.addServer(2, list: [1, 2])
@@ -60,7 +60,7 @@ import Wire
     #expect(world.client.status.servers.first == World.address(2))
   }
 
-  @Test func asksASecondServerInParallelAfterASecondOfSilence() {
+  @Test func `tries a second server in parallel after a second of silence`() {
     let world = World(World.configuration([1, 2, 3]))
     world.addServer(1, list: [1, 2, 3]).isUnreachable = true
     let second = world.addServer(2, list: [1, 2, 3])
@@ -73,7 +73,7 @@ import Wire
     #expect(world.client.status.isRegistered)
   }
 
-  @Test func retriesFastFirstAndThenSlower() {
+  @Test func `retries quickly at first and then backs off`() {
     let world = World(World.configuration([1]))
     world.run(.seconds(1))
     #expect((4...14).contains(world.turns), "\(world.turns) turns in the first second")
@@ -86,7 +86,7 @@ import Wire
     #expect(world.client.status.isRegistered)
   }
 
-  @Test func refusedSecretIsNotTakenToOtherServers() {
+  @Test func `a refused secret is not retried on other servers`() {
     let world = World(World.configuration([1, 2]))
     let first = world.addServer(1, list: [1, 2])
     let second = world.addServer(2, list: [1, 2])
@@ -100,7 +100,7 @@ import Wire
     #expect(world.client.status.isRegistered)
   }
 
-  @Test func forgottenNodeRegistersAgainAtOnce() {
+  @Test func `a forgotten node registers again immediately`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     world.run(.seconds(1))
@@ -111,7 +111,7 @@ import Wire
     #expect(world.logs.contains { $0.message == "re-registering node" })
   }
 
-  @Test func nodeThatIsAlwaysForgottenDoesNotSpin() {
+  @Test func `a node that keeps being forgotten does not spin`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
     server.errors[.nodeUpdateStatus] = "node not found"
@@ -122,7 +122,7 @@ import Wire
     #expect(world.client.status.lastHeartbeat != nil)
   }
 
-  @Test func namesAreResolvedAndUsed() {
+  @Test func `names are resolved and used`() {
     let world = World(World.configuration([], names: ["s1.example:4647"]))
     world.addServer(5, list: [5])
     world.run(.milliseconds(300))
@@ -134,7 +134,7 @@ import Wire
     #expect(world.client.status.isRegistered)
   }
 
-  @Test func nameThatLeadsNowhereIsAskedForSlowly() {
+  @Test func `an unresolvable name is retried slowly`() {
     let world = World(World.configuration([], names: ["s1"]))
     var lookups = 0
     for _ in 0..<600 {
@@ -151,7 +151,7 @@ import Wire
     #expect(world.turns < 40)
   }
 
-  @Test func persistedServersAreTriedWhenTheConfiguredOnesAreGone() {
+  @Test func `persisted servers are tried when the configured ones are gone`() {
     var identity = World.identity
     identity.servers = [World.address(3)]
     let world = World(World.configuration([1]), restoring: identity)
@@ -161,7 +161,7 @@ import Wire
     #expect(Set(world.client.persisted.servers) == [World.address(3), World.address(4)])
   }
 
-  @Test func persistedStateRoundTrips() throws {
+  @Test func `persisted state survives a round trip`() throws {
     var state = World.identity
     state.servers = [World.address(1), SocketAddress(.v6(high: 1, low: 2, zone: 0), port: 9)]
     let encoded = state.encoded()

@@ -5,7 +5,7 @@ import Workload
 
 @testable import Client
 
-/// Five allocations on as many nodes. The change, their reports and the leader's list each arrive at random times.
+/// Five allocations on five nodes. The change, their reports and the leader's list each arrive at random times.
 @Suite struct RestartTurnTests {
   private struct Outcome {
     var restarted: Set<Int> = []
@@ -61,13 +61,13 @@ import Workload
   }
 
   @Test(arguments: UInt64(1)...6, [Int64(1), 2])
-  func `all restart, and no more than max_parallel at once`(seed: UInt64, parallel: Int64) throws {
+  func `all allocations restart, at most max_parallel at a time`(seed: UInt64, parallel: Int64) throws {
     let outcome = try roll(seed: seed, parallel: parallel)
     #expect(outcome.restarted.count == 5)
     #expect(outcome.mostAtOnce <= parallel)
   }
 
-  @Test func `one that does not come back holds up the others`() throws {
+  @Test func `an allocation that does not come back blocks the others`() throws {
     #expect(try roll(seed: 1, parallel: 1, comesBack: false).restarted.count == 1)
   }
 }

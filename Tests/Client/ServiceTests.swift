@@ -13,7 +13,7 @@ import Testing
     return allocation
   }
 
-  @Test(arguments: [true, false]) func `a service leaves before its task stops`(hasServer: Bool) throws {
+  @Test(arguments: [true, false]) func `a service is deregistered before its task stops`(hasServer: Bool) throws {
     var allocation = allocation()
     var player = try AllocationPlayer(allocation)
     #expect(player.machine.services.offered.isEmpty)
@@ -29,7 +29,7 @@ import Testing
     #expect(player.take() == ["stop main 5s"])
   }
 
-  @Test func `a task's service sees the variables of its templates, and the group's sees none of the task`() throws {
+  @Test func `a task's service sees its template variables, but a group's service does not`() throws {
     let services: Tree = [["Name": "web", "Provider": "nomad", "Tags": ["${WORD}", "${NOMAD_META_owner}"]]]
     let templates: Tree = [["DestPath": "e", "EmbeddedTmpl": "WORD=w", "Envvars": true]]
     let main: [(String, Tree)] = [("Services", services), ("Templates", templates), ("Meta", ["owner": "task"])]
@@ -39,7 +39,7 @@ import Testing
     #expect(player.machine.services.offered.map(\.tags) == [["${WORD}", "group"], ["w", "task"]])
   }
 
-  @Test func `a restart of the allocation takes the group's service out first`() throws {
+  @Test func `restarting an allocation deregisters the group's service first`() throws {
     let services: Tree = [["Name": "web", "Provider": "nomad"]]
     var player = try AllocationPlayer(TestAllocation(group: [("Services", services), ("ShutdownDelay", .seconds(3))]))
     player.report("main", .started)
@@ -79,7 +79,7 @@ import Testing
     #expect(player.take() == ["start main"])
   }
 
-  @Test func `in an update, a service is listed only when it answers`() throws {
+  @Test func `during an update, a service is listed only once it responds`() throws {
     var allocation = allocation()
     allocation.deployment = TestAllocation.id
     allocation.previous = "11111111-474b-6b28-1f65-17cab3dfe365"
@@ -91,7 +91,7 @@ import Testing
     #expect(player.machine.services.listed.count == 1)
   }
 
-  @Test func `a service for Consul is in the catalogue too, and Consul hears of its scripts`() throws {
+  @Test func `a Consul service is also in the catalogue, and its script results reach Consul`() throws {
     let service: Tree = ["Name": "web", "Provider": "consul", "Checks": [["Type": "script", "Command": "x"]]]
     var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Services", [service])])]))
     player.report("main", .started)

@@ -5,8 +5,8 @@ import Workload
 
 @testable import Client
 
-/// A client with work, while its engine fails, its disk fills, its server is lost or forgetful, and the agent or the
-/// whole machine dies. No task may run twice or be stopped while it is wanted, and in the end exactly the wanted run.
+/// A client with work, while its engine fails, its disk fills, its server is lost or loses data, and the agent or the
+/// whole machine dies. No task may run twice or be stopped while it is desired, and in the end exactly those run.
 @Suite struct TaskChaosTests {
   @Test(arguments: UInt64(1)...12)
   func `tasks survive every fault`(seed: UInt64) {
@@ -23,7 +23,7 @@ import Workload
   }
 }
 
-/// Plays the shell, the engine and the disk. A new `World` is a new run of the agent.
+/// Simulates the shell, the engine and the disk. A new `World` is a new run of the agent.
 private final class ChaoticNode {
   enum Fault: CaseIterable { case engine, disk, serverLost, serverBehind }
 
@@ -69,7 +69,7 @@ private final class ChaoticNode {
     reconnect()
   }
 
-  /// The scripted server only answers a poll that is new.
+  /// The scripted server only answers new polls.
   func reconnect() {
     world.kill(1)
     let server = world.servers[World.address(1)]

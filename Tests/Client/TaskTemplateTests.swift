@@ -20,7 +20,7 @@ import Testing
   @Test(arguments: [
     ("restart", ["stop main 5s"]), ("signal", ["signal main HUP"]), ("noop", []), ("script", ["runScript"]),
   ])
-  func `a task waits for its variable and then follows it`(mode: String, action: [String]) throws {
+  func `a task waits for its variable and then tracks changes`(mode: String, action: [String]) throws {
     var player = try play(mode: mode)
     player.wait(.seconds(3))
     #expect(player.lastMessage("main")?.hasPrefix("Missing: nomad.var.block(a@") == true)
@@ -36,7 +36,7 @@ import Testing
     #expect(player.take() == ["write f 3"] + action)
   }
 
-  @Test func `a restarted agent finds and restarts its task without a server`() throws {
+  @Test func `a restarted agent recovers and restarts its task without a server`() throws {
     var player = try play()
     set("1", &player)
     player.report("main", .started)
@@ -52,7 +52,7 @@ import Testing
   }
 
   @Test(arguments: [false, true])
-  func `a restart leaves the task's edits alone unless the text has changed`(hasChanged: Bool) throws {
+  func `a restart keeps the task's edits unless the rendered text has changed`(hasChanged: Bool) throws {
     var player = try play(mode: "noop")
     set("1", &player)
     player.report("main", .started)
@@ -64,7 +64,7 @@ import Testing
     #expect(files.map(\.overwrites) == [true, hasChanged])
   }
 
-  @Test func `an error stops the task and does not show the value`() throws {
+  @Test func `an error stops the task without revealing the value`() throws {
     var player = try play("{{(nomadVar `a`).x.Value | parseInt}}")
     set("1", &player)
     player.report("main", .started)
@@ -75,7 +75,7 @@ import Testing
     #expect(player.status == "failed: Failed tasks")
   }
 
-  @Test func `a task waits for its named identity, keeps it when the agent restarts, and hears of the next`() throws {
+  @Test func `a task waits for its named identity, keeps it across restarts, and is told of renewals`() throws {
     let block: Tree = ["Name": "aws", "File": true, "ChangeMode": "signal", "ChangeSignal": "HUP"]
     var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Identities", [block])])]))
     let query = try #require(player.machine.templates["main"]?.queries.first)
@@ -92,7 +92,7 @@ import Testing
     #expect(player.take() == ["recover main", "write secrets/nomad_aws.jwt two", "signal main HUP"])
   }
 
-  @Test func `an identity is renewed after half of its life`() {
+  @Test func `an identity is renewed halfway through its lifetime`() {
     // Issued at 100, expires at 160.
     let token = "e30.eyJpYXQiOjEwMCwgImV4cCI6MTYwfQ.x"
     #expect(NamedIdentity.timeToRenewal(of: token) == .seconds(30))
@@ -101,7 +101,7 @@ import Testing
     #expect(NamedIdentity.timeToRenewal(of: "e30.e30.x") == nil)
   }
 
-  @Test func `what is not supported fails the task and is named`() throws {
+  @Test func `an unsupported feature fails the task and is named`() throws {
     #expect(try play("{{secret `x`}}").messages("main").contains { $0.contains("needs Vault") })
     #expect(try play(mode: "other").status == "failed: Failed tasks")
   }

@@ -201,7 +201,7 @@ final class World {
   func count(_ method: RPCMethod) -> Int { servers.values.reduce(0) { $0 + $1.count(method) } }
 }
 
-/// A server that answers as a region would, or as the test says.
+/// A server that answers like a real region, or as the test specifies.
 final class FakeServer {
   let number: Int
   let address: SocketAddress
@@ -223,7 +223,7 @@ final class FakeServer {
   /// Methods whose requests are never answered.
   var holds: Set<RPCMethod> = []
   var allocationIndex: UInt64 = 1
-  /// The node's allocations; nil: answers say nothing of them.
+  /// The node's allocations; nil omits them from responses.
   var allocations: [TestAllocation]?
   var answersPollsAtOnce = false
   var updateIndex: UInt64 = 0
@@ -232,7 +232,7 @@ final class FakeServer {
   private(set) var requests: [(method: RPCMethod, at: Instant, body: [UInt8])] = []
   private(set) var session: SessionID?
   private(set) var pushAnswers = 0
-  /// The error strings of what the client answered; empty for a reply.
+  /// The error strings in the client's responses; empty on success.
   private(set) var answers: [String] = []
   private(set) var streamBytes: [UInt8] = []
   private var batch = RPCEventBatch()

@@ -2,7 +2,7 @@ import Foundation
 import HTTP
 import Testing
 
-/// A recorded run of the real command (Corpus/README.md).
+/// A recorded run of Nomad's command (Corpus/README.md).
 struct Recording {
   let value: JSONValue
   let exchanges: [JSONValue]
@@ -16,7 +16,7 @@ struct Recording {
   var hasTerminal: Bool { value["tty"]?.bool == true }
   var isOrdered: Bool { value["unordered"]?.bool != true }
 
-  /// `job run`: for the count by command.
+  /// Such as `job run`; used to count by command.
   var command: String {
     let words = arguments.prefix { !$0.hasPrefix("-") }
     let groups: Set = ["job", "alloc", "eval", "deployment", "service", "namespace", "node", "var", "volume"]

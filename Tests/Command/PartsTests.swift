@@ -16,7 +16,7 @@ import Testing
       ])
   }
 
-  @Test func `a node gives its resources to allocations that have not ended`() throws {
+  @Test func `only non-terminal allocations count against a node's resources`() throws {
     func allocation(_ status: String) -> JSONValue {
       let task: JSONValue = ["Cpu": ["CpuShares": 50], "Memory": ["MemoryMB": 16]]
       return [
@@ -28,20 +28,20 @@ import Testing
     let client = APIClient(
       address: try Address(Address.default),
       transport: { _, _ in HTTPResponse(status: 200, headers: [], body: Array(usage.utf8)) })
-    let use = NodeUse(of: ["running", "failed", "pending"].map(allocation), client)
-    #expect(use.allocated == NodeUse.Amount(cpu: 200, memory: 64 << 20, disk: 600 << 20))
-    #expect(use.used == NodeUse.Amount(cpu: 14, memory: 2048))
+    let use = NodeUsage(of: ["running", "failed", "pending"].map(allocation), client)
+    #expect(use.allocated == NodeUsage.Amount(cpu: 200, memory: 64 << 20, disk: 600 << 20))
+    #expect(use.used == NodeUsage.Amount(cpu: 14, memory: 2048))
   }
 
   @Test(arguments: [
     ("-task t ab ls -h", ["ab", "ls", "-h"]), ("-i=false ab -- x", ["ab", "--", "x"]), ("-i -- ab ls", ["ab", "ls"]),
   ])
-  func `options of the program that is run are left to it`(line: String, arguments: [String]) throws {
+  func `options for the executed program are passed through`(line: String, arguments: [String]) throws {
     let flags = try AllocationExecCommand.make().flags(line.split(separator: " ").map(String.init))
     #expect(flags.arguments == arguments)
   }
 
-  @Test func `followed files arrive in frames that are cut anywhere`() {
+  @Test func `frames of a followed file may be split anywhere`() {
     let stream = Array(#"{}{"Data":"aGVsbG8K","File":"a}\"{","Offset":6}{}{"Data":"d29ybGQK"}{}"#.utf8)
     for size in 1...stream.count {
       var frames = StreamFrames()
@@ -58,7 +58,7 @@ import Testing
     #expect(String(decoding: lastLines(count, of: Array("a\nb\nc\n".utf8)), as: UTF8.self) == text)
   }
 
-  @Test func `messages of a WebSocket may be long, cut and in parts`() throws {
+  @Test func `WebSocket messages may be long, split and fragmented`() throws {
     let long = [UInt8](repeating: 0x61, count: 70_000)
     let length = [0x81, 127, 0, 0, 0, 0, 0, 1, 0x11, 0x70] as [UInt8]
     let parts = [0x01, 1, 0x78, 0x80, 1, 0x79] as [UInt8]
@@ -83,7 +83,7 @@ import Testing
     #expect(throws: WebSocketReader.Failure.self) { try reader.next() }
   }
 
-  @Test func `what a client sends is masked`() {
+  @Test func `client frames are masked`() {
     #expect(WebSocketReader.frame(1, [1, 2, 3, 4, 5], mask: [1, 1, 1, 2]) == [0x81, 0x85, 1, 1, 1, 2, 0, 3, 2, 6, 4])
     let long = WebSocketReader.frame(1, [UInt8](repeating: 0, count: 300), mask: [0, 0, 0, 0])
     #expect(long.prefix(4) == [0x81, 254, 1, 44])

@@ -9,7 +9,7 @@ final class Player {
   private(set) var output = ""
   private(set) var errors = ""
   private(set) var exitCode: Int32 = 0
-  /// What was asked that the real command did not ask, or in another order.
+  /// Requests that Nomad's command did not make, or made in a different order.
   private(set) var strayRequests: [String] = []
 
   private var unused: [JSONValue]
@@ -35,12 +35,12 @@ final class Player {
     let folder = directory.path
     let system = LocalSystem(
       now: { now }, pause: { _ in },
-      sideBySide: { first, second in
+      concurrently: { first, second in
         first()
         second()
       }, terminalSize: { [recording] in recording.hasTerminal ? TerminalSize(rows: 40, columns: 200) : nil },
-      converse: { [self] request, kind, handle throws(TransportError) in
-        try converse(
+      runWebSocket: { [self] request, kind, handle throws(TransportError) in
+        try runWebSocket(
           request, input: kind == .none ? [] : input, readsInput: kind != .none && !recording.hasTerminal, handle)
       }, standardInput: { input }, environment: { variables }, currentDirectory: folder,
       start: { [self] words throws(SystemError) in try start(words) })
@@ -54,7 +54,7 @@ final class Player {
     strayRequests += unused.map { "not asked: \($0["method"]?.string ?? "") \($0["path"]?.string ?? "")" }
   }
 
-  /// Plays the programs that print or open something. The silent ones really run.
+  /// Simulates the programs that print or open something. The silent ones really run.
   private func start(_ words: [String]) throws(SystemError) -> any RunningProgram {
     struct Ended: RunningProgram {
       let code: Int32
@@ -74,9 +74,9 @@ final class Player {
     }
   }
 
-  /// Plays the server's part of a WebSocket and compares that of the command.
-  private func converse(
-    _ request: OutgoingRequest, input: [UInt8], readsInput: Bool, _ handle: (ConversationEvent) -> [String]?
+  /// Acts as the server side of a WebSocket and compares what the command sends.
+  private func runWebSocket(
+    _ request: OutgoingRequest, input: [UInt8], readsInput: Bool, _ handle: (WebSocketEvent) -> [String]?
   ) throws(TransportError) {
     let frames = try take(request)["frames"]?.array ?? []
     let texts = frames.compactMap(\.array).filter { $0.count > 2 }
@@ -87,7 +87,7 @@ final class Player {
     if sent != wanted { strayRequests.append("sent \(sent) instead of \(wanted)") }
     for frame in texts where frame[0].string == "<" {
       let isClosing = frame[1].integer == 8
-      let event: ConversationEvent =
+      let event: WebSocketEvent =
         isClosing
         ? .closed(reason: frame.last?.string ?? "") : .message(Array((frame[2].string ?? "").utf8))
       if handle(event) == nil { return }
@@ -132,7 +132,7 @@ final class Player {
     return TransportError(text: "interrupted")
   }
 
-  /// The job is not compared: the tests of job files do that.
+  /// The job is not compared: the job file tests do that.
   private func compare(_ wanted: JSONValue, _ request: OutgoingRequest) {
     guard case .object(var sent)? = try? JSONValue(parsing: request.body ?? []) else {
       return strayRequests.append("no body: \(request.target)")
@@ -149,7 +149,7 @@ final class Player {
 }
 
 extension JSONValue {
-  /// Without members that have the zero value of their type: Go programs leave these out, or not.
+  /// Drops members with their type's zero value, which Go programs may or may not omit.
   var significant: JSONValue {
     switch self {
     case .object(let object):

@@ -5,7 +5,7 @@ import Testing
 @testable import nomad
 
 @Suite struct RecordedCommandTests {
-  @Test func `commands print what the real ones print`() throws {
+  @Test func `commands print the same output as Nomad's`() throws {
     let (files, jobs) = (FileManager.default, Recording.folder.appending(path: "jobs"))
     let copies = files.temporaryDirectory.appending(path: "commands-\(UUID())")
     try files.createDirectory(at: copies, withIntermediateDirectories: true)
@@ -59,7 +59,7 @@ import Testing
 
   private static func agree(_ real: String, _ ours: String, isOrdered: Bool) -> Bool {
     if real == ours { return true }
-    // Maps of Go programs are printed in any order.
+    // Go programs print maps in any order.
     if real.hasPrefix("{") || real.hasPrefix("["), let a = try? JSONValue(parsing: Array(real.utf8)),
       let b = try? JSONValue(parsing: Array(ours.utf8))
     {

@@ -25,7 +25,7 @@ import Testing
     do { return try AddressTemplate(text).evaluate(crowded.interfaces) } catch { return "error: \(error)" }
   }
 
-  @Test func templatesOfTheDocumentation() {
+  @Test func `the documented address templates work`() {
     let cases: [(String, String)] = [
       ("10.1.2.3", "10.1.2.3"),
       ("{{ GetPrivateIP }}", "10.0.0.5"),
@@ -58,7 +58,7 @@ import Testing
     #expect(template("a {{- \" b\" }}") == "a b")
   }
 
-  @Test func templatesOutOfReachAreRefusedByName() {
+  @Test func `invalid and unsupported templates are refused by name`() {
     let cases: [(String, String)] = [
       ("{{ GetPrivateIP", "the template \"{{ GetPrivateIP\" has no closing \"}}\"; add it"),
       ("{{ }}", "the template \"{{ }}\" has an empty step; write {{ GetPrivateIP }} or similar"),
@@ -79,7 +79,7 @@ import Testing
         "{{ limit 1 }}",
         "the template function limit needs addresses before it; write {{ GetAllInterfaces | limit ... }}"
       ),
-      ("{{ GetAllInterfaces | limit \"x\" }}", "the template function limit needs a number of 0 or more; correct it"),
+      ("{{ GetAllInterfaces | limit \"x\" }}", "the template function limit needs a non-negative number"),
       (
         "{{ GetAllInterfaces | math \"address\" \"+1\" }}",
         "the template function \"math\" is not known; use include, exclude, sort, unique, limit, offset, attr or "
@@ -111,7 +111,7 @@ import Testing
         + "exclude, sort, limit, attr or join")
   }
 
-  @Test func namePatternsMatchAnywhereUnlessAnchored() {
+  @Test func `name patterns match anywhere unless anchored`() {
     let cases: [(String, String, Bool)] = [
       ("eth0", "eth0", true), ("eth0", "veth01", true), ("^eth0$", "eth01", false), ("^en(", "en", false),
       ("e.h[0-9]+", "exh42", true), ("^e[^t]", "eth0", false), ("a|b$", "xb", true), ("wl.*0", "wlan10", true),
@@ -125,7 +125,7 @@ import Testing
     }
   }
 
-  @Test func wildcardBindAdvertisesThePrivateAddress() throws {
+  @Test func `a wildcard bind advertises the private address`() throws {
     let configuration = try accepted(minimal, host: crowded)
     #expect(configuration.bind.http == [endpoint("0.0.0.0:4646")])
     #expect(configuration.advertise.rpc == endpoint("10.0.0.5:4647"))
@@ -134,7 +134,7 @@ import Testing
     #expect(six.advertise.serf == endpoint("10.0.0.5:4648"))
   }
 
-  @Test func wildcardBindWithoutPrivateAddressIsRefused() {
+  @Test func `a wildcard bind without a private address is refused`() {
     #expect(
       refusal(minimal, host: lonely)
         == "no address to advertise for http: the agent binds to 0.0.0.0, and this machine has no private address. "
@@ -142,15 +142,15 @@ import Testing
         + "or pass a single address to --bind")
   }
 
-  @Test func loopbackThatWasAskedForIsAllowedWithAWarning() throws {
+  @Test func `an explicit loopback address is allowed with a warning`() throws {
     let outcome = resolve(["--bind", "127.0.0.2"], hcl: minimal, host: lonely)
     #expect(outcome.configuration?.advertise.serf == endpoint("127.0.0.2:4648"))
     #expect(outcome.configuration?.advertise.rpc == endpoint("127.0.0.2:4647"))
-    #expect(outcome.warnings == ["the agent advertises 127.0.0.2, so that only agents on this machine can reach it"])
+    #expect(outcome.warnings == ["the agent advertises 127.0.0.2, so only agents on this machine can reach it"])
     #expect(resolve(["--bind=127.0.0.2", "--advertise=127.0.0.2"], hcl: minimal).warnings == [])
   }
 
-  @Test func developmentModeNeedsNothing() throws {
+  @Test func `development mode needs no settings`() throws {
     let outcome = resolve(["-dev"], host: lonely)
     let configuration = try #require(outcome.configuration)
     #expect(configuration.developmentMode)
@@ -168,7 +168,7 @@ import Testing
     #expect(other.region == "x")
   }
 
-  @Test func addressesAndAdvertiseByService() throws {
+  @Test func `bind and advertise addresses can be set per service`() throws {
     let configuration = try accepted(
       minimal + """
         bind_addr = "10.0.0.1"
@@ -184,7 +184,7 @@ import Testing
     #expect("\(configuration.advertise.serf)" == "nomad-1.example:5648")
   }
 
-  @Test func httpMayListenOnSeveralAddresses() throws {
+  @Test func `HTTP may listen on several addresses`() throws {
     let configuration = try accepted(minimal + "addresses { http = \"10.0.0.1 127.0.0.1\" }")
     #expect(configuration.bind.http == [endpoint("10.0.0.1:4646"), endpoint("127.0.0.1:4646")])
     #expect(
@@ -195,7 +195,7 @@ import Testing
         == "a.hcl:2:13: bind_addr: Multiple addresses found (\"10.0.0.5 fd00::5 172.17.0.1\"), please configure one.")
   }
 
-  @Test func addressesThatCannotBeUsed() {
+  @Test func `unusable addresses are refused`() {
     let cases: [(String, String)] = [
       (
         "bind_addr = \"10.0.0.1:4646\"",
@@ -210,8 +210,8 @@ import Testing
       ),
       (
         "advertise { rpc = \"0.0.0.0\" }",
-        "19: advertise.rpc is 0.0.0.0, which other agents cannot reach; write the address that they use for this "
-          + "machine"
+        "19: advertise.rpc is 0.0.0.0, which other agents cannot reach; use an address they can reach this "
+          + "machine at"
       ),
       (
         "advertise { rpc = \"10.0.0.1:99999\" }",
@@ -226,13 +226,13 @@ import Testing
     for (text, wanted) in cases { #expect(refusal(minimal + text) == "a.hcl:2:" + wanted) }
   }
 
-  @Test func servicesMayShareAPortOnDifferentAddresses() throws {
+  @Test func `services may share a port on different addresses`() throws {
     let configuration = try accepted(
       minimal + "ports { http = 4000 rpc = 4000 }\naddresses { http = \"10.0.0.1\" rpc = \"10.0.0.2\" }")
     #expect(configuration.bind.rpc == endpoint("10.0.0.2:4000"))
   }
 
-  @Test func emptyAdvertiseTemplateCountsAsNotSetAndIsTold() {
+  @Test func `an advertise template that matches nothing is ignored with a warning`() {
     let outcome = resolve([], hcl: minimal + "advertise { rpc = \"{{ GetInterfaceIP \\\"wg0\\\" }}\" }")
     #expect(outcome.configuration?.advertise.rpc == endpoint("10.0.0.5:4647"))
     #expect(
@@ -243,7 +243,7 @@ import Testing
         ])
   }
 
-  @Test func joinEntriesOfEveryKind() throws {
+  @Test func `every kind of join entry is accepted`() throws {
     let cases: [(String, JoinEntry)] = [
       ("10.0.0.1", .endpoint(endpoint("10.0.0.1:4648"))),
       ("10.0.0.1:1234", .endpoint(endpoint("10.0.0.1:1234"))),
@@ -263,7 +263,7 @@ import Testing
     for (text, wanted) in cases { #expect(try JoinEntry(text, defaultPort: 4648) == wanted) }
   }
 
-  @Test func joinEntriesThatCannotBeUsed() {
+  @Test func `unusable join entries are refused`() {
     let cases: [(String, String)] = [
       ("", "\"\" has no host; write host:port or an IP address"),
       (":4648", "\":4648\" has no host; write host:port or an IP address"),
@@ -303,7 +303,7 @@ import Testing
     }
   }
 
-  @Test func serversJoinAtTheirOwnGossipPortAndClientsAtTheRPCPort() throws {
+  @Test func `servers join at their own gossip port and clients at the RPC port`() throws {
     let server = try accepted(minimal + "ports { serf = 5000 rpc = 6000 }", ["--retry-join", "10.0.0.1"])
     #expect(server.server?.join.retry == [.endpoint(endpoint("10.0.0.1:5000"))])
     let client = try accepted(
@@ -311,7 +311,7 @@ import Testing
     #expect(client.client?.join.retry == [.endpoint(endpoint("10.0.0.1:4647"))])
   }
 
-  @Test func hostileTextsNeverTrap() {
+  @Test func `hostile input never traps`() {
     var random = RandomSource(seed: 7)
     let letters = Array("{}|\"`-. []:/=<>%0a1fGetPrivateIP include \\^$*+?,\u{e9}")
     for _ in 0..<20_000 {

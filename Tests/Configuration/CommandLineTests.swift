@@ -15,7 +15,7 @@ import Testing
     "/etc/nomadd.d/server.hcl": "server { enabled = true bootstrap_expect = 3 }",
   ]
 
-  @Test func everyCommandLineKeepsItsMeaning() throws {
+  @Test func `every command line keeps its meaning`() throws {
     let usual = Self.leaves(try #require(resolve(["-server", "-client", "-data-dir", "/d"]).configuration))
     let table = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "CommandLines.txt")
     let rows = try String(contentsOf: table, encoding: .utf8).split(separator: "\n")

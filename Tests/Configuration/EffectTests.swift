@@ -15,12 +15,12 @@ import Testing
     ("telemetry {\n statsd_address = \"127.0.0.1:8125\"\n}", "statsd_address"),
     ("autopilot {\n enable_custom_upgrades = true\n}", "enable_custom_upgrades"),
   ])
-  func aSettingWithoutEffectIsNamedWithItsPlace(line: String, key: String) throws {
+  func `a setting that has no effect is reported with its position`(line: String, key: String) throws {
     let warnings = try warnings(of: line)
     #expect(warnings.contains { $0.hasPrefix("a.hcl:") && $0.contains("\(key) has no effect here") }, "\(warnings)")
   }
 
-  @Test func settingsThatWorkWarnOfNothing() throws {
+  @Test func `supported settings produce no warning`() throws {
     let lines = """
       log_rotate_bytes = 1000000
       autopilot {

@@ -7,12 +7,12 @@ import Testing
 /// Configurations in the style of Nomad's guides and packages, which must work unchanged.
 @Suite struct GuideTests {
   @Test(arguments: [("0", 0), ("1M", 1_000_000), ("1.5 KiB", 1536)])
-  func sizesOfJobFilesHaveUnits(text: String, bytes: Int) throws {
+  func `job file sizes accept units`(text: String, bytes: Int) throws {
     let file = "server {\n enabled = true\n job_max_source_size = \"\(text)\"\n}"
     #expect(try accepted(file, ["--data-dir", "/var/lib/nomad"]).server?.jobs.sourceBytesMax == bytes)
   }
 
-  @Test func threeServersOfTheManualBootstrappingGuide() throws {
+  @Test func `the three servers from the manual bootstrapping guide are accepted`() throws {
     let configuration = try accepted(
       """
       server {
@@ -34,7 +34,7 @@ import Testing
     #expect(configuration.advertise.serf == endpoint("10.0.0.5:4648"))
   }
 
-  @Test func clientOfTheManualBootstrappingGuide() throws {
+  @Test func `the client from the manual bootstrapping guide is accepted`() throws {
     let configuration = try accepted(
       """
       client {
@@ -48,7 +48,7 @@ import Testing
     #expect(configuration.server == nil)
   }
 
-  @Test func serverWithServerJoinAndKey() throws {
+  @Test func `a server with server_join and a key is accepted`() throws {
     let configuration = try accepted(
       """
       name = "s1"
@@ -72,7 +72,7 @@ import Testing
     #expect(configuration.advertise.http == endpoint("10.0.0.1:4646"))
   }
 
-  @Test func clientWithMetaAndClass() throws {
+  @Test func `a client with meta and a class is accepted`() throws {
     let configuration = try accepted(
       """
       data_dir = "/var/lib/nomad"
@@ -88,12 +88,12 @@ import Testing
     #expect(client.nodeClass == "compute")
     #expect(
       client.meta == [
-        TextPair(key: "rack", value: "r1"), TextPair(key: "slots", value: "4"), TextPair(key: "ssd", value: "true"),
-        TextPair(key: "quoted.key", value: "v"),
+        KeyValue(key: "rack", value: "r1"), KeyValue(key: "slots", value: "4"), KeyValue(key: "ssd", value: "true"),
+        KeyValue(key: "quoted.key", value: "v"),
       ])
   }
 
-  @Test func fileOfTheDistributionPackageStartsUnchanged() throws {
+  @Test func `the file from the distribution package works unchanged`() throws {
     let outcome = resolve(
       [],
       hcl: """
@@ -119,7 +119,7 @@ import Testing
     #expect(outcome.warnings == ["Bootstrap mode enabled! Potentially unsafe operation."])
   }
 
-  @Test func largeProductionFileIsAcceptedAndUnusedPartsAreNamed() throws {
+  @Test func `a large production file is accepted and its unused parts are reported`() throws {
     let outcome = resolve(
       [],
       hcl: """
@@ -183,7 +183,7 @@ import Testing
   @Test(arguments: [
     #"{"raw_exec": {"config": {"enabled": true}}}"#, #"[{"raw_exec": [{"config": [{"enabled": true}]}]}]"#,
   ])
-  func jsonSaysTheSameAsHCL(plugin: String) throws {
+  func `JSON and HCL produce the same configuration`(plugin: String) throws {
     let json = """
       {
         "data_dir": "/var/lib/nomad",
@@ -211,7 +211,7 @@ import Testing
   }
 
   @Test(arguments: ["dev/server1.hcl", "dev/server2.hcl", "dev/server3.hcl", "dev/client.hcl", "full.hcl"])
-  func exampleIsAcceptedWithoutAnIgnoredKey(_ name: String) throws {
+  func `the example is accepted with no ignored keys`(_ name: String) throws {
     let path = "deploy/examples/" + name
     let outcome = resolveCommandLine(["--config", path], host: machine, version: "1")
     guard case .run(let configuration, let warnings) = outcome else {
@@ -222,7 +222,7 @@ import Testing
     #expect(!warnings.contains { $0.hasPrefix("ignored") })
   }
 
-  @Test func guideExamplesAskForTheAddress() {
+  @Test func `the guide's examples ask for the placeholder address to be replaced`() {
     let outcome = resolveCommandLine(
       ["--config", "deploy/examples/server.hcl", "--data-dir", "/d"], host: machine, version: "1")
     guard case .printAndExit(let text, let status) = outcome else {

@@ -13,7 +13,9 @@ import Testing
     try JSONParser.parse(TextCursor(Array(text.utf8), path: "a.json"))
   }
 
-  private func value(_ text: String) throws -> Value.Kind? { try parse("key = " + text).items.first?.value.kind }
+  private func value(_ text: String) throws -> ConfigurationValue.Kind? {
+    try parse("key = " + text).items.first?.value.kind
+  }
 
   private func complaint(_ text: String) -> String? {
     do {
@@ -29,34 +31,34 @@ import Testing
     } catch { return error.description }
   }
 
-  @Test func escapesBecomeCharacters() throws {
+  @Test func `escapes become characters`() throws {
     #expect(
       try value(#""\a\b\f\n\r\t\v\\\"\101\x41\u00e9\U0001F600""#)
         == .text("\u{7}\u{8}\u{c}\n\r\t\u{b}\\\"AA\u{e9}\u{1F600}"))
   }
 
-  @Test func interpolationIsKeptAsItStands() throws {
+  @Test func `interpolation is kept verbatim`() throws {
     #expect(try value(#""${attr.kernel["name"]} x""#) == .text(#"${attr.kernel["name"]} x"#))
     #expect(try value(#""a ${b{c}d} e""#) == .text("a ${b{c}d} e"))
   }
 
-  @Test func heredocEndsWithANewline() throws {
+  @Test func `a heredoc ends with a newline`() throws {
     #expect(try value("<<EOF\nx\nEOF\n") == .text("x\n"))
     #expect(try value("<<EOF\r\nx\r\nEOF\r\n") == .text("x\n"))
     #expect(try value("<<EOF\nEOF") == .text(""))
     #expect(try value("<<EOF\n  EOF\nEOF") == .text("  EOF\n"))
   }
 
-  @Test func indentedHeredocLosesTheSharedIndentation() throws {
+  @Test func `an indented heredoc loses its common indentation`() throws {
     #expect(try value("<<-EOF\n    a\n\n      b\n    EOF\n") == .text("a\n\n  b\n"))
   }
 
   @Test(arguments: ["0", "-5", "0x1F", "017", "3.25", "1e3", "-1.5E-2"])
-  func numbersKeepTheirSource(_ text: String) throws {
+  func `numbers keep their source text`(_ text: String) throws {
     #expect(try value(text) == .number(text))
   }
 
-  @Test func listsTakeATrailingComma() throws {
+  @Test func `lists allow a trailing comma`() throws {
     guard case .list(let values)? = try value("[\"a\", 2, true,\n # why\n [\"b\"], { c = 1 },\n]") else {
       Issue.record("no list")
       return
@@ -65,34 +67,34 @@ import Testing
     #expect(try value("[]") == .list([]))
   }
 
-  @Test func commentsOfAllThreeKindsAreSkipped() throws {
+  @Test func `comments of all three kinds are skipped`() throws {
     let block = try parse("# one\n// two\n/* three\n } */ a = 1 # four\nb = \"x\" // five\n/**/c = 2/* six */d = 3")
     #expect(block.items.map(\.key) == ["a", "b", "c", "d"])
   }
 
-  @Test func itemsMayShareALineWithOrWithoutCommas() throws {
+  @Test func `items may share a line with or without commas`() throws {
     #expect(try parse(#"a = "x" b = "y", c = 1"#).items.map(\.key) == ["a", "b", "c"])
     #expect(try parse(#"ports { http = 1, rpc = 2 }"#).items.first?.value.kind != nil)
   }
 
-  @Test func labelsAndQuotedKeysAreKept() throws {
+  @Test func `labels and quoted keys are kept`() throws {
     let item = try #require(try parse(#"plugin "docker" "x" { }"#).items.first)
     #expect(item.key == "plugin")
     #expect(item.labels.map(\.text) == ["docker", "x"])
     #expect(try parse(#""quoted.key" = "v""#).items.first?.key == "quoted.key")
   }
 
-  @Test func windowsLineEndsAreAccepted() throws {
+  @Test func `Windows line endings are accepted`() throws {
     #expect(try parse("a = 1\r\nb {\r\n}\r\n").items.map(\.key) == ["a", "b"])
   }
 
-  @Test func placesCountCharactersFromOne() throws {
+  @Test func `positions count characters from one`() throws {
     let block = try parse("a = 1\n  é = \"ü\"  b = 2\n")
     #expect(block.items.map { "\($0.place)" } == ["a.hcl:1:1", "a.hcl:2:3", "a.hcl:2:12"])
     #expect(block.items.map { "\($0.value.place)" } == ["a.hcl:1:5", "a.hcl:2:7", "a.hcl:2:16"])
   }
 
-  @Test func syntaxErrorsNameThePlaceTheFindAndTheRemedy() {
+  @Test func `syntax errors give the position, what was found and the fix`() {
     let cases: [(String, String)] = [
       ("server {\n", "2:1: the block opened at a.hcl:1:8 is not closed; add the missing \"}\""),
       ("}", "1:1: this \"}\" does not close a block; remove it"),
@@ -134,7 +136,7 @@ import Testing
     for (text, wanted) in cases { #expect(complaint(text) == "a.hcl:" + wanted) }
   }
 
-  @Test func nestingIsBounded() {
+  @Test func `nesting is bounded`() {
     let deep = String(repeating: "a {\n", count: TextCursor.maximumDepth + 1)
     #expect(complaint(deep) == "a.hcl:33:3: blocks and lists are nested more than 32 levels deep; flatten them")
     let lists = "a = " + String(repeating: "[", count: 100_000)
@@ -144,7 +146,7 @@ import Testing
       jsonComplaint(objects) == "a.json:1:37: objects and lists are nested more than 32 levels deep; flatten them")
   }
 
-  @Test func bytesThatAreNotTextAreRefused() {
+  @Test func `invalid UTF-8 is refused`() {
     #expect(
       throws: ConfigurationError(
         "this is not valid UTF-8; save the file as UTF-8", at: .file(path: "x", line: 2, column: 3))
@@ -156,14 +158,14 @@ import Testing
     }
   }
 
-  @Test func jsonReadsEveryKindOfValue() throws {
+  @Test func `every kind of JSON value is parsed`() throws {
     let block = try json(#"{"a": "x\/\n\ud83d\ude00", "b": -1.5e3, "c": [true, null, {}], "d": {"e": []}}"#)
     #expect(block.items.map(\.key) == ["a", "b", "c", "d"])
     #expect(block.items[0].value.kind == .text("x/\n\u{1F600}"))
     #expect(block.items[1].value.kind == .number("-1.5e3"))
   }
 
-  @Test func jsonErrorsNameThePlaceTheFindAndTheRemedy() {
+  @Test func `JSON errors give the position, what was found and the fix`() {
     let cases: [(String, String)] = [
       (
         #"{"region": }"#,
@@ -191,7 +193,7 @@ import Testing
     for (text, wanted) in cases { #expect(jsonComplaint(text) == "a.json:" + wanted) }
   }
 
-  @Test func durationsFollowGo() {
+  @Test func `durations follow Go's syntax`() {
     #expect(GoDuration.parse("1h30m10.5s") == .nanoseconds(5_410_500_000_000))
     #expect(GoDuration.parse("0") == .zero)
     #expect(GoDuration.parse("-1.5h") == .minutes(-90))
@@ -205,18 +207,8 @@ import Testing
     }
   }
 
-  @Test func base64IsStrict() {
-    #expect("".base64Bytes == [])
-    #expect("AQ==".base64Bytes == [1])
-    #expect("AQI=".base64Bytes == [1, 2])
-    #expect("+/8A".base64Bytes == [0xFB, 0xFF, 0])
-    for text in ["A", "AQ", "AQ=", "A===", "====", "AQ=A", "A?==", "AQ==AQ=="] {
-      #expect(text.base64Bytes == nil, "\(text)")
-    }
-  }
-
-  /// Every prefix and every one-byte change of a real file either parses or is refused with a place: nothing crashes.
-  @Test func damagedFilesAreRefusedNotTrapped() {
+  /// Every prefix and one-byte change of a real file either parses or is refused with a position, never a crash.
+  @Test func `damaged files are refused without trapping`() {
     let text = Array(
       "a = \"x\\u00e9${b}\" /* c */ # d\nserver \"l\" { e = [1, 2.5e3, <<-F\n  g\n  F\n, true] }\nh = { i = 0x1F }".utf8
     )

@@ -19,7 +19,7 @@ import Testing
     return try #require(outcome.configuration, "\(outcome.text ?? "")")
   }
 
-  @Test func laterTextAndNumberWinUnlessEmpty() throws {
+  @Test func `later strings and numbers win unless empty`() throws {
     let configuration = try merged(
       "region = \"a\"\nname = \"n\"\nports { http = 1000 }",
       "region = \"b\"\nname = \"\"\nports { http = 2000 rpc = 3000 }")
@@ -30,12 +30,12 @@ import Testing
     #expect(configuration.bind.serf.port == 4648)
   }
 
-  @Test func bootstrapExpectOfZeroDoesNotReset() throws {
+  @Test func `a bootstrap_expect of zero does not reset an earlier value`() throws {
     #expect(
       try merged("server { bootstrap_expect = 3 }", "server { bootstrap_expect = 0 }").server?.bootstrapExpect == 3)
   }
 
-  @Test func trueStaysAndTheOperatorIsTold() throws {
+  @Test func `a later false does not override true, and causes a warning`() throws {
     let outcome = resolve(
       ["--config=1.hcl", "--config=2.hcl"],
       files: ["1.hcl": base + "leave_on_interrupt = true", "2.hcl": "leave_on_interrupt = false"])
@@ -47,13 +47,13 @@ import Testing
       ])
   }
 
-  @Test func laterChoiceWinsAlsoWhenFalse() throws {
+  @Test func `a later optional boolean wins even when false`() throws {
     let configuration = try merged(
       "autopilot { cleanup_dead_servers = true }", "autopilot { cleanup_dead_servers = false }")
     #expect(!configuration.autopilot.cleanupDeadServers)
   }
 
-  @Test func mapsMergeByKeyAndServersAppend() throws {
+  @Test func `maps merge by key and server lists are appended`() throws {
     let configuration = try merged(
       "client { enabled = true servers = [\"10.0.0.1\"] meta { a = 1 b = 2 } }",
       "client { servers = [\"10.0.0.2\"] meta { b = 3 c = 4 } }",
@@ -63,16 +63,16 @@ import Testing
         == [endpoint("10.0.0.1:4647"), endpoint("10.0.0.2:4647"), endpoint("10.0.0.3:4647"), endpoint("10.0.0.4:5")])
     #expect(
       configuration.client?.meta
-        == [TextPair(key: "b", value: "3"), TextPair(key: "c", value: "4"), TextPair(key: "a", value: "9=9")])
+        == [KeyValue(key: "b", value: "3"), KeyValue(key: "c", value: "4"), KeyValue(key: "a", value: "9=9")])
   }
 
-  @Test func oldRetryJoinListsAreAppended() throws {
+  @Test func `legacy retry_join lists are appended`() throws {
     let join = try merged("server { retry_join = [\"10.0.0.1\"] }", "server { retry_join = [\"10.0.0.2\"] }").server?
       .join
     #expect(join?.retry == [.endpoint(endpoint("10.0.0.1:4648")), .endpoint(endpoint("10.0.0.2:4648"))])
   }
 
-  @Test func serverJoinListIsReplacedByFilesAndByOptions() throws {
+  @Test func `the server_join list is replaced by later files and options`() throws {
     let first = "server { server_join { retry_join = [\"10.0.0.1\"] retry_max = 5 } }"
     let second = "server { server_join { retry_join = [\"10.0.0.2\"] } }"
     #expect(try merged(first, second).server?.join.retry == [.endpoint(endpoint("10.0.0.2:4648"))])
@@ -82,7 +82,7 @@ import Testing
     #expect(try merged(first, "server { server_join { retry_join = [] } }").server?.join.retry.count == 1)
   }
 
-  @Test func optionReplacesTheOldSpellingToo() throws {
+  @Test func `an option also overrides the legacy spelling`() throws {
     let old = "server { retry_join = [\"10.0.0.1\"] retry_max = 2 retry_interval = \"3s\" }"
     let join = try merged(old, "", ["--retry-join", "10.0.0.3", "--retry-join=10.0.0.4:5"]).server?.join
     #expect(join?.retry == [.endpoint(endpoint("10.0.0.3:4648")), .endpoint(endpoint("10.0.0.4:5"))])
@@ -91,7 +91,7 @@ import Testing
     #expect(try merged(old, "", ["--retry-interval", "7s"]).server?.join.retryInterval == .seconds(7))
   }
 
-  @Test func directoryIsReadInNameOrderWithoutBackupsAndSubdirectories() throws {
+  @Test func `a directory is read in name order, skipping backups and subdirectories`() throws {
     let outcome = resolve(
       ["-config", "d/", "-config", "e.conf"],
       files: [
@@ -105,7 +105,7 @@ import Testing
     #expect(configuration.region == "hcl20")
   }
 
-  @Test func theDiskListsADirectory() {
+  @Test func `a directory on disk is listed`() {
     let disk = DiskFiles()
     #expect(disk.kind(of: "deploy/examples/dev") == .directory)
     #expect(disk.kind(of: "deploy/examples/none") == nil)
@@ -114,7 +114,7 @@ import Testing
     #expect(disk.contents(of: "deploy/examples/none") == nil)
   }
 
-  @Test func emptyDirectoryIsAWarning() {
+  @Test func `an empty directory causes a warning`() {
     let files = MemoryFiles(emptyDirectories: ["d"])
     guard
       case .run(_, let warnings) = resolveCommandLine(
@@ -126,13 +126,13 @@ import Testing
     #expect(warnings == ["No configuration loaded from d: it contains no *.hcl or *.json files"])
   }
 
-  @Test func missingPathIsAnError() {
+  @Test func `a missing path is an error`() {
     #expect(
       resolve(["--config", "/none"]).text
         == "--config: Error loading configuration from /none: stat /none: no such file or directory; correct the path")
   }
 
-  @Test func optionsWinOverFiles() throws {
+  @Test func `options override files`() throws {
     let configuration = try accepted(
       """
       region = "file"
@@ -166,7 +166,7 @@ import Testing
     #expect(configuration.server?.encryptionKey?.count == 16)
   }
 
-  @Test func repeatedBlocksMergeWhereNomadMergesThem() throws {
+  @Test func `repeated blocks merge where Nomad merges them`() throws {
     let configuration = try accepted(
       """
       data_dir = "/d"
@@ -183,6 +183,6 @@ import Testing
     #expect(configuration.server?.nodesMax == 250_000)
     #expect(configuration.server?.bootstrapExpect == 3)
     #expect(configuration.telemetry.prometheusMetrics && configuration.telemetry.disableHostname)
-    #expect(configuration.httpResponseHeaders == [TextPair(key: "A", value: "1"), TextPair(key: "B", value: "2")])
+    #expect(configuration.httpResponseHeaders == [KeyValue(key: "A", value: "1"), KeyValue(key: "B", value: "2")])
   }
 }

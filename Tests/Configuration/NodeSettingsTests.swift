@@ -7,7 +7,7 @@ import Testing
     resolve(["--data-dir", "/var/lib/nomad"], hcl: "client {\n enabled = true\n\(lines)\n}\n").configuration?.client
   }
 
-  @Test func volumesNetworksAndReservationsAreRead() throws {
+  @Test func `volumes, networks and reservations are read`() throws {
     let lines = """
       host_volume "b" { path = "/b" }
       host_volume "a" { path = "/a" }
@@ -26,5 +26,5 @@ import Testing
     #"host_volume { path = "/a" }"#, #"host_volume "a" {}"#, #"host_network "a" { cidr = "10" }"#,
     #"reserved { reserved_ports = "9-1" }"#, "min_dynamic_port = 40000", #"artifact { http_max_size = "much" }"#,
   ])
-  func mistakesAreRefused(line: String) { #expect(client(line) == nil) }
+  func `invalid settings are refused`(line: String) { #expect(client(line) == nil) }
 }

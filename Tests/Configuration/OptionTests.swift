@@ -7,7 +7,7 @@ import Testing
 @Suite struct OptionTests {
   private let server = ["--server", "--data-dir", "/d"]
 
-  @Test func oneDashTwoDashesAndEqualsSignsMeanTheSame() throws {
+  @Test func `one dash, two dashes and equals signs are equivalent`() throws {
     let spellings = [
       ["--server", "--bootstrap-expect", "3", "--retry-join", "10.0.0.1", "--data-dir", "/d"],
       ["-server", "-bootstrap-expect", "3", "-retry-join", "10.0.0.1", "-data-dir", "/d"],
@@ -18,7 +18,7 @@ import Testing
     for words in spellings { #expect(resolve(words).configuration == first, "\(words)") }
   }
 
-  @Test func serversOfAClientNeedNoPort() throws {
+  @Test func `a client's servers need no port`() throws {
     let outcome = resolve([
       "--client", "--servers", "10.0.0.1,nomad.example, fd00::1", "--servers=10.0.0.2:1", "--data-dir=/d",
     ])
@@ -31,7 +31,7 @@ import Testing
     #expect(outcome.warnings == [])
   }
 
-  @Test func retryJoinOfAClientIsTheClients() throws {
+  @Test func `retry-join applies to the client in client mode`() throws {
     let outcome = resolve([
       "-client", "-retry-join", "10.0.0.1", "-retry-interval", "2s", "-retry-max", "4", "-data-dir=/d",
     ])
@@ -41,21 +41,23 @@ import Testing
     #expect(join.retryMax == 4)
   }
 
-  @Test func clientThatKnowsNobodyIsWarned() {
+  @Test func `a client without servers gets a warning`() {
     #expect(
       resolve(["--client", "--data-dir=/d"]).warnings
-        == ["the client knows no server and waits to be told one; set servers = [\"address:4647\"], or give --servers"])
+        == [
+          "no servers are configured, so the client will wait; set servers = [\"address:4647\"] or pass --servers"
+        ])
     #expect(resolve(["--client", "--server", "--data-dir=/d"]).warnings == [])
   }
 
-  @Test func startJoinAndRejoin() throws {
+  @Test func `the join and rejoin options are read`() throws {
     let outcome = resolve(server + ["--join", "10.0.0.1", "-join=10.0.0.2:9", "--rejoin"])
     let settings = try #require(outcome.configuration?.server)
     #expect(settings.join.start == [.endpoint(endpoint("10.0.0.1:4648")), .endpoint(endpoint("10.0.0.2:9"))])
     #expect(settings.rejoinAfterLeave)
   }
 
-  @Test func nodeOptionsOfAClient() throws {
+  @Test func `a client's node options are read`() throws {
     let outcome = resolve([
       "--client", "--servers=10.0.0.1", "--node-class", "big", "--node-pool=gpu", "--meta", "a=b", "-meta=c=",
       "--state-dir", "/s/", "--alloc-dir=/a", "--network-interface=eth0",
@@ -63,13 +65,13 @@ import Testing
     let client = try #require(outcome.configuration?.client, "\(outcome.text ?? "")")
     #expect(client.nodeClass == "big")
     #expect(client.nodePool == "gpu")
-    #expect(client.meta == [TextPair(key: "a", value: "b"), TextPair(key: "c", value: "")])
+    #expect(client.meta == [KeyValue(key: "a", value: "b"), KeyValue(key: "c", value: "")])
     #expect(client.stateDirectory == "/s")
     #expect(client.networkInterface == "eth0")
     #expect(outcome.configuration?.dataDirectory == nil)
   }
 
-  @Test func optionsForOtherPartsOfNomadAreIgnoredAndNamed() {
+  @Test func `options for other parts of Nomad are ignored with a warning`() {
     let outcome = resolve(
       server + [
         "-consul-address=127.0.0.1:8500", "--vault-token", "x", "-consul-ssl", "-network-speed", "100",
@@ -84,7 +86,7 @@ import Testing
       ])
   }
 
-  @Test func wrongOptionsGetOneSentence() {
+  @Test func `invalid options get a one-sentence error`() {
     let cases: [([String], String)] = [
       (["--bogus"], "unknown option --bogus; 'nomadd -help' lists the options"),
       (["-bootstrap-expct=3"], "unknown option -bootstrap-expct; did you mean -bootstrap-expect?"),
@@ -121,15 +123,15 @@ import Testing
       ),
       (
         ["--advertise-rpc", "::"],
-        "--advertise-rpc: advertise.rpc is ::, which other agents cannot reach; write the address that they "
-          + "use for this machine"
+        "--advertise-rpc: advertise.rpc is ::, which other agents cannot reach; use an address they can "
+          + "reach this machine at"
       ),
       (
         ["--encrypt="],
-        "--encrypt: the key is empty, so gossip would not be encrypted; leave the option out if that is what you want"
+        "--encrypt: the key is empty, so gossip would not be encrypted; omit the option if that is intended"
       ),
       (["--bind", "10.0.0.1 "], ""),
-      (["--dev-connect"], "--dev-connect starts a development setup that nomadd does not have; use -dev"),
+      (["--dev-connect"], "--dev-connect starts a development setup that nomadd does not support; use -dev"),
       (["extra"], "unexpected argument \"extra\"; 'nomadd -help' lists the options"),
       (["server", "members"], "unexpected argument \"server\"; 'nomadd -help' lists the options"),
     ]
@@ -140,14 +142,14 @@ import Testing
     }
   }
 
-  @Test func helpAndVersionEndWithStatusZero() throws {
+  @Test func `help and version exit with status zero`() throws {
     for words in [["--help"], ["-help"], ["-h"], ["agent", "--help"], ["--server", "-h"]] {
       let outcome = resolve(words)
       #expect(outcome.status == 0)
       let text = try #require(outcome.text)
       #expect(text.contains("-bootstrap-expect=<number>"))
       #expect(text.contains("-node"))
-      #expect(!text.contains("alloc-dir"))
+      #expect(!text.contains("plugin-dir"))
     }
     for words in [["--version"], ["-version"], ["-v"], ["version"]] {
       let outcome = resolve(words)

@@ -19,7 +19,7 @@ import Testing
     }
   }
 
-  @Test func readsTheObjectsOfRaftProtocol3() throws {
+  @Test func `reads the objects of Raft protocol 3`() throws {
     let text = """
       [
         {"id": "\(Self.one)", "address": "10.1.0.1:4647", "non_voter": false},
@@ -33,11 +33,11 @@ import Testing
       ])
   }
 
-  @Test func aMissingNonVoterMeansAVoter() throws {
+  @Test func `a missing non_voter field means a voter`() throws {
     #expect(try parse(#"[{"id":"a","address":"1.2.3.4:1"}]"#) == [RecoveryPeer(id: "a", address: "1.2.3.4:1")])
   }
 
-  @Test func readsTheAddressesOfRaftProtocol2() throws {
+  @Test func `reads the addresses of Raft protocol 2`() throws {
     #expect(
       try parse(#"["10.1.0.1:4647", "[::1]:4647"]"#) == [
         RecoveryPeer(id: "10.1.0.1:4647", address: "10.1.0.1:4647"),
@@ -45,7 +45,7 @@ import Testing
       ])
   }
 
-  @Test(arguments: [true, false]) func whatIsWrittenIsReadBack(legacy: Bool) throws {
+  @Test(arguments: [true, false]) func `what is written is read back`(legacy: Bool) throws {
     let peers = [
       RecoveryPeer(id: "10.1.0.1:4647", address: "10.1.0.1:4647"),
       RecoveryPeer(id: "10.1.0.2:4647", address: "10.1.0.2:4647"),
@@ -55,7 +55,7 @@ import Testing
     #expect(String(decoding: bytes, as: UTF8.self).contains("non_voter") == !legacy)
   }
 
-  @Test func aNonVoterIsNeverWrittenInTheFormThatKnowsNone() throws {
+  @Test func `a non-voter is never written in the legacy format`() throws {
     let peers = [
       RecoveryPeer(id: "10.1.0.1:4647", address: "10.1.0.1:4647"),
       RecoveryPeer(id: "10.1.0.2:4647", address: "10.1.0.2:4647", isVoter: false),
@@ -94,12 +94,12 @@ import Testing
     ("[\"1.2.3.4:1\"", "/d/peers.json:1:13: the list opened at /d/peers.json:1:1 is not closed"),
     ("[\"1.2.3.4:1\"] x", "/d/peers.json:1:15: found \"x\" after the list"),
   ])
-  func refusesWithPlaceAndRemedy(text: String, beginning: String) {
+  func `errors give the position and the fix`(text: String, beginning: String) {
     let words = refusal(of: text)
     #expect(words.hasPrefix(beginning), "\(words)")
   }
 
-  @Test func refusesMoreServersThanAnyRegionHas() {
+  @Test func `refuses more servers than any region has`() {
     let text = "[" + (0...256).map { "\"10.0.\($0 / 256).\($0 % 256):4647\"" }.joined(separator: ",") + "]"
     #expect(refusal(of: text).hasPrefix("/d/peers.json:1:1: the list has 257 servers"))
   }

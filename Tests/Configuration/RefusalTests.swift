@@ -3,11 +3,11 @@ import Testing
 
 @testable import Configuration
 
-/// Every refusal, with its exact sentence.
+/// Every refusal, with its exact message.
 @Suite struct RefusalTests {
   private let minimal = "data_dir = \"/d\" server { enabled = true }\n"
 
-  @Test func unknownKeysSuggestWhatWasMeant() {
+  @Test func `unknown keys get a suggestion`() {
     let cases: [(String, String)] = [
       (
         "server {\n  bootstrap_expct = 3\n}",
@@ -41,7 +41,7 @@ import Testing
     #expect(refusal("{\"servre\": {}}") == "a.hcl:1:2: unknown key \"servre\" at the top level: did you mean server?")
   }
 
-  @Test func repeatedKeysAndWrongShapes() {
+  @Test func `duplicate keys and wrong shapes are refused`() {
     let cases: [(String, String)] = [
       ("region = \"a\"\nregion = \"b\"", "2:1: region is set twice in this file, first at a.hcl:1:1; keep one"),
       ("ports { http = 1 }\nports { rpc = 2 }", "2:1: ports is set twice in this file, first at a.hcl:1:1; keep one"),
@@ -71,7 +71,7 @@ import Testing
         == "a.hcl:1:15: advertise is a list, but must be a block; write advertise { ... }")
   }
 
-  @Test func wrongValues() {
+  @Test func `invalid values are refused`() {
     let cases: [(String, String)] = [
       (
         "server { bootstrap_expect = \"three\" }",
@@ -112,14 +112,14 @@ import Testing
       ),
       (
         "server { max_heartbeats_per_second = \"fast\" }",
-        "1:38: server.max_heartbeats_per_second is \"fast\", which is not a number of 0 or more; use one such "
+        "1:38: server.max_heartbeats_per_second is \"fast\", which is not a non-negative number; use a value such "
           + "as 50 or 0.5"
       ),
     ]
     for (text, wanted) in cases { #expect(refusal(text) == "a.hcl:" + wanted) }
   }
 
-  @Test func conversionsOfNomadAreKept() throws {
+  @Test func `Nomad's type conversions are supported`() throws {
     let configuration = try accepted(
       """
       data_dir = "/d"
@@ -135,7 +135,7 @@ import Testing
     #expect(configuration.client != nil)
   }
 
-  @Test func modesAndDirectories() {
+  @Test func `modes and directories are validated`() {
     #expect(
       resolve([]).text
         == "Must specify either server, client or dev mode for the agent: set enabled = true in the server "
@@ -164,7 +164,7 @@ import Testing
     )
   }
 
-  @Test func bootstrapExpectWithoutServerMode() {
+  @Test func `bootstrap_expect requires server mode`() {
     #expect(
       resolve(["--client", "--data-dir", "/d", "--bootstrap-expect", "3"]).text
         == "--bootstrap-expect: Bootstrap requires server mode to be enabled: add --server, or remove "
@@ -174,7 +174,7 @@ import Testing
     #expect(outcome.warnings == ["a.hcl:1:45: bootstrap_expect has no effect because server mode is not enabled"])
   }
 
-  @Test func warningsAboutBootstrapExpect() {
+  @Test func `questionable bootstrap_expect values cause warnings`() {
     func warnings(_ expect: Int) -> [String] { resolve(["--bootstrap-expect=\(expect)"], hcl: minimal).warnings }
     #expect(warnings(0) == [])
     #expect(warnings(1) == ["Bootstrap mode enabled! Potentially unsafe operation."])
@@ -183,7 +183,7 @@ import Testing
     #expect(resolve(["--dev"]).warnings == [])
   }
 
-  @Test func namesWithControlCharactersOrWithoutEnd() {
+  @Test func `names with control characters or an invalid length are refused`() {
     #expect(
       refusal(minimal + "region = \"a\\nb\"")
         == "a.hcl:2:10: region contains invalid characters: \"a\\nb\"; remove control characters")
@@ -201,13 +201,13 @@ import Testing
         == "name is empty, and this machine has no host name to use instead; set name")
   }
 
-  @Test func unusualNamesThatNomadAccepts() throws {
+  @Test func `unusual names that Nomad accepts are accepted`() throws {
     let configuration = try accepted(minimal + "region = \"EU west/1\"\nname = \"a.b c\"")
     #expect(configuration.region == "EU west/1")
     #expect(configuration.name == "a.b c")
   }
 
-  @Test func serverSettingsOutOfRange() {
+  @Test func `out-of-range server settings are refused`() {
     let cases: [(String, String)] = [
       ("raft_protocol = 4", "26: raft_protocol is 4, but nomadd supports 2 and 3; use 3, or remove it"),
       ("raft_protocol = 1", "26: raft_protocol is 1, but nomadd supports 2 and 3; use 3, or remove it"),
@@ -217,7 +217,7 @@ import Testing
       ),
       (
         "witness = true non_voting_server = true",
-        "20: a witness votes, but non_voting_server = true says it does not; remove one of them"
+        "20: witness conflicts with non_voting_server = true, because a witness must vote; remove one of them"
       ),
       (
         "witness = true bootstrap_expect = 1",
@@ -229,7 +229,7 @@ import Testing
         "raft_snapshot_interval = \"1ms\"",
         "35: raft_snapshot_interval must be greater than 5ms; raise it, or remove it for 120s"
       ),
-      ("retry_interval = \"0s\"", "27: retry_interval is zero, which would retry without a pause; use \"1s\" or more"),
+      ("retry_interval = \"0s\"", "27: retry_interval is zero, which would retry in a tight loop; use \"1s\" or more"),
       (
         "encrypt = \"secret!\"",
         "20: Invalid encryption key: illegal base64 data; use 16, 24 or 32 random bytes in base64, such as the "
@@ -244,7 +244,7 @@ import Testing
     for (text, wanted) in cases { #expect(refusal(minimal + "server { \(text) }") == "a.hcl:2:" + wanted) }
   }
 
-  @Test func joinSettingsThatContradict() {
+  @Test func `contradictory join settings are refused`() {
     let cases: [(String, String)] = [
       (
         "server { retry_join = [\"a\"] server_join { retry_join = [\"b\"] } }",
@@ -274,7 +274,7 @@ import Testing
     for (text, wanted) in cases { #expect(refusal(minimal + text) == "a.hcl:" + wanted) }
   }
 
-  @Test func protectionThatIsNotThereIsRefused() {
+  @Test func `unsupported security settings are refused`() {
     #expect(
       refusal(minimal + "tls { rpc = true ca_file = \"/x\" }")
         == "a.hcl:2:13: tls.rpc = true asks for TLS, which nomadd does not support yet; remove it to run without TLS")
@@ -284,7 +284,7 @@ import Testing
         + "remove it to run without them")
   }
 
-  @Test func otherBlocksOutOfRange() {
+  @Test func `out-of-range values in other blocks are refused`() {
     let cases: [(String, String)] = [
       ("log_level = \"LOUD\"", "13: Invalid log level: LOUD. Valid log levels are: [TRACE DEBUG INFO WARN ERROR OFF]"),
       (
@@ -293,7 +293,7 @@ import Testing
       ),
       (
         "telemetry { prefix_filter = [\"+a\", \"b\"] }",
-        "36: Filter rule must begin with either '+' or '-': \"b\"; put one of them first"
+        "36: Filter rule must begin with either '+' or '-': \"b\"; add one as a prefix"
       ),
       (
         "telemetry { statsd_address = \"a:b\" }",

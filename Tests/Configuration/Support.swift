@@ -56,7 +56,7 @@ func resolve(
   }
 }
 
-/// Returns the sentence that refuses a configuration; `nil` when it is accepted.
+/// Returns the error message for a configuration; `nil` when it is accepted.
 func refusal(_ hcl: String, _ arguments: [String] = [], host: HostFacts = machine) -> String? {
   let outcome = resolve(arguments, hcl: hcl, host: host)
   return outcome.status == 1 ? outcome.text : nil

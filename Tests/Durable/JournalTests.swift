@@ -22,7 +22,7 @@ import Testing
     return limits
   }
 
-  @Test func batchesAreThereAfterReopening() throws {
+  @Test func `batches survive reopening`() throws {
     let directory = try TemporaryDirectory()
     do {
       let store = try LogStore(directory: directory.path)
@@ -44,7 +44,7 @@ import Testing
   }
 
   /// Many passes through the file, with restarts at many different points.
-  @Test func aFullJournalGoesIntoTheDatabaseAndRestarts() throws {
+  @Test func `a full journal is flushed to the database and starts over`() throws {
     let directory = try TemporaryDirectory()
     var last: UInt64 = 0
     for restart in 0..<40 {
@@ -63,7 +63,7 @@ import Testing
     #expect(try store.entries(from: 1, through: last, maximumBytes: .max).map(\.index) == Array(1...last))
   }
 
-  @Test func truncationAndCompactionAlsoAffectTheJournal() throws {
+  @Test func `truncation and compaction also affect the journal`() throws {
     let directory = try TemporaryDirectory()
     do {
       let store = try LogStore(directory: directory.path)
@@ -81,7 +81,7 @@ import Testing
     #expect(try store.term(at: 10) == nil)
   }
 
-  @Test func anEmptiedLogMayStartAnywhereInTheJournalToo() throws {
+  @Test func `an emptied log may start anywhere in the journal too`() throws {
     let directory = try TemporaryDirectory()
     do {
       let store = try LogStore(directory: directory.path)
@@ -92,7 +92,7 @@ import Testing
     #expect(try LogStore(directory: directory.path).load().bounds == 900...901)
   }
 
-  @Test func aBatchThatDoesNotContinueTheLogChangesNothing() throws {
+  @Test func `a batch that does not continue the log changes nothing`() throws {
     let directory = try TemporaryDirectory()
     let store = try LogStore(directory: directory.path)
     try store.perform([.append(Self.entries(1...5))])
@@ -107,7 +107,7 @@ import Testing
 
   /// The last record is cut off after each of its bytes: everything before it is there, and nothing of the record
   /// itself.
-  @Test func aPartlyWrittenRecordIsIgnored() throws {
+  @Test func `a partly written record is ignored`() throws {
     let directory = try TemporaryDirectory()
     do {
       let store = try LogStore(directory: directory.path, limits: Self.limits())
@@ -131,7 +131,7 @@ import Testing
     #expect(try LogStore(directory: directory.path, limits: Self.limits()).load().bounds == 1...5)
   }
 
-  @Test func aBadRecordBeforeAGoodOneIsDamage() throws {
+  @Test func `a bad record before a good one counts as corruption`() throws {
     let directory = try TemporaryDirectory()
     do {
       let store = try LogStore(directory: directory.path, limits: Self.limits())
@@ -152,7 +152,7 @@ import Testing
     #expect(try LogStore(directory: directory.path, limits: Self.limits()).load().bounds == 1...9)
   }
 
-  @Test func aMissingOrUnrelatedJournalIsDamage() throws {
+  @Test func `a missing or unrelated journal counts as corruption`() throws {
     let directory = try TemporaryDirectory()
     do {
       let store = try LogStore(directory: directory.path, limits: Self.limits())
@@ -169,8 +169,8 @@ import Testing
     }
   }
 
-  /// Entries that look like journal records must not be taken for some.
-  @Test func recordsPlantedInEntriesAreIgnored() throws {
+  /// Entries that look like journal records must not be mistaken for them.
+  @Test func `records planted in entries are ignored`() throws {
     let directory = try TemporaryDirectory()
     do {
       let store = try LogStore(directory: directory.path, limits: Self.limits())
@@ -189,7 +189,7 @@ import Testing
     #expect(try LogStore(directory: directory.path, limits: Self.limits()).load().bounds == 1...40)
   }
 
-  @Test func aLogFromTheVersionWithoutAJournalIsUpgraded() throws {
+  @Test func `a log from the version without a journal is upgraded`() throws {
     let directory = try TemporaryDirectory()
     var limits = LogStore.Limits()
     limits.journalBytes = 0

@@ -13,7 +13,7 @@ import Testing
     }
   }
 
-  @Test func anEmptyStoreContainsNothingAndWritesNothing() throws {
+  @Test func `an empty store contains nothing and writes nothing`() throws {
     let directory = try TemporaryDirectory()
     let store = try LogStore(directory: directory.path + "/a/b")
     #expect(try store.load() == StoredState())
@@ -21,7 +21,7 @@ import Testing
     #expect(try store.term(at: 1) == nil)
   }
 
-  @Test func completedWritesAreThereAfterReopening() throws {
+  @Test func `completed writes survive reopening`() throws {
     let directory = try TemporaryDirectory()
     let entries = Self.entries(1...100)
     do {
@@ -37,7 +37,7 @@ import Testing
     #expect(try store.term(at: 101) == nil)
   }
 
-  @Test func aVoteCannotChangeWithinATerm() throws {
+  @Test func `a vote cannot change within a term`() throws {
     let directory = try TemporaryDirectory()
     func vote(_ term: UInt64, _ text: String?) -> StoreOperation {
       .hardState(StoredHardState(term: term, vote: text.map { Array($0.utf8) }))
@@ -56,7 +56,7 @@ import Testing
     #expect(try store.load().hardState == StoredHardState(term: 4, vote: Array("b".utf8)))
   }
 
-  @Test func readingStopsAtTheLimitButReturnsAtLeastOneEntry() throws {
+  @Test func `reading stops at the limit but returns at least one entry`() throws {
     let directory = try TemporaryDirectory()
     let store = try LogStore(directory: directory.path)
     try store.perform([.append(Self.entries(1...10, bytes: 1000))])
@@ -65,7 +65,7 @@ import Testing
     #expect(try store.entries(from: 9, through: 20, maximumBytes: .max).map(\.index) == [9, 10])
   }
 
-  @Test func truncationAndAppendInOneBatchReplaceTheTail() throws {
+  @Test func `truncation and append in one batch replace the tail`() throws {
     let directory = try TemporaryDirectory()
     let store = try LogStore(directory: directory.path)
     try store.perform([.append(Self.entries(1...20))])
@@ -75,7 +75,7 @@ import Testing
     #expect(try store.term(at: 11) == 2)
   }
 
-  @Test func compactionKeepsTheRest() throws {
+  @Test func `compaction keeps the rest`() throws {
     let directory = try TemporaryDirectory()
     let store = try LogStore(directory: directory.path)
     try store.perform([.hardState(StoredHardState(term: 1)), .append(Self.entries(1...3000))])
@@ -84,7 +84,7 @@ import Testing
     #expect(try store.term(at: 2000) == nil)
   }
 
-  @Test func anEmptiedLogMayStartAnywhere() throws {
+  @Test func `an emptied log may start anywhere`() throws {
     let directory = try TemporaryDirectory()
     let store = try LogStore(directory: directory.path)
     try store.perform([.append(Self.entries(1...5))])
@@ -92,7 +92,7 @@ import Testing
     #expect(try store.load().bounds == 900...901)
   }
 
-  @Test func aBatchThatCannotBeAppliedChangesNothing() throws {
+  @Test func `a batch that cannot be applied changes nothing`() throws {
     let directory = try TemporaryDirectory()
     let store = try LogStore(directory: directory.path)
     try store.perform([.append(Self.entries(1...5))])
@@ -105,7 +105,7 @@ import Testing
     #expect(try store.load().bounds == 1...6)
   }
 
-  @Test func theMapGrowsWithTheLog() throws {
+  @Test func `the map grows with the log`() throws {
     let directory = try TemporaryDirectory()
     var limits = LogStore.Limits()
     limits.initialMapBytes = 1 << 16
@@ -118,7 +118,7 @@ import Testing
     #expect(store.usedBytes > 1 << 20)
   }
 
-  @Test func reachingTheMaximumIsAnErrorThatNamesThePathAndKeepsTheLog() throws {
+  @Test func `reaching the maximum is an error that names the path and keeps the log`() throws {
     let directory = try TemporaryDirectory()
     var limits = LogStore.Limits()
     limits.initialMapBytes = 1 << 16
@@ -135,14 +135,14 @@ import Testing
     try store.perform([.append(Self.entries(3...4))])
   }
 
-  @Test func aSecondProcessIsRejected() throws {
+  @Test func `a second process is rejected`() throws {
     let directory = try TemporaryDirectory()
     let first = try LogStore(directory: directory.path)
     #expect(throws: DurableError.inUse(path: directory.path)) { try LogStore(directory: directory.path) }
     _ = first
   }
 
-  @Test func anUnusableDirectoryIsAnErrorThatNamesIt() throws {
+  @Test func `an unusable directory is an error that names it`() throws {
     #expect {
       try LogStore(directory: "/proc/nothing/here")
     } throws: { error in
@@ -150,7 +150,7 @@ import Testing
     }
   }
 
-  @Test func aDamagedEntryIsFoundWhenRead() throws {
+  @Test func `a damaged entry is found when read`() throws {
     let directory = try TemporaryDirectory()
     do {
       let store = try LogStore(directory: directory.path)
@@ -174,7 +174,7 @@ import Testing
     }
   }
 
-  @Test func anUnrelatedFileIsRejected() throws {
+  @Test func `an unrelated file is rejected`() throws {
     let directory = try TemporaryDirectory()
     try Data(repeating: 0x55, count: 16384).write(to: URL(fileURLWithPath: directory.path + "/data.mdb"))
     #expect {
@@ -185,7 +185,7 @@ import Testing
   }
 
   /// The loop reads while a worker thread writes and grows the memory map.
-  @Test func readersAndTheWriterDoNotAffectEachOther() async throws {
+  @Test func `readers and the writer do not affect each other`() async throws {
     let directory = try TemporaryDirectory()
     var limits = LogStore.Limits()
     limits.initialMapBytes = 1 << 16
@@ -205,7 +205,7 @@ import Testing
   }
 
   /// Forming a cluster waits for this: a new store, the bootstrap entry and a vote.
-  @Test func firstWritesTakeMilliseconds() throws {
+  @Test func `first writes take milliseconds`() throws {
     let directory = try TemporaryDirectory()
     let clock = ContinuousClock()
     let time = try clock.measure {

@@ -11,7 +11,7 @@ import Testing
       state: [UInt8](repeating: UInt8(index), count: 5000))
   }
 
-  @Test func theNewestIsReadAndTwoAreKept() throws {
+  @Test func `the newest snapshot is read and two are kept`() throws {
     let directory = try TemporaryDirectory()
     let store = try SnapshotStore(directory: directory.path + "/snapshots")
     #expect(try store.newest().snapshot == nil)
@@ -20,7 +20,8 @@ import Testing
     #expect(try FileManager.default.contentsOfDirectory(atPath: store.directory).count == SnapshotStore.retained)
   }
 
-  @Test(arguments: [0, 20, 40, 3000, -1]) func aDamagedSnapshotIsSkippedForThePreviousOne(_ offset: Int) throws {
+  @Test(arguments: [0, 20, 40, 3000, -1])
+  func `a damaged snapshot is skipped for the previous one`(_ offset: Int) throws {
     let directory = try TemporaryDirectory()
     let store = try SnapshotStore(directory: directory.path)
     try store.save(snapshot(1))
@@ -32,7 +33,7 @@ import Testing
     #expect(result.skipped.count == 1)
   }
 
-  @Test func aSnapshotThatItsOwnerCannotReadIsSkipped() throws {
+  @Test func `a snapshot that its owner cannot read is skipped`() throws {
     let directory = try TemporaryDirectory()
     let store = try SnapshotStore(directory: directory.path)
     try store.save(snapshot(1))
@@ -41,7 +42,7 @@ import Testing
     #expect(result.snapshot == snapshot(1) && result.skipped.count == 1 && result.lost == 2)
   }
 
-  @Test func aTruncatedSnapshotIsSkipped() throws {
+  @Test func `a truncated snapshot is skipped`() throws {
     let directory = try TemporaryDirectory()
     let store = try SnapshotStore(directory: directory.path)
     try store.save(snapshot(1))
@@ -54,7 +55,7 @@ import Testing
     }
   }
 
-  @Test func leftoversOfAnInterruptedSaveAreRemoved() throws {
+  @Test func `leftovers of an interrupted save are removed`() throws {
     let directory = try TemporaryDirectory()
     let leftover = directory.path + "/0000-0000.snapshot.tmp"
     try Data([1, 2, 3]).write(to: URL(fileURLWithPath: leftover))
@@ -63,7 +64,7 @@ import Testing
     #expect(try store.newest().snapshot == nil)
   }
 
-  @Test func aFullDiskIsAnErrorAndLeavesNoPartialFile() throws {
+  @Test func `a full disk is an error and leaves no partial file`() throws {
     // Every write to /dev/full fails with "no space left".
     #expect {
       try Files.write([[1, 2, 3]], to: "/dev/full")
@@ -73,7 +74,7 @@ import Testing
     }
   }
 
-  @Test func theChecksumIsTheStandardOne() {
+  @Test func `the checksum is the standard one`() {
     #expect(CRC64.of(Array("123456789".utf8).bytes) == 0x995d_c9bb_df19_39fa)
     let text = Array("the quick brown fox jumps over the lazy dog".utf8)
     var pieces = CRC64()

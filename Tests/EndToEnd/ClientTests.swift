@@ -6,7 +6,7 @@ import Testing
 extension EndToEnd {
   /// The servers that a client knows, and how soon it knows them.
   @Suite struct ClientList {
-    @Test func registersWithOneServerNamedWithoutPort() async throws {
+    @Test func `registers given one server without a port`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let client = try cluster.client(of: [servers[2]], style: .flags)
@@ -28,7 +28,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func followsServersThatComeLeaveAndDie() async throws {
+    @Test func `tracks servers that join, leave and die`() async throws {
       try await withCluster { cluster in
         var servers = try await cluster.formed()
         let client = try cluster.client(of: [servers[0]])
@@ -62,7 +62,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func findsTheClusterAgainThoughItsConfiguredServerIsGone() async throws {
+    @Test func `finds the cluster again although its configured server is gone`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let client = try cluster.client(of: [servers[0]])

@@ -3,7 +3,7 @@ import Harness
 import Testing
 
 extension EndToEnd {
-  /// The operator's commands, in the layout of HashiCorp's.
+  /// The operator's commands, in Nomad's layout.
   @Suite struct Commands {
     static let memberHeader = [
       "Name", "Address", "Port", "Status", "Leader", "Raft Version", "Build", "Datacenter", "Region",
@@ -11,7 +11,7 @@ extension EndToEnd {
     static let nodeHeader = ["ID", "Node Pool", "DC", "Name", "Class", "Drain", "Eligibility", "Status"]
     static let peerHeader = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol"]
 
-    @Test func showTheClusterInTheRealLayout() async throws {
+    @Test func `commands show the cluster in Nomad's layout`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let client = try cluster.client(of: servers)
@@ -31,7 +31,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func versionIsOneLineWhoseSecondWordIsTheVersion() async throws {
+    @Test func `the version output is one line whose second word is the version`() async throws {
       try await withCluster { cluster in
         // Nothing listens there: the version needs no agent.
         let nobody = try cluster.server("nobody")
@@ -44,7 +44,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func anUnreachableAgentIsNamedWithItsAddress() async throws {
+    @Test func `an unreachable agent is reported with its address`() async throws {
       try await withCluster { cluster in
         let nobody = try cluster.server("nobody")
         let url = "http://\(nobody.settings.httpAddress)"
@@ -59,7 +59,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func anUnknownCommandShowsTheHelpAndExits127() async throws {
+    @Test func `an unknown command shows the help and exits 127`() async throws {
       try await withCluster { cluster in
         let nobody = try cluster.server("nobody")
         let result = try await cluster.nomad("bogus", at: nobody)

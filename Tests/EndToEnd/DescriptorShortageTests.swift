@@ -5,7 +5,7 @@ import Testing
 
 extension EndToEnd {
   @Suite struct DescriptorShortage {
-    @Test func aServerWithoutDescriptorsTurnsCallersAwayAndRecovers() async throws {
+    @Test func `a server that is out of descriptors rejects callers and recovers`() async throws {
       try await withCluster { cluster in
         let server = try #require(try await cluster.formed(1).first)
         let pid = try #require(server.process).pid

@@ -6,7 +6,7 @@ import Testing
 extension EndToEnd {
   @Suite struct DevelopmentMode {
     /// Only the address is set, because another agent may be using the default one.
-    @Test(arguments: ["-dev", "--dev"]) func oneProcessIsServerAndClient(spelling: String) async throws {
+    @Test(arguments: ["-dev", "--dev"]) func `one process is both server and client`(spelling: String) async throws {
       try await withCluster { cluster in
         let agent = try cluster.server("dev")
         agent.style = .words([spelling, "-bind", "\(agent.settings.address)"])

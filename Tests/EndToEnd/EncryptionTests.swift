@@ -9,7 +9,7 @@ extension EndToEnd {
     static let first = "cg8StVXbQJ0gPvMd9o7yrg=="
     static let other = "gVHJhW9tXfFpO7K3XUKnZA=="
 
-    @Test func strangersStayOutAndAreToldWhy() async throws {
+    @Test func `servers without the key are kept out and told why`() async throws {
       try await withCluster { cluster in
         let servers = try await Self.formed(3, in: cluster)
         #expect(try await servers[0].get("/v1/agent/self")["stats"]["serf"]["encrypted"].text == "true")
@@ -44,7 +44,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func keysAreChangedWhileTheClusterRunsAndKept() async throws {
+    @Test func `keys can be changed at runtime and are persisted`() async throws {
       try await withCluster { cluster in
         let servers = try await Self.formed(3, in: cluster)
         let keygen = try await cluster.nomad("operator", "keygen", at: servers[0])
@@ -89,7 +89,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func theStoredKeyringSufficesAndItsDamageStopsTheStart() async throws {
+    @Test func `the stored keyring is sufficient, and a damaged one prevents startup`() async throws {
       try await withCluster { cluster in
         let server = try await Self.formed(1, in: cluster)[0]
         #expect(try await Self.keys(at: server) == [Self.first: 1])

@@ -9,7 +9,7 @@ extension EndToEnd {
 
     /// All settings are options, and all servers only know the first server's address. In two of the six orders it
     /// starts last.
-    @Test(arguments: orders) func threeServersElectALeaderInEveryStartOrder(order: [Int]) async throws {
+    @Test(arguments: orders) func `three servers elect a leader in every start order`(order: [Int]) async throws {
       try await withCluster { cluster in
         let known = try cluster.server("server1", style: .flags)
         known.settings.retryJoin = ["\(known.settings.address)"]
@@ -22,7 +22,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func aKnownServerThatStartsSecondsLaterIsFound() async throws {
+    @Test func `a known server that starts seconds later is found`() async throws {
       try await withCluster { cluster in
         let known = try cluster.server("server1")
         known.settings.retryJoin = ["\(known.settings.address)"]
@@ -45,7 +45,7 @@ extension EndToEnd {
 
     /// The first server lists itself and the others, which list no servers. If joining itself counted as success, it
     /// would stop before they start.
-    @Test func joiningOneselfIsNoSuccess() async throws {
+    @Test func `joining itself does not count as success`() async throws {
       try await withCluster { cluster in
         let servers = try (1...3).map { try cluster.server("server\($0)") }
         servers[0].settings.retryJoin = servers.map { "\($0.settings.address)" }
@@ -57,7 +57,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func moreServersThanExpectedAgreeOnOneConfiguration() async throws {
+    @Test func `more servers than expected agree on one configuration`() async throws {
       try await withCluster { cluster in
         let servers = try (1...5).map { try cluster.server("server\($0)", expect: 3) }
         for server in servers { server.settings.retryJoin = servers.map { "\($0.settings.address)" } }
@@ -74,7 +74,7 @@ extension EndToEnd {
 
     /// The configurations of the bootstrapping guide as printed, with the address filled in. Because all agents run on
     /// one machine, each gets its address, name and data directory as options.
-    @Test func theGuidesConfigurationsFormAClusterUnchanged() async throws {
+    @Test func `the guide's configurations form a cluster unchanged`() async throws {
       try await withCluster { cluster in
         let servers = try (1...3).map { try cluster.server("server\($0)") }
         let client = try cluster.client(of: servers)

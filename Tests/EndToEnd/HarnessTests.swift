@@ -6,7 +6,7 @@ import Testing
 /// The harness itself: a test that cannot fail proves nothing.
 extension EndToEnd {
   @Suite struct HarnessItself {
-    @Test func readsATableOnlyInTheExactLayout() throws {
+    @Test func `reads a table only in the exact layout`() throws {
       let text = "Name       Address\ns1.global  127.0.1.1\ns2         127.0.1.22\n"
       let table = try #require(Table(text, header: ["Name", "Address"]))
       #expect(table.column("Address") == ["127.0.1.1", "127.0.1.22"])
@@ -16,7 +16,7 @@ extension EndToEnd {
       #expect(Table("Name  Address", header: ["Name", "Address"]) == nil)
     }
 
-    @Test func endsAProcessWithItsWholeGroup() async throws {
+    @Test func `kills a process with its whole group`() async throws {
       let directory = try TemporaryDirectory(prefix: "nomadd-harness")
       let output = "\(directory.path)/out"
       let process = try ChildProcess(["/bin/sh", "-c", "sleep 60 & echo $!; wait"], output: output)
@@ -27,7 +27,7 @@ extension EndToEnd {
       try await eventually("the end of the inner process", within: .seconds(5)) { kill(inner, 0) != 0 }
     }
 
-    @Test func reportsTheExitStatusAndBothOutputs() async throws {
+    @Test func `reports the exit status and both outputs`() async throws {
       let directory = try TemporaryDirectory(prefix: "nomadd-harness")
       let process = try ChildProcess(
         ["/bin/sh", "-c", "echo to $WHOM; echo warning >&2; exit 3"], environment: ["WHOM": "out"],
@@ -38,7 +38,7 @@ extension EndToEnd {
       #expect(try FileText.read("\(directory.path)/err") == "warning\n")
     }
 
-    @Test func saysWhichProgramIsMissing() {
+    @Test func `reports which program is missing`() {
       #expect(throws: HarnessError.system("start /nonexistent", "No such file or directory")) {
         _ = try ChildProcess(["/nonexistent"], output: "/dev/null")
       }

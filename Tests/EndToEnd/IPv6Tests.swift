@@ -11,7 +11,7 @@ extension EndToEnd {
         http: try Loopback.freePort(), rpc: try Loopback.freePort(), serf: try Loopback.freePort())
     }
 
-    @Test func serversAndAClientFormAndNoticeADeathOverIPv6() async throws {
+    @Test func `servers and a client form a cluster and detect a failure over IPv6`() async throws {
       try await withCluster { cluster in
         let servers = try (1...3).map { try cluster.server("server\($0)") }
         for server in servers { try move(server) }
@@ -54,7 +54,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func anOperatorJoinsByAnIPv6Address() async throws {
+    @Test func `an operator joins by an IPv6 address`() async throws {
       try await withCluster { cluster in
         let servers = [try cluster.server("server1", expect: 1), try cluster.server("server2", expect: 0)]
         for server in servers {

@@ -5,7 +5,7 @@ import Testing
 extension EndToEnd {
   /// Servers that start without any address and are joined by the operator.
   @Suite struct JoinCommand {
-    @Test(arguments: [false, true]) func joinsServersThatKnowNobody(oldSpelling: Bool) async throws {
+    @Test(arguments: [false, true]) func `joins servers that have no join addresses`(oldSpelling: Bool) async throws {
       try await withCluster { cluster in
         let servers = try (1...3).map { try cluster.server("server\($0)") }
         for server in servers { try server.start() }
@@ -29,7 +29,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func oneGoodAddressIsEnough() async throws {
+    @Test func `one good address is enough`() async throws {
       try await withCluster { cluster in
         let servers = try (1...2).map { try cluster.server("server\($0)") }
         for server in servers { try server.start() }
@@ -41,7 +41,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func discoverTellsWhatEntriesLeadToAndWhoAnswers() async throws {
+    @Test func `discover shows what entries resolve to and which ones answer`() async throws {
       try await withCluster { cluster in
         let server = try cluster.server("server1")
         try server.start()
@@ -71,7 +71,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func aRefusedAddressIsNamed() async throws {
+    @Test func `a refused address is reported`() async throws {
       try await withCluster { cluster in
         let server = try cluster.server("server1")
         try server.start()

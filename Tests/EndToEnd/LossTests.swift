@@ -6,7 +6,7 @@ import Testing
 extension EndToEnd {
   /// Killed leaders, and whole clusters that stop and start.
   @Suite struct Loss {
-    @Test func aKilledLeaderIsReplacedAndTheClientCarriesOn() async throws {
+    @Test func `a killed leader is replaced and the client carries on`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let leader = try await cluster.leader(of: servers)
@@ -40,7 +40,7 @@ extension EndToEnd {
     }
 
     /// The second start has no join addresses: the members must be found from the data on disk.
-    @Test(arguments: [SIGKILL, SIGTERM]) func aStoppedClusterComesBackWithItsState(signal: Int32) async throws {
+    @Test(arguments: [SIGKILL, SIGTERM]) func `a stopped cluster restarts with its state`(signal: Int32) async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let client = try cluster.client(of: [servers[0]])
@@ -76,7 +76,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func withoutAQuorumDiagnosisStillAnswers() async throws {
+    @Test func `diagnostics still work without a quorum`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         for server in servers[1...] { server.kill() }

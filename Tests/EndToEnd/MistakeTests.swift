@@ -4,7 +4,7 @@ import Harness
 import Testing
 
 extension EndToEnd {
-  /// Every configuration mistake results in one sentence that names the place, and no process keeps running.
+  /// Every configuration mistake results in one sentence with its location, and no process keeps running.
   @Suite struct Mistakes {
     struct Mistake: CustomTestStringConvertible, Sendable {
       var testDescription: String
@@ -14,7 +14,7 @@ extension EndToEnd {
       var lines = ""
       /// Leaves out the valid options and the file.
       var alone = false
-      /// Texts that the sentence must contain; FILE and DATA stand for the paths.
+      /// Strings that the message must contain; FILE and DATA stand for the paths.
       var mentions: [String]
     }
 
@@ -63,7 +63,7 @@ extension EndToEnd {
         alone: true, mentions: ["Bootstrap requires server mode to be enabled"]),
     ]
 
-    @Test(arguments: all) func isToldInOneSentence(mistake: Mistake) async throws {
+    @Test(arguments: all) func `a configuration mistake is reported in one sentence`(mistake: Mistake) async throws {
       try await withCluster { cluster in
         let agent = try cluster.server("mistaken")
         let file = "\(cluster.directory.path)/mistaken.hcl"
@@ -82,7 +82,7 @@ extension EndToEnd {
 
     /// A running server uses all three ports. The error of a second one with separate data names the first port that it
     /// needs.
-    @Test func anAddressInUseIsNamed() async throws {
+    @Test func `an address in use is reported`() async throws {
       try await withCluster { cluster in
         let first = try cluster.server("first", expect: 1)
         try first.start()
@@ -99,7 +99,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func oneDataDirectoryIsForOneAgent() async throws {
+    @Test func `two agents cannot share a data directory`() async throws {
       try await withCluster { cluster in
         let first = try cluster.server("first", expect: 1)
         try first.start()
@@ -113,7 +113,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func aDifferentBootstrapExpectIsNamedAndCorrectingItIsEnough() async throws {
+    @Test func `a mismatched bootstrap_expect is reported, and correcting it is enough`() async throws {
       try await withCluster { cluster in
         let servers = try (1...3).map { try cluster.server("server\($0)", expect: $0 == 3 ? 5 : 3) }
         for server in servers { server.settings.retryJoin = servers.map { "\($0.settings.address)" } }
@@ -129,7 +129,7 @@ extension EndToEnd {
           try await eventually("HTTP") { try await cluster.members(at: server).count >= 1 }
           #expect(try await cluster.peers(at: server) == [])
         }
-        // No server stops because of gossip. The odd one names the others and itself.
+        // No server stops because of gossip. The mismatched one names the others and itself.
         try await eventually("the others named in the log of the odd one") {
           servers[2].log.contains("peer has a conflicting expect value")
         }

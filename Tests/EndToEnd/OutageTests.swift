@@ -7,7 +7,7 @@ import Testing
 extension EndToEnd {
   /// Data directories that disappear while agents run, and copies of them.
   @Suite struct Outage {
-    @Test func aServerWhoseDataDirectoryIsRemovedEndsAndTheOthersGoOn() async throws {
+    @Test func `a server whose data directory is removed exits and the others carry on`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let leader = try await cluster.leader(of: servers)
@@ -25,7 +25,7 @@ extension EndToEnd {
     }
 
     /// The directory is moved away and back: nothing is lost.
-    @Test func aServerWhoseDataDirectoryIsMovedEndsAndComesBackWithIt() async throws {
+    @Test func `a server whose data directory is moved exits and recovers once it is back`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let victim = try await cluster.leader(of: servers)
@@ -42,7 +42,7 @@ extension EndToEnd {
     }
 
     /// A limit on the file size simulates a full disk: the Raft log cannot grow.
-    @Test func aServerThatCannotWriteEndsWithASentence() async throws {
+    @Test func `a server that cannot write exits with a clear error`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let leader = try await cluster.leader(of: servers)
@@ -72,7 +72,7 @@ extension EndToEnd {
     /// From no space at all to enough: the error is always one sentence, and nothing crashes, not even writes through a
     /// memory map.
     @Test(.enabled(if: FullDisk.canMount, "needs permission to mount"), arguments: [8, 12, 16, 24, 32, 64, 1024, 4096])
-    func aServerWithoutRoomForItsStoreSaysSo(kilobytes: Int) async throws {
+    func `a server without space for its store reports it`(kilobytes: Int) async throws {
       try await withCluster { cluster in
         let outcome = try FullDisk.run(directory: "\(cluster.directory.path)/small", kilobytes: kilobytes)
         #expect(outcome.status == 1, "\(outcome)")
@@ -80,7 +80,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func aClientWhoseDataDirectoryIsRemovedGoesOnAndSaysSo() async throws {
+    @Test func `a client whose data directory is removed keeps running and reports it`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let client = try cluster.client(of: servers)
@@ -99,7 +99,7 @@ extension EndToEnd {
     }
 
     /// Not an outage, but also about a file, which is missing at first, then empty, then right.
-    @Test func aFileThatNamesTheServersIsReadUntilItHelps() async throws {
+    @Test func `a file of server addresses is reread until the join succeeds`() async throws {
       try await withCluster { cluster in
         let file = "\(cluster.directory.path)/seeds"
         let servers = try (1...3).map { try cluster.server("server\($0)") }
@@ -120,7 +120,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func aCopiedClientIsRefusedWithBothNamesAndTheRemedyWorks() async throws {
+    @Test func `a cloned client is refused with both names, and the suggested fix works`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let original = try cluster.client("original", of: [servers[0]])

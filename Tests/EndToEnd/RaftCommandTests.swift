@@ -5,7 +5,7 @@ import Testing
 extension EndToEnd {
   /// `nomad operator raft` on a running cluster, through a follower.
   @Suite struct RaftCommands {
-    @Test func leadershipMovesToTheServerThatIsNamed() async throws {
+    @Test func `leadership moves to the specified server`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         for byID in [true, false] {
@@ -26,7 +26,7 @@ extension EndToEnd {
     }
 
     /// A server that is alive comes back automatically; the test only checks that the leader removed it.
-    @Test func aServerIsRemovedByIdAndByAddress() async throws {
+    @Test func `a server is removed by ID and by address`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let leader = try await cluster.leader(of: servers)

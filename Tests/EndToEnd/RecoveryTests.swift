@@ -4,11 +4,11 @@ import Harness
 import Testing
 
 extension EndToEnd {
-  /// A cluster that has lost its quorum for good.
+  /// A cluster that has permanently lost its quorum.
   @Suite struct Recovery {
     /// Two of three servers are lost. The recovery command makes the third one a cluster of its own with the old state,
     /// and a new server joins it.
-    @Test func theLastServerIsRecoveredWithItsState() async throws {
+    @Test func `the last server is recovered with its state`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let client = try cluster.client(of: servers)
@@ -52,7 +52,7 @@ extension EndToEnd {
         #expect(left.log.contains("recovered the Raft configuration from peers.json"))
         #expect(try await cluster.node(client.name, at: left)?["ID"] == node)
 
-        // The recovered state outlives another restart, and a new server gets it.
+        // The recovered state survives another restart, and a new server receives it.
         left.kill()
         _ = try await left.end()
         try left.start()
@@ -67,7 +67,7 @@ extension EndToEnd {
 
     /// Two of five servers are left, and their logs may differ in length. Both get the same file, and one of them
     /// leads.
-    @Test func twoOfFiveGoOnTogether() async throws {
+    @Test func `two of five servers are recovered together`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed(5)
         let leader = try await cluster.leader(of: servers)
@@ -108,7 +108,7 @@ extension EndToEnd {
     }
 
     /// With protocol 2, servers are identified by their addresses, and the file is a plain list of them.
-    @Test func underProtocol2TheFileIsAListOfAddresses() async throws {
+    @Test func `under protocol 2 the file is a list of addresses`() async throws {
       try await withCluster { cluster in
         var servers = [try cluster.server("server1")]
         for number in 2...3 { servers.append(try cluster.server("server\(number)", join: [servers[0]])) }
@@ -146,7 +146,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func aWrongFileStopsTheStartAndChangesNothing() async throws {
+    @Test func `an invalid file prevents startup and changes nothing`() async throws {
       try await withCluster { cluster in
         let server = try await cluster.formed(1)[0]
         server.kill()
@@ -169,7 +169,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func aServerWithoutDataRefusesTheFile() async throws {
+    @Test func `a server without data refuses the file`() async throws {
       try await withCluster { cluster in
         let server = try cluster.server("empty", expect: 1)
         let directory = "\(server.settings.dataDirectory)/server/raft"

@@ -5,7 +5,7 @@ import Testing
 extension EndToEnd {
   /// Two regions with two datacenters each, and one server in each datacenter.
   @Suite struct Regions {
-    @Test func oneJoinConnectsTwoRegions() async throws {
+    @Test func `one join connects two regions`() async throws {
       try await withCluster { cluster in
         let east = try region(cluster, "east", ["dc1", "dc2"])
         let west = try region(cluster, "west", ["dc3", "dc4"])

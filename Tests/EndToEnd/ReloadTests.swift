@@ -6,7 +6,7 @@ import Testing
 extension EndToEnd {
   /// SIGHUP, and the HTTP request that does the same.
   @Suite struct ReloadTests {
-    @Test func aReloadTakesTheLogLevelAndSaysWhatItLeaves() async throws {
+    @Test func `a reload applies the log level and reports what needs a restart`() async throws {
       try await withCluster { cluster in
         let agent = try cluster.server("reloaded", expect: 1)
         let file = "\(cluster.directory.path)/reloaded-file.hcl"

@@ -6,7 +6,7 @@ import Testing
 extension EndToEnd {
   /// The notify protocol, with the test as service manager.
   @Suite struct ServiceManager {
-    @Test func aServerIsReadyWhileItWaitsAndSaysSo() async throws {
+    @Test func `a waiting server reports ready along with its status`() async throws {
       try await withCluster { cluster in
         let manager = try NotifySocket(path: "\(cluster.directory.path)/notify")
         let server = try cluster.server("server1")
@@ -19,7 +19,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func aClientIsReadyOnceItIsRegistered() async throws {
+    @Test func `a client is ready once it is registered`() async throws {
       try await withCluster { cluster in
         let manager = try NotifySocket(path: "\(cluster.directory.path)/notify")
         let server = try cluster.server("server1", expect: 1)
@@ -33,7 +33,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func theWatchdogIsFedAtLeastTwiceAPeriod() async throws {
+    @Test func `the watchdog is notified at least twice per period`() async throws {
       try await withCluster { cluster in
         let manager = try NotifySocket(path: "\(cluster.directory.path)/notify")
         let server = try cluster.server("server1", expect: 1)

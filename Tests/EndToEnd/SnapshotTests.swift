@@ -8,7 +8,7 @@ extension EndToEnd {
   /// Snapshots that an operator saves and restores.
   @Suite struct Snapshot {
     /// Only the file survives: new servers with new IDs form a new cluster and restore the old state.
-    @Test func aWipedClusterTakesTheOldStateAndKeepsItsNewMembers() async throws {
+    @Test func `a wiped cluster restores the old state and keeps its new members`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let leader = try await cluster.leader(of: servers)
@@ -48,7 +48,7 @@ extension EndToEnd {
         let configuration = try await next.get("/v1/operator/raft/configuration")["Servers"].elements
         #expect(configuration.count == 3)
         #expect(configuration.allSatisfy { !old.contains($0["ID"].text ?? "") })
-        // The cluster's ID is part of the state. No server takes that for another cluster.
+        // The cluster's ID is part of the state. No server mistakes the result for another cluster.
         for server in servers { #expect(!server.log.contains("split brain"), "\(server.name)") }
         try client.start()
         try await cluster.ready(client, at: next)
@@ -62,7 +62,7 @@ extension EndToEnd {
 
     /// Saved through a follower, changed, and restored through a follower: all servers have the old state, even after
     /// they all restart, and the cluster continues.
-    @Test func aSavedStateIsRestoredThroughAFollower() async throws {
+    @Test func `a saved state is restored through a follower`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let leader = try await cluster.leader(of: servers)
@@ -122,7 +122,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func aClientAgentSavesAndRestores() async throws {
+    @Test func `a client agent saves and restores`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed(1)
         let client = try cluster.client(of: servers)
@@ -136,7 +136,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func whatIsNoSnapshotChangesNothing() async throws {
+    @Test func `a file that is not a snapshot changes nothing`() async throws {
       try await withCluster { cluster in
         let server = try await cluster.formed(1)[0]
         let file = "\(cluster.directory.path)/backup.snap"
@@ -161,7 +161,7 @@ extension EndToEnd {
       }
     }
 
-    @Test func anotherRegionIsSavedThroughThisOne() async throws {
+    @Test func `another region is saved through this one`() async throws {
       try await withCluster { cluster in
         let here = try cluster.server("here", expect: 1)
         try here.start()
@@ -200,7 +200,7 @@ extension EndToEnd {
 
   /// Logs over the API.
   @Suite struct Monitor {
-    @Test func followsTheOwnLogOtherServersAndClients() async throws {
+    @Test func `streams the logs of the local agent, other servers and clients`() async throws {
       try await withCluster { cluster in
         let servers = try await cluster.formed()
         let leader = try await cluster.leader(of: servers)

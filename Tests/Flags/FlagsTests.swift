@@ -30,7 +30,7 @@ import Testing
     return nil
   }
 
-  @Test func allSpellingsMeanTheSame() throws {
+  @Test func `all spellings are equivalent`() throws {
     for line in ["-servers 5", "--servers 5", "-servers=5", "--servers=5"] {
       #expect(try flags(line).integer("servers") == 5, "\(line)")
     }
@@ -38,14 +38,14 @@ import Testing
     #expect(try flags("-name= x").string("name") == "")
   }
 
-  @Test func aSwitchNeverTakesTheNextWord() throws {
+  @Test func `a boolean flag never consumes the next argument`() throws {
     let flags = try flags("-verbose false")
     #expect(flags.bool("verbose") && flags.arguments == ["false"])
     #expect(try !self.flags("-verbose=false").bool("verbose"))
     #expect(try self.flags("-clean true x").arguments == ["x"])
   }
 
-  @Test func everythingHasAValue() throws {
+  @Test func `every option has a default or a given value`() throws {
     let flags = try flags("")
     #expect(flags.integer("servers") == 3 && !flags.isGiven("servers") && flags.string("dialect") == "nomad")
     #expect(flags.string("name") == "" && flags.duration("pause") == .zero && !flags.bool("verbose"))
@@ -55,7 +55,7 @@ import Testing
     #expect(given.duration("pause") == .seconds(90) && given.ifGiven("share", given.decimal) == 0.5)
   }
 
-  @Test func twoDashesEndTheOptions() throws {
+  @Test func `two dashes end the options`() throws {
     #expect(try flags("-verbose -- -servers x").arguments == ["-servers", "x"])
     #expect(try flags("x -verbose -- y").arguments == ["x", "-verbose", "--", "y"])
     let anywhere = try flags("x -verbose - -- -y", .anywhere)
@@ -64,7 +64,7 @@ import Testing
     #expect(try flags("-- -help").arguments == ["-help"])
   }
 
-  @Test func aValueMayBeginWithADash() throws {
+  @Test func `a value may begin with a dash`() throws {
     #expect(try flags("-name -x1").string("name") == "-x1")
     #expect(complaint("-name -verbose") == "-name needs a value; write -name=<name>")
     #expect(try flags("-name=-verbose").string("name") == "-verbose")
@@ -89,15 +89,15 @@ import Testing
     ("-dialect go", "-dialect is \"go\" and should be one of nomadd, nomad"),
     ("-gone", "-gone is gone; use -verbose"), ("x", "unexpected argument \"x\"; 'tool form -help' lists the options"),
   ])
-  func anErrorSaysHowToFixIt(line: String, sentence: String) { #expect(complaint(line) == sentence) }
+  func `an error says how to fix it`(line: String, sentence: String) { #expect(complaint(line) == sentence) }
 
-  @Test func ignoredOptionsWarn() throws {
+  @Test func `ignored options cause a warning`() throws {
     let flags = try flags("-old x -verbose --old=y")
     #expect(flags.warnings == ["ignored: -old: it has no effect", "ignored: --old: it has no effect"])
     #expect(flags.bool("verbose") && flags.arguments.isEmpty)
   }
 
-  @Test func missingRequiredOptionsAreReported() {
+  @Test func `missing required options are reported`() {
     let command = Command(
       "tool", synopsis: "", help: "", options: [Option("address", .string, "<ip:port>", "Address.", isRequired: true)])
     #expect(throws: FlagError.self) { try Flags([], of: command) }
@@ -106,7 +106,8 @@ import Testing
     #expect(throws: Never.self) { try Flags(["-address=x"], of: command) }
   }
 
-  @Test(arguments: ["-h", "-help", "--help", "-bogus --h", "x -h"]) func helpIsMadeFromTheOptions(line: String) throws {
+  @Test(arguments: ["-h", "-help", "--help", "-bogus --h", "x -h"])
+  func `help is generated from the options`(line: String) throws {
     do {
       _ = try flags(line)
       Issue.record("no help for \(line)")
@@ -117,7 +118,7 @@ import Testing
     }
   }
 
-  @Test func randomInputNeverTraps() {
+  @Test func `random input never traps`() {
     var random = RandomSource(seed: 11)
     let letters = Array("--==abserv er\"'\u{e9}\0,=:1")
     for _ in 0..<20_000 {

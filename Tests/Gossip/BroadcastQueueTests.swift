@@ -11,7 +11,7 @@ import Testing
     return parts.map { $0[0] }
   }
 
-  @Test func leastSentFirstThenLargestThenNewest() {
+  @Test func `messages are ordered by fewest sends, then largest, then newest`() {
     var queue = BroadcastQueue(maximumEntries: 100)
     queue.add(message(20, 1))
     queue.add(message(30, 2))
@@ -23,7 +23,7 @@ import Testing
     #expect(queue.count == 3)
   }
 
-  @Test func eachMessageIsSentUpToTheLimit() {
+  @Test func `each message is sent up to the limit`() {
     var queue = BroadcastQueue(maximumEntries: 100)
     let token = BroadcastQueue.Token(number: 9)
     queue.add(message(20, 1), token: token)
@@ -38,7 +38,7 @@ import Testing
     #expect(queue.finished == [token])
   }
 
-  @Test func newerMessagesReplaceOlderOnesAboutTheSameNode() {
+  @Test func `newer messages replace older ones about the same node`() {
     var queue = BroadcastQueue(maximumEntries: 100)
     queue.add(message(20, 1), subject: 5, token: BroadcastQueue.Token(number: 1))
     queue.add(message(20, 2), subject: 5)
@@ -49,7 +49,7 @@ import Testing
     #expect(result7 == [3, 2])
   }
 
-  @Test func staysWithinItsLimits() {
+  @Test func `stays within its limits`() {
     var queue = BroadcastQueue(maximumEntries: 3)
     for mark in 0..<10 { queue.add(message(10, UInt8(mark))) }
     #expect(queue.count == 3)

@@ -3,9 +3,9 @@ import Gossip
 import Testing
 import Wire
 
-/// How a large pool spares the layer above, and loops that hang.
+/// How a large pool shields the layer above, and how stalled loops behave.
 @Suite struct CarefulPoolTests {
-  @Test func `a reported death without suspicion starts one, and a refutation ends it`() {
+  @Test func `a reported death of an unsuspected node starts a suspicion, and a refutation ends it`() {
     var bench = Bench { $0.smallPoolMaximum = 0 }
     bench.alive("x", 3)
     bench.alive("y", 4)
@@ -19,7 +19,7 @@ import Wire
   }
 
   /// Packets from a shunned node are ignored, and a lie about a member's address does not cut that member off.
-  @Test func `a shunned node gets no answer, and nobody can make us shun a member`() {
+  @Test func `a shunned node gets no answer, and a member cannot be shunned by forgery`() {
     var bench = Bench()
     bench.alive("x", 3)
     bench.layer.refused = "foreign"
@@ -44,7 +44,7 @@ import Wire
     #expect(welcome.count == 1)
   }
 
-  @Test func `a reported death of a suspect, or a leave, is accepted at once`() {
+  @Test func `a reported death of a suspect, or a leave, is accepted immediately`() {
     var bench = Bench { $0.smallPoolMaximum = 0 }
     bench.alive("x", 3)
     bench.alive("y", 4)
@@ -56,7 +56,7 @@ import Wire
     #expect(bench.layer.takeLines() == ["left y"])
   }
 
-  @Test func `a node that died twice is reported as back only after it has stayed`() {
+  @Test func `a node that died twice is reported as back only after a probation period`() {
     var bench = Bench {
       $0.smallPoolMaximum = 0
       $0.doubtsDeaths = false
@@ -69,7 +69,7 @@ import Wire
     bench.accuse(.dead, "x", incarnation: 2, from: "y")
     bench.alive("x", 3, incarnation: 3)
     #expect(bench.layer.takeLines() == ["dead x"])
-    // A third death before the report: the layer above hears of neither.
+    // A third death before the report: the layer above sees neither.
     bench.accuse(.dead, "x", incarnation: 3, from: "y")
     bench.alive("x", 3, incarnation: 4)
     #expect(bench.layer.takeLines() == [])
@@ -111,7 +111,7 @@ import Wire
     #expect(removals(after: .seconds(5)).first == ["dead x", "dead y"])
   }
 
-  @Test func `in a small pool, deaths and returns are always reported at once`() {
+  @Test func `in a small pool, deaths and returns are always reported immediately`() {
     var bench = Bench()
     bench.alive("x", 3)
     for incarnation in 1...3 {
@@ -136,7 +136,7 @@ import Wire
   }
 
   @Test func `the order of a list does not matter when finding nodes`() {
-    struct Named: NamedRecord {
+    struct Named: NameTableRecord {
       var name: [UInt8]
       static let vacant = Named(name: [])
     }

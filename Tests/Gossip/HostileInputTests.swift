@@ -25,7 +25,7 @@ import Wire
 
   let user: [UInt8] = [8] + utf8("hi")
 
-  @Test func everyEnvelopeIsRemovedOnce() {
+  @Test func `every envelope is removed once`() {
     var bench = Bench()
     bench.receive(checked(compressed(compound([user, user]))))
     bench.receive(compound([compressed(user), user]))
@@ -39,7 +39,7 @@ import Wire
     #expect(bench.machine.statistics[.unknownKind] == 1)
   }
 
-  @Test func oneBadPartCostsOnePart() {
+  @Test func `a bad part does not affect the other parts`() {
     var bench = Bench()
     bench.receive(compound([user, [99], [6], [10], [13], [4, 0x81], user]))
     #expect(bench.layer.messages.count == 2)
@@ -56,14 +56,14 @@ import Wire
     "00", "01", "02", "03", "04", "05", "08", "0b", "0081a55365714e6fff", "0081a55365714e6fcf0000000100000000",
     "00dfffffffff", "00c1", "0482a44e6f6465a162a441646472db7fffffff",
   ])
-  func survives(text: String) {
+  func `malformed packets change nothing`(text: String) {
     var bench = Bench()
     bench.receive(hex(text))
     #expect(bench.machine.nodes.count == 1)
     #expect(bench.layer.messages.isEmpty)
   }
 
-  @Test func expansionIsBounded() {
+  @Test func `decompression is bounded`() {
     var bench = Bench()
     bench.receive(compressed([8] + [UInt8](repeating: 0, count: 60_000)))
     #expect(bench.layer.messages.count == 1)
@@ -71,7 +71,7 @@ import Wire
     #expect(bench.layer.messages.count == 1)
   }
 
-  @Test func randomBytesNeverTrap() {
+  @Test func `random bytes never trap`() {
     var random = RandomSource(seed: 11)
     var bench = Bench()
     bench.alive("b", 2)
@@ -104,7 +104,7 @@ import Wire
     #expect(bench.machine.nodes.count <= bench.machine.configuration.maximumNodes)
   }
 
-  @Test func badMessagesAreLoggedOnceASecond() {
+  @Test func `bad messages are logged once a second`() {
     var bench = Bench()
     bench.effects.log.drain { _ in }
     for round in 0..<3000 {
@@ -116,7 +116,7 @@ import Wire
   }
 
   /// A listener answers before it validates; invalid data changes nothing.
-  @Test func aStateWithOneBadNodeChangesNothing() {
+  @Test func `a state with one bad node changes nothing`() {
     var bench = Bench()
     var bytes: [UInt8] = []
     PushPullHeader(nodes: 3, userStateBytes: 0, isJoin: false).encode(into: &bytes)
@@ -131,7 +131,7 @@ import Wire
     #expect(!bench.machine.owns(id))
   }
 
-  @Test func labelledPoolsDoNotMix() {
+  @Test func `labelled pools do not mix`() {
     var plain = Bench()
     plain.receive(hex("f40470726f64") + user)
     #expect(plain.layer.messages.isEmpty)

@@ -3,7 +3,7 @@ import Gossip
 import Testing
 import Wire
 
-/// A peer invents news with an incarnation so high that the member itself cannot exceed it.
+/// A peer forges a message with an incarnation so high that the member itself cannot exceed it.
 @Suite struct LastWordTests {
   private static let forged = SerfTags(["port": "666"]).metadata
 
@@ -12,7 +12,7 @@ import Wire
   }
 
   @Test(arguments: [UInt32.max, UInt32.max - 1, UInt32(1) << 22])
-  func aLeapIsNotBelievedAndTheMemberIsAsked(incarnation: UInt32) {
+  func `a jump in incarnation is checked with the member itself`(incarnation: UInt32) {
     var bench = Bench()
     bench.alive("b", 2)
     _ = bench.takeDatagrams()
@@ -25,8 +25,8 @@ import Wire
     #expect(bench.state("b") == .alive)
   }
 
-  /// What a member says about itself over a stream is true, however it got that number.
-  @Test func theMemberItselfIsBelieved() {
+  /// What a member reports about itself over a stream is trusted, however it got that number.
+  @Test func `a member's own report of its incarnation is trusted`() {
     var bench = Bench()
     bench.alive("b", 2)
     var tags = SerfTags(["port": "4647"]).metadata

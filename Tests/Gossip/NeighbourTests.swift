@@ -41,14 +41,14 @@ import Wire
     }
   }
 
-  @Test func aDeadNeighbourIsMarkedWithinTwelveSeconds() {
+  @Test func `a dead neighbour is detected within twelve seconds`() {
     var bench = pool(["b", "c"])
     advance(&bench, 12, witnesses: [("c", 3)])
     #expect(bench.state("b") == .dead)
     #expect(bench.state("c") == .alive)
   }
 
-  @Test func aNodeThatIsNoNeighbourGetsTheSlowTimeout() {
+  @Test func `a node that is not a neighbour gets the slow timeout`() {
     var bench = pool([])
     bench.layer.relation = .stranger
     bench.alive("b", 2)
@@ -59,7 +59,7 @@ import Wire
     #expect(bench.state("b") == .dead)
   }
 
-  @Test func aMemberThatHearsNobodyUsesTheSlowTimeout() {
+  @Test func `a member that receives nothing uses the slow timeout`() {
     var bench = pool(["b", "c"])
     bench.advance(.seconds(28))
     #expect(bench.state("b") == .suspect)
@@ -68,13 +68,13 @@ import Wire
     #expect(bench.state("b") == .dead)
   }
 
-  @Test func twoNeighboursHaveNoWitnesses() {
+  @Test func `two neighbours alone have no witnesses`() {
     var bench = pool(["b"])
     bench.advance(.seconds(28))
     #expect(bench.state("b") == .suspect)
   }
 
-  @Test func aMinorityCannotDeclareTheMajorityDead() {
+  @Test func `a minority cannot declare the majority dead`() {
     var bench = pool(["b", "c", "d", "e"])
     advance(&bench, 25, witnesses: [("c", 3)])
     #expect(bench.state("b") == .suspect)
@@ -83,7 +83,7 @@ import Wire
     #expect(bench.state("c") == .alive)
   }
 
-  @Test func ourOwnStallDeclaresNobodyDead() {
+  @Test func `a local stall does not mark any node dead`() {
     var bench = pool(["b", "c"])
     advance(&bench, 3, witnesses: [("c", 3)])
     bench.accuse(.suspect, "b", incarnation: 1, from: "c")
@@ -97,7 +97,7 @@ import Wire
     #expect(bench.state("b") == .alive)
   }
 
-  @Test func aNodeMarkedDeadIsToldSoWhenItPings() {
+  @Test func `a node marked dead is told so when it pings`() {
     var bench = pool(["b", "c"])
     bench.accuse(.dead, "b", incarnation: 1, from: "c")
     bench.advance(.seconds(2))
@@ -107,8 +107,8 @@ import Wire
     #expect(kinds(sent) == [.ack, .dead])
   }
 
-  /// The refutation got lost on its way to the accuser, who repeats the accusation.
-  @Test func outdatedNewsAboutUsIsCorrectedAtItsSender() throws {
+  /// The refutation never reached the accuser, which repeats the accusation.
+  @Test func `stale gossip about us is corrected at its sender`() throws {
     var bench = pool(["b", "c"])
     bench.accuse(.suspect, "us", incarnation: 1, from: "c")
     #expect(bench.incarnation("us") == 2)
@@ -139,7 +139,7 @@ import Wire
   }
 
   /// Its refutations are lost, but its pings arrive.
-  @Test func aSuspectThatAnswersIsAskedForItsStateAndNotDeclaredDead() {
+  @Test func `a suspect that answers is asked for its state and not declared dead`() {
     var bench = pool(["b", "c"])
     bench.accuse(.suspect, "b", incarnation: 1, from: "c")
     var dials: [Instant] = []
@@ -158,7 +158,7 @@ import Wire
     #expect(bench.state("b") == .dead)
   }
 
-  @Test func aSuspectThatKeepsAnsweringIsDeclaredDeadAfterTwiceTheTimeout() {
+  @Test func `a suspect that keeps answering is declared dead after twice the timeout`() {
     var bench = pool(["b", "c"])
     bench.accuse(.suspect, "b", incarnation: 1, from: "c")
     advance(&bench, 59, witnesses: [("b", 2), ("c", 3)])
@@ -167,7 +167,7 @@ import Wire
     #expect(bench.state("b") == .dead)
   }
 
-  @Test func aNeighbourIsPingedThreeTimesBeforeItIsSuspected() {
+  @Test func `a neighbour is pinged three times before it is suspected`() {
     var bench = pool(["b"])
     bench.advance(.seconds(3))
     _ = bench.takeDatagrams()
@@ -186,7 +186,7 @@ import Wire
     #expect(counts.allSatisfy { $0 <= 3 })
   }
 
-  @Test func aFastGrowingPoolTriggersAStateExchange() {
+  @Test func `a fast-growing pool triggers a state exchange`() {
     var bench = Bench { $0.near = nil }
     for number in 0..<40 { bench.alive("n\(number)", UInt32(number + 10)) }
     _ = bench.takeDatagrams()

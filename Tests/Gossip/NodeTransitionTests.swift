@@ -4,7 +4,7 @@ import Testing
 import Wire
 
 @Suite struct NodeTransitionTests {
-  @Test func anAliveMessageAddsAMember() {
+  @Test func `an alive message adds a member`() {
     var bench = Bench()
     bench.alive("b", 2)
     let joinEvents = bench.layer.takeLines()
@@ -19,7 +19,7 @@ import Wire
     #expect(bench.incarnation("b") == 2)
   }
 
-  @Test func suspicionEndsInDeathOrRefutation() {
+  @Test func `suspicion ends in death or refutation`() {
     var bench = Bench { $0.probeInterval = .hours(10) }
     bench.alive("b", 2)
     bench.alive("c", 3)
@@ -36,7 +36,7 @@ import Wire
     #expect(refutationEvents.isEmpty)
   }
 
-  @Test func aSilentSuspectDiesAfterTheMinimumTimeInASmallPool() {
+  @Test func `a silent suspect dies after the minimum time in a small pool`() {
     var bench = Bench()
     bench.alive("b", 2)
     _ = bench.layer.takeLines()
@@ -49,7 +49,7 @@ import Wire
     #expect(timeoutEvents == ["dead b"])
   }
 
-  @Test func deathAndLeavingAreFinalUntilAHigherIncarnation() {
+  @Test func `death and leaving are final until a higher incarnation`() {
     var bench = Bench()
     bench.alive("b", 2)
     bench.accuse(.dead, "b", incarnation: 1, from: "b")
@@ -67,7 +67,7 @@ import Wire
   }
 
   @Test(arguments: [(UInt32(1), UInt32(2)), (50, 51), (4_294_967_294, 4_294_967_295), (4_294_967_295, 4_294_967_295)])
-  func refutesWithAHigherIncarnation(accused: UInt32, answered: UInt32) {
+  func `refutes with a higher incarnation`(accused: UInt32, answered: UInt32) {
     var bench = Bench()
     bench.alive("b", 2)
     _ = bench.takeDatagrams()
@@ -84,7 +84,7 @@ import Wire
       })
   }
 
-  @Test func refutesAForgedLeaveInItsOwnName() {
+  @Test func `refutes a forged leave in its own name`() {
     var bench = Bench()
     bench.alive("b", 2)
     bench.accuse(.dead, "us", incarnation: 60, from: "us")
@@ -92,7 +92,7 @@ import Wire
     #expect(bench.state("us") == .alive)
   }
 
-  @Test func refutesAnAliveMessageInItsNameThatItDidNotSend() {
+  @Test func `refutes an alive message in its name that it did not send`() {
     var bench = Bench()
     // Our own announcement coming back is only an echo.
     bench.alive("us", 1, incarnation: 1)
@@ -103,7 +103,7 @@ import Wire
     #expect(bench.incarnation("us") == 9)
   }
 
-  @Test func aNameBelongsToOneAddressUntilItsNodeLeaves() {
+  @Test func `a name belongs to one address until its node leaves`() {
     var bench = Bench()
     bench.alive("b", 2)
     bench.alive("b", 9, incarnation: 5)
@@ -123,7 +123,7 @@ import Wire
     #expect(moveEvents == ["joined c", "left c", "joined c"])
   }
 
-  @Test func forgetsTheDeadAfterAMinute() {
+  @Test func `forgets dead nodes after a minute`() {
     var bench = Bench()
     bench.alive("b", 2)
     bench.accuse(.dead, "b", incarnation: 1, from: "c")
@@ -136,7 +136,7 @@ import Wire
     #expect(bench.state("b") == .alive)
   }
 
-  @Test func ignoresInvalidNodes() {
+  @Test func `ignores invalid nodes`() {
     var bench = Bench { $0.maximumNodes = 3 }
     let before = bench.machine.statistics[.unusable]
     bench.alive("", 2)

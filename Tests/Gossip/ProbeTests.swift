@@ -34,7 +34,7 @@ import Wire
     return bench
   }
 
-  @Test func answersAPingAtOnceWithoutBroadcasts() {
+  @Test func `answers a ping immediately without broadcasts`() {
     var bench = Bench()
     bench.advance(.seconds(1))
     // Our own announcement is still queued; the first acks carry it.
@@ -47,7 +47,7 @@ import Wire
     #expect(sent[0].bytes == hex("0282a75061796c6f6164c0a55365714e6f2a"))
   }
 
-  @Test func `who knows nobody and is probed by name asks the prober for the pool`() {
+  @Test func `a lone node that is probed by name asks the prober for the pool`() {
     var bench = Bench()
     for _ in 0..<3 { bench.receive(ping("us")) }
     bench.receive(ping(""))
@@ -57,7 +57,7 @@ import Wire
     #expect(dialled == [Bench.peer], "once, although it was probed three times")
   }
 
-  @Test func answersOnlyPingsToItsOwnNameOrToNone() {
+  @Test func `answers only pings with its own name or no name`() {
     var bench = Bench()
     bench.receive(ping("other"))
     let misaddressedReplies = bench.takeDatagrams()
@@ -69,7 +69,7 @@ import Wire
   }
 
   /// The sender's address may be forged: its real owner must not get more than was sent.
-  @Test func aNonMemberGetsOneShortAckPerPacket() {
+  @Test func `a non-member gets one short ack per packet`() {
     var bench = Bench()
     let question = ping("us")
     var packet: [UInt8] = []
@@ -80,7 +80,7 @@ import Wire
     #expect(sent.map(\.bytes.count).reduce(0, +) < question.count)
   }
 
-  @Test func doesNotReflectPacketsToNonMembers() {
+  @Test func `does not reflect packets to non-members`() {
     var bench = Bench()
     let victim = Bench.address(99)
     bench.receive(ping("us", source: victim))
@@ -93,7 +93,7 @@ import Wire
     #expect(repliesToSource.map(\.to) == [victim])
   }
 
-  @Test func probesIndirectlyAndOverAStreamThenSuspects() throws {
+  @Test func `probes indirectly and over a stream, then suspects`() throws {
     var bench = quiet([("b", 2), ("c", 3)])
     bench.advance(.seconds(5))
     let first = pings(bench.takeDatagrams())
@@ -146,7 +146,7 @@ import Wire
     #expect(pings(bench.takeDatagrams()).count == 1)
   }
 
-  @Test func anAckEndsTheProbe() {
+  @Test func `an ack ends the probe`() {
     var bench = quiet([("b", 2)])
     bench.advance(.seconds(5))
     let sequence = pings(bench.takeDatagrams())
@@ -158,7 +158,7 @@ import Wire
     #expect(bench.machine.statistics.probesSucceeded == 1)
   }
 
-  @Test func anAnswerOverTCPPreventsASuspicion() throws {
+  @Test func `an answer over TCP prevents a suspicion`() throws {
     var bench = quiet([("b", 2)])
     bench.advance(.seconds(5))
     let sequence = try #require(pings(bench.takeDatagrams()).first)
@@ -186,7 +186,7 @@ import Wire
   }
 
   /// The pings of one probe go to the same IPv6 address over UDP and, if they are lost, over TCP.
-  @Test func anIPv6NodeIsProbedOverUDPAndTCP() throws {
+  @Test func `an IPv6 node is probed over UDP and TCP`() throws {
     let own = SocketAddress(.v6(high: 0xFD00 << 48, low: 1, zone: 0), port: 4648)
     let other = SocketAddress(.v6(high: 0xFD00 << 48, low: 2, zone: 0), port: 4648)
     var bench = Bench { $0.address = own }
@@ -212,7 +212,7 @@ import Wire
     #expect(bench.machine.datagramBlockedNames == ["b"])
   }
 
-  @Test func relaysPingsAndSendsANackWithoutAnswer() {
+  @Test func `relays pings and sends a nack when there is no answer`() {
     var bench = quiet([("b", 2), ("c", 3)])
     bench.advance(.milliseconds(100))
     _ = bench.takeDatagrams()
@@ -244,7 +244,7 @@ import Wire
     #expect(relayedPings.isEmpty)
   }
 
-  @Test func relayTableIsBounded() {
+  @Test func `the relay table is bounded`() {
     var bench = Bench { $0.maximumRelays = 5 }
     bench.alive("c", 3)
     for sequence in 0..<20 {

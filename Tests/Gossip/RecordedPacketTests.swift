@@ -12,7 +12,7 @@ import Wire
     return out
   }
 
-  @Test func readsAChecksummedCompressedCompound() throws {
+  @Test func `reads a checksummed, compressed compound message`() throws {
     let packet = hex(
       """
       0cd08773d30982a4416c676f00a3427566da017a000f0800700e0037028648052143460ea93f00002c5895c4cd983072dc84a193e68d9b
@@ -51,7 +51,7 @@ import Wire
     #expect(other.machine.nodes.count == 1)
   }
 
-  @Test func readsACompressedAckWithCoordinates() throws {
+  @Test func `reads a compressed ack with coordinates`() throws {
     let packet = hex(
       """
       0982a4416c676f00a3427566da00650005083a05254c1e366fc290d10640500042aa82905153670e9d3665dcd05906a0a3c78ea58ac891
@@ -66,7 +66,7 @@ import Wire
     #expect(payload == 130)
   }
 
-  @Test func compressesAndReadsAsPeersDo() throws {
+  @Test func `compresses and reads as peers do`() throws {
     let packet = hex(
       """
       0982a4416c676f00a3427566da0047000f08007001c00a008248397943a60caa302eceb07923260c9b5253cac459a862c0205246e4bc69
@@ -80,7 +80,7 @@ import Wire
     #expect(again == packet)
   }
 
-  @Test func readsARemoteError() throws {
+  @Test func `reads a remote error`() throws {
     let message = hex(
       """
       0982a4416c676f00a3427566da0036001b042a55448e9c3772b4012831248c1b376fe880205366cc9b3670e494993307441d376b20de71

@@ -7,7 +7,7 @@ import Wire
 @Suite struct SourceLimiterTests {
   private func host(_ number: Int) -> IPAddress { .v4(0x0A00_0000 + UInt32(number)) }
 
-  @Test func aHostGetsItsBurstAndThenItsRate() {
+  @Test func `a host gets its burst and then its rate`() {
     var limiter = SourceLimiter(burst: 4, perSecond: 2)
     var now = Instant.start
     for _ in 0..<4 {
@@ -38,7 +38,7 @@ import Wire
 
   /// Two weeks at 8 MiB/s would overflow an integer.
   @Test(arguments: [Interval.hours(24 * 13), .hours(24 * 365), Interval(nanoseconds: .max)])
-  func aLongPauseFillsTheBucketAndNoMore(rest: Interval) {
+  func `a long pause fills the bucket only to its limit`(rest: Interval) {
     let configuration = GossipConfiguration(name: "a", address: Bench.peer)
     var limiter = SourceLimiter(
       burst: configuration.expansionBurstBytes, perSecond: configuration.expandedBytesPerSecond)
@@ -52,7 +52,7 @@ import Wire
     #expect(!isGivenMore)
   }
 
-  @Test func debtIsPaidBackFirst() {
+  @Test func `debt is paid back first`() {
     var limiter = SourceLimiter(burst: 100, perSecond: 10)
     var now = Instant.start
     let isGiven9 = limiter.take(1_000_000, from: host(1), at: now)
@@ -65,7 +65,7 @@ import Wire
     #expect(isGiven11)
   }
 
-  @Test func newHostsReplaceTheOldestInAFullTable() {
+  @Test func `new hosts replace the oldest in a full table`() {
     var limiter = SourceLimiter(burst: 1, perSecond: 1)
     var now = Instant.start
     for number in 0...SourceLimiter.maximumHosts {
@@ -80,7 +80,7 @@ import Wire
     #expect(isGiven14)
   }
 
-  @Test func aHostThatOpensStreamsTooOftenIsRejected() {
+  @Test func `a host that opens streams too often is rejected`() {
     var bench = Bench { $0.streamBurst = 3 }
     let peer = SocketAddress(host(9), port: 1)
     for _ in 0..<5 {
@@ -94,7 +94,7 @@ import Wire
     #expect(bench.machine.owns(id))
   }
 
-  @Test func zipBombsFromAHostAreNotExpandedForAWhile() {
+  @Test func `a host that sends zip bombs gets no decompression for a while`() {
     var bench = Bench { $0.expansionBurstBytes = 100_000 }
     var encoder = LempelZivWelchEncoder()
     var bomb: [UInt8] = []
@@ -108,7 +108,7 @@ import Wire
     #expect(bench.layer.messages.count == 3)
   }
 
-  @Test func overlongNamesAreNotPassedOn() {
+  @Test func `overlong names are not passed on`() {
     var bench = Bench()
     bench.alive("b", 2)
     let name = [UInt8](repeating: 65, count: 513)
@@ -129,7 +129,7 @@ import Wire
     #expect(bench.machine.statistics[.unusable] == 3)
   }
 
-  @Test func aQueueRejectsMessagesTooLargeForAPacket() {
+  @Test func `a queue rejects messages too large for a packet`() {
     var queue = BroadcastQueue(maximumEntries: 10, maximumMessageBytes: 100)
     let token = BroadcastQueue.Token(number: 1)
     queue.add([UInt8](repeating: 0, count: 101), token: token)

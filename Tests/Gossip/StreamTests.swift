@@ -24,7 +24,7 @@ import Wire
   }
 
   @Test(arguments: [1, 3, 50, 100_000], [false, true])
-  func exchangesStateInAnyChunks(chunk: Int, isCompressed: Bool) {
+  func `exchanges state in chunks of any size`(chunk: Int, isCompressed: Bool) {
     var bench = Bench()
     let id = bench.accept()
     let plain = state([("b", 2), ("c", 3)])
@@ -41,7 +41,7 @@ import Wire
     #expect(!bench.machine.owns(id))
   }
 
-  @Test func joinsThroughADial() throws {
+  @Test func `joins through a dial`() throws {
     var server = Bench()
     server.alive("c", 3)
     var client = Bench {
@@ -66,7 +66,7 @@ import Wire
     #expect(serverEvents == ["joined c", "joined b"])
   }
 
-  @Test func talkingToOurselvesIsNotAJoin() {
+  @Test func `talking to ourselves is not a join`() {
     var bench = Bench()
     bench.machine.exchange(
       with: Bench.peer, isJoin: true, token: ExchangeToken(number: 1), at: bench.now, effects: &bench.effects)
@@ -76,7 +76,7 @@ import Wire
     #expect(bench.layer.outcomes == [.reachedOurselves])
   }
 
-  @Test func rejectsTheWholeExchangeForOneIncompatibleOrUnwantedPeer() {
+  @Test func `rejects the whole exchange for one incompatible or unwanted peer`() {
     var bench = Bench()
     var future = ProtocolVersions.nomad
     future.delegateMin = 5
@@ -96,7 +96,7 @@ import Wire
     #expect(syncEvents == ["joined c"])
   }
 
-  @Test func nodesReportedDeadInAnExchangeAreOnlySuspected() {
+  @Test func `nodes reported dead in an exchange are only suspected`() {
     var bench = Bench()
     bench.alive("b", 2)
     bench.alive("c", 3)
@@ -139,7 +139,7 @@ import Wire
     #expect(bench.layer.takeLines() == ["dead b"])
   }
 
-  @Test func answersAStreamPing() {
+  @Test func `answers a stream ping`() {
     var bench = Bench()
     let id = bench.accept()
     var ping: [UInt8] = []
@@ -156,7 +156,7 @@ import Wire
     #expect(silence.bytes.isEmpty && silence.isEnded)
   }
 
-  @Test func takesUserMessagesFromStreams() {
+  @Test func `accepts user messages from streams`() {
     var bench = Bench()
     let id = bench.accept()
     bench.stream(id, hex("0881aa557365724d73674c656e05") + utf8("he"))
@@ -173,7 +173,7 @@ import Wire
       + "757f971d82d7d8755d2feb46ddc4ca7182d1ab825aac",
     "0982a4416c676f01a3427566a700830811483020", "0982a4416c676f00a3427566a3000302", "0982a4416c676f00a3427566a3ffffff",
   ])
-  func reportsInvalidEnvelopes(text: String) {
+  func `reports invalid envelopes`(text: String) {
     var bench = Bench()
     let id = bench.accept()
     bench.stream(id, hex(text))
@@ -188,7 +188,7 @@ import Wire
     "0683a44a6f696ec3a54e6f646573ce7fffffffac5573657253746174654c656e00",
     "0683a44a6f696ec3a54e6f64657300ac5573657253746174654c656ece7fffffff", "63", "070100", "06a3616263",
   ])
-  func closesSilentlyOnInvalidBodies(text: String) {
+  func `closes silently on invalid bodies`(text: String) {
     var bench = Bench()
     let id = bench.accept()
     bench.stream(id, hex(text))
@@ -198,7 +198,7 @@ import Wire
     #expect(bench.machine.nodes.count == 1)
   }
 
-  @Test func limitsTheTimeAndTheNumberOfStreams() {
+  @Test func `limits the duration and number of streams`() {
     var bench = Bench {
       $0.maximumStreamsPerHost = 4; $0.maximumStreams = 6
     }
@@ -218,7 +218,7 @@ import Wire
     #expect(!bench.machine.owns(ids[0]))
   }
 
-  @Test func givesUpOnAnEndlessValue() {
+  @Test func `gives up on an endless value`() {
     var bench = Bench()
     let id = bench.accept()
     // One node is announced, and its map never ends.

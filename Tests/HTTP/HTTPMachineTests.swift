@@ -70,7 +70,7 @@ struct HTTPBench {
 @Suite struct HTTPMachineTests {
   static let get = "GET /v1/nodes?prefix=ab%20c&stale&x=1+2 HTTP/1.1\r\nHost: h\r\nX-Nomad-Token: t \r\n\r\n"
 
-  @Test func readsARequestInChunksOfAnySize() throws {
+  @Test func `reads a request in chunks of any size`() throws {
     let put = "PUT /v1/system/gc HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello"
     let chunked =
       "PUT /v1/x HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n2;e=1\r\nde\r\n0\r\nT: v\r\n\r\n"
@@ -99,7 +99,7 @@ struct HTTPBench {
     }
   }
 
-  @Test func keepsAnswersInTheOrderOfPipelinedReads() {
+  @Test func `responds to pipelined reads in order`() {
     var bench = HTTPBench()
     let id = bench.accept()
     bench.feed(
@@ -115,7 +115,7 @@ struct HTTPBench {
         + "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n3")
   }
 
-  @Test func aWriteWaitsForEarlierReadsAndDelaysLaterRequests() {
+  @Test func `a write waits for earlier reads and delays later requests`() {
     var bench = HTTPBench()
     let id = bench.accept()
     bench.feed(
@@ -136,7 +136,7 @@ struct HTTPBench {
     #expect(bench.machine.connectionCount == 0)
   }
 
-  @Test func answersOlderClientsInTheirVersion() {
+  @Test func `answers older clients in their version`() {
     var bench = HTTPBench()
     let id = bench.accept()
     bench.feed(id, "GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
@@ -148,7 +148,7 @@ struct HTTPBench {
     #expect(bench.closed == [id])
   }
 
-  @Test func asksForTheBodyOnce() {
+  @Test func `asks for the body once`() {
     var bench = HTTPBench()
     let id = bench.accept()
     bench.feed(id, "PUT /a HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n")
@@ -159,7 +159,7 @@ struct HTTPBench {
     #expect(bench.requests().first?.1.body == Array("xy".utf8))
   }
 
-  @Test func headResponsesHaveNoBody() {
+  @Test func `HEAD responses have no body`() {
     var bench = HTTPBench()
     let id = bench.accept()
     bench.feed(id, "HEAD /a HTTP/1.1\r\nHost: h\r\n\r\n")
@@ -197,7 +197,7 @@ struct HTTPBench {
       "431 Request Header Fields Too Large", "431 Request Header Fields Too Large"
     ),
   ])
-  func rejectsWithGosMessagesAndCloses(input: String, line: String, body: String) {
+  func `rejects with Go's messages and closes`(input: String, line: String, body: String) {
     var bench = HTTPBench()
     let id = bench.accept()
     bench.feed(id, input)
@@ -209,7 +209,7 @@ struct HTTPBench {
     #expect(bench.machine.connectionCount == 0)
   }
 
-  @Test func answersValidRequestsBeforeRejectingTheRest() {
+  @Test func `answers valid requests before rejecting the rest`() {
     var bench = HTTPBench()
     let id = bench.accept()
     bench.feed(id, Self.get + "nonsense\r\n\r\n")
@@ -220,7 +220,7 @@ struct HTTPBench {
     #expect(bench.closed == [id])
   }
 
-  @Test func aChunkedBodyIsLimitedToo() {
+  @Test func `a chunked body is limited too`() {
     var limits = HTTPLimits()
     limits.bodies.ordinaryBytes = 10
     var bench = HTTPBench(limits: limits)
@@ -229,7 +229,7 @@ struct HTTPBench {
     #expect(bench.sent(id).hasPrefix("HTTP/1.1 413 "))
   }
 
-  @Test func forgetsAPeerThatDisconnected() {
+  @Test func `forgets a peer that disconnected`() {
     var bench = HTTPBench()
     let id = bench.accept()
     bench.feed(id, Self.get)
@@ -242,7 +242,7 @@ struct HTTPBench {
     #expect(bench.machine.takeEvents().isEmpty)
   }
 
-  @Test func limitsTheConnectionsOfOneAddress() {
+  @Test func `limits the connections of one address`() {
     var limits = HTTPLimits()
     limits.connectionsPerAddress = 2
     var bench = HTTPBench(limits: limits)
@@ -262,7 +262,7 @@ struct HTTPBench {
     #expect(bench.requests().count == 1)
   }
 
-  @Test func limitsPipelinedRequests() {
+  @Test func `limits pipelined requests`() {
     var bench = HTTPBench()
     let id = bench.accept()
     for _ in 0..<8000 { bench.feed(id, Self.get) }
@@ -281,7 +281,7 @@ struct HTTPBench {
     #expect(bench.paused.isEmpty)
   }
 
-  @Test func disconnectsAPeerThatStopsSending() {
+  @Test func `disconnects a peer that stops sending`() {
     var bench = HTTPBench()
     let silent = bench.accept()
     let slow = bench.accept()
@@ -314,7 +314,7 @@ struct HTTPBench {
     #expect(bench.machine.connectionCount == 1)
   }
 
-  @Test func onlySnapshotsMayBeLarge() {
+  @Test func `only snapshots may be large`() {
     for (head, isTaken) in [
       ("PUT /v1/operator/snapshot?region=a", true), ("POST /v1/operator/snapshot", true),
       ("GET /v1/operator/snapshot", false), ("PUT /v1/operator/snapshot/x", false),
@@ -328,7 +328,7 @@ struct HTTPBench {
   }
 
   /// One address sends many large bodies: it is disconnected, while the operator's snapshot still arrives.
-  @Test func theAddressThatHoldsMostMemoryIsDisconnected() {
+  @Test func `the address that holds the most memory is disconnected`() {
     var limits = HTTPLimits()
     limits.heldBytes = 100_000
     var bench = HTTPBench(limits: limits)
@@ -345,7 +345,7 @@ struct HTTPBench {
     #expect(bench.aborted.count >= 14 && !bench.aborted.contains(honest))
   }
 
-  @Test func theAddressWithMostConnectionsMakesRoom() {
+  @Test func `the address with the most connections makes room`() {
     var limits = HTTPLimits()
     limits.connections = 10
     var bench = HTTPBench(limits: limits)
@@ -357,7 +357,7 @@ struct HTTPBench {
     #expect(bench.machine.connectionCount == 10)
   }
 
-  @Test func streamsInChunks() {
+  @Test func `streams in chunks`() {
     var bench = HTTPBench()
     let id = bench.accept()
     bench.feed(id, Self.get)
@@ -373,7 +373,7 @@ struct HTTPBench {
     #expect(bench.requests().count == 1)
   }
 
-  @Test func survivesRandomBytes() {
+  @Test func `survives random bytes`() {
     var random = RandomSource(seed: 7)
     for _ in 0..<2000 {
       var bench = HTTPBench()

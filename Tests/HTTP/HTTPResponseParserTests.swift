@@ -4,7 +4,7 @@ import Testing
 @testable import HTTP
 
 @Suite struct HTTPResponseParserTests {
-  @Test func readsResponsesInChunksOfAnySize() throws {
+  @Test func `reads responses in chunks of any size`() throws {
     let text =
       "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 500 Internal Server Error\r\nX-A: b\r\nContent-Length: 2\r\n\r\nno"
       + "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
@@ -24,7 +24,7 @@ import Testing
     }
   }
 
-  @Test func theEndOfTheStreamCompletesAResponseWithoutALength() throws {
+  @Test func `the end of the stream completes a response without a length`() throws {
     var parser = HTTPClient()
     var offset = 0
     #expect(try parser.parse(Array("HTTP/1.0 400 Bad Request\r\n\r\nhi".utf8).bytes, from: &offset) == nil)
@@ -37,7 +37,7 @@ import Testing
     #expect(throws: HTTPClient.Failure.truncated) { try none.finish() }
   }
 
-  @Test func rejectsInvalidResponses() {
+  @Test func `rejects invalid responses`() {
     var parser = HTTPClient()
     #expect(throws: HTTPClient.Failure.malformed) {
       var offset = 0

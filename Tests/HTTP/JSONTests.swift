@@ -6,7 +6,7 @@ import Testing
 @Suite struct JSONTests {
   func parse(_ text: String) throws(JSONError) -> JSONValue { try JSONValue(parsing: Array(text.utf8)) }
 
-  @Test func readsEveryKindOfValue() throws {
+  @Test func `reads every kind of value`() throws {
     let value = try parse(
       #" {"a":[1,-2,18446744073709551615,1.5,1e3],"b":{"c":null,"d":true,"e":false},"f":"\u00e4\ud83d\ude00\n\"/\/"} x"#
     )
@@ -27,7 +27,7 @@ import Testing
     ("-x", "invalid character 'x' in numeric literal"),
     ("1.x", "invalid character 'x' after decimal point in numeric literal"),
   ])
-  func reportsErrorsAsGoDoes(text: String, message: String) {
+  func `reports errors as Go does`(text: String, message: String) {
     do throws(JSONError) {
       _ = try parse(text)
       Issue.record("accepted \(text)")
@@ -36,11 +36,11 @@ import Testing
     }
   }
 
-  @Test func limitsNesting() {
+  @Test func `limits nesting`() {
     #expect(throws: JSONError.tooDeep) { _ = try parse(String(repeating: "[", count: 100_000)) }
   }
 
-  @Test func writesCompactAndPretty() {
+  @Test func `writes compact and pretty output`() {
     let value: JSONValue = ["A": [], "B": ["x": 1.0, "y": [1, "<&>\u{1}"]], "C": .object(JSONObject())]
     #expect(value.text() == #"{"A":[],"B":{"x":1.0,"y":[1,"<&>\u0001"]},"C":{}}"#)
     #expect(
@@ -60,7 +60,7 @@ import Testing
         """)
   }
 
-  @Test func survivesRandomText() {
+  @Test func `survives random text`() {
     var random = RandomSource(seed: 3)
     let alphabet = Array(#"{}[]",:\u0aeE+-.1tfn "#.utf8)
     for _ in 0..<20_000 {
@@ -69,7 +69,7 @@ import Testing
     }
   }
 
-  @Test func cleansPathsAsGoDoes() {
+  @Test func `cleans paths as Go does`() {
     #expect("//v1/nodes".cleanedPath == "/v1/nodes")
     #expect("/v1/./nodes/../x/".cleanedPath == "/v1/x/")
     #expect("/../..".cleanedPath == "/")

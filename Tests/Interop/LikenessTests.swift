@@ -11,19 +11,21 @@ struct LikenessTests {
 
   init() throws { directory = try TemporaryDirectory(prefix: "interop-likeness") }
 
-  @Test func theSameBytesGetTheSameAnswers() throws { try compare(keys: []) { try $0.play() } }
+  @Test func `the same bytes get the same answers`() throws { try compare(keys: []) { try $0.play() } }
 
-  @Test func theSameSealedBytesGetTheSameAnswers() throws {
+  @Test func `the same encrypted bytes get the same answers`() throws {
     try compare(keys: [[UInt8](repeating: 1, count: 32)]) { try $0.playSealed() }
   }
 
-  @Test func theyJoinSpeakAndLeaveAlike() throws { try compare(keys: []) { try $0.playJourney() } }
+  @Test func `both kinds join, send events and leave the same way`() throws {
+    try compare(keys: []) { try $0.playJourney() }
+  }
 
-  @Test func theyLoseASilentMemberAlike() throws { try compare(keys: []) { try $0.playDeath() } }
+  @Test func `both kinds detect a silent member the same way`() throws { try compare(keys: []) { try $0.playDeath() } }
 
   /// The only intended difference: memberlist counts a member that reads about a suspicion as another accuser, which
   /// shortens its timeouts more than the evidence justifies. Ours only counts members whose own probes failed.
-  @Test func onlyMemberlistCountsHearsay() throws {
+  @Test func `only memberlist counts second-hand suspicions`() throws {
     let (theirs, ours) = try transcripts(keys: []) { try $0.playRepeatedSuspicion() }
     let suspicion = "suspicion: suspect victim 1 from speaker"
     #expect(theirs == [suspicion, "suspicion in a list: suspect victim 1 from target"])

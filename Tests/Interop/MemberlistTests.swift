@@ -52,7 +52,7 @@ struct MemberlistTests {
     }
   }
 
-  @Test func fiftyMembersAgreeAfterChurnAndNoise() throws {
+  @Test func `fifty members agree after churn and noise`() throws {
     let pool = try MemberPool(47, program: program, in: directory, on: stage)
     let machines = [try machine("machine1"), try machine("machine2"), try machine("machine3")]
     for (number, machine) in machines.enumerated() {
@@ -87,7 +87,7 @@ struct MemberlistTests {
     try agree(pool, [machines[0], machines[2]], goRunning: 45, on: names, "ours has left")
   }
 
-  @Test func statesOfThousandsOfMembersPassBothWays() throws {
+  @Test func `states with thousands of members are exchanged both ways`() throws {
     let count = 5000
     let pool = try MemberPool(1, program: program, in: directory, on: stage)
     let first = try machine("machine1")

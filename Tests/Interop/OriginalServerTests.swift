@@ -23,7 +23,7 @@ struct OriginalServerTests {
     arguments: [
       Mixture(kinds: [.original, .nomadd, .nomadd]), Mixture(kinds: [.original, .original, .nomadd]),
     ], orders)
-  func aMixedRegionFormsInEveryOrder(mixture: Mixture, order: [Int]) throws {
+  func `a mixed region forms in every order`(mixture: Mixture, order: [Int]) throws {
     let region = try MixedRegion()
     for kind in mixture.kinds { try region.add(kind, expect: 3) }
     for number in order {
@@ -40,7 +40,7 @@ struct OriginalServerTests {
     #expect(!authors.isEmpty)
   }
 
-  @Test func moreServersThanExpectedFormOneRegion() throws {
+  @Test func `more servers than expected form one region`() throws {
     let region = try MixedRegion()
     for kind in [RegionServer.Kind.nomadd, .original, .nomadd, .original, .nomadd] { try region.add(kind, expect: 3) }
     for server in region.servers { try region.start(server) }
@@ -55,7 +55,7 @@ struct OriginalServerTests {
     Mixture(kinds: [.original, .nomadd, .nomadd]), Mixture(kinds: [.original, .original, .nomadd]),
     Mixture(kinds: [.original, .nomadd, .nomadd], protocolVersion: 2),
   ])
-  func leadersOfEitherKindDieUnderLoad(mixture: Mixture) throws {
+  func `leaders of either kind die under load`(mixture: Mixture) throws {
     let region = try MixedRegion()
     for kind in mixture.kinds { try region.add(kind, expect: 3, protocolVersion: mixture.protocolVersion) }
     for server in region.servers { try region.start(server) }
@@ -98,7 +98,7 @@ struct OriginalServerTests {
   @Test(arguments: [
     Mixture(kinds: [.original, .nomadd, .nomadd]), Mixture(kinds: [.original, .original, .nomadd]),
   ])
-  func aMixedRegionComesBackWhenAllAreStartedAgain(mixture: Mixture) throws {
+  func `a mixed region recovers from a full restart`(mixture: Mixture) throws {
     let region = try MixedRegion()
     for kind in mixture.kinds { try region.add(kind, expect: 3) }
     for server in region.servers { try region.start(server) }
@@ -116,7 +116,7 @@ struct OriginalServerTests {
   }
 
   /// The stand-in alone, with a log that starts after a snapshot; then one of our servers without bootstrap_expect.
-  @Test func nomadAdmitsPromotesAndCallsUsHealthy() throws {
+  @Test func `Nomad admits and promotes us and reports us healthy`() throws {
     let region = try MixedRegion()
     let original = try region.add(.original, expect: 1, options: ["-trailing", "1"])
     try region.start(original)
@@ -156,7 +156,7 @@ struct OriginalServerTests {
   }
 
   /// Our server alone, with a log that starts after a snapshot; then the stand-in.
-  @Test func weAdmitAndPromoteNomad() throws {
+  @Test func `we admit and promote Nomad`() throws {
     let region = try MixedRegion()
     let ours = try region.add(
       .nomadd, expect: 1, extra: "raft_snapshot_threshold = 50\n  raft_trailing_logs = 10")
@@ -184,7 +184,7 @@ struct OriginalServerTests {
   }
 
   /// Drains and eligibility changes through our server while the stand-in leads.
-  @Test func ordersAreForwardedToNomad() throws {
+  @Test func `operator requests are forwarded to Nomad`() throws {
     let region = try MixedRegion()
     let original = try region.add(.original, expect: 1)
     try region.start(original)
@@ -210,7 +210,7 @@ struct OriginalServerTests {
   }
 
   /// Registrations for each region arrive at a server of the other one.
-  @Test func twoRegionsForwardToEachOther() throws {
+  @Test func `two regions forward to each other`() throws {
     let region = try MixedRegion()
     let west = try region.add(.original, expect: 1, options: ["-region", "west"])
     let ours = try region.add(.nomadd, expect: 1)

@@ -17,7 +17,7 @@ struct RPCTests {
     "heartbeats", "blocking", "pipelined", "half-close", "streams", "windows", "reverse", "hostile", "old-modes",
   ]
 
-  @Test(arguments: scenarios) func aGoClientIsServed(scenario: String) throws {
+  @Test(arguments: scenarios) func `a Go client is served`(scenario: String) throws {
     let directory = try TemporaryDirectory(prefix: "nomadd-go")
     let stage = Stage()
     let program = try GoClient.build(in: directory, on: stage)

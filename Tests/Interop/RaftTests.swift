@@ -22,7 +22,7 @@ struct RaftTests {
     Mixture(go: 3, ours: 2, protocolVersion: 3), Mixture(go: 2, ours: 3, protocolVersion: 3),
   ]
 
-  @Test(arguments: mixtures) func aMixedQuorumSurvivesItsLeaders(mixture: Mixture) throws {
+  @Test(arguments: mixtures) func `a mixed quorum survives the loss of its leaders`(mixture: Mixture) throws {
     let quorum = try MixedQuorum(
       go: mixture.go, ours: mixture.ours, protocolVersion: mixture.protocolVersion)
     try quorum.bootstrap()
@@ -60,7 +60,7 @@ struct RaftTests {
   /// each kind has led; ours transfers leadership, because with two of ours one of them would win every election.
   @Test(arguments: [
     Mixture(go: 2, ours: 1, protocolVersion: 2), Mixture(go: 1, ours: 2, protocolVersion: 2),
-  ]) func protocolTwoWorksToo(mixture: Mixture) throws {
+  ]) func `protocol 2 works too`(mixture: Mixture) throws {
     let quorum = try MixedQuorum(
       go: mixture.go, ours: mixture.ours, protocolVersion: mixture.protocolVersion)
     try quorum.bootstrap()
@@ -85,7 +85,7 @@ struct RaftTests {
   @Test(arguments: [
     Mixture(go: 1, ours: 2, protocolVersion: 3), Mixture(go: 3, ours: 2, protocolVersion: 3),
     Mixture(go: 2, ours: 3, protocolVersion: 3),
-  ]) func snapshotsTravelBothWays(mixture: Mixture) throws {
+  ]) func `snapshots are transferred both ways`(mixture: Mixture) throws {
     var limits = RaftLimits()
     limits.trailingEntries = 4
     limits.snapshotThreshold = 32

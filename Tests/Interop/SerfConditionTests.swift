@@ -11,7 +11,7 @@ struct SerfConditionTests {
 
   init() throws { pool = try MixedPool() }
 
-  @Test func nobodyIsSuspectedWhenNothingHappens() throws {
+  @Test func `no member is suspected in an idle pool`() throws {
     let (agents, machines) = try pool.formed(agents: 2, machines: 2)
     try stage.run(for: .seconds(15))
     #expect(machines.allSatisfy { $0.suspicions == 0 && $0.dropped == 0 })
@@ -21,7 +21,7 @@ struct SerfConditionTests {
   }
 
   /// UDP packets do not reach the machine, but TCP does: it stays a member, and the agent reports the problem.
-  @Test func aMemberWithoutUDPStays() throws {
+  @Test func `a member without UDP stays in the pool`() throws {
     let (agents, machines) = try pool.formed(agents: 1, machines: 2)
     machines[0].blockDatagrams(true)
     try stage.wait("the agent's log line about TCP", within: .seconds(60), state: { agents[0].log }) {
@@ -35,7 +35,7 @@ struct SerfConditionTests {
   }
 
   /// With only two members, the frozen one learns that it was declared dead when it wakes, and refutes that.
-  @Test func aFrozenAgentComesBack() throws {
+  @Test func `a frozen agent comes back`() throws {
     let (agents, machines) = try pool.formed(agents: 1, machines: 1)
     agents[0].freeze()
     try stage.wait("the frozen agent's death", within: .seconds(60), state: { "\(machines[0].view)" }) {
@@ -45,7 +45,7 @@ struct SerfConditionTests {
     try pool.agree(agents + machines, on: ["serf1": "alive", "machine1": "alive"], "the agent is back")
   }
 
-  @Test func aQuickRestartIsNoFailure() throws {
+  @Test func `a quick restart does not count as a failure`() throws {
     let (agents, machines) = try pool.formed(agents: 2, machines: 2)
     let all: [any PoolMember] = agents + machines
     let wanted = Dictionary(uniqueKeysWithValues: all.map { ($0.name, "alive") })
@@ -59,7 +59,7 @@ struct SerfConditionTests {
   }
 
   /// Each kind forces out members of each kind; all members forget those that are pruned.
-  @Test func failedMembersAreForcedOut() throws {
+  @Test func `failed members are forced out`() throws {
     // Four witnesses agree on a death within seconds; two would wait for half a minute.
     let (agents, machines) = try pool.formed(agents: 4, machines: 4)
     let rest: [any PoolMember] = [agents[0], agents[1], machines[0], machines[1]]
@@ -86,7 +86,7 @@ struct SerfConditionTests {
   }
 
   /// A second member of either kind with a name that is in use: the first one keeps the name.
-  @Test func aNameThatIsTakenStaysWhereItIs() throws {
+  @Test func `a name in use stays with its first owner`() throws {
     let (agents, machines) = try pool.formed(agents: 2, machines: 2)
     let impostors = [try pool.machine("serf1"), try pool.machine("machine1")]
     let double = try pool.agent("machine2")
@@ -102,7 +102,7 @@ struct SerfConditionTests {
     }
   }
 
-  @Test(.enabled(if: Loopback.hasIPv6, "needs IPv6 on loopback")) func aPoolOfIPv6() throws {
+  @Test(.enabled(if: Loopback.hasIPv6, "needs IPv6 on loopback")) func `a pool works over IPv6`() throws {
     func place() throws -> SocketAddress { SocketAddress(Loopback.ipv6, port: try Loopback.freePort()) }
     let agents = [try pool.agent("serf1", at: try place()), try pool.agent("serf2", at: try place())]
     let machines = [try pool.machine("machine1", at: try place()), try pool.machine("machine2", at: try place())]

@@ -12,7 +12,7 @@ struct SerfServiceTests {
   static func key(_ byte: UInt8, bytes: Int = 16) -> [UInt8] { [UInt8](repeating: byte, count: bytes) }
   static func text(_ key: [UInt8]) -> String { Base64.encode(key.bytes) }
 
-  @Test(arguments: [16, 32]) func keysAreRotatedFromBothSides(bytes: Int) throws {
+  @Test(arguments: [16, 32]) func `keys are rotated from both sides`(bytes: Int) throws {
     let keys = (1...3).map { Self.key(UInt8($0), bytes: bytes) }
     let pool = try MixedPool(key: keys[0])
     let stage = pool.stage
@@ -52,7 +52,7 @@ struct SerfServiceTests {
     #expect(try returned.join(agents[1].address, on: stage).allSatisfy(\.isSuccess))
   }
 
-  @Test func queriesAreAnsweredBothWaysDirectlyAndThroughRelays() throws {
+  @Test func `queries are answered both ways, directly and through relays`() throws {
     let pool = try MixedPool()
     let stage = pool.stage
     let (agents, machines) = try pool.formed(agents: 2, machines: 2)
@@ -85,7 +85,7 @@ struct SerfServiceTests {
     #expect(machines[1].answers.map { $0.filter { $0 != "\n" } } == ["serf2: load of serf2"])
   }
 
-  @Test func agentsAndMachinesKnowHowFarTheyAreApart() throws {
+  @Test func `agents and machines estimate their distance`() throws {
     let pool = try MixedPool()
     let stage = pool.stage
     let (agents, machines) = try pool.formed(agents: 1, machines: 2)

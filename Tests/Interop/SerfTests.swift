@@ -11,7 +11,7 @@ struct SerfTests {
 
   init() throws { pool = try MixedPool() }
 
-  @Test func joinsTagsAndEventsWorkBothWays() throws {
+  @Test func `joins, tags and events work both ways`() throws {
     let serf = try pool.agent("serf1", tags: ["role": "web", "zone": "a"])
     let first = try pool.machine("machine1", tags: ["role": "nomad", "id": "1"])
     let second = try pool.machine("machine2", tags: ["role": "nomad", "id": "2"])
@@ -43,7 +43,7 @@ struct SerfTests {
     }
   }
 
-  @Test func leavesAreNoFailures() throws {
+  @Test func `leaves do not count as failures`() throws {
     let agents = [try pool.agent("serf1"), try pool.agent("serf2")]
     let machines = [try pool.machine("machine1"), try pool.machine("machine2")]
     try pool.ready(agents)
@@ -62,7 +62,7 @@ struct SerfTests {
     try pool.agree([agents[0], machines[0]], on: wanted, "the agent has left")
   }
 
-  @Test func crashesAreNoticedAndHealByRestart() throws {
+  @Test func `crashes are detected and healed by a restart`() throws {
     // With four witnesses a death is certain sooner than with two.
     let (agents, machines) = try pool.formed(agents: 3, machines: 3)
     let everybody: [any PoolMember] = agents + machines
@@ -83,7 +83,7 @@ struct SerfTests {
     try pool.agree(everybody, on: wanted, "both are back")
   }
 
-  @Test func aMixedPoolAgreesAfterChurn() throws {
+  @Test func `a mixed pool agrees after churn`() throws {
     let agents = try (1...3).map { try pool.agent("serf\($0)", tags: ["kind": "agent"]) }
     let machines = try (1...3).map { try pool.machine("machine\($0)", tags: ["kind": "machine"]) }
     try pool.ready(agents)

@@ -49,7 +49,7 @@ enum Corpus {
     }
   }
 
-  /// Where two values differ first.
+  /// The first difference between two values.
   static func difference(_ ours: JSONValue?, _ theirs: JSONValue?, at path: String = "") -> String? {
     if ours == theirs { return nil }
     if let a = ours?.object, let b = theirs?.object {

@@ -41,7 +41,7 @@ import Testing
     }
   }
 
-  @Test func `expressions have the values that Nomad gives them`() throws {
+  @Test func `expressions evaluate as in Nomad`() throws {
     let lines = try Corpus.lines("expressions.jsonl")
     var agreed = 0
     for line in lines {

@@ -3,11 +3,11 @@ import Testing
 
 @testable import JobFile
 
-/// What the recorded expressions do not reach.
+/// Cases that the recorded expressions do not cover.
 @Suite struct FunctionTests {
   private func yaml(_ text: String) throws -> String { try YAMLReader.value(text).jsonText }
 
-  @Test func `reads YAML as people write it`() throws {
+  @Test func `reads typical hand-written YAML`() throws {
     let text = """
       # a comment
       version: "3"   # another
@@ -66,15 +66,15 @@ import Testing
     }
   }
 
-  @Test func `patterns of paths`() {
+  @Test func `path patterns are matched`() {
     #expect(PathText.matches("a/b/c.txt", "**/*.txt"))
     #expect(PathText.matches("c.txt", "**/*.txt"))
     #expect(!PathText.matches("a/c.txt", "*.txt"))
     #expect(PathText.matches("a/c.txt", "{b,a}/[a-c].t?t"))
     #expect(!PathText.matches("a/d.txt", "a/[^d].txt"))
     #expect(!PathText.matches(String(repeating: "a", count: 200), String(repeating: "*a", count: 100) + "b"))
-    #expect(PathText.clean("/a//./b/../../../c/") == "/c")
-    #expect(PathText.clean("../a/..") == "..")
+    #expect("/a//./b/../../../c/".normalizedPath == "/c")
+    #expect("../a/..".normalizedPath == "..")
   }
 
   @Test func `numbers keep their digits`() throws {
@@ -92,11 +92,11 @@ import Testing
     #expect(Number("1_000") == nil && Number(" 1") == nil && Number("") == nil && Number(".") == nil)
   }
 
-  @Test func `times across the ends of years`() throws {
+  @Test func `time arithmetic crosses year boundaries`() throws {
     let hour = Interval.seconds(3600)
-    #expect(try Timestamp("2023-12-31T23:30:00.5-01:00").adding(hour).text == "2024-01-01T00:30:00-01:00")
-    #expect(try Timestamp("2024-03-01T00:30:00Z").adding(.zero - hour).text == "2024-02-29T23:30:00Z")
-    #expect(try Timestamp("1900-01-01T00:00:00Z").weekday == 1)
-    #expect(throws: Timestamp.Mistake.self) { try Timestamp("2023-02-29T00:00:00Z") }
+    #expect(try DateTime("2023-12-31T23:30:00.5-01:00").adding(hour).text == "2024-01-01T00:30:00-01:00")
+    #expect(try DateTime("2024-03-01T00:30:00Z").adding(.zero - hour).text == "2024-02-29T23:30:00Z")
+    #expect(try DateTime("1900-01-01T00:00:00Z").weekday == 1)
+    #expect(throws: DateTime.ParseError.self) { try DateTime("2023-02-29T00:00:00Z") }
   }
 }

@@ -47,7 +47,7 @@ import Testing
     #expect(error(locals + "}\njob \"x\" {}\n").contains("Too much to compute"))
   }
 
-  @Test func `loops in loops end`() {
+  @Test func `nested loops are cut short`() {
     let loop = "[for a in range(1000): [for b in range(1000): [for c in range(1000): a]]]"
     #expect(error(config(loop)).contains("Too much to compute"))
     #expect(error(config("try(\(loop), 1)")).contains("Too much to compute"))
@@ -87,8 +87,8 @@ import Testing
     _ = error(config(expression))
   }
 
-  /// Every beginning of a file, and every file with a piece missing, gives a job or a message.
-  @Test func `broken files are read to the end`() throws {
+  /// Every prefix of a file, and every file with a piece missing, produces a job or an error.
+  @Test func `parsing a broken file always terminates`() throws {
     var random = RandomSource(seed: 7)
     for line in try Corpus.lines("language.jsonl") {
       let bytes = Corpus.bytes(line)

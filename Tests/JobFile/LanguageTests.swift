@@ -29,7 +29,7 @@ import Testing
     }
   }
 
-  @Test func `the command names the file, unless it is JSON for the API`() {
+  @Test func `errors name the file, unless it is JSON for the API`() {
     var request = JobFileRequest("x.hcl", "a = 1")
     #expect(commandText(request).hasPrefix("Error parsing job file from x.hcl:\nx.hcl:1,1-2: Unsupported argument"))
     request.format = .api
@@ -44,7 +44,7 @@ import Testing
     }
   }
 
-  @Test func `job files mean what they mean to Nomad`() throws {
+  @Test func `job files are interpreted as in Nomad`() throws {
     let lines = try Corpus.lines("language.jsonl")
     var agreed = 0
     for line in lines {

@@ -9,8 +9,8 @@ import Testing
 /// Third-party job files are not in this repository. Set NOMADD_JOB_FILES to a directory with `N.nomad.hcl`, `N.json`
 /// (from `nomad job run -output`), `N.canonical.json`, `N.error` and `N.vars`.
 ///
-/// With both `N.error` and `N.json` the error is the answer alone, and the output the answer with `N.vars`, in the
-/// directory `cwd` beside.
+/// If both `N.error` and `N.json` exist, the error is the result for the file alone, and the output is the result with
+/// `N.vars`, in the sibling directory `cwd`.
 @Suite struct PublicJobFileTests {
   static let folder = ProcessInfo.processInfo.environment["NOMADD_JOB_FILES"]
 
@@ -95,7 +95,7 @@ import Testing
     print("conformance: \(subject): \(agreed) of \(files.count) agree")
   }
 
-  @Test(.enabled(if: folder != nil)) func `public job files give the same jobs and mistakes`() throws {
+  @Test(.enabled(if: folder != nil)) func `public job files produce the same jobs and errors`() throws {
     try check("public job files", ".nomad.hcl", parsingDifference)
     try check("canonical jobs", ".canonical.json", canonicalDifference)
   }

@@ -15,7 +15,7 @@ import Testing
     return Admission(settings: settings)
   }
 
-  @Test func `posted jobs become what the real server stores`() throws {
+  @Test func `posted jobs are stored as Nomad stores them`() throws {
     let results = try Self.cases.map { entry in
       let posted = try #require(entry["posted"]?.object)
       var stored = try Self.admission(for: entry).canonicalize(posted)
@@ -26,7 +26,7 @@ import Testing
     Corpus.check("stored jobs", results)
   }
 
-  @Test func `parsed jobs become what the real server answers with defaults`() throws {
+  @Test func `parsed jobs get the same defaults as in Nomad`() throws {
     let results = try Self.cases.filter { $0["canonical"] != nil }.map { entry in
       let posted = try #require(entry["posted"]?.object)
       let canonical = try Self.admission(for: entry).canonical(posted)
@@ -45,7 +45,7 @@ import Testing
     for (name, differences) in results { #expect(differences == [], "\(name)") }
   }
 
-  @Test func `a submitted job becomes the same stored one`() throws {
+  @Test func `a submitted job produces the same stored job`() throws {
     let results = try Self.cases.map { entry in
       let admission = Self.admission(for: entry)
       let posted = try #require(entry["posted"]?.object)

@@ -6,7 +6,7 @@ import Testing
 @Suite struct ChildrenTests {
   static let now = WallTime(unixNanoseconds: 1_797_496_693_000_000_000)
 
-  @Test func `children look like those of the real server`() throws {
+  @Test func `child jobs match Nomad's`() throws {
     let results = try Corpus.lines("children.jsonl").map { entry in
       let parent = StoredJob(try #require(entry["parent"]?.object))
       var random = RandomSource(seed: 1)
@@ -37,7 +37,7 @@ import Testing
     return try parent.dispatched(DispatchRequest(body), now: now, using: &random)
   }
 
-  @Test func `a child is named by its parent, a prefix, the time and chance`() throws {
+  @Test func `a child's ID consists of its parent, a prefix, the time and a random suffix`() throws {
     let child = try Self.dispatch(["IdPrefixTemplate": "nice", "Priority": 70], to: try Self.parent([:]))
     let id = try #require(child["ID"]?.string)
     #expect(id.hasPrefix("web/dispatch-nice-1797496693-") && id.utf8.count == 37)
@@ -45,7 +45,7 @@ import Testing
     #expect(try Self.parent([:]).launched(at: 1_797_496_000, now: Self.now)["ID"] == "web/periodic-1797496000")
   }
 
-  @Test func `what is given goes over what the parent has`() throws {
+  @Test func `dispatched values override the parent's`() throws {
     let parent = try Self.parent(["MetaOptional": ["b", "c"]])
     let child = try Self.dispatch(["Meta": ["b": "3", "c": "4"], "Payload": "aGVsbG8="], to: parent)
     #expect(child["Meta"] == ["a": "1", "b": "3", "c": "4"])
@@ -59,7 +59,7 @@ import Testing
       do {
         _ = try Self.dispatch(body, to: parent)
         return nil
-      } catch let refusal as JobRefusal {
+      } catch let refusal as JobRejection {
         return refusal.text
       }
     }
@@ -74,10 +74,10 @@ import Testing
     ]
     for (body, rules, text) in cases { #expect(try refusal(body, rules) == text) }
     let plain = StoredJob(try StoredJobTests.job([:]))
-    #expect(throws: JobRefusal("Specified job \"web\" is not a parameterized job")) {
+    #expect(throws: JobRejection("Specified job \"web\" is not a parameterized job")) {
       try Self.dispatch([:], to: plain)
     }
     let stopped = StoredJob(try StoredJobTests.job(["Type": "batch", "ParameterizedJob": [:], "Stop": true]))
-    #expect(throws: JobRefusal("Specified job \"web\" is stopped")) { try Self.dispatch([:], to: stopped) }
+    #expect(throws: JobRejection("Specified job \"web\" is stopped")) { try Self.dispatch([:], to: stopped) }
   }
 }

@@ -15,9 +15,9 @@ enum Corpus {
     }
   }
 
-  /// Compares all cases, prints how many agree, and fails for those that disagree and are not known to.
+  /// Compares all cases, prints how many agree, and fails on any unexpected difference.
   ///
-  /// `known` must shrink, never grow: a case that agrees now has to leave it.
+  /// `known` must shrink, never grow: a case that now agrees must be removed from it.
   static func check(
     _ subject: String, _ cases: [(name: String, differences: [String])], known: [String: String] = [:]
   ) {

@@ -4,8 +4,8 @@ import JobRules
 import Testing
 
 @Suite struct DifferenceTests {
-  /// Nomad gives blocks without an identity, such as constraints, in random order. So they are compared in the order of
-  /// their strings, those of other names between them staying where they are.
+  /// Nomad returns blocks without an identity, such as constraints, in random order. So they are sorted by their
+  /// strings, while blocks with other names keep their positions.
   static func ordered(_ value: JSONValue, list: String = "Objects") -> JSONValue {
     switch value {
     case .object(let object):
@@ -36,7 +36,7 @@ import Testing
     return job
   }
 
-  @Test func `two jobs differ as the real server says`() throws {
+  @Test func `the diff of two jobs matches Nomad's`() throws {
     let results = try Corpus.lines("differences.jsonl").map { entry in
       let old = entry["old"]?.object
       let new = try entry["new"]?.object ?? Self.prepared(entry["posted"], like: old)
@@ -48,7 +48,7 @@ import Testing
     Corpus.check("compared jobs", results)
   }
 
-  @Test func `one change of a job is told as the real server tells it`() throws {
+  @Test func `a single change to a job is reported as in Nomad`() throws {
     let results = try Corpus.lines("changes.jsonl").map { entry in
       let old = try Self.prepared(entry["old"], like: nil)
       var diff = JobDiff(from: old, to: try Self.prepared(entry["posted"], like: old))
@@ -60,7 +60,7 @@ import Testing
     Corpus.check("changes of a job", results)
   }
 
-  /// The recorded short form: what is unchanged or empty is omitted, a field is a list.
+  /// The recorded short form: unchanged or empty values are omitted, and a field is a list.
   static func brief(_ value: JSONValue) -> JSONValue {
     let names = [
       "Annotations": "notes", "Fields": "fields", "ID": "name", "Name": "name", "Objects": "objects",

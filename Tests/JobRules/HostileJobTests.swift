@@ -4,7 +4,7 @@ import JobRules
 import Testing
 
 @Suite struct HostileJobTests {
-  @Test func `values of wrong types are refused in the words of the real server`() {
+  @Test func `values of the wrong type are refused with Nomad's messages`() {
     let cases: [(JSONObject, String)] = [
       (["ID": 5], "number into Go struct field Job.Job.ID of type string"),
       (
@@ -18,7 +18,7 @@ import Testing
     #expect(throws: JobShapeError.self) { try Admission().canonicalize(["ID": "x", "TaskGroups": [nil]]) }
   }
 
-  @Test func `names match without regard to case, and unknown fields survive`() throws {
+  @Test func `names match case-insensitively, and unknown fields survive`() throws {
     let job = try Admission().canonicalize(["id": "x", "taskGroups": [["NAME": "g", "Novelty": ["a": nil]]], "New": 1])
     #expect(job["ID"] == "x" && job["New"] == 1)
     let group = try #require(job["TaskGroups"]?.array?.first)
@@ -37,8 +37,8 @@ import Testing
     #expect(text(scaled) == "Task groups with job type system do not support scaling blocks")
   }
 
-  /// Puts odd values of the right and of wrong types into real jobs and does everything with them.
-  @Test func `no job ends the process`() throws {
+  /// Puts odd values of right and wrong types into real jobs and runs every operation on them.
+  @Test func `no job crashes the process`() throws {
     var random = RandomSource(seed: 20_260_101)
     let jobs = CanonicalFormTests.cases.compactMap { $0["posted"]?.object }
     var accepted = 0

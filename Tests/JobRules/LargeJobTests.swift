@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct LargeJobTests {
   /// A posted job may have very many members; the work must stay linear.
-  @Test func `many members cost time in proportion`() throws {
+  @Test func `time grows linearly with the number of members`() throws {
     var members: [JSONObject.Member] = [.init(name: "ID", value: "x")]
     for index in 0..<10_000 {
       members.append(.init(name: "Stranger\(index)", value: .integer(1)))

@@ -6,7 +6,7 @@ import Testing
 @testable import JobRules
 
 @Suite struct PeriodicTests {
-  /// The zones of the machine; its own is taken to be UTC.
+  /// The host's time zones; the local one is assumed to be UTC.
   static let zones = TimeZones { name in
     name == "Local" ? nil : (try? Data(contentsOf: URL(filePath: "/usr/share/zoneinfo/" + name))).map { [UInt8]($0) }
   }
@@ -30,13 +30,13 @@ import Testing
     #expect(next?.text == "2026-12-\(day)T00:00:00Z")
   }
 
-  @Test func `cron expressions launch when the real server does`() throws {
+  @Test func `cron expressions launch at the same times as in Nomad`() throws {
     let results = try Corpus.lines("cron.jsonl").map { entry in
       let specs = entry["cron"]?.array ?? [entry["cron"] ?? ""]
       let periodic: JSONObject = [
         "Enabled": true, "SpecType": "cron", "Specs": .array(specs), "TimeZone": entry["zone"] ?? "",
       ]
-      let mistakes = PeriodicSchedule.mistakes(in: periodic, zones: Self.zones)
+      let mistakes = PeriodicSchedule.errors(in: periodic, zones: Self.zones)
       let next = try PeriodicSchedule(periodic, zones: Self.zones)?.next(after: Self.moment(entry.text("at")))?.text
       let ours = mistakes.first ?? next ?? "never"
       let real = entry["error"]?.string ?? entry["next"]?.string ?? "never"
@@ -45,7 +45,7 @@ import Testing
     Corpus.check("cron expressions", results)
   }
 
-  @Test func `the clocks are changed in years that the zone database does not list`() throws {
+  @Test func `daylight saving applies in years that the zone database does not list`() throws {
     for (zone, date, launch) in [
       ("Europe/Berlin", "2060-03-27T00:00:00Z", "2060-03-27T12:00:00+01:00"),
       ("Europe/Berlin", "2060-03-28T00:00:00Z", "2060-03-28T12:00:00+02:00"),
@@ -58,7 +58,7 @@ import Testing
     }
   }
 
-  @Test func `a time that clocks show twice is launched twice`() throws {
+  @Test func `a local time that occurs twice launches twice`() throws {
     let schedule = try #require(Self.schedule("30 2 * * *", zone: "Europe/Berlin"))
     let first = try #require(schedule.next(after: try Self.moment("2027-10-30T12:00:00Z")))
     #expect(first.text == "2027-10-31T02:30:00+02:00")
@@ -66,7 +66,7 @@ import Testing
     #expect(second?.text == "2027-10-31T02:30:00+01:00")
   }
 
-  @Test func `names of zones never lead out of their folder`() {
+  @Test func `zone names cannot escape their directory`() {
     let everything = TimeZones { _ in [1] }
     for name in ["../localtime", "/etc/localtime", "Europe/../../x"] {
       #expect(everything.rules(name) == nil)

@@ -13,12 +13,12 @@ import Testing
     do {
       try work()
       return nil
-    } catch let refusal as JobRefusal {
+    } catch let refusal as JobRejection {
       return "\(refusal.status) \(refusal.text)"
     }
   }
 
-  @Test func `wrong requests are refused in the words of the real server`() throws {
+  @Test func `invalid requests are refused with Nomad's messages`() throws {
     let cases: [(JSONObject, String?)] = [
       (["Count": -1, "Target": ["Group": "g"]], "400 scaling action count can't be negative"),
       (["Count": 2, "Target": [:]], "400 missing task group name for scaling action"),
@@ -50,7 +50,7 @@ import Testing
     #expect(!job.hasSameSpecification(as: scaled))
   }
 
-  @Test func `notes of an autoscaler become events`() throws {
+  @Test func `autoscaler messages become events`() throws {
     let request = try ScalingRequest(["Message": "bad", "Error": true, "Target": ["Group": "g"]], job: "web")
     let event = request.event(previousCount: 3, evaluation: nil, now: WallTime(unixNanoseconds: 5))
     #expect(
@@ -60,7 +60,7 @@ import Testing
       ])
   }
 
-  @Test func `a revert makes an old version new`() throws {
+  @Test func `a revert turns an old version into a new one`() throws {
     var old = try StoredJobTests.job(["Priority": 70])
     var current = try StoredJobTests.job([:])
     old["Stable"] = true

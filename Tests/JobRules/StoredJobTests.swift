@@ -11,7 +11,7 @@ import Testing
     return try Admission().canonicalize(job)
   }
 
-  @Test func `a job keeps its kind`() throws {
+  @Test func `a job cannot change its kind`() throws {
     let batch = try Self.job(["Type": "batch"])
     let periodic = try Self.job(["Type": "batch", "Periodic": ["Specs": ["@daily"]]])
     let parameterized = try Self.job(["Type": "batch", "ParameterizedJob": [:]])
@@ -24,7 +24,7 @@ import Testing
     #expect(refusal(batch, parameterized) == "cannot update non-parameterized job to being parameterized")
   }
 
-  @Test func `the wanted index must be that of the stored job`() {
+  @Test func `the enforced index must match the stored job`() {
     #expect(StoredJob.refusal(of: 0, stored: nil) == nil)
     #expect(StoredJob.refusal(of: 3, stored: 3) == nil)
     #expect(StoredJob.refusal(of: 0, stored: 10) == "Enforcing job modify index 0: job already exists")
@@ -33,7 +33,7 @@ import Testing
     #expect(StoredJob.refusal(of: 3, stored: 10) == conflict)
   }
 
-  @Test func `what the server manages makes no new version`() throws {
+  @Test func `server-managed fields do not create a new version`() throws {
     let job = try Self.job([:])
     var stored = job
     stored["Version"] = 4
@@ -44,7 +44,7 @@ import Testing
     #expect(!StoredJob(stored).hasSameSpecification(as: try Self.job(["Stop": true])))
   }
 
-  @Test func `counts and resources can be kept`() throws {
+  @Test func `counts and resources can be preserved`() throws {
     let scaled = try Self.job(["TaskGroups": [["Name": "g", "Count": 5, "Tasks": [["Name": "t", "Driver": "exec"]]]]])
     var new = try Self.job([:])
     StoredJob(scaled).preserve(counts: true, resources: true, in: &new)

@@ -3,16 +3,16 @@ import JobRules
 import Testing
 
 @Suite struct ValidationTests {
-  static let surroundings = Surroundings(
+  static let surroundings = ValidationContext(
     hasNamespace: { ["default", "ops"].contains($0) }, hasNodePool: { ["default", "all"].contains($0) },
     zones: PeriodicTests.zones,
-    regularExpressionMistake: { $0 == "(" ? "error parsing regexp: missing closing ): `(`" : nil })
+    regularExpressionError: { $0 == "(" ? "error parsing regexp: missing closing ): `(`" : nil })
 
   static let known = [
     "reschedule-too-many": "the real server doubles the delay until its number overflows, and advises an interval of 0s"
   ]
 
-  @Test func `mistakes of users are answered in the words of the real server`() throws {
+  @Test func `user errors are reported with Nomad's messages`() throws {
     let results = try Corpus.lines("validation.jsonl").map { entry in
       // The file is there as well (`hcl`), for when it can be parsed here.
       let posted = try #require(entry["posted"]?.object)
@@ -27,7 +27,7 @@ import Testing
     Corpus.check("validation", results, known: Self.known)
   }
 
-  @Test func `jobs that real people run are accepted, with the same warnings`() throws {
+  @Test func `real-world jobs are accepted with the same warnings`() throws {
     let results = try CanonicalFormTests.cases.map { entry in
       let posted = try #require(entry["posted"]?.object)
       let admission = CanonicalFormTests.admission(for: entry)

@@ -14,7 +14,7 @@ import Wire
   }()
 
   /// Values computed by Serf itself.
-  @Test func matchesValuesComputedBySerf() {
+  @Test func `matches values computed by Serf`() {
     let expected: [(rtt: Double, first: Double, second: Double, error: Double, adjustment: Double, height: Double)] = [
       (0.010, -6.493484689592e-04, 1.298696937918e-03, 1.363948743750, 1.569739403637e-04, 2.298696772873e-05),
       (0.012, -1.313827190604e-03, 2.627654381209e-03, 1.238248932718, 3.264701423804e-04, 3.627653818063e-05),
@@ -35,12 +35,12 @@ import Wire
     }
   }
 
-  @Test func survivesARoundTrip() throws {
+  @Test func `a coordinate survives a round trip`() throws {
     #expect(NetworkCoordinate().payload.count == 130)
     #expect(try NetworkCoordinate(payload: Self.other.payload.bytes) == Self.other)
   }
 
-  @Test(arguments: [Double.nan, .infinity, -.infinity]) func rejectsNaNAndInfinities(value: Double) {
+  @Test(arguments: [Double.nan, .infinity, -.infinity]) func `rejects NaN and infinities`(value: Double) {
     for change in 0..<4 {
       var bad = Self.other
       switch change {
@@ -54,7 +54,7 @@ import Wire
     }
   }
 
-  @Test func rejectsAnotherNumberOfDimensions() {
+  @Test func `rejects a different number of dimensions`() {
     var short = Self.other
     short.vector.removeLast()
     let payload = short.payload
@@ -64,7 +64,7 @@ import Wire
     }
   }
 
-  @Test func membersLearnTheirDistance() throws {
+  @Test func `members learn their distance`() throws {
     var network = TestNetwork(seed: 5)
     network.latency = .milliseconds(4)
     for name in ["a", "b", "c"] { network.start(name, lan: true) }

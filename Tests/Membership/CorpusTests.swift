@@ -27,9 +27,9 @@ import Wire
     }
   }()
 
-  @Test func theCorpusIsPresent() { #expect(Self.entries.count >= 35) }
+  @Test func `the corpus is present`() { #expect(Self.entries.count >= 35) }
 
-  @Test(arguments: entries) func nothingHappens(entry: Entry) {
+  @Test(arguments: entries) func `known hostile inputs have no effect`(entry: Entry) {
     for key in [nil, [UInt8](repeating: 9, count: 16)] {
       var effects = Effects(seed: 1)
       var now = Instant.start

@@ -18,7 +18,7 @@ import Testing
   }
 
   @Test(arguments: [[], Array("prod".utf8)])
-  func encryptedPoolForms(label: [UInt8]) {
+  func `an encrypted pool forms`(label: [UInt8]) {
     var network = pool(seed: 1, label: label)
     #expect(network.run(within: .milliseconds(50)) { $0.allSee("a=alive b=alive c=alive") })
     network.run(.minutes(3))
@@ -26,7 +26,7 @@ import Testing
     #expect(network.nodes.allSatisfy { $0.machine.gossip.statistics.dropped == 0 })
   }
 
-  @Test func nodesWithNoKeyOrAnotherKeyStayOut() {
+  @Test func `nodes with no key or a different key are kept out`() {
     for cipher in [nil, FakeCipher(keys: [new])] {
       var network = pool(seed: 2)
       network.run(.seconds(1))
@@ -43,7 +43,7 @@ import Testing
     }
   }
 
-  @Test func keysAreRotatedOnAllMembers() {
+  @Test func `keys are rotated on all members`() {
     var network = pool(seed: 3)
     network.run(.seconds(5))
     func change(_ operation: KeyringOperation) -> KeyringResult? {

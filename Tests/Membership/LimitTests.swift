@@ -6,7 +6,7 @@ import Wire
 
 /// Fills the tables that outsiders can fill.
 @Suite struct LimitTests {
-  @Test func aFullTableForgetsTheNewestFailureNotTheOldest() {
+  @Test func `a full table forgets the newest failure, not the oldest`() {
     var single = Single {
       $0.admission = .anybody
       $0.maximumMembers = 4
@@ -26,7 +26,7 @@ import Wire
     #expect(single.machine.member(named: "flood8") == nil)
   }
 
-  @Test func rememberedEventsAreBoundedInBytes() {
+  @Test func `remembered events are bounded in bytes`() {
     var single = Single {
       $0.admission = .anybody
       $0.maximumRememberedEventBytes = 3000
@@ -42,7 +42,7 @@ import Wire
     #expect(events.count == 3)
   }
 
-  @Test func messagesTooLargeForAPacketAreNotPassedOn() {
+  @Test func `messages too large for a packet are not passed on`() {
     var single = Single { $0.admission = .anybody }
     single.alive("b", 1)
     single.pass(.seconds(5))
@@ -66,7 +66,7 @@ import Wire
   }
 
   /// One Lamport time holds 64 queries; further ones with the same time are not passed on.
-  @Test func queriesOfOneLamportTimeAreBounded() {
+  @Test func `queries per Lamport time are bounded`() {
     var single = Single { $0.admission = .anybody }
     single.alive("b", 1)
     _ = single.takeResponses()
@@ -75,7 +75,7 @@ import Wire
     #expect(acknowledgements.count == 64)
   }
 
-  @Test func queriesWithTooManyFiltersAreDropped() {
+  @Test func `queries with too many filters are dropped`() {
     var single = Single { $0.admission = .anybody }
     single.alive("b", 1)
     _ = single.takeResponses()
@@ -89,7 +89,7 @@ import Wire
   }
 
   /// The timeout in a query is chosen by its sender and cannot be trusted.
-  @Test func aQuerysTimeoutIsCappedAndZeroDropsTheQuery() throws {
+  @Test func `a query's timeout is capped, and zero drops the query`() throws {
     var single = Single { $0.admission = .anybody }
     single.alive("b", 1)
     _ = single.machine.takeEvents()
@@ -102,7 +102,7 @@ import Wire
   }
 
   /// We must not be usable to attack third parties: only responses are forwarded, and only to members.
-  @Test func onlyResponsesAreRelayedAndOnlyToMembers() {
+  @Test func `only responses are relayed, and only to members`() {
     var single = Single { $0.admission = .anybody }
     single.alive("b", 1)
     single.pass(.seconds(5))
@@ -126,7 +126,7 @@ import Wire
     }
   }
 
-  @Test func queriesFromNonMembersAreNotAnswered() {
+  @Test func `queries from non-members are not answered`() {
     var single = Single { $0.admission = .anybody }
     single.query("_serf_ping", id: 1)
     let none = single.takeResponses()
@@ -134,7 +134,7 @@ import Wire
   }
 
   /// The payload of a key query is a key.
-  @Test func payloadsOfKeyQueriesAreNeverLogged() {
+  @Test func `payloads of key queries are never logged`() {
     var single = Single { $0.admission = .anybody }
     single.effects = Effects(seed: 3, minimumLogLevel: .trace)
     single.alive("b", 1)
@@ -147,7 +147,7 @@ import Wire
     #expect(single.effects.log.lines.allSatisfy { !"\($0)".contains("0123456789abc") })
   }
 
-  @Test func anImpossibleRoundTripChangesNoCoordinate() {
+  @Test func `an impossible round trip changes no coordinate`() {
     var network = TestNetwork(seed: 6)
     // More than ten seconds for a round trip. The probe itself succeeds thanks to its long timeout.
     network.latency = .milliseconds(5200)
@@ -163,8 +163,8 @@ import Wire
     #expect(network.nodes[1].machine.coordinate.error == NetworkCoordinate.initialError)
   }
 
-  /// Others may hold a later "left" about us than the peer through which we come back.
-  @Test func comesBackWithALaterTimeThanOthersMayHold() {
+  /// Others may hold a later "left" intent for us than the peer through which we rejoin.
+  @Test func `rejoins with a later Lamport time than others may hold`() {
     var single = Single { $0.admission = .anybody }
     single.alive("b", 1)
     var state = SerfPushPull.Content()
@@ -176,7 +176,7 @@ import Wire
     #expect(single.machine.local.statusTime > 10 + 63)
   }
 
-  @Test func overridesAnIntentFromBeforeARestart() {
+  @Test func `overrides an intent from before a restart`() {
     var single = Single { $0.admission = .anybody }
     single.alive("b", 1)
     single.intent(leave: false, "us", at: 500)

@@ -22,7 +22,7 @@ import Wire
     return nil
   }
 
-  @Test func thePoolDecidesForTheFirstNode() throws {
+  @Test func `the pool decides in favour of the first node`() throws {
     var network = pool()
     network.join(3, [0, 1])
     let isJudged = network.run(within: .seconds(30)) { verdict($0, 1) != nil && verdict($0, 3) != nil }
@@ -42,7 +42,7 @@ import Wire
     #expect(others.isEmpty)
   }
 
-  @Test func withoutOtherMembersNothingIsDecided() throws {
+  @Test func `without other members nothing is decided`() throws {
     var network = TestNetwork(seed: 13)
     network.start("b", lan: true)
     network.start("b", lan: true) { $0.tags["id"] = "another" }
@@ -56,7 +56,7 @@ import Wire
   }
 
   /// A claimant that keeps claiming does not trigger a query with every packet.
-  @Test func thePoolIsAskedOnceAMinute() {
+  @Test func `the pool is asked once a minute`() {
     var network = pool()
     for _ in 0..<20 {
       network.join(3, [0, 1, 2])
@@ -73,7 +73,7 @@ import Wire
         + "a8612e676c6f62616ca4506f7274cd1228ab50726f746f636f6c43757202ab50726f746f636f6c4d617805ab50726f746f636f6c4d69"
         + "6e01a653746174757301a45461677381a4726f6c65a56e6f6d6164", "127.0.0.1:4648"
     ),
-  ]) func responsesOfSerfAreDecoded(hex: String, address: String?) throws {
+  ]) func `Serf's responses are decoded`(hex: String, address: String?) throws {
     let bytes = stride(from: 0, to: hex.count, by: 2).map { offset -> UInt8 in
       let start = hex.index(hex.startIndex, offsetBy: offset)
       return UInt8(hex[start..<hex.index(start, offsetBy: 2)], radix: 16) ?? 0
@@ -83,7 +83,7 @@ import Wire
   }
 
   @Test(arguments: [[], [6], [5, 0xC0], [6, 0xDF, 0xFF, 0xFF, 0xFF, 0xFF]] as [[UInt8]])
-  func invalidResponsesAreRejected(payload: [UInt8]) {
+  func `invalid responses are rejected`(payload: [UInt8]) {
     #expect(throws: WireError.self) { try SerfConflictResponse(payload.bytes) }
   }
 }

@@ -10,7 +10,7 @@ import Wire
   func alive(_ names: some Sequence<String>) -> String { names.map { "\($0)=alive" }.joined(separator: " ") }
 
   @Test(arguments: [3, 5, 10], 1...4)
-  func formsInMilliseconds(size: Int, seed: UInt64) {
+  func `a pool forms in milliseconds`(size: Int, seed: UInt64) {
     var network = TestNetwork(seed: seed)
     for name in Self.names.prefix(size) { network.start(name) }
     for node in 1..<size { network.join(node, [0]) }
@@ -19,7 +19,7 @@ import Wire
   }
 
   @Test(arguments: 1...6)
-  func aLateJoinerIsKnownEverywhereAtOnce(seed: UInt64) {
+  func `a late joiner is known everywhere at once`(seed: UInt64) {
     var network = TestNetwork(seed: seed)
     for name in Self.names.prefix(9) { network.start(name) }
     for node in 1..<9 { network.join(node, [node - 1]) }
@@ -31,7 +31,7 @@ import Wire
   }
 
   @Test(arguments: 1...8)
-  func convergesDespiteLoss(seed: UInt64) {
+  func `converges despite loss`(seed: UInt64) {
     var network = TestNetwork(seed: seed)
     network.loss = 0.3
     for name in Self.names.prefix(6) { network.start(name, lan: true) }
@@ -43,7 +43,7 @@ import Wire
     #expect(network.run(within: .seconds(180)) { $0.allSee(oneFailed) })
   }
 
-  @Test func staysQuietWhenNothingHappens() {
+  @Test func `an idle pool stays quiet`() {
     var network = TestNetwork(seed: 5)
     for name in Self.names.prefix(3) { network.start(name) }
     network.join(1, [0])
@@ -60,7 +60,7 @@ import Wire
   }
 
   @Test(arguments: 1...4)
-  func aCrashIsNoticedAfterThirtyFiveToFortyFiveSeconds(seed: UInt64) {
+  func `a crash is detected after 35 to 45 seconds`(seed: UInt64) {
     var network = TestNetwork(seed: seed)
     for name in Self.names.prefix(3) { network.start(name) }
     network.join(1, [0])
@@ -73,7 +73,7 @@ import Wire
   }
 
   @Test(arguments: 1...4)
-  func aGracefulLeaveIsNeverAFailure(seed: UInt64) {
+  func `a graceful leave is never a failure`(seed: UInt64) {
     var network = TestNetwork(seed: seed)
     for name in Self.names.prefix(5) { network.start(name) }
     for node in 1..<5 { network.join(node, [0]) }
@@ -96,13 +96,13 @@ import Wire
   }
 
   @Test(arguments: 1...4)
-  func aKilledMemberComesBack(seed: UInt64) {
+  func `a killed member comes back`(seed: UInt64) {
     var network = TestNetwork(seed: seed)
     for name in Self.names.prefix(3) { network.start(name) }
     network.join(1, [0])
     network.join(2, [0])
     network.run(.seconds(10))
-    // At once, before anyone noticed.
+    // Immediately, before any member has noticed.
     network.kill(2)
     network.start("c", at: 2)
     network.join(2, [0])
@@ -118,7 +118,7 @@ import Wire
   }
 
   @Test(arguments: 1...4)
-  func simultaneousRestartsFindEachOtherThroughSnapshots(seed: UInt64) {
+  func `simultaneous restarts find each other through snapshots`(seed: UInt64) {
     var network = TestNetwork(seed: seed)
     for name in Self.names.prefix(3) { network.start(name) }
     network.join(1, [0])
@@ -134,7 +134,7 @@ import Wire
     #expect(network.run(within: .seconds(2)) { $0.allSee("a=alive b=alive c=alive") })
   }
 
-  @Test func partitionHealsByReconnecting() {
+  @Test func `a partition heals by reconnecting`() {
     var network = TestNetwork(seed: 3)
     for name in Self.names.prefix(4) { network.start(name, lan: true) }
     for node in 1..<4 { network.join(node, [0]) }
@@ -146,7 +146,7 @@ import Wire
     #expect(network.run(within: .minutes(5)) { $0.allSee("a=alive b=alive c=alive d=alive") })
   }
 
-  @Test func forceLeaveOnlyWorksOnFailedMembers() {
+  @Test func `force-leave only works on failed members`() {
     var network = TestNetwork(seed: 9)
     for name in Self.names.prefix(4) { network.start(name) }
     for node in 1..<4 { network.join(node, [0]) }
@@ -171,7 +171,7 @@ import Wire
     #expect(network.allSee("a=alive b=alive c=alive"))
   }
 
-  @Test func tagsSpread() throws {
+  @Test func `tags propagate`() throws {
     var network = TestNetwork(seed: 2)
     for name in Self.names.prefix(3) { network.start(name) }
     network.join(1, [0])
@@ -188,7 +188,7 @@ import Wire
     }
   }
 
-  @Test func onlyNomadServersAreAdmitted() {
+  @Test func `only Nomad servers are admitted`() {
     var network = TestNetwork(seed: 4)
     network.start("a")
     network.start("b")
@@ -204,7 +204,7 @@ import Wire
     #expect(network.view(1) == "a=alive b=alive")
   }
 
-  @Test func joinReportsEachAddress() {
+  @Test func `a join reports on each address`() {
     var network = TestNetwork(seed: 6)
     network.start("a")
     network.start("b")
@@ -224,7 +224,7 @@ import Wire
           ])))
   }
 
-  @Test func userEventsReachEveryMemberOnce() {
+  @Test func `user events reach every member once`() {
     var network = TestNetwork(seed: 8)
     for name in Self.names.prefix(5) { network.start(name) }
     for node in 1..<5 { network.join(node, [0]) }
@@ -240,7 +240,7 @@ import Wire
     }
   }
 
-  @Test func sameSeedSameHistory() {
+  @Test func `the same seed produces the same history`() {
     func history() -> [[MembershipEvent]] {
       var network = TestNetwork(seed: 42)
       network.loss = 0.2

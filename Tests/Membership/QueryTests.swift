@@ -27,7 +27,7 @@ import Wire
     }
   }
 
-  @Test func everyMemberReceivesTheQueryAndResponds() throws {
+  @Test func `every member receives the query and responds`() throws {
     var network = pool()
     var query = Query(name: "load", payload: [1])
     query.wantsAcknowledgements = true
@@ -45,7 +45,7 @@ import Wire
     #expect(network.nodes[1].events.contains(.queryFinished(id, QueryResult(acknowledgements: 3, answers: 3))))
   }
 
-  @Test func filtersSelectWhoResponds() throws {
+  @Test func `filters select who responds`() throws {
     var network = pool()
     var byName = Query(name: "names")
     byName.nodes = ["a", "c"]
@@ -64,7 +64,7 @@ import Wire
     }
   }
 
-  @Test func lateAndLongResponsesAreRejected() throws {
+  @Test func `late and oversized responses are rejected`() throws {
     var network = pool()
     var query = Query(name: "quick")
     query.timeout = .milliseconds(500)
@@ -83,7 +83,7 @@ import Wire
     #expect(refused == nil)
   }
 
-  @Test func reportsWhoOwnsAName() throws {
+  @Test func `reports who owns a name`() throws {
     var network = pool()
     let query = Query(name: "_serf_conflict", payload: Array("b".utf8))
     let asked = network.call(0) { $0.ask(query, at: $1, effects: &$2) }
@@ -96,7 +96,7 @@ import Wire
     #expect(answers.values.allSatisfy { $0.first == SerfMessageKind.conflictResponse.rawValue && $0.count > 50 })
   }
 
-  @Test func aKeyringThatCannotBeStoredIsAnError() throws {
+  @Test func `a keyring that cannot be stored is an error`() throws {
     let key = [UInt8](repeating: 1, count: 16)
     var network = TestNetwork(seed: 9)
     for name in ["a", "b"] {
@@ -123,7 +123,7 @@ import Wire
     }
   }
 
-  @Test func truncatedKeyListsCountAndAreNotFailures() {
+  @Test func `truncated key lists are counted and are not failures`() {
     var single = Single { $0.admission = .anybody }
     single.alive("b", 1)
     let id = single.machine.changeKeyring(.list, at: single.now, effects: &single.effects)

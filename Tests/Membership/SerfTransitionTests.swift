@@ -81,7 +81,7 @@ struct Single {
 }
 
 @Suite struct SerfTransitionTests {
-  @Test func leavingRequiresAnIntentFirst() {
+  @Test func `leaving requires an intent first`() {
     var single = Single()
     single.alive("b", 1)
     single.intent(leave: true, "b", at: 5)
@@ -97,7 +97,7 @@ struct Single {
     #expect(single.status("c") == .left)
   }
 
-  @Test func newerIntentsWin() {
+  @Test func `newer intents win`() {
     var single = Single()
     single.alive("b", 1)
     single.intent(leave: true, "b", at: 5)
@@ -110,7 +110,7 @@ struct Single {
     #expect(single.machine.member(named: "b")?.statusTime == 6)
   }
 
-  @Test func intentsAboutUnknownMembersAreKept() {
+  @Test func `intents about unknown members are kept`() {
     var single = Single()
     single.intent(leave: true, "b", at: 5)
     single.intent(leave: false, "c", at: 9)
@@ -120,7 +120,7 @@ struct Single {
     #expect(single.machine.member(named: "c")?.statusTime == 9)
   }
 
-  @Test func refutesLeaveIntentsAboutUs() {
+  @Test func `refutes leave intents about us`() {
     var single = Single()
     single.alive("b", 1)
     single.intent(leave: true, "us", at: 900)
@@ -128,7 +128,7 @@ struct Single {
     #expect(single.machine.local.statusTime == 901)
   }
 
-  @Test func impossibleLamportTimesAreIgnored() {
+  @Test func `impossible Lamport times are ignored`() {
     var single = Single()
     single.alive("b", 1)
     single.intent(leave: true, "b", at: .max)
@@ -138,7 +138,7 @@ struct Single {
     #expect(single.status("b") == .leaving)
   }
 
-  @Test func pruningWaitsForALeavingMember() {
+  @Test func `pruning waits for a leaving member`() {
     var single = Single()
     single.alive("b", 1)
     single.intent(leave: true, "b", at: 5, prune: true)
@@ -147,7 +147,7 @@ struct Single {
     #expect(single.status("b") == nil)
   }
 
-  @Test func answersInternalQueries() {
+  @Test func `answers internal queries`() {
     var single = Single()
     single.alive("b", 1)
     _ = single.takeResponses()
@@ -176,7 +176,7 @@ struct Single {
     #expect(none4.isEmpty)
   }
 
-  @Test func restoresFromASnapshot() {
+  @Test func `restores from a snapshot`() {
     let lines = [
       "alive: b 127.0.0.2:4648", "alive: c d 127.0.0.3:4648", "not-alive: b", "clock: 41", "event-clock: 5",
       "query-clock: 6", "# comment", "nonsense", "alive: e", "coordinate: {}",
@@ -195,7 +195,7 @@ struct Single {
     #expect(!rejoining.effects.outbox.directives.isEmpty)
   }
 
-  @Test func forgetsDepartedMembersAfterTheirTimeout() {
+  @Test func `forgets departed members after their timeout`() {
     var single = Single()
     single.alive("b", 1)
     single.alive("c", 2)

@@ -11,16 +11,16 @@ import Testing
     ("^(a*)*$", "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaab", false), (".", "\n", false), ("a.c", "abc", true),
     ("[]a]", "]", true), ("x|^y|z$", "az", true),
   ])
-  func matchesAccordingToTheSyntax(pattern: String, text: String, expected: Bool) {
+  func `patterns match according to the syntax`(pattern: String, text: String, expected: Bool) {
     #expect(TagPattern(pattern)?.matches(text) == expected)
   }
 
   @Test(arguments: ["(", ")", "a**", "*", "[a", "a{2}", "\\b", "(?i)a", "[[:alpha:]]", "\\"])
-  func rejectsUnsupportedSyntax(pattern: String) {
+  func `rejects unsupported syntax`(pattern: String) {
     #expect(TagPattern(pattern) == nil)
   }
 
-  @Test func nestingIsBounded() {
+  @Test func `nesting is bounded`() {
     #expect(TagPattern(String(repeating: "(", count: 100) + String(repeating: ")", count: 100)) == nil)
   }
 }

@@ -14,7 +14,7 @@ import Testing
     #expect(try Pattern("").matches(""))
   }
 
-  @Test func `says why a pattern is none, in the words of Go`() {
+  @Test func `invalid patterns are reported with Go's messages`() {
     let mistakes = [
       "(": "missing closing ): `(`", "[a": "missing closing ]: `[a`", "a**": "invalid nested repetition operator: `**`",
       "\\": "trailing backslash at end of expression: ``", "(?=a)": "invalid or unsupported Perl syntax: `(?=`",

@@ -184,7 +184,7 @@ import Wire
     #expect(pair.client.connectionCount == 1)
   }
 
-  @Test func `opens server streams with even ids and a mode byte`() {
+  @Test func `opens server streams with even IDs and a mode byte`() {
     var driver = Driver()
     driver.receive([6])
     guard let session = driver.session() else { return }
@@ -194,7 +194,7 @@ import Wire
     #expect(driver.takeSent().hasPrefix("000100010000000200000000" + "00000000000000020000000101"))
   }
 
-  @Test func `calls over an ended session fail at once`() {
+  @Test func `calls on a closed session fail immediately`() {
     var driver = Driver()
     driver.receive([6])
     guard let session = driver.session() else { return }

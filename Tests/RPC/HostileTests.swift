@@ -21,7 +21,7 @@ import Wire
     ("0001000400000001000000000001000400000001000000000001000400000001", "two ends of one stream, never answered"),
     ("000300000000000000000001", "go away, protocol error"), ("000300000000000000000002", "go away, internal error"),
   ])
-  func `ends the session for fatal frames`(frames: String, why: String) {
+  func `ends the session on fatal frames`(frames: String, why: String) {
     var driver = multiplexed()
     if why.hasPrefix("two ends") { driver.receive(frame(1, request(1))) }
     driver.receive(frames)
@@ -49,7 +49,7 @@ import Wire
   }
 
   @Test(arguments: [0, 2, 3, 4, 6, 255])
-  func `ends the session for an invalid stream mode`(mode: UInt8) {
+  func `ends the session on an invalid stream mode`(mode: UInt8) {
     var driver = Driver()
     driver.receive(hex("06") + syn(1) + frame(1, [mode]))
     driver.collect()
@@ -76,7 +76,7 @@ import Wire
     #expect(driver.isClosed)
   }
 
-  @Test func `rejects a declared length above the limit at once`() {
+  @Test func `rejects a declared length above the limit immediately`() {
     for size in ["db80000000", "c6ffffffff", "df7fffffff", "ddffffffff", "c9ffffffff"] {
       var driver = multiplexed()
       var header: [UInt8] = []
@@ -103,7 +103,7 @@ import Wire
     }
   }
 
-  @Test func `gives up on a message that never becomes complete`() {
+  @Test func `gives up on a message that never completes`() {
     var driver = multiplexed()
     driver.receive(frame(1, hex("82a3")))
     driver.advance(by: .seconds(29))
@@ -131,7 +131,7 @@ import Wire
   }
 
   /// Many connections of one address each send half a message: that address pays, not the honest peer that sends last.
-  @Test func `closes the largest connection when all together hold too much`() {
+  @Test func `closes the largest connection when the total buffered is too high`() {
     var configuration = RPCConfiguration()
     configuration.maximumTotalBufferedBytes = 100_000
     var machine = RPCMachine(configuration: configuration)

@@ -7,7 +7,7 @@ import Wire
 /// send what the real agent sent, stream by stream.
 @Suite struct ReplayTests {
   @Test(arguments: Recording.all, [1, 13, 100, Int.max])
-  func `replaces the acceptor`(recording: Recording, chunk: Int) {
+  func `the machine can stand in for the recorded acceptor`(recording: Recording, chunk: Int) {
     var driver = Driver()
     let sent = replay(hex(recording.dialer), answers: demultiplex(hex(recording.acceptor)), &driver, chunk: chunk)
     let recorded = demultiplex(hex(recording.acceptor)).filter { $0.key & 1 == 1 }
@@ -17,7 +17,7 @@ import Wire
   }
 
   @Test(arguments: Recording.all, [1, 13, 100, Int.max])
-  func `replaces the dialer for requests from the acceptor`(recording: Recording, chunk: Int) {
+  func `the machine can stand in for the recorded dialer when the acceptor calls`(recording: Recording, chunk: Int) {
     var (driver, call) = Driver.dialed()
     driver.machine.cancel(call, at: driver.now, effects: &driver.effects)
     _ = driver.takeSent()

@@ -23,7 +23,7 @@ import Wire
     #expect(driver.takeSent() == "000000000000000100000028" + hex(hex(Self.pong)))
   }
 
-  @Test func `splits at every byte position`() {
+  @Test func `input may be split at any byte`() {
     let bytes = hex(Self.firstExchange)
     for position in 1..<bytes.count {
       var driver = Driver()
@@ -56,7 +56,7 @@ import Wire
     }
   }
 
-  @Test func `answers an error with the text and an empty body`() {
+  @Test func `answers an error with its message and an empty body`() {
     var driver = Driver()
     driver.receive("01 82 a3536571 cd012c ad536572766963654d6574686f64 b14e6f64652e557064617465537461747573 80")
     let request = driver.takeRequests().first
@@ -76,7 +76,7 @@ import Wire
     ("X", "rpc: service/method request ill-formed: X"), ("", "rpc: service/method request ill-formed: "),
     (".", "rpc: can't find service ."),
   ])
-  func `rejects unknown methods with the usual text and ends the stream`(name: String, text: String) {
+  func `rejects unknown methods with the usual message and ends the stream`(name: String, text: String) {
     var driver = Driver()
     var request: [UInt8] = []
     RPCRequestHeader.encode(method: name, sequence: 9, into: &request)
@@ -113,7 +113,7 @@ import Wire
     #expect(streams[1] == answer(1) + answer(2) + answer(3))
   }
 
-  @Test func `keeps streams independent and takes answers in any order`() {
+  @Test func `keeps streams independent and accepts answers in any order`() {
     var driver = Driver()
     var bytes = hex("06")
     for stream in stride(from: UInt32(1), through: 39, by: 2) {

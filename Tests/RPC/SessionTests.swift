@@ -18,14 +18,14 @@ import Wire
     return result
   }
 
-  @Test func `answers pings at once and ignores unsolicited answers`() throws {
+  @Test func `answers pings immediately and ignores unsolicited answers`() throws {
     var session = YamuxSession(isDialer: false, at: .start)
     var output: [UInt8] = []
     #expect(try events(&session, hex("0002000100000000000000aa 000200020000000000000005"), output: &output).isEmpty)
     #expect(hex(output) == "0002000200000000000000aa")
   }
 
-  @Test func `accepts SYN and data and end on one frame`() throws {
+  @Test func `accepts SYN, data and FIN in one frame`() throws {
     var session = YamuxSession(isDialer: false, at: .start)
     var output: [UInt8] = []
     let all = try events(&session, frame(1, [1, 2, 3], flags: 5), output: &output)
@@ -48,7 +48,7 @@ import Wire
     #expect(session.pendingCount(of: 1) == 44)
   }
 
-  @Test func `sends what exceeds the window when the peer widens it, then its end`() throws {
+  @Test func `sends data beyond the window once the peer widens it, then the FIN`() throws {
     var session = YamuxSession(isDialer: true, at: .start)
     var output: [UInt8] = []
     let id = try #require(session.open(tag: 7, output: &output))
@@ -94,7 +94,7 @@ import Wire
     #expect(session.contains(1))
   }
 
-  @Test func `a second end of a stream is fatal`() throws {
+  @Test func `a second FIN on a stream is fatal`() throws {
     var session = YamuxSession(isDialer: false, at: .start)
     var output: [UInt8] = []
     _ = try events(&session, syn(1) + frame(1, [], flags: 4), output: &output)
@@ -125,7 +125,7 @@ import Wire
     }
   }
 
-  @Test func `opens streams with increasing ids of its own parity`() throws {
+  @Test func `opens streams with increasing IDs of its own parity`() throws {
     var dialer = YamuxSession(isDialer: true, at: .start)
     var acceptor = YamuxSession(isDialer: false, at: .start)
     var output: [UInt8] = []
@@ -135,7 +135,7 @@ import Wire
     #expect(dialer.open(tag: 9, output: &output) == 7)
   }
 
-  @Test func `does not collide with a peer that uses our ids`() throws {
+  @Test func `does not collide with a peer that uses our IDs`() throws {
     var session = YamuxSession(isDialer: false, at: .start)
     var output: [UInt8] = []
     _ = try events(&session, syn(2) + syn(0), output: &output)
@@ -147,7 +147,7 @@ import Wire
     var output: [UInt8] = []
     for tag in 0..<256 { #expect(session.open(tag: tag, output: &output) != nil) }
     #expect(session.open(tag: 0, output: &output) == nil)
-    // Data counts as acknowledgement, and a reset frees a place.
+    // Data counts as an acknowledgement, and a reset frees a slot.
     _ = try events(&session, frame(1, [0]) + hex("000100080000000300000000"), output: &output)
     #expect(session.open(tag: 0, output: &output) != nil)
     #expect(session.open(tag: 0, output: &output) != nil)

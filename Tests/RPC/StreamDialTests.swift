@@ -9,7 +9,7 @@ import Wire
     pair.client.openStream(named: "Agent.Monitor", to: serverAddress, at: pair.now, effects: &pair.clientEffects)
   }
 
-  @Test(arguments: [1, 7, Int.max]) func theStreamWaitsForTheDial(chunk: Int) throws {
+  @Test(arguments: [1, 7, Int.max]) func `the stream waits for the dial`(chunk: Int) throws {
     var pair = Pair(chunk: chunk)
     let handles = [open(&pair), open(&pair)]
     pair.settle()
@@ -26,7 +26,7 @@ import Wire
     #expect(pair.client.connectionCount == 1)
   }
 
-  @Test func aRefusedDialEndsTheStream() throws {
+  @Test func `a refused dial ends the stream`() throws {
     var pair = Pair()
     pair.serverRefuses = true
     let handle = try #require(open(&pair))
@@ -36,7 +36,7 @@ import Wire
     #expect(pair.client.connectionCount == 0)
   }
 
-  @Test func aStreamCancelledBeforeTheDialIsNeverOpened() throws {
+  @Test func `a stream cancelled before the dial is never opened`() throws {
     var pair = Pair()
     let given = try #require(open(&pair))
     let kept = open(&pair)

@@ -158,7 +158,7 @@ struct Pair {
     client.call(method, to: serverAddress, deadline: now + within, at: now, effects: &clientEffects) { $0 += hex(body) }
   }
 
-  /// Delivers everything that is under way.
+  /// Delivers everything in flight.
   mutating func settle() {
     while !clientEffects.outbox.isEmpty || !serverEffects.outbox.isEmpty {
       let fromClient = clientEffects.outbox

@@ -5,7 +5,7 @@ import Wire
 @testable import Raft
 
 @Suite struct AppendTests {
-  @Test func appendsAreConfirmedOnlyOnceDurable() throws {
+  @Test func `appends are confirmed only once durable`() throws {
     var node = try MachineFixture(voters: 3)
     #expect(node.heartbeat(1)?.success == true)
     #expect(node.append(1, after: 1, 1, [.command(2, 1)]) == nil)
@@ -18,14 +18,14 @@ import Wire
       ])
   }
 
-  @Test func heartbeatsAreAnsweredWhileTheDiskIsBusy() throws {
+  @Test func `heartbeats are answered while the disk is busy`() throws {
     var node = try MachineFixture(voters: 3)
     #expect(node.append(2, after: 1, 1, [.command(2, 2)]) == nil)
     #expect(node.heartbeat(2)?.success == true)
     #expect(node.heartbeat(5, from: 3)?.term == 5)
   }
 
-  @Test func aHeartbeatNeitherRaisesNorLowersTheCommitIndex() throws {
+  @Test func `a heartbeat neither raises nor lowers the commit index`() throws {
     var node = try MachineFixture(voters: 3)
     _ = node.append(1, after: 1, 1, [.command(2, 1)], commit: 2)
     node.sync()
@@ -34,14 +34,14 @@ import Wire
     #expect(node.machine.commitIndex == 2)
   }
 
-  @Test func oldTermsAreRejected() throws {
+  @Test func `old terms are rejected`() throws {
     var node = try MachineFixture(voters: 3, term: 7)
     let response = node.heartbeat(6)
     #expect(response?.success == false && response?.term == 7)
     #expect(node.machine.leader == nil)
   }
 
-  @Test func aGapIsRejectedWithTheLastIndex() throws {
+  @Test func `a gap is rejected with the last index`() throws {
     var node = try MachineFixture(voters: 3)
     let response = node.append(1, after: 9, 1, [.command(10, 1)])
     #expect(response?.success == false && response?.noRetryBackoff == true && response?.lastIndex == 1)
@@ -49,14 +49,14 @@ import Wire
     #expect(node.machine.lastContact == nil, "but does not count as contact")
   }
 
-  @Test func aConflictSkipsTheWholeTerm() throws {
+  @Test func `a conflict skips the whole term`() throws {
     var node = try MachineFixture(
       voters: 3, log: [.command(2, 2), .command(3, 3), .command(4, 3), .command(5, 3)], term: 4)
     let response = node.append(4, after: 5, 4)
     #expect(response?.success == false && response?.lastIndex == 2)
   }
 
-  @Test func conflictingEntriesAreReplacedAndMatchingOnesKept() throws {
+  @Test func `conflicting entries are replaced and matching ones kept`() throws {
     var node = try MachineFixture(voters: 3, log: [.command(2, 2), .command(3, 2), .command(4, 2)])
     _ = node.append(3, after: 1, 1, [.command(2, 2), .command(3, 3)], commit: 2)
     #expect(node.sync().count == 1)
@@ -64,7 +64,7 @@ import Wire
     #expect(node.machine.log.lastIndex == 3 && node.machine.commitIndex == 2)
   }
 
-  @Test func aDelayedShorterRequestDoesNotShortenTheLog() throws {
+  @Test func `a delayed shorter request does not shorten the log`() throws {
     var node = try MachineFixture(voters: 3)
     _ = node.append(1, after: 1, 1, [.command(2, 1), .command(3, 1)])
     node.sync()
@@ -73,13 +73,13 @@ import Wire
     #expect(node.machine.log.lastIndex == 3)
   }
 
-  @Test func onlyVerifiedEntriesAreCommitted() throws {
+  @Test func `only verified entries are committed`() throws {
     var node = try MachineFixture(voters: 3, log: [.command(2, 2), .command(3, 2)])
     _ = node.append(3, after: 2, 2, [], commit: 3)
     #expect(node.machine.commitIndex == 2, "entry 3 has not been verified")
   }
 
-  @Test func committedEntriesAreNeverReplaced() throws {
+  @Test func `committed entries are never replaced`() throws {
     var node = try MachineFixture(voters: 3)
     _ = node.append(2, after: 1, 1, [.command(2, 2)], commit: 2)
     node.sync()
@@ -89,7 +89,7 @@ import Wire
     #expect(node.disk.durable.entries.map(\.term) == [1, 2])
   }
 
-  @Test func truncatingAConfigurationUndoesIt() throws {
+  @Test func `truncating a configuration undoes it`() throws {
     var node = try MachineFixture(voters: 3)
     let other = RaftConfiguration((1...4).map(MachineFixture.server))
     _ = node.append(2, after: 1, 1, [LogEntry(index: 2, term: 2, kind: .configuration, data: other.encoded)])
@@ -99,7 +99,7 @@ import Wire
     #expect(node.sync().count == 2)
   }
 
-  @Test func writesOfOneTurnAreOneTransaction() throws {
+  @Test func `writes of one turn are one transaction`() throws {
     var node = try MachineFixture(voters: 3)
     for index in UInt64(2)...20 {
       _ = node.append(2, after: LogIndex(index - 1), index == 2 ? 1 : 2, [.command(LogIndex(index), 2)])
@@ -112,14 +112,14 @@ import Wire
     [LogEntry.command(3, 1)], [.command(2, 1), .command(2, 1)], [.command(2, 9)],
     [LogEntry(index: 2, term: 1, kind: .configuration, data: [1, 2])],
   ])
-  func requestsThatContradictThemselvesAreRejected(_ entries: [LogEntry]) throws {
+  func `requests that contradict themselves are rejected`(_ entries: [LogEntry]) throws {
     var node = try MachineFixture(voters: 3)
     let response = node.append(1, after: 1, 1, entries)
     #expect(response?.success == false)
     #expect(node.machine.log.lastIndex == 1 && node.machine.storage.isEmpty)
   }
 
-  @Test func afterAFailedWriteNothingIsPromised() throws {
+  @Test func `after a failed write nothing is promised`() throws {
     var node = try MachineFixture(voters: 3)
     _ = node.append(1, after: 1, 1, [.command(2, 1)])
     #expect(node.sync(.failed("no space left on device")).isEmpty)
@@ -130,7 +130,7 @@ import Wire
     #expect(node.machine.deadline == nil)
   }
 
-  @Test func aSnapshotReplacesTheLogOnlyOnceDurable() throws {
+  @Test func `a snapshot replaces the log only once durable`() throws {
     var node = try MachineFixture(voters: 3, log: [.command(2, 1)])
     let configuration = RaftConfiguration((1...5).map(MachineFixture.server))
     let request = InstallSnapshotRequest(
@@ -150,7 +150,7 @@ import Wire
     #expect(again.machine.log.lastIndex == 51 && again.machine.commitIndex == 50)
   }
 
-  @Test func aSnapshotThatReplacesTheLogAlsoClearsAfterAFailedCompaction() throws {
+  @Test func `a snapshot that replaces the log also clears after a failed compaction`() throws {
     var node = try MachineFixture(voters: 3, log: [.command(2, 1), .command(3, 1)])
     // As after a snapshot of our own whose entries could not be deleted from disk.
     node.machine.log.compact(through: 2)
@@ -167,7 +167,7 @@ import Wire
     #expect(node.disk.durable.entries.map(\.index) == [51])
   }
 
-  @Test func requestsThatASnapshotHasOvertakenAreNoConflict() throws {
+  @Test func `requests overtaken by a snapshot are not a conflict`() throws {
     var node = try MachineFixture(voters: 3)
     let request = InstallSnapshotRequest(
       header: MachineFixture.header(2), term: 3, leader: MachineFixture.address(2), lastIndex: 50, lastTerm: 3,
@@ -178,7 +178,7 @@ import Wire
     #expect(!node.machine.isHalted && node.machine.commitIndex == 50)
   }
 
-  @Test func aCrashBetweenSnapshotAndLogIsRepairedAtStart() throws {
+  @Test func `a crash between snapshot and log is repaired at startup`() throws {
     let node = try MachineFixture(voters: 3, log: [.command(2, 1), .command(3, 1)])
     let metadata = SnapshotMetadata(
       index: 50, term: 2, configuration: RaftConfiguration([MachineFixture.server(1)]), configurationIndex: 40)
@@ -190,7 +190,7 @@ import Wire
     #expect(again.disk.durable.entries.isEmpty)
   }
 
-  @Test func unsupportedSnapshotVersionsAreRejectedWithAMessage() throws {
+  @Test func `unsupported snapshot versions are rejected with a message`() throws {
     var node = try MachineFixture(voters: 3)
     var request = InstallSnapshotRequest(
       header: MachineFixture.header(2), term: 3, leader: "a:1", lastIndex: 50, lastTerm: 2,

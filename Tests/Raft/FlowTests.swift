@@ -41,7 +41,7 @@ import Wire
     node.machine.provideSnapshot([1], at: node.machine.deliveredIndex, now: node.now, effects: &node.effects)
   }
 
-  @Test func requestsInFlightToAPeerAreBounded() throws {
+  @Test func `requests in flight to a peer are bounded`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     node.sync()
@@ -58,7 +58,7 @@ import Wire
     }
   }
 
-  @Test func compactionWaitsForAPeerThatReceivesASnapshotButNotForever() throws {
+  @Test func `compaction waits for a peer that is receiving a snapshot, but not forever`() throws {
     var node = try leader()
     // Server 3 has nothing yet.
     let requests = node.takeRequests()
@@ -103,7 +103,7 @@ import Wire
   }
 
   /// A new server with a slow disk, while the log grows and is compacted faster than the server can write.
-  @Test func aSlowNewServerDoesNotNeedOneSnapshotAfterAnother() throws {
+  @Test func `a slow new server does not need one snapshot after another`() throws {
     var limits = RaftLimits()
     limits.snapshotThreshold = 150
     limits.trailingEntries = 10

@@ -5,7 +5,7 @@ import Wire
 @testable import Raft
 
 @Suite struct LeaderTests {
-  @Test func aSingleServerLeadsAndCommitsAlone() throws {
+  @Test func `a single server leads and commits alone`() throws {
     var node = try MachineFixture(voters: 0)
     try node.machine.bootstrap([MachineFixture.server(1)])
     node.sync()
@@ -18,7 +18,7 @@ import Wire
     #expect(node.machine.commitIndex == index)
   }
 
-  @Test func onlyPristineNodesCanBootstrap() throws {
+  @Test func `only pristine nodes can bootstrap`() throws {
     var node = try MachineFixture(voters: 0)
     #expect(throws: RaftError.invalidConfiguration(.noVoter)) { try node.machine.bootstrap([]) }
     try node.machine.bootstrap([MachineFixture.server(1)])
@@ -27,7 +27,7 @@ import Wire
     #expect(throws: RaftError.notPristine) { try old.machine.bootstrap([MachineFixture.server(1)]) }
   }
 
-  @Test func protocol2BootstrapsWithTheLegacyEntry() throws {
+  @Test func `protocol 2 bootstraps with the legacy entry`() throws {
     var node = try MachineFixture(voters: 0, version: 2)
     let servers = (1...2).map { RaftServer(id: MachineFixture.address($0), address: MachineFixture.address($0)) }
     try node.machine.bootstrap(servers)
@@ -36,7 +36,7 @@ import Wire
     #expect(node.machine.history.latest.servers == servers && node.machine.isVoter)
   }
 
-  @Test func preVoteComesFirstAndRaisesNoTerm() throws {
+  @Test func `a pre-vote comes first and does not raise the term`() throws {
     var node = try MachineFixture(voters: 3)
     node.timeout(after: .seconds(3))
     #expect(node.machine.role == .preCandidate && node.machine.term == 1 && node.machine.storage.isEmpty)
@@ -44,7 +44,7 @@ import Wire
     #expect(kinds == [.requestPreVote, .requestPreVote])
   }
 
-  @Test func olderPeersThatCloseOnAPreVoteCountAsGranting() throws {
+  @Test func `older peers that close on a pre-vote count as granting`() throws {
     var node = try MachineFixture(voters: 2)
     node.timeout(after: .seconds(3))
     let (_, id, exchange) = node.takeRequests()[0]
@@ -53,7 +53,7 @@ import Wire
   }
 
   /// They still know the leader that is gone, and would reject us.
-  @Test func olderPeersDoNotGrantAnEarlyElection() throws {
+  @Test func `older peers do not grant an early election`() throws {
     var node = try MachineFixture(voters: 3)
     _ = node.heartbeat(1)
     node.machine.leaderIsGone(address: MachineFixture.address(2), at: node.now, effects: &node.effects)
@@ -71,7 +71,7 @@ import Wire
   }
 
   /// It rejected us while it still knew the old leader, and then stood for election in the same term.
-  @Test func aVoteSplitWithAnOlderPeerIsRepeatedSoon() throws {
+  @Test func `a vote split with an older peer is repeated soon`() throws {
     var node = try MachineFixture(voters: 2)
     node.timeout(after: .seconds(3))
     let (_, id, exchange) = node.takeRequests()[0]
@@ -83,7 +83,7 @@ import Wire
   }
 
   /// Its log is too old, so it must vote for us. Its higher term does not restart our timer.
-  @Test func anOlderPeerThatCannotWinIsSoonAskedForItsVote() throws {
+  @Test func `an older peer that cannot win is soon asked for its vote`() throws {
     var node = try MachineFixture(voters: 3, log: [.command(2, 1)])
     _ = node.heartbeat(1)
     node.machine.leaderIsGone(address: MachineFixture.address(2), at: node.now, effects: &node.effects)
@@ -97,7 +97,7 @@ import Wire
   }
 
   /// Votes and entries travel on different connections, so the winner's first entry can overtake its request.
-  @Test func aLateVoteRequestOfTheLeaderStartsNoElection() throws {
+  @Test func `a late vote request from the leader starts no election`() throws {
     var node = try MachineFixture(voters: 3)
     node.timeout(after: .seconds(3))
     let (_, id, exchange) = node.takeRequests()[0]
@@ -109,7 +109,7 @@ import Wire
     #expect(node.machine.role == .follower && node.machine.term == 3)
   }
 
-  @Test func newerPeersThatCloseDoNotCountAsGranting() throws {
+  @Test func `newer peers that close do not count as granting`() throws {
     var node = try MachineFixture(voters: 2)
     node.machine.noteIdentity(MachineFixture.header(2))
     node.timeout(after: .seconds(3))
@@ -118,7 +118,7 @@ import Wire
     #expect(node.machine.role == .preCandidate && node.machine.term == 1)
   }
 
-  @Test func aNewLeaderWritesANoopAndHeartbeats() throws {
+  @Test func `a new leader writes a no-op and sends heartbeats`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     #expect(node.machine.role == .leader && node.machine.term == 2)
@@ -129,7 +129,7 @@ import Wire
   }
 
   /// Figure 8 of the Raft paper: an entry of an older term can still be lost after a majority has stored it.
-  @Test func entriesOfOlderTermsAreNotCommittedByCounting() throws {
+  @Test func `entries of older terms are not committed by counting`() throws {
     var node = try MachineFixture(voters: 3, log: [.command(2, 2)], term: 3)
     node.lead()
     #expect(node.machine.role == .leader && node.machine.term == 4)
@@ -145,7 +145,7 @@ import Wire
     #expect(node.machine.commitIndex == 3, "the old entry is committed together with the no-op")
   }
 
-  @Test func aMajorityDoesNotNeedTheLeadersDisk() throws {
+  @Test func `a majority does not need the leader's disk`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     let requests = node.takeRequests()
@@ -159,7 +159,7 @@ import Wire
     #expect(node.machine.log.durableIndex == 1)
   }
 
-  @Test func aRejectionWithAHintIsRetriedAtOnce() throws {
+  @Test func `a rejection with a hint is retried immediately`() throws {
     var node = try MachineFixture(voters: 3, log: (UInt64(2)...50).map { LogEntry.command(LogIndex($0), 1) })
     node.lead()
     let request = node.takeRequests().first {
@@ -174,7 +174,7 @@ import Wire
     #expect(retry.previousIndex == 10 && retry.entries.first?.index == 11)
   }
 
-  @Test func withoutAMajorityTheLeaderStepsDownAfterTheLease() throws {
+  @Test func `without a majority the leader steps down after the lease`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     node.timeout(after: .milliseconds(499))
@@ -185,7 +185,7 @@ import Wire
     #expect(node.machine.events.contains(.proposalsFailed(1...2)))
   }
 
-  @Test func anyAnswerKeepsTheLease() throws {
+  @Test func `any answer keeps the lease`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     for _ in 0..<10 {
@@ -197,7 +197,7 @@ import Wire
     #expect(node.machine.role == .leader)
   }
 
-  @Test func aHigherTermInAnAnswerEndsLeadership() throws {
+  @Test func `a higher term in an answer ends leadership`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     let response = AppendEntriesResponse(header: MachineFixture.header(2), term: 9, lastIndex: 0, success: false)
@@ -208,7 +208,7 @@ import Wire
 
   // MARK: Membership
 
-  @Test func oneChangeAtATimeAndOnlyAfterACommitInTheCurrentTerm() throws {
+  @Test func `configuration changes go one at a time, and only after a commit in the current term`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     let newcomer = RaftConfigurationChange.addNonvoter(MachineFixture.server(4))
@@ -224,7 +224,7 @@ import Wire
     }
   }
 
-  @Test func nonvotersDoNotCount() throws {
+  @Test func `non-voters do not count`() throws {
     var node = try MachineFixture(voters: 2)
     node.lead()
     node.sync()
@@ -237,7 +237,7 @@ import Wire
     #expect(node.machine.commitIndex == before)
   }
 
-  @Test func changesAreAppliedToAConfiguration() throws {
+  @Test func `changes are applied to a configuration`() throws {
     let base = RaftConfiguration((1...3).map(MachineFixture.server))
     let moved = RaftServer(id: "n2", address: "10.0.0.2:4647", suffrage: .nonvoter)
     #expect(try base.applying(.addNonvoter(moved)).server(id: "n2") == RaftServer(id: "n2", address: "10.0.0.2:4647"))
@@ -251,7 +251,7 @@ import Wire
     )
   }
 
-  @Test func aLeaderThatRemovesItselfLeadsUntilThatIsCommitted() throws {
+  @Test func `a leader that removes itself leads until that is committed`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     node.sync()
@@ -272,7 +272,7 @@ import Wire
 
   // MARK: Transfer
 
-  @Test func aTransferWaitsForTheTargetAndRejectsProposalsMeanwhile() throws {
+  @Test func `a transfer waits for the target and rejects proposals meanwhile`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     try node.machine.transferLeadership(to: "n2", at: node.now, effects: &node.effects)
@@ -293,7 +293,7 @@ import Wire
     _ = try node.machine.propose(.command, [1], at: node.now, effects: &node.effects)
   }
 
-  @Test func leadershipIsNotTransferredToUnknownServers() throws {
+  @Test func `leadership is not transferred to unknown servers`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     #expect(throws: RaftError.noTransferTarget) {
@@ -301,7 +301,7 @@ import Wire
     }
   }
 
-  @Test func followersRejectCommands() throws {
+  @Test func `followers reject commands`() throws {
     var node = try MachineFixture(voters: 3)
     #expect(throws: RaftError.notLeader) {
       try node.machine.propose(.command, [1], at: node.now, effects: &node.effects)

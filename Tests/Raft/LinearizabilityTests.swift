@@ -8,21 +8,21 @@ import Testing
 
   private func verdict(_ operations: Operation...) -> Linearizability.Verdict { Linearizability.check(operations) }
 
-  @Test func anEmptyHistoryIsLinearizable() { #expect(verdict() == .linearizable) }
+  @Test func `an empty history is linearizable`() { #expect(verdict() == .linearizable) }
 
-  @Test func aReadSeesTheWriteBeforeIt() {
+  @Test func `a read sees the write before it`() {
     #expect(verdict(Operation(.write(1), from: 1, to: 2), Operation(.read, from: 3, to: 4, result: 1)) == .linearizable)
   }
 
-  @Test func aReadMustNotMissAWriteThatEndedBeforeIt() {
+  @Test func `a read must not miss a write that ended before it`() {
     #expect(verdict(Operation(.write(1), from: 1, to: 2), Operation(.read, from: 3, to: 4, result: 0)) == .violated)
   }
 
-  @Test func aReadMustNotSeeAWriteThatStartsAfterIt() {
+  @Test func `a read must not see a write that starts after it`() {
     #expect(verdict(Operation(.read, from: 1, to: 2, result: 1), Operation(.write(1), from: 3, to: 4)) == .violated)
   }
 
-  @Test func aReadDuringAWriteSeesEitherValue() {
+  @Test func `a read during a write sees either value`() {
     for value in [UInt32(0), 1] {
       #expect(
         verdict(Operation(.write(1), from: 1, to: 4), Operation(.read, from: 2, to: 3, result: value)) == .linearizable)
@@ -31,14 +31,14 @@ import Testing
 
   /// Once one read has seen the new value, a later one must not see the old one again, even while the write is in
   /// progress.
-  @Test func valuesDoNotGoBack() {
+  @Test func `values do not go back`() {
     #expect(
       verdict(
         Operation(.write(1), from: 1, to: 10), Operation(.read, from: 2, to: 3, result: 1),
         Operation(.read, from: 4, to: 5, result: 0)) == .violated)
   }
 
-  @Test func concurrentWritesMayTakeEffectInEitherOrder() {
+  @Test func `concurrent writes may take effect in either order`() {
     for last in [UInt32(1), 2] {
       #expect(
         verdict(
@@ -47,7 +47,7 @@ import Testing
     }
   }
 
-  @Test func twoReadersMustAgreeOnTheOrderOfWrites() {
+  @Test func `two readers must agree on the order of writes`() {
     #expect(
       verdict(
         Operation(.write(1), from: 1, to: 20), Operation(.write(2), from: 2, to: 21),
@@ -55,7 +55,7 @@ import Testing
         Operation(.read, from: 7, to: 8, result: 1)) == .violated)
   }
 
-  @Test func anUnknownWriteMayTakeEffectLateOrNever() {
+  @Test func `an unknown write may take effect late or never`() {
     let unknown = Operation(.write(1), from: 1, to: nil)
     #expect(verdict(unknown, Operation(.read, from: 3, to: 4, result: 0)) == .linearizable)
     #expect(
@@ -64,30 +64,30 @@ import Testing
         == .linearizable)
   }
 
-  @Test func anUnknownWriteTakesEffectOnlyOnce() {
+  @Test func `an unknown write takes effect only once`() {
     #expect(
       verdict(
         Operation(.write(1), from: 1, to: nil), Operation(.read, from: 3, to: 4, result: 1),
         Operation(.write(2), from: 5, to: 6), Operation(.read, from: 7, to: 8, result: 1)) == .violated)
   }
 
-  @Test func anUnknownWriteDoesNotTakeEffectBeforeItStarts() {
+  @Test func `an unknown write does not take effect before it starts`() {
     #expect(verdict(Operation(.read, from: 1, to: 2, result: 1), Operation(.write(1), from: 3, to: nil)) == .violated)
   }
 
-  @Test func onlyOneOfTwoSwapsFindsTheOldValue() {
+  @Test func `only one of two swaps finds the old value`() {
     let first = Operation(.swap(expected: 0, 1), from: 1, to: 4, result: 0)
     #expect(verdict(first, Operation(.swap(expected: 0, 2), from: 2, to: 3, result: 0)) == .violated)
     #expect(verdict(first, Operation(.swap(expected: 0, 2), from: 2, to: 3, result: 1)) == .linearizable)
   }
 
-  @Test func anUnknownSwapCanExplainLaterResults() {
+  @Test func `an unknown swap can explain later results`() {
     let later = Operation(.swap(expected: 1, 2), from: 5, to: 6, result: 1)
     #expect(verdict(Operation(.swap(expected: 0, 1), from: 1, to: nil), later) == .linearizable)
     #expect(verdict(Operation(.swap(expected: 7, 1), from: 1, to: nil), later) == .violated)
   }
 
-  @Test func registersAreCheckedSeparately() {
+  @Test func `registers are checked separately`() {
     var history = History()
     let write = history.invoke(.write(1), key: 0, client: 0)
     history.complete(write)
@@ -97,7 +97,7 @@ import Testing
   }
 
   /// Many concurrent writes, read in an order that only a search can find. The cache of failed attempts keeps it fast.
-  @Test func wideConcurrencyIsDecided() {
+  @Test func `highly concurrent histories are decided`() {
     var operations = (1...14).map { Operation(.write(UInt32($0)), from: $0, to: 100 + $0) }
     for step in 0..<14 {
       operations.append(Operation(.read, from: 20 + 2 * step, to: 21 + 2 * step, result: UInt32(14 - step)))

@@ -18,7 +18,7 @@ import Wire
     return cluster.leader
   }
 
-  @Test(arguments: [1, 2, 3, 5, 7]) func aBootstrappedClusterHasALeaderInTensOfMilliseconds(_ count: Int) {
+  @Test(arguments: [1, 2, 3, 5, 7]) func `a bootstrapped cluster has a leader in tens of milliseconds`(_ count: Int) {
     for seed in UInt64(0)..<5 {
       let cluster = formed(count, seed: seed)
       let done = cluster.run(for: .milliseconds(60)) {
@@ -28,14 +28,14 @@ import Wire
     }
   }
 
-  @Test func theFirstLeaderAppearsSoonEvenWhenTheFirstCandidateIsDown() {
+  @Test func `the first leader appears soon even when the first candidate is down`() {
     let cluster = VirtualCluster(count: 3, seed: 5)
     cluster.crash(0)
     cluster.form(3, absent: [0])
     #expect(cluster.run(for: .milliseconds(400)) { cluster.leader != nil })
   }
 
-  @Test func commandsReachEveryServerWithinARoundTripOrTwo() throws {
+  @Test func `commands reach every server within a round trip or two`() throws {
     let cluster = formed(3)
     let leader = try #require(lead(cluster))
     cluster.run(until: cluster.now + .seconds(1))
@@ -50,7 +50,7 @@ import Wire
     #expect(cluster.run(for: .milliseconds(25)) { cluster.servers.allSatisfy { $0.appliedIndex >= index } })
   }
 
-  @Test func aNewServerIsBroughtUpToDateAndPromoted() throws {
+  @Test func `a new server catches up and is promoted`() throws {
     let cluster = VirtualCluster(count: 4, seed: 3)
     cluster.form(3)
     let leader = try #require(lead(cluster))
@@ -67,7 +67,7 @@ import Wire
     #expect(cluster.servers[3].appliedIndex == cluster.checker.lastCommitted)
   }
 
-  @Test func aRemovedServerLearnsOfItAndStaysQuiet() throws {
+  @Test func `a removed server learns of it and stays quiet`() throws {
     let cluster = formed(4)
     let leader = try #require(lead(cluster))
     cluster.run(until: cluster.now + .seconds(1))
@@ -87,7 +87,8 @@ import Wire
   }
 
   /// A process that dies closes its connections, so there is no need to wait for the heartbeat timeout.
-  @Test(arguments: UInt64(0)..<8) func aLeaderThatDiesIsReplacedInAFractionOfASecond(_ seed: UInt64) throws {
+  @Test(arguments: UInt64(0)..<8)
+  func `a leader that dies is replaced in a fraction of a second`(_ seed: UInt64) throws {
     let cluster = formed(3, seed: seed)
     let leader = try #require(lead(cluster))
     cluster.run(until: cluster.now + .seconds(3))
@@ -98,7 +99,7 @@ import Wire
 
   /// A server that knows a leader only from its requests, because it has no configuration yet, must forget it once it
   /// is silent. Otherwise it would never vote for anyone else.
-  @Test func aServerWithoutConfigurationForgetsASilentLeader() throws {
+  @Test func `a server without a configuration forgets a silent leader`() throws {
     var node = try MachineFixture(voters: 0)
     #expect(node.heartbeat(2, from: 2)?.success == true)
     #expect(node.preVote(3, for: 3, last: 5, 2)?.granted == false)
@@ -109,7 +110,7 @@ import Wire
   }
 
   /// Closed connections alone change nothing.
-  @Test func aLeaderThatOnlyLosesConnectionsStaysLeader() throws {
+  @Test func `a leader that only loses connections stays leader`() throws {
     let cluster = formed(3)
     let leader = try #require(lead(cluster))
     cluster.run(until: cluster.now + .seconds(1))
@@ -119,7 +120,7 @@ import Wire
     #expect(cluster.leader == leader && cluster.servers[leader].node?.term == term)
   }
 
-  @Test func leadershipMovesWithinMilliseconds() throws {
+  @Test func `leadership moves within milliseconds`() throws {
     let cluster = formed(3)
     let leader = try #require(lead(cluster))
     cluster.run(until: cluster.now + .seconds(1))
@@ -132,7 +133,7 @@ import Wire
     #expect(cluster.run(for: .milliseconds(60)) { cluster.leader == target })
   }
 
-  @Test func aServerBehindTheLogReceivesASnapshot() throws {
+  @Test func `a server behind the log receives a snapshot`() throws {
     var limits = RaftLimits()
     limits.snapshotThreshold = 50
     limits.trailingEntries = 10
@@ -157,7 +158,7 @@ import Wire
   }
 
   /// With nothing to do, there are only heartbeats and rare refreshes.
-  @Test func anIdleClusterIsQuiet() throws {
+  @Test func `an idle cluster is quiet`() throws {
     let cluster = formed(3)
     _ = try #require(lead(cluster))
     cluster.run(until: cluster.now + .seconds(2))

@@ -18,7 +18,7 @@ import Wire
     #expect(news == nil)
   }
 
-  @Test func `timeouts follow slow contacts, up to ten times, and recover`() {
+  @Test func `timeouts adapt to slow peers, up to tenfold, and recover`() {
     var pace = RaftPace(timings)
     var now = Instant.start
     func contacts(_ count: Int, every gap: Interval, _ pace: inout RaftPace) {
@@ -107,9 +107,8 @@ import Wire
     return (terms.count, cluster.checker.lastCommitted)
   }
 
-  @Test(arguments: places) func `on slow machines there is one leader, and one new leader after a crash`(
-    _ place: Place
-  ) {
+  @Test(arguments: places)
+  func `on slow machines there is one leader, and one new leader after a crash`(_ place: Place) {
     var adaptive = (leaders: 0, committed: 0)
     var fixed = (leaders: 0, committed: 0)
     for seed in UInt64(1)...5 {

@@ -15,9 +15,9 @@ import Wire
     .restoreReadEarly: 46, .restoreHidesGap: 618, .readWithoutLease: 48, .leaseFromArrival: 48,
   ]
 
-  /// A leader pauses while it is cut off from the network, and the others go on without it. When it is back, it is
-  /// asked for what they wrote in the meantime, before its timers tell it how late it is. Returns true if the history
-  /// of the clients shows a stale read.
+  /// A leader pauses while it is cut off from the network, and the others continue without it. When it resumes, it is
+  /// asked for what they wrote in the meantime, before its timers fire. Returns true if the clients' history shows a
+  /// stale read.
   private func readsStale(seed: UInt64, flaw: PlantedFlaw?) -> Bool {
     let cluster = VirtualCluster(count: 3, seed: seed, flaw: flaw)
     cluster.form(3)
@@ -52,13 +52,13 @@ import Wire
   }
 
   @Test(arguments: [PlantedFlaw.readWithoutLease, .leaseFromArrival])
-  func aStaleReadIsFound(_ flaw: PlantedFlaw) {
+  func `a stale read is found`(_ flaw: PlantedFlaw) {
     #expect((1...20).contains { readsStale(seed: $0, flaw: flaw) })
     #expect(!(1...20).contains { readsStale(seed: $0, flaw: nil) })
   }
 
   @Test(arguments: PlantedFlaw.ofConsensus.filter { seeds[$0] != nil })
-  func aPlantedFlawIsFound(_ flaw: PlantedFlaw) throws {
+  func `a planted flaw is found`(_ flaw: PlantedFlaw) throws {
     let first = try #require(Self.seeds[flaw])
     let found = (first..<first + 3).contains { seed in
       !ConsensusScenario(seed: seed, flaw: flaw).run().isEmpty
@@ -66,7 +66,7 @@ import Wire
     #expect(found, "\(flaw) is not found from seed \(first) on: look for another with nomad-simulate --flaw \(flaw)")
   }
 
-  @Test func theSameSeedsAreCleanWithoutFlaws() {
+  @Test func `the same seeds are clean without flaws`() {
     for seed in Set(Self.seeds.values).sorted() {
       let scenario = ConsensusScenario(seed: seed)
       #expect(scenario.run().isEmpty, "\(scenario.failureText)")
@@ -74,7 +74,7 @@ import Wire
   }
 
   /// A server's configuration never sets one.
-  @Test func serversHaveNoFlaws() {
+  @Test func `real servers have no planted flaws`() {
     #expect(RaftNodeConfiguration(id: "a", address: "127.0.0.1:4647").rehearsal == Rehearsal())
   }
 }

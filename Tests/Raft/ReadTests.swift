@@ -25,14 +25,14 @@ import Wire
       effects: &node.effects)
   }
 
-  @Test func aLeaderReadsOnlyAfterAMajorityAnsweredAHeartbeat() throws {
+  @Test func `a leader reads only after a majority has answered a heartbeat`() throws {
     var node = try leader()
     #expect(node.machine.readStanding(at: node.now, since: node.now) == .unconfirmed)
     answerHeartbeat(&node, from: 2)
     #expect(node.machine.readStanding(at: node.now, since: node.now) == .ready)
   }
 
-  @Test func theLeaseCountsFromTheSendingOfTheHeartbeat() throws {
+  @Test func `the lease starts when the heartbeat is sent`() throws {
     var node = try leader()
     let sent = node.now
     node.now += .milliseconds(400)
@@ -44,12 +44,12 @@ import Wire
     #expect(node.machine.readStanding(at: sent + .milliseconds(900), since: sent) == .ready)
   }
 
-  @Test func aFollowerDoesNotRead() throws {
+  @Test func `a follower does not serve reads`() throws {
     let node = try MachineFixture(voters: 3)
     #expect(node.machine.readStanding(at: node.now, since: node.now) == .notLeader)
   }
 
-  @Test func aSingleServerNeedsNoConfirmation() throws {
+  @Test func `a single server needs no confirmation`() throws {
     var node = try MachineFixture(voters: 1)
     node.timeout(after: .seconds(3))
     node.sync()
@@ -57,7 +57,7 @@ import Wire
     #expect(node.machine.readStanding(at: node.now + .hours(1), since: node.now + .hours(1)) == .ready)
   }
 
-  @Test func aTransferEndsTheLeaseForTheTerm() throws {
+  @Test func `a transfer ends the lease for the term`() throws {
     var node = try leader()
     answerHeartbeat(&node, from: 2)
     try node.machine.transferLeadership(to: "n2", at: node.now, effects: &node.effects)
@@ -66,7 +66,7 @@ import Wire
     #expect(node.machine.readStanding(at: later, since: later) == .unconfirmed)
   }
 
-  @Test func aRestartedServerDoesNotVoteWhileALeaseMayStillHold() throws {
+  @Test func `a restarted server does not vote while a lease may still hold`() throws {
     var node = try MachineFixture(voters: 3, isJustRestarted: true)
     #expect(node.preVote(2, for: 3, last: 5, 1)?.granted == false)
     #expect(node.vote(2, for: 3, last: 5, 1)?.granted == false)
@@ -76,7 +76,7 @@ import Wire
     #expect(node.vote(2, for: 3, last: 5, 1)?.granted == true)
   }
 
-  @Test func aTransferByAFormerLeaderIsIgnored() throws {
+  @Test func `a transfer by a former leader is ignored`() throws {
     var node = try MachineFixture(voters: 3)
     _ = node.heartbeat(2, from: 2)
     _ = node.request(.timeoutNow(TimeoutNowRequest(header: MachineFixture.header(3))))
@@ -87,7 +87,7 @@ import Wire
 
   /// Found by the simulation: writes that were waiting when another one failed were carried out after it, and left a
   /// gap.
-  @Test func afterAFailedWriteNothingMoreIsWritten() throws {
+  @Test func `after a failed write nothing more is written`() throws {
     var node = try MachineFixture(voters: 3)
     _ = node.append(2, after: 1, 1, [.command(2, 2)])
     node.disk.start(node.machine.storage)

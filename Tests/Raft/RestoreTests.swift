@@ -32,7 +32,7 @@ import Wire
     try node.machine.restore(Self.state, above: floor, at: node.now, effects: &node.effects)
   }
 
-  @Test func theStateIsPlacedAboveTheLogAndTheLogContinues() throws {
+  @Test func `the state is placed above the log and the log continues`() throws {
     var node = try single()
     let last = node.machine.log.lastIndex
     let confirmed = try restore(&node)
@@ -53,14 +53,14 @@ import Wire
     #expect(again.machine.log.lastIndex == confirmed && again.machine.history.latest.servers.count == 1)
   }
 
-  @Test func theIndexIsAlsoAboveThatOfTheArchive() throws {
+  @Test func `the index is also above that of the archive`() throws {
     var node = try single()
     #expect(try restore(&node, above: 1_000_000) == 1_000_002)
     node.sync()
     #expect(node.machine.commitIndex == 1_000_002)
   }
 
-  @Test func followersReceiveItOnlyOnceItIsDurableOnTheLeader() throws {
+  @Test func `followers receive the state only once it is durable on the leader`() throws {
     var node = try leader()
     let confirmed = try restore(&node)
     node.timeout(after: .milliseconds(60))
@@ -86,7 +86,7 @@ import Wire
     #expect(node.machine.commitIndex == confirmed)
   }
 
-  @Test func uncommittedProposalsFail() throws {
+  @Test func `uncommitted proposals fail`() throws {
     var node = try leader()
     let lost = try node.machine.propose(.command, [1], at: node.now, effects: &node.effects)
     let confirmed = try restore(&node)
@@ -94,7 +94,7 @@ import Wire
     #expect(node.machine.events.first == .proposalsFailed(lost...lost))
   }
 
-  @Test func itIsRejectedWhereItWouldNotBeSafe() throws {
+  @Test func `a restore is rejected when it would be unsafe`() throws {
     var follower = try MachineFixture(voters: 3)
     #expect(throws: RaftError.notLeader) { try restore(&follower) }
     var node = try leader()
@@ -106,16 +106,16 @@ import Wire
     #expect(throws: RaftError.busy) { try restore(&twice) }
   }
 
-  @Test func aFailedDiskWriteStopsTheServer() throws {
+  @Test func `a failed disk write stops the server`() throws {
     var node = try leader()
     _ = try restore(&node)
     node.sync(.failed("no space"))
     #expect(node.machine.isHalted && !node.machine.isContradicted)
   }
 
-  /// A restored state never reached a majority, and the other servers went on without it. A single message proves
+  /// A restored state never reached a majority, and the other servers continued without it. A single message proves
   /// nothing.
-  @Test func aServerStopsWhenItsLeaderKeepsContradictingIt() throws {
+  @Test func `a server stops when its leader keeps contradicting it`() throws {
     var node = try leader()
     let confirmed = try restore(&node)
     node.sync()
@@ -133,7 +133,7 @@ import Wire
     #expect(other.machine.isHalted && other.machine.isContradicted)
   }
 
-  @Test func aStateWithoutAMajorityCannotBeRead() throws {
+  @Test func `a state without a majority cannot be read`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()
     node.sync()
@@ -146,7 +146,7 @@ import Wire
   }
 
   /// A new leader without the restored state must not count entries that this server dropped for it.
-  @Test func entriesReplacedByARestoredStateAreNotConfirmed() throws {
+  @Test func `entries replaced by a restored state are not confirmed`() throws {
     var node = try leader()
     _ = try restore(&node, above: 100)
     node.sync()
@@ -163,7 +163,7 @@ import Wire
     #expect(node.machine.isHalted && node.machine.isContradicted)
   }
 
-  @Test func repeatingCommittedEntriesIsNotAContradiction() throws {
+  @Test func `repeating committed entries is not a contradiction`() throws {
     var node = try MachineFixture(voters: 3, log: [.command(2, 1), .command(3, 1)])
     _ = node.append(1, after: 3, 1, commit: 3)
     let answer = node.append(1, after: 1, 1, [.command(2, 1), .command(3, 1)], commit: 3)

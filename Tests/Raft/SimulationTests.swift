@@ -10,7 +10,7 @@ import Testing
   static let seeds: UInt64 = 60
 
   /// Split into blocks that run in parallel.
-  @Test(arguments: UInt64(0)..<6) func survivesFaultsAndConvergesAfterThem(_ block: UInt64) {
+  @Test(arguments: UInt64(0)..<6) func `survives faults and converges after them`(_ block: UInt64) {
     for seed in 1...Self.seeds where seed % 6 == block {
       let scenario = ConsensusScenario(seed: seed)
       scenario.run()
@@ -18,7 +18,7 @@ import Testing
     }
   }
 
-  @Test func sameSeedGivesTheSameRun() {
+  @Test func `the same seed produces the same run`() {
     let runs = (0..<2).map { _ in
       let scenario = ConsensusScenario(seed: 4711)
       scenario.run()

@@ -10,7 +10,7 @@ import Wire
   private func address(_ text: String) throws -> SocketAddress { try #require(SocketAddress(text)) }
 
   /// 180 bytes that used to stop a server.
-  @Test func anUnknownSenderThatContradictsCommittedEntriesIsAlwaysRejected() throws {
+  @Test func `an unknown sender that contradicts committed entries is always rejected`() throws {
     var node = try MachineFixture(voters: 3, log: [.command(2, 1)])
     _ = node.append(1, after: 2, 1, commit: 2)
     #expect(node.machine.commitIndex == 2)
@@ -25,7 +25,7 @@ import Wire
     if case .appendEntries(let answer) = response { answer.success } else { false }
   }
 
-  @Test func aTermFarAheadIsNotAdopted() throws {
+  @Test func `a term far ahead is not adopted`() throws {
     var node = try MachineFixture(voters: 3)
     let before = node.machine.term
     #expect(node.heartbeat(Term(.max)) == nil)
@@ -38,7 +38,7 @@ import Wire
     #expect(node.heartbeat(Term(1 << 20))?.success == true)
   }
 
-  @Test func noServerVotesTwiceInTheLastTerm() throws {
+  @Test func `no server votes twice in the last term`() throws {
     var node = try MachineFixture(voters: 3, log: [.command(2, 1)], term: Term(.max))
     #expect(node.vote(Term(.max), for: 2, last: 9, 9)?.granted == true)
     let vote = node.machine.hardState
@@ -50,7 +50,7 @@ import Wire
     #expect(node.machine.role != .leader && node.machine.hardState == vote)
   }
 
-  @Test func anUnreadableSnapshotReplacesNothing() throws {
+  @Test func `an unreadable snapshot replaces nothing`() throws {
     var node = try MachineFixture(voters: 3, log: [.command(2, 1)])
     node.defectOfSnapshots = "truncated"
     let request = InstallSnapshotRequest(
@@ -67,7 +67,7 @@ import Wire
     #expect(node.disk.durable.snapshot?.index == 50)
   }
 
-  @Test func aSnapshotThatCannotBeWrittenIsRetriedLater() throws {
+  @Test func `a snapshot that cannot be written is retried later`() throws {
     var limits = RaftLimits()
     limits.snapshotThreshold = 4
     var node = try MachineFixture(voters: 1, limits: limits)
@@ -89,7 +89,7 @@ import Wire
     #expect(!node.machine.hasFailedSnapshot && node.machine.log.snapshotIndex > 0)
   }
 
-  @Test func onlyHostsOfServersAreAdmitted() throws {
+  @Test func `only server hosts are admitted`() throws {
     let fixture = try MachineFixture(voters: 3)
     var effects = Effects(seed: 1)
     var node = try RaftNode(
@@ -109,7 +109,7 @@ import Wire
   }
 
   /// From an admitted host, but not in the name of a known server.
-  @Test func sendersOutsideTheRegionAreRejected() throws {
+  @Test func `senders outside the region are rejected`() throws {
     let fixture = try MachineFixture(voters: 3)
     var effects = Effects(seed: 1)
     var node = try RaftNode(

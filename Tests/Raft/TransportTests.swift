@@ -22,7 +22,7 @@ import Wire
         AppendEntriesResponse(header: RaftHeader(protocolVersion: 3), term: 2, lastIndex: index, success: true)))
   }
 
-  @Test func dialsOnceAndWritesTheFirstByteOnce() throws {
+  @Test func `dials once and writes the first byte once`() throws {
     var (transport, effects) = makeTransport()
     transport.send(heartbeat, to: peer, .heartbeat, .heartbeat(2), at: now, effects: &effects)
     transport.send(heartbeat, to: peer, .heartbeat, .heartbeat(2), at: now, effects: &effects)
@@ -37,14 +37,14 @@ import Wire
     #expect(effects.outbox.arena == expected)
   }
 
-  @Test func heartbeatsAndReplicationUseSeparateConnections() {
+  @Test func `heartbeats and replication use separate connections`() {
     var (transport, effects) = makeTransport()
     transport.send(heartbeat, to: peer, .heartbeat, .heartbeat(2), at: now, effects: &effects)
     transport.send(heartbeat, to: peer, .replication, .vote(2), at: now, effects: &effects)
     #expect(effects.outbox.directives.count == 2)
   }
 
-  @Test func aTimeoutEndsTheExchangeAndTheConnection() throws {
+  @Test func `a timeout ends the exchange and the connection`() throws {
     var (transport, effects) = makeTransport()
     transport.send(heartbeat, to: peer, .heartbeat, .heartbeat(2), at: now, effects: &effects)
     guard case .connect(let id, _, _)? = effects.outbox.directives.first else { throw WireError.malformed }
@@ -56,7 +56,7 @@ import Wire
     guard case .failure(.heartbeat(2), "n2", false)? = transport.arrivals.first else { throw WireError.malformed }
   }
 
-  @Test func repliesWithoutARequestEndTheConnection() throws {
+  @Test func `replies without a request end the connection`() throws {
     var (transport, effects) = makeTransport()
     transport.send(heartbeat, to: peer, .heartbeat, .heartbeat(2), at: now, effects: &effects)
     guard case .connect(let id, _, _)? = effects.outbox.directives.first else { throw WireError.malformed }
@@ -68,7 +68,7 @@ import Wire
     #expect(transport.arrivals.count == 1 && !transport.owns(id))
   }
 
-  @Test func repliesLeaveInTheOrderOfTheRequests() {
+  @Test func `replies are sent in request order`() {
     var (transport, effects) = makeTransport()
     let id = ConnectionID(number: 77)
     transport.handleAccepted(id, from: SocketAddress(.loopback, port: 1), at: now, effects: &effects)
@@ -89,7 +89,7 @@ import Wire
     #expect(effects.outbox.arena == expected)
   }
 
-  @Test func aFloodOfUnansweredRequestsPausesReading() {
+  @Test func `a flood of unanswered requests pauses reading`() {
     var (transport, effects) = makeTransport()
     let id = ConnectionID(number: 77)
     transport.handleAccepted(id, from: SocketAddress(.loopback, port: 1), at: now, effects: &effects)
@@ -105,7 +105,7 @@ import Wire
     #expect(transport.arrivals.count == RaftTransport.maximumUnanswered + 50)
   }
 
-  @Test func garbageEndsTheAcceptedConnection() {
+  @Test func `garbage closes the accepted connection`() {
     var (transport, effects) = makeTransport()
     let id = ConnectionID(number: 77)
     transport.handleAccepted(id, from: SocketAddress(.loopback, port: 1), at: now, effects: &effects)
@@ -115,7 +115,7 @@ import Wire
     #expect(!transport.owns(id))
   }
 
-  @Test func theIdlestConnectionIsClosedWhenThereAreTooMany() {
+  @Test func `the longest-idle connection is closed when there are too many`() {
     var (transport, effects) = makeTransport()
     for number in 0...RaftTransport.maximumAccepted {
       transport.handleAccepted(
@@ -126,7 +126,7 @@ import Wire
     #expect(effects.outbox.directives == [.abort(ConnectionID(number: 1))])
   }
 
-  @Test func unknownConnectionsAreIgnored() {
+  @Test func `unknown connections are ignored`() {
     var (transport, effects) = makeTransport()
     let bytes: [UInt8] = [1, 2, 3]
     transport.handleReceived(ConnectionID(number: 5), bytes.bytes, at: now, effects: &effects)
@@ -135,7 +135,7 @@ import Wire
     #expect(effects.outbox.isEmpty && transport.arrivals.isEmpty)
   }
 
-  @Test func anInvalidAddressFailsAtOnce() {
+  @Test func `an invalid address fails immediately`() {
     var (transport, effects) = makeTransport()
     let server = RaftServer(id: "n2", address: "server.example:4647")
     transport.send(heartbeat, to: server, .heartbeat, .heartbeat(2), at: now, effects: &effects)

@@ -5,7 +5,7 @@ import Wire
 @testable import Raft
 
 @Suite struct VoteTests {
-  @Test func grantsOnlyAfterTheVoteIsDurable() throws {
+  @Test func `grants a vote only after it is durable`() throws {
     var node = try MachineFixture(voters: 3)
     let request = RequestVoteRequest(
       header: MachineFixture.header(2), term: 2, candidate: MachineFixture.address(2), lastIndex: 1, lastTerm: 1)
@@ -15,7 +15,7 @@ import Wire
     #expect(node.disk.durable.hardState == HardState(term: 2, vote: MachineFixture.address(2)))
   }
 
-  @Test func votesOncePerTermButRepeatsTheSameAnswer() throws {
+  @Test func `votes once per term but repeats the same answer`() throws {
     var node = try MachineFixture(voters: 3)
     #expect(node.vote(2, for: 2, last: 1, 1)?.granted == true)
     #expect(node.vote(2, for: 3, last: 1, 1)?.granted == false)
@@ -23,7 +23,7 @@ import Wire
     #expect(node.vote(3, for: 3, last: 1, 1)?.granted == true)
   }
 
-  @Test func rejectsWithoutRaisingTheTermWhileALeaderIsKnown() throws {
+  @Test func `rejects without raising the term while a leader is known`() throws {
     var node = try MachineFixture(voters: 3)
     #expect(node.heartbeat(2)?.success == true)
     let response = node.vote(9, for: 3, last: 5, 5)
@@ -31,19 +31,19 @@ import Wire
     #expect(node.machine.term == 2)
   }
 
-  @Test func leadershipTransferOverridesTheKnownLeader() throws {
+  @Test func `leadership transfer overrides the known leader`() throws {
     var node = try MachineFixture(voters: 3)
     #expect(node.heartbeat(2)?.success == true)
     #expect(node.vote(3, for: 3, last: 1, 1, transfer: true)?.granted == true)
   }
 
-  @Test func theKnownLeaderItselfMayAsk() throws {
+  @Test func `the known leader itself may request a vote`() throws {
     var node = try MachineFixture(voters: 3)
     #expect(node.heartbeat(2)?.success == true)
     #expect(node.vote(3, for: 2, last: 1, 1)?.granted == true)
   }
 
-  @Test func rejectsAnOlderLogButAdoptsTheTerm() throws {
+  @Test func `rejects an older log but adopts the term`() throws {
     var node = try MachineFixture(voters: 3, log: [.command(2, 2)])
     let response = node.vote(5, for: 2, last: 1, 1)
     #expect(response?.granted == false && response?.term == 5)
@@ -51,14 +51,14 @@ import Wire
     #expect(node.vote(7, for: 2, last: 1, 3)?.granted == true)
   }
 
-  @Test func rejectsUnknownCandidatesUnlessTheirLogIsNewer() throws {
+  @Test func `rejects unknown candidates unless their log is newer`() throws {
     var node = try MachineFixture(voters: 3)
     #expect(node.vote(2, for: 9, last: 1, 1)?.granted == false)
     #expect(node.machine.term == 1)
     #expect(node.vote(2, for: 9, last: 2, 2)?.granted == true)
   }
 
-  @Test func rejectsNonvotersAfterAdoptingTheTerm() throws {
+  @Test func `rejects non-voters after adopting the term`() throws {
     var configuration = RaftConfiguration((1...3).map(MachineFixture.server))
     configuration.servers[1].suffrage = .nonvoter
     var node = try MachineFixture(
@@ -67,12 +67,12 @@ import Wire
     #expect(response?.granted == false && response?.term == 4)
   }
 
-  @Test func aNodeWithoutConfigurationVotes() throws {
+  @Test func `a node without a configuration votes`() throws {
     var node = try MachineFixture(voters: 0)
     #expect(node.vote(2, for: 2, last: 1, 1)?.granted == true)
   }
 
-  @Test func preVotesChangeNothing() throws {
+  @Test func `pre-votes change nothing`() throws {
     var node = try MachineFixture(voters: 3)
     let before = node.machine.hardState
     let response = node.preVote(8, for: 2, last: 1, 1)
@@ -86,7 +86,7 @@ import Wire
     #expect(node.machine.hardState == before && node.machine.storage.isEmpty)
   }
 
-  @Test func olderHeadersSkipTheMembershipCheck() throws {
+  @Test func `older headers skip the membership check`() throws {
     var node = try MachineFixture(voters: 3)
     let request = RequestVoteRequest(
       header: RaftHeader(protocolVersion: 3), term: 2, candidate: "127.0.0.99:1", lastIndex: 1, lastTerm: 1)
@@ -95,7 +95,8 @@ import Wire
     #expect(response.granted)
   }
 
-  @Test(arguments: [-1, 1, 4]) func unsupportedProtocolVersionsAreRejectedWithAMessage(_ version: Int64) throws {
+  @Test(arguments: [-1, 1, 4])
+  func `unsupported protocol versions are rejected with a message`(_ version: Int64) throws {
     var node = try MachineFixture(voters: 3)
     let request = RequestVoteRequest(
       header: MachineFixture.header(2, version: version), term: 2, candidate: "a:1", lastIndex: 1, lastTerm: 1)
@@ -103,7 +104,7 @@ import Wire
     #expect(node.machine.term == 1)
   }
 
-  @Test func timeoutNowStartsARealElectionMarkedAsATransfer() throws {
+  @Test func `TimeoutNow starts a real election marked as a transfer`() throws {
     var node = try MachineFixture(voters: 3)
     #expect(node.heartbeat(1)?.success == true)
     let reply = node.request(.timeoutNow(TimeoutNowRequest(header: MachineFixture.header(2))))

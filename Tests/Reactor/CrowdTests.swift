@@ -10,7 +10,7 @@ import Testing
 
   /// Goal: an address that uses all streams makes room for others, and outsiders never get the streams reserved for
   /// dials.
-  @Test func theAddressWithMostStreamsMakesRoom() throws {
+  @Test func `the address with the most streams makes room`() throws {
     try Station.with { station in
       let address = try station.listen()
       station.network.maximumStreams = 40
@@ -27,7 +27,7 @@ import Testing
     }
   }
 
-  @Test func preferredHostsAreNeverLockedOut() throws {
+  @Test func `preferred hosts are never locked out`() throws {
     try Station.with { station in
       let address = try station.listen()
       station.network.maximumStreams = 8
@@ -45,7 +45,7 @@ import Testing
   }
 
   /// Goal: the queues for peers that do not read are limited in total.
-  @Test func theLargestQueueLosesItsStream() throws {
+  @Test func `the largest queue loses its stream`() throws {
     try Station.with { station in
       let address = try station.listen()
       let slow = try #require(station.makeStream(to: address))
@@ -66,7 +66,7 @@ import Testing
     }
   }
 
-  @Test func streamsLeaveDescriptorsForFiles() {
+  @Test func `streams leave descriptors for files`() {
     #expect(HostSystem.streams(withDescriptors: 1024) == 768)
     #expect(HostSystem.streams(withDescriptors: 65_536) == 65_280)
     #expect(HostSystem.streams(withDescriptors: 256) == 64)

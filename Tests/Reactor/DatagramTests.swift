@@ -6,7 +6,7 @@ import Testing
 @Suite struct DatagramTests {
   /// libuv's batched receive spins with small allocations, and its batched send is all or nothing. Ours must handle a
   /// burst larger than one system call.
-  @Test func aBurstOfSixtyFourDatagramsArrivesInOrder() throws {
+  @Test func `a burst of 64 datagrams arrives in order`() throws {
     try Station.with { station in
       let address = try station.listen(.gossip)
       for number in 0..<64 { station.outbox.datagram(to: address) { $0.append(contentsOf: [UInt8(number), 7]) } }
@@ -19,7 +19,7 @@ import Testing
     }
   }
 
-  @Test func moreThanOneBatchLeavesInOneTurn() throws {
+  @Test func `more than one batch is sent in one turn`() throws {
     try Station.with { station in
       let address = try station.listen(.gossip)
       for number in 0..<200 { station.outbox.datagram(to: address) { $0.append(UInt8(number)) } }
@@ -29,7 +29,7 @@ import Testing
   }
 
   /// Port 0 is not a valid destination: the kernel rejects that datagram with EINVAL.
-  @Test func oneBadDestinationDoesNotHoldUpTheOthers() throws {
+  @Test func `one bad destination does not hold up the others`() throws {
     try Station.with { station in
       let address = try station.listen(.gossip)
       for number in 0..<10 {
@@ -43,7 +43,7 @@ import Testing
     }
   }
 
-  @Test func anOversizedDatagramDoesNotAffectOthers() throws {
+  @Test func `an oversized datagram does not affect others`() throws {
     try Station.with { station in
       let address = try station.listen(.gossip)
       station.outbox.datagram(to: address) { $0 += [UInt8](repeating: 1, count: 65_508) }
@@ -55,7 +55,7 @@ import Testing
     }
   }
 
-  @Test func anAddressFamilyWithoutSocketIsCounted() throws {
+  @Test func `an address family without a socket is counted`() throws {
     try Station.with { station in
       _ = try station.listen(.gossip)
       station.outbox.datagram(to: try #require(SocketAddress("[::1]:9"))) { $0.append(1) }
@@ -64,7 +64,7 @@ import Testing
     }
   }
 
-  @Test func closingTheListenersInsideTheCallbackEndsTheBatch() throws {
+  @Test func `closing the listeners inside the callback ends the batch`() throws {
     try Station.with { station in
       let address = try station.listen(.gossip)
       station.onDatagram = { station.network.closeListeners() }
@@ -76,7 +76,7 @@ import Testing
     }
   }
 
-  @Test func ipv4PeersReachADualStackSocketAndGetTheirAnswer() throws {
+  @Test func `IPv4 peers reach a dual-stack socket and get an answer`() throws {
     try Station.with { station in
       let port = try #require(
         station.network.listen(.gossip, at: [SocketAddress(.any6, port: 0)]).first?.port)
@@ -87,7 +87,7 @@ import Testing
   }
 
   /// The loopback device never fills a socket, so the test fills the queue by hand.
-  @Test func queuedDatagramsAreSentWhenTheSocketHasRoom() throws {
+  @Test func `queued datagrams are sent when the socket has room`() throws {
     try Station.with { station in
       let address = try station.listen(.gossip)
       let endpoint = try #require(station.network.datagramEndpoints.first)
@@ -101,7 +101,7 @@ import Testing
     }
   }
 
-  @Test func theQueueIsLimited() throws {
+  @Test func `the queue is limited`() throws {
     try Station.with { station in
       let address = try station.listen(.gossip)
       let endpoint = try #require(station.network.datagramEndpoints.first)

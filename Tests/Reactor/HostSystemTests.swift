@@ -4,7 +4,7 @@ import Testing
 @testable import Reactor
 
 @Suite struct HostSystemTests {
-  @Test func releasedCodePagesReturnWhenNeeded() throws {
+  @Test func `released code pages are reloaded when needed`() throws {
     let before = try residentFilePages()
     HostSystem.releaseCode()
     let after = try residentFilePages()

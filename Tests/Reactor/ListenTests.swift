@@ -4,7 +4,7 @@ import Testing
 @testable import Reactor
 
 @Suite struct ListenTests {
-  @Test func gossipUsesTCPAndUDPOnTheSamePort() throws {
+  @Test func `gossip uses TCP and UDP on the same port`() throws {
     try Station.with { station in
       let address = try station.listen(.gossip)
       #expect(address.port != 0)
@@ -13,7 +13,7 @@ import Testing
     }
   }
 
-  @Test func severalAddressesShareAPort() throws {
+  @Test func `several addresses share a port`() throws {
     try Station.with { station in
       let hosts = [IPAddress.loopback, try #require(IPAddress("127.0.0.2")), try #require(IPAddress("::1"))]
       let addresses = try station.network.listen(.gossip, at: hosts.map { SocketAddress($0, port: 0) })
@@ -23,7 +23,7 @@ import Testing
     }
   }
 
-  @Test func aPortInUseGivesAClearErrorAndLeavesNothingOpen() throws {
+  @Test func `a port in use produces a clear error and leaves nothing open`() throws {
     try Station.with { station in
       let taken = try station.listen(.rpc)
       let free = SocketAddress(try #require(IPAddress("127.0.0.3")), port: taken.port)
@@ -38,7 +38,7 @@ import Testing
     }
   }
 
-  @Test func anAddressOfAnotherMachineGivesAClearError() throws {
+  @Test func `a non-local address produces a clear error`() throws {
     try Station.with { station in
       let foreign = try #require(SocketAddress("192.0.2.1:4648"))
       let error = #expect(throws: BindError.self) { try station.network.listen(.gossip, at: [foreign]) }
@@ -47,7 +47,7 @@ import Testing
     }
   }
 
-  @Test func bothWildcardAddressesWorkTogether() throws {
+  @Test func `both wildcard addresses work together`() throws {
     try Station.with { station in
       let addresses = try station.network.listen(
         .http, at: [SocketAddress(.any4, port: 0), SocketAddress(.any6, port: 0)])

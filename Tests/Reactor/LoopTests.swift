@@ -6,7 +6,7 @@ import Testing
 @testable import Reactor
 
 @Suite struct LoopTests {
-  @Test func aDeadlineFiresOnceAndNeverEarly() throws {
+  @Test func `a deadline fires once and never early`() throws {
     try Station.with { station in
       let deadline = station.loop.now + .microseconds(12_345)
       station.loop.setDeadline(deadline)
@@ -18,7 +18,7 @@ import Testing
     }
   }
 
-  @Test func aNewDeadlineReplacesThePreviousOne() throws {
+  @Test func `a new deadline replaces the previous one`() throws {
     try Station.with { station in
       let now = station.loop.now
       station.loop.setDeadline(now + .milliseconds(5))
@@ -34,7 +34,7 @@ import Testing
     }
   }
 
-  @Test func theClockStandsStillWithinATurn() throws {
+  @Test func `the clock does not advance within a turn`() throws {
     try Station.with { station in
       var readings: [Instant] = []
       station.onDatagram = { readings.append(station.loop.now) }
@@ -49,19 +49,19 @@ import Testing
     }
   }
 
-  @Test func theWallClockIsTheSystemClock() throws {
+  @Test func `the wall clock is the system clock`() throws {
     try Station.with { station in
       let seconds = station.loop.moment.wall.unixSeconds
       #expect(abs(seconds - Int64(time(nil))) <= 1)
     }
   }
 
-  @Test func theSeedIsNotConstant() throws {
+  @Test func `the seed is not constant`() throws {
     let seeds = [try Loop.randomSeed(), try Loop.randomSeed()]
     #expect(seeds[0] != seeds[1])
   }
 
-  @Test func stopEndsTheRun() throws {
+  @Test func `stop ends the run`() throws {
     try Station.with { station in
       station.loop.mailbox.post {}
       station.onDatagram = { station.loop.stop() }
@@ -72,7 +72,7 @@ import Testing
     }
   }
 
-  @Test func closuresFromOtherThreadsRunOnTheLoopInOrder() throws {
+  @Test func `closures from other threads run on the loop in order`() throws {
     try Station.with { station in
       let mailbox = station.loop.mailbox
       let results = Mutex<[Int]>([])
@@ -87,14 +87,14 @@ import Testing
     }
   }
 
-  @Test func aMailboxRejectsClosuresAfterShutdown() throws {
+  @Test func `a mailbox rejects closures after shutdown`() throws {
     let station = try Station()
     let mailbox = station.loop.mailbox
     #expect(station.loop.shutDown())
     #expect(!mailbox.post { Issue.record("ran after shutdown") })
   }
 
-  @Test func signalsAreEvents() throws {
+  @Test func `signals are delivered as events`() throws {
     try Station.with { station in
       try station.loop.watchSignals([.hangUp, .userOne])
       kill(getpid(), SIGHUP)
@@ -103,7 +103,7 @@ import Testing
     }
   }
 
-  @Test func workRunsOnAnotherThreadAndCompletesOnTheLoop() throws {
+  @Test func `work runs on another thread and completes on the loop`() throws {
     try Station.with { station in
       var result: UInt?
       var completedOn: UInt?
@@ -120,7 +120,7 @@ import Testing
   }
 
   /// The pool has four threads. Work that has not started is cancelled; running work is waited for.
-  @Test func shutdownCancelsWaitingWork() throws {
+  @Test func `shutdown cancels waiting work`() throws {
     let station = try Station()
     let begun = Mutex(0)
     let gate = Mutex(false)
@@ -144,7 +144,7 @@ import Testing
     #expect(begun.withLock { $0 } < 64)
   }
 
-  @Test func namesResolveToAllTheirAddresses() throws {
+  @Test func `names resolve to all their addresses`() throws {
     try Station.with { station in
       var answers: [String: Result<[IPAddress], ResolveError>] = [:]
       // The last one is not a valid name, so no name server is asked.
@@ -161,7 +161,7 @@ import Testing
     }
   }
 
-  @Test func aNameThatIsTooLongFailsLater() throws {
+  @Test func `an overlong name fails asynchronously`() throws {
     try Station.with { station in
       var answer: Result<[IPAddress], ResolveError>?
       station.loop.resolve(String(repeating: "a", count: 4000)) { answer = $0 }

@@ -5,7 +5,7 @@ import Testing
 @testable import Reactor
 
 @Suite struct ServiceNotifierTests {
-  @Test(arguments: ["@", "/tmp/"]) func theServiceManagerIsToldOfEveryState(prefix: String) throws {
+  @Test(arguments: ["@", "/tmp/"]) func `the service manager is notified of every state`(prefix: String) throws {
     let name = prefix + "notify-\(getpid())-\(UInt64.random(in: .min ... .max))"
     let manager = try #require(ServiceManager(name))
     var notifier = try #require(
@@ -32,14 +32,14 @@ import Testing
     #expect(manager.next() == "STOPPING=1\nSTATUS=leaving")
   }
 
-  @Test func thereIsNoNotifierOutsideSystemd() {
+  @Test func `there is no notifier outside systemd`() {
     #expect(ServiceNotifier(environment: [:], at: .start) == nil)
     #expect(ServiceNotifier(environment: ["NOTIFY_SOCKET": ""], at: .start) == nil)
     #expect(ServiceNotifier(environment: ["NOTIFY_SOCKET": "@"], at: .start) == nil)
     #expect(ServiceNotifier(environment: ["NOTIFY_SOCKET": "relative"], at: .start) == nil)
   }
 
-  @Test func aWatchdogThatIsInvalidOrForAnotherProcessIsIgnored() {
+  @Test func `a watchdog that is invalid or for another process is ignored`() {
     for (key, value) in [("WATCHDOG_PID", "1"), ("WATCHDOG_USEC", "x"), ("WATCHDOG_USEC", "-5")] {
       var environment = ["NOTIFY_SOCKET": "@n", "WATCHDOG_USEC": "1000000"]
       environment[key] = value
@@ -49,7 +49,7 @@ import Testing
     #expect(ServiceNotifier(environment: own, processID: 77, at: .start)?.watchdogInterval == .milliseconds(500))
   }
 
-  @Test func aMissingServiceManagerIsAnError() throws {
+  @Test func `a missing service manager is an error`() throws {
     let notifier = try #require(ServiceNotifier(environment: ["NOTIFY_SOCKET": "/nonexistent/notify"], at: .start))
     #expect(throws: ServiceNotifier.Failure.self) { try notifier.ready(status: "x") }
     let long = try #require(

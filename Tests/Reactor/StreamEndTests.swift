@@ -4,7 +4,7 @@ import Testing
 @testable import Reactor
 
 @Suite struct StreamEndTests {
-  @Test func aCloseByThePeerIsReportedAsFinished() throws {
+  @Test func `a close by the peer is reported as finished`() throws {
     try Station.with { station in
       let (client, server) = try #require(station.makeStream(to: try station.listen()))
       station.outbox.send(client, bytes: [1])
@@ -17,7 +17,7 @@ import Testing
     }
   }
 
-  @Test func closeSendsEverythingFirst() throws {
+  @Test func `close sends everything first`() throws {
     try Station.with { station in
       let (client, server) = try #require(station.makeStream(to: try station.listen()))
       let bytes = [UInt8](repeating: 1, count: 4_000_000) + [UInt8](repeating: 2, count: 4_000_000)
@@ -30,7 +30,7 @@ import Testing
   }
 
   /// Closing a socket with unread bytes sends a reset, which would destroy our last answer in the peer's buffer.
-  @Test func aPeerThatIsStillSendingGetsOurLastAnswer() throws {
+  @Test func `a peer that is still sending gets our last answer`() throws {
     try Station.with { station in
       let address = try station.listen()
       let peer = RawSocket()
@@ -51,7 +51,7 @@ import Testing
   }
 
   /// `printf request | nc`: the request and the end of the stream arrive together.
-  @Test func anAnswerReachesAPeerThatFinishedSending() throws {
+  @Test func `an answer reaches a peer that finished sending`() throws {
     try Station.with { station in
       let address = try station.listen()
       let peer = RawSocket()
@@ -67,7 +67,7 @@ import Testing
     }
   }
 
-  @Test func aResetIsReportedOnce() throws {
+  @Test func `a reset is reported once`() throws {
     try Station.with { station in
       let address = try station.listen()
       var peer: RawSocket? = RawSocket()
@@ -83,7 +83,7 @@ import Testing
   }
 
   /// Reading is paused, so only the write can detect it.
-  @Test func aWriteAfterThePeersResetEndsTheStream() throws {
+  @Test func `a write after the peer's reset ends the stream`() throws {
     try Station.with { station in
       let address = try station.listen()
       var peer: RawSocket? = RawSocket()
@@ -106,7 +106,7 @@ import Testing
     }
   }
 
-  @Test func abortResetsThePeerAndCausesNoEventHere() throws {
+  @Test func `an abort resets the peer and causes no local event`() throws {
     try Station.with { station in
       let (client, server) = try #require(station.makeStream(to: try station.listen()))
       station.outbox.abort(client)
@@ -116,7 +116,7 @@ import Testing
     }
   }
 
-  @Test func abortingADialCausesNoEvent() throws {
+  @Test func `aborting a dial causes no event`() throws {
     try Station.with { station in
       let client = station.outbox.connect(to: try station.listen(), within: .seconds(1))
       station.outbox.abort(client)
@@ -126,7 +126,7 @@ import Testing
     }
   }
 
-  @Test func abortingBeforeTheEndIsReportedCausesNoEvent() throws {
+  @Test func `aborting before the end is reported causes no event`() throws {
     try Station.with { station in
       let client = station.outbox.connect(to: try #require(SocketAddress("224.0.0.1:9")), within: .seconds(1))
       station.perform()
@@ -138,7 +138,7 @@ import Testing
   }
 
   /// Ends the stream inside its own read, accept, connect and end callbacks.
-  @Test(arguments: [true, false]) func aStreamMayBeEndedInsideItsOwnCallbacks(gracefully: Bool) throws {
+  @Test(arguments: [true, false]) func `a stream may be ended inside its own callbacks`(gracefully: Bool) throws {
     try Station.with { station in
       let address = try station.listen()
       func end(_ id: ConnectionID) {
@@ -168,7 +168,7 @@ import Testing
     }
   }
 
-  @Test func directivesForUnknownStreamsAreIgnored() throws {
+  @Test func `directives for unknown streams are ignored`() throws {
     try Station.with { station in
       let ghost = station.outbox.makeConnectionID()
       station.outbox.send(ghost, bytes: [1])

@@ -6,7 +6,7 @@ import Testing
 @Suite struct StreamFlowTests {
   /// Goal: bytes that the kernel does not accept at once are queued, keep their order across blocks and partial writes,
   /// and `drained` reports when they are gone. Method: the reader is paused while the writer sends in uneven pieces.
-  @Test func aSlowReaderGetsEverythingInOrder() throws {
+  @Test func `a slow reader gets everything in order`() throws {
     try Station.with { station in
       let (client, server) = try #require(station.makeStream(to: try station.listen()))
       station.outbox.pauseReading(client)
@@ -35,7 +35,7 @@ import Testing
     }
   }
 
-  @Test func aLargePayloadKeepsItsPlaceAndIsExemptFromTheLimit() throws {
+  @Test func `a large payload keeps its place and is exempt from the limit`() throws {
     try Station.with { station in
       let (client, server) = try #require(station.makeStream(to: try station.listen()))
       station.network.maximumQueuedBytes = 1 << 20
@@ -51,7 +51,7 @@ import Testing
     }
   }
 
-  @Test func aPeerThatNeverReadsLosesOnlyItsOwnStream() throws {
+  @Test func `a peer that never reads loses only its own stream`() throws {
     try Station.with { station in
       let address = try station.listen()
       let bad = try #require(station.makeStream(to: address))
@@ -72,7 +72,7 @@ import Testing
     }
   }
 
-  @Test func aPausedStreamDeliversNothingUntilResumed() throws {
+  @Test func `a paused stream delivers nothing until resumed`() throws {
     try Station.with { station in
       let (client, server) = try #require(station.makeStream(to: try station.listen()))
       station.outbox.pauseReading(server)
@@ -84,7 +84,7 @@ import Testing
     }
   }
 
-  @Test func pausingInsideTheReadCallbackStopsTheNextChunk() throws {
+  @Test func `pausing inside the read callback stops the next chunk`() throws {
     try Station.with { station in
       let (client, server) = try #require(station.makeStream(to: try station.listen()))
       station.onReceived = { id in

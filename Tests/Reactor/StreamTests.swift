@@ -4,7 +4,7 @@ import Testing
 @testable import Reactor
 
 @Suite struct StreamTests {
-  @Test func bytesTravelBothWays() throws {
+  @Test func `bytes travel both ways`() throws {
     try Station.with { station in
       let (client, server) = try #require(station.makeStream(to: try station.listen()))
       station.outbox.send(client, bytes: Array("ping".utf8))
@@ -15,7 +15,7 @@ import Testing
     }
   }
 
-  @Test func payloadsOfManyStreamsInOneTurnKeepTheirOrder() throws {
+  @Test func `payloads of many streams in one turn keep their order`() throws {
     try Station.with { station in
       let address = try station.listen()
       let streams = try (0..<3).map { _ in try #require(station.makeStream(to: address)) }
@@ -28,7 +28,7 @@ import Testing
     }
   }
 
-  @Test func bytesSentBeforeTheHandshakeArrive() throws {
+  @Test func `bytes sent before the handshake arrive`() throws {
     try Station.with { station in
       let client = station.outbox.connect(to: try station.listen(), within: .seconds(5))
       station.outbox.send(client, bytes: [1, 2])
@@ -40,7 +40,7 @@ import Testing
     }
   }
 
-  @Test func aClosedPortIsRefused() throws {
+  @Test func `a dial to a closed port is refused`() throws {
     try Station.with { station in
       let unused = try station.listen()
       station.network.closeListeners()
@@ -52,7 +52,7 @@ import Testing
   }
 
   /// A listener with a full queue drops the handshake, like a dead host.
-  @Test func anUnansweredDialTimesOut() throws {
+  @Test func `an unanswered dial times out`() throws {
     let deaf = RawSocket()
     let port = deaf.listen(backlog: 0)
     let filler = RawSocket()
@@ -66,7 +66,7 @@ import Testing
     }
   }
 
-  @Test func aDialThatCannotStartIsReportedLater() throws {
+  @Test func `a dial that cannot start is reported later`() throws {
     try Station.with { station in
       // There is no TCP to a multicast address.
       let client = station.outbox.connect(to: try #require(SocketAddress("224.0.0.1:9")), within: .seconds(5))
@@ -77,7 +77,7 @@ import Testing
     }
   }
 
-  @Test func aDialUsesTheChosenLocalAddress() throws {
+  @Test func `a dial uses the chosen local address`() throws {
     try Station.with { station in
       station.network.dialFrom = [try #require(IPAddress("127.0.0.9"))]
       let peer = RawSocket()
@@ -88,7 +88,7 @@ import Testing
     }
   }
 
-  @Test func aThousandStreamsWorkAtOnce() throws {
+  @Test func `a thousand streams work concurrently`() throws {
     try Station.with { station in
       let address = try station.listen()
       let count = 1000
@@ -103,7 +103,7 @@ import Testing
     }
   }
 
-  @Test func newPeersAreClosedAboveTheMaximum() throws {
+  @Test func `new peers are closed above the maximum`() throws {
     try Station.with { station in
       let address = try station.listen()
       // A quarter is reserved for dials.

@@ -5,7 +5,7 @@ import Synchronization
 import Testing
 
 @Suite struct WorkThreadTests {
-  @Test func workRunsInOrderOnOneThreadAndCompletesOnTheLoop() throws {
+  @Test func `work runs in order on one thread and completes on the loop`() throws {
     try Station.with { station in
       let disk = try WorkThread(on: station.loop)
       var threads: Set<UInt> = []
@@ -24,7 +24,7 @@ import Testing
     }
   }
 
-  @Test func aCompletionMaySubmitTheNextWork() throws {
+  @Test func `a completion may submit the next work`() throws {
     try Station.with { station in
       let disk = try WorkThread(on: station.loop)
       var rounds = 0
@@ -40,7 +40,7 @@ import Testing
   }
 
   /// Blocking lookups and other work fill libuv's pool; the thread does not wait for them.
-  @Test func aFullPoolDoesNotDelayTheThread() throws {
+  @Test func `a full pool does not delay the thread`() throws {
     try Station.with { station in
       let gate = Mutex(false)
       for _ in 0..<16 {
@@ -54,7 +54,7 @@ import Testing
     }
   }
 
-  @Test func shutdownDropsWaitingWorkAndFinishesRunningWork() throws {
+  @Test func `shutdown drops waiting work and finishes running work`() throws {
     let station = try Station()
     let disk = try WorkThread(on: station.loop)
     let begun = Mutex(0)

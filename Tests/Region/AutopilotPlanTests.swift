@@ -30,11 +30,11 @@ import Wire
     AutopilotPlan(health: servers, settings: settings, expected: expected, now: now).next
   }
 
-  @Test func `nothing changes while everything is well`() throws {
+  @Test func `nothing changes while all servers are healthy`() throws {
     #expect(next([try server("a"), try server("b"), try server("c")]) == nil)
   }
 
-  @Test func `a server gets its vote once it has been stable`() throws {
+  @Test func `a server is promoted once it has been stable`() throws {
     let voters = [try server("a"), try server("b")]
     #expect(next(voters + [try server("c", voter: false)]) == .promote("c"))
     #expect(next(voters + [try server("c", voter: false, stableFor: .seconds(9))]) == nil)

@@ -18,7 +18,7 @@ import Testing
       servers: Self.servers)
   }
 
-  /// A member of an empty data directory that has promised `accept` and made the promise durable.
+  /// A member with an empty data directory that has promised `accept` and made the promise durable.
   private func promised(_ accept: BootstrapRequest) -> BootstrapMachine {
     var machine = BootstrapNetwork.machine(1, expect: 3, disk: BootstrapRecord(), view: Self.view, at: .start)
     machine.handle(request: accept, token: BootstrapRequestToken(number: 1), at: .start)
@@ -34,7 +34,7 @@ import Testing
     return reply
   }
 
-  @Test func promisesNothingBeforeItIsOnDisk() {
+  @Test func `promises nothing before it is on disk`() {
     var machine = BootstrapNetwork.machine(1, expect: 3, disk: BootstrapRecord(), view: Self.view, at: .start)
     machine.handle(
       request: request(.accept, from: 0, counter: 1), token: BootstrapRequestToken(number: 1), at: .start)
@@ -48,7 +48,7 @@ import Testing
     #expect(machine.directives == [.reply(BootstrapRequestToken(number: 1), BootstrapReply(.yes))])
   }
 
-  @Test func repeatsAPromiseAndGivesNoSecondOne() {
+  @Test func `repeats a promise but never makes a second one`() {
     let accept = request(.accept, from: 0, counter: 1)
     var machine = promised(accept)
     #expect(answer(&machine, to: accept)?.answer == .yes)
@@ -56,7 +56,7 @@ import Testing
     #expect(answer(&machine, to: request(.accept, from: 0, counter: 2))?.answer == .no)
   }
 
-  @Test func aServerThatAnotherClusterTookInConfirmsNoOldPromise() {
+  @Test func `a server admitted by another cluster does not confirm an old promise`() {
     let accept = request(.accept, from: 0, counter: 1)
     var machine = promised(accept)
     var random = RandomSource(seed: 1)
@@ -65,8 +65,8 @@ import Testing
     #expect(answer(&machine, to: accept)?.answer == .no)
   }
 
-  /// A promise that nobody can release would keep the server out forever.
-  @Test func promisesNothingToStrangers() {
+  /// A promise that cannot be released would keep the server out forever.
+  @Test func `promises nothing to strangers`() {
     var machine = BootstrapNetwork.machine(1, expect: 3, disk: BootstrapRecord(), view: Self.view, at: .start)
     var invented = request(.accept, from: 0, counter: 1)
     let stranger = BootstrapServer(id: "id-stranger", address: "127.0.0.9:4647")
@@ -75,7 +75,7 @@ import Testing
     #expect(machine.promisedServers.isEmpty)
   }
 
-  @Test func asksTheSenderAboutAProposalThatCameFromElsewhere() {
+  @Test func `asks the sender about a proposal that came from elsewhere`() {
     for (word, isPromised) in [(BootstrapReply.Answer.aborted, false), (.undecided, true)] {
       var random = RandomSource(seed: 1)
       var machine = BootstrapNetwork.machine(1, expect: 3, disk: BootstrapRecord(), view: Self.view, at: .start)
@@ -92,7 +92,7 @@ import Testing
     }
   }
 
-  @Test func aForeignAbortReleasesNobody() {
+  @Test func `an abort that does not come from its sender releases nothing`() {
     var machine = promised(request(.accept, from: 0, counter: 1))
     machine.handle(
       request: request(.abort, from: 0, counter: 1), token: BootstrapRequestToken(number: 2), isFromSender: false,
@@ -100,10 +100,11 @@ import Testing
     #expect(machine.promisedServers == Self.servers)
   }
 
-  /// Two quorums of two among four servers, of which three were told to join k. b has met k and is cut off from k and
-  /// d; f's exchange with k began, k knows f, and the answer to f was lost; then b hears of f. k proposes {k, d}, and
-  /// d's answer is late; b proposes {b, f}. Only f can object, and must, though it has heard of nobody (decision 0001).
-  @Test(arguments: [true, false]) func whoHasReadNobodysViewIsInNoFirstQuorum(hasSynced: Bool) {
+  /// Two quorums of two among four servers, three of which were told to join k. b has met k and is cut off from k and
+  /// d; f's exchange with k began, k knows f, and the answer to f was lost; then b learns of f. k proposes {k, d}, and
+  /// d's answer is late; b proposes {b, f}. Only f can object, and must, although it knows no peer (decision 0001).
+  @Test(arguments: [true, false])
+  func `a server that has not synced with any peer joins no first quorum`(hasSynced: Bool) {
     let (k, b, d, f) = (0, 1, 2, 3)
     func view(alive: [Int], silent: [Int] = [], unreached: Int = 0, hasSynced: Bool = true) -> BootstrapView {
       let peers = (alive + silent).map { number in
@@ -124,7 +125,7 @@ import Testing
     }
     var random = RandomSource(seed: 1)
     var decided: Set<[BootstrapServer]> = []
-    // Whoever is asked, for which call of whom.
+    // The recipient, with the call and its caller.
     var callers: [Int: [BootstrapRequestToken: (Int, BootstrapCallID)]] = [:]
     var tokens: UInt64 = 0
     var late: [(BootstrapCallID, BootstrapReply)] = []

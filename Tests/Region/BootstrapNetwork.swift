@@ -2,11 +2,11 @@ import Base
 
 @testable import Region
 
-/// Bootstrap machines over a virtual network and virtual disks: one seed draws everything.
+/// Bootstrap machines over a virtual network and virtual disks: one seed determines everything.
 ///
-/// Gossip is modelled by what matters here: who has heard of whom. Two servers that exchange state learn everything the
-/// other knows; a server out of reach for `failureAfter` counts as not alive; after a restart a server knows only the
-/// addresses it has kept, and counts them as unreached until it meets them again.
+/// Gossip is reduced to what matters here: which servers know each other. Two servers that exchange state learn
+/// everything the other knows; a server unreachable for `failureAfter` counts as not alive; after a restart a server
+/// knows only the addresses it has stored, and counts them as unreached until it meets them again.
 struct BootstrapNetwork {
   struct Node {
     var machine: BootstrapMachine
@@ -19,7 +19,7 @@ struct BootstrapNetwork {
     var unreachableSince: [Int: Instant] = [:]
     var incarnation = 0
     var timeoutAt: Instant?
-    /// Its own exchange with the server that all join came to an end.
+    /// Its own exchange with the common join target has completed.
     var hasSynced = false
   }
 
@@ -89,7 +89,7 @@ struct BootstrapNetwork {
     queue.append((now + delay, order, event))
   }
 
-  /// Runs until the given instant; the queue is small, so the earliest event is searched for.
+  /// Runs until the given instant; the queue is small, so a linear search finds the earliest event.
   mutating func run(until end: Instant) {
     while let index = queue.indices.min(by: { (queue[$0].at, queue[$0].order) < (queue[$1].at, queue[$1].order) }),
       queue[index].at <= end
@@ -250,7 +250,7 @@ struct BootstrapNetwork {
         schedule(
           .request(from: index, to: target, call, incarnation: incarnation, request),
           in: random.interval(latency.0, latency.1))
-        // An answer that comes later finds nobody waiting.
+        // A later answer finds no call waiting.
         schedule(.lost(index, call, incarnation: incarnation), in: nodes[index].machine.callTimeout)
       case .reply(let token, let reply):
         guard let (_, from, call, incarnation) = tokens.removeValue(forKey: token.number) else { continue }

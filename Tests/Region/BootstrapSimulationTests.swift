@@ -8,7 +8,7 @@ import Testing
 /// faults stop one is decided. Method: many seeds, each drawing the number of servers, the loss, partitions
 /// and crashes.
 @Suite struct BootstrapSimulationTests {
-  /// `NOMADD_SIM_SEED` names the first seed and `NOMADD_SIM_RUNS` how many each case runs.
+  /// `NOMADD_SIM_SEED` sets the first seed and `NOMADD_SIM_RUNS` the number of seeds per case.
   static let seeds: Range<UInt64> = {
     let environment = ProcessInfo.processInfo.environment
     let first = environment["NOMADD_SIM_SEED"].flatMap(UInt64.init) ?? 1
@@ -16,7 +16,7 @@ import Testing
   }()
 
   @Test(arguments: [(3, 3), (4, 3), (5, 3), (6, 3), (7, 3), (5, 5), (7, 5), (4, 2)])
-  func decidesOneSetUnderFaults(servers: Int, expect: Int) {
+  func `decides on one set under faults`(servers: Int, expect: Int) {
     for seed in Self.seeds {
       var network = BootstrapNetwork(seed: seed, servers: servers, expect: expect)
       network.run(until: .start + .seconds(10))
@@ -42,7 +42,8 @@ import Testing
   }
 
   /// Every message takes a second or two: longer than any initial timeout.
-  @Test(arguments: [(3, 3), (5, 5), (5, 3), (4, 2)]) func decidesThoughEverybodyIsSlow(servers: Int, expect: Int) {
+  @Test(arguments: [(3, 3), (5, 5), (5, 3), (4, 2)])
+  func `decides even when all servers are slow`(servers: Int, expect: Int) {
     for seed in Self.seeds {
       var network = calm(seed, servers: servers, expect: expect)
       network.latency = (.seconds(1), .seconds(2))
@@ -52,7 +53,7 @@ import Testing
     }
   }
 
-  @Test func formsInOneRoundWithoutFaults() {
+  @Test func `forms in one round without faults`() {
     var network = calm(4, servers: 3, expect: 3)
     network.run(until: .start + .seconds(2))
     #expect(network.decided == [(0..<3).map(BootstrapNetwork.server).sorted()])

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Region
 
-/// When a server may propose the first configuration, and what it says otherwise.
+/// When a server may propose the first configuration, and what it reports otherwise.
 @Suite struct BootstrapStandingTests {
   private func peer(
     _ number: Int, expect: Int = 3, isAlive: Bool = true, alone: Bool = false, speaks: Bool = true
@@ -26,22 +26,22 @@ import Testing
     ).standing
   }
 
-  @Test func waitsUntilAsManyAsExpectedAreAlive() {
+  @Test func `waits until the expected number of servers is alive`() {
     #expect(standing([peer(2)]) == .tooFew(have: 2, need: 3))
     #expect(standing([peer(2), peer(3, isAlive: false)]) == .tooFew(have: 2, need: 3))
     #expect(standing([peer(2), peer(3)]) == .ready)
   }
 
-  @Test func aDeadServerDoesNotCountAndDoesNotHoldUp() {
+  @Test func `a dead server neither counts nor blocks`() {
     #expect(standing([peer(2), peer(3), peer(4, isAlive: false)]) == .ready)
   }
 
-  @Test func anotherExpectationStopsIt() {
+  @Test func `a conflicting bootstrap_expect blocks bootstrapping`() {
     #expect(standing([peer(2), peer(3), peer(4, expect: 5)]) == .conflicting(names: ["s4"]))
     #expect(standing([peer(2), peer(3, alone: true)]) == .conflicting(names: ["s3"]))
   }
 
-  @Test func asManyOutOfReachAsAnotherQuorumNeedsStopIt() {
+  @Test func `enough unreachable servers for another quorum block bootstrapping`() {
     let dead = (4...6).map { peer($0, isAlive: false) }
     #expect(
       standing([peer(2), peer(3)] + dead) == .tooManyOutside(names: ["s4", "s5", "s6"], joinAddresses: 0))
@@ -49,22 +49,22 @@ import Testing
     #expect(standing([peer(2), peer(3)], unreached: 2) == .ready)
   }
 
-  @Test func whoHasReadNobodysViewProposesNothing() {
+  @Test func `a server that has not synced with any peer proposes nothing`() {
     #expect(standing([peer(2), peer(3)], hasJoined: false) == .notJoined)
   }
 
-  /// Nomad writes the first configuration by itself, under its own rules; a proposal of ours could meet it.
-  @Test func leavesItToANomadServer() {
+  /// Nomad writes the first configuration by itself, under its own rules; our proposal could conflict with it.
+  @Test func `leaves bootstrapping to a Nomad server`() {
     #expect(standing([peer(2), peer(3, speaks: false)]) == .leftToPeer(name: "s3"))
     #expect(standing([peer(2, speaks: false)]) == .tooFew(have: 2, need: 3))
   }
 
-  @Test func withoutAnExpectationOrAVoteItWaitsForALeader() {
+  @Test func `a server without bootstrap_expect or a vote waits for a leader`() {
     #expect(standing([peer(2), peer(3)], expect: 0) == .waitsForLeader)
     #expect(standing([peer(2), peer(3)], isVoter: false) == .waitsForLeader)
   }
 
-  @Test func aloneItWritesItsOwnConfigurationAtOnce() {
+  @Test func `a single server writes its own configuration immediately`() {
     let own = BootstrapServer(id: "id1", address: "127.0.0.1:4647")
     let machine = BootstrapMachine(
       configuration: .init(own: own, name: "s1", expect: 1), restoring: BootstrapRecord(),

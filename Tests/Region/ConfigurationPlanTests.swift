@@ -5,7 +5,7 @@ import Wire
 @testable import Raft
 @testable import Region
 
-/// The configuration follows gossip, and then it is quiet.
+/// The configuration follows gossip and then settles.
 @Suite struct ConfigurationPlanTests {
   private func member(
     _ name: String, _ id: String, at host: Int, _ status: ServerEntry.Status = .alive, version: Int = 3
@@ -22,7 +22,7 @@ import Wire
       id: id, address: "\(SocketAddress(.v4(UInt32(host)), port: 4647))", suffrage: isVoter ? .voter : .nonvoter)
   }
 
-  /// Takes all steps; the leader is `l` at host 1. More than a few steps never end.
+  /// Takes all steps; the leader is `l` at host 1. More than a few steps means an endless loop.
   private func settled(
     _ servers: [RaftServer], _ members: [ServerEntry], departed: [ServerEntry] = [], trustsAddresses: Bool = false
   ) throws -> (servers: [RaftServer], steps: Int) {
@@ -39,28 +39,27 @@ import Wire
     return (plan.configuration.servers.filter { $0.id != "l" }.sorted { $0.id < $1.id }, steps)
   }
 
-  @Test(arguments: [ServerEntry.Status.failed, .left]) func aNewNameTakesTheAddressOfOneThatIsGone(
-    status: ServerEntry.Status
-  ) throws {
+  @Test(arguments: [ServerEntry.Status.failed, .left])
+  func `a new name takes over the address of a departed server`(status: ServerEntry.Status) throws {
     let members = [try member("old", "x", at: 2, status), try member("new", "y", at: 2)]
     let end = try settled([server("x", at: 2)], members)
     #expect(end.servers == [server("y", at: 2, isVoter: false)] && end.steps == 2)
     #expect(try settled([server("x", at: 2)], members, trustsAddresses: true).steps == (status == .left ? 20 : 2))
   }
 
-  @Test func ofTwoThatClaimOneAddressNeitherIsTouched() throws {
+  @Test func `two servers that claim one address are both left alone`() throws {
     let members = [try member("old", "x", at: 2), try member("new", "y", at: 2)]
     #expect(try settled([server("x", at: 2)], members).steps == 0)
     #expect(try settled([server("x", at: 2)], members, trustsAddresses: true).steps == 20)
     #expect(try settled([], members).servers.count == 1)
   }
 
-  @Test func anEmptyDiskIsAnotherServer() throws {
+  @Test func `a server with an empty disk is a new server`() throws {
     let end = try settled([server("x", at: 2)], [member("n", "y", at: 2)], departed: [member("n", "x", at: 2, .left)])
     #expect(end.servers == [server("y", at: 2, isVoter: false)] && end.steps == 2)
   }
 
-  @Test func aDepartedServerTakesNobodyWithItWhoHasItsAddressNow() throws {
+  @Test func `a departed server does not remove the one that now has its address`() throws {
     for version in [2, 3] {
       let now = try member("new", "y", at: 2, version: version)
       let end = try settled(
@@ -70,30 +69,30 @@ import Wire
     }
   }
 
-  @Test func aMachineWithANewNameKeepsItsPlace() throws {
+  @Test func `a machine with a new name keeps its place`() throws {
     let members = [try member("new", "x", at: 2), try member("old", "x", at: 2, .left)]
     #expect(try settled([server("x", at: 2)], members).steps == 0)
   }
 
-  @Test func aServerThatMovesKeepsItsVote() throws {
+  @Test func `a server that moves keeps its vote`() throws {
     let end = try settled([server("x", at: 2)], [member("n", "x", at: 3)])
     #expect(end.servers == [server("x", at: 3)] && end.steps == 1)
   }
 
-  @Test func oneMovesToTheAddressOfAnotherThatMoved() throws {
+  @Test func `a server can move to the old address of another that moved`() throws {
     let end = try settled(
       [server("x", at: 2), server("y", at: 3)], [member("a", "x", at: 3), member("b", "y", at: 4)])
     #expect(end.servers == [server("x", at: 3), server("y", at: 4)] && end.steps == 2)
   }
 
-  @Test func twoThatExchangeTheirAddressesAreBothInInTheEnd() throws {
+  @Test func `two servers that swap addresses both end up in the configuration`() throws {
     let end = try settled(
       [server("x", at: 2), server("y", at: 3)], [member("a", "x", at: 3), member("b", "y", at: 2)])
     #expect(end.servers == [server("x", at: 3), server("y", at: 2, isVoter: false)])
     #expect(end.steps == 3)
   }
 
-  @Test func underProtocolTwoTheAddressIsTheServer() throws {
+  @Test func `under protocol 2 the address identifies the server`() throws {
     let old = try member("old", "x", at: 2, .left, version: 2)
     #expect(try settled([server(old.raftID, at: 2)], [old]).servers == [])
     // Replaced by one that speaks protocol 3.
@@ -101,11 +100,11 @@ import Wire
     #expect(end.servers == [server("y", at: 2, isVoter: false)] && end.steps == 2)
   }
 
-  @Test func theLeadersOwnAddressIsNotForOthers() throws {
+  @Test func `the leader's address is never given to another server`() throws {
     #expect(try settled([], [member("thief", "y", at: 1)]).steps == 0)
   }
 
-  @Test func whoseIdTwoClaimIsLeftAlone() throws {
+  @Test func `an ID claimed by two servers is left alone`() throws {
     let members = [try member("a", "x", at: 3), try member("b", "x", at: 4)]
     #expect(try settled([server("x", at: 2)], members).steps == 0)
   }

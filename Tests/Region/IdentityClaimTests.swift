@@ -7,7 +7,7 @@ import Testing
     IdentityClaim(id: "x", address: "a", expectation: expectation).holds(answer)
   }
 
-  @Test func whoIsThereSaysSo() {
+  @Test func `a server is present if it confirms its identity`() {
     #expect(holds(.isThere, ServerIdentity(id: "x", address: "a")))
     #expect(!holds(.isThere, ServerIdentity(id: "y", address: "a")))
     #expect(!holds(.isThere, nil))
@@ -15,7 +15,7 @@ import Testing
     #expect(holds(.isThere, ServerIdentity()))
   }
 
-  @Test func whoIsGoneDoesNotAnswerAnyMore() {
+  @Test func `a server is gone if it no longer answers at its old address`() {
     #expect(holds(.isGone(to: "b", isTaken: false), nil))
     #expect(holds(.isGone(to: "b", isTaken: false), ServerIdentity(id: "y", address: "a")))
     #expect(!holds(.isGone(to: "b", isTaken: false), ServerIdentity(id: "x", address: "a")))

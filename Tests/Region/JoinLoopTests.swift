@@ -16,18 +16,19 @@ import Testing
 
   /// One round with the given result; returns what follows and when the next one is due.
   private func round(
-    _ loop: inout JoinLoop, at now: Instant, failure: String? = "refused", isWhole: Bool = false,
+    _ loop: inout JoinLoop, at now: Instant, failure: String? = "refused", isRegionComplete: Bool = false,
     _ random: inout RandomSource
   ) -> JoinLoop.Directive? {
-    let first = loop.poll(isWhole: isWhole, present: [], missing: [], at: now, random: &random)
+    let first = loop.poll(isRegionComplete: isRegionComplete, present: [], missing: [], at: now, random: &random)
     if first == .resolve {
-      _ = loop.resolved([Self.own, Self.other], isWhole: isWhole, present: [], missing: [], at: now, random: &random)
+      _ = loop.resolved(
+        [Self.own, Self.other], isRegionComplete: isRegionComplete, present: [], missing: [], at: now, random: &random)
     }
     loop.joined(Self.other, failure: failure)
-    return loop.roundFinished(isWhole: isWhole, at: now, random: &random)
+    return loop.roundFinished(isRegionComplete: isRegionComplete, at: now, random: &random)
   }
 
-  @Test func triesAgainWithinHalfASecondForAMinuteThenBacksOff() {
+  @Test func `retries within half a second for a minute, then backs off`() {
     var random = RandomSource(seed: 1)
     var loop = loop()
     var now = Instant.start
@@ -46,27 +47,27 @@ import Testing
     #expect(pauses.last.map { $0 > .seconds(20) } == true)
   }
 
-  @Test func theOwnAddressIsNeitherDialledNorASuccess() {
+  @Test func `the server's own address is not dialed and does not count as success`() {
     var random = RandomSource(seed: 1)
     var loop = loop()
-    #expect(loop.poll(isWhole: false, present: [], missing: [], at: .start, random: &random) == .resolve)
-    let next = loop.resolved([Self.own], isWhole: false, present: [], missing: [], at: .start, random: &random)
+    #expect(loop.poll(isRegionComplete: false, present: [], missing: [], at: .start, random: &random) == .resolve)
+    let next = loop.resolved([Self.own], isRegionComplete: false, present: [], missing: [], at: .start, random: &random)
     #expect(next == nil && !loop.hasSucceeded && loop.deadline != nil)
     loop.joined(Self.own, failure: nil)
     #expect(!loop.hasSucceeded)
   }
 
-  @Test func goesOnInTheBackgroundAfterASuccess() {
+  @Test func `continues in the background after a success`() {
     var random = RandomSource(seed: 1)
     var loop = loop()
-    #expect(round(&loop, at: .start, failure: nil, isWhole: true, &random) == nil)
+    #expect(round(&loop, at: .start, failure: nil, isRegionComplete: true, &random) == nil)
     #expect(loop.hasSucceeded)
     #expect(loop.deadline.map { $0 > .start + .seconds(20) } == true)
-    loop.hurry(at: .start + .seconds(1))
+    loop.retrySoon(at: .start + .seconds(1))
     #expect(loop.deadline.map { $0 <= .start + .milliseconds(1100) } == true)
   }
 
-  @Test func givesUpAfterTheConfiguredIntervalsWithoutAnySuccess() {
+  @Test func `gives up after the configured intervals without any success`() {
     var random = RandomSource(seed: 1)
     var loop = loop {
       $0.retryMax = 2
@@ -85,7 +86,7 @@ import Testing
     Issue.record("it must give up")
   }
 
-  @Test func aFailedStartJoinEndsTheAgentAtOnce() {
+  @Test func `a failed start_join stops the agent immediately`() {
     var random = RandomSource(seed: 1)
     var loop = loop { $0.firstRoundIsFatal = true }
     guard case .giveUp(let sentence)? = round(&loop, at: .start, &random) else {
@@ -95,7 +96,7 @@ import Testing
     #expect(sentence.contains("start_join"))
   }
 
-  @Test func addressesThatNeverAnsweredAreServersThatMayExist() {
+  @Test func `addresses that never answered count as possible servers`() {
     var random = RandomSource(seed: 1)
     var loop = loop()
     _ = round(&loop, at: .start, &random)
@@ -103,15 +104,15 @@ import Testing
     #expect(loop.unreached(known: [Self.other]) == [])
   }
 
-  /// Decision 0001: being joined by somebody is not enough.
-  @Test func looksAroundByReadingTheViewOfAnEntry() {
+  /// Decision 0001: being joined by another server is not enough.
+  @Test func `counts as synced only after reading the view of a join entry`() {
     var random = RandomSource(seed: 1)
     func resolved(_ addresses: [SocketAddress], isComplete: Bool = true) -> JoinLoop {
       var loop = self.loop()
       #expect(!loop.hasSynced)
-      _ = loop.poll(isWhole: false, present: [], missing: [], at: .start, random: &random)
+      _ = loop.poll(isRegionComplete: false, present: [], missing: [], at: .start, random: &random)
       _ = loop.resolved(
-        addresses, isComplete: isComplete, isWhole: false, present: [Self.other], missing: [], at: .start,
+        addresses, isComplete: isComplete, isRegionComplete: false, present: [Self.other], missing: [], at: .start,
         random: &random)
       return loop
     }
@@ -128,7 +129,7 @@ import Testing
     #expect(first.hasSynced)
   }
 
-  @Test func aNewcomerIsAskedAtOnce() {
+  @Test func `a new member triggers an immediate round`() {
     var random = RandomSource(seed: 1)
     var loop = self.loop()
     #expect(round(&loop, at: .start, &random) == nil)

@@ -22,7 +22,7 @@ import Testing
     #expect(leaving.deadline == nil)
   }
 
-  @Test func `a leader hands over first, and tries again if that fails`() {
+  @Test func `a leader transfers leadership first, and retries if that fails`() {
     var leaving = leaving()
     let leads = Leaving.Situation(leadsOthers: true)
     #expect(leaving.next(leads, at: start) == [.handOver])
@@ -32,13 +32,13 @@ import Testing
     #expect(leaving.next(.init(), at: start + .seconds(2)) == [.leaveGossip])
   }
 
-  @Test func `a leader whom nobody relieves removes itself`() {
+  @Test func `a leader without a successor removes itself`() {
     var leaving = leaving()
     #expect(
       leaving.next(.init(leadsOthers: true), at: start + Leaving.transferLimit) == [.leaveRaft, .leaveGossip])
   }
 
-  @Test func `the last server has nobody to wait for`() {
+  @Test func `the last server does not wait`() {
     var leaving = leaving()
     let alone = Leaving.Situation(isMember: false)
     #expect(leaving.next(alone, at: start) == [.leaveGossip])

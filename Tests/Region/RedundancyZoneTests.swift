@@ -11,7 +11,7 @@ import Testing
     Server(id: id, zone: zone, isVoter: false, isReady: true)
   }
 
-  @Test func whoStandsByIsNotPromotedWhileItsZoneHasAVoter() {
+  @Test func `a standby is not promoted while its zone has a voter`() {
     let zones = RedundancyZones(servers: [
       Server(id: "a", zone: "1", isVoter: true, isLeader: true), standby("b", "1"),
       Server(id: "c", zone: "2", isVoter: true),
@@ -20,20 +20,20 @@ import Testing
     #expect(zones.size == 2)
   }
 
-  @Test func aLostVoterIsReplacedFromItsOwnZoneOnly() {
+  @Test func `a lost voter is replaced from its own zone only`() {
     let lost = Server(id: "a", zone: "1", isVoter: true, isLost: true, isHealthy: false)
     let others = [Server(id: "c", zone: "2", isVoter: true, isLeader: true), standby("d", "2")]
     #expect(RedundancyZones(servers: [lost] + others).step == nil)
     #expect(RedundancyZones(servers: [lost, standby("b", "1")] + others).step == .promote(id: "b"))
   }
 
-  @Test func aZoneWithoutAnyVoterGetsOneWhenItIsReady() {
+  @Test func `a zone without a voter gets one as soon as a server is ready`() {
     let leader = Server(id: "a", zone: "1", isVoter: true, isLeader: true)
     #expect(RedundancyZones(servers: [leader, Server(id: "b", zone: "2", isVoter: false)]).step == nil)
     #expect(RedundancyZones(servers: [leader, standby("b", "2")]).step == .promote(id: "b"))
   }
 
-  @Test func ofTwoVotersTheLeaderStaysAndThenTheOneThatIsWellForLonger() {
+  @Test func `of two voters, the leader is kept, or else the one that has been healthy longer`() {
     let leader = Server(id: "z", zone: "1", isVoter: true, isLeader: true)
     let second = Server(id: "a", zone: "1", isVoter: true)
     #expect(RedundancyZones(servers: [second, leader]).step == .demote(id: "a"))
@@ -42,14 +42,14 @@ import Testing
     #expect(RedundancyZones(servers: [leader, new, old]).step == .demote(id: "b"))
   }
 
-  @Test func nobodyLosesAVoteWhileAnyVoterIsUnwell() {
+  @Test func `no server is demoted while any voter is unhealthy`() {
     let leader = Server(id: "z", zone: "1", isVoter: true, isLeader: true)
     let second = Server(id: "a", zone: "1", isVoter: true)
     let unwell = Server(id: "c", zone: "2", isVoter: true, isHealthy: false)
     #expect(RedundancyZones(servers: [leader, second, unwell]).step == nil)
   }
 
-  @Test func serversWithoutAZoneAreLeftAlone() {
+  @Test func `servers without a zone are left alone`() {
     let servers = [
       Server(id: "a", zone: "", isVoter: true, isLeader: true), Server(id: "b", zone: "", isVoter: true),
       standby("c", ""),

@@ -13,7 +13,7 @@ import Testing
     ("git@h:u/r.git//a/b", "git@h:u/r.git a/b git"),
     ("git::https://h/r", "https://h/r  git"),
   ])
-  func `a source is taken apart`(text: String, expected: String) throws {
+  func `a source is parsed into its parts`(text: String, expected: String) throws {
     let source = try ArtifactSource(Artifact(source: text, destination: "local"))
     #expect("\(source.url) \(source.subdirectory) \(source.isGit ? "git" : "\(source.packing)")" == expected)
   }
@@ -38,7 +38,7 @@ import Testing
     return failure
   }
 
-  @Test func `tools work where no template can write`() throws {
+  @Test func `tools run where no template can write`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     #expect(try download(host, "readlink /proc/$PPID/cwd >f; bsdtar -czf a.tgz f") == nil)
@@ -53,7 +53,7 @@ import Testing
     try FileManager.default.removeItem(atPath: directory("t").task + "/local")
     try FileManager.default.createSymbolicLink(atPath: directory("t").task + "/local", withDestinationPath: "/etc")
     for (path, isOutside) in [("/local", true), ("/local/new", true), ("/tmp/new", false)] {
-      #expect(AllocationTree.leadsOut(directory("t").task + path, of: directory("t").allocation) == isOutside)
+      #expect(AllocationTree.isOutside(directory("t").task + path, of: directory("t").allocation) == isOutside)
     }
     for name in ["t", "..", "alloc", "../\u{301}"] {
       #expect(throws: TaskFailure.self) { try directory(name).build([]) }
@@ -69,8 +69,8 @@ import Testing
 
   @Test(arguments: [
     ("", "../other", "ln -s local/x hosts; bsdtar -czf a.tgz hosts", "another task"),
-    ("", "local", "ln -s /etc f; bsdtar -czf a.tgz f", "leads out"),
-    ("", "local", "ln -s . l; ln -s l/.. f; bsdtar -czf a.tgz l f", "leads out"),
+    ("", "local", "ln -s /etc f; bsdtar -czf a.tgz f", "points outside"),
+    ("", "local", "ln -s . l; ln -s l/.. f; bsdtar -czf a.tgz l f", "points outside"),
     ("", "local", "touch f; bsdtar -czPf a.tgz -s ,f,../f, f", ".."),
     ("", "local", "mkfifo f; bsdtar -czf a.tgz f", "is not a file"),
     ("", "local", "head -c 2000000 /dev/zero >f; bsdtar -czf a.tgz f", "exceeds the limit"),

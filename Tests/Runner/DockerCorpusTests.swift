@@ -6,7 +6,7 @@ import Workload
 @testable import Client
 @testable import Runner
 
-/// Compares the containers that we ask for with those of Nomad 2.0.5.
+/// Compares the containers that we request with those of Nomad 2.0.5.
 @Suite struct DockerCorpusTests {
   /// Cases where we differ, and why. Must only shrink.
   private static let known: [String: String] = {
@@ -51,7 +51,7 @@ import Workload
     #expect(Self.lines.count > 200)
   }
 
-  /// The body, or the text of the failure.
+  /// The body, or the error message.
   private static func result(_ line: JSONValue) -> String {
     do throws(TaskFailure) {
       let specification = try specification(line)
@@ -163,7 +163,7 @@ import Workload
 
   private static let empty: [JSONValue] = [nil, "", 0, false, [], [:]]
 
-  /// Without empty members, as the recording is.
+  /// Without empty members, like the recording.
   private static func strip(_ value: JSONValue) -> JSONValue {
     switch value {
     case .object(let object):

@@ -67,7 +67,7 @@ import Workload
     #expect(Self.read(place, Self.log(offset: 100, isFromEnd: true)) == "nine\nten\n")
   }
 
-  @Test func `a follower goes on in the next file, even when the last one is gone`() throws {
+  @Test func `following continues in the next file, even when the previous one is gone`() throws {
     let place = try Place()
     try place.write("alloc/logs/web.stdout.0", "a\n")
     var request = Self.log()
@@ -82,7 +82,7 @@ import Workload
     #expect(Self.read(&reader) == "d\n(waits)")
   }
 
-  @Test func `frames say where their bytes are from`() throws {
+  @Test func `frames report where their bytes come from`() throws {
     let place = try Place()
     try place.write("alloc/logs/web.stdout.0", "ready\n")
     var request = Self.log(offset: 3)
@@ -96,7 +96,7 @@ import Workload
     ("web/secrets/key", "(500 Reading secret file prohibited: web/secrets/key)"),
     ("web/local/key", "(500 Reading secret file prohibited: web/local/key)"),
     ("web/local", "(400 file \"web/local\" is a directory)"),
-  ]) func `only files of the allocation are read, and no secrets`(path: String, expected: String) throws {
+  ]) func `only the allocation's files can be read, and no secrets`(path: String, expected: String) throws {
     let place = try Place()
     try place.write("web/local/text", "hello")
     try place.write("web/secrets/key", "secret")
@@ -106,7 +106,7 @@ import Workload
     #expect(Self.read(place, FileRequest(Self.id, .file(path: path))) == expected)
   }
 
-  @Test func `modes look as Go writes them`() {
+  @Test func `modes are formatted as in Go`() {
     #expect(FileListing.mode(0o040755) == "drwxr-xr-x")
     #expect(FileListing.mode(0o041777) == "dtrwxrwxrwx")
     #expect(FileListing.mode(0o100644) == "-rw-r--r--")

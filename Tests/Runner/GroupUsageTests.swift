@@ -8,7 +8,7 @@ import Testing
     return Dictionary(uniqueKeysWithValues: found.map { ($0.name, $0.value) })
   }
 
-  @Test func `both versions of control groups give the same units`() {
+  @Test func `both cgroup versions report the same units`() {
     let expected: [String: Double] = [
       "memory.usage": 90, "memory.cache": 40, "cpu.throttled_periods": 3, "cpu.throttled_time": 7000,
     ]
@@ -24,7 +24,7 @@ import Testing
     #expect(figures("4:memory:/a1\n3:cpuset:/\n2:cpu,cpuacct:/a1\n0::/a1\n", first) == expected)
   }
 
-  @Test func `the group of the agent is not taken for the task's`() {
+  @Test func `the agent's cgroup is not mistaken for the task's`() {
     #expect(figures("0::/agent\n", ["agent/memory.current": "90\n"]).isEmpty)
   }
 }

@@ -6,7 +6,7 @@ import Testing
 @testable import Runner
 
 @Suite struct PinnedMountTests {
-  @Test func `a source that becomes a link stays what was checked, and is refused from then on`() throws {
+  @Test func `a source replaced by a link stays pinned to what was checked, and is refused afterwards`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     let id = RunnerHost.task("web", "").id

@@ -5,7 +5,7 @@ import Workload
 
 @testable import Runner
 
-/// Real processes, started and watched as the agent does it.
+/// Real processes, started and monitored as the agent does.
 @Suite(.serialized) struct ProcessTests {
   @Test func `a process runs in its directory with its environment, and its output is kept`() throws {
     let host = try RunnerHost()
@@ -19,7 +19,7 @@ import Workload
     #expect(host.text("alloc/logs/web.stderr.0") == "oops\n")
   }
 
-  @Test func `a command that is a link does not make a file of the host executable`() throws {
+  @Test func `a command that is a link does not make a host file executable`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     let directory = TaskDirectory(host.directory + "/alloc", RunnerHost.task("web", "").id)
@@ -47,7 +47,8 @@ import Workload
     #expect(FileBytes.read(host.directory + "/file.0") == "line\n")
   }
 
-  @Test(.enabled(if: getuid() == 0, "needs root")) func `only the users of its tasks enter an allocation`() throws {
+  @Test(.enabled(if: getuid() == 0, "needs root"))
+  func `only the users of its tasks can enter an allocation directory`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     let directory = TaskDirectory(host.directory + "/alloc", RunnerHost.task("web", "").id)
@@ -63,7 +64,7 @@ import Workload
     }
   }
 
-  @Test func `a token is private if the host knows its reader`() throws {
+  @Test func `a token is private if its reader exists on the host`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     let directory = TaskDirectory(host.directory + "/alloc", RunnerHost.task("web", "").id)
@@ -76,7 +77,7 @@ import Workload
     }
   }
 
-  @Test func `a signal ends the process and is told`() throws {
+  @Test func `a signal terminates the process and is reported`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     let task = RunnerHost.task("web", "exec sleep 60")
@@ -107,7 +108,7 @@ import Workload
     #expect(isGone)
   }
 
-  @Test func `a program that is not there fails the task for good`() throws {
+  @Test func `a missing program fails the task permanently`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     var task = RunnerHost.task("web", "")
@@ -119,7 +120,7 @@ import Workload
     #expect(host.reports.count == 2)
   }
 
-  @Test func `a running process is found again by the next agent, and no output is lost`() throws {
+  @Test func `a running process is recovered by a restarted agent, and no output is lost`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     let task = RunnerHost.task("web", "for i in 1 2 3 4 5 6 7 8; do echo $i; sleep 0.1; done; exit 4")
@@ -135,7 +136,7 @@ import Workload
     #expect(host.text("alloc/logs/web.stdout.0") == "1\n2\n3\n4\n5\n6\n7\n8\n")
   }
 
-  @Test func `the exit code and the last output of a process that ended without an agent are kept`() throws {
+  @Test func `the exit code and last output of a process that exited while the agent was down are kept`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     let task = RunnerHost.task("web", "sleep 0.2; echo last; exit 5")
@@ -156,7 +157,7 @@ import Workload
     #expect(host.reports == [.lost])
   }
 
-  @Test func `logs are cut at line ends, and old files go`() throws {
+  @Test func `logs are rotated at line ends, and old files are deleted`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     let script = "i=0; while [ $i -lt 60000 ]; do i=$((i+1)); echo \"line $i of a long log file to fill it\"; done"
@@ -175,7 +176,7 @@ import Workload
     }
   }
 
-  @Test func `files of a job stay below the task's directory`() throws {
+  @Test func `a job's files stay inside the task's directory`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     var task = RunnerHost.task("web", "cat local/a/b.txt")

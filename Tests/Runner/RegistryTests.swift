@@ -5,7 +5,7 @@ import Testing
 @testable import Runner
 
 @Suite struct RegistryTests {
-  @Test func `progress adds up the layers, however the lines are cut`() {
+  @Test func `progress sums the layers, however the lines are split`() {
     let lines = """
       {"status":"Pulling from library/x","id":"1"}
       {"status":"Already exists","id":"a"}

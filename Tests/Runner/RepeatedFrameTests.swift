@@ -13,7 +13,7 @@ import Testing
     #expect(repeats([1, 2, 3, 2, 3, 4]) == [false, false, false, true, true, false])
   }
 
-  @Test func `the parts of a long line stay, and so do lines after the clock was set back`() {
+  @Test func `the parts of a long line are kept, as are lines after the clock was set back`() {
     #expect(!repeats([5, 5, 5, 6, 1, 2]).contains(true))
   }
 }

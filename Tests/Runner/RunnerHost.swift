@@ -7,7 +7,7 @@ import Workload
 
 @testable import Runner
 
-/// A task runner on a loop of its own, with directories that go with it.
+/// A task runner on its own loop, with directories that are removed with it.
 final class RunnerHost: LoopDelegate {
   let loop: Loop
   let directory: String
@@ -43,7 +43,7 @@ final class RunnerHost: LoopDelegate {
     try? FileManager.default.removeItem(atPath: directory)
   }
 
-  /// `nomadd`, which is built together with the tests and lies next to them.
+  /// `nomadd`, which is built with the tests and is located next to them.
   private static var program: String {
     get throws {
       let built =

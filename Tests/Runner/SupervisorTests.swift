@@ -6,9 +6,9 @@ import Workload
 
 @testable import Runner
 
-/// The one parent of all plain processes, and their control groups.
+/// The single parent of all plain processes, and their cgroups.
 @Suite(.serialized) struct SupervisorTests {
-  /// Returns the task with the number of its parent.
+  /// Returns the task with its parent's process ID.
   private func start(_ name: String, on host: RunnerHost) throws -> (task: TaskSpecification, parent: Int32) {
     let task = RunnerHost.task(name, "echo $PPID; exec sleep 60")
     let (log, count) = ("alloc/logs/\(name).stdout.0", host.reports.count)
@@ -17,7 +17,7 @@ import Workload
     return (task, try #require(Int32(host.text(log).dropLast())))
   }
 
-  @Test func `successive agents share one private supervisor, which ends after the last task`() throws {
+  @Test func `successive agents share one private supervisor, which exits after the last task`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     let first = try start("a", on: host)
@@ -48,11 +48,11 @@ import Workload
   }
 
   @Test(.enabled(if: getuid() == 0 && ControlGroup.enable("memory")))
-  func `a process that exceeds its memory is killed, and its control group is removed`() throws {
+  func `a process that exceeds its memory is killed, and its cgroup is removed`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     try host.begin(confinesTasks: true)
-    defer { host.runner?.close(endingTasks: true) }
+    defer { host.runner?.close(killingTasks: true) }
     var task = RunnerHost.task("big\(getpid())", "setsid sleep 60 & exec dd if=/dev/zero of=/dev/null bs=64M count=1")
     task.memoryMB = 16
     host.perform(.start(task))

@@ -12,7 +12,7 @@ import Workload
     return evaluation
   }
 
-  @Test func `one waits for each job, and the newest knows best`() {
+  @Test func `each job keeps only its newest blocked evaluation`() {
     var blocked = BlockedEvaluations()
     #expect(blocked.add(waiting("a", 1)) == nil)
     #expect(blocked.add(waiting("b", 2)) == nil)
@@ -21,13 +21,13 @@ import Workload
     #expect(blocked.wake().map(\.createIndex) == [2, 3] && blocked.isEmpty)
   }
 
-  @Test func `the most important job is woken first`() {
+  @Test func `the highest-priority job is unblocked first`() {
     var blocked = BlockedEvaluations()
     for evaluation in [waiting("a", 1), waiting("b", 2, priority: 80)] { _ = blocked.add(evaluation) }
     #expect(blocked.wake().map(\.jobKey.id) == ["b", "a"])
   }
 
-  @Test func `whoever has placed everything waits no more`() {
+  @Test func `a fully placed job is no longer blocked`() {
     var blocked = BlockedEvaluations()
     for evaluation in [waiting("a", 1), waiting("b", 2)] { _ = blocked.add(evaluation) }
     #expect(blocked.cancel(because: waiting("a", 3)).map(\.createIndex) == [1])

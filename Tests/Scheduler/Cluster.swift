@@ -3,7 +3,7 @@ import Scheduler
 import Wire
 import Workload
 
-/// A whole region's state in memory, with a leader that does at once whatever is due.
+/// A whole region's state in memory, with a leader that immediately does whatever is due.
 final class Cluster: SchedulerSnapshot {
   private(set) var index: UInt64 = 10
   private(set) var now = WallTime(unixNanoseconds: 1_800_000_000_000_000_000)
@@ -25,7 +25,7 @@ final class Cluster: SchedulerSnapshot {
   private(set) var isRestless = false
   /// Evaluations whose plan changed nothing.
   private(set) var idle: Set<EvaluationID> = []
-  /// What clients last said of their allocations.
+  /// What clients last reported about their allocations.
   private var reports: [AllocationID: ClientStatus] = [:]
 
   // MARK: What the scheduler reads
@@ -62,8 +62,8 @@ final class Cluster: SchedulerSnapshot {
   func store(_ allocation: Allocation) {
     let old = allocations[allocation.id]
     allocations[allocation.id] = allocation
-    fleet.note(allocation, insteadOf: old)
-    if let id = allocation.deploymentID { deployments[id]?.note(allocation, insteadOf: old, at: index) }
+    fleet.note(allocation, replacing: old)
+    if let id = allocation.deploymentID { deployments[id]?.note(allocation, replacing: old, at: index) }
     if old == nil, let previous = allocation.previousAllocation {
       allocations[previous]?.nextAllocation = allocation.id
     }
@@ -127,7 +127,7 @@ final class Cluster: SchedulerSnapshot {
     versions[key] = nil
     for copy in allocations(of: key) {
       allocations[copy.id] = nil
-      fleet.note(nil, insteadOf: copy)
+      fleet.note(nil, replacing: copy)
     }
     for deployment in deployments.values where deployment.jobKey == key { deployments[deployment.id] = nil }
     blocked.remove(key)
@@ -148,7 +148,7 @@ final class Cluster: SchedulerSnapshot {
     store(evaluation)
   }
 
-  /// Room may have appeared.
+  /// Capacity may have become available.
   func wake() {
     for evaluation in blocked.wake() { queue.add(evaluation) }
   }
@@ -159,7 +159,7 @@ final class Cluster: SchedulerSnapshot {
     let causes = EvaluationCauses.nodeChanged(
       node, index: index, allocations: allocations(on: node.id), systemJobs: system, at: now, using: &random)
     for evaluation in causes { store(evaluation) }
-    if node.takesWork { wake() }
+    if node.isSchedulable { wake() }
   }
 
   /// A client reports an allocation's status.
@@ -189,7 +189,7 @@ final class Cluster: SchedulerSnapshot {
     var copy = old
     copy.take(report: news, at: index)
     store(copy)
-    let trigger = EvaluationCauses.trigger(of: copy, insteadOf: old, jobExists: jobs[copy.jobKey] != nil)
+    let trigger = EvaluationCauses.trigger(of: copy, replacing: old, jobExists: jobs[copy.jobKey] != nil)
     if let trigger, let job = jobs[copy.jobKey] { evaluate(job, trigger) }
   }
 
@@ -204,7 +204,7 @@ final class Cluster: SchedulerSnapshot {
 // MARK: The leader
 
 extension Cluster {
-  /// Lets time pass, and does what becomes due on the way.
+  /// Advances the clock and does whatever becomes due.
   func wait(_ seconds: Double) {
     let end = now + .seconds(fraction: seconds)
     settle()
@@ -243,7 +243,7 @@ extension Cluster {
   }
 
   private func apply(_ plan: Plan) {
-    if plan.isVoid {
+    if plan.isNoOp {
       _ = blocked.add(plan.evaluation)
       return
     }

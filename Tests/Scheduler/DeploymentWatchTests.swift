@@ -34,7 +34,7 @@ import Workload
     #expect(watch.deadline(deployment) == now + .seconds(10))
   }
 
-  @Test func `whoever makes no progress goes back to what worked`() throws {
+  @Test func `a deployment that makes no progress reverts to the last stable version`() throws {
     var watch = DeploymentWatch()
     let new = try version(2, isStable: false, count: 2)
     let versions = [try version(0, isStable: true, count: 3), try version(1, isStable: true), new]

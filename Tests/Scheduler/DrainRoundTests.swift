@@ -28,13 +28,13 @@ import Workload
     return (decision.marks.count, decision.isDone)
   }
 
-  @Test func `copies leave one after the other`() throws {
+  @Test func `allocations migrate one after another`() throws {
     let player = try player()
     let start = player.cluster.now
     #expect(try marked(player, on: "a", NodeDrain(deadline: .seconds(60), startedAt: start)) == (1, false))
   }
 
-  @Test func `who does not want to wait need not`() throws {
+  @Test func `a forced drain migrates everything immediately`() throws {
     let player = try player()
     let onNode = player.cluster.allocations.values.filter { $0.nodeName == "a" }.count
     #expect(onNode > 1)

@@ -17,7 +17,7 @@ import Workload
     return evaluation
   }
 
-  @Test func `the most important job is first, then the oldest order`() {
+  @Test func `evaluations are ordered by priority, then by age`() {
     var queue = EvaluationQueue()
     for evaluation in [order("a", index: 3), order("b", index: 2), order("c", priority: 70, index: 4)] {
       queue.add(evaluation)
@@ -25,7 +25,7 @@ import Workload
     #expect((0..<4).map { _ in queue.next(at: start)?.evaluation.jobKey.id } == ["c", "b", "a", nil])
   }
 
-  @Test func `one pass does the work of all orders for a job`() {
+  @Test func `one pass covers all evaluations of a job`() {
     var queue = EvaluationQueue()
     for index in UInt64(1)...3 { queue.add(order("a", index: index)) }
     let next = queue.next(at: start)
@@ -33,7 +33,7 @@ import Workload
     #expect(queue.isEmpty)
   }
 
-  @Test func `a job is looked at by one at a time`() {
+  @Test func `a job has only one evaluation in progress at a time`() {
     var queue = EvaluationQueue()
     queue.add(order("a", index: 1))
     _ = queue.next(at: start)
@@ -43,14 +43,14 @@ import Workload
     #expect(queue.next(at: start)?.evaluation.createIndex == 2)
   }
 
-  @Test func `nothing is done before its time`() {
+  @Test func `a delayed evaluation waits until it is due`() {
     var queue = EvaluationQueue()
     queue.add(order("a", index: 1, at: start + .seconds(5)))
     #expect(queue.next(at: start) == nil && queue.deadline == start + .seconds(5))
     #expect(queue.next(at: start + .seconds(5))?.evaluation.createIndex == 1)
   }
 
-  @Test func `orders about one node do not replace each other`() {
+  @Test func `node-specific evaluations do not replace each other`() {
     var queue = EvaluationQueue()
     for index in UInt64(1)...2 {
       var evaluation = order("sys", index: index)

@@ -7,7 +7,7 @@ import Workload
 
 /// The fleet's incremental state must match a full recomputation.
 @Suite struct FleetTests {
-  @Test(arguments: 1...8) func `keeping up is as good as counting again`(_ seed: UInt64) throws {
+  @Test(arguments: 1...8) func `incremental updates match a full recomputation`(_ seed: UInt64) throws {
     var history = try History(seed: seed)
     for _ in 1...60 { _ = try history.next() }
     let kept = history.cluster.fleet
@@ -17,7 +17,7 @@ import Workload
     }
     #expect(kept.ids == counted.ids)
     #expect(kept.used == counted.used)
-    #expect(kept.takesWork == counted.takesWork)
+    #expect(kept.isSchedulable == counted.isSchedulable)
     #expect(kept.occupancies.map { Set($0.ports) } == counted.occupancies.map { Set($0.ports) })
     for place in 0..<kept.count {
       #expect(kept.kind(at: place) == counted.kind(at: place))
@@ -25,14 +25,14 @@ import Workload
     }
   }
 
-  @Test func `nodes of one kind are judged once`() throws {
+  @Test func `identical nodes share one kind`() throws {
     var fleet = Fleet()
     for number in 1...4 {
       let kernel: JSONValue = number < 4 ? "linux" : "freebsd"
       fleet.set(NodeProfile(name: "n\(number)", number: number, ["attr": ["kernel.name": kernel]]))
     }
-    #expect(Set(fleet.kindNumbers).count == 2)
+    #expect(Set(fleet.kindIndexes).count == 2)
     fleet.remove(fleet.ids[3])
-    #expect(Set(fleet.kindNumbers).count == 1 && fleet.count == 3)
+    #expect(Set(fleet.kindIndexes).count == 1 && fleet.count == 3)
   }
 }

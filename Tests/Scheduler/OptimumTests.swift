@@ -5,7 +5,7 @@ import Scheduler
 import Testing
 import Workload
 
-/// Small random cases, compared with what trying every possibility gives.
+/// Small random cases, compared with an exhaustive search.
 @Suite struct OptimumTests {
   private typealias Size = (cpu: Int, memory: Int)
 
@@ -27,7 +27,7 @@ import Workload
     (100 + random.below(limit), 100 + random.below(limit))
   }
 
-  /// The most of `count` allocations that fit, over all assignments.
+  /// How many of `count` allocations fit at most, over all assignments.
   private func most(_ count: Int, of size: Size, on free: [Size], areDistinct: Bool) -> Int {
     var best = 0
     for (index, node) in free.enumerated() where count > 0 && node.cpu >= size.cpu && node.memory >= size.memory {
@@ -55,7 +55,7 @@ import Workload
     for _ in 0..<100 {
       let nodes = (0..<8).map { _ in size(upTo: 3000, &random) }
       let wanted = size(upTo: 1500, &random)
-      // Nomad's measure of what stays unused.
+      // Nomad's measure of unused capacity.
       let waste = { (node: Size) in
         pow(10, 1 - Double(wanted.cpu) / Double(node.cpu)) + pow(10, 1 - Double(wanted.memory) / Double(node.memory))
       }
@@ -65,7 +65,7 @@ import Workload
     }
   }
 
-  @Test(arguments: 1...20) func `an update takes no more than max_parallel away, in any order`(seed: UInt64) throws {
+  @Test(arguments: 1...20) func `an update never takes down more than max_parallel, in any order`(seed: UInt64) throws {
     var random = RandomSource(seed: seed)
     let (count, parallel) = (2 + random.below(5), 1 + random.below(2))
     let player = try player([(4000, 4000), (4000, 4000)])

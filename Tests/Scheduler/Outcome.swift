@@ -14,12 +14,12 @@ struct Outcome {
     .object(
       JSONObject(
         members: members.compactMap { name, value in
-          guard let value, !value.isVoid else { return nil }
+          guard let value, !value.isNoOp else { return nil }
           return JSONObject.Member(name: name, value: value)
         }))
   }
 
-  /// An object whose members are all there, empty ones too.
+  /// An object with all its members, including empty ones.
   private func whole(_ members: [(String, JSONValue)]) -> JSONValue {
     .object(JSONObject(members: members.map { JSONObject.Member(name: $0.0, value: $0.1) }))
   }
@@ -63,7 +63,7 @@ struct Outcome {
     cluster.evaluations.values.filter { $0.modifyIndex > start && !isIdle($0) }.map(evaluation)
   }
 
-  /// Completed ones that the server made by itself and that changed nothing are omitted of the recordings.
+  /// The recordings omit completed ones that the server created itself and that changed nothing.
   private func isIdle(_ evaluation: Evaluation) -> Bool {
     let own = [
       Trigger.deploymentWatcher, Trigger.nodeUpdate, Trigger.nodeDrain, Trigger.reconnect, Trigger.allocationReschedule,
@@ -80,7 +80,7 @@ struct Outcome {
       ("job", .string(evaluation.jobKey.id)),
       ("by", .string(evaluation.triggeredBy)),
       ("status", .string(evaluation.status.rawValue)),
-      // Nomad leaves it empty where we say what is missing.
+      // Nomad leaves it empty where we report what is missing.
       ("text", evaluation.status == .complete ? nil : .string(withoutIDs(evaluation.statusDescription))),
       ("type", evaluation.type == .service ? nil : .string(evaluation.type.rawValue)),
       ("priority", evaluation.priority == 50 ? nil : .integer(Int64(evaluation.priority))),
@@ -166,7 +166,7 @@ struct Outcome {
     ]
   }
 
-  /// Only what is more than processor shares and memory.
+  /// Only resources other than CPU shares and memory.
   private func tasks(_ resources: AllocatedResources?) -> JSONValue {
     let special = (resources?.tasks ?? [:]).filter {
       !$0.value.cores.isEmpty || !$0.value.devices.isEmpty || $0.value.memoryMaxMB != 0
@@ -212,7 +212,7 @@ struct Outcome {
       ("scores", object(scores)),
     ]
     var result = object(members)
-    // Tasks are there even if nothing of theirs was short.
+    // Tasks are listed even if none of their resources was exhausted.
     if !wanted.isEmpty { result[member: "wanted"] = whole(wanted) }
     return result
   }
@@ -237,7 +237,7 @@ struct Outcome {
 }
 
 extension JSONValue {
-  fileprivate var isVoid: Bool {
+  fileprivate var isNoOp: Bool {
     switch self {
     case .null, .bool(false), .integer(0), .string(""), .array([]): true
     case .number(let number): number == 0

@@ -25,7 +25,7 @@ struct Player {
     for event in scenario["given"]?.array ?? [] { try play(event) }
   }
 
-  /// Carries out one event and all that follows at once.
+  /// Carries out one event and its immediate consequences.
   func play(_ event: JSONValue) throws {
     if let job = event["run"] {
       try run(Job(job), Trigger.jobRegister)
@@ -65,9 +65,9 @@ struct Player {
   func admit(_ posted: JSONValue) throws {
     let job = try Admission().canonicalize(posted.object ?? [:])
     let known = ["default", "all"] + cluster.nodes.values.map(\.pool)
-    let surroundings = Surroundings(
+    let surroundings = ValidationContext(
       hasNamespace: { _ in true }, hasNodePool: { known.contains($0) }, zones: TimeZones { _ in nil },
-      regularExpressionMistake: { _ in nil })
+      regularExpressionError: { _ in nil })
     let verdict = Admission().verdict(on: job, in: surroundings)
     guard verdict.errors.isEmpty else { throw Refusal(status: 500, text: verdict.errorText) }
     guard let old = cluster.job(try Job(posted).key), let text = try stored(old).refusal(of: job) else { return }
@@ -135,7 +135,7 @@ struct Player {
     do {
       var random = RandomSource(seed: 1)
       _ = try stored(parent).dispatched(DispatchRequest(["Meta": meta ?? .null]), now: cluster.now, using: &random)
-    } catch let refusal as JobRefusal {
+    } catch let refusal as JobRejection {
       throw Refusal(status: refusal.status, text: refusal.text)
     }
     let child = try changed(parent) { patch in
@@ -186,7 +186,7 @@ struct Player {
         && (node == nil || copy.nodeID == node) && !copy.clientStatus.hasEnded
         && (copy.desiredStatus == .run) != isStopping
         && (event["version"] == nil || copy.job?.version == event["version"]?.unsigned)
-        // Servers take no reports of a disconnected node.
+        // Servers accept no reports from a disconnected node.
         && copy.nodeID.map { id in cluster.nodes.values.contains { $0.id == id && $0.status == .ready } } == true
       // Clients count an allocation that fails before it was healthy as unhealthy.
       let isBad = status == .failed && copy.deploymentID != nil && copy.health?.isHealthy == nil
@@ -211,7 +211,7 @@ struct Player {
       let deployment = cluster.latestDeployment(of: key)
     else { return }
     if event["promote"] != nil {
-      if let text = deployment.objection(toPromoting: nil) { throw Refusal(status: 500, text: text) }
+      if let text = deployment.promotionError(for: nil) { throw Refusal(status: 500, text: text) }
       cluster.commit()
       cluster.promote(deployment)
       cluster.evaluate(job, Trigger.deploymentWatcher)

@@ -4,9 +4,9 @@ import Scheduler
 import Testing
 import Workload
 
-/// Lets random things happen to a small region, and checks what must always hold.
+/// Applies random events to a small region and checks the invariants.
 @Suite struct RandomHistoryTests {
-  @Test(arguments: 1...40) func `whatever happens, promises hold`(_ seed: UInt64) throws {
+  @Test(arguments: 1...40) func `invariants hold in any history`(_ seed: UInt64) throws {
     var history = try History(seed: seed)
     for step in 1...60 {
       let event = try history.next()
@@ -18,7 +18,7 @@ import Workload
     }
   }
 
-  @Test func `equal histories end equal`() throws {
+  @Test func `equal histories end in equal states`() throws {
     var first = try History(seed: 5)
     var second = try History(seed: 5)
     for _ in 1...60 {
@@ -66,7 +66,7 @@ struct History {
       return ["node": node, "drain": ["Deadline": .integer(deadline)]]
     case 9: return ["join": .object(JSONObject(members: [.init(name: "N\(cluster.nodes.count)", value: [:])]))]
     case 10: return ["wait": .integer(Int64(1 + random.below(100)))]
-    // As in Nomad nothing follows at once when a service or system allocation ends by itself without a failure.
+    // As in Nomad, nothing happens immediately when a service or system allocation exits successfully by itself.
     case 11 where id.string == "sys": return ["of": id, "status": "running", "healthy": true]
     case 11: return ["of": id, "status": .string(id.string == "calc" && random.chance(0.5) ? "complete" : "failed")]
     case 12: return ["of": id, "status": "complete", "stopping": true]
@@ -137,19 +137,19 @@ struct History {
     var random = RandomSource(seed: 1)
     let evaluation = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: cluster.now, using: &random)
     let plan = Scheduler.plan(evaluation, on: cluster, at: cluster.now, using: &random)
-    guard plan.changesSomething else { return [] }
+    guard plan.hasChanges else { return [] }
     // An evaluation also does the work that is almost due.
     let soon = cluster.evaluations.values.contains {
       $0.jobKey == job.key && $0.status == .pending && $0.waitUntil.wall <= cluster.now + .seconds(1)
     }
     // The end of a deployment is noticed with the next report.
     let isJudged = live(job.key).allSatisfy { $0.deploymentID == nil || $0.health?.isHealthy != nil }
-    // Old allocations on nodes that take no more work stop with the next evaluation.
+    // Old allocations on nodes that accept no more work stop with the next evaluation.
     let isLeftOver =
       plan.placed.isEmpty && plan.updated.isEmpty
       && plan.stopped.allSatisfy { stop in
         let node = cluster.allocations[stop.id].flatMap { cluster.nodes[$0.nodeName] }
-        return job.type == .system && node?.takesWork == false
+        return job.type == .system && node?.isSchedulable == false
       }
     if isLeftOver, !plan.stopped.isEmpty { return [] }
     if soon || (!isJudged && plan.placed.isEmpty && plan.updated.isEmpty && plan.stopped.isEmpty) { return [] }

@@ -4,7 +4,7 @@ import Scheduler
 import Testing
 import Workload
 
-/// Plays what a Nomad server was given, and compares what our scheduler decides with what that server decided.
+/// Replays a Nomad server's inputs and compares our scheduler's decisions with that server's.
 @Suite struct RecordedDecisionTests {
   /// Nil: we agree.
   static func difference(_ scenario: Scenario) throws -> String? {
@@ -54,14 +54,14 @@ import Workload
     return expected
   }
 
-  /// Where we do not agree, and why. This list may only become shorter.
+  /// Where we differ, and why. This list only shrinks.
   static let known: [String: String] = [
     "preempt-two": "two victims are enough; Nomad evicts three",
     "preempt-port": "a stopping allocation holds its port, but is no reason to avoid its node",
     "preempt-port-after": "the same: Nomad places nothing on the node until the victim has ended",
   ]
 
-  @Test func `decides as recorded`() throws {
+  @Test func `decisions match the recordings`() throws {
     var agreeing = 0
     for scenario in Scenario.all {
       let difference = try Self.difference(scenario)

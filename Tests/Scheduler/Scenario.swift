@@ -31,7 +31,7 @@ extension SchedulerSettings {
 }
 
 extension NodeProfile {
-  /// `json` says what differs from a node of 4000 MHz and 8192 MB.
+  /// `json` specifies what differs from a node with 4000 MHz and 8192 MB.
   init(name: String, number: Int, _ json: JSONValue) {
     self.init(id: RecordID(high: UInt64(number), low: 1), name: name)
     datacenter = json["dc"]?.string ?? "dc1"

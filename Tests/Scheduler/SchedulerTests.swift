@@ -15,19 +15,19 @@ import Workload
     ],
   ]
 
-  @Test func `a plan takes three lines`() throws {
+  @Test func `a dry run places all three allocations`() throws {
     let player = try Player(["nodes": ["a": [:], "b": [:]]])
     let plan = player.dryRun(try Job(Self.job))
     #expect(plan.placed.map(\.name) == ["web.g[0]", "web.g[1]", "web.g[2]"])
   }
 
-  @Test func `equal arguments give equal plans`() throws {
+  @Test func `equal arguments produce equal plans`() throws {
     let player = try Player(["nodes": ["a": [:], "b": [:]]])
     #expect(player.dryRun(try Job(Self.job)) == player.dryRun(try Job(Self.job)))
   }
 
   /// A worked example with known results.
-  @Test func `a node where the copy has failed counts one less`() throws {
+  @Test func `a node where the allocation failed is penalised`() throws {
     let player = try Player(["nodes": ["a": [:], "b": ["cpu": 8000, "mem": 16384]]])
     try player.play([
       "run": [
@@ -44,7 +44,7 @@ import Workload
     #expect(copy.nodeName == "b" && abs(scores[0].final - 0.023515) < 1e-6 && abs(scores[1].final + 0.476762) < 1e-6)
   }
 
-  @Test func `a volume can be made for one copy`() throws {
+  @Test func `a volume can be per allocation`() throws {
     let nodes: JSONValue = ["a": ["volumes": ["data[1]": false]], "b": ["volumes": ["data[0]": false]], "c": [:]]
     var job = Self.job
     let volume: JSONValue = ["Name": "v", "Type": "host", "Source": "data", "PerAlloc": true]
@@ -56,8 +56,7 @@ import Workload
     #expect(plan.answers.map(\.placed) == [2])
   }
 
-  /// Values of other versions of the same table, of numbers that are no multiple of anything.
-  @Test func `versions are compared as people mean them`() throws {
+  @Test func `versions are compared in their natural order`() throws {
     let player = try Player(["nodes": ["a": ["attr": ["v": "1.10.3-rc.2"]]]])
     for (operand, value, isMet) in [
       ("semver", ">= 1.9", true), ("version", ">= 1.9", false), ("version", "~> 1.10.3-rc.1", true),

@@ -30,14 +30,14 @@ import Testing
     return isOpen ? plain : nil
   }
 
-  @Test func opensTheRecordedPackets() {
+  @Test func `opens the recorded packets`() {
     #expect(opened(Self.version1) == Self.ping)
     #expect(opened(Self.version0) == Self.ping)
     #expect(opened(Self.labelled, label: "prod") == Self.ping)
     #expect(opened(Self.labelled) == nil)
   }
 
-  @Test func sealsTheRecordedPacket() throws {
+  @Test func `seals the recorded packet`() throws {
     let cipher = try #require(AESGCM(key: Self.key))
     let empty: [UInt8] = []
     var sealed: [UInt8] = []
@@ -53,7 +53,7 @@ import Testing
       + "d1ab825aac",
     "0a0000003d00000102030405060708090a0b93ee0380097f92fc2afc06e659c1116416757f971d82d7ffef28f8241d4dab65765d"
       + "31adb0256fc7b51a82ee28c72b4c",
-  ]) func opensStreamsOfBothVersions(hex: String) throws {
+  ]) func `opens streams of both versions`(hex: String) throws {
     var ring = try #require(GossipKeyring(keys: [Self.key]))
     let whole = Self.bytes(hex)
     var plain: [UInt8] = []
@@ -76,7 +76,7 @@ import Testing
     Padding(bytes: 32, last: 0), Padding(bytes: 32, last: 17), Padding(bytes: 32, last: 255),
     Padding(bytes: 3, last: 2), Padding(bytes: 0, last: 0), Padding(bytes: 16, last: 16, remaining: 0),
     Padding(bytes: 16, last: 1, remaining: 15), Padding(bytes: 32, last: 16, remaining: 16),
-  ]) func paddingOfVersion0IsChecked(padding: Padding) throws {
+  ]) func `version 0 padding is checked`(padding: Padding) throws {
     var padded = [UInt8](repeating: 5, count: padding.bytes)
     if !padded.isEmpty { padded[padded.count - 1] = padding.last }
     let cipher = try #require(AESGCM(key: Self.key))
@@ -91,7 +91,7 @@ import Testing
     #expect(plain[0] == 42)
   }
 
-  @Test func anEmptyMessageCanBeSealed() throws {
+  @Test func `an empty message can be sealed`() throws {
     var ring = try #require(GossipKeyring(keys: [Self.key]))
     var buffer: [UInt8] = []
     ring.seal(&buffer, from: 0, header: RawSpan(), label: RawSpan())
@@ -101,11 +101,11 @@ import Testing
     #expect(plain.isEmpty)
   }
 
-  @Test func unknownVersionsAreRejected() {
+  @Test func `unknown versions are rejected`() {
     for version in ["02", "0a", "ff"] { #expect(opened(version + Self.version1.dropFirst(2)) == nil) }
   }
 
-  @Test func everyNonceIsUnique() throws {
+  @Test func `every nonce is unique`() throws {
     var ring = try #require(GossipKeyring(keys: [Self.key]))
     var nonces: Set<[UInt8]> = []
     for _ in 0..<1000 {
@@ -116,13 +116,13 @@ import Testing
     #expect(nonces.count == 1000)
   }
 
-  @Test func triesEveryKeyAndRejectsUnknownOnes() {
+  @Test func `tries every key and rejects unknown ones`() {
     let other = [UInt8](repeating: 9, count: 32)
     #expect(opened(Self.version1, keys: [other, Self.key]) == Self.ping)
     #expect(opened(Self.version1, keys: [other]) == nil)
   }
 
-  @Test(arguments: [16, 24, 32]) func sealsAndOpensWithEveryKeySize(bytes: Int) throws {
+  @Test(arguments: [16, 24, 32]) func `seals and opens with every key size`(bytes: Int) throws {
     var ring = try #require(GossipKeyring(keys: [[UInt8](repeating: 7, count: bytes)]))
     let empty: [UInt8] = []
     let header: [UInt8] = [10, 0, 0, 0, 30]
@@ -137,7 +137,7 @@ import Testing
     #expect(plain == Self.ping)
   }
 
-  @Test func everyTruncationIsRejected() throws {
+  @Test func `every truncation is rejected`() throws {
     var ring = try #require(GossipKeyring(keys: [Self.key]))
     let empty: [UInt8] = []
     for hex in [Self.version0, Self.version1] {
@@ -150,7 +150,7 @@ import Testing
     }
   }
 
-  @Test func theKeyringFollowsSerfsRules() throws {
+  @Test func `the keyring follows Serf's rules`() throws {
     var ring = try #require(GossipKeyring(keys: [Self.key]))
     let second = [UInt8](repeating: 2, count: 16)
     #expect(throws: (any Error).self) { try ring.use(second) }
@@ -164,7 +164,7 @@ import Testing
     #expect(GossipKeyring(keys: [[1]]) == nil)
   }
 
-  @Test func theKeyringHoldsDistinctKeysUpToItsLimit() throws {
+  @Test func `the keyring holds distinct keys up to its limit`() throws {
     let keys = (0..<GossipKeyring.maximumKeys).map { [UInt8](repeating: UInt8($0), count: 32) }
     var ring = try #require(GossipKeyring(keys: keys))
     #expect(throws: KeyringError.full) { try ring.install(Self.key) }
@@ -180,7 +180,7 @@ import Testing
     #expect(ring.keys.count == keys.count)
   }
 
-  @Test func randomUUIDsAreVersion4() throws {
+  @Test func `random UUIDs are version 4`() throws {
     let one = try #require(SecureRandom.uuid())
     let two = try #require(SecureRandom.uuid())
     #expect(one != two)

@@ -70,7 +70,7 @@ import Testing
     try #require(GossipKeyring(keys: keys.map(AESGCMTests.bytes)))
   }
 
-  @Test(arguments: packets) func packetsAreReadWithTheKeyOfTheirTime(recording: Recording) throws {
+  @Test(arguments: packets) func `packets are read with the key of their time`(recording: Recording) throws {
     var ring = try keyring(recording.key)
     let sealed = AESGCMTests.bytes(recording.sealed)
     var plain: [UInt8] = []
@@ -79,7 +79,7 @@ import Testing
   }
 
   /// During a rotation both keys are installed, and members use either.
-  @Test(arguments: packets) func packetsAreReadWhicheverKeyIsPrimary(recording: Recording) throws {
+  @Test(arguments: packets) func `packets are read whichever key is primary`(recording: Recording) throws {
     for keys in [[Self.first, Self.second], [Self.second, Self.first]] {
       var ring = try keyring(keys[0], keys[1])
       var plain: [UInt8] = []
@@ -89,7 +89,7 @@ import Testing
     }
   }
 
-  @Test(arguments: packets) func packetsAreUnreadableWithoutTheirKey(recording: Recording) throws {
+  @Test(arguments: packets) func `packets are unreadable without their key`(recording: Recording) throws {
     var ring = try keyring(recording.key == Self.first ? Self.second : Self.first)
     let sealed = AESGCMTests.bytes(recording.sealed)
     var plain: [UInt8] = []
@@ -97,7 +97,7 @@ import Testing
     #expect(plain.isEmpty)
   }
 
-  @Test(arguments: packets) func packetsAreSealedAsTheirSenderDid(recording: Recording) throws {
+  @Test(arguments: packets) func `packets are sealed exactly as recorded`(recording: Recording) throws {
     let cipher = try #require(AESGCM(key: AESGCMTests.bytes(recording.key)))
     let packet = AESGCMTests.bytes(recording.sealed)
     var sealed = Array(packet.prefix(1 + AESGCM.nonceBytes))
@@ -107,7 +107,7 @@ import Testing
     #expect(sealed == packet)
   }
 
-  @Test func theStreamIsReadOnlyWithItsHeader() throws {
+  @Test func `the stream is read only with its header`() throws {
     var ring = try keyring(Self.first)
     let whole = AESGCMTests.bytes(Self.stream)
     let body = whole.bytes(5..<whole.count)

@@ -41,7 +41,7 @@ import Wire
     #expect(server.state.variables.isEmpty)
   }
 
-  @Test func `what nothing would enforce is refused`() throws {
+  @Test func `settings that nothing would enforce are refused`() throws {
     let namespace: JSONValue = ["Name": "team", "NodePoolConfiguration": ["Default": "gpu"]]
     #expect(try refusal(.namespaceUpsertNamespaces, ["Namespaces": [namespace]]).contains("NodePoolConfiguration"))
   }

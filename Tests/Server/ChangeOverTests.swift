@@ -71,7 +71,7 @@ import Workload
     for secret in secrets { #expect(!text.contains(secret)) }
   }
 
-  @Test func `migrate tokens are those of Nomad`() {
+  @Test func `migrate tokens match Nomad's`() {
     #expect(
       StateStore.migrateToken(
         of: "a3486718-0d6b-f44c-05d7-fc229e53092f", secret: "9596a1ad-19a3-47e4-c453-90b7e11a3674")

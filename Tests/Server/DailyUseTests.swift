@@ -5,7 +5,7 @@ import Testing
 import Wire
 import Workload
 
-/// Decisions of the scheduler as they arrive in the state, after their way through the log.
+/// Scheduler decisions as they reach the state through the log.
 @Suite struct DailyUseTests {
   private let server: LoneServer
   private let key = JobKey(id: "web")
@@ -43,7 +43,7 @@ import Workload
     #expect(live.map(\.job?.version) == [2, 0])
   }
 
-  @Test func `the client of a canary hears of its promotion`() throws {
+  @Test func `a canary's client is notified of its promotion`() throws {
     for version in ["old", "new"] { try deploy(version) }
     let canary = try #require(live.last)
     let deployment = try #require(canary.deploymentID)
@@ -52,7 +52,7 @@ import Workload
     #expect(promoted.health?.isCanary == false && promoted.allocModifyIndex > canary.allocModifyIndex)
   }
 
-  @Test func `a system job reaches a node that comes to fit it`() throws {
+  @Test func `a system job is placed on a node that becomes feasible`() throws {
     try server.run(
       group: ["Constraints": [["LTarget": "${attr.late}", "Operand": "=", "RTarget": "1"]]], type: "system")
     #expect(live.isEmpty)
@@ -61,7 +61,7 @@ import Workload
     #expect(live.count == 1)
   }
 
-  @Test func `making a node eligible names the evaluations that follow`() throws {
+  @Test func `making a node eligible returns the resulting evaluations`() throws {
     try server.run(type: "system")
     func evaluations(_ eligibility: JSONValue) throws -> [Evaluation] {
       let reply = try server.call(.nodeUpdateEligibility, ["NodeID": LoneServer.nodeID, "Eligibility": eligibility])

@@ -7,7 +7,7 @@ import Testing
 @Suite struct HeartbeatTimersTests {
   private func node(_ number: UInt64) -> NodeID { NodeID(high: 0, low: number) }
 
-  @Test func expiresInOrderAndOnlyOnce() {
+  @Test func `timers expire in order and only once`() {
     var timers = HeartbeatTimers()
     timers.arm(node(1), at: .start + .seconds(3))
     timers.arm(node(2), at: .start + .seconds(1))
@@ -19,7 +19,7 @@ import Testing
     #expect(timers.count == 1)
   }
 
-  @Test func aHeartbeatMovesTheDeadline() {
+  @Test func `a heartbeat moves the deadline`() {
     var timers = HeartbeatTimers()
     timers.arm(node(1), at: .start + .seconds(1))
     timers.arm(node(1), at: .start + .seconds(5))
@@ -29,15 +29,15 @@ import Testing
     #expect(timers.popExpired(at: .start + .seconds(9)) == nil)
   }
 
-  @Test func aDisarmedTimerStaysSilent() {
+  @Test func `a disarmed timer never fires`() {
     var timers = HeartbeatTimers()
     timers.arm(node(1), at: .start + .seconds(1))
     timers.disarm(node(1))
     #expect(timers.popExpired(at: .start + .seconds(2)) == nil)
   }
 
-  /// Any sequence of arming, heartbeats and expiries gives the same as a plain list of deadlines.
-  @Test func agreesWithAPlainList() {
+  /// Any sequence of arming, heartbeats and expiries behaves like a plain list of deadlines.
+  @Test func `agrees with a plain list`() {
     var random = RandomSource(seed: 7)
     var timers = HeartbeatTimers()
     var plain: [NodeID: Instant] = [:]
@@ -64,8 +64,8 @@ import Testing
     #expect(timers.count == plain.count)
   }
 
-  /// Every heartbeat draws another time, so every second deadline is nearer than the one before.
-  @Test func doesNotGrowWithTheHeartbeats() {
+  /// Every heartbeat draws a new TTL, so every other deadline is earlier than the previous one.
+  @Test func `memory does not grow with the number of heartbeats`() {
     func entries(_ timers: HeartbeatTimers) -> Int {
       var random = RandomSource(seed: 1)
       var timers = timers

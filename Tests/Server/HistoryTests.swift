@@ -14,7 +14,7 @@ import Workload
 
   init() throws { server = try LoneServer() }
 
-  @Test func `a tagged version and its file outlive later versions and collections`() throws {
+  @Test func `a tagged version and its file outlive later versions and garbage collection`() throws {
     func source(_ version: JSONValue) throws -> String? {
       try server.call(.jobGetJobSubmission, ["JobID": "web", "Version": version])["Submission"]?["Source"]?.string
     }
@@ -97,7 +97,7 @@ import Workload
     return events
   }
 
-  @Test func `a subscriber gets past and future events of its key`() throws {
+  @Test func `a subscriber gets past and future events for its key`() throws {
     try server.addNode()
     try server.run()
     subscribe(to: "*", "web")

@@ -41,7 +41,7 @@ import Workload
 
   private func mayCall(_ method: RPCMethod) -> Bool { server.machine.core.refusal(of: method, from: stranger) == nil }
 
-  @Test func `only a node reports on itself and its allocations`() {
+  @Test func `only a node can report on itself and its allocations`() {
     let report: JSONValue = [["ID": allocation, "ClientStatus": "running"]]
     send(request(.nodeUpdateStatus, ["NodeID": LoneServer.nodeID, "Status": "down"]))
     send(request(.nodeUpdateAllocation, ["Alloc": report]))
@@ -50,7 +50,7 @@ import Workload
     #expect(server.allocation?.clientStatus == .running)
   }
 
-  @Test func `it takes the secret of a node to pass for its client`() {
+  @Test func `acting as a client requires the node's secret`() {
     send(request(.nodeUpdateStatus, ["NodeID": LoneServer.nodeID, "Status": "ready"]))
     send(request(.nodeRegister, ["Node": ["ID": LoneServer.nodeID, "SecretID": "guess"]]))
     #expect([.variablesRead, .variablesList, .jobRegister].map(mayCall) == [false, false, false])
@@ -58,12 +58,12 @@ import Workload
     #expect([.variablesRead, .variablesList, .keyringGet].map(mayCall) == [true, true, false])
   }
 
-  @Test func `scaling is no way around job_max_count`() throws {
+  @Test func `scaling cannot bypass job_max_count`() throws {
     let text = try server.refusal(.jobScale, ["JobID": "web", "Target": ["Group": "g"], "Count": .integer(.max)])
     #expect(text.contains("job_max_count"))
   }
 
-  @Test func `a caller gains nothing by ending its connection`() {
+  @Test func `a caller gains nothing by closing its connection`() {
     let other = ConnectionID(number: connection.number + 1)
     let call = request(.jobDeregister, ["JobID": "web", "Purge": true])
     // A yamux frame that opens a stream, and then one that ends the session.

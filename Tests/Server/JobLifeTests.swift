@@ -83,7 +83,7 @@ import Workload
     #expect(["low", "a", "b"].map { Self.running($0, server) } == [0, 1, 0])
   }
 
-  @Test(arguments: [false, true]) func `services end with their allocation`(isNodeLost: Bool) throws {
+  @Test(arguments: [false, true]) func `services are removed with their allocation`(isNodeLost: Bool) throws {
     let server = try LoneServer()
     try Self.register(server)
     _ = try server.call(.jobRegister, ["Job": .object(Self.job())])
@@ -130,7 +130,7 @@ import Workload
     #expect(server.state.job(key)?.status == "dead")
   }
 
-  @Test func `a job without room waits, says why, and is placed when there is room`() throws {
+  @Test func `a job that does not fit waits, reports why, and is placed when there is room`() throws {
     let server = try LoneServer()
     try Self.register(server)
     _ = try server.call(.jobRegister, ["Job": .object(Self.job(2, memory: 600))])
@@ -149,10 +149,11 @@ import Workload
     #expect(server.state.allocation(allocation.id)?.desiredStatus == .stop)
   }
 
-  @Test func `a periodic job is launched again and again`() throws {
+  @Test(arguments: ["web", "web/periodic-reports"])
+  func `a periodic job is launched repeatedly`(id: String) throws {
     let server = try LoneServer()
     try Self.register(server)
-    var job = Self.job()
+    var job = Self.job(id: id)
     job.members += [
       .init(name: "Periodic", value: ["Enabled": true, "Specs": ["* * * * *"], "SpecType": "cron", "TimeZone": "UTC"])
     ]
@@ -161,15 +162,15 @@ import Workload
     _ = try server.call(.jobRegister, ["Job": .object(job)])
     server.pass(.minutes(3) + .seconds(1))
     var children = 0
-    server.state.forEachJob { if $0.parentKey == JobKey(id: "web") { children += 1 } }
+    server.state.forEachJob { if $0.parentKey == JobKey(id: id) { children += 1 } }
     #expect(children == 3)
-    // An hour of missed launches is made up for once.
+    // An hour of missed launches results in a single launch.
     server.sleep(.hours(1))
     server.pass(.seconds(10))
-    #expect(server.state.summary(of: JobKey(id: "web")).map { $0.children.pending + $0.children.running } == 4)
+    #expect(server.state.summary(of: JobKey(id: id)).map { $0.children.pending + $0.children.running } == 4)
   }
 
-  @Test func `a job's rules for dispatching arrive as they were written`() throws {
+  @Test func `a job's dispatch rules are stored as written`() throws {
     let server = try LoneServer()
     var job = Self.job()
     job.members.removeAll { $0.name == "Type" }
@@ -189,7 +190,7 @@ import Workload
     #expect(server.state.children(of: JobKey(id: "web")).count == 2)
   }
 
-  @Test func `a version that crashes replaces no further allocation`() throws {
+  @Test func `a version that crashes replaces no more allocations`() throws {
     let server = try LoneServer()
     let key = JobKey(id: "web")
     try Self.register(server)
@@ -215,14 +216,14 @@ import Workload
     #expect(try server.call(.nodeList, ["Filter": "Name == box and SecretID is empty"])["Nodes"]?.array?.count == 1)
   }
 
-  @Test func `a refused job says what is wrong with it`() throws {
+  @Test func `a refused job gets an explanation`() throws {
     let server = try LoneServer()
     var job = Self.job()
     job.members.removeAll { $0.name == "TaskGroups" }
     #expect(throws: RPCErrorMessage.self) { _ = try server.call(.jobRegister, ["Job": .object(job)]) }
   }
 
-  @Test func `a stopped job is collected, but not before its allocations have ended`() throws {
+  @Test func `a stopped job is collected only after its allocations are terminal`() throws {
     let server = try LoneServer()
     try Self.register(server)
     _ = try server.call(.jobRegister, ["Job": .object(Self.job())])
@@ -252,7 +253,7 @@ import Workload
     #expect(server.state.allocations(of: JobKey(id: "web")).map(\.id) == ids)
   }
 
-  @Test func `an allocation has the sums that HashiCorp's command reads`() throws {
+  @Test func `an allocation has the totals that Nomad's command reads`() throws {
     let server = try LoneServer()
     try Self.register(server)
     _ = try server.call(.jobRegister, ["Job": .object(Self.job())])

@@ -11,7 +11,7 @@ import Workload
 @Suite struct JobSettingsTests {
   private let web = JobKey(id: "web")
 
-  @Test(arguments: [3, 9]) func `job_tracked_versions holds for registrations and stops`(count: Int) throws {
+  @Test(arguments: [3, 9]) func `job_tracked_versions applies to registrations and stops`(count: Int) throws {
     let server = try LoneServer { $0.retention.versions = count }
     for number in 0...9 { try server.run(source: "v\(number)") }
     _ = try server.call(.jobDeregister, ["JobID": "web"])

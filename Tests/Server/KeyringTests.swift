@@ -19,14 +19,14 @@ import Workload
     return token.claims
   }
 
-  @Test func `a task that makes no use of its identity costs no key and no signature`() throws {
+  @Test func `a task that does not use its identity needs no key and no signature`() throws {
     try server.addNode()
     try server.run()
     #expect(server.allocation?.hasIdentities == false && server.state.rootKeys.isEmpty)
   }
 
   @Test(arguments: ["1.3.14", "1.4.0", "2.0.5"], [false, true])
-  func `every task on a Nomad client that knows identities gets one`(version: String, isOurs: Bool) throws {
+  func `every task on a Nomad client that supports identities gets one`(version: String, isOurs: Bool) throws {
     try server.run()
     try server.addNode(isOurs: isOurs, attributes: ["nomad.version": .string(version), "nomad.revision": "fc19e70"])
     server.pass(.seconds(2))
@@ -34,13 +34,13 @@ import Workload
     #expect(server.allocation?.signingKeyID == server.state.activeRootKey?.key)
   }
 
-  @Test(arguments: [false, true]) func `templates need an identity only on Nomad's client`(isOurs: Bool) throws {
+  @Test(arguments: [false, true]) func `templates need an identity only on Nomad clients`(isOurs: Bool) throws {
     try server.addNode(isOurs: isOurs)
     try server.run(task: ["Templates": [["EmbeddedTmpl": "x", "DestPath": "local/x"]]])
     #expect(server.allocation?.hasIdentities == !isOurs)
   }
 
-  @Test func `only the node of an allocation gets its identities`() throws {
+  @Test func `only an allocation's node gets its identities`() throws {
     try server.addNode(isOurs: true)
     let named: JSONValue = ["Name": "x", "Audience": ["a", "b"], "TTL": 60_000_000_000]
     let id = try server.run(task: ["Identity": ["Env": true], "Identities": [named]])

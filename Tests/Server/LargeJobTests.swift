@@ -7,7 +7,7 @@ import Workload
 
 @testable import Server
 
-/// Work on many allocations is written in parts and decided off the loop. Here two allocations are many.
+/// Work on many allocations is written in batches and planned off the loop. Here two allocations count as many.
 @Suite struct LargeJobTests {
   private let server: LoneServer
   private let web = JobKey(id: "web")
@@ -29,7 +29,7 @@ import Workload
     _ = try server.call(.nodeUpdateDrain, ["NodeID": LoneServer.nodeID, "DrainStrategy": strategy])
   }
 
-  @Test func `a purge is written in parts, and answered when nothing is left`() throws {
+  @Test func `a purge is written in batches and answered when it is complete`() throws {
     try run("service", until: "running")
     let before = server.state.lastIndex
     try server.withBusyPlanner {
@@ -47,7 +47,7 @@ import Workload
     #expect(server.state.workCounts == (0, 0, 0, 0))
   }
 
-  @Test func `a job that is run again during a collection stays`() throws {
+  @Test func `a job that is run again during garbage collection is kept`() throws {
     try run("batch", until: "complete")
     try server.withBusyPlanner {
       _ = try server.call(.systemGarbageCollect, [:])
@@ -56,7 +56,7 @@ import Workload
     #expect(server.state.job(web)?.isStopped == false)
   }
 
-  @Test(arguments: [false, true]) func `a drain moves nothing once it is called off`(isCalledOff: Bool) throws {
+  @Test(arguments: [false, true]) func `a cancelled drain migrates nothing more`(isCalledOff: Bool) throws {
     try run("service", until: "running")
     try server.withBusyPlanner {
       try drain(["Deadline": -1])

@@ -4,7 +4,7 @@ import Wire
 import Workload
 
 @Suite struct LateReportTests {
-  @Test func `a report that was held up does not undo a later one`() throws {
+  @Test func `a delayed report does not undo a later one`() throws {
     let server = try LoneServer()
     try server.addNode()
     let id = try server.run()
@@ -22,7 +22,7 @@ import Workload
   }
 
   @Test(arguments: [false, true])
-  func `a service that its client has ended is replaced, unless it would end again`(isStep: Bool) throws {
+  func `a service stopped by its client is replaced, unless it would just complete again`(isStep: Bool) throws {
     let server = try LoneServer()
     try server.addNode()
     let id = try server.run(task: isStep ? ["Lifecycle": ["Hook": "prestart"]] : [:])

@@ -46,11 +46,11 @@ import Wire
     ("Nope == 1", #"struct field with name "Nope""#), ("Stop is empty", "on type bool"),
     (#"ID == "\"#, "invalid syntax"), ("Priority == x", "not a valid int"), ("TaskGroups.9.Name == g", "out of range"),
   ])
-  func `a wrong filter is explained`(filter: String, expected: String) {
+  func `an invalid filter is explained`(filter: String, expected: String) {
     #expect(refusal { _ = try names(.jobList, ["Filter": .string(filter)]) }.contains(expected))
   }
 
-  @Test func `long values count against the budget of a filter`() {
+  @Test func `long values count against a filter's budget`() {
     let test = "k == " + String(repeating: "z", count: 8000)
     let filter = String(repeating: "any Meta as k {", count: 11) + test + String(repeating: "}", count: 11)
     #expect(refusal { _ = try names(.jobList, ["Filter": .string(filter)]) }.contains("takes too long"))
@@ -63,7 +63,7 @@ import Wire
     }
   }
 
-  @Test func `fields that a record leaves out are empty`() throws {
+  @Test func `fields that a record omits are empty`() throws {
     #expect(try server.call(.evalCount, ["Filter": "PreviousEval is empty and Wait == 0"])["Count"]?.integer == 2)
   }
 
@@ -79,14 +79,14 @@ import Wire
     #expect(try server.call(.jobGetActions, ["JobID": "web"])["Actions"]?.array?.first?["Command"] == "echo")
   }
 
-  @Test func `metrics show what waits for capacity`() {
+  @Test func `metrics show what is waiting for capacity`() {
     let text = server.metrics()
     #expect(text.contains("nomad_nomad_blocked_evals_total_blocked 2\n"))
     #expect(text.contains(#"nomad_nomad_job_summary_queued{job="web",namespace="default",task_group="g"} 1"#))
     #expect(text.contains("nomad_nomad_worker_invoke_scheduler_service_count 2\n"))
   }
 
-  @Test func `while scheduling is paused evaluations wait and can be deleted`() throws {
+  @Test func `while scheduling is paused, evaluations wait and can be deleted`() throws {
     let deletion: JSONObject = ["Filter": "JobID == one"]
     #expect(refusal { _ = try server.call(.evalDelete, deletion) }.contains("must be paused"))
     _ = try server.call(.operatorSchedulerSetConfiguration, ["Config": ["PauseEvalBroker": true]])

@@ -9,7 +9,7 @@ import State
 import Testing
 import Wire
 
-/// A server alone in its cluster, whose disk and planner answer at once; its time passes when it is told.
+/// A single-server cluster whose disk and planner respond immediately; the test controls its clock.
 final class LoneServer {
   private(set) var machine: ServerMachine
   private var now = Moment(
@@ -122,7 +122,7 @@ final class LoneServer {
     case .plan(let work) where heldPlans != nil: heldPlans?.append(work)
     case .plan(let work): machine.planned(work.carryOut(), at: now, effects: &effects)
     case .list(let list): machine.listed(list.carryOut(), at: now, effects: &effects)
-    case .useKeys(let work): machine.keysUsed(work.carryOut(), at: now, effects: &effects)
+    case .useKeys(let work): machine.keyWorkFinished(work.carryOut(), at: now, effects: &effects)
     case .encodeEvents(let work): machine.eventsEncoded(work.carryOut { $0 }, at: now, effects: &effects)
     case .streamBytes(_, let bytes): streamed += bytes
     case .region(.persistBootstrap):

@@ -4,12 +4,12 @@ import Wire
 
 @testable import Server
 
-/// `docs/protocol/methods.md` is made from the method table.
+/// `docs/protocol/methods.md` is generated from the method table.
 @Suite struct MethodTableTests {
   private static let document = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
     .deletingLastPathComponent().appending(path: "docs/protocol/methods.md")
 
-  @Test func `the documentation lists every method as the table has it`() throws {
+  @Test func `the documentation matches the method table`() throws {
     let text = MethodTable.documentation
     if ProcessInfo.processInfo.environment["UPDATE"] != nil {
       try text.write(to: Self.document, atomically: true, encoding: .utf8)
@@ -18,7 +18,7 @@ import Wire
     #expect(written == text, "run UPDATE=1 swift test --filter MethodTableTests")
   }
 
-  @Test func `client agents and servers need no token of a person`() {
+  @Test func `clients and servers need no user token`() {
     for method in [RPCMethod.nodeRegister, .nodeUpdateStatus, .nodeGetClientAllocations] {
       #expect(method.row.permission == .node)
     }

@@ -13,19 +13,19 @@ import Workload
 
   init() throws { server = try LoneServer() }
 
-  @Test func `templates on clients without identities make no root key`() throws {
+  @Test func `templates on clients without identities create no root key`() throws {
     try server.addNode(attributes: ["nomad.version": "1.1.2"])
     try server.run(task: ["Templates": [["EmbeddedTmpl": "x", "DestPath": "local/x"]]])
     #expect(server.allocation != nil && server.state.rootKeys.isEmpty)
   }
 
-  @Test func `a root key from the files of Nomad is stored, used and handed back`() throws {
+  @Test func `a root key from Nomad's files is stored, used and handed back`() throws {
     let metadata = FieldMap(texts: ["KeyID": "old", "Algorithm": RootKey.algorithm, "State": "active"])
     let entry = [MessageType.legacyKeyUpsert.rawValue] + FieldMap("RootKeyMeta", map: metadata).encoded
     let variable: JSONObject = ["Op": "set", "Var": ["Path": "a", "Namespace": "default", "Items": ["b": "c"]]]
     server.drive { machine, _, effects in machine.core.proposeOwn(entry, &effects) }
     try server.addNode()
-    #expect(try server.refusal(.variablesApply, variable) == RequestError.notModelled.text)
+    #expect(try server.refusal(.variablesApply, variable) == RequestError.unsupported.text)
 
     let secret = String(repeating: "k", count: 32)
     var key = FieldMap("Meta", map: metadata)

@@ -5,7 +5,7 @@ import Testing
 @testable import Region
 @testable import Server
 
-/// Who may keep how many blocking queries, and what becomes of the rest.
+/// How many blocking queries each address may hold, and what happens to the rest.
 @Suite struct RequestTableTests {
   private static let greedy = IPAddress.v4(1)
   private static let honest = IPAddress.v4(2)
@@ -26,9 +26,9 @@ import Testing
     return (table, count)
   }
 
-  @Test func oneAddressCannotShutOthersOut() {
+  @Test func `one address cannot shut others out`() {
     var (table, _) = filled(by: Self.greedy)
-    // It was alone and took everything; from now on it gets no more, and others do as soon as a place is free.
+    // It was alone and took every slot; now it gets no more, and others get slots as they become free.
     #expect(!table.hasRoom(for: query(0, from: Self.honest)))
     for number in 0..<2000 { _ = table.forget(LocalCallID(number: UInt64(number), host: Self.greedy)) }
     table.block(table.makeWaiter(), query(100_000, from: Self.honest))
@@ -36,13 +36,13 @@ import Testing
     #expect(table.hasRoom(for: query(100_001, from: Self.honest)))
   }
 
-  @Test func aLargeBodyTakesMorePlaces() {
+  @Test func `a large body takes more slots`() {
     #expect(filled(by: Self.greedy).count == 65_536)
     #expect(filled(by: Self.greedy, bytes: 63 << 10).count == 1024)
   }
 
-  /// Answered immediately, the whole region would ask again at once.
-  @Test func aQueryWithoutAPlaceIsAnsweredLater() {
+  /// If answered immediately, the whole region would retry at the same time.
+  @Test func `a query without a slot is answered later`() {
     var (table, _) = filled(by: Self.greedy)
     let now = Instant.start + .seconds(10)
     let taken = table.delay(query(1, from: Self.honest), until: now + .seconds(1))
@@ -51,7 +51,7 @@ import Testing
     #expect(table.takeExpiredBlocked(at: now + .milliseconds(1250)).map(\.1.host) == [Self.honest])
   }
 
-  @Test func whoHangsUpIsForgotten() {
+  @Test func `a caller that disconnects is forgotten`() {
     var table = RequestTable()
     let waiter = table.makeWaiter()
     table.block(waiter, query(7, from: Self.honest))
@@ -62,7 +62,7 @@ import Testing
     #expect(table.held.isEmpty)
   }
 
-  @Test func streamsOfOneAddressLeaveRoomForOthers() {
+  @Test func `streams from one address leave room for others`() {
     var table = StreamService()
     func open(_ number: UInt64, from host: IPAddress) -> Bool {
       let caller = StreamTask.Caller.local(LocalStreamID(number: number, host: host))

@@ -5,7 +5,7 @@ import Testing
 import Wire
 import Workload
 
-/// Deployments of system jobs end although not every node reports health.
+/// Deployments of system jobs finish even though not every node reports health.
 @Suite struct SystemDeploymentTests {
   private let server: LoneServer
 
@@ -21,10 +21,10 @@ import Workload
   }
 
   @Test(arguments: ["1.1.2", "1.10.5", "1.11.0"], [false, true])
-  func `the leader judges a system job where the client does not`(version: String, isOurs: Bool) throws {
+  func `the leader decides a system job's health when the client does not`(version: String, isOurs: Bool) throws {
     try server.addNode(isOurs: isOurs, attributes: ["nomad.version": .string(version)])
     let id = try deploy()
-    // The restart begins the time anew.
+    // The restart resets the timer.
     for status: JSONValue in ["running", "pending", "running"] {
       let report: JSONValue = ["ID": id, "ClientStatus": status, "TaskStates": ["t": ["State": status]]]
       _ = try server.call(.nodeUpdateAllocation, ["Alloc": [report]])

@@ -86,7 +86,7 @@ import Wire
     #expect(try story.ask(follower, .nodeRegister, ("Padding", padding)).errorText?.contains("missing node") == true)
   }
 
-  @Test func `one address follows the log four times at most`() throws {
+  @Test func `one address can have at most four log streams`() throws {
     let story = Story(servers: 1)
     try story.form()
     let server = story.servers[0]
@@ -95,7 +95,7 @@ import Wire
     #expect(requests.map { server.responses[$0] != nil } == [false, false, false, false, true, true])
   }
 
-  @Test func `a crowd of blocking queries is answered over several turns`() throws {
+  @Test func `a flood of blocking queries is answered over several turns`() throws {
     let story = Story(servers: 1)
     try story.form()
     try story.register(1)

@@ -6,7 +6,7 @@ import Wire
 
 /// Requests that a client answers over the connection that it opened.
 @Suite struct ClientCallTests {
-  @Test func everyServerRelaysStatisticsOverTheConnectionThatTheClientOpened() throws {
+  @Test func `every server relays statistics over the connection that the client opened`() throws {
     let story = Story()
     let client = story.addClient()
     try story.form()
@@ -20,7 +20,7 @@ import Wire
     }
   }
 
-  @Test func aClientWithoutAConnectionIsSaidToHaveNoPath() throws {
+  @Test func `a client without a connection is reported as having no path`() throws {
     let story = Story()
     let client = story.addClient()
     try story.form()
@@ -31,7 +31,7 @@ import Wire
     }
   }
 
-  @Test func unknownNodesAndMissingNamesAreRefusedInNomadsWords() throws {
+  @Test func `unknown nodes and missing names are refused with Nomad's messages`() throws {
     let story = Story()
     try story.form()
     let id = "00000000-1111-2222-3333-444444444444"

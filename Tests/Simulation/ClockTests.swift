@@ -9,15 +9,15 @@ import Testing
 @Suite struct ClockTests {
   private static let jumps: [Interval] = [.hours(24), .hours(-24), .hours(24 * 3650), .hours(-24 * 3650)]
 
-  @Test(arguments: jumps) func aJumpOfTheLeadersClockChangesNothing(jump: Interval) throws {
+  @Test(arguments: jumps) func `a jump of the leader's clock changes nothing`(jump: Interval) throws {
     try expectNothing(after: jump) { story in [try #require(story.leader)] }
   }
 
-  @Test(arguments: jumps) func aJumpOfEverybodysClockChangesNothing(jump: Interval) throws {
+  @Test(arguments: jumps) func `a jump of all clocks changes nothing`(jump: Interval) throws {
     try expectNothing(after: jump) { story in story.servers + story.clients }
   }
 
-  @Test(arguments: jumps) func aJumpOfTheClientsClockChangesNothing(jump: Interval) throws {
+  @Test(arguments: jumps) func `a jump of the client's clock changes nothing`(jump: Interval) throws {
     try expectNothing(after: jump) { story in story.clients }
   }
 
@@ -44,7 +44,7 @@ import Testing
   }
 
   /// A clock that is a day ahead for some minutes must not clear the node table.
-  @Test func aDownNodeIsNotCollectedForAPassingJump() throws {
+  @Test func `a temporary clock jump does not get a down node collected`() throws {
     let story = Story()
     let client = story.addClient()
     try story.form()
@@ -56,13 +56,13 @@ import Testing
       story.simulation.jumpClock(of: leader, by: .hours(48))
       story.run(.seconds(250))
       story.simulation.jumpClock(of: leader, by: .hours(-48))
-      // The leader looks every five minutes, and must have found the node twice in a row.
+      // The leader checks every five minutes, and must find the node twice in a row.
       story.run(.seconds(350))
     }
     #expect(story.leader?.server?.state.node(id)?.status == Node.down)
   }
 
-  @Test func aClusterFormsThoughNoTwoClocksAgree() throws {
+  @Test func `a cluster forms even if no two clocks agree`() throws {
     let story = Story()
     for number in 0..<2 { story.addClient("c\(number)", of: number) }
     for (number, agent) in (story.servers + story.clients).enumerated() {
@@ -78,9 +78,9 @@ import Testing
     }
   }
 
-  /// Machines that sleep, or a cluster that nobody touches for long: the monotonic clock of all is a year ahead at
-  /// once, and everything that was due in between is due now.
-  @Test func aClusterGoesOnAfterAYear() throws {
+  /// Machines that sleep, or a cluster left alone for a long time: all monotonic clocks jump ahead by a year, and
+  /// everything that was due in between is due now.
+  @Test func `a cluster keeps working after a year`() throws {
     let story = Story()
     story.addClient()
     try story.form()

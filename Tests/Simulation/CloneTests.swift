@@ -13,9 +13,8 @@ import Wire
   }
 
   /// Both clients over each pair of servers: the one that has the ID may be connected anywhere.
-  @Test(arguments: [(0, 0), (0, 1), (1, 0), (2, 1)]) func aCloneIsRefusedWhileTheOtherLives(
-    first: Int, second: Int
-  ) throws {
+  @Test(arguments: [(0, 0), (0, 1), (1, 0), (2, 1)])
+  func `a clone is refused while the original is alive`(first: Int, second: Int) throws {
     let story = Story()
     let original = story.addClient("original", of: first)
     try story.form()
@@ -27,7 +26,7 @@ import Wire
     #expect(clone.client?.status.isRegistered == false)
     #expect(try node(original, story).name == "original")
     #expect(try node(original, story).status == Node.ready)
-    // Once in the log of the leader, once in the clone's own.
+    // Once in the leader's log, once in the clone's.
     let lines = story.logs("another client has the node id").filter { $0.contains("[error]") }
     #expect(lines.count == 2, "\(lines)")
     #expect(lines.allSatisfy { $0.contains("original (10.0.0.101:4646") && $0.contains("clone (10.0.0.102:4646)") })
@@ -39,15 +38,15 @@ import Wire
   }
 
   /// A disk copied to another machine: the clone takes a new identity, and its source is unaffected.
-  @Test func aCloneOnAnotherMachineTakesANewIdentity() throws {
+  @Test func `a clone on another machine takes a new identity`() throws {
     let story = Story()
     let original = story.addClient("original", of: 0)
-    story.simulation.nameMachine(of: original, "machine 1")
+    story.simulation.setMachineID(of: original, "machine 1")
     try story.form()
     story.run(.seconds(5))
     let id = original.nodeID
     let clone = story.addClient("clone", of: 1)
-    story.simulation.nameMachine(of: clone, "machine 2")
+    story.simulation.setMachineID(of: clone, "machine 2")
     story.simulation.copyIdentity(of: original, to: clone)
     story.simulation.start(clone)
     try story.wait("the clone is registered") { clone.client?.status.isRegistered == true }
@@ -66,21 +65,21 @@ import Wire
   }
 
   /// The disk has moved, and no other agent uses its identity.
-  @Test func aDiskInAnotherMachineKeepsItsIdentity() throws {
+  @Test func `a disk moved to another machine keeps its identity`() throws {
     let story = Story()
     let client = story.addClient("c0", of: 1)
-    story.simulation.nameMachine(of: client, "machine 1")
+    story.simulation.setMachineID(of: client, "machine 1")
     try story.form()
     story.run(.seconds(5))
     let id = client.nodeID
     story.simulation.crash(client)
-    story.simulation.nameMachine(of: client, "machine 2")
+    story.simulation.setMachineID(of: client, "machine 2")
     story.simulation.start(client)
     try story.wait("registered") { client.client?.status.isRegistered == true }
     #expect(client.nodeID == id)
   }
 
-  @Test func ofTwoThatStartAtOnceOneIsRefused() throws {
+  @Test func `of two clones that start together, one is refused`() throws {
     let story = Story()
     let first = story.addClient("first", of: 0)
     let second = story.addClient("second", of: 1)
@@ -98,7 +97,7 @@ import Wire
     }
   }
 
-  @Test func aClientThatMovesIsTakenAtOnce() throws {
+  @Test func `a client that moves is accepted immediately`() throws {
     let story = Story()
     let client = story.addClient("c0", of: 1)
     try story.form()
@@ -113,7 +112,7 @@ import Wire
   }
 
   /// The old connection stays open but is unresponsive.
-  @Test func aClientThatLostItsPowerIsTakenAtAnotherAddressAfterAMoment() throws {
+  @Test func `a client that lost power is accepted at another address after a short delay`() throws {
     let story = Story()
     let client = story.addClient("c0", of: 1)
     try story.form()

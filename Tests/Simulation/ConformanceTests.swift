@@ -9,7 +9,7 @@ import Wire
 @Suite struct ConformanceTests {
   private func voters(_ agent: VirtualAgent?) -> Int { agent?.server?.region.raft.configuration.voterCount ?? 0 }
 
-  @Test func twoOfThreeFormNothingAndTheThirdMakesIt() throws {
+  @Test func `two of three servers form no cluster until the third arrives`() throws {
     let story = Story()
     for server in story.servers.prefix(2) { story.simulation.start(server) }
     story.run(.seconds(20))
@@ -21,7 +21,7 @@ import Wire
     try story.wait("a leader", within: .seconds(3)) { story.leader != nil }
   }
 
-  @Test func aServerAloneLeadsAndSaysSo() throws {
+  @Test func `a single server leads and reports it`() throws {
     let story = Story(servers: 1)
     try story.form()
     let server = try #require(story.servers[0].server)
@@ -30,7 +30,7 @@ import Wire
     #expect(server.region.membership.local.tags["expect"] == "1")
   }
 
-  @Test func aLaterServerBecomesANonVoterAndThenAVoter() throws {
+  @Test func `a later server becomes a non-voter and then a voter`() throws {
     let story = Story()
     try story.form()
     let later = story.addServer("later", join: [story.servers[0]])
@@ -44,7 +44,7 @@ import Wire
     #expect(time >= .seconds(10) && time <= .seconds(22), "\(time.seconds) s")
   }
 
-  @Test(arguments: [true, false]) func whoLeavesIsOutOfRaftAtOnce(isLeader: Bool) throws {
+  @Test(arguments: [true, false]) func `a server that leaves is removed from Raft immediately`(isLeader: Bool) throws {
     let story = Story(servers: 5)
     try story.form()
     let leaver = try #require(isLeader ? story.leader : story.followers.first)
@@ -64,7 +64,7 @@ import Wire
     }
   }
 
-  @Test func aDeadVoterIsNotRemovedBelowTheExpectedSize() throws {
+  @Test func `a dead voter is not removed below the expected size`() throws {
     let story = Story()
     try story.form()
     let dead = try #require(story.followers.first)
@@ -84,7 +84,7 @@ import Wire
     }
   }
 
-  @Test func withoutAQuorumTheLeaderStepsDownAndSaysSoAfterFiveSeconds() throws {
+  @Test func `without a quorum the leader steps down and reports it after five seconds`() throws {
     let story = Story()
     try story.form()
     let leader = try #require(story.leader)
@@ -99,7 +99,7 @@ import Wire
     #expect(leader.answers[id]?.bytes != nil)
   }
 
-  @Test func aClientOfAnUnknownRegionIsToldSoAndTriesOn() throws {
+  @Test func `a client of an unknown region gets an error and keeps trying`() throws {
     let story = Story(servers: 1)
     let lost = story.simulation.add(
       AgentPlan(
@@ -113,8 +113,8 @@ import Wire
     #expect(said > 3 && said < 200, "\(said) lines")
   }
 
-  /// Two servers of one name: every server keeps the first, and both sides say so.
-  @Test func ofTwoServersWithOneNameTheFirstKeepsItsPlace() throws {
+  /// Two servers with the same name: every server keeps the first, and both sides report it.
+  @Test func `of two servers with the same name, the first keeps its place`() throws {
     let story = Story()
     try story.form()
     let first = try #require(story.followers.first)
@@ -135,8 +135,8 @@ import Wire
     #expect(said.count < 20, "\(said.count) lines")
   }
 
-  /// The rule by which Nomad's own leader calls a server healthy, applied to what each of ours answers.
-  @Test func nomadsAutopilotWouldCallEveryServerHealthy() throws {
+  /// The rule by which a Nomad leader considers a server healthy, applied to the responses of each of ours.
+  @Test func `Nomad's autopilot would consider every server healthy`() throws {
     let story = Story()
     story.addClient()
     try story.form()

@@ -3,13 +3,13 @@ import Server
 import Simulator
 import Testing
 
-/// Who shares a pool with whom.
+/// Which regions share a gossip pool.
 @Suite struct FederationTests {
   private func names(_ agent: VirtualAgent, alive: Bool = true) -> [String] {
     (agent.server?.region.directory.all ?? []).filter { !alive || $0.status == .alive }.map(\.gossipName)
   }
 
-  @Test func `a server of a region that is not federated with is refused, with a sentence`() throws {
+  @Test func `a server from a region that is not federated is refused with an explanation`() throws {
     let story = Story(servers: 1)
     let own = story.servers[0]
     story.simulation.federate(own, with: ["west"])
@@ -32,8 +32,8 @@ import Testing
     #expect(names(foreign) == ["d0.dev"])
   }
 
-  /// The other side is not asked: it finds the servers of ours gone.
-  @Test func `regions that were joined by mistake are parted by a restart of one side`() throws {
+  /// The other side is not involved: it just sees our servers as gone.
+  @Test func `regions joined by mistake are separated by restarting one side`() throws {
     let story = Story()
     let foreign = story.addServer("d0", region: "dev", expect: 1, join: [story.servers[0]])
     for agent in story.servers { story.simulation.start(agent) }
@@ -57,7 +57,7 @@ import Testing
     #expect(own.allSatisfy { names($0).count == 3 })
   }
 
-  /// One that is down misses the event, and is told with its first exchange.
+  /// A server that is down misses the event, and learns of it in its first exchange.
   @Test func `a region is detached by one command, until that is undone`() throws {
     let story = Story()
     let foreign = story.addServer("d0", region: "dev", expect: 1, join: [story.servers[0]])
@@ -77,7 +77,7 @@ import Testing
     }
     try story.wait("to the other region they are gone", within: .minutes(5)) { names(foreign) == ["d0.dev"] }
 
-    // It is remembered, whoever asks.
+    // It is remembered, whichever side tries to join.
     for agent in own {
       story.simulation.crash(agent)
       story.simulation.start(agent)

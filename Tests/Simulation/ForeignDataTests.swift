@@ -5,9 +5,9 @@ import State
 import Testing
 import Wire
 
-/// Regions that hold more than we model, which Nomad servers have written.
+/// Regions in which Nomad servers have written data that we do not model.
 @Suite struct ForeignDataTests {
-  /// Allocations as very old servers wrote them; nothing but the type counts here.
+  /// Allocations as very old servers wrote them; only the type matters here.
   static let unknownWork: [UInt8] = [8, 0x80]
 
   private func expectRefusals(_ story: Story, at server: VirtualAgent) throws {
@@ -21,7 +21,7 @@ import Wire
     for answer in answers { #expect(answer.errorText?.contains("501,this region holds data") == true, "\(answer)") }
   }
 
-  @Test func allocationsLookEmptyUntilThereIsUnknownWorkAndAreAnErrorFromThenOn() throws {
+  @Test func `allocations look empty until there is unknown work, and return an error afterwards`() throws {
     let story = Story(servers: 3) { $0.limits.snapshotThreshold = 20 }
     story.addClient()
     try story.form()
@@ -29,15 +29,15 @@ import Wire
     story.simulation.write(Self.unknownWork, at: try #require(story.leader))
     try story.wait("everybody has it") { story.servers.allSatisfy { $0.server?.state.hasForeignData == true } }
     for server in story.servers { try expectRefusals(story, at: server) }
-    // Also when the knowledge has to come from the disk.
+    // The same when the state is loaded from disk.
     for server in story.servers { story.simulation.crash(server, .power) }
     for server in story.servers { story.simulation.start(server) }
     try story.wait("a leader") { story.leader != nil }
     for server in story.servers { try expectRefusals(story, at: server) }
   }
 
-  /// A follower that has just started has not applied its log, and must not take that for an empty region.
-  @Test func aFollowerThatIsBehindGivesNoEmptyAnswer() throws {
+  /// A follower that has just started has not applied its log, and must not mistake that for an empty region.
+  @Test func `a lagging follower does not return an empty answer`() throws {
     let story = Story(servers: 3)
     story.addClient()
     try story.form()
@@ -61,7 +61,7 @@ import Wire
     #expect(follower.answers[id]?.errorText?.contains("501,") == true)
   }
 
-  @Test func aPlanThatCannotBeReadIsNotTakenForAnEmptyOne() throws {
+  @Test func `an unreadable plan is not mistaken for an empty one`() throws {
     let story = Story(servers: 1)
     story.addClient()
     try story.form()
@@ -85,7 +85,7 @@ import Wire
     return story
   }
 
-  @Test(arguments: [UInt64(1), 2, 3, 4]) func aNomadServerLeadsWheneverOneCan(seed: UInt64) throws {
+  @Test(arguments: [UInt64(1), 2, 3, 4]) func `a Nomad server leads whenever one can`(seed: UInt64) throws {
     let story = try mixed(originals: 2, seed: seed)
     let ours = story.servers[2]
     for _ in 0..<4 {
@@ -102,9 +102,9 @@ import Wire
   }
 
   @Test(arguments: [("1.6.3", false), ("1.7.0", true)])
-  func locksNeedServersThatKnowThem(build: String, isGranted: Bool) throws {
+  func `locks need servers that support them`(build: String, isGranted: Bool) throws {
     let story = try mixed(originals: 0)
-    // Makes the root key, which needs newer servers still.
+    // Creates the root key, which needs even newer servers.
     #expect(try story.request(story.servers[1], "PUT", "/v1/var/v", #"{"Items": {"a": "b"}}"#).status == 200)
     let old = story.addServer("old", join: story.servers)
     story.simulation.makeNomadServer(old, build: build)
@@ -115,7 +115,7 @@ import Wire
     #expect(isGranted ? response.status == 200 : response.text.contains("1.7.0"), "\(response.text)")
   }
 
-  @Test func oursLeadsWhenNobodyElseCanSaysSoAndHandsOver() throws {
+  @Test func `nomadd leads when no Nomad server can, reports it and hands over later`() throws {
     let story = try mixed(originals: 1)
     let original = story.servers[0]
     try story.wait("the Nomad server leads") { story.leader === original }
@@ -124,7 +124,7 @@ import Wire
     story.simulation.crash(original)
     let died = story.simulation.now
     try story.wait("one of ours leads") { story.servers[1...].contains { $0.server?.region.raft.role == .leader } }
-    // Nobody waits for the one that died.
+    // No server waits for the dead one.
     #expect(story.simulation.now - died < .seconds(4))
     #expect(try story.ask(story.servers[1], .jobDeregister, ("JobID", "web")).errorText?.contains("501,") == true)
     let sentence = "with ACLs, volumes or keys that nomadd does not model"
@@ -136,7 +136,7 @@ import Wire
   }
 
   /// Nomad's features are off while any server has a lower build.
-  @Test func oursAnnouncesTheBuildOfTheOthers() throws {
+  @Test func `nomadd announces the build of the Nomad servers`() throws {
     let story = try mixed(originals: 2)
     let ours = story.servers[2]
     func builds(seenBy agent: VirtualAgent) -> [String?] {
@@ -154,7 +154,7 @@ import Wire
     }
   }
 
-  @Test func aloneOursAnnouncesItsOwnBuild() throws {
+  @Test func `without Nomad servers nomadd announces its own build`() throws {
     let story = Story()
     try story.form()
     #expect(story.servers.allSatisfy { $0.server?.region.build == "1.1.2" })

@@ -5,7 +5,7 @@ import Wire
 
 @testable import Simulator
 
-/// Gossip without a key: anybody can write a datagram that looks like a member's. It must not move a vote.
+/// Gossip without a key: any host can forge a member's datagram. That must not move a vote.
 @Suite struct ForgeryTests {
   private struct Scene {
     let story: Story
@@ -22,7 +22,7 @@ import Wire
       configuration = leader.server?.region.raft.configuration.servers ?? []
     }
 
-    /// An alive message about a server, with the victim's tags as far as they are not changed.
+    /// An alive message about a server, with the victim's tags unless overridden.
     func forge(
       _ name: String? = nil, at host: IPAddress? = nil, incarnation: (UInt32) -> UInt32,
       _ change: (inout SerfTags) -> Void
@@ -63,7 +63,7 @@ import Wire
     }
   }
 
-  @Test(arguments: [UInt32(1), 1000, .max]) func aForgedAddressMovesNoVote(leap: UInt32) throws {
+  @Test(arguments: [UInt32(1), 1000, .max]) func `a forged address moves no vote`(leap: UInt32) throws {
     let scene = try Scene()
     for _ in 0..<2 {
       try scene.forge(incarnation: { leap == .max ? leap : $0 + leap }) { $0["port"] = "666" }
@@ -71,7 +71,7 @@ import Wire
     }
   }
 
-  @Test func aForgedDeathAndAnHeirTakeNoVote() throws {
+  @Test func `a forged death and a forged successor take no vote`() throws {
     let scene = try Scene()
     var death: [UInt8] = []
     let name = Array((scene.victim.server?.configuration.region.gossipName ?? "").utf8)

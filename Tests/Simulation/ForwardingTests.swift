@@ -6,11 +6,11 @@ import Workload
 @testable import Server
 @testable import Simulator
 
-/// Requests that a follower passes on to its leader.
+/// Requests that a follower forwards to its leader.
 @Suite struct ForwardingTests {
   private let story = Story()
 
-  @Test func aDeploymentThatItLacksIsReadFromTheLeader() throws {
+  @Test func `a deployment that a follower lacks is read from the leader`() throws {
     story.addClient()
     try story.form()
     story.run(.seconds(1))
@@ -31,7 +31,7 @@ import Workload
     #expect(try story.request(follower, "GET", "/v1/deployment/\(id)?stale").status == 200)
   }
 
-  @Test func blockingQueriesLeaveRoomForWritesAndEndWithTheirCaller() throws {
+  @Test func `blocking queries leave room for writes and end with their caller`() throws {
     try story.form()
     let follower = story.followers[0]
     var options = QueryOptions(region: "global")
@@ -43,7 +43,7 @@ import Workload
     #expect(try story.ask(follower, .nodeList).errorText == nil)
   }
 
-  @Test func aVoterIsTrustedBeforeGossipKnowsIt() throws {
+  @Test func `a voter is trusted before gossip knows it`() throws {
     try story.form()
     let (restarted, other) = (story.followers[0], story.followers[1])
     story.simulation.crash(restarted)
@@ -56,7 +56,7 @@ import Workload
   }
 
   /// The connection to the leader times out at some point after the cut, perhaps with the read on it.
-  @Test(arguments: [34, 36, 38, 40]) func aReadOutlivesItsConnection(seconds: Int) throws {
+  @Test(arguments: [34, 36, 38, 40]) func `a read outlives its connection`(seconds: Int) throws {
     try story.form()
     let follower = story.followers[0]
     #expect(try story.request(follower, "GET", "/v1/nodes").status == 200)

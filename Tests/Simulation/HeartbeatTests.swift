@@ -5,14 +5,14 @@ import State
 import Testing
 import Wire
 
-/// How the leader watches clients: it looks before it declares one down.
+/// How the leader monitors clients: it checks before it marks one down.
 @Suite struct HeartbeatTests {
   private func status(_ client: VirtualAgent, at server: VirtualAgent?) -> String? {
     guard let server, let id = try? NodeID(client.nodeID) else { return nil }
     return server.server?.state.node(id)?.status
   }
 
-  @Test func aKilledClientIsDownAfterItsTimeAndNotBefore() throws {
+  @Test func `a killed client is marked down after its TTL and not before`() throws {
     let story = Story()
     let client = story.addClient()
     try story.form()
@@ -24,8 +24,8 @@ import Wire
     #expect(silence >= .seconds(20) && silence <= .seconds(34), "\(silence.seconds) s")
   }
 
-  /// Before: five minutes. Now: as long as any heartbeat can take.
-  @Test func aClientThatDiesWithTheLeaderIsFoundOutWithinAMinute() throws {
+  /// Detection takes no longer than the longest heartbeat TTL, rather than five minutes.
+  @Test func `a client that dies with the leader is detected within a minute`() throws {
     let story = Story()
     let client = story.addClient()
     try story.form()
@@ -40,7 +40,7 @@ import Wire
     #expect(time >= .seconds(30) && time <= .seconds(70), "\(time.seconds) s")
   }
 
-  @Test func noClientGoesDownWhenTheLeaderChanges() throws {
+  @Test func `no client goes down when the leader changes`() throws {
     let story = Story()
     let clients = (0..<4).map { story.addClient("c\($0)", of: $0 % 3) }
     try story.form()
@@ -56,7 +56,7 @@ import Wire
     }
   }
 
-  @Test func aPurgedClientRegistersAgainAndADownOneIsCollected() throws {
+  @Test func `a purged client registers again and a down one is collected`() throws {
     let story = Story()
     let (living, dead) = (story.addClient("living"), story.addClient("dead", of: 1))
     try story.form()

@@ -5,7 +5,7 @@ import Simulator
 import Testing
 import Wire
 
-/// A server is its ID wherever it is, and a cluster is its ID whoever is in it.
+/// A server is identified by its ID wherever it runs, and a cluster by its ID whatever its members.
 @Suite struct IdentityTests {
   private func configuration(_ story: Story, at agent: VirtualAgent) -> [String: String] {
     var result: [String: String] = [:]
@@ -21,7 +21,7 @@ import Wire
     return result
   }
 
-  @Test func aServerThatMovesKeepsItsVoteAndIsBackInSeconds() throws {
+  @Test func `a server that moves keeps its vote and is back in seconds`() throws {
     let story = Story()
     try story.form()
     let mover = try #require(story.followers.first)
@@ -39,7 +39,7 @@ import Wire
     #expect(story.logs("as non-voter").isEmpty)
   }
 
-  @Test func aSingleServerSurvivesANewAddress() throws {
+  @Test func `a single server survives a new address`() throws {
     let story = Story(servers: 1)
     try story.form()
     let server = story.servers[0]
@@ -52,7 +52,7 @@ import Wire
     #expect(server.server?.state.cluster?.clusterID == cluster)
   }
 
-  @Test func aClusterThatMovesAsAWholeHealsThroughGossip() throws {
+  @Test func `a cluster that moves as a whole heals through gossip`() throws {
     let story = Story()
     try story.form()
     let cluster = story.servers[0].server?.state.cluster?.clusterID
@@ -70,7 +70,7 @@ import Wire
     #expect(story.servers.allSatisfy { $0.server?.state.cluster?.clusterID == cluster })
   }
 
-  @Test func aWipedServerIsANewOneAndTakesThePlaceOfTheOld() throws {
+  @Test func `a wiped server is a new server and replaces the old one`() throws {
     let story = Story()
     try story.form()
     let server = try #require(story.followers.first)
@@ -87,11 +87,11 @@ import Wire
 
   // MARK: Clusters
 
-  @Test func twoEstablishedClustersOfOneRegionRefuseEachOther() throws {
+  @Test func `two established clusters of one region refuse each other`() throws {
     let story = Story(servers: 1)
     let other = story.addServer("other", expect: 1)
     // Two clusters are expected here.
-    story.simulation.checker.isBlind = true
+    story.simulation.checker.ignoresViolations = true
     for server in story.servers { story.simulation.start(server) }
     try story.wait("two clusters") { story.servers.allSatisfy { $0.server?.state.cluster != nil } }
     let call = story.simulation.join(story.servers[0], to: [other.plan.gossipAddress])
@@ -106,12 +106,12 @@ import Wire
     }
   }
 
-  /// It would end up in both, as it does with Nomad. Gossip alone ends no process: the news may be forged, or somebody
-  /// puts it right.
-  @Test func aNewServerThatMeetsTwoClustersOfItsRegionWaitsUntilThereIsOne() throws {
+  /// It would end up in both, as it does with Nomad. Gossip alone never stops a process: the message may be forged, or
+  /// an operator may fix the problem.
+  @Test func `a new server that finds two clusters in its region waits until there is one`() throws {
     let story = Story(servers: 1)
     let other = story.addServer("other", expect: 1)
-    story.simulation.checker.isBlind = true
+    story.simulation.checker.ignoresViolations = true
     for server in story.servers { story.simulation.start(server) }
     try story.wait("two clusters") { story.servers.allSatisfy { $0.server?.state.cluster != nil } }
     let third = story.addServer("third", join: [story.servers[0], other])
@@ -127,7 +127,7 @@ import Wire
     }
   }
 
-  @Test func theLeaderLeavesACopiedIdentityAlone() throws {
+  @Test func `the leader leaves a copied identity alone`() throws {
     let story = Story()
     try story.form()
     let original = try #require(story.followers.first)

@@ -3,9 +3,9 @@ import Server
 import Simulator
 import Testing
 
-/// What stands in a server's way besides missing servers, as the quorum report tells it.
+/// What blocks a server other than missing servers, as shown in the quorum report.
 @Suite struct ObstacleTests {
-  @Test func blockedUDPIsNamedWithItsRemedyAndForgottenWhenItIsGone() throws {
+  @Test func `blocked UDP is reported with a fix, and cleared when it works again`() throws {
     let story = Story()
     try story.form()
     story.simulation.conditions.dropsDatagrams = true
@@ -26,7 +26,7 @@ import Testing
     try story.wait("it is over", within: .seconds(30)) { server.server?.region.quorumReport.remedy == "" }
   }
 
-  @Test func withoutALeaderTheStatusNamesBlockedUDP() throws {
+  @Test func `without a leader the status reports blocked UDP`() throws {
     let story = Story(servers: 3)
     for server in story.servers[0...1] { story.simulation.start(server) }
     try story.wait("two see each other") {
@@ -38,7 +38,7 @@ import Testing
     }
   }
 
-  @Test func twoServersOfOneNameAreBothToldAndTheFirstStays() throws {
+  @Test func `two servers with the same name are both warned, and the first stays`() throws {
     let story = Story()
     try story.form()
     let original = story.servers[1]
@@ -49,7 +49,7 @@ import Testing
         ?? false
     }
     #expect(second.server?.region.quorumReport.remedy.contains("a name of its own") == true)
-    // The pool does not pass the second one's claims on: the first hears of them when it is talked to.
+    // The pool does not relay the second server's claims: the first learns of them only by direct contact.
     _ = story.simulation.join(second, to: [original.plan.gossipAddress])
     try story.wait("the first knows of it", within: .seconds(60)) {
       original.server?.region.quorumReport.servers.contains { $0.note.contains("also claimed by") } ?? false

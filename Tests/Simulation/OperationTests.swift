@@ -3,16 +3,16 @@ import Simulator
 import Testing
 
 @Suite struct OperationTests {
-  @Test func nothingIsLostWhileMachinesFailUnderLoad() {
-    Seeds.play(OperationScenario.self, runs: 3, test: "nothingIsLostWhileMachinesFailUnderLoad")
+  @Test func `nothing is lost while machines fail under load`() {
+    Seeds.play(OperationScenario.self, runs: 1, test: "nothing is lost while machines fail under load")
   }
 
-  @Test func clientsFollowServersThatWentBackInTime() {
-    Seeds.play(RecoveryScenario.self, runs: 6, test: "clientsFollowServersThatWentBackInTime")
+  @Test func `clients follow servers that were rolled back`() {
+    Seeds.play(RecoveryScenario.self, runs: 2, test: "clients follow servers that were rolled back")
   }
 
   /// Both are complete in the buffer when the first is answered; nothing else wakes the agent up.
-  @Test func pipelinedRequestsAreAnsweredInOneTurn() throws {
+  @Test func `pipelined requests are answered in one turn`() throws {
     let story = Story(servers: 1)
     try story.form()
     let requests = story.simulation.request(

@@ -4,9 +4,9 @@ import Simulator
 import Testing
 import Wire
 
-/// What the quorum report knows, and how soon; and who may leave.
+/// What the quorum report knows and how soon, and which servers may leave.
 @Suite struct QuorumTests {
-  @Test func theReportNamesDeadVotersLongBeforeGossipDoes() throws {
+  @Test func `the report names dead voters long before gossip does`() throws {
     let story = Story()
     try story.form()
     let left = story.servers[0]
@@ -25,14 +25,14 @@ import Wire
     #expect(left.server?.region.statusText == left.server?.region.quorumReport.summary)
   }
 
-  @Test func aFailedJoinIsNoFlood() throws {
+  @Test func `a failing join does not flood the log`() throws {
     let story = Story(servers: 3)
     story.simulation.start(story.servers[0])
     story.run(.seconds(60))
     #expect((1...8).contains(story.logs("join failed").count), "\(story.logs("join failed").count) lines a minute")
   }
 
-  @Test func aServerThatTheOthersNeedMayNotLeave() throws {
+  @Test func `a server that the others need may not leave`() throws {
     let story = Story()
     try story.form()
     #expect(story.servers.allSatisfy { $0.server?.region.leaveObstacle == nil })
@@ -47,7 +47,7 @@ import Wire
     }
   }
 
-  @Test func theLastServerMayLeaveAndOneWithoutALeaderMayNot() throws {
+  @Test func `the last server may leave, but one without a leader may not`() throws {
     let story = Story(servers: 1)
     try story.form()
     #expect(story.servers[0].server?.region.leaveObstacle == nil)
@@ -59,7 +59,7 @@ import Wire
     #expect(obstacle.hasPrefix("there is no leader that could remove this server"), "\(obstacle)")
   }
 
-  @Test func aRegionAnswersThoughOneOfItsServersIsGone() throws {
+  @Test func `a region answers even though one of its servers is gone`() throws {
     let story = Story(servers: 1)
     let west = [story.addServer("w0", region: "west", expect: 1, join: [story.servers[0]])]
     let second = story.addServer("w1", region: "west", join: west)
@@ -68,7 +68,7 @@ import Wire
       story.servers[0].server?.region.directory.alive(inRegion: "west").count == 2
         && west[0].server?.region.raft.configuration.voterCount == 2
     }
-    // The follower of the other region dies: gossip continues naming it for half a minute.
+    // The other region's follower dies: gossip still lists it for half a minute.
     story.simulation.crash(second)
     for _ in 0..<10 {
       let options = QueryOptions(region: "west", allowStale: true)

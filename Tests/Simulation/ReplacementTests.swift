@@ -3,7 +3,7 @@ import Server
 import Simulator
 import Testing
 
-/// A machine is replaced and the new one has the old address. The configuration follows once, and then is quiet.
+/// A machine is replaced and the new one has the old address. The configuration changes once and then settles.
 @Suite struct ReplacementTests {
   private func voters(at agent: VirtualAgent?) -> [String] {
     (agent?.server?.region.raft.configuration.servers ?? []).filter(\.isVoter).map(\.id).sorted()
@@ -23,7 +23,7 @@ import Testing
     #expect(changes <= 4, "\(changes) changes for \(newcomer)")
   }
 
-  @Test func aNewNameUnderAnOldAddressIsTakenInOnce() throws {
+  @Test func `a new name at an old address is admitted once`() throws {
     let story = Story()
     try story.form()
     let old = try #require(story.followers.first)
@@ -36,7 +36,7 @@ import Testing
     try expectQuiet(story, newcomer: "new")
   }
 
-  @Test func aRestartedServerStopsLookingForOneThatWasReplaced() throws {
+  @Test func `a restarted server stops looking for one that was replaced`() throws {
     let story = Story()
     try story.form()
     story.run(.seconds(5))
@@ -46,7 +46,7 @@ import Testing
     story.simulation.move(old, to: AgentPlan.host(90))
     let new = story.addServer("new", expect: 3, join: story.servers.filter { $0 !== old })
     story.simulation.move(new, to: host)
-    // Until the third server no longer says that the old one is alive.
+    // Until the third server no longer reports the old one as alive.
     story.run(.minutes(2))
     for server in [new, restarted] { story.simulation.start(server) }
     story.run(.minutes(1))
@@ -54,7 +54,7 @@ import Testing
   }
 
   /// A write is on the leader and one follower. The leader is wiped, and that follower is slow to answer.
-  @Test func anEmptyDiskDoesNotVoteForItsPredecessor() throws {
+  @Test func `a server with an empty disk does not vote in place of its predecessor`() throws {
     let story = Story()
     try story.form()
     let (leader, behind, current) = (try #require(story.leader), story.followers[0], story.followers[1])
@@ -72,7 +72,7 @@ import Testing
     #expect(story.servers.allSatisfy { $0.server?.state.nodeCount == 1 })
   }
 
-  @Test func anEmptyDiskUnderAnOldNameIsTakenInOnce() throws {
+  @Test func `an empty disk under an old name is admitted once`() throws {
     let story = Story()
     try story.form()
     let old = try #require(story.followers.first)

@@ -5,9 +5,9 @@ import Simulator
 import Testing
 import Wire
 
-/// What was acknowledged is there after every restart, and a cluster that restarts serves, however much it had to do.
+/// Acknowledged writes survive every restart, and a restarted cluster serves requests however large its backlog.
 @Suite struct RestartUnderLoadTests {
-  /// A follower catches up: one turn brings it many commits, and each fourth entry a snapshot is due in between.
+  /// A follower catches up: one turn brings many commits, and a snapshot is due after every fourth entry.
   private func nodesAfterRestart(flaw: PlantedFlaw?) throws -> (follower: Int, leader: Int) {
     let story = Story {
       $0.limits.snapshotThreshold = 4
@@ -32,11 +32,11 @@ import Wire
     return (follower.server?.state.nodeCount ?? 0, story.leader?.server?.state.nodeCount ?? 0)
   }
 
-  @Test func aSnapshotHoldsAllThatItClaims() throws {
+  @Test func `a snapshot contains everything up to its index`() throws {
     #expect(try nodesAfterRestart(flaw: nil) == (30, 30))
   }
 
-  /// All servers restart with more entries behind the snapshot than may wait to be committed.
+  /// All servers restart with more entries after the snapshot than the limit on uncommitted entries.
   private func servesAfterRestart(flaw: PlantedFlaw?) throws -> Bool {
     let story = Story {
       $0.adjust = { configuration in
@@ -53,7 +53,7 @@ import Wire
     return try story.ask(leader, .nodeList).errorText == nil
   }
 
-  @Test func aNewLeaderServesHoweverLongTheLogIsBehindTheSnapshot() throws {
+  @Test func `a new leader serves however many entries follow the snapshot`() throws {
     #expect(try servesAfterRestart(flaw: nil))
     #expect(try !servesAfterRestart(flaw: .barrierRefused))
   }

@@ -22,7 +22,7 @@ enum Seeds {
         seed \(seed): \(result.violations.joined(separator: "\n"))
         \(result.configuration)
         \(result.standing)
-        repeat it with: NOMADD_SIM_SEED=\(seed) swift test --filter \(test)
+        repeat it with: NOMADD_SIM_SEED=\(seed) swift test --filter '\(test)'
         """)
     }
   }
@@ -30,7 +30,7 @@ enum Seeds {
   static let tally = Mutex(SimulationStatistics())
 }
 
-/// Prints what all scenarios together went through, at the end of the suite.
+/// Prints the combined statistics of all scenarios at the end of the suite.
 struct SummaryTrait: SuiteTrait, TestScoping {
   func provideScope(
     for test: Test, testCase: Test.Case?, performing function: @Sendable () async throws -> Void

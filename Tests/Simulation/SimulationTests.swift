@@ -3,27 +3,27 @@ import Testing
 
 /// Whole agents on a virtual network with virtual disks; each seed draws a configuration, the faults and the schedule.
 @Suite(.serialized, SummaryTrait()) struct SimulationTests {
-  @Test func bootstrapAgreesOnOneFirstConfiguration() {
-    Seeds.play(BootstrapScenario.self, runs: 12, test: "bootstrapAgreesOnOneFirstConfiguration")
+  @Test func `bootstrap agrees on one first configuration`() {
+    Seeds.play(BootstrapScenario.self, runs: 12, test: "bootstrap agrees on one first configuration")
   }
 
-  @Test func aLeaderIsKnownWithinASecondOfTheLastStart() {
-    Seeds.play(FormationScenario.self, runs: 10, test: "aLeaderIsKnownWithinASecondOfTheLastStart")
+  @Test func `a leader is known within a second of the last start`() {
+    Seeds.play(FormationScenario.self, runs: 10, test: "a leader is known within a second of the last start")
   }
 
-  @Test func clientsFollowTheServers() {
-    Seeds.play(ClientScenario.self, runs: 3, test: "clientsFollowTheServers")
+  @Test func `clients follow the servers`() {
+    Seeds.play(ClientScenario.self, runs: 3, test: "clients follow the servers")
   }
 
-  @Test func regionsJoinedByOneCommandAnswerForEachOther() {
-    Seeds.play(RegionScenario.self, runs: 5, test: "regionsJoinedByOneCommandAnswerForEachOther")
+  @Test func `regions joined by one command answer for each other`() {
+    Seeds.play(RegionScenario.self, runs: 5, test: "regions joined by one command answer for each other")
   }
 
-  @Test func aClusterWithClientsOutlivesChaos() {
-    Seeds.play(ChaosScenario.self, runs: 6, test: "aClusterWithClientsOutlivesChaos")
+  @Test func `a cluster with clients survives chaos`() {
+    Seeds.play(ChaosScenario.self, runs: 6, test: "a cluster with clients survives chaos")
   }
 
-  @Test func oneSeedGivesTheSameRunAgain() {
+  @Test func `the same seed produces the same run`() {
     let runs = (0..<2).map { _ in ScenarioResult.run(ChaosScenario.self, seed: 4711) }
     #expect(runs[0].statistics.events == runs[1].statistics.events)
     #expect(runs[0].statistics.faults == runs[1].statistics.faults)

@@ -5,7 +5,7 @@ import Testing
 
 /// `raft_snapshot_threshold` and `raft_snapshot_interval`.
 @Suite struct SnapshotPaceTests {
-  @Test func snapshotsKeepTheirIntervalUnlessTheLogGrowsToFourTimesTheThreshold() throws {
+  @Test func `snapshots keep their interval unless the log grows to four times the threshold`() throws {
     let story = Story(servers: 1) {
       $0.limits.snapshotThreshold = 8
       $0.snapshotInterval = .minutes(5)
@@ -23,15 +23,15 @@ import Testing
     }
     func snapshot() throws -> UInt64 { try #require(server.server).region.raft.snapshotIndex.value }
 
-    // The first is due as soon as there is enough for one.
+    // The first is due as soon as there are enough entries.
     try write(12)
     try story.wait("a first snapshot") { (try? snapshot()) ?? 0 > 0 }
     let first = try snapshot()
-    // Enough for a second one, but not the time for it.
+    // Enough entries for a second one, but the interval has not passed.
     try write(16)
     story.run(.seconds(30))
     #expect(try snapshot() == first)
-    // The time has come, with the next entries.
+    // The interval has passed, so the next entries trigger it.
     story.run(.minutes(5))
     try write(4)
     try story.wait("a second snapshot") { ((try? snapshot()) ?? 0) > first }

@@ -6,7 +6,7 @@ import Wire
 
 @testable import Simulator
 
-/// A server whose state went wrong is found by the others and heals, and then the cluster is quiet.
+/// A server whose state has diverged is detected by the others and heals, and then the cluster settles.
 @Suite struct StateCheckTests {
   private func formed() throws -> Story {
     let story = Story { $0.adjust = { $0.stateCheckInterval = .seconds(5) } }
@@ -15,7 +15,7 @@ import Wire
     return story
   }
 
-  /// Takes one node out of the state of one server.
+  /// Removes one node from one server's state.
   private func spoil(_ agent: VirtualAgent) throws {
     var first: NodeID?
     agent.server?.state.forEachNode { first = first ?? $0.id }
@@ -30,7 +30,7 @@ import Wire
     return digests.count == 1 && digests != [nil] && story.servers.allSatisfy { $0.server?.state.nodeCount == 5 }
   }
 
-  /// After the made-up nodes, which send no heartbeats, were declared down.
+  /// After the fake nodes, which send no heartbeats, were marked down.
   private func isQuiet(_ story: Story) -> Bool {
     story.run(.minutes(3))
     let before = story.servers.map { $0.server?.region.raft.lastLogIndex }
@@ -38,7 +38,7 @@ import Wire
     return story.servers.map { $0.server?.region.raft.lastLogIndex } == before
   }
 
-  @Test func aFollowerWithAnotherStateTakesTheLeaders() throws {
+  @Test func `a follower whose state diverged adopts the leader's`() throws {
     let story = try formed()
     let odd = try #require(story.followers.first)
     try spoil(odd)
@@ -52,7 +52,7 @@ import Wire
     #expect(story.logs("state differs from the majority").count == 1)
   }
 
-  @Test func aLeaderWithAnotherStateHandsOverAndHeals() throws {
+  @Test func `a leader whose state diverged hands over and heals`() throws {
     let story = try formed()
     let odd = try #require(story.leader)
     try spoil(odd)
@@ -61,7 +61,7 @@ import Wire
     #expect(isQuiet(story))
   }
 
-  @Test func equalStatesAreComparedAndThenNothingIsWritten() throws {
+  @Test func `equal states are compared and then nothing is written`() throws {
     let story = try formed()
     #expect(isQuiet(story))
     #expect(story.logs("differ").isEmpty && areEqual(story))

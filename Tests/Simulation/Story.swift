@@ -4,7 +4,7 @@ import Simulator
 import Testing
 import Wire
 
-/// A small cluster on the virtual network, and what happens to it in one test. Nothing is random but the latencies: the
+/// A small cluster on the virtual network, and what happens to it in one test. Only the latencies are random, and the
 /// seed is fixed.
 final class Story {
   let simulation: Simulation
@@ -62,7 +62,7 @@ final class Story {
     try #require(isMet, what, sourceLocation: place)
   }
 
-  /// Starts everybody and waits for a leader and the clients.
+  /// Starts all agents and waits for a leader and the clients.
   func form() throws {
     for agent in servers + clients { simulation.start(agent) }
     try wait("a formed cluster") {
@@ -84,7 +84,7 @@ final class Story {
 
   var followers: [VirtualAgent] { servers.filter { $0.isRunning && $0.server?.region.raft.role != .leader } }
 
-  /// The answer to a request of the operator at one server.
+  /// One server's response to an operator request.
   func ask(
     _ agent: VirtualAgent, _ method: RPCMethod, within limit: Interval = .seconds(15),
     at place: SourceLocation = #_sourceLocation, _ fields: (String, String)...
@@ -115,7 +115,7 @@ final class Story {
 
   private var registered = 0
 
-  /// Registers so many made-up nodes at once, and waits until the leader has acknowledged all.
+  /// Registers this many fake nodes at once, and waits until the leader has acknowledged them all.
   func register(_ count: Int, at place: SourceLocation = #_sourceLocation) throws {
     let leader = try #require(leader, sourceLocation: place)
     let calls = (0..<count).map { _ in

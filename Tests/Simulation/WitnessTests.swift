@@ -16,9 +16,8 @@ import Wire
     return (story, witness)
   }
 
-  @Test(arguments: [UInt64(1), 2, 3]) func `clients are never told of a witness, and it never stays leader`(
-    _ seed: UInt64
-  ) throws {
+  @Test(arguments: [UInt64(1), 2, 3])
+  func `a witness is never advertised to clients and never stays leader`(_ seed: UInt64) throws {
     let (story, witness) = try formed(seed: seed)
     let client = try #require(story.clients.first)
     for turn in 0..<6 {
@@ -39,7 +38,7 @@ import Wire
   }
 
   /// The last full server is behind, and only the witness has what was acknowledged.
-  @Test func `what only a witness has is not lost`() throws {
+  @Test func `entries that only a witness has are not lost`() throws {
     let (story, witness) = try formed()
     let first = try #require(story.leader)
     let second = try #require(story.servers.first { $0 !== first && $0 !== witness })
@@ -55,7 +54,7 @@ import Wire
     #expect(!story.logs("this server is a witness, transferring leadership").isEmpty)
   }
 
-  @Test func `a server that leaves hands over to another than the witness`() throws {
+  @Test func `a leaving server does not hand over to the witness`() throws {
     let (story, witness) = try formed()
     let fourth = story.addServer("s3", join: [story.servers[0]])
     story.simulation.start(fourth)
@@ -67,7 +66,7 @@ import Wire
     #expect(story.logs("transferring leadership").isEmpty)
   }
 
-  @Test func `a witness says that it leads because nobody else answers`() throws {
+  @Test func `a witness reports that it leads because no other server answers`() throws {
     let story = Story(servers: 2)
     let witness = story.servers[1]
     story.simulation.makeWitness(witness)

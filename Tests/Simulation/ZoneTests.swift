@@ -10,7 +10,7 @@ import Testing
     Set(story.leader?.server?.region.raft.configuration.servers.filter(\.isVoter).map(\.id) ?? [])
   }
 
-  @Test func aSpareStandsByAndTakesThePlaceOfTheVoterOfItsZone() throws {
+  @Test func `a standby replaces the voter of its zone`() throws {
     let story = Story()
     for (number, server) in story.servers.enumerated() { story.simulation.place(server, inZone: "zone\(number)") }
     try story.form()
@@ -20,7 +20,7 @@ import Testing
     story.simulation.place(spare, inZone: zone)
     let first = voters(story)
     story.simulation.start(spare)
-    // Long after a server without a zone would have been made a voter.
+    // Long after a server without a zone would have been promoted.
     story.run(.seconds(40))
     #expect(voters(story) == first)
     #expect(story.leader?.server?.region.raft.configuration.server(id: spare.serverID)?.isVoter == false)
@@ -29,7 +29,7 @@ import Testing
     try story.wait("the spare votes", within: .seconds(60)) { voters(story).contains(spare.serverID) }
     try story.wait("the dead one is removed", within: .seconds(60)) { voters(story).count == 3 }
 
-    // Back again it stands by: its zone has a voter.
+    // After returning it is a standby: its zone has a voter.
     story.simulation.start(victim)
     try story.wait("a leader known to all") { story.leader != nil }
     story.run(.seconds(40))
@@ -37,7 +37,7 @@ import Testing
     #expect(story.leader?.server?.region.raft.configuration.server(id: victim.serverID)?.isVoter == false)
   }
 
-  @Test func aZoneWithTwoVotersKeepsOne() throws {
+  @Test func `a zone with two voters keeps one`() throws {
     let story = Story(servers: 4)
     for (number, server) in story.servers.enumerated() {
       story.simulation.place(server, inZone: "zone\(min(number, 2))")

@@ -10,7 +10,7 @@ import Wire
     return [type.rawValue] + message.encoded
   }
 
-  @Test func recordsAndTheirUnknownFieldsSurviveASnapshot() throws {
+  @Test func `records and their unknown fields survive a snapshot`() throws {
     var state = StateStore()
     let record = FieldMap(texts: ["ID": "1", "Name": "edge", "ServiceName": "web", "Future": "kept"])
     state.apply(2, entry(.serviceUpsert) { $0.set("Services", maps: [record]) })
@@ -23,7 +23,7 @@ import Wire
     #expect(try restored.services.first?.fields.text("Future") == "kept")
   }
 
-  @Test func aRootKeyThatOnlyAKeyServiceCanUnwrapIsForeign() throws {
+  @Test func `a root key that only a key service can unwrap is foreign`() throws {
     var state = StateStore()
     var key = FieldMap(texts: ["KeyID": "1", "State": "active"])
     key.set("WrappedKeys", maps: [FieldMap(texts: ["Provider": "awskms"])])

@@ -4,9 +4,9 @@ import Testing
 import Wire
 
 @Suite struct DeterminismTests {
-  /// Random histories, damaged entries among them: two stores that apply the same log are equal after each entry, and a
-  /// store that was restored in between ends equal, too.
-  @Test(arguments: 1...12) func equalLogsGiveEqualStates(_ seed: UInt64) throws {
+  /// Random histories, including damaged entries: two stores that apply the same log are equal after each entry, and so
+  /// is a store that was restored along the way.
+  @Test(arguments: 1...12) func `equal logs produce equal states`(_ seed: UInt64) throws {
     var random = RandomSource(seed: seed)
     var first = StateStore()
     var second = StateStore()
@@ -47,7 +47,7 @@ import Wire
     return entry
   }
 
-  @Test func damagedRecordedEntriesNeverTrap() {
+  @Test func `damaged recorded entries never trap`() {
     var random = RandomSource(seed: 3)
     for _ in 0..<300 {
       var state = StateStore()

@@ -3,16 +3,16 @@ import State
 import Testing
 import Wire
 
-/// Golden bytes of the entries that a leader makes itself.
+/// Golden bytes of the entries that a leader creates itself.
 @Suite struct MessageTests {
   static let time = WallTime(unixNanoseconds: 1_795_354_513_000_000_000)
 
-  @Test func autopilotEntryIsByteExact() {
+  @Test func `the autopilot entry is byte-exact`() {
     let entry = StateMessage.autopilot(AutopilotConfiguration(), checked: false, write: WriteRequest())
     #expect(entry == Recorded.autopilot)
   }
 
-  @Test func autopilotConfigurationIsByteExact() {
+  @Test func `the autopilot configuration is byte-exact`() {
     var out: [UInt8] = []
     AutopilotConfiguration().pack(into: &out)
     #expect(
@@ -26,18 +26,18 @@ import Wire
           """))
   }
 
-  @Test func schedulerEntryIsByteExact() {
+  @Test func `the scheduler entry is byte-exact`() {
     let entry = StateMessage.scheduler(SchedulerConfiguration(), checked: false, write: WriteRequest())
     #expect(entry == Recorded.scheduler)
   }
 
-  @Test func clusterMetadataEntryIsByteExact() {
+  @Test func `the cluster metadata entry is byte-exact`() {
     let metadata = ClusterMetadata(
       clusterID: "b9fc9b4a-1eb4-5714-fb05-2d7217c44bab", createTime: 1_795_354_421_458_009_280)
     #expect(StateMessage.clusterMetadata(metadata) == Recorded.cluster)
   }
 
-  @Test func statusEntryIsByteExact() throws {
+  @Test func `the status entry is byte-exact`() throws {
     var write = WriteRequest(region: "global")
     write.forwarded = true
     let entry = StateMessage.nodeUpdateStatus(
@@ -49,7 +49,7 @@ import Wire
     (1, "missedHeartbeat", Recorded.heartbeatMissed), (2, "drainComplete", Recorded.drainComplete),
     (3, "ineligible", Recorded.ineligible), (4, "drain", Recorded.drain),
   ])
-  func entriesHaveTheRecordedFields(_ kind: Int, _ name: String, _ recorded: [UInt8]) throws {
+  func `entries have the recorded fields`(_ kind: Int, _ name: String, _ recorded: [UInt8]) throws {
     let id = try NodeID(Recorded.nodeID)
     var write = WriteRequest(region: "global")
     let entry: [UInt8]
@@ -78,7 +78,7 @@ import Wire
     }
   }
 
-  @Test func orderOfKeysIsSorted() throws {
+  @Test func `keys are sorted`() throws {
     let id = try NodeID(Recorded.nodeID)
     var write = WriteRequest(region: "global")
     write.idempotencyToken = "t"

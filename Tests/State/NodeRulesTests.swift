@@ -3,7 +3,7 @@ import State
 import Testing
 import Wire
 
-/// What the messages about nodes do to a record.
+/// How node messages change a record.
 @Suite struct NodeRulesTests {
   static let a = "aaaaaaaa-0000-0000-0000-000000000001"
   static let b = "BBBBBBBB-0000-0000-0000-000000000002"
@@ -16,7 +16,7 @@ import Wire
     try state.value(ofNode: id)["Events"]?.items.compactMap { $0["Message"]?.string } ?? []
   }
 
-  @Test func firstRegistrationCreatesTheRecord() throws {
+  @Test func `the first registration creates the record`() throws {
     var state = StateStore()
     #expect(state.apply(7, registration(Self.a)) == .done)
     let node = try node(state)
@@ -29,7 +29,7 @@ import Wire
     #expect(try state.value(ofNode: Self.a)["Events"]?.items[0]["CreateIndex"]?.number == 0)
   }
 
-  @Test func laterRegistrationKeepsWhatTheStoreOwns() throws {
+  @Test func `a later registration keeps the fields that the store owns`() throws {
     var state = StateStore()
     let id = try NodeID(Self.a)
     state.apply(7, registration(Self.a))
@@ -50,7 +50,7 @@ import Wire
     #expect(try messages(state) == ["Node registered", "Node drain strategy set"])
   }
 
-  @Test func returnFromDownIsAnEvent() throws {
+  @Test func `returning from down records an event`() throws {
     var state = StateStore()
     state.apply(1, registration(Self.a))
     state.apply(2, StateMessage.heartbeatMissed(nodeID: try NodeID(Self.a), at: Self.time, write: Self.write))
@@ -62,7 +62,7 @@ import Wire
     #expect(try messages(state) == ["Node registered", "Node heartbeat missed", "Node re-registered"])
   }
 
-  @Test func unknownFieldsSurviveEverything() throws {
+  @Test func `unknown fields survive everything`() throws {
     var state = StateStore()
     let encoded = encodedNode(
       id: Self.a,
@@ -90,7 +90,7 @@ import Wire
     #expect(try node(restored).nodePool == "gpu")
   }
 
-  @Test func onlyTheLastTenEventsStay() throws {
+  @Test func `only the last ten events are kept`() throws {
     var state = StateStore()
     let id = try NodeID(Self.a)
     state.apply(1, registration(Self.a))
@@ -104,14 +104,14 @@ import Wire
     #expect(try state.value(ofNode: Self.a)["Events"]?.items.map { $0["CreateIndex"]?.number } == (25...34).map { $0 })
   }
 
-  @Test func eventsForUnknownNodesAreIgnored() throws {
+  @Test func `events for unknown nodes are ignored`() throws {
     var state = StateStore()
     let event = NodeEvent("x", at: Self.time)
     #expect(state.apply(1, StateMessage.upsertNodeEvents([try NodeID(Self.a): [event]], write: Self.write)) == .done)
     #expect(state.nodeCount == 0)
   }
 
-  @Test func drainMovesThroughItsStates() throws {
+  @Test func `a drain moves through its states`() throws {
     var state = StateStore()
     let id = try NodeID(Self.a)
     let strategy = DrainStrategy(deadline: .zero, ignoreSystemJobs: false)
@@ -163,7 +163,7 @@ import Wire
     return try reader.readGoTime().unixSeconds
   }
 
-  @Test func deregistrationIsAllOrNothing() throws {
+  @Test func `deregistration is all or nothing`() throws {
     var state = StateStore()
     let a = try NodeID(Self.a)
     let b = try NodeID(Self.b)
@@ -182,7 +182,7 @@ import Wire
     #expect(state.apply(7, StateMessage.nodeDeregister(nodeID: b, write: Self.write)) == .failed(.nodeNotFound))
   }
 
-  @Test func changesOfUnknownNodesFailWithoutTrace() throws {
+  @Test func `changes to unknown nodes fail and leave no trace`() throws {
     var state = StateStore()
     let id = try NodeID(Self.a)
     let before = state
@@ -198,7 +198,7 @@ import Wire
     #expect(state == before)
   }
 
-  @Test func idsThatAreNoneAreRefused() {
+  @Test func `invalid IDs are refused`() {
     var state = StateStore()
     #expect(state.apply(1, registration("short")) == .failed(.invalidNodeID(.length)))
     #expect(
@@ -209,7 +209,7 @@ import Wire
         == .failed(.invalidNodeID(.length)))
   }
 
-  @Test func spellingOfAnIDDoesNotMatter() throws {
+  @Test func `the spelling of an ID does not matter`() throws {
     var state = StateStore()
     state.apply(1, registration(Self.b))
     state.apply(2, registration(Self.b.lowercased()))
@@ -217,7 +217,7 @@ import Wire
     #expect(try node(state, Self.b).createIndex == 1)
   }
 
-  @Test func recordCostsLittleBesideItsBytes() {
+  @Test func `a record has little overhead`() {
     #expect(MemoryLayout<Node>.size <= 320)
   }
 }

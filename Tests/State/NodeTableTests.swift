@@ -4,7 +4,7 @@ import Wire
 
 @testable import State
 
-/// Many nodes in any order: the table is what a sorted dictionary would be.
+/// Many nodes in any order: the table behaves like a sorted dictionary.
 @Suite struct NodeTableTests {
   private static func node(_ number: UInt64, status: String) throws -> Node {
     var bytes: [UInt8] = []
@@ -21,7 +21,7 @@ import Wire
     NodeID(high: number &* 0x9E37_79B9_7F4A_7C15, low: number)
   }
 
-  @Test func isSortedWhateverTheOrderOfChanges() throws {
+  @Test func `the table is sorted whatever the order of changes`() throws {
     var random = RandomSource(seed: 11)
     var table = NodeTable()
     var model: [NodeID: String] = [:]

@@ -12,7 +12,7 @@ import Wire
     return try Value(out)["Nodes"]?.items.compactMap { $0["ID"]?.string } ?? []
   }
 
-  @Test func stubHasTheRecordedFields() throws {
+  @Test func `a stub has the recorded fields`() throws {
     let state = StateStore.recorded(upTo: 8)
     var out: [UInt8] = []
     state.packNodeList(.all, fields: [], Self.meta, into: &out)
@@ -37,7 +37,7 @@ import Wire
     #expect(full["Attributes"]?["os.name"]?.string == "debian")
   }
 
-  @Test func secretIsBlankedForReadersAndKeptForSnapshots() throws {
+  @Test func `the secret is hidden from readers and kept in snapshots`() throws {
     let state = StateStore.recorded()
     let node = try #require(state.node(NodeID(Recorded.nodeID)))
     #expect(node.secretID == Recorded.secretID)
@@ -47,7 +47,7 @@ import Wire
     #expect(try Value(out)["SecretID"]?.string == Recorded.secretID)
   }
 
-  @Test func unknownNodeIsNilWithTheTablesIndex() throws {
+  @Test func `an unknown node is nil with the table's index`() throws {
     let state = StateStore.recorded()
     var out: [UInt8] = []
     state.packGetNode(NodeID(high: 1, low: 1), Self.meta, into: &out)
@@ -55,7 +55,7 @@ import Wire
     #expect(try Value(out)["Index"] == .number(13))
   }
 
-  @Test func listIsSortedAndFilteredByPrefix() throws {
+  @Test func `the list is sorted and filtered by prefix`() throws {
     var state = StateStore()
     let all = [
       "00000000-0000-0000-0000-000000000000", "0f000000-0000-0000-0000-000000000001",
@@ -80,7 +80,7 @@ import Wire
     #expect(try ids(state, "f71", from: NodeID(all[0])) == Array(all[3...4]))
   }
 
-  @Test func nextTokenNamesTheFirstNodeOfTheNextPage() throws {
+  @Test func `the next token names the first node of the next page`() throws {
     var state = StateStore()
     for number in 1...5 { state.apply(UInt64(number), registration(identifier(number))) }
     var out: [UInt8] = []
@@ -91,7 +91,7 @@ import Wire
     #expect(try Value(out)["NextToken"] == nil)
   }
 
-  @Test func emptyAllocationAnswerIsByteExact() {
+  @Test func `an empty allocation response is byte-exact`() {
     var out: [UInt8] = []
     StateStore().packClientAllocations(of: NodeID(high: 0, low: 0), Self.meta, into: &out)
     #expect(
@@ -103,7 +103,7 @@ import Wire
           """))
   }
 
-  @Test func waitersAreWokenOnceByWhatTheyWatch() throws {
+  @Test func `waiters are woken once by what they watch`() throws {
     var state = StateStore()
     var watches = WatchTable()
     let a = identifier(1)
@@ -135,7 +135,7 @@ import Wire
     #expect(watches.count == 0)
   }
 
-  @Test func collectableNodesAreDownAndOld() throws {
+  @Test func `only old down nodes can be collected`() throws {
     var state = StateStore()
     for number in 1...4 { state.apply(UInt64(number), registration(identifier(number))) }
     let time = WallTime(unixNanoseconds: 0)

@@ -1,5 +1,5 @@
-/// Log entries and the snapshot of a region of real servers (Nomad 1.1.2): autopilot, scheduler and cluster settings,
-/// one client that registers, becomes ready, is made ineligible and eligible, is drained and released.
+/// Log entries and the snapshot of a Nomad 1.1.2 region: autopilot, scheduler and cluster settings, and one client that
+/// registers, becomes ready, is made ineligible and eligible, and is drained and released.
 enum Recorded {
   /// Entry 4.
   static let autopilot = bytes(

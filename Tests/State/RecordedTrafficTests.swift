@@ -3,9 +3,9 @@ import State
 import Testing
 import Wire
 
-/// A log of real servers applied here gives the state that real servers had.
+/// Applying a log recorded from Nomad produces the state that Nomad had.
 @Suite struct RecordedTrafficTests {
-  @Test func everyRecordedEntryApplies() {
+  @Test func `every recorded entry applies`() {
     var state = StateStore()
     for (index, data) in Recorded.entries {
       let result = state.apply(index, data)
@@ -21,7 +21,7 @@ import Wire
     #expect(!state.hasForeignData)
   }
 
-  @Test func recordedLogGivesTheRecordedSnapshot() throws {
+  @Test func `the recorded log produces the recorded snapshot`() throws {
     let state = StateStore.recorded()
     #expect(state.canSnapshot)
     let ours = try records(state.encodedSnapshot())
@@ -29,7 +29,7 @@ import Wire
     #expect(Set(ours.map(\.type)) == Set(theirs.map(\.type)))
     for their in theirs {
       var their = their
-      // The one difference: Nomad servers stamp their own event in their zone, we in UTC.
+      // The only difference: Nomad stamps its own event in local time, and we use UTC.
       their.value.normalizeZones()
       let our = ours.filter { $0.type == their.type }.map { record in
         var value = record.value
@@ -40,7 +40,7 @@ import Wire
     }
   }
 
-  @Test func recordedSnapshotRestoresAndComesOutAgain() throws {
+  @Test func `the recorded snapshot survives a round trip`() throws {
     let recorded = Recorded.snapshot
     let state = try StateStore(snapshot: recorded.bytes, index: 13)
     #expect(state.lastIndex == 13)
@@ -51,12 +51,12 @@ import Wire
     #expect(state.scheduler?.modifyIndex == 5)
     #expect(state.scheduler?.algorithm == "binpack")
     #expect(!state.hasForeignData)
-    // The time table is kept as it came.
+    // The time table is kept unchanged.
     let again = try records(state.encodedSnapshot())
     #expect(Set(try records(Recorded.snapshot)) == Set(again))
   }
 
-  @Test func drainLeavesTheRecordedTraces() throws {
+  @Test func `a drain leaves the recorded traces`() throws {
     var state = StateStore.recorded(upTo: 11)
     var node = try #require(state.node(NodeID(Recorded.nodeID)))
     #expect(node.isDraining)

@@ -3,7 +3,7 @@ import State
 import Testing
 import Wire
 
-/// Checks of requests, in Nomad's order and with its texts.
+/// Request validation, in Nomad's order and with its messages.
 @Suite struct RequestTests {
   static let now = WallTime(unixNanoseconds: 1_700_000_000_123_456_789)
   static let id = "aaaaaaaa-0000-0000-0000-000000000001"
@@ -36,7 +36,7 @@ import Wire
     }
   }
 
-  @Test func registrationIsCheckedInOrder() {
+  @Test func `a registration is validated in order`() {
     let attributes: (String, (inout [UInt8]) -> Void) = (
       "Attributes",
       { out in
@@ -73,7 +73,7 @@ import Wire
     }
   }
 
-  @Test func registrationBecomesAnEntryWithTheServersFields() throws {
+  @Test func `a registration becomes an entry with the server's fields`() throws {
     var state = StateStore()
     let node = encodedNode(
       id: Self.id, status: "",
@@ -103,7 +103,7 @@ import Wire
     #expect(error { () throws(RequestError) in try state.prepareRegister(same.bytes, at: Self.now) } == nil)
   }
 
-  @Test func recordedRegistrationKeepsItsFieldsAndGetsAClass() throws {
+  @Test func `a recorded registration keeps its fields and gets a class`() throws {
     let body = Array(Recorded.register.dropFirst())
     let prepared = try StateStore().prepareRegister(body.bytes, at: Self.now)
     var ours = try Value(Array(try #require(prepared.data).dropFirst()))
@@ -115,8 +115,8 @@ import Wire
     #expect(ours == theirs)
   }
 
-  /// An agent of Nomad registers as `initializing` whenever it starts.
-  @Test func aNodeThatIsReadyStaysSoWhenItRegistersAgain() throws {
+  /// A Nomad agent registers as `initializing` whenever it starts.
+  @Test func `a ready node stays ready when it registers again`() throws {
     var state = StateStore()
     let body = register(encodedNode(id: Self.id, status: "initializing"))
     #expect(try state.prepareRegister(body.bytes, at: Self.now).status == "initializing")
@@ -128,7 +128,7 @@ import Wire
     #expect(try state.prepareRegister(body.bytes, at: Self.now).status == "initializing")
   }
 
-  @Test func registrationOfOurOwnClientIsAccepted() throws {
+  @Test func `a registration from our own client is accepted`() throws {
     var node = NodeDescription(
       id: Self.id, secretID: identifier(1), name: "n", datacenter: "dc1", httpAddress: "[::1]:4646")
     node.attributes = [NodeAttribute("nomad.version", "1.1.2"), ServersChanged.attribute]
@@ -152,7 +152,7 @@ import Wire
     #expect(try state.checkAllocationQuery(body.bytes).description == Self.id)
   }
 
-  @Test func classDependsOnWhatNodesShare() throws {
+  @Test func `the computed class ignores unique attributes`() throws {
     func classOf(_ unique: String, _ shared: String) throws -> String? {
       let node = encodedNode(
         id: Self.id,
@@ -172,7 +172,7 @@ import Wire
     #expect(try classOf("1", "a") != classOf("1", "b"))
   }
 
-  @Test func heartbeatWritesOnlyChanges() throws {
+  @Test func `a heartbeat writes only changes`() throws {
     var state = StateStore()
     func beat(_ status: String, _ id: String = Self.id) -> [UInt8] {
       map([("NodeID", text(id)), ("Status", text(status)), ("UpdatedAt", { $0.pack(signed: 0) })])
@@ -202,7 +202,7 @@ import Wire
       try Value(Array(back.dropFirst()))["NodeEvent"]?["Message"]?.string == "Node reregistered by heartbeat")
   }
 
-  @Test func eligibilityIsCheckedInOrder() throws {
+  @Test func `an eligibility change is validated in order`() throws {
     var state = StateStore()
     func request(_ id: String, _ value: String, event: Bool = false) -> [UInt8] {
       map(
@@ -229,7 +229,7 @@ import Wire
     check(request(Self.id, "eligible"), "can not set node's scheduling eligibility to eligible while it is draining")
   }
 
-  @Test func drainGetsTheLeadersTimes() throws {
+  @Test func `a drain gets the leader's timestamps`() throws {
     var state = StateStore()
     state.apply(1, registration(Self.id))
     func request(_ deadline: Interval?) -> [UInt8] {
@@ -287,7 +287,7 @@ import Wire
     return try reader.readGoTime()
   }
 
-  @Test func otherRequestsHaveTheirTexts() throws {
+  @Test func `other requests fail with Nomad's messages`() throws {
     var state = StateStore()
     state.apply(1, registration(Self.id))
     let empty = map([])
@@ -335,7 +335,7 @@ import Wire
     #expect(error { () throws(RequestError) in try state.checkAllocationQuery(lagging.bytes) } == nil)
   }
 
-  @Test func settingsRequestsBecomeEntries() throws {
+  @Test func `settings requests become entries`() throws {
     var state = StateStore()
     let autopilot = Array(Recorded.autopilot.dropFirst())
     #expect(try state.prepareAutopilot(autopilot.bytes) == Recorded.autopilot)
@@ -359,7 +359,7 @@ import Wire
     #expect(try Value(out)["Index"] == .number(1))
   }
 
-  @Test func stubFieldsAreRead() throws {
+  @Test func `stub fields are read`() throws {
     let body = map([
       (
         "Fields",
@@ -377,7 +377,7 @@ import Wire
     #expect(try StateStore.stubFields(of: none.bytes) == [])
   }
 
-  @Test func damagedRequestsNeverTrap() {
+  @Test func `damaged requests never trap`() {
     var random = RandomSource(seed: 11)
     let state = StateStore.recorded()
     for _ in 0..<2000 {

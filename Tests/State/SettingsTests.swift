@@ -6,7 +6,7 @@ import Wire
 @Suite struct SettingsTests {
   static let write = WriteRequest()
 
-  @Test func autopilotIsCheckedAndSet() {
+  @Test func `the autopilot configuration uses check-and-set`() {
     var state = StateStore()
     var wanted = AutopilotConfiguration()
     wanted.modifyIndex = 3
@@ -22,7 +22,7 @@ import Wire
     #expect(state.apply(9, StateMessage.autopilot(wanted, checked: true, write: Self.write)) == .checked(false))
   }
 
-  @Test func schedulerKeepsUnknownSettings() throws {
+  @Test func `the scheduler configuration keeps unknown settings`() throws {
     var state = StateStore()
     var body: [UInt8] = [MessageType.schedulerConfiguration.rawValue]
     body.packMapHeader(1)
@@ -43,7 +43,7 @@ import Wire
     #expect(state.scheduler?.algorithm == "spread")
   }
 
-  @Test func namespacesComeAndGo() throws {
+  @Test func `namespaces are created and deleted`() throws {
     var state = StateStore()
     #expect(state.index(ofCatalog: .namespaces) == 1)
     func upsert(_ name: String) -> [UInt8] {
@@ -76,7 +76,7 @@ import Wire
     #expect(state.index(ofCatalog: .namespaces) == 6)
   }
 
-  @Test func unmodelledMessagesNeverFailAndAreCounted() {
+  @Test func `unmodelled messages never fail and are counted`() {
     for type in UInt8(0)...127 {
       var state = StateStore()
       let result = state.apply(1, [type, 0x80])
@@ -92,7 +92,7 @@ import Wire
     }
   }
 
-  @Test func ignoreFlagSilencesUnknownTypesOnly() {
+  @Test func `the ignore flag silences only unknown types`() {
     var state = StateStore()
     #expect(state.apply(1, [100 | 0x80, 0x80]) == .done)
     #expect(state.canSnapshot)
@@ -103,7 +103,7 @@ import Wire
     #expect(state.autopilot != nil)
   }
 
-  @Test func deletionsCountOnceThereIsForeignData() {
+  @Test func `deletions count once there is foreign data`() {
     var state = StateStore()
     #expect(state.apply(1, [12, 0x80]) == .done)
     #expect(state.canSnapshot)

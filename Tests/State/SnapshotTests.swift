@@ -11,14 +11,14 @@ import Wire
     return state
   }
 
-  @Test func everythingComesBack() throws {
+  @Test func `everything survives a round trip`() throws {
     let state = populated(500)
     let restored = try StateStore(snapshot: state.encodedSnapshot(), at: state.lastIndex)
     #expect(restored == state)
     #expect(restored.autopilot?.maxTrailingLogs == 300)
   }
 
-  @Test func piecesMakeTheWholeInAnyChunking() throws {
+  @Test func `any chunking produces the same snapshot`() throws {
     let state = populated(40)
     let whole = state.encodedSnapshot()
     var encoder = SnapshotEncoder(state)
@@ -38,7 +38,7 @@ import Wire
     }
   }
 
-  @Test func copyInProgressIsNotDisturbed() {
+  @Test func `a snapshot in progress is unaffected by later writes`() {
     var state = populated(10)
     let expected = state.encodedSnapshot()
     var encoder = SnapshotEncoder(state)
@@ -49,7 +49,7 @@ import Wire
     #expect(bytes == expected)
   }
 
-  @Test func foreignRecordsAreGivenBackInTheirOrder() throws {
+  @Test func `foreign records are written back in order`() throws {
     var bytes: [UInt8] = [0x80]
     for type in [UInt8(31), 40, 31, 200, 31] { bytes += [type, 0x81, 0xA1, 0x41, type & 0x7F] }
     let state = try StateStore(snapshot: bytes, at: 5)
@@ -58,7 +58,7 @@ import Wire
     #expect(Array(again.suffix(bytes.count - 1)) == Array(bytes.dropFirst()))
   }
 
-  @Test func headerWithFieldsOfOthersIsAccepted() throws {
+  @Test func `a header with unknown fields is accepted`() throws {
     var bytes: [UInt8] = []
     bytes.packMapHeader(1)
     bytes.pack("Version")
@@ -66,17 +66,17 @@ import Wire
     #expect(try StateStore(snapshot: bytes, at: 1).nodeCount == 0)
   }
 
-  @Test func everyTruncationIsRefused() {
+  @Test func `every truncation is refused`() {
     let whole = populated(3).encodedSnapshot()
     var borders = 0
     for count in 0..<whole.count where (try? StateStore(snapshot: Array(whole.prefix(count)), at: 1)) != nil {
       borders += 1
     }
-    // Only cuts between records cannot be told from a shorter snapshot.
+    // Only a cut between records is indistinguishable from a shorter snapshot.
     #expect(borders < 20, "\(borders)")
   }
 
-  @Test func damagedBytesNeverTrap() {
+  @Test func `damaged bytes never trap`() {
     let whole = Recorded.snapshot
     var random = RandomSource(seed: 99)
     for _ in 0..<3000 {
@@ -98,7 +98,7 @@ import Wire
       [0x80, 0x0D, 0x05], [0x80, 0x05, 0xDF, 0xFF, 0xFF, 0xFF, 0xFF], [0x80, 0x05, 0xDB, 0xFF, 0xFF, 0xFF, 0xFF, 0x41],
       [0x80, 0x05] + [UInt8](repeating: 0x91, count: 100_000),
     ] as [[UInt8]])
-  func hostileSnapshotsAreRefused(_ bytes: [UInt8]) {
+  func `hostile snapshots are refused`(_ bytes: [UInt8]) {
     #expect(throws: SnapshotError.self) { _ = try StateStore(snapshot: bytes, at: 1) }
   }
 }

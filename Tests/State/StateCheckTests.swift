@@ -8,7 +8,7 @@ import Wire
     LogEntry(index: 9, term: 1, kind: .command, data: check.encoded)
   }
 
-  @Test func whoDoesNotKnowTheMessageMayIgnoreIt() {
+  @Test func `servers that do not know the message can ignore it`() {
     for check in [StateCheck(.mark), StateCheck(.agreed(at: 7, digest: .max))] {
       #expect(StateCheck(entry(check)) == check)
       // Bit 7 is "ignore if unknown"; the lower bits are a type that no Nomad version uses.
@@ -21,7 +21,7 @@ import Wire
     }
   }
 
-  @Test func theDigestIsThatOfTheStateAndSurvivesASnapshot() throws {
+  @Test func `the digest reflects the state and survives a snapshot`() throws {
     var state = StateStore()
     var digests: Set<UInt64?> = [state.digest()]
     for number in 1...50 {

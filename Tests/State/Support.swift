@@ -9,7 +9,7 @@ func bytes(_ hex: String) -> [UInt8] {
   return stride(from: 0, to: digits.count - 1, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }
 }
 
-/// A decoded MessagePack value, for comparisons in which the order of keys does not count.
+/// A decoded MessagePack value, for comparisons that ignore key order.
 indirect enum Value: Hashable {
   case null
   case bool(Bool)
@@ -96,7 +96,7 @@ extension StateStore {
   }
 }
 
-/// A minimal node of a real client, as a registration carries it.
+/// A minimal node from a Nomad client, as sent in a registration.
 func encodedNode(
   id: String, secret: String = "66666666-7777-8888-9999-000000000000", status: String = "ready", name: String = "n1",
   more: (inout [UInt8]) -> Void = { _ in }, moreCount: Int = 0

@@ -16,7 +16,7 @@ import Testing
     return String(decoding: bytes, as: UTF8.self)
   }
 
-  @Test func textLinesHaveNomadsFormat() {
+  @Test func `text lines use Nomad's format`() {
     let text = format(.text) {
       $0.log(.info, "nomad.raft", "election won", ["term": "2", "tally": "2"])
       $0.log(.warn, "nomad", "no leader", ["error": "No cluster leader", "empty": ""])
@@ -35,7 +35,7 @@ import Testing
         """)
   }
 
-  @Test func textFromAPeerCannotForgeALine() {
+  @Test func `text from a peer cannot forge a line`() {
     let text = format(.text) {
       $0.log(.info, "nomad", "name\nis \u{1B}[31mred", ["name": "a\n2026 [ERROR] \"b\\", "plain": "a\\b"])
     }
@@ -45,7 +45,7 @@ import Testing
         + #"name="a\n2026 [ERROR] \"b\\" plain=a\b"# + "\n")
   }
 
-  @Test func jsonLinesUseTheKeysOfHclog() {
+  @Test func `JSON lines use hclog's keys`() {
     let text = format(.json) { $0.log(.info, "nomad.raft", "say \"hi\"", ["peer": "ü\n"]) }
     #expect(
       text
@@ -60,8 +60,8 @@ import Testing
       (1_709_251_199_999_999_999, "2024-02-29T23:59:59.999Z"), (4_107_542_400_000_000_000, "2100-03-01T00:00:00.000Z"),
       (Int64.max, "2262-04-11T23:47:16.854Z"), (Int64.min, "1677-09-21T00:12:43.145Z"),
     ] as [(Int64, String)])
-  func wallClockTimeFollowsTheCalendar(nanoseconds: Int64, expected: String) {
-    var text = CivilTimeText()
+  func `wall-clock time follows the calendar`(nanoseconds: Int64, expected: String) {
+    var text = TimestampFormatter()
     var bytes: [UInt8] = []
     text.append(WallTime(unixNanoseconds: nanoseconds), to: &bytes)
     #expect(String(decoding: bytes, as: UTF8.self) == expected)

@@ -15,7 +15,7 @@ import Testing
     return sink
   }
 
-  @Test func aFileIsAppendedToAndReopenedAfterItWasMoved() throws {
+  @Test func `a file is appended to and reopened after it was moved`() throws {
     let path = temporaryPath()
     defer { for suffix in ["", ".1"] { try? FileManager.default.removeItem(atPath: path + suffix) } }
     var printer = try LogPrinter(to: .file(path))
@@ -32,7 +32,7 @@ import Testing
     #expect(new == "1970-01-01T00:00:00.000Z [INFO]  agent: three\n")
   }
 
-  @Test func lostLinesAreReported() throws {
+  @Test func `lost lines are reported`() throws {
     let path = temporaryPath()
     defer { try? FileManager.default.removeItem(atPath: path) }
     var lines = LogSink()
@@ -47,14 +47,14 @@ import Testing
   }
 
   /// /dev/full accepts no bytes, like a full disk.
-  @Test func aFullDiskLosesOnlyLogLines() throws {
+  @Test func `a full disk loses only log lines`() throws {
     var printer = try LogPrinter(to: .file("/dev/full"))
     var lines = sink("lost")
     printer.print(&lines, at: WallTime(unixNanoseconds: 0))
     #expect(printer.lostBytes == "1970-01-01T00:00:00.000Z [INFO]  agent: lost\n".utf8.count)
   }
 
-  @Test func aFileThatCannotBeOpenedGivesAClearError() {
+  @Test func `a file that cannot be opened produces a clear error`() {
     let error = #expect(throws: LogFileError.self) { _ = try LogPrinter(to: .file("/nonexistent/x.log")) }
     #expect(error?.description == "cannot open log file /nonexistent/x.log: No such file or directory")
   }
@@ -72,7 +72,7 @@ import Testing
     printer.print(&lines, at: WallTime(unixNanoseconds: seconds * 1_000_000_000))
   }
 
-  @Test func aFullFileIsRotatedAndTheOldestFilesAreDeleted() throws {
+  @Test func `a full file is rotated and the oldest files are deleted`() throws {
     let place = try directory()
     defer { try? FileManager.default.removeItem(at: place) }
     try "not ours".write(to: place.appending(path: "nomad-old.log"), atomically: true, encoding: .utf8)
@@ -89,7 +89,7 @@ import Testing
     #expect(last.contains("line 5"))
   }
 
-  @Test func aFileIsRotatedAfterItsIntervalButNotWhenTheClockGoesBack() throws {
+  @Test func `a file is rotated after its interval, but not when the clock goes back`() throws {
     let place = try directory()
     defer { try? FileManager.default.removeItem(at: place) }
     let path = place.appending(path: "agent").path
@@ -102,7 +102,7 @@ import Testing
     #expect(names == ["agent", "agent-\(2 * day)000000000"])
   }
 
-  @Test func bytesFromAnEarlierProcessCountTowardsTheSize() throws {
+  @Test func `bytes from an earlier process count towards the size`() throws {
     let place = try directory()
     defer { try? FileManager.default.removeItem(at: place) }
     let path = place.appending(path: "nomad.log").path
@@ -112,7 +112,7 @@ import Testing
     #expect(try FileManager.default.contentsOfDirectory(atPath: place.path).count == 2)
   }
 
-  @Test func aFailedRotationLosesNoLine() throws {
+  @Test func `a failed rotation loses no line`() throws {
     let place = try directory()
     defer { try? FileManager.default.removeItem(at: place) }
     let path = place.appending(path: "nomad.log").path

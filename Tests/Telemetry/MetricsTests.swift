@@ -3,7 +3,7 @@ import Monitoring
 import Testing
 
 @Suite struct MetricsTests {
-  @Test func aSeriesKeepsItsTotalAndTheLastFinishedInterval() {
+  @Test func `a series keeps its total and the last finished interval`() {
     var series = Series()
     for second: Int64 in [1, 2, 11] { series.add(at: .start + .seconds(second)) }
     let seconds: [Int64] = [12, 25, 35]
@@ -11,7 +11,7 @@ import Testing
     #expect(series.sum == 3)
   }
 
-  @Test func aSampleHasAMeanAndADeviation() {
+  @Test func `a sample has a mean and a deviation`() {
     var summary = Summary()
     for value in [2.0, 4, 4, 4, 5, 5, 7, 9, .nan, .infinity] { summary.add(value) }
     #expect(summary.count == 8 && summary.sum == 40 && summary.mean == 5)
@@ -20,7 +20,7 @@ import Testing
     #expect(Summary().standardDeviation == 0)
   }
 
-  @Test func prometheusTextIsSortedAndEscaped() {
+  @Test func `Prometheus text is sorted and escaped`() {
     var metrics = Metrics(at: .start + .minutes(2))
     var times = Series()
     times.record(.seconds(1), at: .start)
@@ -44,7 +44,7 @@ import Testing
         """)
   }
 
-  @Test func theLongestPrefixDecides() {
+  @Test func `the longest prefix wins`() {
     var metrics = Metrics(at: .start)
     for name in ["nomad.raft.apply", "nomad.raft.peers", "nomad.serf.members"] { metrics.gauge(name, 1) }
     metrics.filter(by: ["+nomad.raft.apply", "-nomad.raft"], keepingOthers: true)

@@ -6,7 +6,7 @@ import Security
 import Templates
 import Testing
 
-/// Templates and what Nomad 2.0.5 made of them, without those that read Vault.
+/// Templates and how Nomad 2.0.5 rendered them, except those that read Vault.
 @Suite struct CorpusTests {
   private static let now: Int64 = 1_797_492_099
 
@@ -40,7 +40,7 @@ import Testing
       let variables = options["env"]?.bool == true ? try EnvironmentFile.parse(text) : []
       if fails { return .accepted }
       let hasVariables = (example["environment"]?.object?.members ?? []).allSatisfy { wanted in
-        // The agent that was recorded had this one in its own environment.
+        // The recorded agent had this one in its own environment.
         wanted.name == "FOO_AGENT" || variables.last { $0.name == wanted.name }?.value == wanted.value.string
       }
       return hasVariables && text == example["output"]?.string?.replacing("UNIXTIME", with: "\(Self.now)")
@@ -79,7 +79,7 @@ import Testing
     return Array(all.sorted { rank($0).lexicographicallyPrecedes(rank($1)) }.prefix(count))
   }
 
-  /// Plays the servers and the machine.
+  /// Simulates the servers and the host.
   private func answer(_ query: TemplateQuery, _ given: JSONValue) -> JSONValue {
     var variables: [JSONValue] = []
     for member in given["variables"]?.object?.members ?? [] {

@@ -17,7 +17,7 @@ import Testing
   @Test func `no function traps on extreme arguments`() throws {
     let template = try Template("", left: "", right: "")
     let tables = [
-      TemplateFunction.texts, TemplateFunction.values, TemplateFunction.wording, TemplateFunction.codings,
+      TemplateFunction.texts, TemplateFunction.values, TemplateFunction.sprigStrings, TemplateFunction.encodings,
       TemplateFunction.numbers, TemplateFunction.collections, TemplateFunction.times, TemplateFunction.cluster,
       ["printf": try .named("printf"), "slice": try .named("slice")],
     ]

@@ -1,7 +1,7 @@
 import Foundation
 import JSON
 
-/// Answers as Consul's HTTP API does, from the data that the corpus gives.
+/// Answers like Consul's HTTP API, from the data in the corpus.
 struct RecordedConsul {
   let data: JSONValue
 

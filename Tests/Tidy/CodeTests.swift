@@ -15,7 +15,7 @@ import Testing
     "Sources/JobFile/Functions/Secrets.swift",
   ]
 
-  @Test func nothingInSourcesTrapsOnPurpose() {
+  @Test func `nothing in Sources traps on purpose`() {
     let banned = [#"\btry!"#, #"\bfatalError\("#, #"\bas!"#, #"\bnonisolated\(unsafe\)"#]
     for pattern in banned {
       let found = SourceTree.offences(SourceTree.sources) {
@@ -27,12 +27,12 @@ import Testing
 
   /// Swift Testing waits for an exit test forever if another test has left a child unreaped, as those of killed agents
   /// do.
-  @Test func thereAreNoExitTests() {
+  @Test func `there are no exit tests`() {
     let found = SourceTree.offences(SourceTree.tests) { $0.contains("processExits" + "With") }
     #expect(found.isEmpty, "\(found.joined(separator: "\n"))")
   }
 
-  @Test func unsafeCodeStaysWhereItBelongs() {
+  @Test func `unsafe code stays where it belongs`() {
     let files = SourceTree.sources.filter { file in !Self.unsafePlaces.contains { file.path.hasPrefix($0) } }
     let found = SourceTree.offences(files) {
       $0.range(of: #"(^|[^\w."])unsafe\s+[\w(\[{!&]"#, options: .regularExpression) != nil || $0.contains("@unsafe")
@@ -43,7 +43,7 @@ import Testing
 
   /// Code below the shell must not use the process's clocks or randomness: the simulator must be able to repeat every
   /// run.
-  @Test func machinesAreDeterministic() {
+  @Test func `machines are deterministic`() {
     let shells: Set<String> = [
       "Reactor", "Durable", "Telemetry", "Daemon", "Configuration", "nomadd", "nomad", "nomad-bench", "nomad-simulate",
       "Harness",
@@ -63,7 +63,21 @@ import Testing
     #expect(random.isEmpty, "\(random.joined(separator: "\n"))")
   }
 
-  @Test func noFileOrLineIsTooLong() {
+  @Test func `no two top-level types have the same name`() {
+    var places: [String: [String]] = [:]
+    let kinds: Set<Substring> = ["struct", "class", "enum", "protocol"]
+    for file in SourceTree.sources {
+      for line in file.code where !line.hasPrefix(" ") && !line.hasPrefix("import") {
+        let words = line.split { !$0.isLetter && !$0.isNumber && $0 != "_" }
+        guard let name = words.drop(while: { !kinds.contains($0) }).dropFirst().first else { continue }
+        places[String(name), default: []].append(file.path)
+      }
+    }
+    #expect(places["ServerMachine"] == ["Sources/Server/ServerMachine.swift"])
+    #expect(places.filter { $0.value.count > 1 } == [:])
+  }
+
+  @Test func `no file or line is too long`() {
     for file in SourceTree.sources + SourceTree.tests {
       #expect(file.lines.count <= Self.maximumLines + 1, "\(file.path) has \(file.lines.count) lines")
       for (number, line) in file.lines.enumerated() where line.count > Self.maximumColumns {
@@ -72,7 +86,7 @@ import Testing
     }
   }
 
-  @Test func noBlankEndsAndNoTabs() {
+  @Test func `there are no trailing spaces or tabs`() {
     for file in SourceTree.sources + SourceTree.tests {
       for (number, line) in file.lines.enumerated() where line.hasSuffix(" ") || line.contains("\t") {
         Issue.record("\(file.path):\(number + 1) ends with a space or contains a tab")
@@ -80,9 +94,9 @@ import Testing
     }
   }
 
-  /// The published files must not mention places on the machine where they were written. The words are assembled here
-  /// so that this file does not contain them.
-  @Test func nothingNamesTheWorkplace() {
+  /// The published files must not mention paths on the machine where they were written. The words are assembled here so
+  /// that this file does not contain them.
+  @Test func `no file mentions local paths`() {
     let words = ["/" + "work/", "shared" + "/spec", "shared" + "/design", "shared" + "/captures", "/tmp/" + "contract"]
     let folders = ["Sources", "Tools", "Tests", "CLibUV", "deploy", "docs", "examples", "scripts"]
     let top = (try? FileManager.default.contentsOfDirectory(atPath: SourceTree.root.path)) ?? []

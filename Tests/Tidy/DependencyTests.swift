@@ -8,13 +8,13 @@ import Testing
     try String(contentsOf: SourceTree.root.appending(path: path), encoding: .utf8)
   }
 
-  @Test func noSwiftPackageIsFetched() throws {
+  @Test func `no Swift package is fetched`() throws {
     #expect(try !Self.text("Package.swift").contains(".package("))
     #expect(!FileManager.default.fileExists(atPath: SourceTree.root.appending(path: "Package.resolved").path))
   }
 
   /// The manifest and the README must agree with the list in scripts/packages.txt.
-  @Test func oneListNamesWhatDebianProvides() throws {
+  @Test func `one list names the Debian packages`() throws {
     let rows = try Self.text("scripts/packages.txt").split(separator: "\n").map { $0.split(separator: " ") }
     let needed = rows.filter { $0.first == "build" }.map { String($0[1]) }
     let manifest = try Self.text("Package.swift")

@@ -71,13 +71,13 @@ import Testing
     "CLibUV", "CSystem", "CLMDB", "COpenSSL", "CHTTPParser", "CZlib", "CMPFR", "CRE2", "CPatterns", "CJobFile",
   ])
 
-  @Test func everyModuleHasAPlace() {
+  @Test func `every module belongs to a layer`() {
     for module in Set(SourceTree.sources.map(\.module)).sorted() {
       #expect(Self.allowed[module] != nil, "\(module) is not in the table of layers")
     }
   }
 
-  @Test func importsFollowTheLayers() {
+  @Test func `imports follow the layers`() {
     for file in SourceTree.sources {
       for name in file.imports where Self.ours.contains(name) && name != file.module {
         #expect(Self.allowed[file.module]?.contains(name) == true, "\(file.path) imports \(name)")
@@ -85,14 +85,14 @@ import Testing
     }
   }
 
-  @Test func onlyTheReactorImportsLibuv() {
+  @Test func `only the reactor imports libuv`() {
     for file in SourceTree.sources + SourceTree.tests where file.imports.contains("CLibUV") {
       #expect(file.module == "Reactor", "\(file.path) imports CLibUV")
     }
   }
 
   /// Machines use no clock, socket, file or environment, so they import nothing that could.
-  @Test func machinesDoNotImportThePlatform() {
+  @Test func `machines do not import the platform`() {
     let withFoundation: Set<String> = [
       "Configuration", "API", "Daemon", "nomadd", "nomad", "nomad-bench", "nomad-fuzz", "Harness",
     ]

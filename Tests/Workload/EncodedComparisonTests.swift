@@ -14,13 +14,13 @@ import Wire
     return out
   }
 
-  @Test func `the order of keys and the width of numbers mean nothing`() {
+  @Test func `key order and number width do not matter`() {
     let first = map(("a", { $0.pack(signed: 200) }), ("b", { $0.pack(true) }))
     let second = map(("b", { $0.pack(true) }), ("a", { $0.pack(unsigned: 200) }))
     #expect(isSame(first, second, .tree))
   }
 
-  @Test func `in a record empty and absent are the same, in a tree they are not`() {
+  @Test func `empty and absent are equal in a record but not in a tree`() {
     let first = map(("a", { $0.pack(signed: 1) }))
     let second = map(("a", { $0.pack(signed: 1) }), ("b", { $0.pack("") }), ("c", { $0.packNil() }))
     #expect(isSame(first, second, .record))

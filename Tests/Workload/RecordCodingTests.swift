@@ -39,7 +39,7 @@ import Wire
     }
   }
 
-  @Test func `an allocation says what it takes and how its tasks are`() throws {
+  @Test func `an allocation exposes its resources and status`() throws {
     let copies = try Recorded.all("allocation").map { record in
       let bytes = record.bytes
       var reader = MessagePackReader(bytes.bytes)
@@ -52,7 +52,7 @@ import Wire
     #expect(web.metric()?.nodesEvaluated == 1)
   }
 
-  @Test func `a node says what it has`() throws {
+  @Test func `a node exposes its resources and drivers`() throws {
     for record in Recorded.all("node") {
       let bytes = record.bytes
       var reader = MessagePackReader(bytes.bytes)

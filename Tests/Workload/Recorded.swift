@@ -4,7 +4,7 @@ import Wire
 
 @testable import Workload
 
-/// One record as Nomad has sent it: see `Corpus/README.md`.
+/// One record as sent by Nomad: see `Corpus/README.md`.
 struct Recorded: Decodable, Sendable {
   let kind: String
   let version: String

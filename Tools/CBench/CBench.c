@@ -69,7 +69,8 @@ static int find_sequence(const uint8_t *bytes, size_t count, uint32_t *sequence)
   return 1;
 }
 
-int cbench_ping(const char *host, uint16_t port, unsigned outstanding, double seconds, cbench_result *result) {
+int cbench_ping(const char *host, uint16_t port, unsigned outstanding, double seconds, uint64_t pause,
+                cbench_result *result) {
   if (outstanding == 0 || outstanding > maximum_outstanding) return -EINVAL;
   struct sockaddr_in to;
   memset(&to, 0, sizeof to);
@@ -117,6 +118,10 @@ int cbench_ping(const char *host, uint16_t port, unsigned outstanding, double se
   uint64_t start = now_ns(), end = start + (uint64_t)(seconds * 1e9), now = start;
   int code = 0;
   while (now < end) {
+    if (pause > 0 && count > 0) {
+      nanosleep(&(struct timespec){(time_t)(pause / 1000000000u), (long)(pause % 1000000000u)}, NULL);
+      now = now_ns();
+    }
     for (unsigned i = 0; i < count; i++) {
       unsigned slot = waiting[i];
       // Slot and round, so that an answer to a request we gave up on does not count.

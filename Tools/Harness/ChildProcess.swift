@@ -11,7 +11,7 @@ public final class ChildProcess {
     public var description: String {
       switch self {
       case .exited(let status): "exited with status \(status)"
-      case .killed(let signal): "was ended by signal \(signal)"
+      case .killed(let signal): "was killed by signal \(signal)"
       }
     }
   }
@@ -35,13 +35,13 @@ public final class ChildProcess {
     if knownEnd == nil { end() }
   }
 
-  /// How the process ended; `nil` while it runs. Never blocks.
+  /// How the process exited; `nil` while it runs. Never blocks.
   public var result: End? {
     if let knownEnd { return knownEnd }
     return reap(options: WNOHANG)
   }
 
-  /// Sends a signal to the process itself, not to its group. Ignored once it has ended.
+  /// Sends a signal to the process itself, not to its group. Ignored once it has exited.
   public func send(signal: Int32) {
     if result == nil { kill(pid, signal) }
   }
@@ -53,7 +53,7 @@ public final class ChildProcess {
     return reap(options: 0) ?? .killed(signal: SIGKILL)
   }
 
-  /// Resident memory in bytes (`VmRSS` of /proc), or `nil` once the process has ended.
+  /// Resident memory in bytes (`VmRSS` of /proc), or `nil` once the process has exited.
   public var residentBytes: Int? {
     guard result == nil, let status = try? FileText.read("/proc/\(pid)/status") else { return nil }
     for line in status.split(separator: "\n") where line.hasPrefix("VmRSS:") {

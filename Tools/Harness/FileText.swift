@@ -33,14 +33,14 @@ public enum FileText {
     }
   }
 
-  /// Returns the last `count` lines of a file, or an empty text when it cannot be read.
+  /// Returns the last `count` lines of a file, or an empty string when it cannot be read.
   public static func tail(_ path: String, lines count: Int = 15) -> String {
     guard let text = try? read(path) else { return "" }
     return text.split(separator: "\n").suffix(count).joined(separator: "\n")
   }
 }
 
-/// A directory below the system's temporary directory, removed with its content when this value goes away.
+/// A directory under the system's temporary directory, removed with its content when this value goes away.
 public final class TemporaryDirectory {
   public let path: String
 

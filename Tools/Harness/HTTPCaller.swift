@@ -15,7 +15,7 @@ public final class HTTPCaller {
   }
 
   private enum State {
-    /// Legal successors: `connecting`, `idle` never directly.
+    /// Legal successors: `connecting`; never `idle` directly.
     case closed
     /// Legal successors: `sending`, `closed`.
     case connecting
@@ -32,7 +32,7 @@ public final class HTTPCaller {
   private var state = State.closed
   private var request: [UInt8] = []
   private var reader = HTTPClient()
-  /// The peer may have closed a kept connection since the last answer; then one new dial is allowed.
+  /// The peer may have closed a keep-alive connection since the last response; then one new dial is allowed.
   private var mayRedial = false
 
   public init(to address: SocketAddress) { self.address = address }
@@ -67,7 +67,7 @@ public final class HTTPCaller {
       while true {
         switch state {
         case .closed:
-          // The dial failed at once.
+          // The dial failed immediately.
           throw .system("connect to \(address)", code: dialError)
         case .idle:
           return .waiting
@@ -126,8 +126,8 @@ public final class HTTPCaller {
 
   /// Checks without waiting: the socket becomes writable when the handshake has succeeded or failed.
   private func isConnected() throws(HarnessError) -> Bool {
-    var question = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
-    guard unsafe poll(&question, 1, 0) > 0 else { return false }
+    var pollEntry = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
+    guard unsafe poll(&pollEntry, 1, 0) > 0 else { return false }
     var code: Int32 = 0
     var length = socklen_t(MemoryLayout<Int32>.size)
     unsafe getsockopt(descriptor, SOL_SOCKET, SO_ERROR, &code, &length)
@@ -158,10 +158,10 @@ public final class HTTPCaller {
         reachedEnd = true
         do { return try reader.finish() } catch { throw .badAnswer("\(error), from \(address)") }
       }
-      // Once the first byte has arrived, the answer belongs to this request: no second try.
+      // Once the first byte has arrived, the response belongs to this request, so it is not retried.
       mayRedial = false
       do {
-        // Bytes after the answer are dropped: there is one request at a time.
+        // Bytes after the response are dropped: there is one request at a time.
         var offset = 0
         if let answer = try reader.parse(chunk.bytes.extracting(0..<count), from: &offset) { return answer }
       } catch {

@@ -4,11 +4,11 @@ import Glibc
 public enum HarnessError: Error, Equatable, CustomStringConvertible {
   /// A system call failed: the action and the system's message.
   case system(String, String)
-  /// An agent's process ended unexpectedly: its name, how it ended, and the last lines of its output.
+  /// An agent's process exited unexpectedly: its name, how it exited, and the last lines of its output.
   case agentEnded(String, String, output: String)
   /// Something did not happen in time: what was expected, and what was seen instead.
   case timedOut(String)
-  /// An HTTP answer broke the protocol or the stated limits.
+  /// An HTTP response violated the protocol or the stated limits.
   case badAnswer(String)
   /// This process received SIGINT, SIGTERM or SIGHUP.
   case interrupted(signal: Int32)

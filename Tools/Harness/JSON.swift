@@ -1,7 +1,7 @@
 import FoundationEssentials
 
-/// A JSON value, for inspecting answers whose shape is under test. Parsed by Foundation instead of the product's own
-/// parser, which might tolerate mistakes of the product's writer.
+/// A JSON value, for inspecting responses whose shape is under test. Parsed by Foundation instead of the product's own
+/// parser, which might tolerate bugs in the product's writer.
 public enum JSON: Equatable, Sendable, Decodable {
   case null
   case bool(Bool)

@@ -4,7 +4,7 @@ import Glibc
 /// time limit).
 ///
 /// A shell reads a stream whose other end only this process holds: `+ group` when an agent starts, `- group` when it
-/// has ended. End of file means that this process is gone, and the shell kills the remaining groups. The kernel's
+/// has exited. End of file means that this process is gone, and the shell kills the remaining groups. The kernel's
 /// parent-death signal is no substitute: it follows the *thread* that forked, and pool threads come and go.
 final class Leash: Sendable {
   private let stream: Int32
@@ -45,7 +45,7 @@ final class Leash: Sendable {
   func remove(group: Int32) { tell("- \(group)\n") }
 
   /// Sends one call per line, so that lines of several threads never mix. If the shell is gone, `ChildProcess` still
-  /// ends the agents, so errors are ignored.
+  /// kills the agents, so errors are ignored.
   private func tell(_ line: String) {
     let bytes = Array(line.utf8)
     _ = unsafe bytes.withUnsafeBytes { unsafe send(stream, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL)) }

@@ -2,7 +2,7 @@ import Base
 import Raft
 import Wire
 
-/// Checks from outside that certain things never happen. Knows everything: all disks, all logs, and every entry that a
+/// Checks Raft's safety properties from outside. Sees everything: all disks, all logs, and every entry that a
 /// server ever reported as committed.
 package struct ConsensusChecker {
   package private(set) var violations: [String] = []
@@ -55,10 +55,10 @@ package struct ConsensusChecker {
       everStored[position] = Stored(entry: entry, before: before)
       return
     }
-    if known.entry != entry { violation("log matching: server \(server) stores another entry \(entry.index)") }
+    if known.entry != entry { violation("log matching: server \(server) stores a different entry \(entry.index)") }
     guard let before else { return }
     if let other = known.before, other != before {
-      violation("log matching: server \(server) has entry \(entry.index) of term \(entry.term) after another entry")
+      violation("log matching: server \(server) has entry \(entry.index) of term \(entry.term) after a different entry")
     }
     everStored[position]?.before = before
   }
@@ -75,7 +75,7 @@ package struct ConsensusChecker {
     let position = Int(entry.index.value) - 1
     if position < committedEntries.count {
       if committedEntries[position] != entry {
-        violation("state machine safety: server \(server) committed another entry at \(entry.index)")
+        violation("state machine safety: server \(server) committed a different entry at \(entry.index)")
       }
       return false
     }
@@ -93,7 +93,7 @@ package struct ConsensusChecker {
     let position = Int(index.value) - 1
     if position < stateHashes.count {
       if stateHashes[position] != hash {
-        violation("state machine safety: server \(server) has another state at \(index)")
+        violation("state machine safety: server \(server) has a different state at \(index)")
       }
     } else if position == stateHashes.count {
       stateHashes.append(hash)
@@ -113,7 +113,7 @@ package struct ConsensusChecker {
     guard let known = restorations.first(where: { $0.position == position && !$0.isSettled }) else {
       return state(hash, at: position.index, by: server)
     }
-    if known.hash != hash { violation("server \(server) restores another state at \(position.index)") }
+    if known.hash != hash { violation("server \(server) restores a different state at \(position.index)") }
   }
 
   var hasUnsettled: Bool { restorations.contains { !$0.isSettled } }

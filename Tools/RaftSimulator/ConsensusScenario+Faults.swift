@@ -100,7 +100,7 @@ extension ConsensusScenario {
     }
   }
 
-  /// Cuts off the leader with entries that few or no others have. The others continue without it, and then it is back.
+  /// Cuts off the leader with entries that few or no others have. The others continue without it, and then it rejoins.
   private func isolateAtWork(_ leader: Int) {
     cluster.report.count(.isolatedLeader)
     burst(leader, 1 + cluster.random.below(20))

@@ -43,8 +43,8 @@ package final class ConsensusScenario {
       changesMembers: random.chance(0.5), transfers: random.chance(0.3), crashes: random.chance(0.8),
       partitions: random.chance(0.8), pauses: random.chance(0.3), badDisks: random.chance(0.3),
       isMixed: random.chance(0.2), restores: false, faultEvery: .milliseconds(Int64(100 + random.below(900))))
-    // A server that is alone with a restored state is lost for good. Together with membership changes, an operator
-    // could make a quorum impossible.
+    // A server that is the only one with a restored state is lost for good. Together with membership changes, an
+    // operator could make a quorum impossible.
     plan.restores = !plan.changesMembers && random.chance(0.5)
     self.plan = plan
     let skewed = random.chance(0.3)
@@ -126,7 +126,7 @@ package final class ConsensusScenario {
 
   private func bootstrap() {
     let servers = (0..<plan.voters).map { cluster.raftServer($0) }
-    // Under protocol 2 the first entry has another form, so a mixed cluster is bootstrapped by a single server.
+    // Under protocol 2 the first entry has a different form, so a mixed cluster is bootstrapped by a single server.
     for number in 0..<(plan.isMixed ? 1 : plan.voters) {
       cluster.at(cluster.now + .milliseconds(Int64(cluster.random.below(200)))) { [unowned self] in
         cluster.call(number) { node, effects, now in

@@ -85,7 +85,7 @@ package final class FaultyDisk: LogReader {
     if let state = change.hardState {
       if state.term < durable.hardState.term { contradiction?("a term decreases") }
       if state.term == durable.hardState.term, let vote = durable.hardState.vote, state.vote != vote {
-        contradiction?("a vote is taken back")
+        contradiction?("a vote is retracted")
       }
       durable.hardState = state
     }

@@ -122,7 +122,8 @@ package struct Linearizability {
     return .linearizable
   }
 
-  /// Returns the value of the register after the operation, or `nil` if the operation would have had another result.
+  /// Returns the value of the register after the operation, or `nil` if the operation would have had a different
+  /// result.
   private func after(_ call: Call, on value: UInt32) -> UInt32? {
     switch call.kind {
     case .read: call.isPending || call.result == value ? value : nil

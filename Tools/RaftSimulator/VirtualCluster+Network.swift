@@ -15,7 +15,7 @@ struct Connection {
   var isOver = false
   var lastToDialer = Instant.start
   var lastToAcceptor = Instant.start
-  /// Lost bytes are sent again at this time; nothing in their direction is read before.
+  /// Lost bytes are retransmitted at this time; nothing in their direction is read until then.
   var retryToDialer = Instant.start
   var retryToAcceptor = Instant.start
 }
@@ -167,8 +167,8 @@ extension VirtualCluster {
     if !bytes.isEmpty { call(receiver) { $0.handleReceived(id, bytes.bytes, at: $2, effects: &$1) } }
   }
 
-  /// Returns when to retry a read that is impossible now, because the path is cut or earlier bytes are still to be sent
-  /// again.
+  /// Returns when to retry a read that is impossible now, because the path is cut or earlier bytes await
+  /// retransmission.
   private func retransmission(_ index: Int, toDialer: Bool, isOpen: Bool) -> Instant? {
     var retry = toDialer ? connections[index].retryToDialer : connections[index].retryToAcceptor
     if now < retry { return retry }

@@ -12,7 +12,7 @@ package struct VirtualServer {
   var protocolVersion: Int64 = 3
   var rehearsal = Rehearsal()
   package var isAdaptive = true
-  /// Increased at each crash, so that events of earlier lives are ignored.
+  /// Incremented at each crash, so that events of earlier runs are ignored.
   var life = 0
   var wakeAt: Instant?
   package var appliedIndex: LogIndex = 0
@@ -71,7 +71,7 @@ package struct VirtualServer {
 
 /// Servers, network and disks under one virtual clock. All random values come from one seed.
 package final class VirtualCluster {
-  enum Happening {
+  enum Event {
     case wake(server: Int)
     case diskDone(server: Int, life: Int)
     case connectResult(connection: Int, ok: Bool)
@@ -86,7 +86,7 @@ package final class VirtualCluster {
   package var servers: [VirtualServer] = []
   package var random: RandomSource
   package private(set) var now = Instant.start
-  var queue = EventQueue<Happening>()
+  var queue = EventQueue<Event>()
   var connections: [Connection] = []
   var byID: [[ConnectionID: Int]] = []
   private var actions: [() -> Void] = []
@@ -137,7 +137,7 @@ package final class VirtualCluster {
     RaftServer(id: servers[number].id, address: servers[number].address.description, suffrage: suffrage)
   }
 
-  // MARK: Life of a server
+  // MARK: Server lifecycle
 
   package func start(_ number: Int) {
     precondition(servers[number].node == nil)
@@ -164,7 +164,7 @@ package final class VirtualCluster {
     settle(number)
   }
 
-  /// Ends the process: connections are reset, the disk loses writes in flight, and clients never hear about their
+  /// Kills the process: connections are reset, the disk loses writes in flight, and clients never hear about their
   /// proposals.
   package func crash(_ number: Int) {
     guard servers[number].node != nil else { return }
@@ -211,9 +211,9 @@ package final class VirtualCluster {
   package func run(until end: Instant) {
     while let time = queue.nextTime, time <= end, checker.violations.isEmpty {
       now = max(now, time)
-      guard let happening = queue.pop() else { break }
+      guard let event = queue.pop() else { break }
       eventCount += 1
-      handle(happening)
+      handle(event)
     }
     now = max(now, end)
   }
@@ -228,8 +228,8 @@ package final class VirtualCluster {
     return true
   }
 
-  private func handle(_ happening: Happening) {
-    switch happening {
+  private func handle(_ event: Event) {
+    switch event {
     case .wake(let number):
       guard (servers[number].wakeAt ?? .distantFuture) <= now else { return }
       guard servers[number].pausedUntil <= now else {
@@ -241,21 +241,21 @@ package final class VirtualCluster {
       servers[number].wakeAt = nil
       call(number) { $0.handleTimeout(at: $2, effects: &$1) }
     case .diskDone(let number, let life):
-      guard servers[number].life == life, !wait(number, happening) else { return }
+      guard servers[number].life == life, !wait(number, event) else { return }
       finishWriting(number)
     case .connectResult(let index, let ok):
-      guard !wait(connections[index].dialer, happening) else { return }
+      guard !wait(connections[index].dialer, event) else { return }
       connected(index, ok)
     case .segment(let index, let toDialer, let bytes):
       arrive(index, toDialer: toDialer, bytes)
     case .arrived(let index, let toDialer, let bytes):
-      guard !wait(toDialer ? connections[index].dialer : connections[index].acceptor, happening) else { return }
+      guard !wait(toDialer ? connections[index].dialer : connections[index].acceptor, event) else { return }
       deliver(index, toDialer: toDialer, bytes)
     case .ended(let index, let toDialer, let end):
-      guard !wait(toDialer ? connections[index].dialer : connections[index].acceptor, happening) else { return }
+      guard !wait(toDialer ? connections[index].dialer : connections[index].acceptor, event) else { return }
       deliverEnd(index, toDialer: toDialer, end)
     case .duplicate(let from, let to, let life, let bytes):
-      guard !wait(to, happening) else { return }
+      guard !wait(to, event) else { return }
       deliverDuplicate(from: from, to: to, life: life, bytes)
     case .action(let index):
       let body = actions[index]
@@ -265,9 +265,9 @@ package final class VirtualCluster {
   }
 
   /// Returns true when the server is suspended; the event is then repeated, in the same order, as soon as it continues.
-  private func wait(_ number: Int, _ happening: Happening) -> Bool {
+  private func wait(_ number: Int, _ event: Event) -> Bool {
     guard servers[number].pausedUntil > now else { return false }
-    queue.push(happening, at: servers[number].pausedUntil)
+    queue.push(event, at: servers[number].pausedUntil)
     return true
   }
 
@@ -409,7 +409,7 @@ package final class VirtualCluster {
   }
 
   /// Whether the disk holds the entry. A snapshot counts for the entries that it covers, unless an operator's restore
-  /// replaced them and it is still open whether that takes effect.
+  /// replaced them and it is not yet known whether that takes effect.
   private func holds(_ entry: LogEntry, _ disk: FaultyDisk) -> Bool {
     if let snapshot = disk.durable.snapshot,
       checker.isUnsettled(ConsensusChecker.Position(index: snapshot.index, term: snapshot.term))
@@ -419,7 +419,7 @@ package final class VirtualCluster {
     return disk.holds(entry.index, entry.term)
   }
 
-  /// Checks on how many disks an entry is when the first server commits it.
+  /// Checks how many disks hold an entry when the first server commits it.
   private func checkCommit(_ entry: LogEntry, _ number: Int) {
     guard let node = servers[number].node else { return }
     let voters = node.configuration.servers.filter(\.isVoter)

@@ -7,7 +7,7 @@ import Region
 import Server
 import Wire
 
-/// What an operator wrote into the configuration of one agent.
+/// The configuration of one agent.
 public struct AgentPlan: Sendable {
   public var name: String
   public var region: String
@@ -23,19 +23,19 @@ public struct AgentPlan: Sendable {
     /// `retry_join`
     public var join: [SocketAddress]
     public var isWitness = false
-    /// Stands for a Nomad server with this build, which models all that a region holds.
+    /// Stands in for a Nomad server with this build, which models all of a region's data.
     public var nomadBuild: String?
     /// `federates_with`
     public var federation: [String]?
-    /// `redundancy_zone`; with any the autopilot is told to mind them.
+    /// `redundancy_zone`; setting one enables zones in autopilot.
     public var zone = ""
-    /// `raft_snapshot_threshold`, `raft_trailing_logs`, and what no operator can set.
+    /// `raft_snapshot_threshold`, `raft_trailing_logs`, and internal limits.
     public var limits = RaftLimits()
     /// `raft_snapshot_interval`
     public var snapshotInterval = Interval.zero
-    /// `heartbeat_ttl_failover`
+    /// `failover_heartbeat_ttl`
     public var heartbeatFailoverTTL: Interval?
-    /// What no file can set: small limits, planted flaws.
+    /// Settings that are not configurable: small limits, planted flaws.
     package var adjust: (@Sendable (inout ServerConfiguration) -> Void)?
 
     public init(bootstrapExpect: Int, join: [SocketAddress]) {

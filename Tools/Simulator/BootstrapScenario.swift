@@ -35,7 +35,7 @@ public final class BootstrapScenario: Scenario {
       starts.append(simulation.random.interval(.zero, stagger))
       if simulation.random.chance(0.2) { agent.diskLatency = (.milliseconds(1), .milliseconds(200)) }
     }
-    // One that nobody expects anymore.
+    // A late server that is no longer expected.
     if count > expect, simulation.random.chance(0.3) {
       let late = (known + 1) % count
       starts[late] = simulation.random.interval(.seconds(10), .seconds(20))

@@ -4,22 +4,22 @@ import Server
 import State
 import Wire
 
-/// Watches all agents from outside for what must never happen. It reads what an operator could read: terms, commit
+/// Watches all agents from outside for safety violations. It reads what an operator could read: terms, commit
 /// indexes, and the logs on the disks.
 public struct Checker {
   public private(set) var violations: [String] = []
   private var regions: [String: Region] = [:]
   /// By agent: how far its committed entries were compared.
   private var compared: [Int: LogIndex] = [:]
-  /// By agent: the index at which its state is looked at next.
+  /// By agent: the index at which its state is next checked.
   private var examined: [Int: LogIndex] = [:]
   /// Entries between checks of a server's state.
   static let examinationPause = 64
   /// Agents expected to exit with a fatal error.
-  public var mayEnd: Set<Int> = []
+  public var mayExit: Set<Int> = []
 
   struct Region {
-    /// What was seen committed by anybody; position 0 is index 1.
+    /// The entries that any server has committed; position 0 is index 1.
     var committed: [LogEntry] = []
     var committedBy: [Int] = []
     var leaders: [Term: Int] = [:]
@@ -31,22 +31,22 @@ public struct Checker {
 
   public init() {}
 
-  /// Nothing counts as a violation: for stories about what must not be, such as two clusters of one region.
-  public var isBlind = false
+  /// Nothing counts as a violation: for tests of forbidden setups, such as two clusters of one region.
+  public var ignoresViolations = false
 
   public mutating func violation(_ text: String) {
-    if !isBlind { violations.append(text) }
+    if !ignoresViolations { violations.append(text) }
   }
 
-  /// The operator has thrown the log away.
+  /// The operator has discarded the log.
   mutating func forgetHistory() { regions = [:] }
 
-  /// Distinct first configurations that were committed or stand on a disk, by region.
+  /// Distinct first configurations that were committed or are stored on a disk, by region.
   public func firstSets(ofRegion name: String) -> [[String]] { regions[name]?.firstSets ?? [] }
 
   public func committedCount(ofRegion name: String) -> Int { regions[name]?.committed.count ?? 0 }
 
-  /// Agents need not make lines below it.
+  /// Agents need not log below this level.
   let logLevel = LogLevel.error
   /// How often each line was logged.
   var lines: [LoggedLine: Int] = [:]
@@ -67,7 +67,7 @@ public struct Checker {
   }
 
   mutating func observe(_ agent: VirtualAgent, _ process: VirtualProcess) {
-    if let fatal = agent.fatal, !mayEnd.contains(agent.number) {
+    if let fatal = agent.fatal, !mayExit.contains(agent.number) {
       violation("\(agent.plan.name) exited unexpectedly: \(fatal)")
     }
     process.machine.readServer { server in
@@ -80,7 +80,7 @@ public struct Checker {
     }
   }
 
-  /// Equal logs have made equal states, whether a server applied all entries or began with a snapshot.
+  /// Equal logs must produce equal states, whether a server applied all entries or started from a snapshot.
   private mutating func examineState(_ agent: VirtualAgent, _ server: borrowing ServerMachine, always: Bool = false) {
     let due = always ? .none : examined[agent.number] ?? .none
     guard server.appliedIndex >= due,
@@ -89,7 +89,7 @@ public struct Checker {
     examined[agent.number] = LogIndex(server.appliedIndex.value + UInt64(Self.examinationPause))
     guard server.state != expected else { return }
     violation(
-      "the state of \(agent.plan.name) at \(server.appliedIndex) is not what the log makes: it has "
+      "the state of \(agent.plan.name) at \(server.appliedIndex) does not match the log: it has "
         + "\(server.state.nodeCount) nodes, expected are \(expected.nodeCount)")
   }
 
@@ -138,7 +138,7 @@ public struct Checker {
     if regions[region]?.firstSets.contains(set) == false { regions[region]?.firstSets.append(set) }
   }
 
-  /// To be called at the end: no disk holds another first configuration, and equal logs have made equal states.
+  /// To be called at the end: no disk holds a different first configuration, and equal logs have produced equal states.
   mutating func finish(_ agents: [VirtualAgent]) {
     for agent in agents {
       if let first = agent.disk.observedEntry(at: 1), first.kind.isConfiguration {

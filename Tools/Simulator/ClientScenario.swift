@@ -18,7 +18,7 @@ public final class ClientScenario: Scenario {
   /// From the moment when all servers know.
   static let pushTime = Interval.milliseconds(100)
   static let electionTime = Interval.seconds(3)
-  /// Gossip with the timing for wide areas needs this long to declare a silent server dead.
+  /// Gossip with WAN timing needs this long to declare a silent server dead.
   static let detectionTime = Interval.seconds(90)
   /// The longest pause of a client between two rounds is 15 s, with jitter.
   static let clientTime = Interval.seconds(40)
@@ -37,7 +37,7 @@ public final class ClientScenario: Scenario {
         simulation.add(
           AgentPlan(
             name: "server-\(number)", host: AgentPlan.host(number),
-            // Whoever comes later must not depend on one server that may have left.
+            // A server that joins later must not depend on one server that may have left.
             server: .init(bootstrapExpect: number < 3 ? 3 : 0, join: number < 3 ? [first[0]] : first))))
     }
     let clientCount = 1 + simulation.random.below(3)
@@ -86,7 +86,7 @@ public final class ClientScenario: Scenario {
       guard let new = servers.first(where: { !$0.isRunning && $0.life == 0 }) else { return }
       simulation.start(new)
       demandKnowledge(within: Self.membershipTime)
-      // A voter before anything else happens, or a later step could take the majority away.
+      // It must become a voter first, or a later step could break the majority.
       simulation.demand("the new server votes", within: .seconds(30), step: .milliseconds(100)) {
         simulation.defect(of: "global")
       }
@@ -146,7 +146,7 @@ public final class ClientScenario: Scenario {
     demandContinuity(since: restartedAt)
   }
 
-  /// A client starts again while the server of its configuration is gone: it must find the cluster by what it kept.
+  /// A client restarts while its configured server is gone: it must find the cluster from its stored list.
   private func moveClient() {
     let client = clients[simulation.random.below(clients.count)]
     guard running.count > 3, let given = client.plan.client?.servers.first,
@@ -165,7 +165,7 @@ public final class ClientScenario: Scenario {
 
   // MARK: Assertions
 
-  /// All servers know who is alive, and then, a moment later, all clients.
+  /// All servers learn which servers are alive, and a moment later so do all clients.
   private func demandKnowledge(within limit: Interval, of told: [VirtualAgent]? = nil) {
     simulation.demand("servers know who is alive", within: limit, step: .milliseconds(5)) { directoryDefect }
     simulation.demand("clients know it too", within: Self.pushTime, step: .milliseconds(5)) {
@@ -238,7 +238,7 @@ extension VirtualAgent {
     do throws(NodeIDError) { return hasSession(of: try NodeID(text)) } catch { return false }
   }
 
-  /// What the replicated state of this server says of a node.
+  /// A node's record in this server's replicated state.
   func status(ofNode text: String) -> String? {
     do throws(NodeIDError) {
       let id = try NodeID(text)

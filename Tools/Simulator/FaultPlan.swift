@@ -2,15 +2,15 @@ import Base
 
 /// Which faults a run has, and the schedule that carries them out.
 public struct FaultPlan: Hashable, Sendable {
-  /// Nothing is done to the agents after this.
+  /// No faults are injected after this.
   public var until = Interval.seconds(12)
-  /// Mean pause between two faults.
+  /// Mean time between faults.
   public var pause = Interval.milliseconds(1500)
   public var partitions = true
   public var oneWayPartitions = true
   public var kills = true
   public var powerCuts = true
-  /// Chance that an agent dies while a given write of its is in progress.
+  /// Chance that an agent dies while one of its writes is in progress.
   public var deathsWhileWriting = 0.0
 
   public init() {}
@@ -42,8 +42,8 @@ extension FaultPlan: CustomStringConvertible {
 }
 
 extension Simulation {
-  /// Schedules the faults of `plan` against `victims`. When it is over, everything is healed, what is dead starts
-  /// again, and the network is calm.
+  /// Schedules the faults of `plan` against `victims`. When it is over, everything is healed, dead agents restart, and
+  /// the network is calm.
   public func inject(_ plan: FaultPlan, against victims: [VirtualAgent]) {
     let end = now + plan.until
     faults = plan

@@ -1,7 +1,7 @@
 import Base
 import Server
 
-/// Servers start at about the same moment and nothing fails, but the one that all others know is the last. Every server
+/// Servers start at about the same moment and nothing fails, but the one that the others join starts last. Every server
 /// must know the leader within a second of its start.
 public final class FormationScenario: Scenario {
   public let simulation: Simulation

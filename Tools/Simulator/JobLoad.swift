@@ -16,7 +16,7 @@ final class JobLoad {
     let kind: Kind
     /// The revision that must be in the state; nil if the job must not run.
     var revision: Int?
-    /// A change had no clear answer and may be applied at any time, so the job is left alone.
+    /// A change had no definite response and may be applied at any time, so the job is left alone.
     var isUncertain = false
   }
 
@@ -35,7 +35,7 @@ final class JobLoad {
 
   func end() { isOn = false }
 
-  /// The servers have gone back in time, and what they have now counts.
+  /// The servers have been rolled back, and their current state is authoritative.
   func forgetChanges() {
     let state = simulation.agreedLeader(of: "global")?.server?.state
     for number in records.indices {
@@ -77,7 +77,7 @@ final class JobLoad {
     }
   }
 
-  /// A server that was removed, or whose clone has taken its place, is rightly refused.
+  /// A server that was removed, or whose clone has taken its place, is correctly refused.
   private func isPeer(_ agent: VirtualAgent) -> Bool {
     simulation.servers(of: "global").allSatisfy {
       $0.server?.region.raft.configuration.server(address: "\(agent.plan.rpcAddress)") != nil

@@ -5,10 +5,10 @@ import Server
 import State
 import Wire
 
-/// Writers that continue whatever happens: each registers its node again and again, through whatever server runs, and
-/// remembers what it was told.
+/// Writers that keep going through all faults: each registers its node repeatedly, through any running server, and
+/// remembers what was acknowledged.
 public final class Load {
-  /// One node. Its class tells which write is in the state.
+  /// One node. Its class identifies which write is in the state.
   private struct Record {
     var node: NodeDescription
     var asked = 0
@@ -22,11 +22,11 @@ public final class Load {
   private var burstLeft = 0
   private var surplusWriters = 0
   private let pause: Interval
-  /// Longer than a server keeps a request.
+  /// Longer than a server holds a request.
   private static let patience = Interval.seconds(12)
 
   public private(set) var acknowledgedCount = 0
-  /// The more there are, the rarer are the heartbeats that servers expect.
+  /// The more there are, the less often servers expect heartbeats.
   public var nodeCount: Int { records.count }
 
   /// Mean time from an answer to the next write of the same writer.
@@ -41,10 +41,10 @@ public final class Load {
     for _ in 0..<writers { startWriter() }
   }
 
-  /// What is in progress runs its course.
+  /// Writes in progress still complete.
   public func end() { isOn = false }
 
-  /// One node is alive and says so five times a second, which changes nothing.
+  /// One node sends a heartbeat five times a second, which changes nothing.
   public func beat(until end: Instant) {
     guard simulation.now < end, let node = records.first?.node, let server = simulation.servers(of: region).first else {
       return
@@ -61,7 +61,7 @@ public final class Load {
     simulation.after(.milliseconds(200)) { [self] in beat(until: end) }
   }
 
-  /// The writers make no pause for the next `count` writes, so that queues are full when a fault strikes. Returns when
+  /// The writers do not pause for the next `count` writes, so that queues are full when a fault strikes. Returns when
   /// half of them are done.
   func burst(_ count: Int, writers: Int) {
     burstLeft = count
@@ -70,7 +70,7 @@ public final class Load {
     _ = simulation.run(for: .seconds(2), step: .milliseconds(1)) { burstLeft <= count / 2 }
   }
 
-  /// Lets a writer go on after its pause, unless it was only there for a burst.
+  /// Lets a writer continue after its pause, unless it was only there for a burst.
   private func proceed(_ next: @escaping () -> Void) {
     if burstLeft > 0 {
       burstLeft -= 1
@@ -119,10 +119,10 @@ public final class Load {
         records[number].acknowledged = value
         acknowledgedCount += 1
         proceed { [self] in write(number) }
-      // Refused for load, so it is not in the log and never will be.
+      // Rejected due to overload, so it is not in the log and never will be.
       case .failure(let error) where error.text.contains(RaftError.busy.text):
         proceed { [self] in write(number) }
-      // It may have been written, or be written later still: the node is left alone.
+      // It may have been written, or may still be written later: the node is left alone.
       case .failure: proceed { [self] in startWriter() }
       }
     }

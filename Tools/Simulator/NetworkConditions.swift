@@ -7,13 +7,13 @@ public struct NetworkConditions: Hashable, Sendable {
   public var latencyMax = Interval.milliseconds(1)
   /// Probability of losing a datagram. A lost stream segment is delayed, along with everything after it.
   public var loss = 0.0
-  /// A firewall lets nothing but streams through.
+  /// A firewall lets only streams through.
   public var dropsDatagrams = false
   /// Chance that a datagram arrives twice.
   public var duplication = 0.0
   /// Chance per send that something between the peers resets the stream.
   public var resets = 0.0
-  /// Chance that bytes of a stream arrive in other pieces than they were sent in.
+  /// Chance that a stream's bytes arrive in different chunks than they were sent in.
   public var splitting = 0.15
 
   public init() {}
@@ -36,7 +36,7 @@ public struct NetworkConditions: Hashable, Sendable {
     return result
   }
 
-  /// The same latency, and nothing lost anymore.
+  /// The same latency, without loss.
   public var calmed: NetworkConditions {
     var result = self
     (result.loss, result.duplication, result.resets) = (0, 0, 0)

@@ -4,8 +4,8 @@ import Server
 import Wire
 
 /// A region in operation: clients write all the time, and machines are killed, frozen, cut off, replaced and put to
-/// sleep. Every limit is drawn, from 1 upwards, so that what is rare in production is common here. Afterwards nothing
-/// acknowledged is missing anywhere, the leader serves, and the cluster becomes quiet.
+/// sleep. Every limit is drawn at random, from 1 upwards, so that what is rare in production is common here. Afterwards
+/// nothing acknowledged is missing anywhere, the leader serves, and the cluster becomes quiet.
 public final class OperationScenario: Scenario {
   public let simulation: Simulation
   public let configuration: String
@@ -16,7 +16,7 @@ public final class OperationScenario: Scenario {
   private let steps: [Step]
   private var servers: [VirtualAgent] = []
   private var clients: [VirtualAgent] = []
-  /// Machines that others have taken the place of.
+  /// Machines that have been replaced.
   private var retired: [VirtualAgent] = []
   private var lostClients: [VirtualAgent] = []
   private var nextHost = 20
@@ -27,12 +27,12 @@ public final class OperationScenario: Scenario {
     case renew, wipe
     /// A machine that was replaced comes back elsewhere, with its old disk.
     case comeBack
-    /// A copy of a running machine, disk and all, runs elsewhere until somebody notices.
+    /// A copy of a running machine, disk and all, runs elsewhere until it is detected.
     case clone
     case leave, grow, transferLeadership
     /// A client is killed or loses power, and returns.
     case restartClient
-    /// A client is lost for good, and the leader may die just when it has noticed.
+    /// A client is lost for good, and the leader may die just as it detects this.
     case loseClient
   }
 
@@ -44,7 +44,7 @@ public final class OperationScenario: Scenario {
 
   public convenience init(seed: UInt64) { self.init(seed: seed, flaw: nil) }
 
-  /// `flaw`: a mistake that all servers make, to be found.
+  /// `flaw`: a bug planted in all servers, which the checks must find.
   package init(seed: UInt64, flaw: PlantedFlaw?) {
     simulation = Simulation(seed: seed)
     let count = [1, 3, 3, 3, 5][simulation.random.below(5)]
@@ -81,7 +81,7 @@ public final class OperationScenario: Scenario {
           AgentPlan(name: "client-\(number)", host: AgentPlan.host(100 + number), client: .init(servers: given))))
     }
     writers = 1 + simulation.random.below(4)
-    // Between the bursts, all together write every 50 to 400 ms.
+    // Between the bursts, the writers together write every 50 to 400 ms.
     let pause = simulation.random.interval(.milliseconds(50), .milliseconds(400)) * writers
     load = Load(simulation, pause: pause)
     jobs = JobLoad(simulation)
@@ -188,7 +188,7 @@ public final class OperationScenario: Scenario {
   /// A machine is lost with its disk, and another one takes its address, with the old name or a new one. Only done to a
   /// healthy cluster.
   private func replace(_ agent: VirtualAgent, isRenamed: Bool) {
-    // Of two voters none can be spared.
+    // With two voters, neither can be spared.
     guard servers.count > 2 else { return }
     demandHealthy()
     simulation.crash(agent, .power)
@@ -236,8 +236,8 @@ public final class OperationScenario: Scenario {
     demandHealthy()
     let copy = simulation.add(AgentPlan(name: original.plan.name, host: takeHost(), server: newcomer))
     simulation.copyDisk(of: original, to: copy)
-    // It may end by itself, when it learns what it is.
-    simulation.checker.mayEnd.insert(copy.number)
+    // It may exit by itself when it learns that it is a clone.
+    simulation.checker.mayExit.insert(copy.number)
     simulation.start(copy)
     simulation.run(until: simulation.now + simulation.random.interval(.milliseconds(100), .seconds(20)))
     simulation.crash(copy)
@@ -258,7 +258,7 @@ public final class OperationScenario: Scenario {
     simulation.crash(client, .power)
     lostClients.append(client)
     guard simulation.random.chance(0.5) else { return }
-    // A power cut between two entries: the node is down, and what follows from that is not written yet.
+    // A power cut between two entries: the node is down, and the follow-up entry is not written yet.
     simulation.beforeSending = { [unowned simulation] agent in
       guard agent === leader, agent.status(ofNode: client.nodeID) == "down" else { return }
       simulation.beforeSending = nil

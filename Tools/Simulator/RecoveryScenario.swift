@@ -1,8 +1,8 @@
 import Base
 import HTTP
 
-/// The servers go back in time while their clients run jobs: an operator restores a backup, or all servers lose their
-/// disks and start from a backup or from nothing. Afterwards the clients must run exactly what the servers now say.
+/// The servers are rolled back while their clients run jobs: an operator restores a backup, or all servers lose their
+/// disks and start from a backup or from nothing. Afterwards the clients must run exactly what the servers now specify.
 public final class RecoveryScenario: Scenario {
   public let simulation: Simulation
   public let configuration: String
@@ -15,7 +15,7 @@ public final class RecoveryScenario: Scenario {
     case restore, wipeAndRestore, wipe
   }
 
-  /// A client gives servers without data ten minutes to get it back, and looks again when its blocking query ends.
+  /// A client gives servers without data ten minutes to get it back, and checks again when its blocking query returns.
   static let jobTime = Interval.minutes(18)
 
   public init(seed: UInt64) {
@@ -78,12 +78,12 @@ public final class RecoveryScenario: Scenario {
     // The operator looks for the file.
     simulation.run(until: simulation.now + simulation.random.interval(.zero, .minutes(3)))
     if disturbsNoTask, !zip(tasks, clients).allSatisfy({ $0.isSubset(of: $1.tasks) }) {
-      simulation.checker.violation("servers without data have ended a task before the backup could be restored")
+      simulation.checker.violation("servers without data have stopped a task before the backup could be restored")
     }
-    simulation.checker.isBlind = true
+    simulation.checker.ignoresViolations = true
     let isRestored = snapshotRequest("PUT", backup) != nil
     simulation.run(until: simulation.now + .seconds(2))
-    simulation.checker.isBlind = false
+    simulation.checker.ignoresViolations = false
     simulation.checker.forgetHistory()
     if !isRestored { simulation.checker.violation("the backup was not restored") }
   }

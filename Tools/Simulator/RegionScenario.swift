@@ -2,8 +2,8 @@ import Base
 import Server
 import Wire
 
-/// Two regions with two datacenters each form apart and are joined by one command. All servers must list both regions,
-/// and a request for the other region is answered there.
+/// Two regions with two datacenters each form separately and are joined by one command. All servers must list both
+/// regions, and a request for the other region is answered there.
 public final class RegionScenario: Scenario {
   public let simulation: Simulation
   public let configuration: String
@@ -78,7 +78,7 @@ public final class RegionScenario: Scenario {
     return nil
   }
 
-  /// The nodes of each region, asked of one server.
+  /// The nodes of each region, queried through one server.
   private func ask(_ agent: VirtualAgent) {
     for region in Self.regions {
       let call = simulation.call(agent, .nodeList) { QueryOptions(region: region).encode(into: &$0) }

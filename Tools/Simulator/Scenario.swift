@@ -4,13 +4,13 @@ import Base
 public protocol Scenario {
   init(seed: UInt64)
   var simulation: Simulation { get }
-  /// What was drawn, for a report.
+  /// The randomly drawn parameters, for a report.
   var configuration: String { get }
   /// Runs the scenario; the simulation's checker records violations.
   func play()
 }
 
-/// The end of one run.
+/// The outcome of one run.
 public struct ScenarioResult: Sendable {
   public var violations: [String]
   public var configuration: String
@@ -18,7 +18,7 @@ public struct ScenarioResult: Sendable {
   public var standing: String
   public var statistics: SimulationStatistics
 
-  /// Runs the scenario with the seed. `trace` takes every log line.
+  /// Runs the scenario with the seed. `trace` receives every log line.
   public static func run(
     _ scenario: any Scenario.Type, seed: UInt64, trace: ((String) -> Void)? = nil
   ) -> ScenarioResult {
@@ -43,7 +43,7 @@ extension Simulation {
     statistics.runs = 1
   }
 
-  /// Runs until the condition holds; a violation with `what` and the defect when it does not within `limit`.
+  /// Runs until the condition holds; records a violation with `what` and the defect if it does not hold within `limit`.
   @discardableResult
   func demand(
     _ what: String, within limit: Interval, step: Interval = .milliseconds(20), _ defect: () -> String?

@@ -1,7 +1,7 @@
 import Agent
 import Base
 
-/// How streams begin.
+/// Stream setup.
 extension Simulation {
   static let dialRetransmission = Interval.seconds(1)
 
@@ -14,7 +14,7 @@ extension Simulation {
     queue.push(.dial(stream), at: now + latency)
   }
 
-  /// The first packet of a dial is at its target, or would be.
+  /// The first packet of a dial reaches its target, or would have.
   func dial(_ stream: VirtualStream) {
     guard isOpen(stream, .dialer), stream.isDialing else { return }
     guard now < stream.dialUntil else { return finishDial(stream, .timedOut) }
@@ -57,7 +57,7 @@ extension Simulation {
     turn(agent) { $0.handleDisconnected(id, end, at: $1) }
   }
 
-  /// The end is still in use by the life that opened it.
+  /// The end is still in use by the run of the agent that opened it.
   func isOpen(_ stream: VirtualStream, _ side: VirtualStream.Side) -> Bool {
     let end = stream[side]
     guard case .open = end.state else { return false }

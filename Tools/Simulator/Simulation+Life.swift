@@ -9,7 +9,7 @@ import Wire
 
 /// Agent lifecycle and fault injection.
 extension Simulation {
-  /// How a process ends.
+  /// How a process terminates.
   public enum Death: Sendable {
     /// The kernel survives and notifies peers.
     case kill
@@ -68,7 +68,7 @@ extension Simulation {
     }
   }
 
-  /// The process dies: what its disk had not finished is lost or not.
+  /// The process dies: unfinished disk writes may or may not be lost.
   public func crash(_ agent: VirtualAgent, _ death: Death = .kill) {
     guard agent.isRunning else { return }
     note("\(agent.plan.name) \(death == .kill ? "is killed" : "loses power")")
@@ -89,7 +89,7 @@ extension Simulation {
   /// When all frozen agents have resumed.
   public var lastThaw: Instant { agents.compactMap(\.frozenUntil).max() ?? now }
 
-  /// Every machine sleeps, and wakes up so much later: weeks pass in no time.
+  /// Every machine sleeps, and wakes up this much later: weeks pass instantly.
   public func sleep(_ time: Interval) {
     note("all sleep for \(time.seconds) s")
     now += time
@@ -98,7 +98,7 @@ extension Simulation {
   /// The power is back, but the agent is not started: peers are refused.
   public func restorePower(_ agent: VirtualAgent) { agent.isWithoutPower = false }
 
-  /// The process ends by itself: its work on the disk is finished before.
+  /// The process exits by itself, after finishing its disk writes.
   func stop(_ agent: VirtualAgent) {
     note("\(agent.plan.name) stops")
     _ = agent.disk.completeRaft()
@@ -119,15 +119,15 @@ extension Simulation {
     agent.streams = [:]
   }
 
-  /// Asks the agent to leave the cluster and end.
+  /// Asks the agent to leave the cluster and exit.
   public func leave(_ agent: VirtualAgent) {
     note("\(agent.plan.name) is told to leave")
     turn(agent) { $0.leave(at: $1) }
   }
 
-  // MARK: What an operator does to machines
+  // MARK: Operator actions on machines
 
-  /// The agent starts next time at another address. Precondition: it is not running, and nobody has the address.
+  /// The agent starts next time at another address. Precondition: it is not running, and the address is free.
   public func move(_ agent: VirtualAgent, to host: IPAddress, joining addresses: [SocketAddress]? = nil) {
     precondition(!agent.isRunning && agentsByHost[host]?.isRunning != true)
     note("\(agent.plan.name) moves from \(agent.plan.host) to \(host)")
@@ -158,10 +158,10 @@ extension Simulation {
     copy.disk.copy(original.disk)
   }
 
-  /// Installs the system of a machine again: what its disk says of it from now on. Precondition: it is not running.
-  public func nameMachine(of agent: VirtualAgent, _ id: String) { agent.plan.machineID = id }
+  /// Reinstalls a machine's operating system, which sets the identity on its disk. Precondition: it is not running.
+  public func setMachineID(of agent: VirtualAgent, _ id: String) { agent.plan.machineID = id }
 
-  /// The wall clock of the machine jumps by so much, now.
+  /// The wall clock of the machine jumps by this amount immediately.
   public func jumpClock(of agent: VirtualAgent, by jump: Interval) {
     note("the clock of \(agent.plan.name) jumps by \(jump.seconds) s")
     agent.clockSkew = agent.clockSkew + jump
@@ -179,7 +179,7 @@ extension Simulation {
   /// Puts a server into a redundancy zone. Precondition: it was never started.
   public func place(_ agent: VirtualAgent, inZone zone: String) { agent.plan.server?.zone = zone }
 
-  // MARK: Commands of an operator
+  // MARK: Operator commands
 
   /// `nomad server join`; the answer appears in `joinAnswers`.
   public func join(_ agent: VirtualAgent, to addresses: [SocketAddress]) -> VirtualRequest {
@@ -195,8 +195,8 @@ extension Simulation {
     return id.flatMap { agent.responses[$0] }?.status == 200
   }
 
-  /// A request of the agent to its own server or client; the answer appears in `answers`, and goes to `then`. Nobody
-  /// answers when the agent exits before.
+  /// A request from the agent to its own server or client; the answer appears in `answers` and is passed to `then`.
+  /// There is no answer if the agent exits first.
   @discardableResult
   public func call(
     _ agent: VirtualAgent, _ method: RPCMethod, _ body: (inout [UInt8]) -> Void,
@@ -221,7 +221,7 @@ extension Simulation {
     turn(agent) { machine, _ in machine.changeServer { $0.writeForeign(entry, at: $1, effects: &$2) } }
   }
 
-  // MARK: The network breaks
+  // MARK: Network faults
 
   /// Nothing passes between the two sides. `oneWay`: only what `inside` sends is lost.
   public func isolate(_ inside: Set<Int>, oneWay: Bool = false) {

@@ -7,9 +7,9 @@ struct Cut: Hashable {
   var to: Int
 }
 
-/// Executes what the machines want from the network.
+/// Performs the machines' network directives.
 extension Simulation {
-  /// First pause before something unacknowledged is sent again; doubles.
+  /// Initial retransmission timeout; doubles on each retry.
   static let retransmission = Interval.milliseconds(200)
   static let retransmissionDoublingsMax = 6
   static let pieceBytesMax = 16 << 10
@@ -115,10 +115,10 @@ extension Simulation {
   func arrive(_ stream: VirtualStream, _ side: VirtualStream.Side) {
     guard let item = stream[side].next else { return }
     let agent = agents[stream[side].agent]
-    // Another machine at the same address answers for one that is gone: by a reset.
+    // Another machine at the same address answers for one that is gone, with a reset.
     let hasSuccessor = agentsByHost[agent.plan.host] !== agent
     if agent.isWithoutPower && !hasSuccessor || isCut(from: stream[side.other].agent, to: agent.number) {
-      // Resets are not sent again; everything else is.
+      // Resets are not retransmitted; everything else is.
       if case .end(.reset) = item { return stream[side].removeNext() }
       return queue.push(.arrival(stream, side), at: stream[side].retransmit(at: now))
     }

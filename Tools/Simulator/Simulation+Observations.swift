@@ -19,9 +19,8 @@ extension Simulation {
     return servers.allSatisfy { $0.server?.region.raft.leader?.address == address } ? leader : nil
   }
 
-  /// Why the region is not healthy; nil when it is: one leader that all know, every running server a voter of the same
-  /// committed configuration and nobody else in it, all of them alive in everybody's directory, the leader's settings
-  /// applied everywhere.
+  /// Why the region is not healthy; nil when it is: one leader that all know, exactly the running servers as voters of
+  /// the same committed configuration, all of them alive in every directory, the leader's settings applied everywhere.
   public func defect(of region: String) -> String? {
     let servers = servers(of: region)
     guard let leader = agreedLeader(of: region), let raft = leader.server?.region.raft else {
@@ -37,7 +36,7 @@ extension Simulation {
     for agent in servers {
       guard let server = agent.server else { continue }
       if server.region.raft.committedConfiguration != raft.committedConfiguration {
-        return "\(agent.plan.name) has another committed configuration"
+        return "\(agent.plan.name) has a different committed configuration"
       }
       if server.region.directory.localAlive.map(\.gossipName) != names {
         return "\(agent.plan.name) sees alive \(server.region.directory.localAlive.map(\.gossipName)), not \(names)"

@@ -2,7 +2,7 @@ import Agent
 import Base
 import Client
 
-/// Tasks of simulated clients: they start, run until they are stopped, and obey.
+/// Tasks of simulated clients: they start, run until told to stop, and then stop.
 extension Simulation {
   func carryOut(_ directive: TaskDirective, _ agent: VirtualAgent, _ life: Int) {
     let (id, report): (TaskID, TaskReport)

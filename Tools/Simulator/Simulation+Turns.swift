@@ -5,7 +5,7 @@ import Raft
 import Server
 import Wire
 
-/// The shell of a virtual agent: it executes what the machine wants, with simulated time, disk and network.
+/// The shell of a virtual agent: it performs the machine's directives, with simulated time, disk and network.
 extension Simulation {
   func wake(_ agent: VirtualAgent, _ life: Int) {
     guard let process = agent.process, agent.life == life, agent.wakeAt.map({ $0 <= now }) ?? false else { return }
@@ -19,7 +19,8 @@ extension Simulation {
     endTurn(agent)
   }
 
-  /// Hands something to the machine of an agent, if that life of it still runs, and executes what follows.
+  /// Passes an input to an agent's machine, unless the agent has stopped or restarted since, and performs the resulting
+  /// directives.
   func turn(_ agent: VirtualAgent, life: Int? = nil, _ body: (inout AgentMachine, Moment) -> Void) {
     guard let process = agent.process, life == nil || agent.life == life else { return }
     body(&process.machine, moment(agent))
@@ -61,7 +62,7 @@ extension Simulation {
     }
   }
 
-  // MARK: What the machine wants done
+  // MARK: Directives
 
   private func carryOut(_ event: AgentEvent, _ agent: VirtualAgent, _ process: VirtualProcess) {
     let life = agent.life
@@ -77,28 +78,28 @@ extension Simulation {
     case .files: break
     case .task(let directive): carryOut(directive, agent, life)
     case .work(let work):
-      // The thread pool takes its time, and the agent continues meanwhile.
+      // The thread pool takes a while, and the agent continues meanwhile.
       after(random.interval(.zero, .milliseconds(50))) { [self] in
         turn(agent, life: life) { $0.finished(work.carryOut(), at: $1) }
       }
-    case .resolve(let question):
+    case .resolve(let query):
       after(random.interval(.zero, .milliseconds(3))) { [self] in
-        let addresses = addresses(for: question, agent)
-        turn(agent, life: life) { $0.resolved(question, addresses, at: $1) }
+        let addresses = addresses(for: query, agent)
+        turn(agent, life: life) { $0.resolved(query, addresses, at: $1) }
       }
     case .metricsWanted(let query): process.machine.answerMetrics(query, at: moment(agent))
-    case .statisticsWanted(let question):
+    case .statisticsWanted(let query):
       var reply: [UInt8] = []
       reply.packMapHeader(1)
       reply.pack("HostStats" as StaticString)
       reply.pack(agent.plan.name)
-      process.machine.answerStatistics(question, reply, at: moment(agent))
-    case .identityWanted:
+      process.machine.answerStatistics(query, reply, at: moment(agent))
+    case .newIdentityNeeded:
       process.machine.adopt(nodeID: random.uuid(), secretID: random.uuid(), at: moment(agent))
     case .reload(let call): process.machine.reloaded(call, failure: nil, at: moment(agent))
     case .answered(let call, let result):
       if let handler = agent.answerHandlers.removeValue(forKey: call) {
-        // Not within the turn: it may begin another.
+        // Not within the turn: it may start another.
         after(.zero) { handler(result) }
       } else {
         agent.answers[call] = result
@@ -113,8 +114,8 @@ extension Simulation {
     }
   }
 
-  private func addresses(for question: NameQuery, _ agent: VirtualAgent) -> [SocketAddress] {
-    switch question {
+  private func addresses(for query: NameQuery, _ agent: VirtualAgent) -> [SocketAddress] {
+    switch query {
     case .joinEntries: agent.plan.server?.join ?? []
     case .join(_, let texts), .setServers(_, let texts): texts.compactMap { SocketAddress($0) }
     case .clientServer(let name): agents.filter { $0.plan.name == name }.map(\.plan.rpcAddress)

@@ -1,10 +1,10 @@
 import Base
 
 /// Whole agents under one virtual clock, on a virtual network with virtual disks. Everything that is not decided by a
-/// machine is drawn from one seed, so a seed repeats a run exactly.
+/// machine is drawn from one seed, so a seed reproduces a run exactly.
 ///
-/// Calling order: `add` agents, plan their life with `start`, `at` and the fault methods, then `run`. The checker
-/// watches after every event; the run stops at its first violation.
+/// Calling order: `add` agents, schedule them with `start`, `at` and the fault methods, then `run`. The checker runs
+/// after every event; the run stops at its first violation.
 public final class Simulation {
   enum Event {
     case wake(VirtualAgent, life: Int)
@@ -23,7 +23,7 @@ public final class Simulation {
   public var conditions = NetworkConditions.calm
   public var checker = Checker()
   public internal(set) var statistics = SimulationStatistics()
-  /// Takes every log line of the agents and every action of the simulator; nil: not wanted.
+  /// Receives every log line of the agents and every action of the simulator; nil disables tracing.
   public var trace: ((String) -> Void)?
 
   var queue = EventQueue<Event>()
@@ -40,14 +40,14 @@ public final class Simulation {
   static let timerSlack = Interval.microseconds(300)
   /// More wakes than this at one instant mean that a machine asks for a deadline that it does not clear.
   static let wakesInARowMax = 100
-  /// Stands for the time that agents give to requests in each turn.
+  /// Stands in for the time that agents spend on requests in each turn.
   public var requestsPerTurn = 256
   /// 2026-01-01T00:00:00Z
   static let epoch: Int64 = 1_767_225_600_000_000_000
 
   public init(seed: UInt64) { random = RandomSource(seed: seed) }
 
-  /// Several agents may follow one another at a host. Precondition: none that runs has it.
+  /// Several agents may use a host in succession. Precondition: no running agent uses it.
   @discardableResult
   public func add(_ plan: AgentPlan) -> VirtualAgent {
     let agent = VirtualAgent(number: agents.count, plan: plan, random: &random)
@@ -75,8 +75,8 @@ public final class Simulation {
     statistics.virtualTime = statistics.virtualTime + (now - begin)
   }
 
-  /// Runs until the condition holds, looked at every `step`; false when it does not hold within `limit`, or when
-  /// something was violated.
+  /// Runs until the condition holds, checked every `step`; false if it does not hold within `limit`, or after a
+  /// violation.
   public func run(
     for limit: Interval, step: Interval = .milliseconds(20), until condition: () -> Bool
   ) -> Bool {

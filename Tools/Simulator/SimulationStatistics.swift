@@ -15,7 +15,7 @@ public struct SimulationStatistics: Sendable {
   public var kills = 0
   public var powerCuts = 0
   public var writesLost = 0
-  /// Acknowledged ones.
+  /// Acknowledged changes only.
   public var jobChanges = 0
   /// From the last start to a leader that all servers know.
   public var slowestFormation = Interval.zero
@@ -49,7 +49,7 @@ public struct SimulationStatistics: Sendable {
 extension SimulationStatistics: CustomStringConvertible {
   public var description: String {
     "\(runs) runs, \(faults) faults (\(partitions) partitions, \(kills) kills, \(powerCuts) power cuts, "
-      + "\(writesLost) unsynced writes lost, \(datagramsLost) datagrams lost, \(datagramsDuplicated) doubled, "
+      + "\(writesLost) unsynced writes lost, \(datagramsLost) datagrams lost, \(datagramsDuplicated) duplicated, "
       + "\(segmentsDelayed) segments delayed, \(streamsReset) streams reset), "
       + "\(Int(virtualTime.seconds)) s of virtual time, \(events) events"
       + (jobChanges > 0 ? ", \(jobChanges) job changes" : "")

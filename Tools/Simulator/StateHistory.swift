@@ -1,8 +1,8 @@
 import State
 import Wire
 
-/// The state that the committed log makes, entry by entry: what every server must have at the same index, however it
-/// came there. The last states are kept, as copies that share their records.
+/// The state that the committed log produces, entry by entry: what every server must have at the same index, however it
+/// got there. The last states are kept, as copies that share their records.
 struct StateHistory {
   static let statesKept = 2048
 
@@ -21,7 +21,7 @@ struct StateHistory {
     first += UInt64(Self.statesKept)
   }
 
-  /// Nil: it is not known, or not anymore.
+  /// Nil if it is unknown or no longer kept.
   func state(at index: LogIndex) -> StateStore? {
     guard index.value >= first, index.value - first < UInt64(states.count) else { return nil }
     return states[Int(index.value - first)]

@@ -11,9 +11,9 @@ import Wire
 public final class VirtualAgent {
   public let number: Int
   public internal(set) var plan: AgentPlan
-  /// ID of the server, made at its first start.
+  /// ID of the server, generated at its first start.
   public internal(set) var serverID: String
-  /// Nil: it is not running.
+  /// Nil while it is not running.
   var process: VirtualProcess?
   public var server: ServerView? { process?.machine.readServer { ServerView($0) } }
   public var client: ClientMachine? {
@@ -22,25 +22,25 @@ public final class VirtualAgent {
     }
   }
   public var isRunning: Bool { process != nil }
-  /// Grows with each start; what belongs to an earlier run is ignored.
+  /// Incremented at each start; events of an earlier run are ignored.
   public internal(set) var life = 0
-  /// No process, and no kernel that would tell peers so.
+  /// No process, and no kernel to notify peers.
   public internal(set) var isWithoutPower = false
   /// The fatal error the agent exited with.
   public internal(set) var fatal: String?
-  /// Set when a graceful leave came to its end.
+  /// Set when a graceful leave has completed.
   public internal(set) var hasLeft: Bool?
   public internal(set) var answers: [LocalCallID: Result<[UInt8], RPCErrorMessage>] = [:]
 
   var answerHandlers: [LocalCallID: (Result<[UInt8], RPCErrorMessage>) -> Void] = [:]
-  /// Answers of the HTTP API, by request.
+  /// HTTP API responses, by request.
   public internal(set) var responses: [VirtualRequest: HTTPResponse] = [:]
 
   let disk = VirtualDisk()
   /// The tasks that run on its machine. They outlive the agent, but not a power cut.
   var tasks: Set<TaskID> = []
   var streams: [ConnectionID: VirtualStream.Handle] = [:]
-  /// Stopped, as by SIGSTOP or a host that is short of processors.
+  /// Stopped, as by SIGSTOP or a CPU-starved host.
   var frozenUntil: Instant?
   var wakeAt: Instant?
   var lastWake = Instant.start
@@ -62,7 +62,7 @@ public final class VirtualAgent {
   public var isServing: Bool { isRunning && plan.server != nil }
   var hasEnded: Bool { fatal != nil || hasLeft != nil }
 
-  /// What came of `Simulation.join`.
+  /// The results of `Simulation.join`.
   public func joinAnswer(_ request: VirtualRequest) -> (joined: Int, failures: [String])? {
     guard let response = responses[request], let json = try? JSONValue(parsing: response.body) else { return nil }
     let error = json["error"]?.string ?? ""
@@ -76,7 +76,7 @@ public final class VirtualAgent {
   public var hasRaftState: Bool { disk.hardState.term > 0 || !disk.entries.isEmpty }
 }
 
-/// The machine of a running agent, in a place of its own so that looking at it copies nothing.
+/// The machine of a running agent, stored separately so that inspecting it copies nothing.
 final class VirtualProcess {
   var machine: AgentMachine
 

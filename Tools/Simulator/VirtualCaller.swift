@@ -14,8 +14,8 @@ struct VirtualCaller {
 }
 
 extension Simulation {
-  /// Sends requests to the HTTP API of an agent over one connection, all at once, as pipelining clients do. The answers
-  /// appear in `responses`.
+  /// Sends requests to the HTTP API of an agent over one connection, all at once, as pipelining clients do. The
+  /// responses appear in `responses`.
   @discardableResult
   public func request(_ agent: VirtualAgent, _ lines: [(method: String, target: String, body: [UInt8])])
     -> [VirtualRequest]
@@ -58,7 +58,7 @@ extension Simulation {
     }
     agent.callers[id] = caller
     guard caller.waiting.isEmpty else { return }
-    // The caller has what it wanted.
+    // The caller is done.
     agent.callers[id] = nil
     after(.zero) { [self] in turn(agent) { $0.handleDisconnected(id, .finished, at: $1) } }
   }

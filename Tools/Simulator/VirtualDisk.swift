@@ -7,22 +7,22 @@ import State
 import Wire
 import Workload
 
-/// The data directory of one agent. Keeps what was completed; in a crash it loses what was not, or keeps a part of it.
+/// The data directory of one agent. Keeps completed writes; in a crash it loses some or all of the others.
 final class VirtualDisk: LogReader {
   private(set) var hardState = HardState()
   private(set) var entries: [LogEntry] = []
   private(set) var snapshot: (metadata: SnapshotMetadata, state: [UInt8])?
   /// Raft directives that the disk has taken and not completed.
   private(set) var raftInFlight: [StorageDirective] = []
-  /// What a machine must never ask of a disk.
+  /// Describes an invalid disk request that the machine made.
   private(set) var misuse: String?
 
-  /// Encoded, as the real file.
+  /// Encoded like the real file.
   private var bootstrap: [UInt8]?
   /// Records not written yet, the first of them in progress.
   private(set) var bootstrapInFlight: [[UInt8]] = []
 
-  /// Appended without waiting for the disk: the last ones may be lost with the power.
+  /// Appended without waiting for the disk: the last ones may be lost in a power cut.
   private var gossipLines: [String] = []
   private var gossipBytes = 0
   private var gossipLinesSafe = 0
@@ -33,7 +33,7 @@ final class VirtualDisk: LogReader {
   var client: ClientPersistedState?
   var allocations: [AllocationID: [UInt8]] = [:]
 
-  /// Another disk, empty; what a client keeps is on a third.
+  /// Swaps in an empty disk; client state is on a separate one.
   func wipe() {
     allocations = [:]
     hardState = HardState()
@@ -80,7 +80,7 @@ final class VirtualDisk: LogReader {
       if let state = change.hardState {
         if state.term < hardState.term { misuse = "goes back from term \(hardState.term) to \(state.term)" }
         if state.term == hardState.term, let vote = hardState.vote, state.vote != vote {
-          misuse = "takes back its vote for \(vote) in term \(state.term)"
+          misuse = "retracts its vote for \(vote) in term \(state.term)"
         }
         hardState = state
       }
@@ -96,7 +96,7 @@ final class VirtualDisk: LogReader {
     }
   }
 
-  /// What an observer can know of the entry: durable, or on its way to the disk.
+  /// What an observer can know of the entry: durable, or in flight.
   func observedEntry(at index: LogIndex) -> LogEntry? {
     for directive in raftInFlight.reversed() {
       guard case .write(_, let change) = directive else { continue }
@@ -141,8 +141,8 @@ final class VirtualDisk: LogReader {
 
   // MARK: Crash and restart
 
-  /// The process ends, and with it the power if `power`. A write that was in progress may have become durable without
-  /// anybody having been told. Returns how many writes were lost.
+  /// The process dies, and the machine loses power if `power` is set. A write that was in progress may have become
+  /// durable without being reported. Returns how many writes were lost.
   func crash(power: Bool, random: inout RandomSource) -> Int {
     let kept = random.below(raftInFlight.count + 1)
     var lost = raftInFlight.count - kept + bootstrapInFlight.count
@@ -164,7 +164,7 @@ final class VirtualDisk: LogReader {
     case bootstrap(WireError)
   }
 
-  /// What a server finds at its start.
+  /// What a server reads at startup.
   func restored() throws(Damage) -> ServerRestoredState {
     var result = ServerRestoredState()
     var bounds: ClosedRange<LogIndex>?

@@ -1,6 +1,6 @@
 import Base
 
-/// One TCP connection of the virtual network. Bytes of one direction arrive in order, cut into any pieces.
+/// One TCP connection of the virtual network. Bytes in each direction arrive in order, in arbitrary chunks.
 final class VirtualStream {
   enum Side { case dialer, acceptor }
 
@@ -14,7 +14,7 @@ final class VirtualStream {
     case end(StreamEnd)
   }
 
-  /// One end, and what is on its way to it.
+  /// One end, and the data in flight to it.
   struct Half {
     let agent: Int
     let life: Int
@@ -24,7 +24,7 @@ final class VirtualStream {
     var head = 0
     /// Nothing sent later arrives before this.
     var lastDue = Instant.start
-    /// A part was not acknowledged: the sender tries again then, and nothing passes before.
+    /// A segment was not acknowledged: the sender retransmits at this time, and nothing passes until then.
     var retryAt: Instant?
     var retries = 0
     var isPaused = false
@@ -35,13 +35,13 @@ final class VirtualStream {
       case open
       /// The owner is done with it: what arrives is read and thrown away.
       case closed
-      /// Gone: what arrives is answered by a reset.
+      /// Gone: what arrives is answered with a reset.
       case reset
     }
 
     var next: Item? { head < queue.count ? queue[head] : nil }
 
-    /// When what is not acknowledged is sent again.
+    /// When unacknowledged data is retransmitted.
     mutating func retransmit(at now: Instant) -> Instant {
       if let retryAt, retryAt > now { return retryAt }
       let due = now + Simulation.retransmission * (1 << min(retries, Simulation.retransmissionDoublingsMax))
@@ -63,7 +63,7 @@ final class VirtualStream {
   let target: SocketAddress
   let dialUntil: Instant
   var dialAttempts = 0
-  /// Until the dialer knows how its dial ended.
+  /// Until the dialer knows the result of its dial.
   var isDialing = true
   /// Sent before the dial succeeded.
   var early: [Item] = []

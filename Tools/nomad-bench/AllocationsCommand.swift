@@ -8,7 +8,7 @@ import Wire
 /// `nomad-bench allocations`: checks that a datagram allocates no memory in steady state.
 struct AllocationsCommand {
   static let command = Command(
-    "nomad-bench allocations", synopsis: "Count allocations of a pool member for gossip without news",
+    "nomad-bench allocations", synopsis: "Count a member's memory allocations for gossip without news",
     help: """
       Counts the memory allocations of a pool member for gossip packets without news.
       Exits 1 if there are any. Only an optimised build can pass.
@@ -78,7 +78,7 @@ struct AllocationsCommand {
       machine.handleDatagram(alive(number).bytes, from: source, at: now, effects: &effects)
     }
     machine.handleDatagram(accusation().bytes, from: source, at: now, effects: &effects)
-    // Long enough to finish all broadcasts, but not for the suspicion to end.
+    // Long enough to finish all broadcasts, but not for the suspicion to expire.
     for _ in 0..<400 {
       now = now + .milliseconds(10)
       if let deadline = machine.deadline, deadline <= now { machine.handleTimeout(at: now, effects: &effects) }

@@ -37,12 +37,12 @@ struct FormCommand {
       Option("timeout", .duration, "<duration>", default: "60s", "Time limit for each step of a round."),
       Option(
         "poll", .duration, "<duration>", default: "3ms",
-        "Pause between an answer and the next request to the same agent."),
+        "Delay between a response and the next request to the same agent."),
       Option(
         "json", .string, "<file>",
         "Write the result as JSON to this file; - writes to standard output, without the table."),
-      Option("median-budget", .duration, "<duration>", "Fail if the median time to agreement is longer."),
-      Option("worst-budget", .duration, "<duration>", "Fail if the longest time to agreement is longer."),
+      Option("median-budget", .duration, "<duration>", "Fail if the median time to agreement exceeds this."),
+      Option("worst-budget", .duration, "<duration>", "Fail if the longest time to agreement exceeds this."),
       Option(
         "resident-budget", .decimal, "<megabytes>",
         "Fail if an idle server's resident memory exceeds this many megabytes (10^6 bytes)."),

@@ -26,7 +26,7 @@ struct FormPlan {
   var clients: Int
   var expect: Int
   var join: JoinList
-  /// Start the first server, the one of `JoinList.known`, after the others.
+  /// Start the first server, the one used by `JoinList.known`, after the others.
   var knownLast: Bool
   var stagger: Interval
   var failover: Bool
@@ -55,7 +55,7 @@ struct FormPlan {
     retryInterval = flags.ifGiven("retry-interval", flags.string)
     extraConfiguration = try flags.ifGiven("extra-config", flags.string).map { try FileText.read($0) } ?? ""
     guard expect <= servers else {
-      throw FlagError.misuse("-expect is larger than -servers, so that no cluster would form")
+      throw FlagError.misuse("-expect is larger than -servers, so no cluster would form")
     }
     if failover, servers < 3 { throw FlagError.misuse("-failover needs at least 3 servers to keep a quorum") }
   }

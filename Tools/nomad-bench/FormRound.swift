@@ -32,7 +32,7 @@ final class FormRound {
     var process: ChildProcess
     var log: String
     var number: Int
-    /// The last leader that it named.
+    /// The last leader that it reported.
     var leader: String?
   }
 
@@ -157,7 +157,7 @@ final class FormRound {
     }
   }
 
-  /// Waits, but still notices signals and agents that end.
+  /// Waits, but still notices signals and agents that exit.
   private func pause(_ length: Interval) throws {
     let end = MonotonicClock.now() + length
     while MonotonicClock.now() < end {

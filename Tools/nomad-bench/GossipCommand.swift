@@ -16,10 +16,12 @@ struct GossipCommand {
       to this one; and the programs given with -peer. Those must answer memberlist pings
       from anyone on the address and port that replace {host} and {port} in the command.
       Ratios compare the medians of the rounds. "CPU us" is the time that a peer's main thread
-      spends on one ping; with -outstanding 1, that is the cost of a whole turn.
+      spends on one ping; with -outstanding 1, that is the cost of a whole turn. Add -pause
+      to let the caches go cold between turns, as they do on an idle server.
       """,
     options: [
       Option("outstanding", .integer(1...256), "<n>", default: "64", "Number of pings in flight."),
+      Option("pause", .duration, "<duration>", default: "0s", "Time to wait between an ack and the next ping."),
       Option("duration", .duration, "<duration>", default: "2s", "Time of each measurement."),
       Option("rounds", .integer(1...100_000), "<n>", default: "5", "Number of measurements per peer."),
       Option("peer", .strings, "<name>=<command>", "Another peer to measure. Repeatable."),
@@ -122,7 +124,8 @@ struct GossipCommand {
 
   private func ping(_ address: SocketAddress, for length: Interval) throws -> cbench_result {
     var result = cbench_result()
-    let code = unsafe cbench_ping("\(address.host)", address.port, outstanding, length.seconds, &result)
+    let pause = UInt64(clamping: flags.duration("pause").nanoseconds)
+    let code = unsafe cbench_ping("\(address.host)", address.port, outstanding, length.seconds, pause, &result)
     guard code == 0 else { throw HarnessError.system("ping \(address)", "error \(-code)") }
     return result
   }

@@ -19,19 +19,19 @@ final class HTTPLoad {
   private let probe: HTTPCaller
   private var probedAt = Instant.start
   private let end: Instant
-  private let chore: (interval: Interval, run: () throws -> Void)
-  private var choreAt: Instant
+  private let upkeep: (interval: Interval, run: () throws -> Void)
+  private var nextUpkeep: Instant
 
-  /// `chore` runs at that interval while answers are awaited.
-  init(_ address: SocketAddress, limit: Interval, every interval: Interval, chore: @escaping () throws -> Void) {
+  /// `upkeep` runs at that interval while responses are pending.
+  init(_ address: SocketAddress, limit: Interval, every interval: Interval, upkeep: @escaping () throws -> Void) {
     callers = (0..<16).map { _ in HTTPCaller(to: address) }
     probe = HTTPCaller(to: address)
     end = MonotonicClock.now() + limit
-    self.chore = (interval, chore)
-    choreAt = MonotonicClock.now() + interval
+    self.upkeep = (interval, upkeep)
+    nextUpkeep = MonotonicClock.now() + interval
   }
 
-  /// The answers, in the order of their arrival. Throws if one is an error. Stalls are measured for at least `time`.
+  /// Returns the responses in order of arrival. Throws if one is an error. Stalls are measured for at least `time`.
   @discardableResult
   func ask(_ requests: [Request], watchingFor time: Interval = .zero) throws -> [JSON] {
     let earliest = MonotonicClock.now() + time
@@ -59,9 +59,9 @@ final class HTTPLoad {
   }
 
   private func startWhatIsDue() throws {
-    if choreAt <= MonotonicClock.now() {
-      try chore.run()
-      choreAt = MonotonicClock.now() + chore.interval
+    if nextUpkeep <= MonotonicClock.now() {
+      try upkeep.run()
+      nextUpkeep = MonotonicClock.now() + upkeep.interval
     }
     guard MonotonicClock.now() - probedAt > .milliseconds(2) else { return }
     probedAt = MonotonicClock.now()

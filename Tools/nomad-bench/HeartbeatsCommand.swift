@@ -10,7 +10,7 @@ import State
 /// and consensus have to wait for it. Uses no network and no disk.
 struct HeartbeatsCommand {
   static let command = Command(
-    "nomad-bench heartbeats", synopsis: "Measure a leader's work for very many clients, without network and disk",
+    "nomad-bench heartbeats", synopsis: "Measure a leader's load with many clients, without network or disk",
     help: """
       Clients register, send heartbeats, are taken over by a new leader, and fall silent
       all at once. Prints how long each step takes and how long its longest turn is, during
@@ -18,7 +18,7 @@ struct HeartbeatsCommand {
       """,
     options: [
       Option("nodes", .integer(1...1_000_000), "<n>", default: "100000", "Number of clients."),
-      Option("turn-budget", .duration, "<duration>", "Fail if a turn is longer."),
+      Option("turn-budget", .duration, "<duration>", "Fail if a turn takes longer than this."),
     ])
 
   let flags: Flags

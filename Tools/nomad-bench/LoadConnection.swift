@@ -8,7 +8,7 @@ struct LoadConnection {
     /// The stream's ID in yamux.
     var id: UInt32 = 0
     var body: [UInt8] = []
-    /// An incomplete answer.
+    /// An incomplete response.
     var buffer: [UInt8] = []
     var sentAt = Instant.start
     var isBusy = false
@@ -18,7 +18,7 @@ struct LoadConnection {
     case success(stream: Int, sentAt: Instant)
     case failure(stream: Int, String)
     /// The server pushed a list with this many servers.
-    case told(servers: Int)
+    case pushed(servers: Int)
     /// The connection is no longer usable.
     case ended(String)
   }
@@ -91,7 +91,7 @@ struct LoadConnection {
           session.setTag(streams.count + inbound.count - 1, of: id)
         case .finished(let tag) where Int(tag) >= streams.count, .reset(let tag) where Int(tag) >= streams.count:
           break
-        case .finished, .reset, .goAway: return .ended("the server ended the session or a stream")
+        case .finished, .reset, .goAway: return .ended("the server closed the session or a stream")
         case .drained: break
         }
       } catch {
@@ -117,7 +117,7 @@ struct LoadConnection {
       RPCResponseHeader.encode(method: name, sequence: header.sequence, into: &output)
       output.packMapHeader(0)
       session.endData(place, of: inbound[stream].id, output: &output)
-      return .told(servers: change.servers.count)
+      return .pushed(servers: change.servers.count)
     } catch {
       return error == .truncated ? nil : .ended("cannot decode a call from the server: \(error)")
     }

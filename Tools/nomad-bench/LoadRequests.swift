@@ -12,8 +12,8 @@ struct LoadRequests {
   /// Whether the nodes accept pushed server lists over their connection.
   var takesPushes = false
   /// Whether the nodes have resources and a driver.
-  var takesWork = false
-  /// Whether the nodes pass for Nomad's own clients, whose tasks all get a signed identity.
+  var isSchedulable = false
+  /// Whether the nodes pose as Nomad's own clients, whose tasks all get a signed identity.
   var expectsIdentities = false
 
   init(_ method: LoadMethod, region: String) {
@@ -51,7 +51,7 @@ struct LoadRequests {
     return bytes
   }
 
-  /// Registers a made-up node with this class. Its status is down, so that servers expect no heartbeats.
+  /// Registers a fake node with this class. Its status is down, so that servers expect no heartbeats.
   func registration(number: Int, nodeClass: String) -> [UInt8] {
     var node = node(number)
     node.nodeClass = nodeClass
@@ -77,7 +77,7 @@ struct LoadRequests {
     ]
     if takesPushes { node.attributes.append(ServersChanged.attribute) }
     if expectsIdentities { node.attributes.append(NodeAttribute("nomad.revision", "0")) }
-    if takesWork {
+    if isSchedulable {
       (node.cpuShares, node.cores, node.memoryMB, node.diskMB) = (32_000, 8, 65_536, 1_000_000)
       node.network = NodeNetwork(device: "lo")
       node.network?.addresses = [.loopback]

@@ -6,8 +6,8 @@ import Server
 import State
 import Wire
 
-/// A server machine that is alone in its cluster, with a disk that finishes at once and a clock that only moves when
-/// told. Measures how long the turns of an event loop around it would take.
+/// A server machine that is alone in its cluster, with a disk that completes immediately and a manually advanced clock.
+/// Measures how long the turns of an event loop around it would take.
 struct ModelServer: ~Copyable {
   /// The number of requests that one read of a socket may contain.
   private static let requestsPerTurn = 256

@@ -7,8 +7,8 @@ struct PlaceCommand {
   static let command = Command(
     "nomad-bench place", synopsis: "Measure how fast a server places allocations",
     help: """
-      Registers made-up nodes, submits jobs, and waits until their evaluations are complete.
-      Meanwhile it keeps asking for the list of regions, to see how long the server stalls.
+      Registers fake nodes, submits jobs, and waits until their evaluations are complete.
+      Meanwhile it polls the list of regions to see how long the server stalls.
       The nodes run nothing, so use a server that can be wiped. Exits 1 unless every
       allocation is placed.
       """,
@@ -16,13 +16,15 @@ struct PlaceCommand {
       Option("address", .string, "<ip:port>", default: "127.0.0.1:4647", "The server's RPC address."),
       Option("http-port", .integer(1...65535), "<port>", default: "4646", "The server's HTTP port."),
       Option("region", .string, "<name>", default: "global", "The server's region."),
-      Option("nodes", .integer(1...20_000), "<n>", default: "1000", "Number of nodes; above 250, rounded up to 250s."),
+      Option(
+        "nodes", .integer(1...20_000), "<n>", default: "1000",
+        "Number of nodes; above 250, rounded up to a multiple of 250."),
       Option("jobs", .integer(1...100_000), "<n>", default: "1", "Number of jobs."),
-      Option("count", .integer(1...1_000_000), "<n>", default: "5000", "Allocations of each job."),
-      Option("spread", .string, "<attribute>", "Spread the allocations over this, such as node.unique.name."),
-      Option("signed", help: "The nodes pass for Nomad's own clients, so nomadd signs an identity for every task."),
-      Option("remove", help: "Then measure the stalls of a drain, a collection, and stopping and purging the jobs."),
-      Option("name", .string, "<prefix>", default: "bench", "Prefix of the jobs' IDs; use a new one for each run."),
+      Option("count", .integer(1...1_000_000), "<n>", default: "5000", "Number of allocations per job."),
+      Option("spread", .string, "<attribute>", "Spread the allocations over this attribute, such as node.unique.name."),
+      Option("signed", help: "Make the nodes pose as Nomad clients, so nomadd signs an identity for every task."),
+      Option("remove", help: "Then measure the stalls of a drain, a GC, and stopping and purging the jobs."),
+      Option("name", .string, "<prefix>", default: "bench", "Job ID prefix; use a new one for each run."),
       Option("limit", .duration, "<duration>", default: "10m", "Time limit."),
     ])
 
@@ -33,7 +35,7 @@ struct PlaceCommand {
       throw FlagError.misuse("-address must be an IP address with a port")
     }
     var requests = LoadRequests(.register, region: flags.string("region"))
-    requests.takesWork = true
+    requests.isSchedulable = true
     requests.expectsIdentities = flags.bool("signed")
     let nodes = try RPCLoad(target, requests: requests)
     defer { nodes.end() }
@@ -42,7 +44,7 @@ struct PlaceCommand {
     try nodes.open(connections: connections, streams: streams)
     try nodes.callOnce(.register)
     try nodes.callOnce(.heartbeat)
-    // Servers give 50 clients a second, and each at least 10 s.
+    // Servers scale the TTL for 50 heartbeats a second, with a minimum of 10 s.
     let api = HTTPLoad(
       SocketAddress(target.host, port: UInt16(flags.integer("http-port"))), limit: flags.duration("limit"),
       every: .seconds(max(8, Int64(connections * streams / 60)))
@@ -76,7 +78,7 @@ struct PlaceCommand {
     func measure(_ what: String, _ body: () throws -> Void) throws {
       api.longestStall = .zero
       try body()
-      // Some work goes on after the answer.
+      // Some work continues after the response.
       try api.ask([], watchingFor: .seconds(2))
       print("\(what): longest stall \(decimal(api.longestStall.milliseconds, places: 1)) ms")
     }

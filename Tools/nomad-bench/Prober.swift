@@ -15,7 +15,7 @@ final class Prober {
   private let pause: Interval
   private var targets: [Target] = []
 
-  /// `pause` is the time between an answer, or a refused dial, and the next request to the same agent.
+  /// `pause` is the time between a response, or a refused dial, and the next request to the same agent.
   init(pause: Interval) { self.pause = pause }
 
   /// Returns the number that identifies the agent in `ask` and `turn`.
@@ -24,7 +24,7 @@ final class Prober {
     return targets.count - 1
   }
 
-  /// Changes the request for one agent. A pending answer to an earlier one is dropped.
+  /// Changes the request for one agent. A pending response to an earlier one is dropped.
   func ask(_ number: Int, _ path: String?) {
     guard targets[number].path != path else { return }
     if targets[number].connection.awaitedEvents != 0 { targets[number].connection.disconnect() }
@@ -32,7 +32,7 @@ final class Prober {
     targets[number].due = .start
   }
 
-  /// Waits for up to 20 ms until something is ready or due; returns the complete answers by agent.
+  /// Waits for up to 20 ms until something is ready or due; returns the complete responses by agent.
   func turn() -> [(number: Int, answer: HTTPResponse)] {
     wait()
     var answers: [(Int, HTTPResponse)] = []
@@ -55,20 +55,20 @@ final class Prober {
   }
 
   private func wait() {
-    var questions: [pollfd] = []
+    var pollEntries: [pollfd] = []
     var wake = MonotonicClock.now() + .milliseconds(20)
     for target in targets where target.path != nil {
       let events = target.connection.awaitedEvents
       if events == 0 {
         wake = min(wake, target.due)
       } else {
-        questions.append(pollfd(fd: target.connection.descriptor, events: events, revents: 0))
+        pollEntries.append(pollfd(fd: target.connection.descriptor, events: events, revents: 0))
       }
     }
     let remaining = wake - MonotonicClock.now()
     guard remaining > .zero else { return }
     // Rounded up to milliseconds, the resolution of poll(2), to avoid a busy loop.
     let millis = Int32(remaining.milliseconds.rounded(.up))
-    unsafe poll(&questions, nfds_t(questions.count), millis)
+    unsafe poll(&pollEntries, nfds_t(pollEntries.count), millis)
   }
 }

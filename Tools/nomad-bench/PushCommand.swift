@@ -10,7 +10,7 @@ struct PushCommand {
       Starts three servers and connects clients that accept pushed server lists (100 from
       each address of 127.64.0.0/10) to the leader. Then starts a fourth server, which
       joins, and measures the time from the start of its process until every client has
-      been told about it.
+      been notified.
       """,
     options: [
       Option("clients", .integer(1...16_000), "<n>", default: "1", "Number of clients."),
@@ -36,7 +36,8 @@ struct PushCommand {
     let start = MonotonicClock.now()
     try group.start(3)
     try load.awaitServers(4, since: start)
-    let told = [0, 0.5, 1].map { decimal(load.times.quantile($0).milliseconds, places: 1) }
-    print("\(clients) clients: first told after \(told[0]) ms, half after \(told[1]) ms, all after \(told[2]) ms")
+    let times = [0, 0.5, 1].map { decimal(load.times.quantile($0).milliseconds, places: 1) }
+    print(
+      "\(clients) clients: first notified after \(times[0]) ms, half after \(times[1]) ms, all after \(times[2]) ms")
   }
 }

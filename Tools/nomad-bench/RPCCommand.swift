@@ -13,8 +13,8 @@ struct RPCCommand {
     "nomad-bench rpc", synopsis: "Measure the RPC port of one server",
     help: """
       ping, heartbeat and register call in a closed loop: every stream sends its next
-      request when it has the answer to the last one. heartbeat and register use one
-      made-up node per stream, so use a server that can be wiped. idle holds connections
+      request when it has the response to the last one. heartbeat and register use one
+      fake node per stream, so use a server that can be wiped. idle holds connections
       of clients that wait for work, 100 from each address of 127.64.0.0/10, and with
       -pid prints how much server memory they cost. Exits 1 if a call failed.
       """,
@@ -26,11 +26,11 @@ struct RPCCommand {
       Option(
         "duration", .duration, "<duration>", default: "10s",
         "Length of the measurement; for idle, how long to hold the connections."),
-      Option("warm-up", .duration, "<duration>", default: "1s", "Time before the measurement."),
+      Option("warm-up", .duration, "<duration>", default: "1s", "Warm-up time before the measurement."),
       Option("region", .string, "<name>", default: "global", "The server's region."),
       Option(
         "pid", .integer(1...Int(Int32.max)), "<pid>",
-        "The server's process ID, to measure its memory and processor time."),
+        "The server's process ID, to measure its memory and CPU time."),
       Option(
         "probe-disk", .string, "<directory>",
         "Directory on the servers' disk. Also measures how long one fdatasync takes there."),

@@ -111,7 +111,7 @@ final class RPCLoad: LoopDelegate {
 
   func wait(_ time: Interval) { _ = loop.run(self, within: time, until: { false }) }
 
-  /// Waits until every connection has been told about this many servers. Records the times since `start`.
+  /// Waits until every connection has been notified of this many servers. Records the times since `start`.
   func awaitServers(_ count: Int, since start: Instant) throws(LoadFailure) {
     awaited = (count, start)
     for position in lines.indices where lines[position].servers >= count { times.add(.zero) }
@@ -158,7 +158,7 @@ final class RPCLoad: LoopDelegate {
     if firstError == nil { firstError = error }
   }
 
-  // MARK: Events of the loop
+  // MARK: Loop events
 
   func connected(_ id: ConnectionID) {
     guard let position = positions[id] else { return }
@@ -181,7 +181,7 @@ final class RPCLoad: LoopDelegate {
           errors += 1
           note(error: text)
           finish(position, stream, name, now, &output)
-        case .told(let servers): note(servers: servers, position, now)
+        case .pushed(let servers): note(servers: servers, position, now)
         case .ended(let text): lost(position, text)
         }
       }

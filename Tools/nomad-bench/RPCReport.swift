@@ -31,7 +31,7 @@ struct RPCReport: Encodable {
   var errors = 0
   var firstError: String?
   var memory: Memory?
-  /// Processor time of the server per call.
+  /// The server's CPU time per call.
   var serverMicrosPerCall: Double?
   var disk: DiskProbe?
 
@@ -96,7 +96,7 @@ struct RPCReport: Encodable {
         "max      \(decimal(maxMillis, places: 3)) ms",
       ]
       if let serverMicrosPerCall {
-        lines.append("server   \(decimal(serverMicrosPerCall, places: 1)) us of processor time per call")
+        lines.append("server   \(decimal(serverMicrosPerCall, places: 1)) us of CPU time per call")
       }
       if let disk {
         lines.append(

@@ -5,7 +5,7 @@ import Scheduler
 import Wire
 import Workload
 
-/// How many allocations the scheduler places in a second: it alone, without log and clients.
+/// How many allocations the scheduler places per second on its own, without the log or clients.
 struct SchedulerCommand {
   static let command = Command(
     "nomad-bench scheduler", synopsis: "Measure how fast the scheduler alone places allocations",
@@ -41,7 +41,7 @@ struct SchedulerCommand {
   let nodes: Int
   let allocations: Int
 
-  /// `clock` tells the monotonic time.
+  /// `clock` returns the monotonic time.
   func run(_ kind: Kind, clock: () -> Instant) throws -> Result {
     var state = BenchState(nodes: nodes)
     var random = RandomSource(seed: 1)
@@ -56,7 +56,7 @@ struct SchedulerCommand {
       let plan = Scheduler.plan(evaluation, on: state, at: now, using: &random)
       result.time = result.time + (clock() - start)
       result.placed += plan.placed.count
-      for allocation in plan.placed { state.fleet.note(allocation, insteadOf: nil) }
+      for allocation in plan.placed { state.fleet.note(allocation, replacing: nil) }
     }
     return result
   }

@@ -52,7 +52,7 @@ final class ServerGroup {
 
   func end() { for index in servers.indices { kill(index) } }
 
-  /// Throws if a server has ended unexpectedly.
+  /// Throws if a server has exited unexpectedly.
   func check() throws {
     for server in servers {
       guard let end = server.process?.result else { continue }
@@ -60,7 +60,7 @@ final class ServerGroup {
     }
   }
 
-  /// Sends one request and waits for the answer; `nil` when there is none or its status is not 200.
+  /// Sends one request and waits for the response; `nil` when there is none or its status is not 200.
   func ask(_ index: Int, _ path: String, within limit: Interval = .seconds(10)) -> [UInt8]? {
     let caller = HTTPCaller(to: servers[index].settings.httpAddress)
     caller.send("GET", path)
@@ -70,8 +70,8 @@ final class ServerGroup {
       case .answered(let answer): return answer.status == 200 ? answer.body : nil
       case .failed: return nil
       case .waiting:
-        var question = pollfd(fd: caller.descriptor, events: caller.awaitedEvents, revents: 0)
-        unsafe poll(&question, 1, 20)
+        var pollEntry = pollfd(fd: caller.descriptor, events: caller.awaitedEvents, revents: 0)
+        unsafe poll(&pollEntry, 1, 20)
       }
     }
     return nil

@@ -7,9 +7,9 @@ struct WriteCommand {
   static let command = Command(
     "nomad-bench write", synopsis: "Write through all servers and print what was acknowledged",
     help: """
-      Registers made-up nodes named bench-<number> through every server until SIGTERM.
+      Registers fake nodes named bench-<number> through every server until SIGTERM.
       The class of a node is its version number, which grows. After SIGTERM, unfinished
-      writes are repeated until they are acknowledged. Then prints the last acknowledged
+      writes are retried until they are acknowledged. Then prints the last acknowledged
       version of each node, one "<number> <version>" per line. Exits 1 if that takes
       longer than -limit.
       """,

@@ -4,10 +4,10 @@ import RPC
 import Reactor
 import Wire
 
-/// Clients that register made-up nodes through every server, each with a growing version number, and remember what was
+/// Clients that register fake nodes through every server, each with a growing version number, and remember what was
 /// acknowledged.
 ///
-/// A write without an answer may still be carried out later. It is repeated unchanged until it is acknowledged, and its
+/// A write without a response may still be applied later. It is retried unchanged until it is acknowledged, and its
 /// node is never written again, so the stored version is never older than the acknowledged one.
 final class Writers: LoopDelegate {
   /// Longer than a server holds a request while there is no leader.
@@ -141,7 +141,7 @@ final class Writers: LoopDelegate {
         case .failure(let stream, let text):
           lines[position].streams[stream].isDoubtful = true
           lines[position].obstacle = text
-        case .told: break
+        case .pushed: break
         case .ended(let text):
           hasEnded = true
           lines[position].obstacle = text

@@ -7,14 +7,14 @@ struct MemberStream {
   var acceptor: Int
   var dialerID: ConnectionID
   var acceptorID: ConnectionID?
-  /// Bytes on their way, with the side that receives them.
+  /// Bytes in flight, with the side that receives them.
   var pending: [(bytes: [UInt8], toDialer: Bool)] = []
   var lastToDialer = Instant.start
   var lastToAcceptor = Instant.start
 }
 
 extension GossipNetwork {
-  /// TCP's first delay before it repeats a segment, or the first packet of a dial. The delay doubles.
+  /// TCP's initial retransmission timeout for a segment or a SYN. The delay doubles.
   static let segmentPause = Interval.milliseconds(200)
   static let dialPause = Interval.seconds(1)
   static let patience = 8

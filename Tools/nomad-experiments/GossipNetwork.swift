@@ -2,14 +2,14 @@ import Base
 import Gossip
 
 /// A virtual network with only gossip machines: two thousand members and minutes of gossip in seconds. All random
-/// values come from one seed, so a seed repeats a run exactly.
+/// values come from one seed, so a seed reproduces a run exactly.
 final class GossipNetwork {
   struct Rules {
     /// Share of datagrams lost everywhere.
     var loss = 0.0
     var latencyMin = Interval.microseconds(200)
     var latencyMax = Interval.milliseconds(1)
-    /// Time that a member takes for each packet that waits when its block ends. Packets that it does not reach before
+    /// Time that a member spends on each queued packet when its block ends. Packets that it does not reach before
     /// the next block keep waiting.
     var handlingTime = Interval.zero
     /// Bytes per second on a stream.

@@ -23,12 +23,12 @@ enum LifeguardTable {
 
   struct Grid: Sendable {
     var members: [Int]
-    /// Milliseconds, as far as the values of the paper's authors are remembered.
+    /// Milliseconds, as far as the paper's values can be recalled.
     let lengths: [Int64] = [128, 512, 2048, 8192, 16384, 32768]
     let gaps: [Int64] = [1, 4, 16, 64, 256, 1024, 4096, 16384]
     /// Whether to use only every second pair of lengths and gaps, as on a chessboard.
     var isChequered = false
-    /// For the detection time: how many members crash at once.
+    /// For the detection time: how many members crash at the same time.
     var crashes: [Int]
     /// How often each number is tried.
     var trials: Int
@@ -251,7 +251,7 @@ enum LifeguardTable {
       if let healthy = band.healthy {
         report.check(
           "\(band.name): FP-, % of SWIM's", shares[index].healthy ?? .nan, healthy,
-          isTold: sums[0].healthy >= enoughEvents)
+          isConclusive: sums[0].healthy >= enoughEvents)
       }
     }
     // From the most false positives to the fewest. Up to three standard deviations of a count may be chance.

@@ -18,8 +18,8 @@ struct LifeguardVariant: Sendable {
   var alpha = 5
   /// Whether a member that finds a suspect in an exchanged list counts as one more accuser, as in memberlist.
   var isHearsayHeard = true
-  /// Our server: news is sent at once, members exchange lists while the pool grows, a member that was marked dead is
-  /// told so, and there is one thread, so that a block stops the whole process instead of only its traffic.
+  /// Our server: news is sent immediately, members exchange lists while the pool grows, a member that was marked dead
+  /// is notified, and there is one thread, so that a block stops the whole process instead of only its traffic.
   var isImproved = false
   var paper: Shares?
 

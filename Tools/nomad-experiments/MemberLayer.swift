@@ -52,7 +52,7 @@ struct MemberLayer: GossipLayer {
     hear(bytes.copy())
   }
 
-  /// Passes on an event when it is heard for the first time.
+  /// Rebroadcasts an event when it is heard for the first time.
   mutating func hear(_ event: [UInt8]) {
     hasHeardEvent = true
     events.add([GossipMessageKind.user.rawValue] + event)

@@ -1,7 +1,7 @@
 import Base
 import Gossip
 
-/// N1: servers of one region in the pool of all regions. How soon is a dead one noticed, and is a slow one left alone?
+/// N1: servers of one region in the pool of all regions. How soon is a dead one detected, and is a slow one left alone?
 enum NeighbourDetection {
   struct Outcome: Sendable {
     /// From the crash until the first, and until every other server has marked it.
@@ -13,7 +13,7 @@ enum NeighbourDetection {
   /// The fault of a trial.
   enum Trouble: Sendable {
     case crash
-    /// One process stops for this time, then continues, again and again.
+    /// One process stops for this time, then resumes, repeatedly.
     case stalls(Interval)
     /// Datagrams and segments are lost everywhere.
     case loss(Double)

@@ -11,7 +11,7 @@ import Glibc
       failure.
       """,
     options: [
-      Option("quick", help: "Run fewer trials and smaller pools: enough to notice a regression."),
+      Option("quick", help: "Run fewer trials and smaller pools: enough to catch a regression."),
       Option("seed", .integer(0 ... .max), "<n>", default: "1", "Random seed."),
       Option("only", .string, "<names>", "Run only these experiments, such as S1,S4. Default: all"),
       Option("largest", .integer(1 ... .max), "<n>", "Skip pools with more members than this."),

@@ -16,7 +16,7 @@ enum RaftElections {
   }
 
   enum Rules: Sendable {
-    /// Pre-votes come first, and a candidate that meets a higher term draws a new timeout.
+    /// Pre-votes come first, and a candidate that sees a higher term draws a new timeout.
     case ours
     /// Neither of these two rules.
     case paper

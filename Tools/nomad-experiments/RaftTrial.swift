@@ -26,14 +26,14 @@ struct RaftTrial {
     mutating func call(_ body: (inout RaftNode, inout Effects) -> Void) { body(&node, &effects) }
   }
 
-  private enum Happening {
+  private enum Event {
     case wake(Int)
     case connected(Int, ConnectionID, ok: Bool)
     case bytes(Int, ConnectionID, [UInt8])
   }
 
   private var servers: [Server] = []
-  private var queue: [(time: Instant, order: Int, what: Happening)] = []
+  private var queue: [(time: Instant, order: Int, event: Event)] = []
   private var order = 0
   private var now = Instant.start
   private var random: RandomSource
@@ -93,15 +93,15 @@ struct RaftTrial {
     let end = crash + RaftElections.limit
     while let item = pop(), item.time < end {
       now = max(now, item.time)
-      handle(item.what)
+      handle(item.event)
       if servers.contains(where: { $0.node.role == .leader }) { return max(.zero, now - crash) }
     }
     return RaftElections.limit
   }
 
-  private mutating func handle(_ what: Happening) {
+  private mutating func handle(_ event: Event) {
     let now = now
-    switch what {
+    switch event {
     case .wake(let number):
       guard servers[number].wakeAt <= now else { return }
       servers[number].wakeAt = .distantFuture
@@ -181,13 +181,13 @@ struct RaftTrial {
     }
   }
 
-  private mutating func push(_ what: Happening, at time: Instant) {
+  private mutating func push(_ event: Event, at time: Instant) {
     order += 1
-    queue.append((time, order, what))
+    queue.append((time, order, event))
   }
 
   /// There are only a few events, so a heap is not worth it.
-  private mutating func pop() -> (time: Instant, order: Int, what: Happening)? {
+  private mutating func pop() -> (time: Instant, order: Int, event: Event)? {
     guard let first = queue.indices.min(by: { (queue[$0].time, queue[$0].order) < (queue[$1].time, queue[$1].order) })
     else { return nil }
     return queue.remove(at: first)
@@ -203,7 +203,7 @@ struct ElectionNetwork {
   init(broadcast: Interval) { longest = broadcast * 100 / 202 }
 }
 
-/// A disk that finishes at once.
+/// A disk that completes immediately.
 final class VirtualLog: LogReader {
   var entries: [LogEntry] = []
 

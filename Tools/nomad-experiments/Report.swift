@@ -33,14 +33,14 @@ struct Report: Sendable {
     }
   }
 
-  /// `isTold`: whether there were enough events for the value to be meaningful.
+  /// `isConclusive`: whether there were enough events for the value to be meaningful.
   mutating func check(
-    _ name: String, _ value: Double, _ band: ClosedRange<Double>, unit: String = "", isTold: Bool = true
+    _ name: String, _ value: Double, _ band: ClosedRange<Double>, unit: String = "", isConclusive: Bool = true
   ) {
     checks.append(
       Check(
         name: name, band: "\(number(band.lowerBound)) to \(number(band.upperBound))\(unit)",
-        value: number(value) + unit, passes: isTold ? band.contains(value) : nil))
+        value: number(value) + unit, passes: isConclusive ? band.contains(value) : nil))
   }
 
   var markdown: String {

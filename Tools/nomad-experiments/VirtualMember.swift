@@ -15,7 +15,7 @@ struct VirtualMember {
   var blockedUntil = Instant.start
   /// Until this time the member handles packets that were waiting.
   var busyUntil = Instant.start
-  /// Loops that hang in their first send since the block began.
+  /// Loops that have been stuck in their first send since the block began.
   var hanging: GossipActivities = []
   /// Until this time no timer runs.
   var stalledUntil = Instant.start

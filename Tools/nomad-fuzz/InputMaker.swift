@@ -142,8 +142,8 @@ struct InputMaker {
     var plain = bytes
     if padded {
       let pad = 16 - plain.count % 16
-      let told = random.below(4) == 0 ? random.below(256) : pad
-      plain += [UInt8](repeating: UInt8(told), count: pad)
+      let claimed = random.below(4) == 0 ? random.below(256) : pad
+      plain += [UInt8](repeating: UInt8(claimed), count: pad)
     } else if random.below(30) == 0 {
       plain = []
     }

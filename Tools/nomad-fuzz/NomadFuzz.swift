@@ -10,7 +10,7 @@ import Harness
     help: """
       Three members receive the inputs in turn: one without encryption, one with it, and
       one with encryption and a label. The limits of all tables are checked after every
-      input; a violation or a crash ends the program. The same seed gives the same inputs.
+      input; a violation or a crash stops the program. The same seed gives the same inputs.
       Exits 1 if memory grows by more than -growth after the first tenth.
       """,
     options: [
@@ -69,7 +69,7 @@ import Harness
     }
     report(done, start, targets)
     let grown = Self.residentKilobytes() - (settled ?? 0)
-    print("no crash; memory grew by \(grown) kB after the first tenth; repeat it with -seed \(seed) -inputs \(done)")
+    print("no crash; memory grew by \(grown) kB after the first tenth; reproduce with -seed \(seed) -inputs \(done)")
     guard grown <= flags.integer("growth") * 1024 else { throw ExitStatus(1) }
   }
 

@@ -58,7 +58,7 @@ extension Stage {
   }
 }
 
-/// The statistics of several runs, added up.
+/// The combined statistics of several runs.
 enum RunTotals: Sendable, CustomStringConvertible {
   case raft(SimulationReport)
   case agents(SimulationStatistics)

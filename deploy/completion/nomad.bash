@@ -1,2 +1,2 @@
-# Completion of nomad in bash. The program completes its own command line.
+# Bash completion for nomad. The program completes its own command line.
 complete -C nomad nomad

@@ -1,5 +1,5 @@
 #compdef nomad
-# Completion of nomad in zsh. The program completes its own command line.
+# Zsh completion for nomad. The program completes its own command line.
 local -a candidates
 candidates=("${(@f)$(COMP_LINE="${(j: :)words[1,CURRENT]}" nomad)}")
 compadd -a candidates

@@ -1,4 +1,4 @@
-# Completion of nomadd in bash: its options, and files after them.
+# Bash completion for nomadd: its options, and files after them.
 _nomadd() {
   local word=${COMP_WORDS[COMP_CWORD]} dashes
   dashes=${word%%[!-]*}

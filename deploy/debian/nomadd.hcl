@@ -1,4 +1,4 @@
-# Configuration of nomadd. The agent reads all *.hcl and *.json files in this directory, in order.
+# nomadd configuration. The agent reads all *.hcl and *.json files in this directory, in order.
 #
 # Uncomment one block, fill in an address, and run: systemctl enable --now nomadd
 # With the client block, the unit is nomadd-client instead.

@@ -12,12 +12,12 @@ data_dir = "/var/lib/nomad"
 # Address to listen on, or a template such as {{ GetInterfaceIP "eth0" }}.
 bind_addr = "10.0.0.1"
 
-# Addresses of single services. HTTP accepts several, separated by spaces.
+# Addresses of individual services. HTTP accepts several, separated by spaces.
 addresses {
   http = "10.0.0.1 127.0.0.1"
 }
 
-# Addresses for other agents to use, with or without a port. Only needed behind address translation.
+# Addresses for other agents to use, with or without a port. Only needed behind NAT.
 advertise {
   http = "10.0.0.1"
   rpc  = "10.0.0.1"
@@ -33,7 +33,7 @@ ports {
 log_level = "INFO" # TRACE, DEBUG, INFO, WARN, ERROR, OFF
 log_json  = false
 
-# Leave the cluster on these signals instead of just stopping. Right for servers that are removed for good.
+# Leave the cluster on these signals instead of just stopping. Use it for servers that are being retired.
 leave_on_interrupt = false
 leave_on_terminate = false
 

@@ -50,10 +50,10 @@ def main():
     status = 0
     for part in wanted.part or PARTS:
         home = tempfile.mkdtemp(prefix="beside-")
-        # When this process ends for any reason, so does everything in the namespaces.
+        # When this process exits for any reason, so does everything in the namespaces.
         words = ["setpriv", "--pdeathsig", "KILL"]
         words += ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-        # The shell stays as process 1, and collects the orphans of killed agents.
+        # The shell stays as process 1, and reaps the orphans of killed agents.
         words += ["bash", "-c", '"$@"; exit', "bash", sys.executable, "-u", *sys.argv, "--play", part, home]
         has_failed = subprocess.call(words) != 0
         status |= has_failed

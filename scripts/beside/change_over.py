@@ -4,7 +4,7 @@ from region import Region
 
 
 def with_snapshots(site):
-    """As in a cluster that has run for long, a new server gets a snapshot instead of the log."""
+    """As in a long-running cluster, a new server gets a snapshot instead of the log."""
     site.has_short_logs = True
     run(site)
 

@@ -68,7 +68,7 @@ def follow(server, allocation):
         follower = server.begin(f"alloc logs -f {allocation}", output)
 
     def signal():
-        # Some versions begin at the end of the log and do not say when they are connected.
+        # Some versions start at the end of the log and do not report when they are connected.
         server.command(f"alloc signal -s SIGUSR1 {allocation}")
         if file.read_text().count("signalled") <= file.read_text().startswith(before) * before.count("signalled"):
             raise Failure(f"{server.name}: no new line in {file.read_text()!r}")

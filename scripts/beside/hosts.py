@@ -30,7 +30,7 @@ def expect_in(text, *parts):
 
 
 def eventually(attempt):
-    """Repeats `attempt` until it does not fail."""
+    """Retries `attempt` until it succeeds."""
     end = time.monotonic() + PATIENCE
     while True:
         try:
@@ -58,7 +58,7 @@ class Site:
             ip address add 10.0.0.254/24 dev switch""")
 
     def check(self, title, step, *arguments, since=(1, 1)):
-        """Runs one check, prints its line, and returns whether it has passed."""
+        """Runs one check, prints its line, and returns whether it passed."""
         if self.version < since:
             print(f"{self.part}: -       {title}: not in this version of Nomad")
             return True
@@ -92,7 +92,7 @@ class Site:
 
 def client_role(number, servers):
     # The command would ask the client directly for logs and files. With a closed port it has to ask a server.
-    # Nomad 1.11 measures its tasks only if it publishes the figures.
+    # Nomad 1.11 measures its tasks only if it publishes their metrics.
     return f"""
         advertise {{ http = "10.0.0.{number}:1" }}
         telemetry {{ publish_allocation_metrics = true }}
@@ -154,7 +154,7 @@ class Agent:
             raise Failure(f"{self.name}: {path}: {error}") from error
 
     def begin(self, line, output):
-        """Starts HashiCorp's command, addressed to this agent."""
+        """Runs HashiCorp's CLI against this agent."""
         environment = dict(PATH=os.environ["PATH"], NOMAD_ADDR=f"http://{self.address}:4646", NOMAD_REGION="global")
         return subprocess.Popen(["timeout", str(PATIENCE), self.site.nomad, *line.split()], env=environment, text=True,
                                 stdin=subprocess.PIPE, stdout=output, stderr=subprocess.STDOUT)

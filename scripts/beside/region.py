@@ -44,14 +44,14 @@ def job_file(name, kind="service", script=LASTING, group="", template="text"):
 
 
 def processes():
-    """The allocation of each task's process, by the number of the process."""
+    """The allocation of each task's process, by PID."""
     found = {}
     for path in pathlib.Path("/proc").glob("[0-9]*"):
         try:
             if (path / "cmdline").read_text().split("\0")[:2] == ["sleep", "999999"]:
                 found[int(path.name)] = (path / "environ").read_text().partition("NOMAD_ALLOC_ID=")[2][:36]
         except OSError:
-            pass  # It has just ended.
+            pass  # The process has just exited.
     return found
 
 

@@ -1,4 +1,4 @@
-"""Replays Nomad's recorded HTTP answers and events against nomadd, and says what differs.
+"""Replays Nomad's recorded HTTP responses and events against nomadd, and reports differences.
 
 Starts its own agents in private network and process namespaces, so that nothing outlives it. Fails on a difference
 that api_known.py does not list. Needs unshare, ip and busybox.
@@ -46,7 +46,7 @@ def main():
     options = parser.parse_args()
     program = os.path.abspath(os.path.join(options.bin, "nomadd"))
     if not os.access(program, os.X_OK):
-        parser.error(f"there is no {program}; build it, or name its directory with --bin")
+        parser.error(f"there is no {program}; build it, or pass its directory with --bin")
     if options.inside:
         replay, known = REPLAYS[options.only]
         name = options.only + ".jsonl"

@@ -1,4 +1,4 @@
-"""The cluster of the recordings: a server, two clients, and on request a server of another region."""
+"""The cluster of the recordings: a server, two clients, and optionally a server of another region."""
 import gzip
 import http.client
 import json
@@ -68,7 +68,7 @@ class Cluster:
         self.agents[name].wait()
 
     def ask(self, path, method="GET", body=None, headers=None, to="s1"):
-        """Returns the status (0 without an answer), the headers, and the body as JSON or else as text."""
+        """Returns the status (0 without a response), the headers, and the body as JSON or else as text."""
         connection = http.client.HTTPConnection(HOSTS[to], 4646, timeout=30)
         try:
             connection.request(method, path, body, headers or {})

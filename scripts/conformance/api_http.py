@@ -1,7 +1,7 @@
-"""Sends the recorded requests in their order.
+"""Sends the recorded requests in order.
 
-An answer agrees if the status, the content type and the names of Nomad's headers are the same, and an error has the
-same text. JSON must have the same members with the same types, and a list that is the whole answer the same length.
+A response agrees if the status, the content type and the names of Nomad's headers are the same, and an error has the
+same text. JSON must have the same members with the same types, and a top-level list the same length.
 Values are not compared: IDs, times and placements differ from run to run.
 """
 import json
@@ -51,7 +51,7 @@ def header_differences(wanted, got):
 
 
 def body_of(line):
-    """The recording shortens large bodies; they get their size back."""
+    """The recording truncates large bodies; this restores their size."""
     text = json.dumps(line["body"], ensure_ascii=False) if "body" in line else line.get("body_text", "")
     if cut := re.fullmatch(r"(.*)… \((\d+) bytes\)", text):
         task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/true"}}
@@ -89,7 +89,7 @@ class Replay:
         return re.sub(r"\b(\w+)(?:/|%2F)(dispatch|periodic)-#(\d+)", self.child, text)
 
     def learn(self, wanted, got):
-        """Notes which of our IDs stand where the recorded answer has placeholders."""
+        """Maps the placeholders in the recorded response to our IDs."""
         if isinstance(wanted, dict) and isinstance(got, dict):
             for name in {"EvalID", "Lock", "ID"} & wanted.keys() & got.keys():
                 self.learn(wanted[name], got[name])
@@ -119,7 +119,7 @@ class Replay:
         status, headers, got = self.cluster.ask(path, line["method"], body, line.get("request_headers"), agent)
         self.token = headers.get("X-Nomad-NextToken", "")
         if status == 200 and re.search("/(gc|restart|join|promote)", path):
-            time.sleep(2)  # These go on after their answer.
+            time.sleep(2)  # These continue after their response.
         if status != line["status"]:
             return [f"status {status}, not {line['status']}" + (f": {got!r:.150}" if status != 200 else "")]
         if line["method"] != "GET":

@@ -13,7 +13,7 @@ HTTP = [
     (
         [88, 182, 254, 312, 360, 418, 462, 510, 555, 601, 649, 1384, 1385],
         "^text 'No path to region ",
-        "`No path to region` goes on to name the known regions",
+        "`No path to region` also lists the known regions",
     ),
     (
         [428, 518, 519, 520, 521, 930, 1525],
@@ -22,13 +22,13 @@ HTTP = [
     ),
     ([191, 263, 321, 367], "^status 200", "an ID prefix may have an odd number of digits"),
     ([472, 474, 475], "^status 200", "filters on variables know `Path` and `Namespace`"),
-    ([1296, 1297, 1298, 1299, 1300, 1302], "^status 403", "web pages of other origins are refused"),
-    ([659, 1282, 1293], "^status 40[04], not 500", "the caller's mistake has the status that it has on other paths"),
+    ([1296, 1297, 1298, 1299, 1300, 1302], "^status 403", "cross-origin web pages are refused"),
+    ([659, 1282, 1293], "^status 40[04], not 500", "a caller's error has the same status as on other paths"),
     ([1261], "invalid signal", "an unknown signal is refused"),
     ([1323], "^text", "a long name is shortened in the error"),
-    ([1329, 1335], "index is extra", "a conflict about a lock has an index, like other conflicts"),
-    # Slips of Nomad.
-    ([443, 455, 458, 459, 460, 461, 1486], "^text", "Nomad's text has a stray letter, or a second text glued to it"),
+    ([1329, 1335], "index is extra", "a lock conflict has an index, like other conflicts"),
+    # Nomad bugs.
+    ([443, 455, 458, 459, 460, 461, 1486], "^text", "Nomad's message has a stray letter, or a second message appended"),
     ([801, 803, 1431], r"\.Objects is NoneType", "Nomad lists an unchanged scaling policy as edited, without fields"),
     ([1533], r"\.Children is dict|Summary\.g is extra", "Nomad drops empty counts when it reconciles summaries"),
     # Missing.
@@ -49,11 +49,11 @@ HTTP = [
         "recorded with jobs that the recording does not register",
     ),
     ([1461], "terminal deployment", "the deployment has finished before it is promoted a second time"),
-    ([205, 960, 961, 962, 1533], "entries", "where tasks run, and which have ended by then, depends on timing"),
+    ([205, 960, 961, 962, 1533], "entries", "where tasks run, and which have exited by then, depends on timing"),
     (
         EVALUATION_LISTS + [232, 267, 268, 271, 275, 277, 717, 720, 815],
         "entries",
-        "reports of health that came far apart got an evaluation each",
+        "health reports that came far apart got an evaluation each",
     ),
 ]
 
@@ -63,7 +63,7 @@ EVENTS = [
     (
         NODE_CHANGES + ["client agent killed", "client agent started", "node purged"],
         "(Deployment|Evaluation)/PlanResult is missing",
-        "Nomad writes the finished deployment of a system job again with every change of a node",
+        "Nomad writes the finished deployment of a system job again on every node change",
     ),
     (
         ["running job purged", "job purged", "garbage collected"],

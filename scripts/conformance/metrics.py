@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Counts the names of public dashboards (metrics.tsv) that a working cluster prints, with Nomad's types and labels.
+"""Counts the metrics of public dashboards (metrics.tsv) that a working cluster exports, with Nomad's types and labels.
 
-Two servers and a client run in a network of their own. The figures of control groups need root.
+Two servers and a client run in a private network namespace. The cgroup metrics need root.
 """
 import argparse
 import collections
@@ -17,7 +17,7 @@ import time
 import urllib.request
 
 NOT_IN_NOMAD = "Nomad does not print it either (1.1.2, and 2.0.5 as far as the corpus records it)"
-# The first pattern that fits a missing name, without `nomad_`, says why it is missing.
+# The first pattern that matches a missing name, without `nomad_`, explains why it is missing.
 KNOWN = {
     r"client_(allocations_start|allocated_iops|allocs_(cpu_usage|start_latency|terminal))": NOT_IN_NOMAD,
     r"nomad_(job_summary(_pending)?|leader_leadership_lost_total)|raft_boltdb_writeDuration": NOT_IN_NOMAD,
@@ -26,11 +26,11 @@ KNOWN = {
     r"runtime_(heap_objects|free_count|.*gc_.*)": "there is no garbage collector, and malloc does not count objects",
     r"nomad_(eval_(ack|create|dequeue)|rpc_plan_write|worker_(dequeue_eval|send_ack)|(plan|worker)_wait_for_index)":
         "the leader plans by itself: there are no workers that call it or wait for its state",
-    r"raft_fsm_enqueue": "committed entries are applied at once, without a queue",
-    r"raft_leader_oldestLogAge": "entries of the log carry no time",
+    r"raft_fsm_enqueue": "committed entries are applied immediately, without a queue",
+    r"raft_leader_oldestLogAge": "log entries carry no timestamp",
 }
 NODE = "node_id datacenter node_class node_pool node_status node_scheduling_eligibility"
-# Nomad's labels besides `host`, by the first pattern that fits.
+# Nomad's labels besides `host`, by the first pattern that matches.
 LABELS = {
     r"client_allocations_restart|nomad_job_summary_get_job_summary|client_consul_.*": "",
     r"client_allocs_.*": "job namespace task_group task alloc_id",

@@ -31,7 +31,7 @@ def options():
 
 
 def replay(machine, path, part, cases):
-    """Returns the number of differences that are not known."""
+    """Returns the number of unknown differences."""
     player = part.Player(machine, path)
 
     def play(case):

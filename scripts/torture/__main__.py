@@ -20,8 +20,8 @@ import traceback
 def options():
     parser = argparse.ArgumentParser(prog="torture", description=__doc__.splitlines()[0])
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 32))
-    parser.add_argument("--minutes", type=float, default=10, help="start no round after this time")
-    parser.add_argument("--rounds", type=int, default=1_000_000, help="largest number of rounds")
+    parser.add_argument("--minutes", type=float, default=10, help="do not start a round after this time")
+    parser.add_argument("--rounds", type=int, default=1_000_000, help="maximum number of rounds")
     parser.add_argument("--round", type=int, help="run only the round with this number")
     parser.add_argument("--beside", type=int, default=4, help="number of clusters that run in parallel")
     parser.add_argument("--faults", type=lambda text: text.split(","), help="use only these faults, such as kill,cut")
@@ -32,13 +32,13 @@ def options():
 
 
 def begin(number, directory, wanted):
-    """Starts a round in the first process of new namespaces: when it ends, all their other processes end too."""
+    """Starts a round in the first process of new namespaces: when it exits, all their other processes die too."""
     home = os.path.join(directory, f"round-{number}")
     os.makedirs(home)
-    # When this process ends for any reason, so does the round.
+    # When this process exits for any reason, so does the round.
     words = ["setpriv", "--pdeathsig", "KILL"]
     words += ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    # The shell stays as process 1, and collects the orphans of killed clients.
+    # The shell stays as process 1, and reaps the orphans of killed clients.
     words += ["bash", "-c", '"$@"; exit', "bash"]
     words += [sys.executable, os.path.dirname(os.path.abspath(__file__)), "--play", home]
     words += ["--seed", str(wanted.seed), "--round", str(number), "--bin", os.path.abspath(wanted.bin)]
@@ -54,7 +54,7 @@ def play(wanted):
     from cluster import run
     run("mount", "-t", "tmpfs", "run", "/run")
     os.mkdir("/run/netns")
-    # libfaketime names its shared memory by process number, and other rounds have the same numbers.
+    # libfaketime names its shared memory by PID, and other rounds have the same PIDs.
     run("mount", "-t", "tmpfs", "shm", "/dev/shm")
     # The control groups of tasks would outlast the round.
     if os.path.isdir("/sys/fs/cgroup"):

@@ -8,7 +8,7 @@ import tarfile
 import time
 
 QUIET_SECONDS = 3
-# Share of one processor. Gossip, heartbeats and Raft among a few agents need less than a hundredth.
+# Fraction of one core. Gossip, heartbeats and Raft among a few agents need less than a hundredth.
 IDLE_SHARE = 0.05
 FILES_MAX, FILES_OF_PROCESS = 100, 6
 # Repetitions of one log line in one round.
@@ -94,7 +94,7 @@ def lost_writes(server, acknowledged):
 
 
 def unrest(cluster):
-    """Returns what still changes although nothing happens."""
+    """Returns what still changes while the cluster is idle."""
     before = [(one.statistics("raft"), one.usage()[0], log_size(one)) for one in cluster.hosts]
     time.sleep(QUIET_SECONDS)
     for host, (raft, seconds, size) in zip(cluster.hosts, before):
@@ -133,7 +133,7 @@ def excess(cluster):
     """Returns the agent whose log lines, memory or open files exceed what it can need."""
     resident_max = RESIDENT_MAX + RESIDENT_OF_NODE * cluster.nodes
     for host in cluster.hosts:
-        # With a log of a few entries, a slow follower needs one snapshot after the other while the writes last.
+        # With a log of a few entries, a slow follower needs one snapshot after another while the writes last.
         if flood := repeated_line(host, 0, FLOOD, progress=r"installing snapshot: index=\d+"):
             return f"{host.name} said {flood}"
         _, resident, files = host.usage()

@@ -84,7 +84,7 @@ class Host:
             self.process = None
 
     def stop(self, number, *allowed):
-        """Asks the agent to end. It should end with one of these statuses."""
+        """Asks the agent to stop. It should exit with one of these statuses."""
         if not self.runs:
             return
         self.thaw()
@@ -98,11 +98,11 @@ class Host:
             if status not in allowed:
                 self.cluster.find(f"{self.name} ended with {status} after signal {number}")
         except subprocess.TimeoutExpired:
-            self.cluster.find(f"{self.name} did not end within 30 s after signal {number}")
+            self.cluster.find(f"{self.name} did not exit within 30 s after signal {number}")
         self.kill()
 
     def is_ending(self):
-        """Whether it still runs, although it has said that it cannot go on."""
+        """Whether it is still running although it has logged a fatal error."""
         with open(self.log, "rb") as log:
             log.seek(self.log_start)
             return self.runs and b"shutting down" in log.read()
@@ -128,7 +128,7 @@ class Host:
         return [int(word) for word in subprocess.check_output(["ip", "netns", "pids", self.machine]).split()]
 
     def power_off(self):
-        """Ends the agent and its tasks."""
+        """Kills the agent and its tasks."""
         self.kill()
         while numbers := self.processes():
             for number in numbers:
@@ -199,7 +199,7 @@ class Host:
         return ((self.ask("/v1/agent/self") or {}).get("stats") or {}).get(group) or {}
 
     def usage(self):
-        """Returns the agent's processor seconds, its own kilobytes (without mapped files) and its open files."""
+        """Returns the agent's CPU seconds, its own kilobytes (without mapped files) and its open files."""
         number = self.process.pid
         with open(f"/proc/{number}/stat") as file:
             fields = file.read().rsplit(")", 1)[1].split()
@@ -220,7 +220,7 @@ class Cluster:
             "raft_snapshot_threshold": draw.choice([8, 64, 256, 1024, 4096, None]),
             "raft_snapshot_interval": draw.choice(['"50ms"', '"1s"', '"5s"', None]),
             "raft_trailing_logs": draw.choice([1, 16, 128, 1024, None]),
-            # Nodes that are down are removed after this time. Those of the writers must stay, whatever the clocks say.
+            # Nodes that are down are removed after this time. Those of the writers must stay, regardless of the clocks.
             "node_gc_threshold": '"1000000h"',
         }
         self.uptime = draw.choice([0, 0, 1_000_000, 100_000_000])
@@ -283,14 +283,14 @@ class Cluster:
         return (running or self.servers)[0]
 
     def watch(self):
-        """Checks that no agent has ended by itself, unless its disk was full."""
+        """Checks that no agent has exited unexpectedly, unless its disk was full."""
         for host in self.hosts:
             status = host.process.poll() if host.process else None
             if status is None:
                 continue
             self.say(f"{host.name} has ended with {status}")
             if status < 0 or not host.may_end:
-                self.find(f"{host.name} ended by itself with {status}")
+                self.find(f"{host.name} exited unexpectedly with {status}")
             host.process = None
 
     # Writes

@@ -28,7 +28,7 @@ def restart(cluster, draw):
     yield draw.uniform(0, 3)
     for server in draw.sample(cluster.servers, len(cluster.servers)):
         cluster.say(f"stop {server.name}")
-        # Nomad's exit status for an agent that ends without leaving.
+        # Nomad's exit status for an agent that stops without leaving.
         server.stop(signal.SIGINT, 1)
     for server in draw.sample(cluster.servers, len(cluster.servers)):
         cluster.say(f"start {server.name}")
@@ -90,7 +90,7 @@ def loss(cluster, draw):
 
 
 def full_disk(cluster, draw):
-    """Fills one server's disk for a while. The server may end; it is started again when there is space."""
+    """Fills one server's disk for a while. The server may exit; it is restarted when there is space."""
     yield draw.uniform(0, 3)
     victim = draw.choice(cluster.servers)
     victim.may_end = True

@@ -13,13 +13,13 @@ from jobs import Operator
 FORM_LIMIT = 60
 HISTORY_LIMIT = 40
 HEAL_LIMIT = 90
-# A replaced machine is missed when its heartbeat is overdue, and only then do its allocations move.
+# A replaced machine is noticed when its heartbeat is overdue, and only then do its allocations move.
 JOBS_LIMIT = 180
 QUIET_LIMIT = 60
 
 
 def play(seed, number, directory, programs, wanted):
-    """Runs round `number` of `seed` and returns the cluster with its story and findings."""
+    """Runs round `number` of `seed` and returns the cluster with its history and findings."""
     draw = random.Random(f"{seed}/{number}")
     cluster = Cluster(draw, directory, programs)
     cluster.operator = Operator(cluster, random.Random(f"{seed}/{number}/jobs"))

@@ -45,7 +45,7 @@ def check_records(cluster, server):
         if mark not in job.variable.allowed:
             raise Defect(f"{server.name} has {job.path} = {mark}, not one of {job.variable.allowed}")
         if job.name not in names:
-            # When the clock jumps ahead, a stopped job is old enough to be collected.
+            # When the clock jumps ahead, a stopped job is old enough to be garbage collected.
             if not any(one is None or (one.is_stopped and cluster.has_false_clocks) for one in job.allowed):
                 raise Defect(f"{server.name} has lost {job.name}")
             continue
@@ -68,7 +68,7 @@ def tasks(host):
                 lines = pathlib.Path(f"/proc/{number}/environ").read_text(errors="replace").split("\0")
                 found += [dict(line.partition("=")[::2] for line in lines)] if lines[0] else []
         except OSError:
-            pass  # It has just ended.
+            pass  # The process has just exited.
     return found
 
 
@@ -77,7 +77,7 @@ def check_work(cluster, server):
     for one in live:
         expect(f"{one['Name']} ({one['ID']})", (one["DesiredStatus"], one["ClientStatus"]), ("run", "running"))
         if one["NodeName"] not in [client.name for client in cluster.clients]:
-            raise Defect(f"{one['Name']} is on {one['NodeName']}, which is no machine")
+            raise Defect(f"{one['Name']} is on {one['NodeName']}, which is not a known machine")
     processes = {}
     for client in cluster.clients:
         processes[client] = tasks(client)
@@ -101,7 +101,7 @@ def check_job(cluster, server, job, processes):
         file = pathlib.Path(process["NOMAD_TASK_DIR"], "mark")
         expect(file, file.exists() and file.read_text(), mark)
     status = (server.ask(f"/v1/job/{job.name}/deployment?stale") or {}).get("Status", "successful")
-    # When the clock jumps ahead, a deployment misses its deadline and rightly stays where it is.
+    # When the clock jumps ahead, a deployment misses its deadline and correctly stays where it is.
     if status == "failed" and cluster.has_false_clocks:
         return
     current = version(read(server, f"job/{job.name}"))

@@ -6,7 +6,7 @@ import threading
 import urllib.error
 import urllib.request
 
-# The writers' made-up nodes are in another one, and so get no allocations.
+# The writers' fake nodes are in another one, and so get no allocations.
 DATACENTER = "tasks"
 COMMAND = ["/bin/sleep", "999999"]
 JOBS_AT_ONCE, CHANGES_MAX = 3, 40
@@ -75,7 +75,7 @@ class Operator:
             while self.changes < CHANGES_MAX and not self.is_over.wait(self.draw.uniform(0, 0.5)):
                 if jobs := [job for job in self.jobs if not job.unanswered and not job.variable.unanswered]:
                     self.change(self.draw.choice(jobs[:JOBS_AT_ONCE]))
-        except Exception as error:  # Nobody else would notice the end of this thread.
+        except Exception as error:  # Nothing else would notice if this thread died.
             self.cluster.find(f"the operator failed: {error!r}")
 
     def change(self, job):

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs a web job on real agents through a rolling update and kill -9 of each: `scripts/workloads --bin .build/dist`.
 
-With --daily it plays scenarios of daily use, and with --measure it prints how fast a client starts tasks and what they
+With --daily it runs everyday scenarios, and with --measure it prints how fast a client starts tasks and what they
 cost it. Everything runs in namespaces of its own (network, processes, mounts), with a Docker engine of its own. Needs
 root and Debian's packages docker.io, containernetworking-plugins and busybox-static.
 """
@@ -21,7 +21,7 @@ from machine import Failure, Machine, isolate
 def options():
     parser = argparse.ArgumentParser(prog="workloads", description=__doc__.splitlines()[0])
     parser.add_argument("--bin", default=".build/dist", help="directory of nomadd")
-    parser.add_argument("--daily", action="store_true", help="play scenarios of daily use instead")
+    parser.add_argument("--daily", action="store_true", help="run everyday scenarios instead")
     parser.add_argument("--command", metavar="PATH", help="the nomad command for those scenarios")
     parser.add_argument("--measure", action="store_true", help="measure speed and size instead")
     parser.add_argument("--nomad", metavar="PATH", help="use HashiCorp's program for the agents")

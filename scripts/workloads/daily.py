@@ -301,7 +301,7 @@ WITH_EACH_DRIVER = [batch_with_output, restarts_and_rescheduling, order_of_steps
 SIDE_BY_SIDE = [rolling_update_and_revert, automatic_revert, canary, scaling, dispatch, periodic, system_jobs, services,
                 failing_check_restarts, docker_ports_and_limits, artifact]
 ALONE = [drain_moves_the_disk, tasks_end_while_the_agent_is_away, all_servers_restart]
-# Nomad's clients end their tasks when the servers are empty.
+# Nomad's clients stop their tasks when the servers are empty.
 OURS_ONLY = [servers_are_rebuilt_from_a_backup]
 
 

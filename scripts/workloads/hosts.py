@@ -104,7 +104,7 @@ def rootless(machine):
 
 
 def unified(machine):
-    """A kernel that has given its controllers to cgroups v1 has none left here; then only the rest is tried."""
+    """A kernel that has given its controllers to cgroups v1 has none left here; then only the rest is tested."""
     root = pathlib.Path("/sys/fs/cgroup")
     if not (root / "cgroup.controllers").exists():
         shell(f"mount -t cgroup2 none {root}")

@@ -40,23 +40,23 @@ def wait(what, condition, seconds=60, pause=0.1, tolerated=OSError):
 
 
 def processes():
-    """The command line of each process, by its number."""
+    """The command line of each process, by PID."""
     found = {}
     for path in pathlib.Path("/proc").glob("[0-9]*"):
         try:
             found[int(path.name)] = (path / "cmdline").read_text().replace("\0", " ")
         except OSError:
-            pass  # It has just ended.
+            pass  # The process has just exited.
     return found
 
 
 def isolate():
     """Runs this script again in namespaces of its own, with `--play DIRECTORY`. Returns its exit code."""
     home = tempfile.mkdtemp(prefix="workloads-")
-    # When this process ends for any reason, so does everything in the namespaces.
+    # When this process exits for any reason, so does everything in the namespaces.
     words = ["setpriv", "--pdeathsig", "KILL"]
     words += ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    # The shell stays as process 1, and collects the orphans of killed agents.
+    # The shell stays as process 1, and reaps the orphans of killed agents.
     words += ["bash", "-c", '"$@"; exit', "bash", sys.executable, *sys.argv, "--play", home]
     status = subprocess.call(words)
     if status == 0:
@@ -90,7 +90,7 @@ class Machine:
               bootstrap_expect = {server_count}
               server_join {{ retry_join = {known} }}
             }}""") for number in range(1, server_count + 1)]
-        # Clients get no more rights than their systemd unit gives them.
+        # Clients get no more privileges than their systemd unit gives them.
         rights = "".join(",+" + name.lower() for name in re.findall(r"CAP_(\w+)", UNIT.read_text()))
         clients = [Agent(self, f"client{number}", 10 + number, f"""
             client {{

@@ -81,7 +81,7 @@ def run(machine, count, drivers):
         ours.append(first_answer(lambda: server.ask("jobs", web)))
         wait("its report", lambda: server.running(f"web{number}"))
         server.stop(f"web{number}")
-    print(f"first answer of a container, median of {ROUNDS}: {statistics.median(ours):.0f} ms after the job is "
+    print(f"first response from a container, median of {ROUNDS}: {statistics.median(ours):.0f} ms after the job is "
           f"submitted, {statistics.median(bare):.0f} ms after docker run", flush=True)
 
     for driver in drivers:

@@ -60,7 +60,7 @@ GROUP = """
 
 
 class Load(threading.Thread):
-    """Asks the catalogue before each request, and repeats no request."""
+    """Queries the catalogue before each request, and never retries a request."""
 
     def __init__(self, servers):
         super().__init__(daemon=True)

@@ -4,15 +4,15 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/// What job files need of C libraries: numbers by MPFR, digests and RSA by OpenSSL, bcrypt by libcrypt.
+/// C libraries used by job files: MPFR for numbers, OpenSSL for digests and RSA, libcrypt for bcrypt.
 
 // MARK: Numbers
 
 enum {
   cjobfile_limbs = 8,
-  /// Significant bits of a number that was written in a job file.
+  /// Significant bits of a number literal in a job file.
   cjobfile_precision_maximum = 512,
-  /// A larger binary exponent is infinite, a smaller one zero: 1e999999999 written out would have a billion digits.
+  /// Binary exponents beyond this overflow to infinity or underflow to zero: 1e999999999 has a billion digits.
   cjobfile_exponent_maximum = 1 << 17,
 };
 
@@ -32,56 +32,56 @@ typedef enum {
   cjobfile_subtract,
   cjobfile_multiply,
   cjobfile_divide,
-  /// The rest of a division that was rounded towards zero; the number itself when divided by zero.
+  /// The remainder of truncating division; the dividend if the divisor is zero.
   cjobfile_remainder,
 } cjobfile_operation;
 
 typedef enum { cjobfile_floor, cjobfile_ceiling, cjobfile_truncate } cjobfile_rounding;
 
-/// Reads a decimal number, rounded to 512 bits; the caller has checked that it is one.
+/// Parses a decimal number, rounded to 512 bits. The caller has validated the syntax.
 cjobfile_number cjobfile_from_text(const char *text);
-/// Reads a whole number to a base from 2 to 62, as precise as it has to be; above 36 small letters come first.
+/// Parses an integer in base 2 to 62, with up to 512 bits. Above base 36, uppercase letters come first.
 cjobfile_number cjobfile_from_digits(const char *digits, int base);
 cjobfile_number cjobfile_from_integer(int64_t value);
 cjobfile_number cjobfile_from_double(double value);
 
 double cjobfile_to_double(cjobfile_number number);
-/// Not 0 when the number is whole and fits; then it is in `value`.
+/// Returns nonzero and sets `value` if the number is an integer that fits.
 int cjobfile_to_integer(cjobfile_number number, int64_t *value);
 
 cjobfile_number cjobfile_calculate(cjobfile_operation operation, cjobfile_number a, cjobfile_number b);
 cjobfile_number cjobfile_round(cjobfile_rounding rounding, cjobfile_number number);
-/// -1, 0 or 1; 2 when one is not a number.
+/// -1, 0 or 1; 2 if either is NaN.
 int cjobfile_compare(cjobfile_number a, cjobfile_number b);
 
-/// With double precision.
+/// In double precision.
 double cjobfile_power(double base, double exponent);
 double cjobfile_logarithm(double value, double base);
 
-/// How many decimal digits tell this number from its neighbours of the same precision.
+/// The fewest decimal digits that distinguish this number from its neighbours of the same precision.
 int cjobfile_shortest_digits(cjobfile_number number);
-/// Writes `count` significant digits without sign and point, and a zero byte; the value is 0.DIGITS * 10^result.
-/// `digits` has room for `count` + 2 bytes. Only for numbers that are finite and not zero.
+/// Writes `count` significant digits without sign or point, NUL-terminated; the value is 0.DIGITS * 10^result. `digits`
+/// has room for `count` + 2 bytes. Only for finite, nonzero numbers.
 int64_t cjobfile_digits(cjobfile_number number, int count, char *digits);
 
 // MARK: Secrets
 
 typedef enum { cjobfile_md5, cjobfile_sha1, cjobfile_sha256, cjobfile_sha512 } cjobfile_digest_kind;
 
-/// Returns the size of the digest, at most 64; 0 when the library refuses the algorithm.
+/// Returns the size of the digest, at most 64; 0 if the algorithm is unavailable.
 int cjobfile_digest(cjobfile_digest_kind kind, const void *bytes, size_t count, uint8_t digest[64]);
 
-/// A bcrypt hash (`$2a$`, 60 characters and a zero byte) with a cost from 4 to 31; 0 when the library cannot.
+/// A bcrypt hash (`$2a$`, 60 characters and a NUL) with a cost from 4 to 31. Returns 0 on failure.
 int cjobfile_bcrypt(const char *password, int cost, const uint8_t salt[16], char hash[61]);
 
 typedef enum {
   cjobfile_rsa_done,
-  /// The key is no private RSA key in PEM form.
+  /// The key is not an RSA private key in PEM format.
   cjobfile_rsa_bad_key,
   cjobfile_rsa_bad_text,
 } cjobfile_rsa_result;
 
-/// Decrypts PKCS #1 v1.5. `plain` has room for `*plain_count` bytes; afterwards that is the size of the text.
+/// Decrypts PKCS #1 v1.5. `plain` has room for `*plain_count` bytes; on return, that is the plaintext size.
 cjobfile_rsa_result cjobfile_rsa_decrypt(
   const void *key, size_t key_count, const void *cipher, size_t cipher_count, uint8_t *plain, size_t *plain_count);
 

@@ -8,10 +8,10 @@
 extern "C" {
 #endif
 
-/// RE2 behind a C header: Go's syntax of regular expressions, in time linear to the text.
+/// RE2 behind a C header: Go's regular expression syntax, matched in linear time.
 typedef struct cpatterns_pattern cpatterns_pattern;
 
-/// Why a pattern is refused, in the order of RE2's own codes.
+/// Why a pattern is invalid, in the order of RE2's own codes.
 typedef enum {
   cpatterns_no_error,
   cpatterns_internal,
@@ -31,23 +31,23 @@ typedef enum {
   cpatterns_too_large,
 } cpatterns_error;
 
-/// Never NULL; to be freed. A pattern with an error matches nothing.
+/// Never NULL; the caller frees it. A pattern with an error matches nothing.
 cpatterns_pattern *cpatterns_compile(const uint8_t *text, size_t count);
 void cpatterns_free(cpatterns_pattern *pattern);
 
 cpatterns_error cpatterns_get_error(const cpatterns_pattern *pattern);
-/// The part of the pattern that is to blame; belongs to the pattern.
+/// The offending part of the pattern; owned by the pattern.
 const uint8_t *cpatterns_error_argument(const cpatterns_pattern *pattern, size_t *count);
 
-/// The number of instructions that it was compiled to.
+/// The number of instructions in the compiled program.
 int cpatterns_size(const cpatterns_pattern *pattern);
-/// How many pairs of parentheses capture, not counting the whole match.
+/// The number of capture groups, not counting the whole match.
 int cpatterns_groups(const cpatterns_pattern *pattern);
 /// The number of a named group, -1 when there is none.
 int cpatterns_group(const cpatterns_pattern *pattern, const uint8_t *name, size_t count);
 
-/// Finds the first match at or after `from`. `ranges` has room for `groups` pairs of start and end, -1 for groups that
-/// took no part; the first pair is the whole match. Not 0 when there is one. Several threads may ask at once.
+/// Finds the first match at or after `from`. `ranges` has room for `groups` pairs of start and end, -1 for unmatched
+/// groups; the first pair is the whole match. Returns nonzero on a match. Thread-safe.
 int cpatterns_match(
   const cpatterns_pattern *pattern, const uint8_t *text, size_t count, size_t from, int64_t *ranges, int groups);
 

@@ -82,7 +82,7 @@ void csystem_unmap(void *address, size_t bytes);
 /// Opens a spare descriptor, which is released when the process runs out of descriptors.
 int csystem_open_reserve(void);
 
-/// Makes writes to a closed peer return EPIPE instead of ending the process.
+/// Makes writes to a closed peer return EPIPE instead of killing the process.
 void csystem_ignore_broken_pipes(void);
 
 /// Sends one datagram to a Unix socket without waiting. A name that starts with '@' is abstract. Returns 0 or a

@@ -5,7 +5,7 @@
 #include <stdint.h>
 
 enum {
-  /// Space for one host name with its zero byte.
+  /// Space for one host name and its terminator.
   CSYSTEM_SRV_NAME_BYTES = 256,
 };
 

@@ -6,7 +6,7 @@ extension Evaluator {
   }
 
   mutating func call(_ call: Expression.Call, in scope: Scope) -> Value {
-    if unknownNames == .refuse {
+    if unknownNames == .reject {
       return fail(
         "Function calls not allowed", "Functions may not be called here.",
         call.nameRange.lowerBound..<call.closeRange.upperBound)
@@ -75,7 +75,7 @@ extension Evaluator {
     }
     let likely = Suggestion.nearest(to: call.name, among: (Array(functions.keys) + Function.special).sorted())
     return fail(
-      "Call to unknown function", "There is no function named \"\(call.name)\".\(Suggestion.question(likely))",
+      "Call to unknown function", "There is no function named \"\(call.name)\".\(Suggestion.hint(likely))",
       call.nameRange)
   }
 
@@ -163,7 +163,7 @@ extension Evaluator {
 }
 
 extension Value {
-  /// Its size, up to a limit; `nil` when it is nested deeper than allowed.
+  /// The value's size, up to `limit`; `nil` if it is nested deeper than `depth`.
   func weight(limit: Int, depth: Int) -> Int? {
     guard depth > 0 else { return nil }
     var total = 1

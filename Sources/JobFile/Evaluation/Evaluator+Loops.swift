@@ -1,6 +1,6 @@
 extension Evaluator {
-  /// The keys and values that a loop goes through: positions of lists, names of maps, and for a set each element is its
-  /// own key. `nil` when there are none to go through, which is reported.
+  /// The keys and values that a loop iterates over. Lists are keyed by index, maps by name, and sets by the element
+  /// itself. Reports an error and returns `nil` if the value is not iterable.
   mutating func iterate(_ collection: Expression, in scope: Scope) -> [(key: Value, value: Value)]? {
     let value = value(of: collection, in: scope)
     switch value {
@@ -83,7 +83,7 @@ extension Evaluator {
     return isKnown ? .string(text.normalized) : .unknown
   }
 
-  /// False when the value of a part is unknown. A part that is not a string is reported, and omitted.
+  /// False when the value of a part is unknown. A part that is not a string is reported and omitted.
   private mutating func append(_ parts: [TemplatePart], in scope: Scope, to text: inout String) -> Bool {
     var isKnown = true
     for part in parts {

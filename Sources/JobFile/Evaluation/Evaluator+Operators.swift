@@ -15,7 +15,7 @@ extension Evaluator {
     fail("Operation failed", "Error during operation: argument must not be null.", range)
   }
 
-  /// `nil` when it is unknown or has no such value, which is reported.
+  /// `nil` if the operand is unknown or cannot be converted; the latter is reported.
   private mutating func operand(_ value: Value, _ type: ValueType, _ side: String, _ range: Range<Int>) -> Value? {
     if case .unknown = value { return nil }
     do {
@@ -72,7 +72,7 @@ extension Evaluator {
     return .number(result)
   }
 
-  /// Both results are computed, as their types have to agree; errors count only in the one that is taken.
+  /// Evaluates both branches, because their types must agree. Only errors in the chosen branch are reported.
   mutating func conditional(
     _ condition: Expression, _ yes: Expression, _ no: Expression, in scope: Scope
   ) -> Value {
@@ -101,7 +101,7 @@ extension Evaluator {
     }
   }
 
-  /// `nil` when it is neither true nor false, which is reported.
+  /// Reports an error and returns `nil` if the condition is not a bool.
   mutating func condition(_ condition: Expression, in scope: Scope) -> Bool? {
     let value = value(of: condition, in: scope)
     switch try? value.converted(to: .bool) {

@@ -5,22 +5,22 @@ extension Evaluator {
     if let value = scope[name] { return admit(follow(steps, from: value), range) }
     if let clientVariable { return lookUp(name, steps, range, with: clientVariable) }
     switch unknownNames {
-    case .stay: return .string(clientReference(range))
-    case .refuse:
+    case .keep: return .string(clientReference(range))
+    case .reject:
       let end = steps.first?.range.lowerBound ?? range.upperBound
       return fail("Variables not allowed", "Variables may not be used here.", range.lowerBound..<end)
     }
   }
 
-  /// The text that a client will replace: the reference within `${` and `}`.
+  /// The text that a client will interpolate: the reference wrapped in `${` and `}`.
   ///
   /// If it is already written that way in a string, the delimiters are taken from there, spaces included. Nomad looks
   /// for the closing brace from the character *after* the next one, and copies what precedes each further brace. So
-  /// braces after `${...}` come twice, and jobs depend on what they get.
+  /// braces after `${...}` are duplicated, and jobs depend on that.
   private func clientReference(_ range: Range<Int>) -> String {
-    func isBlank(_ offset: Int) -> Bool { [0x20, 0x09, 0x0A, 0x0D].contains(source[offset]) }
+    func isWhitespace(_ offset: Int) -> Bool { [0x20, 0x09, 0x0A, 0x0D].contains(source[offset]) }
     var start = range.lowerBound - 1
-    while isBlank(start) { start -= 1 }
+    while isWhitespace(start) { start -= 1 }
     guard source[start] == UInt8(ascii: "{"), source[start - 1] == UInt8(ascii: "$") else {
       return "${" + source.text(range) + "}"
     }
@@ -30,7 +30,7 @@ extension Evaluator {
     while offset < source.bytes.count {
       if source[offset] == UInt8(ascii: "}") {
         text += source.text(end..<offset)
-      } else if !isBlank(offset) {
+      } else if !isWhitespace(offset) {
         break
       }
       offset += 1
@@ -91,7 +91,7 @@ extension Evaluator {
       guard key.isKnown else { return .unknown }
       do {
         guard case .number(let number) = try key.converted(to: .number) else { return .unknown }
-        guard number.isWhole else {
+        guard number.isInteger else {
           return invalid(
             &self, "indexing a sequence requires a whole number, but the given index has a fractional part")
         }

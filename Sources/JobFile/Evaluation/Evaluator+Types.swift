@@ -1,5 +1,5 @@
 extension Evaluator {
-  /// Reads an expression as a type, such as `list(string)`; `nil` if it is invalid, which is reported.
+  /// Reads an expression as a type, such as `list(string)`; reports an error and returns `nil` if it is invalid.
   mutating func type(from expression: Expression, allowsAny: Bool) -> ValueType? {
     func invalid(_ evaluator: inout Evaluator, _ detail: String, _ range: Range<Int>) -> ValueType? {
       evaluator.note("Invalid type specification", detail, range)
@@ -38,9 +38,9 @@ extension Evaluator {
       let outer = source
       source = text
       defer { source = outer }
-      let (inner, mistakes) = Parser.expression(of: text)
-      diagnostics += mistakes
-      guard let inner, mistakes.isEmpty else { return nil }
+      let (inner, errors) = Parser.expression(of: text)
+      diagnostics += errors
+      guard let inner, errors.isEmpty else { return nil }
       return type(from: inner, allowsAny: allowsAny)
     default:
       return invalid(
@@ -111,7 +111,7 @@ extension Evaluator {
     }
   }
 
-  /// `optional(T)` is read, and means T: a value without the attribute is rejected all the same.
+  /// `optional(T)` is accepted but means T: a value without the attribute is still rejected.
   private mutating func attributeType(_ expression: Expression, allowsAny: Bool) -> ValueType? {
     guard case .call(let call) = expression.kind, call.name == "optional" else {
       return type(from: expression, allowsAny: allowsAny)

@@ -4,29 +4,29 @@ import Base
 struct Evaluator {
   /// How undeclared names are treated.
   enum UnknownNames {
-    /// The client will know it: it stays in the text, as `${name}`.
-    case stay
-    /// Only literals are allowed here, neither names nor functions.
-    case refuse
+    /// Kept in the text as `${name}`, for the client to resolve.
+    case keep
+    /// Only literals are allowed: no names or function calls.
+    case reject
   }
 
   var source: SourceText
-  var unknownNames = UnknownNames.stay
-  /// Set on a client, which knows those names.
+  var unknownNames = UnknownNames.keep
+  /// Resolves undeclared names; set only on a client.
   var clientVariable: ((String) -> String?)?
   var functions = Function.all
   var environment: FunctionEnvironment
   var diagnostics: [Diagnostic] = []
   private var steps = 0
-  /// Why the rest was not computed. Kept apart from what `try` may forgive.
-  private(set) var excess: Diagnostic?
+  /// The limit that stopped evaluation. Kept out of `diagnostics` so that `try` cannot suppress it.
+  private(set) var limitError: Diagnostic?
 
   /// Limits the work: a few nested loops can take very long, and job files are untrusted.
   static let maximumSteps = 2_000_000
-  /// Lists in lists; what handles values recurses once per level.
+  /// Limits the nesting of values, because code that handles them recurses once per level.
   static let maximumDepth = 200
 
-  var allDiagnostics: [Diagnostic] { excess.map { diagnostics + [$0] } ?? diagnostics }
+  var allDiagnostics: [Diagnostic] { limitError.map { diagnostics + [$0] } ?? diagnostics }
 
   init(source: SourceText, environment: FunctionEnvironment) {
     self.source = source
@@ -40,27 +40,27 @@ struct Evaluator {
     diagnostics.append(Diagnostic(summary, detail, at: source.place(range)))
   }
 
-  /// The same, as the value of a failed expression.
+  /// Records an error and returns the value of a failed expression.
   mutating func fail(_ summary: String, _ detail: String, _ range: Range<Int>) -> Value {
     note(summary, detail, range)
     return .unknown
   }
 
-  /// Counts work; false once there was too much.
+  /// Counts work; false once a limit is exceeded.
   mutating func mayContinue(_ range: Range<Int>, cost: Int = 1) -> Bool {
     steps += cost
-    if steps > Self.maximumSteps, excess == nil {
-      excess = Diagnostic(
-        "Too much to compute", "The expressions of a job file may take \(Self.maximumSteps) steps in all.",
+    if steps > Self.maximumSteps, limitError == nil {
+      limitError = Diagnostic(
+        "Too much to compute", "The expressions of a job file may take at most \(Self.maximumSteps) steps.",
         at: source.place(range))
     }
-    return excess == nil
+    return limitError == nil
   }
 
-  /// A value that is used again counts with its size: copies of copies are large although they take no memory.
+  /// Charges for a value's size on each use: values that share storage can be huge without taking memory.
   mutating func admit(_ value: Value, _ range: Range<Int>) -> Value {
     guard let weight = value.weight(limit: Self.maximumSteps, depth: Self.maximumDepth) else {
-      excess = Diagnostic(
+      limitError = Diagnostic(
         "Nested too deeply", "Lists and maps may be nested \(Self.maximumDepth) levels deep.", at: source.place(range))
       return .unknown
     }
@@ -123,7 +123,7 @@ struct Evaluator {
     }
     let key = value(of: item.key, in: scope)
     if case .null = key {
-      // Nomad blames the value.
+      // Nomad reports this at the value, not the key.
       note("Null value as key", "Can't use a null value as a key.", item.value.range)
       return nil
     }

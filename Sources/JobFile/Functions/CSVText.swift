@@ -1,4 +1,4 @@
-/// Tables as text: the first line names the columns.
+/// Parses CSV. The first line names the columns.
 enum CSVText {
   static func value(_ text: String) throws(FunctionError) -> Value {
     var lines = try rows(text)
@@ -40,7 +40,7 @@ enum CSVText {
     return rows
   }
 
-  /// Takes a field and the comma or newline after it.
+  /// Consumes a field and the comma or newline after it.
   private static func field(
     _ rest: inout ArraySlice<UInt8>, _ line: inout Int, _ isLast: inout Bool
   ) throws(FunctionError) -> String {

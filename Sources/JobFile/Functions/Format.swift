@@ -1,10 +1,10 @@
-/// `format("%05.2f", x)`: a verb, its flags, and what it makes of a value.
+/// `format("%05.2f", x)`: a verb, its flags, and how it formats a value.
 struct Format {
   private var flags: Set<Character> = []
   private var width = 0
   private var precision: Int?
   private var verb: Character = "v"
-  /// As it was written, for messages.
+  /// The source text, for messages.
   private var text = ""
   private var offset = 0
 
@@ -52,7 +52,7 @@ struct Format {
     return result
   }
 
-  /// Takes `%...` from the front; returns the number of the argument if one is given.
+  /// Consumes `%...`; returns the explicit argument index, if any.
   private mutating func read(_ rest: inout Substring.UnicodeScalarView) throws(FunctionError) -> Int? {
     var count = 1
     rest.removeFirst()
@@ -114,7 +114,7 @@ struct Format {
     case "q": return padded(Value.jsonQuoted(cut(try converted(value, to: .string).text)))
     case "b", "d", "o", "x", "X":
       let number = try converted(value, to: .number).number
-      guard number.isWhole else { throw unsupported("an integer is required") }
+      guard number.isInteger else { throw unsupported("an integer is required") }
       return whole(number)
     case "e", "E", "f", "g", "G": return real(try converted(value, to: .number).number)
     default: throw .call("unsupported format verb '\(verb)' in \"\(text)\" at offset \(offset)")
@@ -176,7 +176,7 @@ struct Format {
 }
 
 extension Number {
-  /// The digits of an integer that is not negative, to base 2, 8 or 16.
+  /// The digits of a non-negative integer in base 2, 8 or 16.
   func digits(base: Int) -> String {
     let divisor = Number(base)
     var rest = self

@@ -1,6 +1,6 @@
 import Base
 
-/// A function of the language: what it takes, and what it does.
+/// A built-in HCL function: its parameters and implementation.
 struct Function: Sendable {
   struct Parameter: Sendable {
     var name: String
@@ -17,7 +17,7 @@ struct Function: Sendable {
   typealias Body = @Sendable (inout FunctionEnvironment, [Value]) throws(FunctionError) -> Value
 
   let parameters: [Parameter]
-  /// For all further arguments, if there may be any.
+  /// The variadic parameter, if any.
   let rest: Parameter?
   let body: Body
 
@@ -29,7 +29,7 @@ struct Function: Sendable {
 
   static let all: [String: Function] = {
     var all: [String: Function] = [:]
-    for topic in [numbers, texts, collections, sets, codings, secrets, times, networks, files] {
+    for topic in [numbers, texts, collections, sets, encodings, secrets, times, networks, files] {
       all.merge(topic) { first, _ in first }
     }
     return all
@@ -39,9 +39,9 @@ struct Function: Sendable {
   static let special = ["can", "convert", "try"]
 }
 
-/// Why a function gives no value.
+/// Why a function call failed.
 enum FunctionError: Error, Hashable {
-  /// One argument is to blame; its number counts from 0.
+  /// An invalid argument, with its zero-based index.
   case argument(Int, String)
   case call(String)
 
@@ -53,7 +53,7 @@ struct FunctionEnvironment: Sendable {
   /// `nil` for untrusted job files.
   var files: JobFileSystem?
   var random: RandomSource
-  /// What a call costs beyond the size of its result, in steps of the evaluator.
+  /// The cost of a call beyond the size of its result, in evaluator steps.
   var cost = 0
 
   /// Each step doubles the time; 12 is a quarter of a second.
@@ -64,13 +64,13 @@ struct FunctionEnvironment: Sendable {
 }
 
 extension Value {
-  // What a parameter's type promises. A function gets no other kind, so the empty value is never seen.
+  // Arguments are already converted to their parameter's type, so the fallback is never used.
   var text: String { if case .string(let text) = self { text } else { "" } }
   var number: Number { if case .number(let number) = self { number } else { Number(0) } }
 
   static func integer(_ value: Int) -> Value { .number(Number(value)) }
 
-  /// A list of text.
+  /// A list of strings.
   static func strings(_ texts: [String]) -> Value { .list(texts.map { .string($0) }, of: .string) }
 
   /// An integer; otherwise fails with Nomad's message.

@@ -11,7 +11,7 @@ extension Function {
         throw .argument(index, "all arguments must be lists or tuples; got \(value.type.text)")
       }
       let joined = Value.tuple(values.flatMap { $0.elements ?? [] })
-      // Lists give a list, if their elements can have one type.
+      // Concatenating lists returns a list if their elements have a common type.
       guard values.allSatisfy({ if case .list = $0 { true } else { false } }),
         let type = ValueType.common(values.map(\.type))
       else { return joined }
@@ -20,7 +20,7 @@ extension Function {
     "contains": Function([.init("list", .any), .init("value", .any, allowsNull: true)]) {
       _, values throws(FunctionError) in
       guard let elements = values[0].elements else { throw .call("argument must be list, tuple, or set") }
-      // Nothing is equal to null here, and nothing different either.
+      // Comparing with null has an unknown result here.
       if case .null = values[1], !elements.isEmpty { return .unknown }
       return .bool(elements.contains(values[1]))
     },
@@ -161,7 +161,7 @@ extension Function {
     },
   ]
 
-  /// A list when all the values that it comes from are lists or maps of one type, else a tuple.
+  /// A list if all source values are lists or maps of one type, otherwise a tuple.
   private static func sequence(_ elements: [Value], like values: [Value]) -> Value {
     let types = Set(
       values.map { value -> ValueType? in
@@ -180,12 +180,12 @@ extension Function {
     guard (1...3).contains(parameters.count) else { throw .call("must have one, two, or three arguments") }
     let start = parameters.count == 1 ? Number(0) : parameters[0]
     let end = parameters.count == 1 ? parameters[0] : parameters[1]
-    let falls = Number.compare(end, start) < 0
-    let step = parameters.count == 3 ? parameters[2] : Number(falls ? -1 : 1)
+    let isDescending = Number.compare(end, start) < 0
+    let step = parameters.count == 3 ? parameters[2] : Number(isDescending ? -1 : 1)
     if step.isNegative, Number.compare(end, start) > 0 {
       throw .argument(1, "end must be less than start when step is negative")
     }
-    if !step.isNegative, !step.isZero, falls {
+    if !step.isNegative, !step.isZero, isDescending {
       throw .argument(1, "end must be greater than start when step is positive")
     }
     var values: [Value] = []
@@ -205,7 +205,7 @@ extension Function {
 }
 
 extension Value {
-  /// A list or a tuple: what has an order.
+  /// An ordered collection: a list or a tuple.
   fileprivate var isSequence: Bool {
     switch self {
     case .list, .tuple: true

@@ -33,7 +33,7 @@ extension Function {
     "dirname": one("path") { path, _ in .string(PathText.directory(path)) },
     "pathexpand": one("path") { path, files in .string(expanded(path, files)) },
     "abspath": one("path") { path, files in
-      .string(PathText.clean(path.hasPrefix("/") ? path : files.currentDirectory + "/" + path))
+      .string((path.hasPrefix("/") ? path : files.currentDirectory + "/" + path).normalizedPath)
     },
   ]
 
@@ -60,7 +60,7 @@ extension Function {
     case .success(let bytes):
       guard bytes.count <= FunctionEnvironment.maximumTextBytes else { throw .call("\(path) is too large") }
       return bytes
-    case .failure(.missing): throw .call("no file exists at \(PathText.clean(path))")
+    case .failure(.missing): throw .call("no file exists at \(path.normalizedPath)")
     case .failure(.unreadable): throw .call("failed to read \(path)")
     }
   }

@@ -72,7 +72,7 @@ private struct NetworkPrefix: CustomStringConvertible {
   private init(_ address: UInt128, bits: Int, size: Int) {
     self.bits = bits
     self.size = size
-    // A shift by all bits gives zero.
+    // Shifting by the full width yields zero.
     first = (address >> UInt128(max(size - bits, 0))) << UInt128(max(size - bits, 0))
   }
 

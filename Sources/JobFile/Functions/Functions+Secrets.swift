@@ -19,12 +19,12 @@ extension Function {
     "bcrypt": Function([.init("str", .string)], rest: .init("cost", .number)) {
       environment, values throws(FunctionError) in
       guard values.count <= 2 else { throw .call("bcrypt() takes no more than two arguments") }
-      let asked = values.count > 1 ? try values[1].whole() : 10
-      guard asked <= 31 else {
+      let requested = values.count > 1 ? try values[1].whole() : 10
+      guard requested <= 31 else {
         throw .call(
-          "error occured generating password crypto/bcrypt: cost \(asked) is outside allowed inclusive range 4..31")
+          "error occured generating password crypto/bcrypt: cost \(requested) is outside allowed inclusive range 4..31")
       }
-      let cost = asked < 4 ? 10 : asked
+      let cost = requested < 4 ? 10 : requested
       guard cost <= environment.maximumBcryptCost else {
         throw .call("a cost of \(cost) takes too long here; at most \(environment.maximumBcryptCost) is allowed")
       }
@@ -64,7 +64,7 @@ extension Function {
     return [0..<4, 4..<6, 6..<8, 8..<10, 10..<16].map { digits[$0].joined() }.joined(separator: "-")
   }
 
-  /// The four of RFC 4122, or any UUID.
+  /// One of the four RFC 4122 namespaces, or any UUID.
   private static func namespace(_ name: String) throws(FunctionError) -> [UInt8] {
     let known: [String: UInt8] = ["dns": 0x10, "url": 0x11, "oid": 0x12, "x500": 0x14]
     if let last = known[name] {
@@ -87,5 +87,5 @@ extension Function {
 }
 
 extension FunctionError {
-  fileprivate static let noDigest = FunctionError.call("the cryptographic library refuses this algorithm")
+  fileprivate static let noDigest = FunctionError.call("the cryptographic library does not support this algorithm")
 }

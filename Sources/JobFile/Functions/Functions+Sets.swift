@@ -18,7 +18,7 @@ extension Function {
       guard size <= maximumProduct else { throw .tooLarge }
       var rows: [[Value]] = [[]]
       for list in lists { rows = rows.flatMap { row in list.map { row + [$0] } } }
-      // Lists keep their order; with a set there is none to keep.
+      // The result is an ordered list unless an argument is a set.
       let hasSet = values.contains { if case .set = $0 { true } else { false } }
       let types = lists.map { ValueType.common($0.map(\.type)) ?? .any }
       let tuples = rows.map { Value.tuple($0) }
@@ -28,7 +28,7 @@ extension Function {
 
   private static let maximumProduct = 1 << 16
 
-  /// A function on sets whose elements have one type, if need be text.
+  /// A function on sets, whose elements are first converted to a common type (string if necessary).
   private static func several(_ body: @escaping @Sendable ([Value], [[Value]]) -> [Value]) -> Function {
     Function([.init("first_set", .set(.any))], rest: .init("other_sets", .set(.any))) {
       _, values throws(FunctionError) in

@@ -146,7 +146,7 @@ extension Function {
   }
 }
 
-/// `$1`, `${1}` and `${name}` in the replacement of a pattern, by the rules of Go's `Expand`.
+/// `$1`, `${1}` and `${name}` in a regex replacement, following the rules of Go's `Expand`.
 private struct ReplacementTemplate {
   private enum Part {
     case text([UInt8])

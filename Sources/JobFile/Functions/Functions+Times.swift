@@ -3,18 +3,18 @@ import Base
 extension Function {
   static let times: [String: Function] = [
     "formatdate": Function([.init("format", .string), .init("time", .string)]) { _, values throws(FunctionError) in
-      let time: Timestamp
-      do throws(Timestamp.Mistake) {
-        time = try Timestamp(values[1].text)
+      let time: DateTime
+      do throws(DateTime.ParseError) {
+        time = try DateTime(values[1].text)
       } catch {
         throw .argument(1, "not a valid RFC3339 timestamp: \(error.text)")
       }
       return .string(try format(time, by: values[0].text))
     },
     "timeadd": Function([.init("timestamp", .string), .init("duration", .string)]) { _, values throws(FunctionError) in
-      let time: Timestamp
-      do throws(Timestamp.Mistake) {
-        time = try Timestamp(values[0].text)
+      let time: DateTime
+      do throws(DateTime.ParseError) {
+        time = try DateTime(values[0].text)
       } catch {
         throw .call("not a valid RFC3339 timestamp: \(error.text)")
       }
@@ -32,8 +32,8 @@ extension Function {
   ]
   private static let weekdays = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"]
 
-  /// Runs of one letter are verbs; text between `'` is taken as it is, `''` is one `'`.
-  private static func format(_ time: Timestamp, by format: String) throws(FunctionError) -> String {
+  /// Runs of one letter are verbs; text in single quotes is literal, and `''` is one `'`.
+  private static func format(_ time: DateTime, by format: String) throws(FunctionError) -> String {
     var rest = Array(format.unicodeScalars)[...]
     var text = ""
     while let scalar = rest.first {
@@ -70,9 +70,9 @@ extension Function {
     throw .argument(0, "unterminated literal '")
   }
 
-  private static func value(of verb: String, at time: Timestamp) throws(FunctionError) -> String {
+  private static func value(of verb: String, at time: DateTime) throws(FunctionError) -> String {
     let hour = time.hour % 12 == 0 ? 12 : time.hour % 12
-    let padded = Timestamp.padded
+    let padded = DateTime.padded
     switch verb {
     case "YYYY": return padded(time.year, 4)
     case "YY": return padded(time.year % 100, 2)

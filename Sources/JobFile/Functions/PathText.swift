@@ -1,30 +1,17 @@
-/// Paths as text, by the rules of Go's `path/filepath`.
-enum PathText {
-  /// Without `.`, `..` and doubled slashes.
-  static func clean(_ path: String) -> String {
-    var parts: [Substring] = []
-    let isAbsolute = path.hasPrefix("/")
-    for part in path.split(separator: "/") where part != "." {
-      if part == "..", let last = parts.last, last != ".." {
-        parts.removeLast()
-      } else if part != ".." || !isAbsolute {
-        parts.append(part)
-      }
-    }
-    let text = (isAbsolute ? "/" : "") + parts.joined(separator: "/")
-    return text.isEmpty ? "." : text
-  }
+import Base
 
+/// Lexical path operations, following Go's `path/filepath`.
+enum PathText {
   static func base(_ path: String) -> String {
     path.isEmpty ? "." : path.split(separator: "/").last.map(String.init) ?? "/"
   }
 
   static func directory(_ path: String) -> String {
     guard let slash = path.lastIndex(of: "/") else { return "." }
-    return clean(String(path[...slash]))
+    return String(path[...slash]).normalizedPath
   }
 
-  /// Whether a path fits a pattern with `*`, `?`, `[a-z]`, `{a,b}`, and `**` for any directories.
+  /// Whether a path matches a glob with `*`, `?`, `[a-z]`, `{a,b}`, and `**` for any number of directories.
   static func matches(_ path: String, _ pattern: String) -> Bool {
     var steps = 0
     return alternatives(Array(pattern)).contains { matches(Array(path)[...], $0[...], &steps) }
@@ -32,7 +19,7 @@ enum PathText {
 
   private static let maximumSteps = 100_000
 
-  /// The pattern once for each choice in braces.
+  /// Expands braces into one pattern per alternative.
   private static func alternatives(_ pattern: [Character]) -> [[Character]] {
     var finished: [[Character]] = []
     var open = [pattern]
@@ -58,7 +45,7 @@ enum PathText {
     switch first {
     case "*" where rest.first == "*":
       let after = rest.dropFirst()
-      // `**/` stands for no directory as well.
+      // `**/` also matches zero directories.
       if after.first == "/", matches(path, after.dropFirst(), &steps) { return true }
       return (path.startIndex...path.endIndex).contains { matches(path[$0...], after, &steps) }
     case "*":

@@ -1,6 +1,6 @@
 import CJobFile
 
-/// Digests, password hashes and RSA, by the libraries of the system.
+/// Digests, password hashes and RSA, using the system libraries.
 enum Secrets {
   static func digest(_ kind: cjobfile_digest_kind, _ bytes: [UInt8]) -> [UInt8]? {
     var digest = [UInt8](repeating: 0, count: 64)
@@ -21,8 +21,8 @@ enum Secrets {
     switch unsafe cjobfile_rsa_decrypt(key, key.count, cipher, cipher.count, &plain, &count) {
     case cjobfile_rsa_done: return .success(Array(plain.prefix(count)))
     case cjobfile_rsa_bad_key:
-      return .failure(.argument(1, "not a private RSA key in PEM format, or one with a pass phrase"))
-    default: return .failure(.call("failed to decrypt: the text was not encrypted for this key"))
+      return .failure(.argument(1, "not a private RSA key in PEM format, or protected by a passphrase"))
+    default: return .failure(.call("failed to decrypt: the ciphertext does not match this key"))
     }
   }
 }

@@ -1,5 +1,5 @@
 extension String {
-  /// Splits at each occurrence, byte by byte; an empty separator gives the characters.
+  /// Splits at each occurrence, byte by byte; an empty separator splits into characters.
   func parts(separatedBy separator: String) -> [String] {
     if separator.isEmpty { return unicodeScalars.map { String(Character($0)) } }
     let bytes = Array(utf8)

@@ -1,4 +1,4 @@
-/// Values of YAML on one line: `[a, {b: c}]`, quoted and plain text.
+/// Parses YAML flow style: `[a, {b: c}]`, quoted and plain scalars.
 struct YAMLFlow {
   private let characters: [Character]
   private let anchors: [String: Value]

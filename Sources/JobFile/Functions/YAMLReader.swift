@@ -1,7 +1,7 @@
-/// `yamldecode`: one document with blocks, flow collections, all kinds of text, anchors and merge keys. Tags are
-/// ignored but for `!!str`; there are no complex keys.
+/// `yamldecode`: one document with blocks, flow collections, all scalar styles, anchors and merge keys. Tags other than
+/// `!!str` are ignored; complex keys are not supported.
 struct YAMLReader {
-  /// A line without its indentation; comments and empty lines stay, as text blocks may contain them.
+  /// A line without its indentation; comments and empty lines are kept, as block scalars may contain them.
   private struct Line {
     var number: Int
     var indentation: Int
@@ -13,7 +13,7 @@ struct YAMLReader {
   private var lines: [Line] = []
   private var next = 0
   private var anchors: [String: Value] = [:]
-  /// For work that grows faster than the text: aliases, and values that span lines.
+  /// Limits work that grows faster than the input: aliases, and values that span lines.
   private var budget = 100_000
 
   static let maximumDepth = 64
@@ -22,10 +22,10 @@ struct YAMLReader {
     var reader = YAMLReader()
     for (number, line) in text.parts(separatedBy: "\n").enumerated() {
       let line = line.last == "\r" ? line.dropLast() : line[...]
-      let blanks = line.prefix { $0 == " " }.count
-      reader.lines.append(Line(number: number + 1, indentation: blanks, text: String(line.dropFirst(blanks))))
+      let spaces = line.prefix { $0 == " " }.count
+      reader.lines.append(Line(number: number + 1, indentation: spaces, text: String(line.dropFirst(spaces))))
     }
-    // After the last newline there is no line.
+    // A trailing newline does not start another line.
     if reader.lines.last?.text.isEmpty == true { reader.lines.removeLast() }
     reader.skipEmpty()
     if let line = reader.line, line.text == "---" || line.text.hasPrefix("--- ") {
@@ -85,7 +85,7 @@ struct YAMLReader {
         elements.append(try node(above: indentation, depth: depth + 1))
         continue
       }
-      // What follows the dash is a block of its own that begins there.
+      // The text after the dash starts a new block at that column.
       let column = indentation + line.text.count - rest.count
       lines[next] = Line(number: line.number, indentation: column, text: String(rest))
       elements.append(try node(above: indentation, depth: depth + 1))
@@ -185,7 +185,7 @@ struct YAMLReader {
     case "|", ">": return .string(textBlock(text, above: indentation))
     default: break
     }
-    // Quoted text, brackets and plain text may continue in the next lines.
+    // Quoted text, brackets and plain text may continue on the following lines.
     var whole = text
     var flow = YAMLFlow(whole, anchors: anchors)
     while !flow.isComplete, let line = line(above: indentation) {

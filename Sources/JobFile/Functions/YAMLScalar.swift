@@ -1,4 +1,4 @@
-/// What an unquoted word of YAML means.
+/// Resolves a plain (unquoted) YAML scalar.
 enum YAMLScalar {
   static func value(_ text: String) -> Value {
     switch text {
@@ -25,9 +25,9 @@ enum YAMLScalar {
     return Number(plain)
   }
 
-  /// A day is midnight of that day.
+  /// A date without a time means midnight.
   private static func date(_ text: String) -> String? {
     let time = text.utf8.count == 10 ? text + "T00:00:00Z" : text
-    return (try? Timestamp(time))?.text
+    return (try? DateTime(time))?.text
   }
 }

@@ -1,25 +1,25 @@
-/// `yamlencode`: every text and every name is quoted, so that no reader takes one for something else.
+/// `yamlencode`: all strings and keys are quoted, so that no parser mistakes them for another type.
 enum YAMLWriter {
   static func text(_ value: Value) -> String {
     switch value {
     case .string, .list, .set, .tuple, .map, .object: block(value, indentation: 0).text + "\n"
-    // A plain word alone needs a mark where the document ends.
+    // A top-level plain scalar needs a document end marker.
     default: value.jsonText + "\n...\n"
     }
   }
 
   private struct Block {
     var text: String
-    /// It does not fit after the name on the same line.
+    /// It cannot follow its key on the same line.
     var startsOnNewLine = false
   }
 
   private static func block(_ value: Value, indentation: Int) -> Block {
-    let blanks = String(repeating: " ", count: indentation)
+    let spaces = String(repeating: " ", count: indentation)
     if let elements = value.elements {
       guard !elements.isEmpty else { return Block(text: "[]") }
       let lines = elements.map { "- " + block($0, indentation: indentation + 2).text }
-      return Block(text: lines.joined(separator: "\n" + blanks), startsOnNewLine: true)
+      return Block(text: lines.joined(separator: "\n" + spaces), startsOnNewLine: true)
     }
     if let members = value.members {
       guard !members.isEmpty else { return Block(text: "{}") }
@@ -30,13 +30,13 @@ enum YAMLWriter {
         let separator = value.startsOnNewLine ? "\n" + String(repeating: " ", count: inner) : " "
         return Value.jsonQuoted(member.name) + ":" + separator + value.text
       }
-      return Block(text: lines.joined(separator: "\n" + blanks), startsOnNewLine: true)
+      return Block(text: lines.joined(separator: "\n" + spaces), startsOnNewLine: true)
     }
     guard case .string(let text) = value else { return Block(text: value.jsonText) }
     return Block(text: string(text, indentation: max(indentation, 2)))
   }
 
-  /// Text of several lines is written as it is.
+  /// Multi-line strings are written as literal blocks.
   private static func string(_ text: String, indentation: Int) -> String {
     guard text.utf8.contains(0x0A), !text.hasPrefix(" "), !text.hasPrefix("\n"),
       !text.unicodeScalars.contains(where: { $0.value < 0x20 && $0 != "\n" })
@@ -45,8 +45,8 @@ enum YAMLWriter {
     var lines = text.parts(separatedBy: "\n")
     if endsWithLine { lines.removeLast() }
     let mark = !endsWithLine ? "|-" : lines.last?.isEmpty == true ? "|+" : "|"
-    let blanks = "\n" + String(repeating: " ", count: indentation)
-    return mark + lines.map { $0.isEmpty ? "\n" : blanks + $0 }.joined()
+    let spaces = "\n" + String(repeating: " ", count: indentation)
+    return mark + lines.map { $0.isEmpty ? "\n" : spaces + $0 }.joined()
   }
 
   private static func quoted(_ text: String) -> String {

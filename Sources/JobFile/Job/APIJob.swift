@@ -1,11 +1,11 @@
 import JSON
 
-/// Reads a job as the API takes it, and gives back every member that the API has, and no other.
+/// Reads a job in the API's JSON format and returns exactly the members that the API defines.
 enum APIJob {
   static func object(_ bytes: [UInt8]) throws(JobFileError) -> JSONObject {
     let value: JSONValue
     do { value = try JSONValue(parsing: bytes) } catch { throw failure(error.text) }
-    guard let object = value.object else { throw mistake("\(kind(of: value)) into Go value of type api.Job") }
+    guard let object = value.object else { throw unmarshalError("\(kind(of: value)) into Go value of type api.Job") }
     return try Self.object(.job, object.member(ignoringCase: "Job")?.object ?? object, path: "Job")
   }
 
@@ -13,7 +13,7 @@ enum APIJob {
     JobFileError(message: "Failed to parse JSON job: \(text)")
   }
 
-  private static func mistake(_ text: String) -> JobFileError { failure("json: cannot unmarshal \(text)") }
+  private static func unmarshalError(_ text: String) -> JobFileError { failure("json: cannot unmarshal \(text)") }
 
   private static func kind(of value: JSONValue) -> String {
     switch value {
@@ -47,7 +47,7 @@ enum APIJob {
     _ value: JSONValue, _ field: BlockShape.Field, _ shape: BlockShape, path: String
   ) throws(JobFileError) -> JSONValue {
     func wrong(_ type: String) -> JobFileError {
-      mistake("\(kind(of: value)) into Go struct field \(shape.name).\(path) of type \(type)")
+      unmarshalError("\(kind(of: value)) into Go struct field \(shape.name).\(path) of type \(type)")
     }
     switch field.kind {
     case .text: guard value.string != nil else { throw wrong("string") }

@@ -11,7 +11,7 @@ extension BlockShape {
       .block("periodic", periodic), .block("parameterized", "ParameterizedJob", parameterized),
       .block("reschedule", reschedule), .block("migrate", migrate), .eitherMap("meta"), .block("ui", "UI", ui),
       // Inherited by the tasks.
-      .blocks("task", "tasks", task), .block("vault", "vault", vault, duplicates: .refusedByType),
+      .blocks("task", "tasks", task), .block("vault", "vault", vault, duplicates: .rejectedByType),
       .blocks("secret", "secrets", secret),
       .managed("Dispatched", .flag).zero, .managed("Stop", .flag), .managed("Stable", .flag),
       .managed("Status", .text), .managed("StatusDescription", .text), .managed("ParentID", .text),
@@ -25,7 +25,7 @@ extension BlockShape {
     if job["ID"] == .null { job.set("ID", label) }
     if job["Name"] == .null { job.set("Name", label) }
     var groups: [JSONValue] = []
-    // A task outside groups has one of its own, named after it.
+    // A task outside any group gets its own group, named after it.
     for task in job["tasks"]?.array ?? [] {
       var object = JSONObject(members: group.emptyMembers)
       object.set("Name", task["Name"] ?? .null)
@@ -35,7 +35,7 @@ extension BlockShape {
     groups += job["TaskGroups"]?.array ?? []
     for index in groups.indices {
       guard var object = groups[index].object else { continue }
-      object.hand(vault: job["vault"], secrets: job["secrets"])
+      object.inherit(vault: job["vault"], secrets: job["secrets"])
       groups[index] = .object(object)
     }
     if !groups.isEmpty { job.set("TaskGroups", .array(groups)) }
@@ -55,8 +55,8 @@ extension BlockShape {
       .block("vault", "vault", vault, duplicates: .lastWins), .blocks("secret", "secrets", secret),
     ]
   ) { _, _, group in
-    // Upstream, a task with secrets of its own gets those again instead of the group's.
-    group.hand(vault: group["vault"], secrets: nil)
+    // As in Nomad, a task with its own secrets gets them twice instead of the group's.
+    group.inherit(vault: group["vault"], secrets: nil)
     guard let secrets = group["secrets"]?.array else { return }
     group.changeTasks { task in
       task.set("Secrets", .array((task["Secrets"]?.array).map { $0 + $0 } ?? secrets))

@@ -8,7 +8,7 @@ extension BlockShape {
       .text("version", "version"), .text("semver", "semver"), .text("regexp", "regexp"),
       .text("set_contains", "set_contains"), .text("distinct_property", "distinct_property"),
       .flag("distinct_hosts", "distinct_hosts"),
-      // Allowed, and without any effect.
+      // Accepted but ignored.
       .text("set_contains_any", "ignored"), .text("set_contains_all", "ignored"), .text("is_set", "ignored"),
       .text("is_not_set", "ignored"),
     ]
@@ -124,7 +124,7 @@ extension BlockShape {
 }
 
 extension JSONObject {
-  /// `version = ">= 1"` is short for an operator and a value; the last of several counts.
+  /// `version = ">= 1"` is short for an operator and a value; the last one wins.
   fileprivate mutating func shorten(_ operators: [String]) {
     for name in operators {
       guard let value = self[name]?.string else { continue }

@@ -1,17 +1,17 @@
 import JSON
 
-/// What a block of a job file may hold, and what becomes of it: the one table from which blocks are decoded, API JSON
-/// is read, and messages about misspelt names are made.
+/// What a job file block may contain and how it maps to the API. This one table drives decoding blocks, reading API
+/// JSON and suggesting fixes for misspelt names.
 struct BlockShape: Sendable {
   struct Field: Sendable {
     /// The name in a job file; empty when only the API has it.
     var argument: String
-    /// The name in JSON. One that begins with a lowercase letter is dropped once `finish` has looked at it.
+    /// The name in JSON. One that begins with a lowercase letter is dropped after `finish` has run.
     var member: String
     var kind: Kind
-    /// The value when nothing was given; `nil` leaves the member out.
+    /// The value when unset; `nil` omits the member.
     var empty: JSONValue? = .null
-    /// What a block of a job file has instead. The API has no such values of its own.
+    /// The default in job files, overriding `empty`. It does not apply to API JSON.
     var preset: JSONValue?
     var isRequired = false
 
@@ -21,27 +21,27 @@ struct BlockShape: Sendable {
   enum Kind: Sendable {
     case text, integer, flag, duration
     case texts, integers
-    /// Names and strings, as `name = { ... }`, as `name { ... }`, or as either.
+    /// A map of strings, written as `name = { ... }`, as `name { ... }`, or either way.
     case textMap(isArgument: Bool, isBlock: Bool)
-    /// Names and lists of strings, as a block.
+    /// A map of string lists, written as a block.
     case textLists
     /// A block with any content.
     case free
-    case block(BlockShape, duplicates: Duplicates = .refused)
-    /// Any number of blocks in a row.
+    case block(BlockShape, duplicates: Duplicates = .rejected)
+    /// A list of blocks.
     case blocks(BlockShape)
-    /// The same by their label.
+    /// A map of blocks, keyed by label.
     case blockMap(BlockShape)
   }
 
   enum Duplicates: Sendable {
-    case refused
-    /// The same in other words.
-    case refusedByType
+    case rejected
+    /// Also an error, with a different message.
+    case rejectedByType
     case lastWins
   }
 
-  /// The name of Nomad's type, which its messages about JSON mention.
+  /// The name of Nomad's Go type, used in JSON error messages.
   var name: String
   /// The member that the label becomes, and the word for it in messages.
   var label: (member: String, word: String)?
@@ -98,7 +98,7 @@ extension BlockShape.Field {
   }
 
   static func block(
-    _ argument: String, _ member: String, _ shape: BlockShape, duplicates: BlockShape.Duplicates = .refused
+    _ argument: String, _ member: String, _ shape: BlockShape, duplicates: BlockShape.Duplicates = .rejected
   ) -> Self {
     Self(argument, member, .block(shape, duplicates: duplicates))
   }
@@ -118,7 +118,7 @@ extension BlockShape.Field {
   /// Only in the API.
   static func managed(_ member: String, _ kind: BlockShape.Kind = .free) -> Self { Self("", member, kind) }
 
-  /// Not null when nothing was given, but an empty string, 0 or false.
+  /// When unset, an empty string, 0 or false instead of null.
   var zero: Self {
     var field = self
     switch kind {
@@ -136,7 +136,7 @@ extension BlockShape.Field {
     return field
   }
 
-  /// Not there at all when nothing was given.
+  /// Omitted when unset.
   var omitted: Self {
     var field = self
     field.empty = nil

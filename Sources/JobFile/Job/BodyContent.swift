@@ -1,4 +1,4 @@
-/// What a body holds, sorted by what it may hold. `dynamic` blocks have become the blocks they stand for.
+/// A body's arguments and blocks, checked against a schema, with `dynamic` blocks expanded.
 struct BodyContent {
   struct Argument {
     var value: Expression

@@ -1,6 +1,6 @@
 import Base
 
-/// A string in the `config` of a task. Its client evaluates it once more, as a template with a few functions.
+/// A string in the `config` of a task. The client evaluates it again, as a template with a few functions.
 public enum DriverText {
   private static let functions = Function.all.filter {
     [
@@ -14,11 +14,11 @@ public enum DriverText {
     return .number(number.isInfinite ? number : number.rounded(number.isNegative ? .up : .down))
   }
 
-  /// `variable` gets whole names, such as `attr.kernel.name`.
+  /// `variable` receives full names, such as `attr.kernel.name`.
   public static func evaluate(_ text: String, variable: @escaping (String) -> String?) -> Result<String, JobFileError> {
     let source = SourceText(name: "config", bytes: Array(text.utf8))
-    let (expression, mistakes) = Parser.template(of: source)
-    guard let expression, mistakes.isEmpty else { return .failure(JobFileError(mistakes)) }
+    let (expression, errors) = Parser.template(of: source)
+    guard let expression, errors.isEmpty else { return .failure(JobFileError(errors)) }
     var evaluator = Evaluator(source: source, environment: FunctionEnvironment(random: RandomSource(seed: 0)))
     (evaluator.functions, evaluator.clientVariable) = (functions, variable)
     let value = evaluator.template([.value(expression)], in: Scope())

@@ -21,7 +21,7 @@ extension JSONObject {
   }
 
   /// Gives each task of a group the Vault block if it has none, and the secrets in addition to its own.
-  mutating func hand(vault: JSONValue?, secrets: JSONValue?) {
+  mutating func inherit(vault: JSONValue?, secrets: JSONValue?) {
     changeTasks { task in
       if let vault, vault != .null, task["Vault"] == .null { task.set("Vault", vault) }
       if let more = secrets?.array { task.set("Secrets", .array((task["Secrets"]?.array ?? []) + more)) }
@@ -30,7 +30,7 @@ extension JSONObject {
 }
 
 extension BlockShape {
-  /// What a block without any content gives.
+  /// The members of an empty block.
   var emptyMembers: [JSONObject.Member] {
     let first =
       label.flatMap { BlockShape.isTemporary($0.member) ? nil : [JSONObject.Member(name: $0.member, value: .null)] }

@@ -1,5 +1,5 @@
 extension JobDecoder {
-  /// Sorts a body, and notes what may not be there or is missing.
+  /// Splits a body into arguments and blocks, reporting any that are unexpected or missing.
   mutating func content(of body: Body, _ schema: BodySchema, in scope: Scope, isJob: Bool = true) -> BodyContent {
     var content = BodyContent()
     // Names that are already present are not suggested.
@@ -40,23 +40,23 @@ extension JobDecoder {
   }
 
   private mutating func note(unsupported argument: Body.Argument, _ schema: BodySchema, likely names: [String]) {
-    var question = ""
+    var hint = ""
     if schema.block(argument.name) != nil {
-      question = " Did you mean to define a block of type \"\(argument.name)\"?"
+      hint = " Did you mean to define a block of type \"\(argument.name)\"?"
     } else {
-      question = Suggestion.question(Suggestion.nearest(to: argument.name, among: names))
+      hint = Suggestion.hint(Suggestion.nearest(to: argument.name, among: names))
     }
     note(
-      "Unsupported argument", "An argument named \"\(argument.name)\" is not expected here.\(question)",
+      "Unsupported argument", "An argument named \"\(argument.name)\" is not expected here.\(hint)",
       argument.nameRange)
   }
 
   private mutating func note(unsupported type: String, _ range: Range<Int>, _ schema: BodySchema) {
-    let question =
+    let hint =
       schema.arguments.contains(type)
       ? " Did you mean to define argument \"\(type)\"? If so, use the equals sign to assign it a value."
-      : Suggestion.question(Suggestion.nearest(to: type, among: schema.blocks.map(\.name)))
-    note("Unsupported block type", "Blocks of type \"\(type)\" are not expected here.\(question)", range)
+      : Suggestion.hint(Suggestion.nearest(to: type, among: schema.blocks.map(\.name)))
+    note("Unsupported block type", "Blocks of type \"\(type)\" are not expected here.\(hint)", range)
   }
 
   private mutating func checkLabels(of block: Body.Block, _ type: BodySchema.BlockType) -> Bool {
@@ -79,7 +79,7 @@ extension JobDecoder {
 
   // MARK: Dynamic blocks
 
-  /// One block for each element of `for_each`, in the place of the `dynamic`.
+  /// One block for each element of `for_each`, replacing the `dynamic` block.
   private mutating func expand(_ dynamic: Body.Block, _ schema: BodySchema, in scope: Scope) -> [BodyContent.Block] {
     let label = dynamic.labels[0]
     guard let type = schema.block(label.text) else {
@@ -111,7 +111,7 @@ extension JobDecoder {
     }
     var blocks: [BodyContent.Block] = []
     for (key, value) in pairs {
-      // A whole block comes of it, with all its members.
+      // Each element produces a whole block with all its members.
       guard evaluator.mayContinue(forEach.range, cost: 50) else { return blocks }
       let scope = scope.with(iterator, .object([.init(name: "key", value: key), .init(name: "value", value: value)]))
       guard let labels = labels(content.arguments["labels"]?.value, in: scope) else { return blocks }
@@ -148,7 +148,7 @@ extension JobDecoder {
       guard !texts.isEmpty, !texts.contains(.null) else { throw ConversionError("a label must not be missing or null") }
       return texts.map { .init(text: $0.text, range: expression.range) }
     } catch {
-      note("Invalid dynamic block label", "The labels are not suitable: \(error.text).", expression.range)
+      note("Invalid dynamic block label", "The labels are invalid: \(error.text).", expression.range)
       return nil
     }
   }

@@ -1,5 +1,4 @@
-/// The JSON spelling of the language: members are arguments or blocks, depending on where they stand; strings are
-/// templates.
+/// HCL's JSON syntax: members are arguments or blocks, depending on context; strings are templates.
 extension JobDecoder {
   mutating func items(of body: Body, _ schema: BodySchema) -> [Body.Item] {
     guard let node = body.json else { return body.items }
@@ -26,7 +25,7 @@ extension JobDecoder {
         note(
           "Extraneous JSON object property",
           "No argument or block type is named \"\(member.name)\"."
-            + Suggestion.question(Suggestion.nearest(to: member.name, among: names)), member.nameRange)
+            + Suggestion.hint(Suggestion.nearest(to: member.name, among: names)), member.nameRange)
       }
     }
     return items
@@ -85,8 +84,8 @@ extension JobDecoder {
     let start = evaluator.source.position(range.lowerBound + 1)
     let source = SourceText(
       name: evaluator.source.name, bytes: Array(text.utf8), firstLine: start.line, firstColumn: start.column)
-    let (expression, mistakes) = Parser.template(of: source)
-    evaluator.diagnostics += mistakes
+    let (expression, errors) = Parser.template(of: source)
+    evaluator.diagnostics += errors
     guard let expression else { return Expression(kind: .literal(.unknown), range: range) }
     return Expression(kind: .embedded(expression, source), range: range)
   }

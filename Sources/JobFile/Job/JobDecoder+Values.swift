@@ -6,7 +6,7 @@ extension JobDecoder {
     note("Unsuitable value type", "Unsuitable value: \(reason)", range)
   }
 
-  /// `nil` when it is null, which means not given, or cannot be used.
+  /// `nil` if the value is null (unset) or invalid.
   mutating func argument(_ expression: Expression, as kind: BlockShape.Kind, in scope: Scope) -> JSONValue? {
     let value = evaluator.value(of: expression, in: scope)
     let range = expression.startRange
@@ -71,7 +71,7 @@ extension JobDecoder {
     }
   }
 
-  // MARK: Names and strings
+  // MARK: String maps
 
   mutating func textMap(_ expression: Expression, in scope: Scope) -> JSONValue? {
     let value = evaluator.value(of: expression, in: scope)
@@ -129,7 +129,7 @@ extension JobDecoder {
     let before = evaluator.diagnostics
     evaluator.diagnostics = []
     let value = free(block.body, in: block.scope)
-    if contentMistakes.isEmpty { contentMistakes = evaluator.diagnostics }
+    if freeFormErrors.isEmpty { freeFormErrors = evaluator.diagnostics }
     evaluator.diagnostics = before
     return value
   }
@@ -142,9 +142,9 @@ extension JobDecoder {
       switch item {
       case .argument(let argument):
         guard let value = known(argument.value, in: scope), value != .null else { continue }
-        // An object that is written out looks like a block, and is one to the drivers.
-        let isWritten = if case .object = argument.value.kind { true } else { false }
-        members.append(.init(name: argument.name, value: isWritten ? .array([value]) : value))
+        // An object literal looks like a block, and drivers treat it as one.
+        let isLiteral = if case .object = argument.value.kind { true } else { false }
+        members.append(.init(name: argument.name, value: isLiteral ? .array([value]) : value))
       case .block(let block):
         var value = free(block.body, in: scope)
         for label in block.labels.reversed() {
@@ -153,7 +153,7 @@ extension JobDecoder {
         blocks[block.type, default: []].append(value)
       }
     }
-    // With an argument of the same name the blocks win.
+    // Blocks override an argument of the same name.
     members.removeAll { blocks[$0.name] != nil }
     members += blocks.map { .init(name: $0.key, value: .array($0.value)) }
     return .object(JSONObject(members: members).sorted)

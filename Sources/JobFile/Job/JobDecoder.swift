@@ -3,9 +3,9 @@ import JSON
 /// Converts blocks to the API's form, using the table of shapes.
 struct JobDecoder {
   var evaluator: Evaluator
-  /// What went wrong in the first block with free-form content that has an error. Nomad looks into these when
-  /// everything else is right, and shows one error only.
-  var contentMistakes: [Diagnostic] = []
+  /// The errors of the first free-form block that has any. Nomad checks these blocks only when everything else is
+  /// valid, and shows only one error.
+  var freeFormErrors: [Diagnostic] = []
 
   var diagnostics: [Diagnostic] { evaluator.diagnostics }
 
@@ -32,7 +32,7 @@ struct JobDecoder {
     return object
   }
 
-  /// `nil` when nothing was given, or nothing that can be used.
+  /// `nil` if the field is unset or invalid.
   private mutating func value(
     of field: BlockShape.Field, in content: BodyContent, scope: Scope
   ) -> JSONValue? {
@@ -50,9 +50,9 @@ struct JobDecoder {
         }
         return textMap(argument.value, in: scope)
       }
-      return only(blocks, .refused).flatMap { texts(in: $0, listed: false) }
-    case .textLists: return only(blocks, .refused).flatMap { texts(in: $0, listed: true) }
-    case .free: return only(blocks, .refused).flatMap { free($0) }
+      return only(blocks, .rejected).flatMap { texts(in: $0, listed: false) }
+    case .textLists: return only(blocks, .rejected).flatMap { texts(in: $0, listed: true) }
+    case .free: return only(blocks, .rejected).flatMap { free($0) }
     case .block(let shape, let duplicates):
       return only(blocks, duplicates).map { .object(object(shape, from: $0)) }
     case .blocks(let shape):
@@ -65,7 +65,7 @@ struct JobDecoder {
     }
   }
 
-  /// The block that counts where there may be one.
+  /// The block to use where at most one is allowed.
   mutating func only(
     _ blocks: [BodyContent.Block], _ duplicates: BlockShape.Duplicates
   ) -> BodyContent.Block? {
@@ -74,7 +74,7 @@ struct JobDecoder {
       let place = evaluator.source.place(first.header)
       note(
         "Duplicate \(block.type) block",
-        duplicates == .refused
+        duplicates == .rejected
           ? "Only one \(block.type) block is allowed. Another was defined at \(place)."
           : "Only one block of type \"\(block.type)\" is allowed. Previous definition was at \(place).", block.header)
     }

@@ -1,9 +1,9 @@
 /// Why a job file is rejected.
 public struct JobFileError: Error, Hashable, Sendable {
   public var diagnostics: [Diagnostic]
-  /// After an error in the syntax or in free-form content Nomad shows the first one and counts the others.
+  /// For errors in syntax or in free-form content, Nomad shows the first one and counts the others.
   private var showsFirstOnly: Bool
-  /// What the text begins with.
+  /// The start of the message.
   private var prefix: String
 
   init(_ diagnostics: [Diagnostic], showsFirstOnly: Bool = false, prefix: String = "") {
@@ -27,7 +27,7 @@ public struct JobFileError: Error, Hashable, Sendable {
     diagnostics.isEmpty ? text : "Error parsing job file from \(name):\n\(text)"
   }
 
-  /// A line for each error, without an end of line at the end. The server puts `Failed to parse job: ` in front.
+  /// One line per error, without a trailing newline. The server prepends `Failed to parse job: `.
   public var text: String {
     guard showsFirstOnly, diagnostics.count > 1, let first = diagnostics.first else {
       return prefix + diagnostics.map(\.description).joined(separator: "\n")

@@ -1,12 +1,12 @@
 import Base
 import JSON
 
-/// A job file and all its inputs. Nothing else is read, so the same request always gives the same job.
+/// A job file and all its inputs. Nothing else is read, so the same request always produces the same job.
 public struct JobFileRequest: Sendable {
   public enum Format: Sendable {
-    /// HCL, or its JSON spelling when the text begins with `{`.
+    /// HCL, or its JSON syntax when the text begins with `{`.
     case language
-    /// What the API takes: `{"Job": {...}}` or the job itself.
+    /// API JSON: `{"Job": {...}}` or the job itself.
     case api
   }
 
@@ -17,9 +17,9 @@ public struct JobFileRequest: Sendable {
   /// `name=value` from the command line, in order. One without `=` is ignored.
   public var arguments: [String] = []
   public var variableFiles: [VariableFile] = []
-  /// Only `NOMAD_VAR_...` is looked at.
+  /// Only `NOMAD_VAR_...` entries are used.
   public var environment: [String: String] = [:]
-  /// Values for variables that are not declared are errors.
+  /// Whether values for undeclared variables are errors.
   public var isStrict = true
   /// `nil` for untrusted job files, which makes file and path functions fail.
   public var files: JobFileSystem?
@@ -32,7 +32,7 @@ public struct JobFileRequest: Sendable {
     self.random = random
   }
 
-  /// The job as it is posted to the API: what the file does not say is null or empty, and left to the server.
+  /// The job as it is posted to the API: fields that the file omits are null or empty, for the server to fill in.
   public func parse() -> Result<JSONObject, JobFileError> {
     do {
       return .success(format == .api ? try APIJob.object(bytes) : try job())
@@ -43,13 +43,13 @@ public struct JobFileRequest: Sendable {
 
   private func job() throws(JobFileError) -> JSONObject {
     let source = SourceText(name: name, bytes: bytes)
-    let (body, mistakes) = Body.document(source)
-    guard mistakes.isEmpty else { throw JobFileError(mistakes, showsFirstOnly: true) }
+    let (body, errors) = Body.document(source)
+    guard errors.isEmpty else { throw JobFileError(errors, showsFirstOnly: true) }
     let functions = FunctionEnvironment(files: files, random: random)
     var decoder = JobDecoder(evaluator: Evaluator(source: source, environment: functions))
 
     func stop(_ decoder: JobDecoder, _ more: [Diagnostic] = []) throws(JobFileError) {
-      if let excess = decoder.evaluator.excess { throw JobFileError([excess]) }
+      if let limitError = decoder.evaluator.limitError { throw JobFileError([limitError]) }
       let all = more + decoder.diagnostics
       if !all.isEmpty { throw JobFileError(all) }
     }
@@ -74,7 +74,7 @@ public struct JobFileRequest: Sendable {
     try stop(decoder)
     let job = decoder.object(.job, from: block)
     try stop(decoder)
-    if !decoder.contentMistakes.isEmpty { throw JobFileError(decoder.contentMistakes, showsFirstOnly: true) }
+    if !decoder.freeFormErrors.isEmpty { throw JobFileError(decoder.freeFormErrors, showsFirstOnly: true) }
     return job
   }
 
@@ -84,16 +84,16 @@ public struct JobFileRequest: Sendable {
       .init(name: "locals"),
     ])
 
-  /// The later ones win.
+  /// Later sources override earlier ones.
   private func assign(to variables: inout VariableTable) throws(JobFileError) {
     let prefix = "NOMAD_VAR_"
     for (name, text) in environment.sorted(by: { $0.key < $1.key }) where name.hasPrefix(prefix) {
       variables.assign(String(name.dropFirst(prefix.count)), text, from: .environment)
     }
     for file in variableFiles {
-      let mistakes = variables.assign(file: file)
-      if !mistakes.isEmpty {
-        throw JobFileError(mistakes, showsFirstOnly: true, prefix: "unable to parse var file: ")
+      let errors = variables.assign(file: file)
+      if !errors.isEmpty {
+        throw JobFileError(errors, showsFirstOnly: true, prefix: "unable to parse var file: ")
       }
     }
     for argument in arguments {
@@ -105,10 +105,10 @@ public struct JobFileRequest: Sendable {
 }
 
 extension Body {
-  /// A document in the native syntax, or in JSON when it begins with a brace, spaces aside.
+  /// A document in the native syntax, or in JSON when its first non-space character is a brace.
   static func document(_ source: SourceText) -> (body: Body, diagnostics: [Diagnostic]) {
     guard source.bytes.count <= SourceText.maximumBytes else {
-      return (Body(), [Diagnostic("File too large", "A job file may have \(SourceText.maximumBytes) bytes.")])
+      return (Body(), [Diagnostic("File too large", "A job file may be at most \(SourceText.maximumBytes) bytes.")])
     }
     guard source.bytes.first(where: { $0 != 0x20 && $0 != 0x09 }) == UInt8(ascii: "{") else {
       return Parser.body(of: source)
@@ -123,9 +123,9 @@ extension Body {
 }
 
 extension JobDecoder {
-  /// The one job of a file, with the names that its expressions may use.
+  /// The file's only job, with the names that its expressions may use.
   mutating func job(of blocks: [BodyContent.Block], in scope: Scope) -> BodyContent.Block? {
-    guard var job = only(blocks, .refusedByType) else { return nil }
+    guard var job = only(blocks, .rejectedByType) else { return nil }
     job.scope = scope
     return job
   }

@@ -4,7 +4,7 @@ struct LocalTable {
     var expression: Expression
     /// The names it uses; `nil` stands for all of them, as in `keys(local)`.
     var used: Set<String?>
-    /// How many of them it still waits for.
+    /// How many of them are not evaluated yet.
     var missing = 0
     var waiting: [String] = []
 
@@ -21,7 +21,7 @@ struct LocalTable {
     var table = LocalTable()
     for block in blocks {
       for case .argument(let argument) in decoder.items(of: block.body, .anyArgument) {
-        // Of several with one name the last one counts.
+        // If a name is defined twice, the last definition wins.
         table.open[argument.name] = Local(argument.value)
       }
     }

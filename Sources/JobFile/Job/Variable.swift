@@ -26,7 +26,7 @@ struct Variable {
   var rules: [Rule] = []
   var assignment: Assignment?
 
-  /// Text from outside is taken as it is, and not as an expression.
+  /// Whether a command line or environment value is taken literally, not parsed as an expression.
   var takesText: Bool {
     switch type ?? assignment?.value.type {
     case .string, .number, nil: true

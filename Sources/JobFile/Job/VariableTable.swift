@@ -1,4 +1,4 @@
-/// Declares variables and gives them their values: defaults, then the environment, var files and arguments.
+/// Declares variables and assigns their values: defaults, then the environment, var files and arguments.
 struct VariableTable {
   private var variables: [Variable] = []
   private var indexes: [String: Int] = [:]
@@ -71,9 +71,9 @@ struct VariableTable {
   }
 
   private func setDefault(of variable: inout Variable, _ expression: Expression, _ decoder: inout JobDecoder) {
-    decoder.evaluator.unknownNames = .refuse
+    decoder.evaluator.unknownNames = .reject
     var value = decoder.evaluator.value(of: expression, in: Scope())
-    decoder.evaluator.unknownNames = .stay
+    decoder.evaluator.unknownNames = .keep
     do {
       if let type = variable.type { value = try value.converted(to: type) }
     } catch {
@@ -127,11 +127,11 @@ struct VariableTable {
     if variables[index].takesText { return set(index, .string(text.normalized), origin, at: ":0,0-0") }
     let place = origin == .environment ? "env" : "arguments"
     let source = SourceText(name: "<value for var.\(name) from \(place)>", bytes: Array(text.utf8))
-    let (expression, mistakes) = Parser.expression(of: source)
-    diagnostics += mistakes
-    guard let expression, mistakes.isEmpty else { return }
+    let (expression, errors) = Parser.expression(of: source)
+    diagnostics += errors
+    guard let expression, errors.isEmpty else { return }
     var evaluator = Evaluator(source: source, environment: environment)
-    evaluator.unknownNames = .refuse
+    evaluator.unknownNames = .reject
     set(index, evaluator.value(of: expression, in: Scope()), origin, at: source.place(expression.range))
     diagnostics += evaluator.allDiagnostics
   }
@@ -157,8 +157,8 @@ struct VariableTable {
   /// Returns the errors that make the file unreadable.
   mutating func assign(file: VariableFile) -> [Diagnostic] {
     let source = SourceText(name: file.name, bytes: file.bytes)
-    let (body, mistakes) = Body.document(source)
-    guard mistakes.isEmpty else { return mistakes }
+    let (body, errors) = Body.document(source)
+    guard errors.isEmpty else { return errors }
     var decoder = JobDecoder(evaluator: Evaluator(source: source, environment: environment))
     let items = decoder.items(of: body, .anyArgument)
     for case .block(let block) in items {
@@ -170,7 +170,7 @@ struct VariableTable {
           + "set a value for this variable in \(file.name), use the definition syntax instead:\n    \(name) = <value>",
         block.typeRange)
     }
-    decoder.evaluator.unknownNames = .refuse
+    decoder.evaluator.unknownNames = .reject
     for case .argument(let argument) in items {
       guard let index = indexes[argument.name] else {
         guard isStrict else { continue }

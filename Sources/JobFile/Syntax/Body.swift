@@ -31,6 +31,6 @@ struct Body: Sendable {
   var items: [Item] = []
   /// Where a missing argument is reported.
   var start = 0..<0
-  /// For a JSON document, in which only the reader knows what is an argument and what a block.
+  /// Set for a JSON document, where only the schema distinguishes arguments from blocks.
   var json: JSONNode?
 }

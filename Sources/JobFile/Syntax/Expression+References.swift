@@ -1,5 +1,5 @@
 extension Expression {
-  /// A name with what follows it, as `var.region`.
+  /// A name and its traversal steps, such as `var.region`.
   struct Reference {
     var name: String
     var steps: [Step]
@@ -9,7 +9,7 @@ extension Expression {
     var attribute: String? { if case .attribute(let name) = steps.first?.kind { name } else { nil } }
   }
 
-  /// All names in the expression, those that a loop binds included.
+  /// All names in the expression, including loop variables.
   var references: [Reference] {
     switch kind {
     case .literal: []

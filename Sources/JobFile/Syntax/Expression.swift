@@ -1,10 +1,10 @@
-/// An expression as it was written. Ranges are bytes of the document.
+/// An expression as it was written. Ranges are byte offsets into the document.
 struct Expression: Sendable {
   indirect enum Kind: Sendable {
     case literal(Value)
-    /// Text with parts that are computed.
+    /// A string with interpolations or directives.
     case template([TemplatePart])
-    /// A string that is nothing but one `${...}`: the value keeps its type.
+    /// A string that consists of a single `${...}`: the value keeps its type.
     case wrapped(Expression)
     /// `name.step.step`. Unknown names are left for the client.
     case reference(String, [Step])
@@ -21,7 +21,7 @@ struct Expression: Sendable {
     case object([Item])
     case parentheses(Expression)
     case comprehension(Comprehension)
-    /// An expression in a string of a JSON document, with a string of its own.
+    /// An expression in a string of a JSON document, with its own source text.
     case embedded(Expression, SourceText)
   }
 
@@ -75,7 +75,7 @@ struct Expression: Sendable {
   var kind: Kind
   var range: Range<Int>
 
-  /// What messages about the value point at: the beginning of a long expression.
+  /// Where diagnostics about the value point: the start of a long expression.
   var startRange: Range<Int> {
     switch kind {
     case .template(let parts): parts.first?.startRange ?? range.upperBound..<range.upperBound

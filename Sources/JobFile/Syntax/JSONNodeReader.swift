@@ -1,9 +1,9 @@
-/// Why a string is not JSON.
+/// Why the input is not valid JSON.
 struct JSONSyntaxError: Error {
   var summary: String
   var detail: String
   var range: Range<Int>
-  /// In the few words of `jsondecode`.
+  /// The short message that `jsondecode` reports.
   var brief: String
 }
 
@@ -20,7 +20,7 @@ struct JSONNodeReader {
     let node = try reader.value(depth: 0)
     reader.skipWhitespace()
     guard reader.isAtEnd else {
-      throw reader.mistake(
+      throw reader.syntaxError(
         "Extraneous data after value", "Extra characters appear after the JSON value.",
         "extraneous data after JSON object")
     }
@@ -40,7 +40,7 @@ struct JSONNodeReader {
     return true
   }
 
-  private func mistake(_ summary: String, _ detail: String, _ brief: String? = nil) -> JSONSyntaxError {
+  private func syntaxError(_ summary: String, _ detail: String, _ brief: String? = nil) -> JSONSyntaxError {
     let found: String
     if isAtEnd {
       found = "EOF"
@@ -55,9 +55,9 @@ struct JSONNodeReader {
   private mutating func value(depth: Int) throws(JSONSyntaxError) -> JSONNode {
     skipWhitespace()
     guard depth < Self.maximumDepth else {
-      throw mistake("Nested too deeply", "At most \(Self.maximumDepth) levels are allowed.", "nested too deeply")
+      throw syntaxError("Nested too deeply", "At most \(Self.maximumDepth) levels are allowed.", "nested too deeply")
     }
-    guard !isAtEnd else { throw mistake("Missing JSON value", "The JSON data ends prematurely.") }
+    guard !isAtEnd else { throw syntaxError("Missing JSON value", "The JSON data ends prematurely.") }
     let start = offset
     let kind: JSONNode.Kind
     switch source[offset] {
@@ -77,9 +77,9 @@ struct JSONNodeReader {
       return kind
     }
     if source[offset] == UInt8(ascii: "'") {
-      throw mistake("Invalid JSON string", "Use double quotes (\") to enclose strings.")
+      throw syntaxError("Invalid JSON string", "Use double quotes (\") to enclose strings.")
     }
-    throw mistake(
+    throw syntaxError(
       "Invalid JSON value", "A JSON value must start with a brace, a bracket, a number, a string, or a keyword.")
   }
 
@@ -90,13 +90,14 @@ struct JSONNodeReader {
     while true {
       skipWhitespace()
       guard source[offset] == UInt8(ascii: "\"") else {
-        throw mistake("Invalid object property name", "A JSON object property name must be a string in double quotes.")
+        throw syntaxError(
+          "Invalid object property name", "A JSON object property name must be a string in double quotes.")
       }
       let start = offset
       let name = try string()
       let nameRange = start..<offset
       guard take(UInt8(ascii: ":")) else {
-        throw mistake(
+        throw syntaxError(
           "Missing property value colon", "A colon must appear between an object property's name and its value.")
       }
       members.append(.init(name: name, nameRange: nameRange, value: try value(depth: depth + 1)))
@@ -104,14 +105,14 @@ struct JSONNodeReader {
       let comma = offset
       if take(UInt8(ascii: "}")) { return members }
       guard take(UInt8(ascii: ",")) else {
-        throw mistake(
+        throw syntaxError(
           "Missing attribute separator comma", "A comma must appear between each property definition in an object.")
       }
       skipWhitespace()
       if source[offset] == UInt8(ascii: "}") {
-        let brief = mistake("", "").brief
+        let brief = syntaxError("", "").brief
         offset = comma
-        throw mistake(
+        throw syntaxError(
           "Trailing comma in object", "JSON does not permit a trailing comma after the final property in an object.",
           brief)
       }
@@ -128,13 +129,13 @@ struct JSONNodeReader {
       let comma = offset
       if take(UInt8(ascii: "]")) { return elements }
       guard take(UInt8(ascii: ",")) else {
-        throw mistake("Missing array element separator", "A comma must appear between each element of an array.")
+        throw syntaxError("Missing array element separator", "A comma must appear between each element of an array.")
       }
       skipWhitespace()
       if source[offset] == UInt8(ascii: "]") {
-        let brief = mistake("", "").brief
+        let brief = syntaxError("", "").brief
         offset = comma
-        throw mistake(
+        throw syntaxError(
           "Trailing comma in array", "JSON does not permit a trailing comma after the final element in an array.", brief
         )
       }
@@ -162,7 +163,7 @@ struct JSONNodeReader {
       if source[offset] == UInt8(ascii: "+") || source[offset] == UInt8(ascii: "-") { offset += 1 }
       isNumber = skipDigits() > 0 && isNumber
     }
-    guard isNumber else { throw mistake("Invalid JSON number", "This is not a valid JSON number.") }
+    guard isNumber else { throw syntaxError("Invalid JSON number", "This is not a valid JSON number.") }
     return source.text(start..<offset)
   }
 
@@ -176,13 +177,13 @@ struct JSONNodeReader {
         offset += 1
         return String(decoding: text, as: UTF8.self)
       case UInt8(ascii: "\\"): text += try escape()
-      case 0..<0x20: throw mistake("Invalid JSON string", "Line ends and other control characters need an escape.")
+      case 0..<0x20: throw syntaxError("Invalid JSON string", "Newlines and other control characters must be escaped.")
       default:
         text.append(byte)
         offset += 1
       }
     }
-    throw mistake("Unclosed JSON string", "There is no closing quote for this string.")
+    throw syntaxError("Unclosed JSON string", "There is no closing quote for this string.")
   }
 
   private mutating func escape() throws(JSONSyntaxError) -> [UInt8] {
@@ -195,7 +196,7 @@ struct JSONNodeReader {
       return [byte]
     }
     guard letter == UInt8(ascii: "u"), var code = unit(at: offset) else {
-      throw mistake("Invalid escape sequence", "This is not a valid JSON escape sequence.")
+      throw syntaxError("Invalid escape sequence", "This is not a valid JSON escape sequence.")
     }
     offset += 6
     if (0xD800..<0xDC00).contains(code), let low = unit(at: offset), (0xDC00..<0xE000).contains(low) {

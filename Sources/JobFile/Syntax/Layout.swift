@@ -10,21 +10,21 @@ public enum Layout {
     var lines = LayoutPiece.lines(of: source)
     indent(&lines)
     align(&lines) { line in
-      // A value that goes on in the next lines is not aligned.
+      // A value that spans several lines is not aligned.
       line.dropFirst().firstIndex { $0.kind == .equal }.flatMap { depthChange(line[$0...]) == 0 ? $0 : nil }
     }
     align(&lines) { line in line.dropFirst().firstIndex(where: \.isLineComment) }
     let result: [UInt8] = lines.joined().flatMap(\.spaced)
-    // Without its space, `a.0 .1` has other tokens.
+    // Removing the space in `a.0 .1` changes its tokens.
     guard result.count <= SourceText.maximumBytes,
       Parser.body(of: SourceText(name: name, bytes: result)).diagnostics.isEmpty
-    else { throw JobFileError(message: "\(name) would not be valid after formatting, and is left as it is") }
+    else { throw JobFileError(message: "\(name) would not be valid after formatting, so it was left unchanged") }
     return result
   }
 
   private static func depthChange(_ pieces: ArraySlice<LayoutPiece>) -> Int { pieces.reduce(0) { $0 + $1.depthChange } }
 
-  /// A line that opens brackets indents by one level, however many they are.
+  /// A line that opens brackets indents by one level, however many it opens.
   private static func indent(_ lines: inout [[LayoutPiece]]) {
     var levels: [Int] = []
     for index in lines.indices where lines[index][0].kind != .newline {
@@ -72,7 +72,7 @@ private struct LayoutPiece {
     }
   }
 
-  /// None is empty. A heredoc belongs to the line that opens it.
+  /// No line is empty. A heredoc belongs to the line that opens it.
   static func lines(of source: SourceText) -> [[LayoutPiece]] {
     var lines: [[LayoutPiece]] = []
     var line: [LayoutPiece] = []
@@ -85,7 +85,7 @@ private struct LayoutPiece {
     for token in Scanner.tokens(of: source) {
       let gap = offset..<token.range.lowerBound
       offset = token.range.upperBound
-      // The blanks around a heredoc's closing marker stay.
+      // Whitespace around a heredoc's closing marker is preserved.
       if token.kind == .closeHeredoc || line.last?.kind == .closeHeredoc { add(.heredocText, gap) }
       for comment in comments(in: gap, of: source) { add(nil, comment) }
       if token.kind != .end { add(token.kind, token.range) }
@@ -97,7 +97,7 @@ private struct LayoutPiece {
     return lines
   }
 
-  /// Between two tokens there are only blanks and comments.
+  /// Between two tokens there are only spaces and comments.
   private static func comments(in gap: Range<Int>, of source: SourceText) -> [Range<Int>] {
     var found: [Range<Int>] = []
     var rest = source.bytes[gap]
@@ -134,7 +134,7 @@ private struct LayoutPiece {
     }
   }
 
-  /// A minus after this is a sign.
+  /// A minus after this is unary.
   private var expectsOperand: Bool {
     switch kind {
     case .openParenthesis, .openBrace, .openBracket, .equal, .colon, .comma, .question, .plus, .minus, .star, .slash,

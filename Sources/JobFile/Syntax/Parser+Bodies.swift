@@ -52,7 +52,7 @@ extension Parser {
     }
   }
 
-  /// After the newline, or before the brace that closes the body.
+  /// Skips past the newline, or up to the brace that closes the body.
   private mutating func skipItem() {
     var open = 0
     while true {
@@ -153,7 +153,7 @@ extension Parser {
     }
   }
 
-  /// A string without templates. After an error the block is read all the same.
+  /// A string without templates. The block is still parsed after an error.
   private mutating func label() throws(Failure) -> Body.Label {
     let open = take()
     var text = ""

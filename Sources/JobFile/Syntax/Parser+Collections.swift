@@ -57,7 +57,7 @@ extension Parser {
     return Expression.Item(key: key, value: try expression())
   }
 
-  /// Takes the word `for` if that is next.
+  /// Consumes the keyword `for` if it is next.
   private mutating func forKeyword() -> Token? {
     let token = peek()
     guard token.kind == .name, source.text(token.range) == "for" else { return nil }

@@ -27,10 +27,10 @@ extension Parser {
     var left = try binary(level: level + 1)
     var length = 0
     while Self.operators[level].contains(peek().kind) {
-      // A chain is as deep as it is long once it is evaluated.
+      // Evaluating a chain recurses once per operator.
       length += 1
       guard length <= Self.maximumDepth else {
-        throw fail("Expression too long", "At most \(Self.maximumDepth) operators may follow each other.", peek().range)
+        throw fail("Expression too long", "At most \(Self.maximumDepth) operators may be chained.", peek().range)
       }
       let sign = take().kind
       let right = try binary(level: level + 1)
@@ -142,7 +142,7 @@ extension Parser {
       // Each step is one level deeper for the evaluator.
       count += 1
       guard count <= Self.maximumDepth else {
-        throw fail("Expression too long", "At most \(Self.maximumDepth) steps may follow each other.", peek().range)
+        throw fail("Expression too long", "At most \(Self.maximumDepth) steps may be chained.", peek().range)
       }
       let token = peek()
       switch token.kind {
@@ -192,7 +192,7 @@ extension Parser {
     return Expression(kind: .splat(value, steps), range: value.range.lowerBound..<last)
   }
 
-  /// After `.*` only names belong to each element; a bracket means the resulting list.
+  /// After `.*`, only attribute steps apply to each element; brackets index the resulting list.
   private mutating func attributeSteps() throws(Failure) -> [Expression.SplatStep] {
     var steps: [Expression.SplatStep] = []
     while peek().kind == .dot, peekSecond().kind != .star { steps.append(.step(try attributeStep())) }
@@ -210,7 +210,7 @@ extension Parser {
     }
   }
 
-  /// `.name`, or `.0` as it was written before there were brackets.
+  /// `.name`, or the legacy index syntax `.0`.
   private mutating func attributeStep() throws(Failure) -> Expression.Step {
     let dot = take()
     let token = peek()
@@ -244,7 +244,7 @@ extension Parser {
           parser.peek().range)
       }
       let range = open.range.lowerBound..<close.range.upperBound
-      // A key that is known now makes a step, and leaves a reference one that the client can follow.
+      // A literal key becomes a step, so a reference remains one that the client can resolve.
       switch key.kind {
       case .literal(.number(let number)): return .step(.init(kind: .index(.number(number)), range: range))
       case .template(let parts):

@@ -35,12 +35,13 @@ extension Parser {
       switch token.kind {
       case end: return items
       case .quotedText: item = TemplateItem(.text(unescaped(token.range)), token.range)
-      case .heredocText: item = TemplateItem(.text(Self.withoutDoubledSigns(source.text(token.range))), token.range)
+      case .heredocText:
+        item = TemplateItem(.text(Self.unescapingTemplateSequences(source.text(token.range))), token.range)
       case .openInterpolation(let trims): item = try interpolation(token, trims: trims)
       case .openDirective(let trims): item = try directive(token, trims: trims)
       case .end:
         throw fail("Unterminated template string", "No closing marker was found for the string.", token.range)
-      // These have been reported already, and count once more.
+      // Already reported, but they add to the error count again.
       case .quotedNewline, .invalidEncoding, .invalid: throw fail("Invalid template", "", token.range)
       default: throw fail("Unbalanced template", "This is not expected within a string.", token.range)
       }
@@ -77,7 +78,7 @@ extension Parser {
         + "with \"$${\" instead of just \"${\".", token.range)
   }
 
-  /// `%{ if`, `%{ for` and what belongs to them.
+  /// `%{ if`, `%{ for` and their `else` and end directives.
   private mutating func directive(_ open: Token, trims: Bool) throws(Failure) -> TemplateItem {
     let (kind, close, trimsAfter) = try withNewlines(false) { parser throws(Failure) in
       let kind = try parser.directiveKind()
@@ -125,14 +126,14 @@ extension Parser {
       let likely = Suggestion.nearest(to: name, among: ["if", "for", "else", "endif", "endfor"])
       throw fail(
         "Invalid template control keyword",
-        "\"\(name)\" is not a valid template control keyword.\(Suggestion.question(likely))", word.range)
+        "\"\(name)\" is not a valid template control keyword.\(Suggestion.hint(likely))", word.range)
     }
   }
 
   // MARK: Text
 
-  /// `$${` and `%%{` are how `${` and `%{` are written when nothing is to be computed.
-  private static func withoutDoubledSigns(_ text: String) -> String {
+  /// `$${` and `%%{` are escapes for a literal `${` and `%{`.
+  private static func unescapingTemplateSequences(_ text: String) -> String {
     let bytes = Array(text.utf8)
     guard bytes.contains(UInt8(ascii: "{")) else { return text }
     let kept = bytes.indices.filter { index in
@@ -143,15 +144,15 @@ extension Parser {
     return String(decoding: kept.map { bytes[$0] }, as: UTF8.self)
   }
 
-  /// The text of a quoted token, its escapes replaced. A wrong one is reported and omitted.
+  /// The unescaped text of a quoted token. An invalid escape is reported and omitted.
   mutating func unescaped(_ range: Range<Int>) -> String {
     var result = ""
     var start = range.lowerBound
     while let offset = source.bytes[start..<range.upperBound].firstIndex(of: UInt8(ascii: "\\")) {
-      result += Self.withoutDoubledSigns(source.text(start..<offset))
+      result += Self.unescapingTemplateSequences(source.text(start..<offset))
       result += escape(at: offset, end: range.upperBound, next: &start)
     }
-    return result + Self.withoutDoubledSigns(source.text(start..<range.upperBound))
+    return result + Self.unescapingTemplateSequences(source.text(start..<range.upperBound))
   }
 
   private mutating func escape(at offset: Int, end: Int, next: inout Int) -> String {

@@ -4,20 +4,20 @@ struct Parser {
   let source: SourceText
   private let tokens: [Token]
   private var next = 0
-  /// Whether newlines count, innermost bracket last.
-  private var newlinesCount = [true]
+  /// Whether newlines are significant, innermost bracket last.
+  private var newlinesMatter = [true]
   /// An error occurred, so later ones may be cascading.
   var isRecovering = false
   private(set) var diagnostics: [Diagnostic] = []
   private var depth = 0
 
-  /// Blocks in blocks and brackets in brackets; the parser recurses once per level, the evaluator too.
+  /// Limits the nesting of blocks and brackets; the parser and the evaluator recurse once per level.
   static let maximumDepth = 100
 
   /// Caps the errors reported: a file that is not HCL has one on every line.
   static let maximumDiagnostics = 10_000
 
-  /// The error has been noted.
+  /// The error is already recorded.
   struct Failure: Error {}
 
   static func body(of source: SourceText) -> (body: Body, diagnostics: [Diagnostic]) {
@@ -31,7 +31,7 @@ struct Parser {
   static func expression(of source: SourceText) -> (expression: Expression?, diagnostics: [Diagnostic]) {
     var parser = Parser(source: source)
     parser.checkTokens()
-    parser.newlinesCount = [false]
+    parser.newlinesMatter = [false]
     guard let expression = try? parser.expression() else { return (nil, parser.diagnostics) }
     if parser.peek().kind != .end {
       parser.note(
@@ -59,9 +59,9 @@ struct Parser {
 
   // MARK: Tokens
 
-  /// The token that counts here, newlines skipped where they do not.
+  /// The next token, skipping newlines where they are not significant.
   mutating func peek() -> Token {
-    if newlinesCount.last == false { while tokens[next].kind == .newline { next += 1 } }
+    if newlinesMatter.last == false { while tokens[next].kind == .newline { next += 1 } }
     return tokens[next]
   }
 
@@ -84,12 +84,12 @@ struct Parser {
   }
 
   mutating func withNewlines<T>(_ count: Bool, _ parse: (inout Parser) throws(Failure) -> T) throws(Failure) -> T {
-    newlinesCount.append(count)
-    defer { newlinesCount.removeLast() }
+    newlinesMatter.append(count)
+    defer { newlinesMatter.removeLast() }
     return try parse(&self)
   }
 
-  /// Guards the stack: every recursion passes here.
+  /// Guards the stack: all recursion goes through here.
   mutating func deeper<T>(_ parse: (inout Parser) throws(Failure) -> T) throws(Failure) -> T {
     guard depth < Self.maximumDepth else {
       throw fail("Nested too deeply", "At most \(Self.maximumDepth) brackets may be open at once.", peek().range)
@@ -111,8 +111,8 @@ struct Parser {
 
   // MARK: Characters
 
-  /// Characters without meaning are reported first, wherever they are. Some are what other languages use: they have
-  /// their own explanation, given once.
+  /// Invalid characters are reported first, wherever they are. Those common in other languages get a specific
+  /// explanation, once each.
   private mutating func checkTokens() {
     var explained: Set<String> = []
     for token in tokens {

@@ -15,7 +15,7 @@ struct Scanner {
   private var modes: [Mode] = [.code(openBraces: 0)]
   private(set) var tokens: [Token] = []
 
-  /// Strings within expressions within strings; the parser recurses once per level.
+  /// Limits the nesting of strings and expressions; the parser recurses once per level.
   private static let maximumDepth = 64
 
   static func tokens(of source: SourceText) -> [Token] {
@@ -25,7 +25,7 @@ struct Scanner {
     return scanner.tokens
   }
 
-  /// The tokens of a string that is a template as a whole, without escapes and closing delimiter.
+  /// The tokens of a bare template, which has no escapes or closing delimiter.
   static func templateTokens(of source: SourceText) -> [Token] {
     var scanner = Scanner(source: source)
     scanner.modes = [.text]
@@ -77,7 +77,7 @@ struct Scanner {
     }
   }
 
-  /// The newline stays: it separates arguments.
+  /// Leaves the newline, which separates arguments.
   private mutating func skipLine() {
     while offset < source.bytes.count, source[offset] != 0x0A { offset += 1 }
   }
@@ -205,7 +205,7 @@ struct Scanner {
     }
   }
 
-  /// `${` or `%{` at an offset, if it is not written twice to be text.
+  /// `${` or `%{` at an offset, unless it is escaped by doubling.
   private func templateStart(_ offset: Int) -> Token.Kind? {
     let byte = source[offset]
     guard byte == UInt8(ascii: "$") || byte == UInt8(ascii: "%"), source[offset + 1] == UInt8(ascii: "{") else {
@@ -215,7 +215,7 @@ struct Scanner {
     return byte == UInt8(ascii: "$") ? .openInterpolation(trims: trims) : .openDirective(trims: trims)
   }
 
-  /// The end of the text that starts here, which is at a template, a newline, or where `isEnd` says.
+  /// The end of the text that starts here: a template sequence, a newline, or a byte that matches `isEnd`.
   private func textEnd(hasEscapes: Bool, isEnd: (UInt8) -> Bool) -> Int {
     var end = offset
     while end < source.bytes.count, !isEnd(source[end]) {
@@ -287,13 +287,13 @@ struct Scanner {
 
   /// The marker alone on its line, with spaces around it.
   private func closingMarker(_ marker: [UInt8]) -> Range<Int>? {
-    func isBlank(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x09 }
+    func isWhitespace(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x09 }
     var start = offset
-    while isBlank(source[start]) { start += 1 }
+    while isWhitespace(source[start]) { start += 1 }
     let end = start + marker.count
     guard end <= source.bytes.count, source.bytes[start..<end].elementsEqual(marker) else { return nil }
     var rest = end
-    while isBlank(source[rest]) || source[rest] == 0x0D { rest += 1 }
+    while isWhitespace(source[rest]) || source[rest] == 0x0D { rest += 1 }
     return rest >= source.bytes.count || source[rest] == 0x0A ? start..<end : nil
   }
 }

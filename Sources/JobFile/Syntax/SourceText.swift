@@ -30,7 +30,7 @@ struct SourceText: Sendable {
   }
 
   /// `FILE:LINE,COLUMN-COLUMN`, or `FILE:LINE,COLUMN-LINE,COLUMN` when it spans lines. Lines and columns count from 1,
-  /// columns in characters as a reader sees them; the end is the first place after the range.
+  /// columns in grapheme clusters; the end is exclusive.
   func place(_ range: Range<Int>) -> String {
     let start = position(range.lowerBound)
     let end = position(range.upperBound)

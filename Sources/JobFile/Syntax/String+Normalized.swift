@@ -1,7 +1,7 @@
 @_spi(_Unicode) import Swift
 
 extension String {
-  /// Canonically composed text (NFC), which all text of a job file is: `e` and a combining accent become one scalar.
+  /// Canonically composed text (NFC), as all job file strings are: `e` and a combining accent become one scalar.
   var normalized: String {
     // Nothing below the first combining mark ever changes.
     guard unicodeScalars.contains(where: { $0.value >= 0x300 }) else { return self }

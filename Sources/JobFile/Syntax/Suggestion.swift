@@ -5,9 +5,9 @@ enum Suggestion {
   }
 
   /// ` Did you mean "x"?`, or nothing.
-  static func question(_ word: String?) -> String { word.map { " Did you mean \"\($0)\"?" } ?? "" }
+  static func hint(_ word: String?) -> String { word.map { " Did you mean \"\($0)\"?" } ?? "" }
 
-  /// Insertions, removals and replacements.
+  /// Levenshtein distance.
   private static func distance(_ a: [UInt8], _ b: [UInt8]) -> Int {
     guard abs(a.count - b.count) <= 2 else { return .max }
     var last = Array(0...b.count)

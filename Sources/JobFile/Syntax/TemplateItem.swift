@@ -1,4 +1,4 @@
-/// A piece of a template in the order of the text, before conditions and loops are put together.
+/// A piece of a template in source order, before conditionals and loops are assembled.
 struct TemplateItem {
   struct Opening {
     /// `if` or `for`.
@@ -38,9 +38,9 @@ extension Parser {
     func indentation(_ item: TemplateItem) -> Int? {
       guard item.isAtLineStart else { return nil }
       guard case .text(let text) = item.kind else { return 0 }
-      let blanks = text.unicodeScalars.prefix { $0 == " " || $0 == "\t" }.count
-      let rest = text.unicodeScalars.dropFirst(blanks).first
-      return rest == "\n" || rest == "\r" ? nil : blanks
+      let spaces = text.unicodeScalars.prefix { $0 == " " || $0 == "\t" }.count
+      let rest = text.unicodeScalars.dropFirst(spaces).first
+      return rest == "\n" || rest == "\r" ? nil : spaces
     }
     let common = items.compactMap(indentation).min() ?? 0
     guard common > 0 else { return }
@@ -69,7 +69,7 @@ extension Parser {
   }
 }
 
-/// Puts conditions and loops together.
+/// Assembles conditionals and loops.
 struct TemplateReader {
   var items: ArraySlice<TemplateItem>
   /// The template's closing delimiter, where missing parts are reported.
@@ -106,7 +106,7 @@ struct TemplateReader {
     return parts
   }
 
-  /// Lines of a heredoc are one string again.
+  /// Joins the lines of a heredoc back into one string.
   private mutating func takeText(from range: Range<Int>) -> TemplatePart {
     var whole = ""
     var end = range.upperBound

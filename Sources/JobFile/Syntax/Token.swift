@@ -9,18 +9,18 @@ struct Token: Hashable, Sendable {
     case openQuote, closeQuote
     /// Text between quotes, escapes as they were written.
     case quotedText
-    /// A newline between quotes, where none may be.
+    /// A newline between quotes, which is not allowed.
     case quotedNewline
     case openHeredoc(isIndented: Bool)
     case closeHeredoc
-    /// One line of a heredoc, or what of it is text.
+    /// One line of a heredoc, or a literal part of one.
     case heredocText
     /// `${` and `%{`; `~` strips the preceding whitespace.
     case openInterpolation(trims: Bool)
     case openDirective(trims: Bool)
     /// `}` or `~}`, which strips whitespace after it.
     case closeTemplate(trims: Bool)
-    /// A character without meaning in the language.
+    /// A character that HCL does not use.
     case invalid
     case invalidEncoding
   }

@@ -1,11 +1,11 @@
-/// Why a value cannot become what is asked for, in Nomad's words.
+/// Why a type conversion failed, worded as in Nomad.
 struct ConversionError: Error, Hashable {
   var text: String
   init(_ text: String) { self.text = text }
 }
 
 extension Value {
-  /// The value as another type. Text that reads as a number or as true or false becomes one, and the other way round.
+  /// Converts to another type. Strings convert to numbers and bools if they parse as such, and vice versa.
   func converted(to type: ValueType) throws(ConversionError) -> Value {
     switch (self, type) {
     case (_, .any): return self
@@ -62,7 +62,7 @@ extension Value {
     }
   }
 
-  /// All elements as one type, which is found first when any will do.
+  /// Converts all elements to one type, which is inferred if `type` is `.any`.
   private func uniform(_ type: ValueType) throws(ConversionError) -> ([Value], ValueType) {
     let elements = elements ?? []
     if elements.isEmpty, type.isPrimitive, case .list(_, let own) = self, own != .any, !own.isPrimitive {

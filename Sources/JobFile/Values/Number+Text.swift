@@ -14,14 +14,14 @@ extension Number {
     let point = shortestDigits.point
     let count = point + fraction
     if count > 0 { return Self.plain(digits(count), fraction: fraction) }
-    // Only the first digit that is omitted decides whether anything is there.
+    // All digits are cut off, so the leading ones decide whether the result rounds up from zero.
     let first = digits(2)
     let isUp = count == 0 && !isZero && (first.digits[0] > 0x35 || first.digits[0] == 0x35 && first.digits[1] > 0x30)
     return Self.plain(
       isUp ? Digits(digits: [0x31], point: 1 - fraction) : Digits(digits: [], point: 0), fraction: fraction)
   }
 
-  /// `1.25e+04`; without `fraction` as many digits as it takes.
+  /// `1.25e+04`; without `fraction` as many digits as needed.
   func scientific(_ fraction: Int?, letter: String = "e") -> String {
     if isInfinite { return "Inf" }
     return Self.scientific(fraction.map { digits($0 + 1) } ?? shortestDigits, fraction: fraction, letter: letter)

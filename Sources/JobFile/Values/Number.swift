@@ -1,17 +1,17 @@
 import CJobFile
 
-/// A number as job files know it: binary, with up to 512 significant bits, so that `0.1 + 0.2` is written `0.3`.
+/// An HCL number: binary, with up to 512 significant bits, so that `0.1 + 0.2` prints as `0.3`.
 struct Number: Sendable {
   private var value: cjobfile_number
 
   private init(_ value: cjobfile_number) { self.value = value }
 
-  /// The caller knows that the text is a decimal number.
+  /// `text` must be a valid decimal number.
   init(literal text: String) { value = unsafe cjobfile_from_text(text) }
   init(_ whole: Int) { value = cjobfile_from_integer(Int64(whole)) }
   init(_ double: Double) { value = cjobfile_from_double(double) }
 
-  /// Text that is nothing but a decimal number: no spaces, no other base.
+  /// Parses a plain decimal number: no spaces, no other base.
   init?(_ text: String) {
     var rest = Array(text.utf8)[...]
     if rest.first == UInt8(ascii: "-") || rest.first == UInt8(ascii: "+") { rest.removeFirst() }
@@ -35,7 +35,7 @@ struct Number: Sendable {
     self.init(literal: text)
   }
 
-  /// An integer to a base from 2 to 62; above 36 capital letters follow the small ones.
+  /// Parses an integer in base 2 to 62. Above base 36, uppercase letters follow lowercase ones.
   init?(_ text: String, base: Int) {
     guard (2...62).contains(base) else { return nil }
     var rest = Array(text.utf8)[...]
@@ -51,7 +51,7 @@ struct Number: Sendable {
       }
       guard digit < base else { return nil }
     }
-    // The library has the letters the other way round.
+    // MPFR puts uppercase letters first.
     let swapped = String(
       decoding: text.utf8.map { base > 36 && $0 >= 0x41 ? $0 ^ 0x20 : $0 }, as: UTF8.self)
     value = unsafe cjobfile_from_digits(swapped, Int32(base))
@@ -62,19 +62,19 @@ struct Number: Sendable {
   var isNegative: Bool { value.kind < 0 }
   var double: Double { cjobfile_to_double(value) }
 
-  /// `nil` when it is not whole or does not fit.
+  /// `nil` unless the number is an integer that fits.
   var integer: Int? {
     var whole: Int64 = 0
     return unsafe cjobfile_to_integer(value, &whole) != 0 ? Int(whole) : nil
   }
 
-  var isWhole: Bool { !isInfinite && Number.compare(self, rounded(.down)) == 0 }
+  var isInteger: Bool { !isInfinite && Number.compare(self, rounded(.down)) == 0 }
 
   // MARK: Arithmetic
 
   enum Operation { case add, subtract, multiply, divide, remainder }
 
-  /// `nil` when there is no such number: zero divided by zero, and the like.
+  /// `nil` if the result is undefined, as for zero divided by zero.
   static func calculate(_ operation: Operation, _ a: Number, _ b: Number) -> Number? {
     let code =
       switch operation {

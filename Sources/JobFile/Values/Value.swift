@@ -1,4 +1,4 @@
-/// What an expression gives.
+/// The result of evaluating an expression.
 indirect enum Value: Hashable, Sendable {
   /// After an error that has been reported.
   case unknown
@@ -8,7 +8,7 @@ indirect enum Value: Hashable, Sendable {
   case string(String)
   /// Elements of one type.
   case list([Value], of: ValueType)
-  /// As a list, but sorted and without repetition.
+  /// Like a list, but sorted and without duplicates.
   case set([Value], of: ValueType)
   /// Members sorted by name.
   case map([Member], of: ValueType)
@@ -60,7 +60,7 @@ indirect enum Value: Hashable, Sendable {
     }
   }
 
-  /// Members may come in any order; of several with one name the last one counts.
+  /// Members may come in any order; for duplicate names, the last one wins.
   static func members(_ members: [Member]) -> [Member] {
     var sorted: [Member] = []
     for member in members.enumerated().sorted(by: { ($0.1.name, $0.0) < ($1.1.name, $1.0) }).map(\.1) {
@@ -76,7 +76,7 @@ indirect enum Value: Hashable, Sendable {
     return .set(sorted, of: type)
   }
 
-  /// Text by its bytes, numbers by size, false before true; others by how they would be written.
+  /// Strings lexically, numbers by value, false before true; others by their JSON text.
   private static func precedes(_ a: Value, _ b: Value) -> Bool {
     switch (a, b) {
     case (.string(let left), .string(let right)): left < right

@@ -1,4 +1,4 @@
-/// The type of a value, or what a variable asks for.
+/// The type of a value, or a variable's type constraint.
 indirect enum ValueType: Hashable, Sendable {
   /// Any type.
   case any
@@ -34,12 +34,12 @@ indirect enum ValueType: Hashable, Sendable {
 }
 
 extension ValueType {
-  /// The type that all of these can become; `nil` when there is none.
+  /// The type that all of these convert to; `nil` when there is none.
   static func common(_ types: [ValueType]) -> ValueType? {
     let known = types.filter { $0 != .any }
     guard let first = known.first else { return .any }
     if known.allSatisfy(\.isPrimitive), known.contains(.string) { return .string }
-    // Beside a null, the question is left open until a value is converted.
+    // With a null among them, the type stays undecided until a value is converted.
     if known.count < types.count, known.contains(where: { $0 != first }) { return .any }
     return known.dropFirst().reduce(first) { result, type in result.flatMap { common($0, type) } }
   }

@@ -110,7 +110,7 @@ struct ObjectComparer {
     return .init(name: name, change: comparer.change, fields: comparer.fields, objects: comparer.objects)
   }
 
-  /// Pairs what belongs together and is not equal. Several elements of one key are paired in their order.
+  /// Pairs matching elements and drops equal pairs. Elements with the same key are paired in order.
   private static func elements(
     _ old: [JSONValue], _ new: [JSONValue], by key: String?
   ) -> [(old: JSONObject?, new: JSONObject?)] {
@@ -123,7 +123,7 @@ struct ObjectComparer {
     return (pairs + rest.map { (nil, $0) }).filter { $0.old != $0.new }
   }
 
-  /// A list of strings as an object whose fields all bear its name. The order of the strings does not count.
+  /// A list of strings as an object whose fields all have the list's name. Order is ignored.
   private static func texts(_ old: JSONValue, _ new: JSONValue, as name: String) -> [JobDiff.Object] {
     let before = Set((old.array ?? []).compactMap(\.string))
     let after = Set((new.array ?? []).compactMap(\.string))
@@ -140,7 +140,7 @@ struct ObjectComparer {
     old == new ? .none : old.isNull ? .added : new.isNull ? .deleted : .edited
   }
 
-  /// Both sides of every value in two trees, with its place as name: `args[0]`, `port_map[0][http]`.
+  /// Both sides of every value in two trees, named by its path: `args[0]`, `port_map[0][http]`.
   private static func flat(_ old: JSONValue?, _ new: JSONValue?, named name: String?) -> [JobDiff.Field] {
     var before: [String: String] = [:]
     var after: [String: String] = [:]
@@ -178,7 +178,7 @@ extension JSONValue {
     }
   }
 
-  /// The depth is that of the job's text, which its reader limits.
+  /// Recursion depth is bounded by the parser's nesting limit.
   fileprivate func flatten(at path: String, into texts: inout [String: String]) {
     switch self {
     case .null: break

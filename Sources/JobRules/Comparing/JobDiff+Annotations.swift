@@ -1,8 +1,8 @@
 import JSON
 
 extension JobDiff {
-  /// Says what the changes mean for the running allocations. `updates` is `DesiredTGUpdates` of the scheduler's dry
-  /// run: for each group, how many allocations are placed, stopped and so on.
+  /// Annotates the changes with their effect on running allocations. `updates` is `DesiredTGUpdates` of the scheduler's
+  /// dry run: for each group, how many allocations are placed, stopped and so on.
   public mutating func annotate(with updates: JSONObject) {
     for index in groups.indices { groups[index].annotate(with: updates.object(groups[index].name) ?? JSONObject()) }
   }

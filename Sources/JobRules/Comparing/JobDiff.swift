@@ -1,6 +1,6 @@
 import JSON
 
-/// How two jobs differ, as `/v1/job/:id/plan` and `/v1/job/:id/versions` answer it.
+/// How two jobs differ, as `/v1/job/:id/plan` and `/v1/job/:id/versions` report it.
 public struct JobDiff: Hashable, Sendable {
   public enum Change: String, Sendable {
     case none = "None"
@@ -44,7 +44,7 @@ public struct JobDiff: Hashable, Sendable {
     public var fields: [Field]
     public var objects: [Object]
     public var tasks: [Task]
-    /// How many allocations will be touched in which way; `nil` when the scheduler was not run.
+    /// The number of allocations per kind of update; `nil` when the scheduler was not run.
     public var updates: [Update]?
   }
 

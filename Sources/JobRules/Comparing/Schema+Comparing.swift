@@ -1,5 +1,5 @@
-/// Which blocks a comparison shows, under which name and in which order, and what it passes over. Everything else comes
-/// from the table of fields.
+/// Which blocks a comparison shows, under which name and in which order, and what it skips. Everything else comes from
+/// the table of fields.
 struct Comparison: Sendable {
   struct Part: Sendable {
     var field: String
@@ -15,12 +15,12 @@ struct Comparison: Sendable {
   }
 
   var parts: [Part] = []
-  /// Changes there count, but are not shown: Nomad does not show them either.
+  /// Changes to these fields count but, as in Nomad, are not shown.
   var hidden: Set<String> = []
   /// Unchanged fields are shown beside changed ones.
   var showsContext = true
 
-  /// By the names of the schemas. A schema that is not here shows its blocks under the names of their fields.
+  /// Keyed by schema name. A schema that is not listed shows its blocks under the names of their fields.
   static let all: [String: Comparison] = [
     "Job": Comparison(
       parts: [

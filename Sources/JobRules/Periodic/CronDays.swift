@@ -1,4 +1,6 @@
-/// The days that the two day fields of a cron expression choose together. If both are restricted, either one will do.
+import Base
+
+/// The days matched by the two day fields of a cron expression. If both are restricted, a day may match either.
 struct CronDays: Sendable {
   private var days: CronField
   private var weekdays: CronField
@@ -52,24 +54,24 @@ struct CronDays: Sendable {
 
   /// Ascending.
   func days(in month: Int, of year: Int) -> [Int] {
-    let last = CivilTime.daysInMonth(year, month)
-    let first = CivilTime.weekday(year, month, 1)
+    let last = CalendarTime.daysInMonth(year, month)
+    let first = CalendarTime.weekday(year, month, 1)
     return (1...last).filter { day in
-      let byDay = { chooses(day, last: last, first: first) }
-      let byWeekday = { chooses(weekday: (first + day - 1) % 7, of: day, last: last) }
+      let byDay = { matches(day, last: last, first: first) }
+      let byWeekday = { matches(weekday: (first + day - 1) % 7, of: day, last: last) }
       if days.isRestricted, weekdays.isRestricted { return byDay() || byWeekday() }
       return byDay() && byWeekday()
     }
   }
 
-  private func chooses(_ day: Int, last: Int, first: Int) -> Bool {
+  private func matches(_ day: Int, last: Int, first: Int) -> Bool {
     guard days.isRestricted else { return true }
     return days.contains(day) || (includesLast && day == last)
       || (includesLastWorkday && day == Self.workday(nearest: last, last: last, first: first))
       || workdays.contains { $0 <= last && day == Self.workday(nearest: $0, last: last, first: first) }
   }
 
-  private func chooses(weekday: Int, of day: Int, last: Int) -> Bool {
+  private func matches(weekday: Int, of day: Int, last: Int) -> Bool {
     guard weekdays.isRestricted else { return true }
     return weekdays.contains(weekday) || (weekday == 0 && weekdays.contains(7))
       || (day > last - 7 && lastWeekdays.contains(weekday))

@@ -1,3 +1,5 @@
+import Base
+
 /// A cron expression: 5 fields are minute, hour, day, month and weekday; a sixth is a year; with seven the first one is
 /// seconds. More are ignored.
 public struct CronExpression: Sendable {
@@ -29,7 +31,7 @@ public struct CronExpression: Sendable {
   /// The next matching second, in wall-clock time; `nil` if there is none.
   func next(after clock: Int64) -> Int64? {
     guard clock < .max, let first = firstTime(from: nil) else { return nil }
-    let start = CivilTime(seconds: clock + 1)
+    let start = CalendarTime(clamping: clock + 1)
     var year = start.year
     while let chosen = years.next(from: year) {
       var month = chosen == start.year ? start.month : 1
@@ -50,9 +52,9 @@ public struct CronExpression: Sendable {
     return nil
   }
 
-  /// The first chosen time of a day, or the first that is not before that of `start`.
-  private func firstTime(from start: CivilTime?) -> CivilTime? {
-    var time = CivilTime(year: 0, month: 1, day: 1)
+  /// The first matching time of day, at or after that of `start` if given.
+  private func firstTime(from start: CalendarTime?) -> CalendarTime? {
+    var time = CalendarTime(year: 0, month: 1, day: 1)
     var hour = start?.hour ?? 0
     while let chosen = hours.next(from: hour) {
       var minute = chosen == start?.hour ? start?.minute ?? 0 : 0

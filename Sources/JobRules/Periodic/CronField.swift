@@ -1,6 +1,6 @@
 /// The numbers that one field of a cron expression allows.
 struct CronField: Sendable {
-  /// What a field is about: its range, its name in messages, and the names its numbers have.
+  /// A field's range, its name in messages, and the names of its values.
   struct Kind: Sendable {
     let name: String
     let range: ClosedRange<Int>
@@ -22,7 +22,7 @@ struct CronField: Sendable {
       words: ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"])
     static let year = Kind(name: "year", range: 1970...2099)
 
-    /// A number or a name, the latter whole or as its first three letters.
+    /// Parses a number, a full name or a three-letter abbreviation.
     func number(_ text: Substring) -> Int? {
       if let index = words.firstIndex(where: { $0 == text.lowercased() || $0.prefix(3) == text.lowercased() }) {
         return index + range.lowerBound
@@ -54,7 +54,7 @@ struct CronField: Sendable {
 
   func contains(_ number: Int) -> Bool { kind.range.contains(number) && allowed[number - kind.range.lowerBound] }
 
-  /// The first allowed number that is not below this one.
+  /// The first allowed number at or above this one.
   func next(from number: Int) -> Int? {
     let start = max(number, kind.range.lowerBound)
     return start > kind.range.upperBound ? nil : (start...kind.range.upperBound).first(where: contains)

@@ -1,13 +1,13 @@
 import Base
 import JSON
 
-/// Finds time zones by their names. `read` gives the file of a zone, or of the machine's own for `Local`.
+/// Finds time zones by name. `read` returns a zone's file, or the host's for `Local`.
 public struct TimeZones: Sendable {
   private let read: @Sendable (String) -> [UInt8]?
 
   public init(read: @escaping @Sendable (String) -> [UInt8]?) { self.read = read }
 
-  /// `nil` when there is no such zone. Names never lead out of the directory of zones.
+  /// `nil` when there is no such zone. Names cannot escape the zone directory.
   func rules(_ name: String) -> ZoneRules? {
     if ["", "UTC"].contains(name) { return .utc }
     let isPath = name.hasPrefix("/") || name.hasPrefix("\\") || name.split(separator: "/").contains("..")
@@ -27,7 +27,7 @@ public struct PeriodicSchedule: Sendable {
     /// `2026-12-18T00:00:00+01:00`
     public var text: String {
       func two(_ number: Int) -> String { number < 10 ? "0\(number)" : "\(number)" }
-      let time = CivilTime(seconds: unixSeconds + offset)
+      let time = CalendarTime(clamping: unixSeconds + offset)
       let minutes = Int(offset.magnitude / 60)
       let zone = offset == 0 ? "Z" : "\(offset < 0 ? "-" : "+")\(two(minutes / 60)):\(two(minutes % 60))"
       return "\(time.year)-\(two(time.month))-\(two(time.day))"
@@ -38,7 +38,7 @@ public struct PeriodicSchedule: Sendable {
   private let expressions: [CronExpression]
   private let zone: ZoneRules
 
-  /// The schedule of a stored job's `Periodic`; `nil` when something in it is wrong, see `mistakes`.
+  /// The schedule of a stored job's `Periodic`; `nil` if it is invalid, see `errors`.
   public init?(_ periodic: JSONObject, zones: TimeZones) {
     guard let zone = zones.rules(periodic.text("TimeZone")) else { return nil }
     let texts = Self.texts(periodic)
@@ -47,7 +47,7 @@ public struct PeriodicSchedule: Sendable {
     guard expressions.count == texts.count, !texts.isEmpty else { return nil }
   }
 
-  /// The first launch after a moment; `nil` = never. It is the earliest of all expressions.
+  /// The earliest launch of any expression after the given time; `nil` if there is none.
   public func next(after moment: WallTime) -> Launch? {
     expressions.compactMap { next($0, after: moment.unixSeconds) }.min { $0.unixSeconds < $1.unixSeconds }
   }
@@ -71,27 +71,27 @@ public struct PeriodicSchedule: Sendable {
     return several.isEmpty && periodic.has("Spec") && !periodic.text("Spec").isEmpty ? [periodic.text("Spec")] : several
   }
 
-  /// What is wrong with a stored job's `Periodic`, worded as in Nomad.
-  public static func mistakes(in periodic: JSONObject, zones: TimeZones) -> [String] {
+  /// Validation errors in a stored job's `Periodic`, worded as in Nomad.
+  public static func errors(in periodic: JSONObject, zones: TimeZones) -> [String] {
     guard periodic.flag("Enabled") else { return [] }
-    var mistakes: [String] = []
+    var errors: [String] = []
     let name = periodic.text("TimeZone")
-    if zones.rules(name) == nil { mistakes.append("Invalid time zone \(name.quoted): unknown time zone \(name)") }
+    if zones.rules(name) == nil { errors.append("Invalid time zone \(name.quoted): unknown time zone \(name)") }
     guard periodic.text("SpecType") == "cron" else {
-      return mistakes + ["Unknown periodic specification type \(periodic.text("SpecType").quoted)"]
+      return errors + ["Unknown periodic specification type \(periodic.text("SpecType").quoted)"]
     }
     if !periodic.text("Spec").isEmpty, !periodic.texts("Specs").isEmpty {
-      return mistakes + ["Only cron or crons may be used"]
+      return errors + ["Only cron or crons may be used"]
     }
     let texts = texts(periodic)
-    if texts.isEmpty { mistakes.append("Must specify a spec") }
+    if texts.isEmpty { errors.append("Must specify a spec") }
     for text in texts {
       do throws(CronError) {
         _ = try CronExpression(text)
       } catch {
-        mistakes.append("Invalid cron spec \(text.quoted): \(error.text)")
+        errors.append("Invalid cron spec \(text.quoted): \(error.text)")
       }
     }
-    return mistakes
+    return errors
   }
 }

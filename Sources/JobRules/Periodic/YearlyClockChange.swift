@@ -1,9 +1,11 @@
+import Base
+
 /// The POSIX TZ rule for years that the zone database does not list: `CET-1CEST,M3.5.0,M10.5.0/3` is one hour ahead,
 /// and two between the last Sundays of March and October.
 struct YearlyClockChange: Sendable {
   struct Moment: Sendable {
     enum Day: Sendable {
-      /// The week 5 is the last one; weekday 0 is Sunday.
+      /// Week 5 is the last one; weekday 0 is Sunday.
       case weekday(month: Int, week: Int, weekday: Int)
       /// 1 to 365; 29 February is never counted.
       case withoutLeapDay(Int)
@@ -12,21 +14,21 @@ struct YearlyClockChange: Sendable {
     }
 
     var day: Day
-    /// Seconds after midnight, on the clocks as they are before the change.
+    /// Seconds after midnight, in local time before the change.
     var time: Int64
 
     func seconds(in year: Int) -> Int64 {
-      let newYear = CivilTime.dayNumber(year, 1, 1)
+      let newYear = CalendarTime.dayNumber(year, 1, 1)
       let date: Int64
       switch day {
       case .weekday(let month, let week, let weekday):
-        let first = 1 + (weekday - CivilTime.weekday(year, month, 1) + 7) % 7
-        let last = CivilTime.daysInMonth(year, month)
+        let first = 1 + (weekday - CalendarTime.weekday(year, month, 1) + 7) % 7
+        let last = CalendarTime.daysInMonth(year, month)
         let wanted = first + (week - 1) * 7
-        date = CivilTime.dayNumber(year, month, wanted > last ? wanted - 7 : wanted)
+        date = CalendarTime.dayNumber(year, month, wanted > last ? wanted - 7 : wanted)
       case .withoutLeapDay(let number):
-        let isBehindLeapDay = CivilTime.daysInMonth(year, 2) == 29 && number >= 60
-        date = newYear + Int64(number - (isBehindLeapDay ? 0 : 1))
+        let isAfterLeapDay = CalendarTime.daysInMonth(year, 2) == 29 && number >= 60
+        date = newYear + Int64(number - (isAfterLeapDay ? 0 : 1))
       case .ofYear(let number): date = newYear + Int64(number)
       }
       return date * 86_400 + time
@@ -39,7 +41,7 @@ struct YearlyClockChange: Sendable {
 
   func period(at time: Int64) -> ZoneRules.Period {
     guard let summer else { return .init(offset: standard, end: .max) }
-    let year = CivilTime(seconds: time).year
+    let year = CalendarTime(clamping: time).year
     var period = ZoneRules.Period(offset: standard, end: .max)
     // South of the equator summer begins in one year and ends in the next.
     var changes = (year - 1...year + 1).flatMap { year in

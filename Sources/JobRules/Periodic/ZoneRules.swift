@@ -1,6 +1,6 @@
 import Base
 
-/// How far the clocks of a time zone are ahead of UTC, and when.
+/// A time zone's UTC offsets over time.
 struct ZoneRules: Sendable {
   struct Change: Sendable {
     /// Seconds since 1970.
@@ -12,7 +12,7 @@ struct ZoneRules: Sendable {
   /// A period with a constant offset.
   struct Period: Sendable {
     var offset: Int64
-    /// The first second that no longer belongs to it.
+    /// Exclusive.
     var end: Int64
   }
 
@@ -22,7 +22,7 @@ struct ZoneRules: Sendable {
   var firstOffset: Int64
   /// In ascending order.
   var changes: [Change]
-  /// What happens every year after the last one of `changes`.
+  /// The recurring rule that applies after the last of `changes`.
   var yearly: YearlyClockChange?
 
   func period(at time: Int64) -> Period {
@@ -35,13 +35,13 @@ struct ZoneRules: Sendable {
 }
 
 extension Array {
-  /// The first index for whose element `belongsBehind` is true; all that follow must be so too.
-  fileprivate func partitioningIndex(where belongsBehind: (Element) -> Bool) -> Int {
+  /// The first index whose element satisfies the predicate; all later elements must satisfy it too.
+  fileprivate func partitioningIndex(where predicate: (Element) -> Bool) -> Int {
     var low = 0
     var high = count
     while low < high {
       let middle = (low + high) / 2
-      if belongsBehind(self[middle]) { high = middle } else { low = middle + 1 }
+      if predicate(self[middle]) { high = middle } else { low = middle + 1 }
     }
     return low
   }
@@ -71,7 +71,7 @@ extension ZoneRules {
       characters = Int(try reader.readUInt32())
     }
 
-    /// The length of the data, given that of a time in it.
+    /// The length of the data, given the size of a timestamp.
     func length(timeBytes: Int) -> Int {
       times * (timeBytes + 1) + kinds * 6 + characters + leaps * (timeBytes + 4) + standardMarks + utcMarks
     }

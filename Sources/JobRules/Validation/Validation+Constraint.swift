@@ -2,7 +2,7 @@ import Base
 import JSON
 
 extension Validation {
-  func mistakes(inConstraint constraint: JSONObject) -> ErrorList {
+  func errors(inConstraint constraint: JSONObject) -> ErrorList {
     let operand = constraint.text("Operand")
     let attribute = constraint.text("LTarget")
     let value = constraint.text("RTarget")
@@ -21,7 +21,7 @@ extension Validation {
       }
     case "is_set", "is_not_set":
       list.add("Operator \(operand.quoted) does not support an RTarget", if: !value.isEmpty)
-    default: list.add(mistakes(comparing: value, by: operand) ?? ["Unknown constraint type \(operand.quoted)"])
+    default: list.add(errors(comparing: value, by: operand) ?? ["Unknown constraint type \(operand.quoted)"])
     }
     if needsAttribute {
       list.add("no attribute provided but is required by operator", if: attribute.isEmpty)
@@ -30,14 +30,14 @@ extension Validation {
     return list
   }
 
-  func mistakes(inAffinity affinity: JSONObject) -> ErrorList {
+  func errors(inAffinity affinity: JSONObject) -> ErrorList {
     let operand = affinity.text("Operand")
     var list = ErrorList()
     if operand.isEmpty {
       list.add("Missing affinity operand")
     } else {
-      let mistakes = mistakes(comparing: affinity.text("RTarget"), by: operand)
-      list.add(mistakes ?? ["Unknown affinity operator \(operand.quoted)"])
+      let errors = errors(comparing: affinity.text("RTarget"), by: operand)
+      list.add(errors ?? ["Unknown affinity operator \(operand.quoted)"])
     }
     list.add("No LTarget provided but is required", if: affinity.text("LTarget").isEmpty)
     let weight = affinity.integer("Weight")
@@ -46,7 +46,7 @@ extension Validation {
     return list
   }
 
-  static func mistakes(inSpread spread: JSONObject) -> ErrorList {
+  static func errors(inSpread spread: JSONObject) -> ErrorList {
     var list = ErrorList()
     list.add("Missing spread attribute", if: spread.text("Attribute").isEmpty)
     list.add(
@@ -58,32 +58,32 @@ extension Validation {
       list.add("Spread target value \(value.quoted) already defined", if: !values.insert(value).inserted)
       let percent = target.integer("Percent")
       list.add(
-        "Spread target \(value.quoted) asks for \(percent)%; give it 0 to 100", if: !(0...100).contains(percent))
+        "Spread target \(value.quoted) asks for \(percent)%; must be 0 to 100", if: !(0...100).contains(percent))
       sum += min(max(percent, 0), 1_000)
     }
     list.add("Sum of spread target percentages must not be greater than 100%; got \(sum)%", if: sum > 100)
     return list
   }
 
-  /// What is wrong with the right side of a comparison; `nil` for an operator that does not exist.
-  private func mistakes(comparing value: String, by operand: String) -> [String]? {
-    let mistake: String?
+  /// Errors in the right side of a comparison; `nil` for an unknown operator.
+  private func errors(comparing value: String, by operand: String) -> [String]? {
+    let error: String?
     switch operand {
     case "=", "==", "is", "!=", "not", "<", "<=", ">", ">=":
-      mistake = value.isEmpty ? "Operator \(operand.quoted) requires an RTarget" : nil
+      error = value.isEmpty ? "Operator \(operand.quoted) requires an RTarget" : nil
     case "set_contains", "set_contains_all", "set_contains_any":
-      mistake = value.isEmpty ? "Set contains constraint requires an RTarget" : nil
+      error = value.isEmpty ? "Set contains constraint requires an RTarget" : nil
     case "regexp":
-      mistake = surroundings.regularExpressionMistake(value).map { "Regular expression failed to compile: \($0)" }
+      error = context.regularExpressionError(value).map { "Regular expression failed to compile: \($0)" }
     case "version":
-      mistake = VersionConstraint.malformedPart(of: value, isStrict: false)
+      error = VersionConstraint.malformedPart(of: value, isStrict: false)
         .map { "Version constraint is invalid: malformed constraint: \($0)" }
     case "semver":
-      mistake = VersionConstraint.malformedPart(of: value, isStrict: true)
+      error = VersionConstraint.malformedPart(of: value, isStrict: true)
         .map { "Semver constraint is invalid: Malformed constraint: \($0)" }
     default: return nil
     }
-    return mistake.map { [$0] } ?? []
+    return error.map { [$0] } ?? []
   }
 
   /// Only node properties can be referenced; a plain string is a literal.
@@ -95,10 +95,9 @@ extension Validation {
   }
 }
 
-/// The form of strings like `>= 1.2, < 2`.
+/// Checks the syntax of strings like `>= 1.2, < 2`.
 enum VersionConstraint {
-  /// The first part of a list that is not a version constraint. `isStrict`: by the rules of semantic versions, without
-  /// `~>`.
+  /// The first part of a list that is not a version constraint. `isStrict` applies semver rules, which exclude `~>`.
   static func malformedPart(of text: String, isStrict: Bool) -> String? {
     text.split(separator: ",", omittingEmptySubsequences: false).lazy
       .map { $0.drop(while: \.isWhitespace) }

@@ -2,7 +2,7 @@ import Base
 import JSON
 
 extension Validation {
-  func mistakes(inGroup group: JSONObject) -> ErrorList {
+  func errors(inGroup group: JSONObject) -> ErrorList {
     var list = ErrorList()
     let name = group.text("Name")
     list.add("Missing task group name", if: name.isEmpty)
@@ -15,29 +15,29 @@ extension Validation {
       list.add("MaxRunDuration must be greater than zero", if: group.integer("MaxRunDuration") <= 0)
     }
     list.add(placement(of: group).texts)
-    if let restart = group.object("RestartPolicy") { list.add(Self.mistakes(inRestart: restart).texts) }
-    list.add(mistakes(inReschedule: group.object("ReschedulePolicy")).texts)
+    if let restart = group.object("RestartPolicy") { list.add(Self.errors(inRestart: restart).texts) }
+    list.add(errors(inReschedule: group.object("ReschedulePolicy")).texts)
     let disk = group.object("EphemeralDisk")?.integer("SizeMB") ?? 0
     list.add("minimum DiskMB value is 10; got \(disk)", if: disk < 10)
-    list.add(mistakes(inUpdate: group.object("Update")).texts)
-    list.add(mistakes(inMigrate: group.object("Migrate")).texts)
-    list.add(mistakes(inDisconnect: group.object("Disconnect")).texts)
-    list.add("Task group network validation failed", Self.mistakes(inNetworks: group.objects("Networks")))
+    list.add(errors(inUpdate: group.object("Update")).texts)
+    list.add(errors(inMigrate: group.object("Migrate")).texts)
+    list.add(errors(inDisconnect: group.object("Disconnect")).texts)
+    list.add("Task group network validation failed", Self.errors(inNetworks: group.objects("Networks")))
     list.add(Self.names(of: tasks).texts)
     for volume in group.object("Volumes")?.sorted.members ?? [] {
-      let isPerAllocRefused = group.object("Update")?.integer("Canary") ?? 0 > 0
+      let hasCanaries = group.object("Update")?.integer("Canary") ?? 0 > 0
       list.add(
         "Task group volume validation for \(volume.name) failed",
-        Self.mistakes(inVolume: volume.value.object ?? JSONObject(), hasCanaries: isPerAllocRefused))
+        Self.errors(inVolume: volume.value.object ?? JSONObject(), hasCanaries: hasCanaries))
     }
-    list.add("Task group service validation failed", mistakes(inServicesOf: group))
-    list.add("Task group service check validation failed", Self.mistakes(inScriptChecksOf: group))
+    list.add("Task group service validation failed", errors(inServicesOf: group))
+    list.add("Task group service check validation failed", Self.errors(inScriptChecksOf: group))
     if let scaling = group.object("Scaling") {
       list.add(
-        "Task group scaling policy validation failed", Self.mistakes(inScaling: scaling, count: group.integer("Count")))
+        "Task group scaling policy validation failed", Self.errors(inScaling: scaling, count: group.integer("Count")))
     }
     for task in tasks {
-      list.add("Task \(task.text("Name")) validation failed", mistakes(inTask: task, of: group, disk: disk))
+      list.add("Task \(task.text("Name")) validation failed", errors(inTask: task, of: group, disk: disk))
     }
     return list
   }
@@ -59,7 +59,7 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inRestart policy: JSONObject) -> ErrorList {
+  private static func errors(inRestart policy: JSONObject) -> ErrorList {
     var list = ErrorList()
     let mode = policy.text("Mode")
     guard ["fail", "delay"].contains(mode) else { return ErrorList(["Unsupported restart mode: \(mode.quoted)"]) }
@@ -77,7 +77,7 @@ extension Validation {
     return list
   }
 
-  private func mistakes(inUpdate update: JSONObject?) -> ErrorList {
+  private func errors(inUpdate update: JSONObject?) -> ErrorList {
     guard let update else { return ErrorList() }
     if isBatch { return ErrorList(["Job type \(type.quoted) does not allow update block"]) }
     var list = ErrorList()
@@ -95,9 +95,9 @@ extension Validation {
     let progress = update.interval("ProgressDeadline")
     let stagger = update.interval("Stagger")
     func text(_ interval: Interval) -> String { GoDuration.text(interval) }
-    list.add("min_healthy_time is negative (\(text(least))); give 0s or more", if: least < .zero)
+    list.add("min_healthy_time is negative (\(text(least))); must be 0s or more", if: least < .zero)
     list.add("Healthy deadline must be greater than zero: \(text(healthy))", if: healthy <= .zero)
-    list.add("progress_deadline is negative (\(text(progress))); give 0s or more", if: progress < .zero)
+    list.add("progress_deadline is negative (\(text(progress))); must be 0s or more", if: progress < .zero)
     list.add(
       "Minimum healthy time must be less than healthy deadline: \(text(least)) > \(text(healthy))",
       if: least >= healthy)
@@ -108,9 +108,9 @@ extension Validation {
     return list
   }
 
-  private func mistakes(inMigrate migrate: JSONObject?) -> ErrorList {
+  private func errors(inMigrate migrate: JSONObject?) -> ErrorList {
     guard let migrate else { return ErrorList() }
-    if isBatch || isEverywhere { return ErrorList(["Job type \(type.quoted) does not allow migrate block"]) }
+    if isBatch || runsOnEveryNode { return ErrorList(["Job type \(type.quoted) does not allow migrate block"]) }
     var list = ErrorList()
     let parallel = migrate.integer("MaxParallel")
     list.add("MaxParallel must be >= 0 but found \(parallel)", if: parallel < 0)
@@ -126,7 +126,7 @@ extension Validation {
     return list
   }
 
-  private func mistakes(inDisconnect disconnect: JSONObject?) -> ErrorList {
+  private func errors(inDisconnect disconnect: JSONObject?) -> ErrorList {
     guard let disconnect else { return ErrorList() }
     var list = ErrorList()
     let lost = disconnect.integer("LostAfter")
@@ -136,7 +136,7 @@ extension Validation {
     list.add("stop_after cannot be a negative duration", if: stop < 0)
     list.add(
       "stop_after can only be used with service or batch job types",
-      if: disconnect.has("StopOnClientAfter") && isEverywhere)
+      if: disconnect.has("StopOnClientAfter") && runsOnEveryNode)
     let reconcile = disconnect.text("Reconcile")
     list.add(
       "reconcile option is invalid: \(reconcile)",
@@ -144,7 +144,7 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inNetworks networks: [JSONObject]) -> ErrorList {
+  private static func errors(inNetworks networks: [JSONObject]) -> ErrorList {
     var list = ErrorList()
     var labels: Set<String> = []
     var statics: [String: String] = [:]
@@ -177,7 +177,7 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inVolume volume: JSONObject, hasCanaries: Bool) -> ErrorList {
+  private static func errors(inVolume volume: JSONObject, hasCanaries: Bool) -> ErrorList {
     var list = ErrorList()
     list.add("volume has an empty source", if: volume.text("Source").isEmpty)
     let isPerAlloc = volume.flag("PerAlloc")
@@ -192,7 +192,7 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inScaling scaling: JSONObject, count: Int64) -> ErrorList {
+  private static func errors(inScaling scaling: JSONObject, count: Int64) -> ErrorList {
     let largest = scaling.integer("Max")
     guard largest >= 0 else {
       return ErrorList(["Scaling policy invalid: maximum count must be specified and non-negative"])

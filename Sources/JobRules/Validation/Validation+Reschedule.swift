@@ -2,9 +2,9 @@ import Base
 import JSON
 
 extension Validation {
-  func mistakes(inReschedule policy: JSONObject?) -> ErrorList {
+  func errors(inReschedule policy: JSONObject?) -> ErrorList {
     guard let policy else { return ErrorList() }
-    if isEverywhere { return ErrorList(["System or sysbatch jobs should not have a reschedule policy"]) }
+    if runsOnEveryNode { return ErrorList(["System or sysbatch jobs should not have a reschedule policy"]) }
     let delays = RescheduleDelays(policy)
     guard delays.attempts > 0 || policy.flag("Unlimited") else { return ErrorList() }
     var list = ErrorList()
@@ -54,14 +54,14 @@ private struct RescheduleDelays {
     ceiling = policy.interval("MaxDelay")
   }
 
-  /// The length of an interval that this many attempts need: the delay before the last of them while delays grow, and
-  /// the ceiling for each one more. Nomad continues doubling until its number overflows.
+  /// The interval needed for this many attempts: the delay before the last one while delays grow, and the ceiling for
+  /// each further one. Nomad continues doubling until its number overflows.
   func needed(for count: Int64) -> Interval {
     guard count > 0, first > .zero else { return .zero }
     if function == "constant" { return first * Int(count) }
     var delay = first
     var before = Interval.zero
-    // Grows at least like Fibonacci's numbers, so it passes any ceiling in less than 100 steps.
+    // Grows at least as fast as the Fibonacci sequence, so it passes any ceiling in under 100 steps.
     for number in 1..<count {
       let next = function == "exponential" ? delay + delay : delay + (before == .zero ? first : before)
       guard next < ceiling else { return ceiling * Int(count - number) }

@@ -2,13 +2,13 @@ import Base
 import JSON
 
 extension Validation {
-  /// The services of a group, and what its tasks' services must agree upon with them.
-  func mistakes(inServicesOf group: JSONObject) -> ErrorList {
+  /// Validates a group's services, and their consistency with its tasks' services.
+  func errors(inServicesOf group: JSONObject) -> ErrorList {
     var list = ErrorList()
     let tasks = Admission.tasks(group)
     let names = Set(tasks.map { $0.text("Name") })
     for (number, service) in group.objects("Services").enumerated() {
-      list.add("Service[\(number)] \(service.text("Name")) validation failed", Self.mistakes(inService: service))
+      list.add("Service[\(number)] \(service.text("Name")) validation failed", Self.errors(inService: service))
       for check in service.objects("Checks") {
         let task = check.text("TaskName")
         list.add(
@@ -17,15 +17,15 @@ extension Validation {
       }
     }
     var known: Set<String> = []
-    var twice: [String] = []
+    var duplicates: [String] = []
     for (owner, services) in [("group", group)] + tasks.map({ ($0.text("Name"), $0) }) {
       for service in services.objects("Services") {
         let port = service.text("PortLabel")
         let key = "\(owner)->\(service.text("Name"))" + (port.isEmpty ? "" : ":\(port)")
-        if !known.insert(key).inserted, !twice.contains(key) { twice.append(key) }
+        if !known.insert(key).inserted, !duplicates.contains(key) { duplicates.append(key) }
       }
     }
-    list.add("Services are not unique: [\(twice.sorted().joined(separator: " "))]", if: !twice.isEmpty)
+    list.add("Services are not unique: [\(duplicates.sorted().joined(separator: " "))]", if: !duplicates.isEmpty)
     let providers = Set((tasks + [group]).flatMap { $0.objects("Services") }.map { $0.text("Provider") })
     list.add(
       "Multiple service providers used: task group services must use the same provider", if: providers.count > 1)
@@ -33,7 +33,7 @@ extension Validation {
   }
 
   /// A check that runs a program needs a task to run it in.
-  static func mistakes(inScriptChecksOf group: JSONObject) -> ErrorList {
+  static func errors(inScriptChecksOf group: JSONObject) -> ErrorList {
     var list = ErrorList()
     for service in group.objects("Services") {
       for check in service.objects("Checks") where check.text("Type") == "script" && check.text("TaskName").isEmpty {
@@ -45,14 +45,14 @@ extension Validation {
     return list
   }
 
-  func mistakes(inServicesOf task: JSONObject, of group: JSONObject) -> ErrorList {
+  func errors(inServicesOf task: JSONObject, of group: JSONObject) -> ErrorList {
     var list = ErrorList()
     var known: Set<String> = []
     var wanted: [(label: String, service: String)] = []
     for (number, service) in task.objects("Services").enumerated() {
       let name = service.text("Name")
       let port = service.text("PortLabel")
-      list.add("service[\(number)] \(name.quoted) validation failed", Self.mistakes(inService: service))
+      list.add("service[\(number)] \(name.quoted) validation failed", Self.errors(inService: service))
       list.add("service \(name.quoted) is duplicate", if: !known.insert("\(name):\(port)").inserted)
       if !port.isEmpty, service.text("AddressMode") != "driver" { wanted.append((port, name)) }
       var checks: Set<String> = []
@@ -76,7 +76,7 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inService service: JSONObject) -> ErrorList {
+  private static func errors(inService service: JSONObject) -> ErrorList {
     var list = ErrorList()
     let name = service.text("Name")
     list.add(
@@ -94,8 +94,8 @@ extension Validation {
     for check in service.objects("Checks") {
       let subject = "Check \(check.text("Name")) invalid: "
       let types = provider == "nomad" ? ["tcp", "http"] : ["grpc", "tcp", "http", "script"]
-      if let mistake = mistake(inCheck: check, types: types) {
-        list.add(provider == "nomad" ? mistake : subject + mistake)
+      if let error = firstError(inCheck: check, types: types) {
+        list.add(provider == "nomad" ? error : subject + error)
       } else if check.text("Type") != "script", check.text("PortLabel").isEmpty, service.text("PortLabel").isEmpty {
         list.add(subject + "check requires a port but neither check nor service \(name.quoted) have a port")
       }
@@ -103,8 +103,8 @@ extension Validation {
     return list
   }
 
-  /// The first thing that is wrong.
-  private static func mistake(inCheck check: JSONObject, types: [String]) -> String? {
+  /// Returns only the first error.
+  private static func firstError(inCheck check: JSONObject, types: [String]) -> String? {
     let type = check.text("Type")
     guard types.contains(type) else {
       return "invalid check type (\(type.quoted)), must be one of \(types.joined(separator: ", "))"
@@ -131,7 +131,7 @@ extension Validation {
     return nil
   }
 
-  /// What the client fills in counts as letters.
+  /// Values that the client interpolates count as letters.
   private static func isHostName(_ name: String) -> Bool {
     var plain = ""
     var rest = Substring(name)
@@ -145,7 +145,7 @@ extension Validation {
       && bytes.allSatisfy { $0.isLetterOrDigit || $0 == 0x2D }
   }
 
-  static func mistakesInConnect(_ group: JSONObject) -> [String] {
+  static func connectErrors(_ group: JSONObject) -> [String] {
     let isUsed = group.objects("Services").contains { $0.object("Connect")?.has("SidecarService") == true }
     guard isUsed else { return [] }
     let name = group.text("Name").quoted

@@ -2,8 +2,8 @@ import Base
 import JSON
 
 extension Validation {
-  /// `disk` is what the group's allocations may store, in MB.
-  func mistakes(inTask task: JSONObject, of group: JSONObject, disk: Int64) -> ErrorList {
+  /// `disk` is the group's ephemeral disk size in MB.
+  func errors(inTask task: JSONObject, of group: JSONObject, disk: Int64) -> ErrorList {
     var list = ErrorList()
     let name = task.text("Name")
     list.add("Missing task name", if: name.isEmpty)
@@ -13,24 +13,24 @@ extension Validation {
     list.add("Missing task driver", if: task.text("Driver").isEmpty)
     list.add("KillTimeout must be a positive value", if: task.integer("KillTimeout") < 0)
     list.add("ShutdownDelay must be a positive value", if: task.integer("ShutdownDelay") < 0)
-    if let resources = task.object("Resources") { list.nest(Self.mistakes(inResources: resources)) }
-    if let logs = task.object("LogConfig") { list.nest(Self.mistakes(inLogs: logs, disk: disk)) }
+    if let resources = task.object("Resources") { list.nest(Self.errors(inResources: resources)) }
+    if let logs = task.object("LogConfig") { list.nest(Self.errors(inLogs: logs, disk: disk)) }
     for (number, constraint) in task.objects("Constraints").enumerated() {
       let operand = constraint.text("Operand")
       if ["distinct_hosts", "distinct_property"].contains(operand) {
         list.add("Constraint \(number + 1) has disallowed Operand at task level: \(operand)")
       } else {
-        list.add("Constraint \(number + 1) validation failed", mistakes(inConstraint: constraint))
+        list.add("Constraint \(number + 1) validation failed", errors(inConstraint: constraint))
       }
     }
     for (number, affinity) in task.objects("Affinities").enumerated() {
-      list.add("Affinity \(number + 1) validation failed", mistakes(inAffinity: affinity))
+      list.add("Affinity \(number + 1) validation failed", errors(inAffinity: affinity))
     }
-    list.nest(mistakes(inServicesOf: task, of: group))
+    list.nest(errors(inServicesOf: task, of: group))
     for (number, artifact) in task.objects("Artifacts").enumerated() {
-      list.add("Artifact \(number + 1) validation failed", Self.mistakes(inArtifact: artifact))
+      list.add("Artifact \(number + 1) validation failed", Self.errors(inArtifact: artifact))
     }
-    list.add(Self.mistakes(inTemplates: task.objects("Templates")).texts)
+    list.add(Self.errors(inTemplates: task.objects("Templates")).texts)
     if let file = task.object("DispatchPayload")?.text("File"), Self.escapes(file, depth: 2) {
       list.add("Dispatch Payload validation failed: destination escapes allocation directory")
     }
@@ -40,22 +40,22 @@ extension Validation {
         "Lifecycle validation failed: invalid hook: \(hook)",
         if: !["", "prestart", "poststart", "poststop"].contains(hook))
     }
-    list.add(Self.mistakes(inMounts: task.objects("VolumeMounts"), volumes: group.object("Volumes")).texts)
+    list.add(Self.errors(inMounts: task.objects("VolumeMounts"), volumes: group.object("Volumes")).texts)
     for identity in task.objects("Identities") {
-      var mistakes = ErrorList()
-      mistakes.add("ttl must be >= 0", if: identity.integer("TTL") < 0)
-      mistakes.add(
+      var errors = ErrorList()
+      errors.add("ttl must be >= 0", if: identity.integer("TTL") < 0)
+      errors.add(
         "file parameter must be true in order to specify filepath",
         if: !identity.text("Filepath").isEmpty && !identity.flag("File"))
-      list.add("Identity \(identity.text("Name").quoted) is invalid", mistakes)
+      list.add("Identity \(identity.text("Name").quoted) is invalid", errors)
     }
     for action in task.objects("Actions") {
-      var mistakes = ErrorList()
+      var errors = ErrorList()
       let name = action.text("Name")
       let isPlain = name.utf8.allSatisfy { $0.isLetterOrDigit || $0 == 0x2D || $0 == 0x5F }
-      mistakes.add("invalid name '\(name)'", if: name.isEmpty || !isPlain)
-      mistakes.add("command cannot be empty", if: action.text("Command").isEmpty)
-      list.add("Action \(name) validation failed", mistakes)
+      errors.add("invalid name '\(name)'", if: name.isEmpty || !isPlain)
+      errors.add("command cannot be empty", if: action.text("Command").isEmpty)
+      list.add("Action \(name) validation failed", errors)
     }
     var secrets: Set<String> = []
     for secret in task.objects("Secrets").map({ $0.text("Name") }) {
@@ -64,18 +64,18 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inResources resources: JSONObject) -> ErrorList {
+  private static func errors(inResources resources: JSONObject) -> ErrorList {
     var list = ErrorList()
-    let processor = resources.integer("CPU")
+    let cpu = resources.integer("CPU")
     let cores = resources.integer("Cores")
     let memory = resources.integer("MemoryMB")
     let memoryMax = resources.integer("MemoryMaxMB")
-    list.add("Task can only ask for 'cpu' or 'cores' resource, not both.", if: processor > 0 && cores > 0)
+    list.add("Task can only ask for 'cpu' or 'cores' resource, not both.", if: cpu > 0 && cores > 0)
     var least = ErrorList()
-    least.add("minimum CPU value is 1; got \(processor)", if: cores == 0 && processor < 1)
+    least.add("minimum CPU value is 1; got \(cpu)", if: cores == 0 && cpu < 1)
     least.add("minimum MemoryMB value is 10; got \(memory)", if: memory < 10)
     list.nest(least)
-    // -1 = as much as there is.
+    // -1 means unlimited.
     list.add(
       "MemoryMaxMB value (\(memoryMax)) should be larger than MemoryMB value (\(memory))",
       if: memoryMax != 0 && memoryMax != -1 && memoryMax < memory)
@@ -87,7 +87,7 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inLogs logs: JSONObject, disk: Int64) -> ErrorList {
+  private static func errors(inLogs logs: JSONObject, disk: Int64) -> ErrorList {
     var list = ErrorList()
     guard !logs.flag("Disabled") else { return list }
     let files = logs.integer("MaxFiles")
@@ -101,7 +101,7 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inArtifact artifact: JSONObject) -> ErrorList {
+  private static func errors(inArtifact artifact: JSONObject) -> ErrorList {
     var list = ErrorList()
     list.add("source must be specified", if: artifact.text("GetterSource").isEmpty)
     let mode = artifact.text("GetterMode")
@@ -110,12 +110,12 @@ extension Validation {
       if: !["any", "file", "dir"].contains(mode))
     list.add("destination escapes allocation directory", if: escapes(artifact.text("RelativeDest"), depth: 1))
     if let checksum = artifact.object("GetterOptions")?["checksum"]?.string {
-      list.add(mistake(inChecksum: checksum).map { [$0] } ?? [])
+      list.add(firstError(inChecksum: checksum).map { [$0] } ?? [])
     }
     return list
   }
 
-  private static func mistake(inChecksum text: String) -> String? {
+  private static func firstError(inChecksum text: String) -> String? {
     // Values that the client interpolates are not validated.
     guard !text.contains("${") else { return nil }
     let parts = text.split(separator: ":", omittingEmptySubsequences: false)
@@ -130,11 +130,11 @@ extension Validation {
     return given == length ? nil : "invalid \(parts[0]) checksum: \(given) bytes instead of \(length)"
   }
 
-  private static func mistakes(inTemplates templates: [JSONObject]) -> ErrorList {
+  private static func errors(inTemplates templates: [JSONObject]) -> ErrorList {
     var list = ErrorList()
     var numbers: [String: Int] = [:]
     for (index, template) in templates.enumerated() {
-      list.add("Template \(index + 1) validation failed", mistakes(inTemplate: template))
+      list.add("Template \(index + 1) validation failed", errors(inTemplate: template))
       let destination = template.text("DestPath")
       if let earlier = numbers[destination] {
         list.add("Template \(index + 1) has same destination as \(earlier)")
@@ -145,7 +145,7 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inTemplate template: JSONObject) -> ErrorList {
+  private static func errors(inTemplate template: JSONObject) -> ErrorList {
     var list = ErrorList()
     list.add(
       "Must specify a source path or have an embedded template",
@@ -175,25 +175,25 @@ extension Validation {
     return list
   }
 
-  private static func mistakes(inMounts mounts: [JSONObject], volumes: JSONObject?) -> ErrorList {
+  private static func errors(inMounts mounts: [JSONObject], volumes: JSONObject?) -> ErrorList {
     var list = ErrorList()
     for (number, mount) in mounts.enumerated() {
       let volume = mount.text("Volume")
       list.add(
         "Volume Mount (\(number)) references undefined volume \(volume)", if: volumes?.object(volume) == nil)
-      var mistakes = ErrorList()
+      var errors = ErrorList()
       let mode = mount.text("PropagationMode")
-      mistakes.add(
+      errors.add(
         "volume mount has an invalid propagation mode: \(mode.quoted)",
         if: !["", "private", "host-to-task", "bidirectional"].contains(mode))
-      mistakes.add("the volume mount needs a destination", if: mount.text("Destination").isEmpty)
-      if !mistakes.isEmpty { list.add("Volume Mount (\(number)) is invalid: \"\(mistakes.text)\"") }
+      errors.add("the volume mount needs a destination", if: mount.text("Destination").isEmpty)
+      if !errors.isEmpty { list.add("Volume Mount (\(number)) is invalid: \"\(errors.text)\"") }
     }
     return list
   }
 
-  /// Whether a path that begins this many directories below the allocation's leads out of it. Absolute paths begin
-  /// there as well.
+  /// Whether a path that starts `depth` levels below the allocation directory escapes it. Absolute paths start there
+  /// too.
   static func escapes(_ path: String, depth: Int) -> Bool {
     var depth = depth
     for part in path.split(separator: "/") where part != "." {

@@ -2,7 +2,7 @@ import Base
 import JSON
 
 extension Validation {
-  /// What works, but not as its author may think. Warnings never keep a job from being stored.
+  /// Settings that are valid but may not do what the author expects. Warnings never keep a job from being stored.
   func warnings(about job: JSONObject) -> [String] {
     let groups = job.objects("TaskGroups")
     var warnings = groups.compactMap { group -> String? in
@@ -17,7 +17,7 @@ extension Validation {
     if job.object("Periodic")?.text("Spec").isEmpty == false {
       warnings.append("cron is deprecated and may be removed in a future release. Use crons instead")
     }
-    warnings += groups.flatMap(Self.hastyServices)
+    warnings += groups.flatMap(Self.shutdownDelayWarnings)
     for group in groups where !settings.allowsMemoryOversubscription {
       for task in Admission.tasks(group) where task.object("Resources")?.integer("MemoryMaxMB") ?? 0 != 0 {
         let name = "\(group.text("Name")).\(task.text("Name"))"
@@ -34,7 +34,7 @@ extension Validation {
   }
 
   /// Services that still receive traffic while their task shuts down.
-  private static func hastyServices(in group: JSONObject) -> [String] {
+  private static func shutdownDelayWarnings(in group: JSONObject) -> [String] {
     let name = group.text("Name").quoted
     let tasks = Admission.tasks(group)
     func waits(_ owner: JSONObject) -> Bool { owner.integer("ShutdownDelay") > 0 }

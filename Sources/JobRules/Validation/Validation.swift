@@ -3,9 +3,9 @@ import JSON
 
 extension Admission {
   /// Validates a job that `canonicalize` has prepared. All rules run; nothing stops at the first error.
-  public func verdict(on job: JSONObject, in surroundings: Surroundings) -> Verdict {
-    let validation = Validation(settings: settings, surroundings: surroundings, type: job.text("Type"))
-    return Verdict(errors: validation.mistakes(in: job).texts, warnings: validation.warnings(about: job))
+  public func verdict(on job: JSONObject, in context: ValidationContext) -> ValidationResult {
+    let validation = Validation(settings: settings, context: context, type: job.text("Type"))
+    return ValidationResult(errors: validation.errors(in: job).texts, warnings: validation.warnings(about: job))
   }
 }
 
@@ -13,20 +13,20 @@ extension Admission {
 /// is ours.
 struct Validation {
   let settings: AdmissionSettings
-  let surroundings: Surroundings
+  let context: ValidationContext
   let type: String
 
   var isService: Bool { type == "service" }
   var isBatch: Bool { type == "batch" || type == "sysbatch" }
-  var isEverywhere: Bool { type == "system" || type == "sysbatch" }
+  var runsOnEveryNode: Bool { type == "system" || type == "sysbatch" }
 
-  func mistakes(in job: JSONObject) -> ErrorList {
+  func errors(in job: JSONObject) -> ErrorList {
     var list = ErrorList()
-    list.add(Self.name(job.text("ID"), called: "job ID", "Job ID", refusesBlanks: true))
+    list.add(Self.name(job.text("ID"), called: "job ID", "Job ID", rejectsSpaces: true))
     list.add(Self.name(job.text("Name"), called: "job name", "Job Name"))
     if type.isEmpty {
       list.add("Missing job type")
-    } else if !isService, !isBatch, !isEverywhere {
+    } else if !isService, !isBatch, !runsOnEveryNode {
       list.add("Invalid job type: \(type.quoted)")
     }
     let datacenters = job.texts("Datacenters")
@@ -36,19 +36,19 @@ struct Validation {
     list.add("Missing job task groups", if: groups.isEmpty)
     list.add(placement(of: job).texts)
     list.add(names(of: groups).texts)
-    for group in groups { list.add("Task group \(group.text("Name")) validation failed", mistakes(inGroup: group)) }
+    for group in groups { list.add("Task group \(group.text("Name")) validation failed", errors(inGroup: group)) }
     list.add(launching(of: job).texts)
     let description = job.object("UI")?.text("Description").count ?? 0
     list.add("UI description must be under 1000 characters, currently \(description)", if: description > 1_000)
-    list.add(surroundings(of: job).texts)
+    list.add(contextErrors(in: job).texts)
     return list
   }
 
   private static func name(
-    _ name: String, called missing: String, _ subject: String, refusesBlanks: Bool = false
+    _ name: String, called missing: String, _ subject: String, rejectsSpaces: Bool = false
   ) -> [String] {
     if name.isEmpty { return ["Missing \(missing)"] }
-    if refusesBlanks, name.contains(" ") { return ["\(subject) contains a space"] }
+    if rejectsSpaces, name.contains(" ") { return ["\(subject) contains a space"] }
     return name.utf8.contains(0) ? ["\(subject) contains a null character"] : []
   }
 
@@ -56,7 +56,7 @@ struct Validation {
   func placement(of owner: JSONObject) -> ErrorList {
     var list = ErrorList()
     for (number, constraint) in owner.objects("Constraints").enumerated() {
-      list.add("Constraint \(number + 1) validation failed", mistakes(inConstraint: constraint))
+      list.add("Constraint \(number + 1) validation failed", errors(inConstraint: constraint))
     }
     let affinities = owner.objects("Affinities")
     let spreads = owner.objects("Spreads")
@@ -66,15 +66,15 @@ struct Validation {
       return list
     }
     for (number, affinity) in affinities.enumerated() {
-      list.add("Affinity \(number + 1) validation failed", mistakes(inAffinity: affinity))
+      list.add("Affinity \(number + 1) validation failed", errors(inAffinity: affinity))
     }
     for (number, spread) in spreads.enumerated() {
-      list.add("Spread \(number + 1) validation failed", Self.mistakes(inSpread: spread))
+      list.add("Spread \(number + 1) validation failed", Self.errors(inSpread: spread))
     }
     return list
   }
 
-  /// What can only be said about the groups together, and counts.
+  /// Checks that span groups, and group counts.
   private func names(of groups: [JSONObject]) -> ErrorList {
     var list = ErrorList()
     var numbers: [String: Int] = [:]
@@ -91,7 +91,7 @@ struct Validation {
       let count = group.integer("Count")
       list.add(
         "Job task group \(name) has count \(count). Count cannot exceed 1 with system scheduler",
-        if: isEverywhere && count > 1)
+        if: runsOnEveryNode && count > 1)
       list.add("ShutdownDelay must be a positive value", if: group.integer("ShutdownDelay") < 0)
     }
     return list
@@ -101,41 +101,41 @@ struct Validation {
     var list = ErrorList()
     if let periodic = job.object("Periodic") {
       list.add("Periodic can only be used with \"batch\" or \"sysbatch\" scheduler", if: !isBatch)
-      list.nest(ErrorList(PeriodicSchedule.mistakes(in: periodic, zones: surroundings.zones)))
+      list.nest(ErrorList(PeriodicSchedule.errors(in: periodic, zones: context.zones)))
     }
     if let parameterized = job.object("ParameterizedJob") {
       list.add("Parameterized job can only be used with \"batch\" or \"sysbatch\" scheduler", if: !isBatch)
-      var mistakes = ErrorList()
+      var errors = ErrorList()
       let payload = parameterized.text("Payload")
-      mistakes.add(
+      errors.add(
         "Unknown payload requirement: \(payload.quoted)",
         if: !["optional", "required", "forbidden"].contains(payload))
       let required = Set(parameterized.texts("MetaRequired"))
       let both = parameterized.texts("MetaOptional").filter(required.contains).sorted()
-      mistakes.add(
+      errors.add(
         "Required and optional meta keys should be disjoint. Following keys exist in both: "
           + "[\(both.joined(separator: " "))]", if: !both.isEmpty)
-      list.nest(mistakes)
+      list.nest(errors)
     }
     list.add("job can't be submitted with a payload, only dispatched", if: !job.text("Payload").isEmpty)
     return list
   }
 
-  /// What depends on the configuration, on the state, or on an Enterprise licence.
-  private func surroundings(of job: JSONObject) -> ErrorList {
+  /// Checks that depend on the configuration, the state or an Enterprise licence.
+  private func contextErrors(in job: JSONObject) -> ErrorList {
     var list = ErrorList()
     let id = job.text("ID").quoted
     let groups = job.objects("TaskGroups")
     let tasks = groups.flatMap(Admission.tasks)
-    list.add(groups.flatMap(Self.mistakesInConnect))
+    list.add(groups.flatMap(Self.connectErrors))
     list.add(
       "job priority must be between [1, \(settings.priorityMax)]",
       if: !(1...max(1, settings.priorityMax)).contains(job.integer("Priority")))
     let namespace = job.text("Namespace")
     list.add(
-      "job \(id) is in nonexistent namespace \(namespace.quoted)", if: !surroundings.hasNamespace(namespace))
+      "job \(id) is in nonexistent namespace \(namespace.quoted)", if: !context.hasNamespace(namespace))
     let pool = job.text("NodePool")
-    list.add("job \(id) is in nonexistent node pool \(pool.quoted)", if: !surroundings.hasNodePool(pool))
+    list.add("job \(id) is in nonexistent node pool \(pool.quoted)", if: !context.hasNodePool(pool))
     let count = groups.reduce(Int64(0)) { sum, group in
       let (next, overflow) = sum.addingReportingOverflow(max(0, group.integer("Count")))
       return overflow ? .max : next

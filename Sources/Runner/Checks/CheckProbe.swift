@@ -44,7 +44,7 @@ final class CheckProbe {
     }
   }
 
-  /// Nothing is called any more.
+  /// No callbacks follow.
   func cancel() {
     completion = nil
     connection?.close()
@@ -68,7 +68,7 @@ final class CheckProbe {
 
   private func ask() {
     guard request.kind != .tcp else { return finish(.connected) }
-    let bytes = request.kind == .grpc ? GRPCHealth.question(request) : httpRequest
+    let bytes = request.kind == .grpc ? GRPCHealth.encode(request) : httpRequest
     guard request.usesTLS else {
       connection?.write(bytes)
       return
@@ -87,7 +87,7 @@ final class CheckProbe {
       headers: headers.filter { !isHost($0) } + [HTTPHeader("Connection", "close")], body: Array(request.body.utf8))
   }
 
-  /// Only the status counts, but a short answer is read to its end, so that the service logs no broken connection.
+  /// Only the status matters, but a short response is read to the end, so that the service logs no broken connection.
   private func received(_ bytes: [UInt8]) {
     let step = tls?.advance(bytes)
     connection?.write(step?.send ?? [])
@@ -105,7 +105,7 @@ final class CheckProbe {
       .first { $0 >= 200 }
   }
 
-  /// For the operator only, so one that is cut off or malformed is left out.
+  /// Informational only, so a truncated or malformed body is omitted.
   private var body: String {
     let answer = answer
     var (parser, offset) = (HTTPClient(), 0)

@@ -6,7 +6,7 @@ import Reactor
 import Wire
 import Workload
 
-/// Keeps the services of a Consul agent on this machine equal to the client's, if one answers.
+/// Keeps the services of the local Consul agent, if one answers, in sync with the client's.
 public final class ConsulAgent {
   private let loop: Loop
   private let address: SocketAddress
@@ -16,23 +16,23 @@ public final class ConsulAgent {
   private let found: ([NodeAttribute]) -> Void
   private let warn: (String) -> Void
   private var wanted: NameMap<ConsulService> = [:]
-  /// What was sent last; null for what an earlier run of the client has registered.
+  /// What was last sent; null for services that an earlier run of the client registered.
   private var registrations: NameMap<JSONValue> = [:]
   private var refused: Set<String> = []
   private var results: NameMap<JSONValue> = [:]
   private var isPresent = false
-  private var isLookDue = true
+  private var isSyncDue = true
   private var registeredServices = Series()
   private var registeredChecks = Series()
-  /// One at a time, so that a removal cannot overtake its registration.
+  /// One at a time, so that a deregistration cannot overtake its registration.
   private var request: EngineRequest?
   private var timer: DelayedCall?
 
-  /// Well within the time for which the result of a script holds.
+  /// Well within the TTL of a script check's result.
   private static let interval = Interval.seconds(15)
 
-  /// Servers place services that leave `provider` out only on nodes with this version of Consul. The client can stand
-  /// in for it, because it runs their checks and lists them in the native catalogue.
+  /// Servers place services without a `provider` only on nodes with this version of Consul. The client can stand in for
+  /// Consul, because it runs their checks and lists them in the native catalogue.
   public static let substitute = NodeAttribute("consul.version", "1.8.0+nomadd")
 
   public init(
@@ -47,7 +47,7 @@ public final class ConsulAgent {
     self.found = found
     self.warn = warn
     // By then the client has announced the services that it has restored.
-    look(after: .milliseconds(100))
+    scheduleSync(after: .milliseconds(100))
   }
 
   func announce(_ services: [ConsulService]) {
@@ -61,18 +61,18 @@ public final class ConsulAgent {
     request?.cancel()
   }
 
-  private func look(after delay: Interval) {
-    isLookDue = false
+  private func scheduleSync(after delay: Interval) {
+    isSyncDue = false
     timer = DelayedCall(on: loop, after: delay) { [weak self] in
-      self?.isLookDue = true
+      self?.isSyncDue = true
       self?.advance()
     }
   }
 
-  /// Sends the most urgent change. What fails is found and repeated at the next look.
+  /// Sends the most urgent change. Failures are detected and retried at the next sync.
   private func advance() {
     guard request == nil else { return }
-    if isLookDue { return compare() }
+    if isSyncDue { return compare() }
     guard isPresent else { return }
     if let id = registrations.names.first(where: { wanted[$0] == nil }) {
       registrations[id] = .none
@@ -95,7 +95,7 @@ public final class ConsulAgent {
   }
 
   private func compare() {
-    look(after: Self.interval)
+    scheduleSync(after: Self.interval)
     ask("GET", "services") { [self] result in
       let services = result.json?.object
       let isNew = !isPresent
@@ -138,10 +138,10 @@ public final class ConsulAgent {
     let request = EngineRequest(on: loop, stream: nil) { [self] result in
       self.request = nil
       if let failure = result.failure {
-        if isPresent || (!failure.isSilence && !wanted.isEmpty) {
+        if isPresent || (!failure.isUnanswered && !wanted.isEmpty) {
           warn("\(path): \(failure.text.trimmingPrefix("Error response from daemon: "))")
         }
-        if failure.isSilence { isPresent = false }
+        if failure.isUnanswered { isPresent = false }
       }
       next(result)
       advance()

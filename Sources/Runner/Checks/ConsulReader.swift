@@ -3,7 +3,7 @@ import Client
 import HTTP
 import Reactor
 
-/// Follows what templates read from Consul, with one blocking query for all tasks that ask the same.
+/// Watches what templates read from Consul. Tasks with the same query share one blocking request.
 final class ConsulReader {
   typealias Answer = Result<JSONValue, TaskFailure>
 
@@ -14,7 +14,7 @@ final class ConsulReader {
   }
 
   private final class Watch {
-    var readers: [(id: Reader, until: Instant, tell: (Answer) -> Void)] = []
+    var readers: [(id: Reader, until: Instant, notify: (Answer) -> Void)] = []
     var answer: Answer?
     var index: UInt64 = 0
     var request: EngineRequest?
@@ -29,7 +29,7 @@ final class ConsulReader {
 
   /// The client repeats its queries every minute.
   private static let lease = Interval.seconds(90)
-  /// Consul takes 200 connections from one address. Further queries are polled.
+  /// Consul accepts 200 connections per address. Further queries are polled.
   private static let blockingMax = 100
   private static let pause = Interval.seconds(5)
   private static let maximumBytes = 4 << 20
@@ -40,12 +40,12 @@ final class ConsulReader {
     self.headers = headers
   }
 
-  /// `path` ends with a query, which may be empty.
-  func follow(_ path: String, for reader: Reader, tell: @escaping (Answer) -> Void) {
+  /// `path` ends with a query string, which may be empty.
+  func follow(_ path: String, for reader: Reader, notify: @escaping (Answer) -> Void) {
     let watch = watches[path] ?? Watch()
     watch.readers.removeAll { $0.id == reader }
-    watch.readers.append((reader, loop.now + Self.lease, tell))
-    if let answer = watch.answer { tell(answer) }
+    watch.readers.append((reader, loop.now + Self.lease, notify))
+    if let answer = watch.answer { notify(answer) }
     if watches.updateValue(watch, forKey: path) == nil { ask(path) }
   }
 
@@ -88,19 +88,19 @@ final class ConsulReader {
     }
     guard answer != watch.answer else { return }
     watch.answer = answer
-    for reader in watch.readers { reader.tell(answer) }
+    for reader in watch.readers { reader.notify(answer) }
   }
 
   static func answer(_ result: Result<HTTPResponse, EngineFailure>, isKey: Bool) -> Answer {
     let problem: String
     switch result {
-    case .failure(let failure): problem = "does not answer: \(failure.text)"
+    case .failure(let failure): problem = "did not respond: \(failure.text)"
     case .success(let response) where response.status == 404 && isKey: return .success(.null)
     case .success(let response) where response.status != 200:
-      problem = "answers \(response.status): \(String(decoding: response.body.prefix(100), as: UTF8.self))"
+      problem = "returned \(response.status): \(String(decoding: response.body.prefix(100), as: UTF8.self))"
     case .success(let response):
       if response.body.count <= maximumBytes, let value = result.json { return .success(value) }
-      problem = "does not answer with JSON of at most \(maximumBytes >> 20) MiB"
+      problem = "did not return JSON of at most \(maximumBytes >> 20) MiB"
     }
     return .failure(TaskFailure(.setup, "Consul \(problem)"))
   }

@@ -1,7 +1,7 @@
 import Base
 import Client
 
-/// As much of HTTP/2 and gRPC as one call of the standard health service takes.
+/// Just enough HTTP/2 and gRPC for one call to the standard health service.
 enum GRPCHealth {
   private enum Frame: UInt8 {
     case data = 0
@@ -16,7 +16,7 @@ enum GRPCHealth {
   /// Not compressed, two bytes long, with the status SERVING.
   private static let serving: [UInt8] = [0, 0, 0, 0, 2, 0x08, 1]
 
-  static func question(_ request: CheckRequest) -> [UInt8] {
+  static func encode(_ request: CheckRequest) -> [UInt8] {
     let fields = [
       (":method", "POST"), (":scheme", request.usesTLS ? "https" : "http"), (":path", "/grpc.health.v1.Health/Check"),
       (":authority", request.address), ("content-type", "application/grpc"), ("te", "trailers"),

@@ -4,7 +4,7 @@ import HTTP
 import Reactor
 
 extension ExecSession {
-  /// Runs a script check beside a process.
+  /// Runs a script check alongside a process.
   static func check(
     _ command: ProcessCommand, record: String, _ supervisor: [String], on loop: Loop,
     completion: @escaping (CheckOutcome) -> Void
@@ -26,7 +26,7 @@ extension ExecSession {
 }
 
 extension DockerEngine {
-  /// Runs a script check in a container. The result stops waiting for it; the engine has no way to kill it.
+  /// Runs a script check in a container. The returned closure only stops waiting; the engine cannot kill the script.
   func check(_ words: [String], in container: String, completion: @escaping (CheckOutcome) -> Void) -> () -> Void {
     var request: EngineRequest?
     var frames: [UInt8] = []
@@ -58,7 +58,7 @@ extension DockerEngine {
     }
   }
 
-  /// Each frame has a head of eight bytes that ends with its length.
+  /// Each frame has an eight-byte header that ends with its length.
   private static func text(of frames: [UInt8]) -> String {
     var (output, offset) = ([UInt8](), 0)
     while offset + 8 <= frames.count {

@@ -14,8 +14,8 @@ final class ContainerLogs {
   private var waiter: (() -> Void)?
   private var timer: DelayedCall?
 
-  /// Parses the engine's frames: one byte for the stream, three unused, four for the length, then a time, a space and
-  /// the output. Output of a terminal has no frames and no times.
+  /// Parses the engine's frames: one byte for the stream, three unused, four for the length, then a timestamp, a space
+  /// and the output. Terminal output has no frames or timestamps.
   private final class Sink {
     var output: LogFile
     var errors: LogFile
@@ -59,13 +59,13 @@ final class ContainerLogs {
     }
   }
 
-  /// `mark` names the file that holds the time of the last line.
+  /// `mark` is the file that stores the timestamp of the last line.
   init(_ specification: TaskSpecification, in directory: String, mark: String, hasTerminal: Bool) {
     sink = Sink(specification, in: directory, hasTerminal: hasTerminal)
     self.mark = mark
   }
 
-  /// From the beginning, or after the last line that an earlier agent has taken.
+  /// Reads from the beginning, or after the last line that an earlier agent copied.
   func follow(_ container: String, resuming: Bool, _ engine: DockerEngine) {
     var since = "0.000000000"
     if resuming, let time = FileBytes.read(mark), let next = EngineTime(time) { since = next.following }
@@ -82,7 +82,7 @@ final class ContainerLogs {
     ) { [weak self] _ in self?.ended() }
   }
 
-  /// Goes on after the engine has ended its answer.
+  /// Resumes after the engine has closed the response.
   func resume(_ container: String, _ engine: DockerEngine) {
     guard hasEnded else { return }
     request?.cancel()
@@ -104,8 +104,8 @@ final class ContainerLogs {
     timer = DelayedCall(on: loop, after: limit) { [weak self] in self?.ended() }
   }
 
-  /// A container that ends just after the engine has rotated its log may not get its last file sent.
-  var mayLackEnd: Bool { sink.byteCount > 256 << 10 }
+  /// If a container exits just after a log rotation, the engine may not send the last file.
+  var mayBeIncomplete: Bool { sink.byteCount > 256 << 10 }
 
   func close() {
     request?.cancel()
@@ -125,7 +125,7 @@ struct RepeatedFrames {
 
   private static let memory = 4096
 
-  /// The parts of a long line have the same time, and follow each other.
+  /// The parts of a long line are consecutive and have the same timestamp.
   mutating func isRepeat(_ stamp: ArraySlice<UInt8>) -> Bool {
     let time = stamp.suffix(19).reduce(0 as UInt64) { (0x30...0x39).contains($1) ? $0 &* 10 &+ UInt64($1 - 0x30) : $0 }
     if let last = recent.last, time < last || (time == last && isRepeating), recent.contains(time) {
@@ -139,7 +139,7 @@ struct RepeatedFrames {
   }
 }
 
-/// A time as the engine writes it, `2026-12-18T17:54:29.727176745Z`.
+/// A timestamp in the engine's format, `2026-12-18T17:54:29.727176745Z`.
 struct EngineTime: Hashable {
   var seconds: Int64
   var nanoseconds: Int64
@@ -147,17 +147,16 @@ struct EngineTime: Hashable {
   init?(_ text: String) {
     let parts = text.split(omittingEmptySubsequences: false) { "-T:.Z".contains($0) }
     guard parts.count == 8, parts[6].count == 9, parts[7].isEmpty else { return nil }
-    let numbers = parts.dropLast().compactMap { Int64($0) }
-    guard numbers.count == 7, (1970...9999).contains(numbers[0]), (1...12).contains(numbers[1]) else { return nil }
-    // Years that begin in March have their leap day at the end.
-    let year = numbers[1] > 2 ? numbers[0] : numbers[0] - 1
-    let month = (numbers[1] + 9) % 12
-    let days = year * 365 + year / 4 - year / 100 + year / 400 + (month * 153 + 2) / 5 + numbers[2] - 1 - 719_468
-    seconds = ((days * 24 + numbers[3]) * 60 + numbers[4]) * 60 + numbers[5]
-    nanoseconds = numbers[6]
+    let numbers = parts.dropLast().compactMap { Int($0) }
+    guard numbers.count == 7 else { return nil }
+    let time = CalendarTime(
+      year: numbers[0], month: numbers[1], day: numbers[2], hour: numbers[3], minute: numbers[4], second: numbers[5])
+    guard time.isValid, time.year >= 1970 else { return nil }
+    seconds = time.seconds
+    nanoseconds = Int64(numbers[6])
   }
 
-  /// The next moment, as the engine's `since` wants it.
+  /// One nanosecond later, formatted for the engine's `since`.
   var following: String {
     let next = nanoseconds + 1
     let fraction = "\(next % 1_000_000_000)"

@@ -2,13 +2,13 @@ import Base
 import Glibc
 import HTTP
 
-/// A process that stands in for a program in a container: it has the same streams and the same exit code. So running
-/// something in a container is like running it beside any other task.
+/// A process that stands in for a program in a container, with the same streams and exit code. This makes running a
+/// command in a container the same as running it in any other task.
 public struct ContainerRelay {
   private let socket: String
   private let hasTerminal: Bool
 
-  /// The agent starts itself with this word, the socket, the container, `true` for a terminal, and the command.
+  /// The agent runs itself with this subcommand, the socket, the container, `true` for a terminal, and the command.
   public static let word = "container-exec"
   private static let pieceBytes = 32 << 10
   private static let resizeMilliseconds: Int32 = 200
@@ -16,7 +16,7 @@ public struct ContainerRelay {
   public static func run(_ arguments: [String]) -> Int32 {
     signal(SIGPIPE, SIG_IGN)
     do throws(EngineFailure) {
-      guard arguments.count > 3 else { throw EngineFailure(status: 0, text: "\(word) is for the agent's own use") }
+      guard arguments.count > 3 else { throw EngineFailure(status: 0, text: "\(word) is for internal use only") }
       return try ContainerRelay(socket: arguments[0], hasTerminal: arguments[2] == "true")
         .execute(Array(arguments[3...]), in: arguments[1])
     } catch {
@@ -41,7 +41,7 @@ public struct ContainerRelay {
     }
     let status = String(decoding: head.prefix { $0 != 0x0D }, as: UTF8.self)
     guard status.contains(" 101") || status.contains(" 200") else {
-      throw EngineFailure(status: 0, text: "the engine does not start the command: \(status)")
+      throw EngineFailure(status: 0, text: "the engine failed to start the command: \(status)")
     }
     relay(stream, path)
     while true {
@@ -51,11 +51,11 @@ public struct ContainerRelay {
     }
   }
 
-  /// Until the output ends. Input never blocks, because the program may be waiting for its output to be read.
+  /// Runs until the output ends. Input never blocks, because the program may be waiting for its output to be read.
   private func relay(_ stream: Int32, _ path: String) {
     var mode = termios()
     if hasTerminal, unsafe tcgetattr(STDIN_FILENO, &mode) == 0 {
-      // The terminal in the container does the editing.
+      // The terminal in the container does the line editing.
       unsafe cfmakeraw(&mode)
       unsafe tcsetattr(STDIN_FILENO, TCSANOW, &mode)
     }
@@ -84,7 +84,7 @@ public struct ContainerRelay {
     }
   }
 
-  /// Writes and removes the complete frames; a terminal has none. False when nobody reads them.
+  /// Writes and removes the complete frames; terminal output is unframed. False when the reader is gone.
   private func pass(_ output: inout [UInt8]) -> Bool {
     if hasTerminal {
       defer { output = [] }
@@ -107,7 +107,7 @@ public struct ContainerRelay {
     let query = "h=\(size.ws_row)&w=\(size.ws_col)"
     guard query != known else { return }
     known = query
-    // It fails when the program has ended already.
+    // This fails if the program has already exited.
     _ = try? ask("POST", "\(path)/resize?\(query)")
   }
 
@@ -118,7 +118,7 @@ public struct ContainerRelay {
     while true {
       let piece = Self.read(stream)
       var offset = 0
-      guard !piece.isEmpty else { throw EngineFailure(status: 0, text: "the engine gave no valid answer") }
+      guard !piece.isEmpty else { throw EngineFailure(status: 0, text: "no valid response from the engine") }
       guard let response = try? parser.parse(piece.bytes, from: &offset) else { continue }
       let answer = EngineRequest.json(response.body)
       guard response.status >= 400 else { return answer }
@@ -147,7 +147,7 @@ public struct ContainerRelay {
     return stream
   }
 
-  /// Empty at the end.
+  /// Empty at EOF.
   private static func read(_ descriptor: Int32, _ maximum: Int = pieceBytes) -> [UInt8] {
     var buffer = [UInt8](repeating: 0, count: maximum)
     let count = unsafe Glibc.read(descriptor, &buffer, maximum)

@@ -51,7 +51,7 @@ extension ContainerRequest {
       throw TaskFailure(.driver, "invalid docker volume \"\(volume)\": not <src>:<destination> format")
     }
     let options = parts.count > 2 ? ":\(parts[2])" : ""
-    // Then it is the name of a volume.
+    // With a volume driver, the source is a volume name.
     if !config.volumeDriver.isEmpty { return "\(Self.clean(parts[0])):\(parts[1])\(options)" }
     guard let path = path(parts[0]) else {
       throw TaskFailure(.driver, "volumes are not enabled; cannot mount host path: \"\(volume)\"")
@@ -64,7 +64,7 @@ extension ContainerRequest {
     let path = Self.clean(source.hasPrefix("/") ? source : "\(directory.task)/\(source)")
     let isInside = path == directory.allocation || path.hasPrefix(directory.allocation + "/")
     guard !settings.allowsVolumes else { return path }
-    return isInside && !AllocationTree.leadsOut(path, of: directory.allocation) ? path : nil
+    return isInside && !AllocationTree.isOutside(path, of: directory.allocation) ? path : nil
   }
 
   /// Without `.`, `..` and doubled slashes.
@@ -186,7 +186,7 @@ extension ContainerRequest {
     host.add("CapDrop", names(dropped.contains("all") ? ["all"] : dropped))
   }
 
-  /// The engine wants the content of a seccomp profile, not its name.
+  /// The engine expects the contents of a seccomp profile, not its path.
   private func securityOption(_ option: String) throws(TaskFailure) -> String {
     let prefix = "failed to parse security_opt configuration: "
     guard option.contains("=") || option.contains(":") || option == "no-new-privileges" else {

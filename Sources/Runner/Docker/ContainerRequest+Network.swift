@@ -8,7 +8,7 @@ extension ContainerRequest {
   /// A container's own `network_mode` wins.
   var groupNetwork: GroupNetwork? { (config.texts["network_mode"] ?? "").isEmpty ? specification.network : nil }
 
-  /// The engine's `/etc/hosts` would lack the address, which CNI gave. Each task has its own `extra_hosts`.
+  /// The engine's `/etc/hosts` would lack the address that CNI assigned. Each task has its own `extra_hosts`.
   func hostsFile() throws(TaskFailure) -> TaskSpecification.File? {
     guard let network = groupNetwork else { return nil }
     var lines = [
@@ -28,7 +28,7 @@ extension ContainerRequest {
 }
 
 extension ContainerAddress {
-  /// From what the engine says about a container; nil if it has no network of its own.
+  /// Reads the result of inspecting a container; nil if it has no network of its own.
   init?(_ container: JSONValue, prefersIPv6: Bool) {
     for network in container["NetworkSettings"]?["Networks"]?.object?.sorted.members ?? [] {
       guard let host = network.value[prefersIPv6 ? "GlobalIPv6Address" : "IPAddress"]?.string, !host.isEmpty else {

@@ -14,12 +14,12 @@ struct ContainerRequest {
 
   static let label = "com.hashicorp.nomad.alloc_id"
 
-  /// Scripts and users rely on it.
+  /// Scripts and users rely on this format.
   static func name(_ id: TaskID) -> String {
     "\(String(id.task.map { $0 == "/" ? "_" : $0 }))-\(id.allocation)"
   }
 
-  /// Members without a value are omitted: for the engine that is the same.
+  /// Empty fields are omitted, which the engine treats the same way.
   func body() throws(TaskFailure) -> JSONValue {
     var body = Members()
     body.add("Image", image)
@@ -66,7 +66,7 @@ struct ContainerRequest {
 
   // MARK: Ports
 
-  /// The group's ports are published when `ports` names them, those of the older form always.
+  /// Group ports are published when `ports` names them; legacy task ports always are.
   private func publishedPorts() throws(TaskFailure) -> [(name: String, value: [JSONValue])] {
     var list: [(name: String, value: [JSONValue])] = []
     func publish(_ port: AllocatedPort, inside: Int) {
@@ -140,7 +140,7 @@ struct ContainerRequest {
       host.add("MemoryReservation", reserved)
     } else {
       host.add("Memory", max(limit, reserved))
-      // No swap, so that a task is as fast as its memory.
+      // No swap, so that a task always runs at the speed of RAM.
       host.add("MemorySwap", max(limit, reserved))
       if limit > reserved { host.add("MemoryReservation", reserved) }
     }
@@ -177,7 +177,7 @@ struct ContainerRequest {
     return ["Hard": .integer(hard), "Name": .string(name), "Soft": .integer(soft)]
   }
 
-  // MARK: Others
+  // MARK: Other settings
 
   private func addRest(to host: inout Members) {
     host.add("NetworkMode", networkMode)
@@ -206,7 +206,7 @@ struct ContainerRequest {
   }
 }
 
-/// A JSON object that takes no empty members.
+/// A JSON object that omits empty values.
 struct Members {
   var object = JSONObject()
 

@@ -2,7 +2,7 @@ import Client
 import Workload
 
 extension DockerConfig {
-  /// Tasks of the driver `podman` have Docker's keys, but for a few.
+  /// The `podman` driver uses Docker's keys, with a few exceptions.
   init(of task: TaskSpecification) throws(TaskFailure) {
     guard task.driver == "podman" else {
       try self.init(task.config)

@@ -50,7 +50,7 @@ struct DockerConfig {
   var dnsOptions: [String] = []
   var extraHosts: [String] = []
   var networkAliases: [String] = []
-  /// Plain strings by the name of their key.
+  /// Plain strings by key.
   var texts: NameMap<String> = [:]
   var flags: Set<String> = []
   var numbers: NameMap<Int64> = [:]

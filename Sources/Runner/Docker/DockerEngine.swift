@@ -9,13 +9,13 @@ struct EngineFailure: Error {
   var text: String
 
   /// The engine is unreachable or closed the connection, so the outcome is unknown.
-  var isSilence: Bool { status == 0 }
+  var isUnanswered: Bool { status == 0 }
   /// The same request may succeed in a moment.
-  var isPassing: Bool { isSilence || text.contains("EOF") || text.contains("API error (500)") }
+  var isTransient: Bool { isUnanswered || text.contains("EOF") || text.contains("API error (500)") }
 }
 
-/// The Docker engine's HTTP interface on its Unix socket. Each request has its own connection, so that long ones hold
-/// up no others.
+/// The Docker engine's HTTP API on its Unix socket. Each request has its own connection, so that slow ones do not block
+/// others.
 final class DockerEngine {
   private let loop: Loop
   private let socket: String
@@ -25,10 +25,10 @@ final class DockerEngine {
     self.socket = socket
   }
 
-  /// Limit for requests that the engine answers by itself.
+  /// Timeout for requests that the engine answers by itself.
   static let limit = Interval.minutes(5)
 
-  /// Asks the engine. `stream` gets parts of the body as they arrive. `limit` nil: the answer may take forever.
+  /// Sends a request. `stream` receives parts of the body as they arrive. A nil `limit` means no timeout.
   @discardableResult func ask(
     _ method: String, _ path: String, _ body: JSONValue? = nil, archive: [UInt8] = [], headers: [HTTPHeader] = [],
     within limit: Interval? = DockerEngine.limit, stream: (([UInt8]) -> Void)? = nil,
@@ -143,7 +143,7 @@ extension JSONValue {
 }
 
 extension Result<HTTPResponse, EngineFailure> {
-  /// The body of a success.
+  /// The body of a successful response.
   var json: JSONValue? { if case .success(let response) = self { EngineRequest.json(response.body) } else { .none } }
   var failure: EngineFailure? { if case .failure(let failure) = self { failure } else { nil } }
 }

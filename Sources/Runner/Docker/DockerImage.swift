@@ -26,11 +26,11 @@ struct DockerImage: Hashable {
     repository = isNamed ? String(rest) : registry.count > 1 ? "docker.io/\(rest)" : "docker.io/library/\(rest)"
   }
 
-  /// Names are lower case; only tags and the registry's name may be anything else.
+  /// Names are lower case; only the tag and the registry may contain other characters.
   var isValid: Bool {
     let path = repository.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
     let allowed = Set("abcdefghijklmnopqrstuvwxyz0123456789._-")
-    // The name becomes a part of requests to the engine.
+    // The name becomes part of request paths.
     guard name.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "._-:/@+[]".contains($0)) }),
       !name.contains("..")
     else { return false }

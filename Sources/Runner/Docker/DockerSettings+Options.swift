@@ -4,7 +4,7 @@ import Glibc
 import Workload
 
 extension DockerSettings {
-  /// Takes the options of `plugin "docker"`, under the names that `client.options` has for them.
+  /// Applies the options of `plugin "docker"`, under their `client.options` names.
   public mutating func apply(_ options: NameMap<String>) throws(TaskFailure) {
     if options.names.contains(where: { $0.hasPrefix("docker.logging.") }) { logOptions = [:] }
     for (key, text) in options where key.hasPrefix("docker.") {
@@ -33,7 +33,7 @@ extension DockerSettings {
       case "pull_activity_timeout": pullActivityTimeout = try duration()
       case "cleanup.image": if !isOn { imageDelay = nil }
       case "cleanup.image.delay": if imageDelay != nil { imageDelay = try duration() }
-      case "gc.dangling_containers.enabled": removesForgottenContainers = isOn
+      case "gc.dangling_containers.enabled": removesDanglingContainers = isOn
       case "logging.type": logType = text
       case let name where name.hasPrefix("logging."): logOptions[String(name.trimmingPrefix("logging."))] = text
       case let name where name.hasPrefix("allowed_modes."):
@@ -43,7 +43,7 @@ extension DockerSettings {
     }
   }
 
-  /// Without an endpoint, the first socket of Docker or Podman that this user may open.
+  /// Without an endpoint, uses the first Docker or Podman socket that this user may open.
   public mutating func findEngine(endpoint: String?, environment: NameMap<String>) throws(TaskFailure) {
     hasSwappiness = unsafe access("/sys/fs/cgroup/memory/memory.swappiness", F_OK) == 0
     if let endpoint, !endpoint.hasPrefix("unix://") {
@@ -63,11 +63,11 @@ extension DockerSettings {
 }
 
 extension RunnerSettings {
-  /// What tasks cannot have on this machine, a sentence each.
+  /// Features that are unavailable on this machine, one sentence each.
   public var limitations: [String] {
     var list = [network.obstacle].compactMap(\.self)
     if getuid() != 0 {
-      list.append("the exec driver, and processes with a user of their own, need an agent that runs as root")
+      list.append("the exec driver, and processes that set a user, need an agent that runs as root")
     } else if runtime == nil {
       list.append("the exec driver needs runc; install it and restart the agent")
     }

@@ -1,17 +1,17 @@
 import Base
 import Workload
 
-/// What the operator allows containers, and what their limits are computed from.
+/// The operator's settings for containers, and the inputs for computing their limits.
 public struct DockerSettings: Sendable {
   /// The engine's socket; empty: no Docker.
   public var socket = "/var/run/docker.sock"
-  /// Paths of the host, and the engine's own volumes.
+  /// Host paths and named volumes.
   public var allowsVolumes = false
   public var allowsPrivileged = false
-  /// Lower case, without `cap_`; `all` stands for every one.
+  /// Lower case, without `cap_`; `all` allows every capability.
   public var allowedCapabilities = DockerSettings.engineCapabilities.filter { $0 != "net_raw" }
   public var allowedRuntimes = ["runc", "nvidia"]
-  /// Patterns for `pid_mode` and the like, by the name of the key.
+  /// Patterns for `pid_mode` and the like, by key.
   var allowedModes: NameMap<[String]> = [:]
   /// Patterns for the names in `TaskSpecification.labels`.
   var extraLabels: [String] = []
@@ -25,18 +25,18 @@ public struct DockerSettings: Sendable {
   var credentialsHelper = ""
   var pullTimeout = Interval.minutes(5)
   var pullActivityTimeout = Interval.minutes(2)
-  /// How long an image may be unused; nil: for ever.
+  /// How long to keep an unused image; nil: forever.
   var imageDelay: Interval? = .minutes(3)
-  var removesForgottenContainers = true
-  /// MHz of all cores.
+  var removesDanglingContainers = true
+  /// Total MHz of all cores.
   public var cpuTotal: Int64 = 0
   public var coreCount: Int64 = 1
-  /// The kernel knows `memory.swappiness`, as with control groups of version 1.
+  /// The kernel supports `memory.swappiness`, as with cgroups v1.
   public var hasSwappiness = false
 
   public init() {}
 
-  /// All that Linux has.
+  /// All Linux capabilities.
   static let capabilities = [
     "audit_control", "audit_read", "audit_write", "block_suspend", "bpf", "checkpoint_restore", "chown",
     "dac_override", "dac_read_search", "fowner", "fsetid", "ipc_lock", "ipc_owner", "kill", "lease",
@@ -46,7 +46,7 @@ public struct DockerSettings: Sendable {
     "syslog", "wake_alarm",
   ]
 
-  /// What the engine gives every container.
+  /// The engine's default capabilities.
   static let engineCapabilities = [
     "audit_write", "chown", "dac_override", "fowner", "fsetid", "kill", "mknod", "net_bind_service", "net_raw",
     "setfcap", "setgid", "setpcap", "setuid", "sys_chroot",

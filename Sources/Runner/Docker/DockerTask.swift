@@ -5,7 +5,7 @@ import HTTP
 import Reactor
 import Workload
 
-/// A task of the driver `docker`: one container, named after the task and its allocation.
+/// A `docker` task: one container, named after the task and its allocation.
 final class DockerTask: DriverTask {
   private let specification: TaskSpecification
   private let settings: DockerSettings
@@ -23,7 +23,7 @@ final class DockerTask: DriverTask {
   private var wait: EngineRequest?
   private var logs: ContainerLogs?
   private var timer: DelayedCall?
-  /// Apart from `timer`, because the engine may be away while the task stops.
+  /// Separate from `timer`, because the engine may be down while the task stops.
   private var stopTimer: DelayedCall?
   private var isRunning = false
   private var isStopped = false
@@ -93,15 +93,15 @@ final class DockerTask: DriverTask {
         container = EngineRequest.json(response.body)?["Id"]?.string ?? name
         startContainer()
       case .failure(let failure) where failure.status == 409 && creations < 6:
-        // Left behind by a start that the agent did not survive.
+        // Left over from an agent that died while starting the task.
         engine.ask("DELETE", "/containers/\(name.percentEncoded())?force=1") { [self] _ in
           later(.milliseconds(50) * (1 << creations)) { $0.create(image: image) }
         }
-      case .failure(let failure) where failure.isPassing && creations < 6:
+      case .failure(let failure) where failure.isTransient && creations < 6:
         later(.milliseconds(50) * (1 << creations)) { $0.create(image: image) }
       case .failure(let failure):
-        let mayPass = failure.isPassing || failure.status == 404 || failure.text.contains("Duplicate mount point")
-        fail("failed to create container: \(failure.text)", isFinal: !mayPass)
+        let isRetryable = failure.isTransient || failure.status == 404 || failure.text.contains("Duplicate mount point")
+        fail("failed to create container: \(failure.text)", isFinal: !isRetryable)
       }
     }
   }
@@ -110,11 +110,11 @@ final class DockerTask: DriverTask {
     guard !isStopped else { return remove(.lost) }
     engine.ask("POST", "/containers/\(container)/start") { [self] result in
       if case .failure(let failure) = result, failure.status != 409 {
-        if failure.isPassing, attempt < 6 {
+        if failure.isTransient, attempt < 6 {
           return later(.milliseconds(50) * (1 << attempt)) { $0.startContainer(attempt: attempt + 1) }
         }
         let text = "Failed to start container \(container): \(failure.text)"
-        return remove(.failed(TaskFailure(.driver, text, isFinal: !failure.isPassing)))
+        return remove(.failed(TaskFailure(.driver, text, isFinal: !failure.isTransient)))
       }
       guard specification.wantsAddress || getuid() != 0 else { return started() }
       engine.ask("GET", "/containers/\(container)/json") { [self] result in
@@ -168,11 +168,11 @@ final class DockerTask: DriverTask {
       logs = ContainerLogs(specification, in: directory.logs, mark: mark, hasTerminal: hasTerminal)
       logs?.follow(container, resuming: resuming, engine)
     }
-    awaitEnd()
+    awaitExit()
     if isStopped, let stop = pendingStop { sendStop(stop.signal, stop.limit) }
   }
 
-  private func awaitEnd() {
+  private func awaitExit() {
     wait = engine.ask("POST", "/containers/\(container)/wait?condition=not-running", within: nil) { [self] result in
       switch result {
       case .success(let response):
@@ -182,7 +182,7 @@ final class DockerTask: DriverTask {
       case .failure:
         later(.seconds(1)) {
           $0.logs?.resume($0.container, $0.engine)
-          $0.awaitEnd()
+          $0.awaitExit()
         }
       }
     }
@@ -196,7 +196,7 @@ final class DockerTask: DriverTask {
         let state = EngineRequest.json(response.body)?["State"]
         if let known = state?["ExitCode"]?.integer { exit.code = Int(known) }
         exit.isOutOfMemory = state?["OOMKilled"]?.bool ?? false
-      case .failure(let failure) where failure.isSilence: return later(.seconds(1)) { $0.inspect(code: code) }
+      case .failure(let failure) where failure.isUnanswered: return later(.seconds(1)) { $0.inspect(code: code) }
       case .failure: break
       }
       if exit.isOutOfMemory {
@@ -204,10 +204,10 @@ final class DockerTask: DriverTask {
       } else if exit.code != 0, exit.message.isEmpty {
         exit.message = "Docker container exited with non-zero exit code: \(exit.code)"
       }
-      // The output of a short container may still be on its way when it has ended.
+      // Output from a short-lived container may still be in flight after it exits.
       guard let logs else { return remove(.exited(exit)) }
       logs.whenRead(within: .seconds(5), on: loop) { [self] in
-        if logs.mayLackEnd { logs.resume(container, engine) }
+        if logs.mayBeIncomplete { logs.resume(container, engine) }
         logs.whenRead(within: .seconds(5), on: loop) { [self] in remove(.exited(exit)) }
       }
     }
@@ -236,7 +236,7 @@ final class DockerTask: DriverTask {
     isStopped = true
     pendingStop = (signal, limit)
     if isRunning { sendStop(signal, limit) }
-    // A download can take minutes, and goes on without this task.
+    // A pull can take minutes, and continues without this task.
     if config != nil, creations == 0 { end(.lost) }
   }
 
@@ -244,7 +244,7 @@ final class DockerTask: DriverTask {
     engine.check(words, in: container, completion: completion)
   }
 
-  /// Without a signal of its own the engine sends the image's, waits and kills.
+  /// Without an explicit signal, the engine sends the image's stop signal, waits, then kills.
   private func sendStop(_ signal: String, _ limit: Interval) {
     guard !signal.isEmpty else { return stopContainer(seconds: Int(limit.seconds)) }
     engine.ask("POST", "/containers/\(container)/kill?signal=\(signal.percentEncoded())") { _ in }
@@ -279,7 +279,7 @@ final class DockerTask: DriverTask {
 
   var processes: TaskProcesses? { isRunning && !container.isEmpty ? .inGroup(container, first: process) : nil }
 
-  /// The engine carries it out after the agent is gone.
+  /// The engine completes the removal even after the agent has exited.
   func kill() {
     pins?.release()
     engine.ask("DELETE", "/containers/\(name.percentEncoded())?force=1") { _ in }

@@ -5,10 +5,10 @@ import HTTP
 import Reactor
 import Workload
 
-/// Removes the images that this client has downloaded once no container has used them for a while, and its own
-/// containers that it has lost track of. The engine is asked what is in use, so a restart of the agent loses nothing.
+/// Removes images that this client pulled once they have been unused for a while, and its own dangling containers. The
+/// engine is asked what is in use, so an agent restart loses nothing.
 final class EngineSweeper {
-  /// The names of the containers that tasks have.
+  /// The container names of current tasks.
   var expected: () -> Set<String> = { [] }
   private let loop: Loop
   private let settings: RunnerSettings
@@ -54,13 +54,13 @@ final class EngineSweeper {
     }
   }
 
-  /// What the engine refuses is tried again the next time.
+  /// Removals that the engine refuses are retried in the next sweep.
   private func sweep(_ containers: [JSONValue]) {
     let expected = expected()
     for container in containers {
       noteUse(of: container["ImageID"]?.string ?? "")
       // Other agents may share the engine. Their containers have other directories.
-      guard settings.docker.removesForgottenContainers, let id = container["Id"]?.string,
+      guard settings.docker.removesDanglingContainers, let id = container["Id"]?.string,
         let allocation = container["Labels"]?[ContainerRequest.label]?.string,
         let name = container["Names"]?.array?.first?.string, name.hasSuffix("-" + allocation),
         !expected.contains(String(name.dropFirst())), let mounts = container["Mounts"]?.array,

@@ -2,9 +2,9 @@ import Base
 import HTTP
 import Reactor
 
-/// One download of an image, for all tasks that wait for it.
+/// One image pull, shared by all tasks that are waiting for it.
 final class ImagePull {
-  /// Tasks with other credentials must not profit from these, nor fail with them.
+  /// Tasks with other credentials must neither benefit from these nor fail because of them.
   struct Key: Hashable {
     let image: DockerImage
     let credentials: RegistryCredentials
@@ -14,18 +14,18 @@ final class ImagePull {
   private var progress = PullProgress()
   private let loop: Loop
   private let startedAt: Instant
-  private var heardAt: Instant
+  private var lastActivity: Instant
   private var reportsAt: Instant
   private var request: EngineRequest?
   private var timer: DelayedCall?
 
-  /// A task keeps only ten events, so they come early and then at doubling intervals.
+  /// A task keeps only ten events, so progress is reported early and then at doubling intervals.
   private static let firstReport = Interval.seconds(10)
-  private static let longestPause = Interval.minutes(2)
+  private static let maximumReportInterval = Interval.minutes(2)
 
   init(on loop: Loop) {
     self.loop = loop
-    (startedAt, heardAt, reportsAt) = (loop.now, loop.now, loop.now + Self.firstReport)
+    (startedAt, lastActivity, reportsAt) = (loop.now, loop.now, loop.now + Self.firstReport)
   }
 
   func begin(
@@ -34,7 +34,7 @@ final class ImagePull {
   ) {
     let path = "/images/create?fromImage=\(key.image.repository.percentEncoded())&tag=\(key.image.tag.percentEncoded())"
     let follow = { [self] (bytes: [UInt8]) in
-      heardAt = loop.now
+      lastActivity = loop.now
       progress.take(bytes)
     }
     request = engine.ask("POST", path, headers: key.credentials.headers, within: limit, stream: follow) { [self] in
@@ -54,12 +54,12 @@ final class ImagePull {
 
   private func watch(_ silence: Interval, _ completion: @escaping (String?) -> Void) {
     timer = DelayedCall(on: loop, after: .seconds(1)) { [self] in
-      guard loop.now < heardAt + silence else {
+      guard loop.now < lastActivity + silence else {
         cancel()
         return completion("context canceled")
       }
       if loop.now >= reportsAt {
-        reportsAt = loop.now + min(loop.now - startedAt, Self.longestPause)
+        reportsAt = loop.now + min(loop.now - startedAt, Self.maximumReportInterval)
         for waiter in waiters { waiter.note(progress.text(after: loop.now - startedAt)) }
       }
       watch(silence, completion)

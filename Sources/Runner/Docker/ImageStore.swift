@@ -5,9 +5,9 @@ import HTTP
 import Reactor
 import Workload
 
-/// Sees to it that the engine has the images of tasks.
+/// Ensures that the engine has the images that tasks need.
 final class ImageStore {
-  /// Gets the ID of the image.
+  /// Receives the image ID.
   typealias Completion = (Result<String, TaskFailure>) -> Void
 
   let sweeper: EngineSweeper
@@ -17,7 +17,7 @@ final class ImageStore {
   private var pulls: [ImagePull.Key: ImagePull] = [:]
   private var isClosed = false
 
-  /// It passes through memory.
+  /// The archive is read into memory.
   private static let maximumArchiveBytes = 512 << 20
 
   init(_ settings: RunnerSettings, on loop: Loop) {
@@ -27,7 +27,7 @@ final class ImageStore {
     sweeper = EngineSweeper(settings, on: loop)
   }
 
-  /// `note` gets what is worth an event.
+  /// `note` receives messages for task events.
   func provide(
     _ config: DockerConfig, in directory: TaskDirectory, note: @escaping (String) -> Void,
     completion: @escaping Completion
@@ -36,7 +36,7 @@ final class ImageStore {
     let archive = config.texts["load"] ?? ""
     identify(image) { [self] id, failure in
       if let failure, failure.status != 404 {
-        return completion(.failure(TaskFailure(.driver, failure.text, isFinal: !failure.isPassing)))
+        return completion(.failure(TaskFailure(.driver, failure.text, isFinal: !failure.isTransient)))
       }
       // A mutable tag is looked up at every start.
       if let id, !image.isLatest, !config.flags.contains("force_pull") { return completion(.success(id)) }
@@ -115,17 +115,17 @@ final class ImageStore {
   }
 
   private static func read(_ path: String, below root: String) throws(TaskFailure) -> [UInt8] {
-    // Really opening a device, such as the watchdog, would already do harm.
+    // Merely opening a device, such as the watchdog, could do harm.
     let descriptor = unsafe open(path, FoundFile.pathOnly | O_CLOEXEC)
     guard descriptor >= 0 else { throw TaskFailure(.driver, TaskDirectory.reason.lowercased()) }
     defer { Glibc.close(descriptor) }
-    // Another task can make links at any moment, so it is the open file that counts.
+    // Another task can create links at any moment, so check the open file, not the path.
     let opened = "/proc/self/fd/\(descriptor)"
     var status = stat()
     guard unsafe fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG, let root = resolved(root),
       resolved(opened)?.hasPrefix(root + "/") == true, status.st_size <= maximumArchiveBytes,
       let bytes = FileBytes.readAll(opened, maximum: maximumArchiveBytes)
-    else { throw TaskFailure(.driver, "not a file of the allocation with at most \(maximumArchiveBytes >> 20) MB") }
+    else { throw TaskFailure(.driver, "not an allocation file of at most \(maximumArchiveBytes >> 20) MB") }
     return bytes
   }
 

@@ -27,7 +27,7 @@ struct PauseContainer {
   /// Finds the container, or starts a new one.
   func run(hostname: String, completion: @escaping Completion) {
     inspect { result in
-      guard case .failure(let failure) = result, !failure.isSilence else { return completion(result) }
+      guard case .failure(let failure) = result, !failure.isUnanswered else { return completion(result) }
       remove { _ in create(hostname: hostname, mayImport: true, completion) }
     }
   }
@@ -65,7 +65,7 @@ struct PauseContainer {
       guard let state = result.json, state["State"]?["Running"]?.bool == true, let id = state["Id"]?.string else {
         return completion(.failure(result.failure ?? EngineFailure(status: 409, text: "\(name) has ended")))
       }
-      // An engine may have other mounts or other process numbers than the agent.
+      // The engine may be in a different mount or PID namespace than the agent.
       var namespace = state["NetworkSettings"]?["SandboxKey"]?.string ?? ""
       let process = "/proc/\(state["State"]?["Pid"]?.integer ?? 0)"
       if FileBytes.read(process + "/cgroup")?.contains(id) == true { namespace = process + "/ns/net" }
@@ -77,7 +77,7 @@ struct PauseContainer {
   }
 }
 
-/// An image with one program, which sleeps. It is made here, so that bridge networks need no registry.
+/// An image with one program, which sleeps. It is built here, so that bridge networks need no registry.
 enum PauseImage {
   static let name = "localhost/nomadd-pause:1"
 
@@ -100,7 +100,7 @@ enum PauseImage {
     let start = headerBytes + segmentBytes
     let size = start + code.count
     let fields: [(value: Int, bytes: Int)] = [
-      // Padding, executable, machine, version, entry, place of the segments and of sections, flags, sizes and counts.
+      // Padding, executable, machine, version, entry, segment and section offsets, flags, sizes and counts.
       (0, 8), (2, 2), (machine, 2), (1, 4), (base + start, 8), (headerBytes, 8), (0, 8), (0, 4), (headerBytes, 2),
       (segmentBytes, 2), (1, 2), (0, 6),
       // Loaded, readable and executable, offset, addresses, sizes, alignment.

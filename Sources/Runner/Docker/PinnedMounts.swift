@@ -3,8 +3,8 @@ import Glibc
 import HTTP
 import Reactor
 
-/// The engine looks up the source of a mount long after the agent has checked it. By then another task may have put a
-/// link there. So the agent opens the source, checks the open file, and mounts that where no task can reach it.
+/// The engine resolves a mount's source long after the agent has checked it. By then another task may have put a link
+/// there. So the agent opens the source, checks the open file, and mounts that where no task can reach it.
 struct PinnedMounts {
   private let allocations: String
   private let id: TaskID
@@ -29,12 +29,12 @@ struct PinnedMounts {
     for bind in (host["Binds"]?.array ?? []).compactMap(\.string) {
       let source = bind.unicodeScalars.prefix { $0 != ":" }
       let rest = String(bind.unicodeScalars[source.endIndex...])
-      binds.append(.string(try pin(String(source), makesMissing: true, &count) + rest))
+      binds.append(.string(try pin(String(source), createsMissing: true, &count) + rest))
     }
     var mounts = (host["Mounts"]?.array ?? []).compactMap(\.object)
     for index in mounts.indices {
       guard let source = mounts[index]["Source"]?.string else { continue }
-      mounts[index]["Source"] = .string(try pin(source, makesMissing: false, &count))
+      mounts[index]["Source"] = .string(try pin(source, createsMissing: false, &count))
     }
     host["Binds"] = .array(binds)
     host["Mounts"] = .array(mounts.map { .object($0) })
@@ -50,10 +50,10 @@ struct PinnedMounts {
     unsafe rmdir(parent)
   }
 
-  private func pin(_ source: String, makesMissing: Bool, _ count: inout Int) throws(TaskFailure) -> String {
+  private func pin(_ source: String, createsMissing: Bool, _ count: inout Int) throws(TaskFailure) -> String {
     guard source.utf8.starts(with: (directory.allocation + "/").utf8) else { return source }
     let path = String(decoding: source.utf8.dropFirst(directory.allocation.utf8.count), as: UTF8.self)
-    if makesMissing, FileTree.status(source) == nil { try directory.withParent(of: "..\(path)/file") { _, _ in } }
+    if createsMissing, FileTree.status(source) == nil { try directory.withParent(of: "..\(path)/file") { _, _ in } }
     let file = try open(path)
     let place = place(count)
     let isDirectory = file.status.map { $0.st_mode & S_IFMT } == S_IFDIR
@@ -64,7 +64,7 @@ struct PinnedMounts {
     guard unsafe mount(file.link, place, nil, UInt(MS_BIND | MS_REC), nil) == 0,
       unsafe mount(nil, place, nil, UInt(MS_PRIVATE | MS_REC), nil) == 0
     else {
-      // An agent that may not mount, as in many containers, has only the check.
+      // If the agent may not mount, as in many containers, the check has to suffice.
       if [EPERM, EACCES, ENOSYS].contains(errno) { return source }
       throw TaskDirectory.failure("mount \(source)")
     }

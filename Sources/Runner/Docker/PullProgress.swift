@@ -2,7 +2,7 @@ import Base
 import HTTP
 import Workload
 
-/// Follows the lines of JSON that the engine sends while it pulls an image.
+/// Parses the JSON lines that the engine sends while it pulls an image.
 struct PullProgress {
   private struct Layer {
     var status = ""
@@ -12,7 +12,7 @@ struct PullProgress {
 
   private var layers: NameMap<Layer> = [:]
   private var line: [UInt8] = []
-  /// The status of the response was sent before the download began.
+  /// Errors arrive in the body, because the HTTP status is sent before the pull starts.
   private(set) var error: String?
 
   private static let maximumLineBytes = 64 << 10
@@ -56,7 +56,7 @@ struct PullProgress {
     layers[id] = layer
   }
 
-  /// With four digits.
+  /// Four significant digits.
   private static func size(_ bytes: Double) -> String {
     var (value, unit) = (bytes, "B")
     for larger in ["KiB", "MiB", "GiB"] where value >= 1024 { (value, unit) = (value / 1024, larger) }

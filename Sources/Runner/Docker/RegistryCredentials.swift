@@ -21,7 +21,7 @@ struct RegistryCredentials: Hashable, Sendable {
     ]
   }
 
-  /// The operator's: from Docker's `config.json`, else from a helper. Blocks.
+  /// The operator's credentials, from Docker's `config.json` or else from a helper. Blocks.
   static func find(for image: DockerImage, _ settings: DockerSettings) throws(TaskFailure) -> RegistryCredentials {
     let registry = host(image.repository)
     var helper = settings.credentialsHelper
@@ -37,7 +37,7 @@ struct RegistryCredentials: Hashable, Sendable {
     guard !helper.isEmpty else { return RegistryCredentials() }
     let program = "docker-credential-" + helper
     let run = PluginCall([program, "get"], input: Array(registry.utf8))
-    // The image may be a public one.
+    // The image may be public.
     if run.output.starts(with: "credentials not found".utf8) { return RegistryCredentials() }
     guard run.isSuccess, let answer = EngineRequest.json(run.output) else {
       throw TaskFailure(.driver, "\(program) with input \"\(image.repository)\" failed with stderr: \(run.errors)")
@@ -58,7 +58,7 @@ struct RegistryCredentials: Hashable, Sendable {
     return result
   }
 
-  /// Older files have a scheme and a path around it.
+  /// In older files, keys include a scheme and a path.
   private static func host(_ key: String) -> String {
     let host = key.trimmingPrefix("https://").trimmingPrefix("http://").prefix { $0 != "/" }
     return host == "index.docker.io" ? "docker.io" : String(host)

@@ -3,7 +3,7 @@ import Client
 import HTTP
 import Workload
 
-/// The `source` of an artifact taken apart: `[getter::]address[//subdirectory][?options]`.
+/// The parsed `source` of an artifact: `[getter::]address[//subdirectory][?options]`.
 struct ArtifactSource {
   enum Packing {
     case none, archive
@@ -14,9 +14,9 @@ struct ArtifactSource {
   let url: String
   let isGit: Bool
   let subdirectory: String
-  /// The last part of the path.
+  /// The last path component.
   let name: String
-  /// Those that are meant for the fetcher; the others are in `url`.
+  /// Options for the fetcher; the others are in `url`.
   private(set) var options: NameMap<String> = [:]
 
   private static let archives = ["tar", "tar.gz", "tgz", "tar.bz2", "tbz2", "tar.xz", "txz", "tar.zst", "tzst", "zip"]
@@ -49,15 +49,15 @@ struct ArtifactSource {
       throw TaskFailure(.setup, "this client downloads from http://, https:// and git:: sources only")
     }
     subdirectory = inner.joined(separator: "/")
-    name = parts.last.map { percentDecoded($0, plusIsBlank: false) ?? String($0) } ?? ""
+    name = parts.last.map { percentDecoded($0, plusIsSpace: false) ?? String($0) } ?? ""
     let own = isGit ? ["ref", "depth", "sshkey"] : ["archive", "checksum", "filename"]
-    // The others stay as they were written, since a signature may cover them.
+    // Other parameters are passed verbatim, since a signature may cover them.
     var passed: [String] = []
     for pair in query.split(separator: "&") {
       let key = String(pair.prefix { $0 != "=" })
       if own.contains(key) {
         let value = pair.dropFirst(key.count + 1)
-        options[key] = percentDecoded(value, plusIsBlank: false) ?? String(value)
+        options[key] = percentDecoded(value, plusIsSpace: false) ?? String(value)
       } else if artifact.options[key] == nil {
         passed.append(String(pair))
       }

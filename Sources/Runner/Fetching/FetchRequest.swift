@@ -16,13 +16,13 @@ public struct FetchSettings: Sendable {
   static let path = "/usr/local/bin:/usr/bin:/bin"
 }
 
-/// What the agent asks of a fetcher. It travels in the environment, which other users cannot read.
+/// The agent's request to a fetcher. It is passed in the environment, which other users cannot read.
 struct FetchRequest {
   let task: TaskID
   let allocations: String
   var artifact: Artifact
   var limits = FetchSettings()
-  /// Not empty: the source is the ephemeral disk of these tasks.
+  /// If not empty, the source is the ephemeral disk of these tasks.
   var diskTasks: [String] = []
 
   static let variable = "NOMADD_FETCH"

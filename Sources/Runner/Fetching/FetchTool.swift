@@ -1,7 +1,7 @@
 import Client
 import Glibc
 
-/// One run of a program of the distribution, in the fetcher's working directory. Blocks.
+/// One run of a system tool, in the fetcher's working directory. Blocks.
 struct FetchTool {
   private let words: [String]
   private let output: String
@@ -13,7 +13,7 @@ struct FetchTool {
     self.output = output
   }
 
-  /// Ends the program when what it writes at `path` outgrows the limits; sizes that a source announces may be lies.
+  /// Kills the program when its output at `path` exceeds the limits; sizes that a source declares cannot be trusted.
   func run(watching path: String = "", bytesMax: Int64 = .max, filesMax: Int64 = .max) throws(TaskFailure) {
     let process = try spawn()
     var status: Int32 = 0

@@ -5,7 +5,7 @@ import Workload
 
 /// HTTP, checksums and git.
 extension Fetcher {
-  /// The address and the headers are passed in a file, because everybody can read a command line.
+  /// The URL and headers are passed in a file, because any user can read a command line.
   func get(_ url: String, to file: String, bytesMax: Int64) throws(TaskFailure) {
     let lines = [("url", url)] + request.artifact.headers.map { ("header", "\($0.name): \($0.value)") }
     var configuration: [UInt8] = []
@@ -32,7 +32,7 @@ extension Fetcher {
     }
   }
 
-  /// `type:hex`, hex alone, or `file:` and the address of a list.
+  /// `type:hex`, hex alone, or `file:` and the URL of a checksum file.
   func verify(_ checksum: String) throws(TaskFailure) {
     let parts = checksum.split(separator: ":", maxSplits: 1).map(String.init)
     let isListed = parts.count == 2 && parts[0] == "file"
@@ -48,7 +48,7 @@ extension Fetcher {
     }
   }
 
-  /// By the length of their hexadecimal form.
+  /// Keyed by the length of the hex digest.
   private static let digests = [32: "md5", 40: "sha1", 64: "sha256", 128: "sha512"]
 
   /// Lines are `hex  name`, `TYPE (name) = hex`, or the checksum alone.
@@ -61,7 +61,7 @@ extension Fetcher {
         return String(hex)
       }
     }
-    throw TaskFailure(.setup, "the list of checksums has none for \(source.name.quoted)")
+    throw TaskFailure(.setup, "the checksum file has no entry for \(source.name.quoted)")
   }
 
   func clone(keyPath: String) throws(TaskFailure) {

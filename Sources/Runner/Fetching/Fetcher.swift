@@ -4,12 +4,12 @@ import Glibc
 import Reactor
 import Workload
 
-/// `nomadd task-fetcher`: fetches one artifact or disk, and says on standard error why it could not.
+/// `nomadd task-fetcher`: fetches one artifact or disk, and reports failures on standard error.
 public func runFetcher() -> Int32 {
   do throws(TaskFailure) {
     guard let text = unsafe getenv(FetchRequest.variable), let request = FetchRequest(unsafe String(cString: text))
     else {
-      throw TaskFailure(.setup, "only the agent starts this command")
+      throw TaskFailure(.setup, "this command is for internal use by the agent")
     }
     unsafe unsetenv(FetchRequest.variable)
     try Fetcher(request).fetch()
@@ -20,14 +20,14 @@ public func runFetcher() -> Int32 {
   }
 }
 
-/// Has `curl`, `git` and `bsdtar` work in a directory that no task can reach, looks at the result, and moves it into
-/// place. It is a process of its own, so it may block, and the agent never loads their libraries.
+/// Runs `curl`, `git` and `bsdtar` in a directory that no task can reach, inspects the result, and moves it into place.
+/// It is a separate process, so it may block, and the agent never loads their libraries.
 struct Fetcher {
   let request: FetchRequest
   let source: ArtifactSource
   private let directory: TaskDirectory
 
-  /// Between the allocation and the task in the name of the working directory.
+  /// Separates the allocation from the task in the name of the working directory.
   static let stageMark = ".fetch."
   /// Names in the working directory.
   static let download = "download"
@@ -43,13 +43,13 @@ struct Fetcher {
     umask(0o022)
     unsafe setenv("LC_ALL", "C.UTF-8", 1)
     try directory.build([])
-    // Beside the allocation's directory: anywhere inside, another task's template could give git a hook to run.
+    // Outside the allocation's directory: anywhere inside, another task's template could plant a git hook.
     let stage = directory.allocation + Self.stageMark + request.task.task
     HostSystem.removeTree(stage)
     defer { HostSystem.removeTree(stage) }
     guard unsafe mkdir(stage, 0o700) == 0, unsafe chdir(stage) == 0,
       unsafe mkdir(Self.tree, 0o755) == 0
-    else { throw TaskDirectory.failure("make \(stage)") }
+    else { throw TaskDirectory.failure("create \(stage)") }
     guard request.diskTasks.isEmpty else { return try fetchDisk() }
     if source.isGit { try clone(keyPath: stage + "/key") }
     let result = try source.isGit ? choose() : fetchFile()
@@ -60,7 +60,7 @@ struct Fetcher {
     }
   }
 
-  /// The engine mounts files from the top of a task's directory, and would follow a link that arrives just before.
+  /// The engine mounts files from the top of a task's directory, and would follow a link created just before.
   private func checkLinks(in result: String) throws(TaskFailure) {
     guard let parts = try? AllocationTree.parts("\(request.task.task)/\(request.artifact.destination)"),
       parts.count == 1, parts[0] != "alloc", !parts[0].utf8.elementsEqual(request.task.task.utf8)
@@ -71,7 +71,7 @@ struct Fetcher {
     }
   }
 
-  /// Returns what belongs at the destination.
+  /// Returns the path to move to the destination.
   private func fetchFile() throws(TaskFailure) -> String {
     let (limits, isFile) = (request.limits, request.artifact.mode == "file")
     try get(source.url, to: Self.download, bytesMax: limits.downloadBytesMax)
@@ -80,7 +80,7 @@ struct Fetcher {
     case .none:
       if isFile { return Self.download }
       guard request.artifact.mode != "dir", source.subdirectory.isEmpty else {
-        throw TaskFailure(.setup, "a directory is wanted, but the source is not an archive")
+        throw TaskFailure(.setup, "expected a directory, but the source is not an archive")
       }
       let name = source.options["filename"] ?? source.name
       guard !name.utf8.contains(0x2F), unsafe rename(Self.download, "\(Self.tree)/\(name)") == 0 else {
@@ -100,13 +100,13 @@ struct Fetcher {
     }
   }
 
-  /// By default it refuses `..` and paths through links, and takes absolute paths as relative.
+  /// By default `bsdtar` rejects `..` and paths through links, and treats absolute paths as relative.
   private func unpack(_ options: [String]) -> FetchTool {
     FetchTool(
       ["bsdtar", "-xf", Self.download, "-C", Self.tree] + options + ["--no-xattrs", "--no-acls", "--no-fflags"])
   }
 
-  /// The part of the tree that the source names; each step may be a pattern.
+  /// The part of the tree that the source names; each component may be a pattern.
   private func choose() throws(TaskFailure) -> String {
     var path = Self.tree
     let only = { (pattern: String) -> String? in
@@ -138,7 +138,7 @@ struct Fetcher {
     return unsafe (entry.pointee.pw_uid, group ?? entry.pointee.pw_gid)
   }
 
-  /// Owners, modes and links stay as the tasks made them, but another node cannot hand out privileges here.
+  /// Owners, modes and links are preserved, but another node must not be able to grant privileges here.
   private func fetchDisk() throws(TaskFailure) {
     try get(source.url, to: Self.download, bytesMax: request.limits.downloadBytesMax)
     try unpack(["-p", "--numeric-owner"]).run(watching: Self.tree, bytesMax: request.limits.unpackedBytesMax)

@@ -2,7 +2,7 @@ import Base
 import Client
 import Glibc
 
-/// Trees of files that only the agent can reach, so that their paths can be trusted.
+/// File trees that only the agent can reach, so that their paths can be trusted.
 enum FileTree {
   static func names(in path: String) -> [String] { LogFile.names(in: path).filter { $0 != "." && $0 != ".." }.sorted() }
 
@@ -13,11 +13,11 @@ enum FileTree {
 
   static func isDirectory(_ path: String) -> Bool { status(path).map { $0.st_mode & S_IFMT } == S_IFDIR }
 
-  /// Follows no link. The status is nil for what cannot be named: too deep, or not UTF-8.
+  /// Does not follow links. The status is nil for paths that are too long or not UTF-8.
   static func walk<Failure>(
     _ path: String, depth: Int = 0, _ visit: (String, stat?, _ depth: Int) throws(Failure) -> Void
   ) throws(Failure) {
-    // A name that was repaired could stand for another file.
+    // A name with a replacement character could refer to another file.
     let status = path.unicodeScalars.contains("\u{FFFD}") ? nil : status(path)
     try visit(path, status, depth)
     guard status.map({ $0.st_mode & S_IFMT }) == S_IFDIR else { return }
@@ -33,7 +33,7 @@ enum FileTree {
     return (bytes, files)
   }
 
-  /// Refuses what could give a task more than its directory, and hands the rest to its owner.
+  /// Rejects anything that could let a task escape its directory, and sets the owner of the rest.
   static func inspect(_ root: String, owner: (user: uid_t, group: gid_t)?) throws(TaskFailure) {
     try walk(root) { path, status, depth throws(TaskFailure) in
       let name = String(path.utf8.dropFirst(root.utf8.count + 1))?.quoted ?? ""
@@ -41,7 +41,7 @@ enum FileTree {
         throw TaskFailure(.setup, "\(name) is not a file, a directory or a link with a usable name")
       }
       if mode & S_IFMT == S_IFLNK, !staysInside(path, depth: depth) {
-        throw TaskFailure(.setup, "the link \(name) leads out of the artifact")
+        throw TaskFailure(.setup, "the link \(name) points outside the artifact")
       }
       if let owner, unsafe lchown(path, owner.user, owner.group) != 0 {
         throw TaskDirectory.failure("change the owner of \(name)")
@@ -62,7 +62,7 @@ enum FileTree {
     return rise < depth && !parts[rise...].contains([0x2E, 0x2E])
   }
 
-  /// Moves a file or tree into a directory where tasks may be at work; directories that exist are merged.
+  /// Moves a file or tree into a directory that tasks may be modifying; existing directories are merged.
   static func move(_ path: String, to name: String, in directory: Int32) throws(TaskFailure) {
     let existing =
       unsafe isDirectory(path) ? openat(directory, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1
@@ -77,7 +77,7 @@ enum FileTree {
     for inner in names(in: path) { try move("\(path)/\(inner)", to: inner, in: existing) }
   }
 
-  /// For `secrets/`, which is a small file system of its own.
+  /// For `secrets/`, which is a small separate file system.
   private static func copy(_ path: String, to name: String, in directory: Int32) throws(TaskFailure) {
     let operation = "write \(name.quoted)"
     guard let status = status(path) else { throw TaskDirectory.failure(operation) }

@@ -4,22 +4,22 @@ import Reactor
 import Wire
 import Workload
 
-/// Takes what `AllocationFiles` reads.
+/// Receives what `AllocationFiles` reads.
 public protocol FileReceiver: AnyObject {
-  /// The complete reply, or why there is none.
+  /// The complete reply, or the failure.
   func answerFiles(_ id: FileQueryID, _ result: Result<[UInt8], FileFailure>)
   /// False: `.resume` follows when the reader can take more.
   func sendFile(_ id: FileReaderID, _ payload: [UInt8]) -> Bool
   func endFile(_ id: FileReaderID, _ failure: FileFailure?)
 }
 
-/// Serves allocation files and logs. Reads on threads of the loop's pool, one piece of each file at a time, and only as
-/// fast as the readers take it.
+/// Serves allocation files and logs. Reads on the loop's thread pool, one chunk per file at a time, and only as fast as
+/// the readers consume it.
 public final class AllocationFiles {
   private let loop: Loop
   private let allocations: String
   private let runner: TaskRunner
-  /// Of one core.
+  /// The speed of one core.
   private let megahertz: Int64
   private unowned let receiver: any FileReceiver
   /// The last sample of each queried allocation, so that the next reply covers the time since.
@@ -32,7 +32,7 @@ public final class AllocationFiles {
   private var readers: [FileReaderID: Reader] = [:]
 
   private struct Reader {
-    /// Nil while a thread has it.
+    /// Nil while a pool thread is reading.
     var file: FileReader?
     var isPaused = false
     var timer: DelayedCall?
@@ -56,10 +56,10 @@ public final class AllocationFiles {
   public func perform(_ directive: FileDirective) {
     switch directive {
     case .ask(let id, .usage(let allocation, let tasks)): measure(allocation, tasks, for: id)
-    case .ask(let id, let question):
+    case .ask(let id, let query):
       let allocations = allocations
       loop.submitWork {
-        Self.answer(question, in: allocations)
+        Self.answer(query, in: allocations)
       } completion: { [weak self] in
         self?.receiver.answerFiles(id, $0)
       }
@@ -68,14 +68,14 @@ public final class AllocationFiles {
       readers[id] = Reader(
         file: FileReader(request, in: request.isCollected ? KeptLogs(settings).directory : allocations),
         heartbeatAt: loop.now + Self.heartbeatInterval)
-      readOn(id)
+      readNext(id)
     case .execute(let id, let request): execute(request, for: id)
     case .input(let id, let input): sessions[id]?.take(input)
     case .resume(let id):
       sessions[id]?.resume()
       readers[id]?.isPaused = false
       snapshots[id]?.resume()
-      if readers[id]?.timer == nil { readOn(id) }
+      if readers[id]?.timer == nil { readNext(id) }
     case .close(let id):
       snapshots.removeValue(forKey: id)?.close()
       readers.removeValue(forKey: id)?.timer?.cancel()
@@ -127,8 +127,8 @@ public final class AllocationFiles {
     }
   }
 
-  private static func answer(_ question: FileQuery, in allocations: String) -> Result<[UInt8], FileFailure> {
-    switch question {
+  private static func answer(_ query: FileQuery, in allocations: String) -> Result<[UInt8], FileFailure> {
+    switch query {
     case .list(let id, let path): FileListing.list(path, in: AllocationTree(allocations, id))
     case .stat(let id, let path): FileListing.describe(path, in: AllocationTree(allocations, id))
     case .usage: .failure(FileFailure(500, "not a file request"))
@@ -152,7 +152,7 @@ public final class AllocationFiles {
 
   private static let usagesMax = 1000
 
-  private func readOn(_ id: FileReaderID) {
+  private func readNext(_ id: FileReaderID) {
     guard let file = readers[id]?.file, readers[id]?.isPaused == false else { return }
     readers[id]?.file = nil
     loop.submitWork {
@@ -172,7 +172,7 @@ public final class AllocationFiles {
     case .content(let payload):
       readers[id]?.heartbeatAt = loop.now + Self.heartbeatInterval
       readers[id]?.isPaused = !receiver.sendFile(id, payload)
-      readOn(id)
+      readNext(id)
     case .waiting: wait(id, isPlain: file.request.isPlain)
     case .ended(let failure):
       readers[id] = nil
@@ -187,7 +187,7 @@ public final class AllocationFiles {
     }
     readers[id]?.timer = DelayedCall(on: loop, after: Self.pollInterval) { [weak self] in
       self?.readers[id]?.timer = nil
-      self?.readOn(id)
+      self?.readNext(id)
     }
   }
 }

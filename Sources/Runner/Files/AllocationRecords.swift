@@ -2,19 +2,19 @@ import Client
 import Glibc
 import Workload
 
-/// What the client keeps of its allocations for the next run of the agent: a small file for each.
+/// Allocation state saved for the next run of the agent: one small file each.
 ///
 /// Replaced atomically, but not synced: when the machine goes down, its tasks are gone too, and the loop should not
-/// wait for a disk at every event of a task.
+/// wait for the disk on every task event.
 public struct AllocationRecords {
   private let directory: String
 
   public init(_ directory: String) throws(TaskFailure) {
     self.directory = directory
-    if unsafe mkdir(directory, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("make \(directory)") }
+    if unsafe mkdir(directory, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(directory)") }
   }
 
-  /// In the order of their IDs.
+  /// Sorted by ID.
   public func load() -> [[UInt8]] {
     LogFile.names(in: directory).sorted().compactMap { name in
       AllocationID(name) == nil ? nil : FileBytes.readAll("\(directory)/\(name)")

@@ -8,7 +8,7 @@ struct AllocationTree: Sendable {
 
   init(_ allocations: String, _ id: AllocationID) { root = "\(allocations)/\(id)" }
 
-  /// The parts of a path below the root, without `.` and `..`.
+  /// The components of a path below the root, without `.` and `..`.
   static func parts(_ path: String) throws(FileFailure) -> [Substring] {
     var parts: [Substring] = []
     for part in path.split(separator: "/") where part != "." {
@@ -38,7 +38,7 @@ struct AllocationTree: Sendable {
     return file
   }
 
-  /// Opens a file to be read.
+  /// Opens a file for reading.
   func open(_ path: String) throws(FileFailure) -> FoundFile {
     let found = try find(path, for: "stat")
     guard let status = found.status else { throw FileFailure(500, "stat \(path): \(TaskDirectory.reason)") }
@@ -54,8 +54,8 @@ struct AllocationTree: Sendable {
     return FoundFile(descriptor: descriptor)
   }
 
-  /// Whether links take a path out of the root, as far as it exists. A link to nothing counts as doing so.
-  static func leadsOut(_ path: String, of root: String) -> Bool {
+  /// Whether the existing part of a path resolves to outside the root. A dangling link counts as outside.
+  static func isOutside(_ path: String, of root: String) -> Bool {
     guard path.utf8.count < Int(PATH_MAX) else { return true }
     guard let base = realPath(root) else { return false }
     var path = path
@@ -72,11 +72,11 @@ struct AllocationTree: Sendable {
   }
 }
 
-/// An open file, closed with this value.
+/// An open file, closed when this value is destroyed.
 struct FoundFile: ~Copyable {
   let descriptor: Int32
 
-  /// `O_PATH`: opens even what cannot be read, and does nothing to it.
+  /// `O_PATH`: opens even unreadable files, without side effects.
   static let pathOnly: Int32 = 0o10_000_000
 
   deinit { close(descriptor) }
@@ -100,7 +100,7 @@ struct FoundFile: ~Copyable {
 
   var size: Int64 { status.map { Int64($0.st_size) } ?? 0 }
 
-  /// Empty at the end.
+  /// Empty at EOF.
   func read(at offset: Int64, _ count: Int) -> [UInt8] {
     var buffer = [UInt8](repeating: 0, count: count)
     let read = unsafe buffer.withUnsafeMutableBytes {

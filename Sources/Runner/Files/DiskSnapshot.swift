@@ -4,7 +4,7 @@ import Glibc
 import Reactor
 import Workload
 
-/// The ephemeral disk of an allocation as a tar stream, made only as fast as its reader takes it.
+/// An allocation's ephemeral disk as a tar stream, produced only as fast as it is read.
 final class DiskSnapshot {
   private let loop: Loop
   private let send: ([UInt8]) -> Bool
@@ -21,7 +21,7 @@ final class DiskSnapshot {
     self.loop = loop
     self.send = send
     self.ended = ended
-    guard let pipe = ProgramRun.makePipe() else { throw TaskDirectory.failure("make a pipe") }
+    guard let pipe = ProgramRun.makePipe() else { throw TaskDirectory.failure("create a pipe") }
     reader = pipe.reader
     let root = "\(settings.allocations)/\(id)"
     let paths = Self.paths(tasks).filter { FileTree.isDirectory("\(root)/\($0)") }.map { "./" + $0 }

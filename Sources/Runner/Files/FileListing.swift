@@ -3,22 +3,22 @@ import Client
 import Glibc
 import Wire
 
-/// What users see of a file, in the form of Nomad's `AllocFileInfo`.
+/// File metadata in the form of Nomad's `AllocFileInfo`.
 struct FileListing {
   private(set) var bytes: [UInt8] = []
 
   /// The reply of `FileSystem.List`.
   static func list(_ path: String, in tree: AllocationTree) -> Result<[UInt8], FileFailure> {
     do throws(FileFailure) {
-      let folder = try tree.find(path, for: "open")
-      guard folder.status.map({ $0.st_mode & S_IFMT == S_IFDIR }) ?? false else {
+      let directory = try tree.find(path, for: "open")
+      guard directory.status.map({ $0.st_mode & S_IFMT == S_IFDIR }) ?? false else {
         throw FileFailure(500, "open \(tree.root)/\(path.drop { $0 == "/" }): not a directory")
       }
-      let names = LogFile.names(in: folder.link).filter { $0 != "." && $0 != ".." }.sorted()
+      let names = LogFile.names(in: directory.link).filter { $0 != "." && $0 != ".." }.sorted()
       var files: [(name: String, status: stat)] = []
       for name in names.prefix(maximumCount) {
         var status = stat()
-        if unsafe lstat("\(folder.link)/\(name)", &status) == 0 { files.append((name, status)) }
+        if unsafe lstat("\(directory.link)/\(name)", &status) == 0 { files.append((name, status)) }
       }
       var listing = FileListing()
       listing.bytes.packMapHeader(1)

@@ -2,8 +2,8 @@ import Base
 import Client
 import HTTP
 
-/// Reads one file, or the numbered log files of a task as if they were one, piece by piece. It opens the file again for
-/// each piece, so it holds nothing open while a reader is slow, and it can move between threads.
+/// Reads one file, or a task's numbered log files as if they were one, in chunks. It reopens the file for each chunk,
+/// so it holds nothing open while a reader is slow, and it can move between threads.
 struct FileReader: Sendable {
   enum Step: Sendable {
     case content([UInt8])
@@ -14,7 +14,7 @@ struct FileReader: Sendable {
 
   private let tree: AllocationTree
   let request: FileRequest
-  /// The log file that is being read, and the newest one there was at the beginning.
+  /// The log file being read, and the newest one when reading began.
   private var number = 0
   private var lastNumber = 0
   private var offset: Int64 = 0
@@ -61,7 +61,7 @@ struct FileReader: Sendable {
       }
       var sizes: [Int64] = []
       for number in numbers { sizes.append(try tree.open(path(task, stream, number)).size) }
-      // A task can make sparse files of any size.
+      // A task can create sparse files of any size.
       let total = sizes.reduce(Int64(0)) { $0 + min($1, Int64.max - $0) }
       lastNumber = last
       number = last
@@ -78,7 +78,7 @@ struct FileReader: Sendable {
     let file: FoundFile
     do throws(FileFailure) { file = try tree.open(path) } catch {
       guard request.follows, error.status == 404 else { throw error }
-      // The end follows with the next step.
+      // The next step ends the stream.
       guard remaining > 0 else { return .ended(nil) }
       remaining = 0
       return .content(frame([], path, event: "file deleted"))
@@ -96,14 +96,14 @@ struct FileReader: Sendable {
       if let file = try openLog(path), let step = take(file, path) { return step }
       guard request.follows || number < lastNumber else { return .ended(nil) }
       guard let next = numbers(task, stream).first(where: { $0 > number }) else { return .waiting }
-      // Lines may have been added to this file before the next one was begun.
+      // Lines may have been appended to this file before the next one was created.
       if let file = try openLog(path), let step = take(file, path) { return step }
       number = next
       offset = 0
     }
   }
 
-  /// Nil: the file is gone, as the oldest ones are when new ones come.
+  /// Nil if the file is gone, as happens to the oldest ones on rotation.
   private func openLog(_ path: String) throws(FileFailure) -> FoundFile? {
     do throws(FileFailure) { return try tree.open(path) } catch {
       if error.status == 404 { return nil }
@@ -129,7 +129,7 @@ struct FileReader: Sendable {
       .compactMap { $0.hasPrefix(prefix) ? Int($0.dropFirst(prefix.count)) : nil }.sorted()
   }
 
-  /// What the caller of a stream gets: the bytes themselves, or a JSON object around them.
+  /// What a stream's caller receives: the raw bytes, or a JSON frame around them.
   private func frame(_ bytes: [UInt8], _ path: String, event: String = "") -> [UInt8] {
     if request.isPlain { return bytes }
     var json = JSONWriter()

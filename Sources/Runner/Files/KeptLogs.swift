@@ -16,7 +16,7 @@ struct KeptLogs {
     allocations = settings.allocations
   }
 
-  /// On a full disk nothing is kept: making room comes first.
+  /// On a full disk nothing is kept: freeing space comes first.
   func keep(_ id: TaskID) {
     let kept = TaskDirectory(directory, id)
     for path in [directory, kept.allocation, kept.allocation + "/alloc", kept.logs] { unsafe mkdir(path, 0o700) }

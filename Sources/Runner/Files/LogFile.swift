@@ -4,9 +4,9 @@ import Glibc
 /// The output of a task in numbered files, `<task>.stdout.0` and so on: numbers only grow, and the oldest files are
 /// deleted.
 ///
-/// Writes go to the page cache from the loop's thread; a write takes some microseconds.
+/// Writes go to the page cache from the loop's thread; a write takes a few microseconds.
 struct LogFile: ~Copyable {
-  /// Kept open, because a task can put a link in its place.
+  /// Kept open, because a task can replace it with a link.
   private let directory: Int32
   private let prefix: String
   private let filesMax: Int
@@ -15,7 +15,7 @@ struct LogFile: ~Copyable {
   private var number = 0
   private var size = 0
 
-  /// A line that is longer is cut.
+  /// Longer lines are split.
   private static let lineMax = 64 << 10
 
   /// Continues in the newest file.
@@ -39,7 +39,7 @@ struct LogFile: ~Copyable {
     while !rest.isEmpty {
       let room = bytesMax - size
       if rest.count <= room { return write(rest) }
-      // The last line that fits, else the end of the one that has begun.
+      // Rotate after the last line that fits, or else at the end of the current line.
       let newline = UInt8(ascii: "\n")
       if let end = rest.prefix(max(0, room)).lastIndex(of: newline) ?? rest.firstIndex(of: newline) {
         write(rest[...end])
@@ -65,7 +65,7 @@ struct LogFile: ~Copyable {
   }
 
   private mutating func openFile() {
-    // A task can leave a FIFO under this name, and opening that would wait for ever.
+    // A task can leave a FIFO under this name, and opening that would block forever.
     descriptor = unsafe openat(
       directory, prefix + "\(number)", O_WRONLY | O_CREAT | O_APPEND | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC, 0o644)
     size = descriptor >= 0 ? max(0, Int(lseek(descriptor, 0, SEEK_END))) : 0

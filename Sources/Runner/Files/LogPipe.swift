@@ -3,7 +3,7 @@ import Client
 import Glibc
 import Reactor
 
-/// One output stream of a process, on its way into its log files.
+/// Carries one output stream of a process to its log files.
 ///
 /// It is a named pipe that the process also holds open for reading, so it stays open while the agent is down and the
 /// next agent can resume. The kernel buffers 64 KiB; then the writer blocks.
@@ -24,9 +24,9 @@ final class LogPipe {
     self.makeFile = makeFile
   }
 
-  /// Starts to read, and returns the end for the process.
+  /// Starts reading, and returns the write end for the process.
   func open() throws(TaskFailure) -> Int32 {
-    if unsafe mkfifo(path, 0o600) != 0, errno != EEXIST { throw TaskDirectory.failure("make \(path)") }
+    if unsafe mkfifo(path, 0o600) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
     let writer = unsafe Glibc.open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC)
     guard writer >= 0 else { throw TaskDirectory.failure("open \(path)") }
     resume()
@@ -45,7 +45,7 @@ final class LogPipe {
     if endpoint.adopt(reader) { self.endpoint = endpoint } else { endpoint.close() }
   }
 
-  /// The process has ended: takes what is left.
+  /// The process has exited: drains the pipe.
   func finish() {
     endpoint?.readRest()
     close()

@@ -3,7 +3,7 @@ import Glibc
 import Reactor
 
 extension TaskDirectory {
-  /// The room for artifacts, which arrive before the task's own size is known.
+  /// Space for artifacts, which arrive before the task's own size is known.
   private static let provisionalSecretsMB = 64
 
   /// Makes `secrets/` a tmpfs. Where mounting is not permitted, as in many containers, it stays a directory.
@@ -15,7 +15,7 @@ extension TaskDirectory {
       guard HostSystem.mountMemory(at: path, options: "size=\(size)m", isMounted: true) == EINVAL else { return }
       throw TaskFailure(.setup, "the files in secrets/ need more than \(size) MB; raise resources.secrets")
     }
-    // `noswap` needs Linux 6.4, and a user namespace may lack the user nobody.
+    // `noswap` needs Linux 6.4, and a user namespace may lack the user `nobody`.
     for extra in [",uid=65534,gid=65534,noswap", ",uid=65534,gid=65534", ""] {
       errno = HostSystem.mountMemory(at: path, options: "size=\(size)m,mode=777\(extra)", isMounted: false)
       if [0, EPERM, EACCES, ENOSYS].contains(errno) { return }

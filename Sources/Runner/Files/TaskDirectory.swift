@@ -19,7 +19,7 @@ struct TaskDirectory {
 
   var logs: String { "\(allocation)/alloc/logs" }
 
-  /// Makes what is missing, and writes the task's files.
+  /// Creates missing directories and writes the task's files.
   func build(_ files: [TaskSpecification.File]) throws(TaskFailure) {
     let name = String(decoding: task.utf8.dropFirst(allocation.utf8.count + 1), as: UTF8.self)
     guard !["", ".", "..", "alloc"].contains(name), !name.utf8.contains(0x2F), !name.utf8.contains(0) else {
@@ -30,21 +30,21 @@ struct TaskDirectory {
     try Self.make(task, isShared: false)
     for path in ["local", "secrets"] { try Self.make("\(task)/\(path)") }
     try Self.make("\(task)/tmp", mode: 0o1777)
-    // These are mounted into containers or written by the agent, so a link would hand out whatever it leads to.
+    // These are mounted into containers or written by the agent, so a link would expose its target.
     for path in [task, task + "/local", task + "/secrets", logs] where !FileTree.isDirectory(path) {
       throw TaskFailure(.setup, "\(path) is no longer a directory")
     }
     for file in files { try write(file) }
   }
 
-  /// Lets the group of a plain process's user in. Containers need no such right: their directories are mounted.
+  /// Grants access to the group of a plain process's user. Containers do not need it: their directories are mounted.
   func admit(_ user: String) throws(TaskFailure) {
     // An unknown user, or one that the agent cannot become, is reported when the process starts.
     guard getuid() == 0, !["", "root"].contains(user), let group = unsafe getpwnam(user)?.pointee.pw_gid else { return }
     let operation = "open \(allocation) to \(user)"
     var status = stat()
     guard unsafe stat(allocation, &status) == 0 else { throw Self.failure(operation) }
-    // A directory has one group, so a second one opens it to all.
+    // A directory has only one group, so a second group means opening it to all users.
     let isTaken = status.st_mode & S_IXGRP != 0 && status.st_gid != group
     guard unsafe isTaken || chown(allocation, .max, group) == 0,
       unsafe chmod(allocation, status.st_mode | (isTaken ? 0o005 : 0o050)) == 0
@@ -54,22 +54,22 @@ struct TaskDirectory {
   /// The task may run as any user; the allocation's directory restricts access.
   private static func make(_ path: String, mode: mode_t = 0o777, isShared: Bool = true) throws(TaskFailure) {
     if unsafe mkdir(path, mode) != 0 {
-      guard errno == EEXIST else { throw failure("make \(path)") }
+      guard errno == EEXIST else { throw failure("create \(path)") }
       return
     }
-    // A running task may have replaced it with a link already.
+    // A running task may already have replaced it with a link.
     let descriptor = unsafe open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-    guard descriptor >= 0 else { throw failure("make \(path)") }
+    guard descriptor >= 0 else { throw failure("create \(path)") }
     defer { close(descriptor) }
     // Restore the bits that the umask cleared.
-    guard fchmod(descriptor, mode) == 0 else { throw failure("make \(path)") }
+    guard fchmod(descriptor, mode) == 0 else { throw failure("create \(path)") }
     if isShared, getuid() == 0 { _ = fchown(descriptor, nobody, nobody) }
   }
 
   private static let nobody: uid_t = 65534
 
-  /// Calls `body` with the directory and the name of a path, below the allocation's directory whatever the job says. A
-  /// task can make a link at any moment, so each directory is opened from the one above it, and no link is followed.
+  /// Calls `body` with a path's parent directory and name, always inside the allocation's directory. A task can create
+  /// a link at any moment, so each directory is opened from its parent, and no link is followed.
   func withParent(of path: String, _ body: (Int32, String) throws(TaskFailure) -> Void) throws(TaskFailure) {
     let escape = TaskFailure(.setup, "file \"\(path)\" escapes the allocation directory")
     let parts: [String]
@@ -78,7 +78,7 @@ struct TaskDirectory {
     } catch {
       throw escape
     }
-    // The system ends a name at a zero byte, which could make it "..".
+    // The kernel truncates a name at a NUL byte, which could turn it into "..".
     guard let name = parts.last, !path.utf8.contains(0), !parts.contains(where: { $0.utf8.contains(0x2F) })
     else { throw escape }
     let flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC
@@ -98,7 +98,7 @@ struct TaskDirectory {
     try body(directory, name)
   }
 
-  /// Replaces a file in one step.
+  /// Replaces a file atomically.
   func write(_ file: TaskSpecification.File) throws(TaskFailure) {
     try withParent(of: file.path) { directory, name throws(TaskFailure) in try write(file, as: name, in: directory) }
   }
@@ -126,7 +126,7 @@ struct TaskDirectory {
     TaskFailure(.setup, "cannot \(operation): \(reason)", isFinal: false)
   }
 
-  /// What `errno` says.
+  /// The message for `errno`.
   static var reason: String { unsafe String(cString: strerror(errno)) }
 
   // MARK: Whole allocations
@@ -135,16 +135,16 @@ struct TaskDirectory {
   static func remove(allocation path: String) {
     unmountSecrets(in: path)
     HostSystem.removeTree(path)
-    // Files of rootless containers belong to subordinate users, whom the engines' tools can act for.
+    // Files of rootless containers belong to subordinate users, so only the engines' tools can remove them.
     for tool in [["podman", "unshare"], ["rootlesskit"]] where getuid() != 0 && FileTree.isDirectory(path) {
       HostSystem.run(tool + ["rm", "-rf", "--one-file-system", "--", path])
     }
   }
 
-  /// Moves what outlives an allocation into the next one's directory.
+  /// Moves an allocation's ephemeral disk into its successor's directory.
   static func moveData(in root: String, from: AllocationID, to: AllocationID, tasks: [String]) {
     for task in tasks {
-      // What fails here shows when the task starts.
+      // Failures here surface when the task starts.
       do throws(TaskFailure) { try TaskDirectory(root, TaskID(allocation: to, task: task)).build([]) } catch { return }
     }
     for path in ["alloc/data"] + tasks.map({ "\($0)/local" }) {
@@ -157,7 +157,7 @@ struct TaskDirectory {
 }
 
 enum FileBytes {
-  /// False: see `errno`.
+  /// Returns false and sets `errno` on failure.
   static func write(_ bytes: [UInt8], to descriptor: Int32) -> Bool {
     var offset = 0
     while offset < bytes.count {
@@ -171,7 +171,7 @@ enum FileBytes {
     return true
   }
 
-  /// Nil if it cannot be read, or is larger.
+  /// Nil if the file cannot be read or exceeds `maximum`.
   static func readAll(_ path: String, maximum: Int = 64 << 20) -> [UInt8]? {
     let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
     guard descriptor >= 0 else { return nil }
@@ -188,7 +188,7 @@ enum FileBytes {
     return nil
   }
 
-  /// For records that the next run of the agent reads. What fails only costs accuracy.
+  /// For records that the next run of the agent reads. A failure only costs accuracy.
   static func replace(_ path: String, with bytes: [UInt8]) {
     let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { return }

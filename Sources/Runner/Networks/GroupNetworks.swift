@@ -5,8 +5,8 @@ import HTTP
 import Reactor
 import Workload
 
-/// Builds and removes the networks of allocations. One at a time and in order: the plugins race for the chains that
-/// they share, and a port must be unmapped before the next allocation maps it.
+/// Creates and removes allocation networks, one at a time and in order: the plugins race on shared iptables chains, and
+/// a port must be unmapped before the next allocation maps it.
 final class GroupNetworks {
   private let loop: Loop
   private let settings: RunnerSettings
@@ -18,7 +18,7 @@ final class GroupNetworks {
     self.loop = loop
     self.settings = settings
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
-    // The last agent has dropped these allocations, and ended before their networks were gone.
+    // The previous agent removed these allocations, but exited before removing their networks.
     for id in recorded where unsafe access("\(settings.allocations)/\(id)", F_OK) != 0 { disconnect(id) }
   }
 
@@ -37,7 +37,7 @@ final class GroupNetworks {
         case .success(let owner): attach(request, to: owner, then: finish)
         case .failure(let failure):
           let text = "failed to create network for alloc: \(failure.text)"
-          finish(.failed(TaskFailure(.setup, text, isFinal: !failure.isPassing)))
+          finish(.failed(TaskFailure(.setup, text, isFinal: !failure.isTransient)))
         }
       }
     }

@@ -4,8 +4,8 @@ import HTTP
 import Reactor
 import Workload
 
-/// The namespace of one allocation and what CNI plugins have done to it. Its record is written before anything is
-/// built, so that an agent that is killed halfway leaves nothing that the next one cannot remove. Blocks.
+/// An allocation's network namespace and its CNI setup. The record is written before anything is created, so that the
+/// next agent can clean up after one that was killed halfway. Blocks.
 struct NetworkAttachment: Sendable {
   private let allocation: AllocationID
   private let file: String
@@ -32,12 +32,12 @@ struct NetworkAttachment: Sendable {
     try store()
   }
 
-  /// Leaves a complete network as it is, and builds any other anew: after a reboot, or for a new container.
+  /// Keeps a complete network and rebuilds any other, such as after a reboot or for a new container.
   mutating func attach(_ request: NetworkRequest, to owner: PauseContainer.Running?) throws(TaskFailure) -> GroupNetwork
   {
     let run = owner.map { "\($0.id) \($0.namespace)" } ?? ""
     if record["completeFor"]?.string != run || !NetworkNamespace.exists(path) {
-      // What is left of the former one may be beyond repair, and does not hinder the new one.
+      // Leftovers of the old network may be impossible to remove, but do not affect the new one.
       _ = undo()
       let plugins = try settings.plugins(for: request)
       record = ["hasContainer": .bool(request.hasContainers), "plugins": .array(plugins)]
@@ -86,7 +86,7 @@ struct NetworkAttachment: Sendable {
       "CNI_NETNS=\(NetworkNamespace.exists(path) ? path : "")", "CNI_PATH=\(settings.pluginPath)",
       "CNI_ARGS=\(arguments)",
     ]
-    // Other agents on this machine share the bridge and the chains, and plugins fail when two make them at once.
+    // Other agents on this machine share the bridge and the chains, and plugins fail when two create them concurrently.
     let lock = unsafe open("/var/run/nomadd-cni.lock", O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
     guard lock >= 0 else { throw TaskDirectory.failure("lock the CNI plugins") }
     defer { close(lock) }
@@ -100,7 +100,7 @@ struct NetworkAttachment: Sendable {
     return answer
   }
 
-  /// Docker makes the host drop what it would forward, and the firewall plugin only lets answers in.
+  /// Docker makes the host drop forwarded packets, and the firewall plugin only admits replies.
   private func allowForwarding() throws(TaskFailure) {
     let rule = [NetworkSettings.adminChain, "-o", settings.bridgeName, "-d", settings.bridgeSubnet, "-j", "ACCEPT"]
     if PluginCall(["iptables", "-w", "-C"] + rule).isSuccess { return }

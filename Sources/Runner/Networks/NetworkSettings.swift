@@ -4,9 +4,9 @@ import HTTP
 import Wire
 import Workload
 
-/// Which networks groups can have on this machine, as lists of CNI plugins.
+/// The networks available to groups on this machine, as lists of CNI plugins.
 public struct NetworkSettings: Sendable {
-  /// Nomad's place, then Debian's and Fedora's.
+  /// Nomad's default path, then Debian's and Fedora's.
   public var pluginPath = "/opt/cni/bin:/usr/lib/cni:/usr/libexec/cni"
   public var configurationDirectory = "/opt/cni/config"
   public var bridgeName = "nomad"
@@ -14,12 +14,12 @@ public struct NetworkSettings: Sendable {
   public var usesHairpin = false
 
   private static let bridgePlugins = ["bridge", "firewall", "host-local", "loopback", "portmap"]
-  /// Where operators put rules of their own.
+  /// Where operators put their own rules.
   static let adminChain = "NOMAD-ADMIN"
 
   public init() {}
 
-  /// Why there is no bridge mode.
+  /// Why bridge mode is unavailable.
   public var obstacle: String? {
     guard getuid() == 0 else { return "bridge networks need an agent that runs as root" }
     let missing = Self.bridgePlugins.filter { Self.find($0, in: pluginPath) == nil }
@@ -32,7 +32,7 @@ public struct NetworkSettings: Sendable {
     (obstacle == nil ? ["bridge"] : []) + (getuid() == 0 ? operatorLists.names.map { "cni/\($0)" } : [])
   }
 
-  /// Debian's plugins do not know their own version, so this is that of the protocol in which they are called.
+  /// Debian's plugins do not report their version, so this is the version of the CNI protocol used to call them.
   public var attributes: [NodeAttribute] {
     guard obstacle == nil else { return [] }
     return Self.bridgePlugins.map { NodeAttribute("plugins.cni.version.\($0)", "0.4.0") }
@@ -43,7 +43,7 @@ public struct NetworkSettings: Sendable {
     path.split(separator: ":").map { "\($0)/\(plugin)" }.first { unsafe access($0, X_OK) == 0 }
   }
 
-  /// What each plugin gets, in the order in which they build the network.
+  /// Each plugin's configuration, in the order in which they are called.
   func plugins(for request: NetworkRequest) throws(TaskFailure) -> [JSONValue] {
     if request.mode == "none" { return [] }
     if request.mode == "bridge", let obstacle { throw TaskFailure(.setup, obstacle) }

@@ -3,7 +3,7 @@ import Glibc
 import Reactor
 import Workload
 
-/// The control group of a plain process: limits it, and holds all that it starts. `runc` makes those of `exec` tasks.
+/// The cgroup of a plain process: limits it and contains its descendants. `runc` creates those of `exec` tasks.
 struct ControlGroup: Sendable {
   /// With cgroups v2 these are the same directory.
   let memory: String
@@ -22,7 +22,7 @@ struct ControlGroup: Sendable {
     isUnified ? "\(root)/\(parentName)" : "\(root)/\(controller)/\(parentName)"
   }
 
-  /// False: this machine does not let the agent use the controller.
+  /// Returns false if the agent cannot use the controller on this machine.
   static func enable(_ controller: String) -> Bool {
     let parent = parent(controller)
     guard makeDirectory(parent), unsafe access("\(parent)/cgroup.procs", W_OK) == 0 else { return false }
@@ -32,9 +32,9 @@ struct ControlGroup: Sendable {
   /// Returns the directories to join; empty where the machine has no such controller.
   func make(for task: TaskSpecification) throws(TaskFailure) -> (memory: String, cpu: String) {
     _ = remove()
-    // With cgroups v2 a group holds the processes even without the controller, which small boards turn off.
+    // With cgroups v2 a group tracks its processes even without the controller, which small boards disable.
     guard Self.enable("memory") else { return (Self.isUnified && Self.makeDirectory(memory) ? memory : "", "") }
-    guard Self.makeDirectory(memory) else { throw TaskDirectory.failure("make \(memory)") }
+    guard Self.makeDirectory(memory) else { throw TaskDirectory.failure("create \(memory)") }
     let limit = max(task.memoryMB, task.memoryMaxMB) << 20
     if task.memoryMaxMB >= 0, limit > 0 {
       guard Self.set("\(memory)/memory.\(Self.isUnified ? "max" : "limit_in_bytes")", "\(limit)") else {
@@ -48,18 +48,18 @@ struct ControlGroup: Sendable {
     }
     guard Self.enable("cpu"), Self.makeDirectory(cpu) else { return (memory, "") }
     let shares = min(max(2, task.cpu), 262_144)
-    // The conversion is runc's, so that both drivers weigh the same.
+    // The conversion is runc's, so that both drivers get the same weights.
     let (name, value) = Self.isUnified ? ("weight", 1 + (shares - 2) * 9999 / 262_142) : ("shares", shares)
     Self.set("\(cpu)/cpu.\(name)", "\(value)")
     return (memory, Self.isUnified ? "" : cpu)
   }
 
-  var hasRunOutOfMemory: Bool {
+  var wasOOMKilled: Bool {
     let events = FileBytes.read("\(memory)/memory.\(Self.isUnified ? "events" : "oom_control")") ?? ""
     return events.split(separator: "\n").contains { $0.hasPrefix("oom_kill ") && $0 != "oom_kill 0" }
   }
 
-  /// Kills what is left in it. False: that has not died yet.
+  /// Kills the remaining processes. Returns false if they have not exited yet.
   func remove() -> Bool {
     HostSystem.killGroup(memory)
     return [memory, cpu].allSatisfy { (path: String) in unsafe rmdir(path) == 0 || errno != EBUSY }

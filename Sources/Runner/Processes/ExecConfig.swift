@@ -67,7 +67,7 @@ struct ExecConfig {
     return Set(kept + added.map(plain)).sorted().map { "CAP_" + $0.uppercased() }
   }
 
-  /// The path inside the container: below the task's directory, else in one of the host's.
+  /// The path inside the container: in the task's directory, or else in a host directory.
   func program(in directory: TaskDirectory, onHost: (String) -> String? = { $0 }) throws(TaskFailure) -> String {
     let inside = ["/local/\(command)", "/\(command)"].map { (ContainerRequest.clean($0), true) }
     let places = ["/usr/local/bin", "/usr/bin", "/bin"].map { "\($0)/\(command)" }
@@ -86,7 +86,7 @@ struct ExecConfig {
         + (command.contains("/") ? " \(directory.task)" : ""))
   }
 
-  /// Follows no link, which could lead to any file of the host.
+  /// Does not follow links, which could point to any file on the host.
   private static func makeExecutable(_ path: String, in directory: TaskDirectory) throws(TaskFailure) {
     try directory.withParent(of: path) { parent, name in
       let file = FoundFile(descriptor: unsafe openat(parent, name, FoundFile.pathOnly | O_NOFOLLOW | O_CLOEXEC))

@@ -3,15 +3,15 @@ import Glibc
 import HTTP
 import Workload
 
-/// The driver `exec`: a container that sees the host's programs, run by `runc`.
+/// The `exec` driver: a container that sees the host's programs, run by `runc`.
 ///
-/// The task's directory is its root, with the host's system directories mounted read-only. The runtime ends once the
-/// task runs, which makes it a child of the supervisor.
+/// The task's directory is its root, with the host's system directories mounted read-only. The runtime exits once the
+/// task is running, which makes the task a child of the supervisor.
 struct ExecRecipe: ProcessRecipe {
   let runtime: String
-  /// Where the runtime keeps what it runs.
+  /// The runtime's state directory.
   let state: String
-  /// What the task sees of the host, and where.
+  /// Maps host paths to paths inside the task.
   let hostPaths: [String: String]
 
   /// Outer directories first.
@@ -26,7 +26,7 @@ struct ExecRecipe: ProcessRecipe {
 
   private func name(_ task: TaskSpecification) -> String { "\(task.id.allocation).\(task.id.task)" }
 
-  /// The runtime takes only letters, digits and `_+-.` in a name.
+  /// The runtime accepts only letters, digits and `_+-.` in a name.
   private func container(_ task: TaskSpecification) -> String {
     name(task).unicodeScalars.map { scalar in
       let isPlain =
@@ -48,7 +48,7 @@ struct ExecRecipe: ProcessRecipe {
 
   func detachedProcess(_ task: TaskSpecification) -> Int32? {
     guard let id = FileBytes.read(pidFile(task)).flatMap({ Int32($0) }) else { return nil }
-    // The number may have changed hands.
+    // The PID may have been reused.
     return FileBytes.read("/proc/\(id)/cgroup")?.contains("/\(ControlGroup.parentName)/\(name(task))\n") == true
       ? id : nil
   }
@@ -62,7 +62,7 @@ struct ExecRecipe: ProcessRecipe {
     let user = try Self.user(task.user)
     let bundle = "\(state)/bundles/\(name(task))"
     for path in [state, "\(state)/bundles", bundle] {
-      if unsafe mkdir(path, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("make \(path)") }
+      if unsafe mkdir(path, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
     }
     var writer = JSONWriter()
     writer.write(try specification(task, config, user, in: directory))
@@ -77,7 +77,7 @@ struct ExecRecipe: ProcessRecipe {
       arguments: ["--root", state, "run", "--detach", "--pid-file", pidFile, "--bundle", bundle, container(task)],
       directory: "/",
       environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"], pidFile: pidFile)
-    // A start that was cut short has left the container's name taken.
+    // An interrupted start has left the container's name in use.
     if FileTree.isDirectory("\(state)/\(container(task))") {
       let script = #""$0" --root "$1" delete --force "$2"; shift 2; exec "$0" "$@""#
       command.arguments = ["-c", script, runtime, state, container(task)] + command.arguments
@@ -185,7 +185,7 @@ struct ExecRecipe: ProcessRecipe {
       mount("/sys", "sysfs", "sysfs", safe + ["ro"]),
       mount("/alloc", "bind", "\(directory.allocation)/alloc", ["rbind", "rw"]),
     ]
-    // `ro` does not reach what is mounted below a directory, such as a /usr/local of its own.
+    // `ro` does not apply to submounts, such as a separate /usr/local.
     let points = (FileBytes.read("/proc/self/mounts", maximum: 16 << 20) ?? "").utf8.split(separator: 0x0A)
       .compactMap { $0.split(separator: 0x20, maxSplits: 2).dropFirst().first }
       .map { String(decoding: $0, as: UTF8.self).replacing("\\040", with: " ") }

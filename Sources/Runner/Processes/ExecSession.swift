@@ -6,8 +6,8 @@ import Reactor
 
 /// A program that a user runs in a task. Output becomes the JSON objects of Nomad's `alloc exec`.
 ///
-/// Its streams are polled every few milliseconds instead of being watched: then one that nobody reads simply waits.
-/// Without a terminal, input and output are one socket, and errors come through a pipe.
+/// Its streams are polled every few milliseconds instead of being watched, so an unread stream simply waits. Without a
+/// terminal, stdin and stdout share one socket, and stderr is a pipe.
 final class ExecSession {
   private let loop: Loop
   private let record: String
@@ -30,7 +30,7 @@ final class ExecSession {
   private static let shortest = Interval.milliseconds(2)
   private static let longest = Interval.milliseconds(50)
   private static let pieceBytes = 32 << 10
-  /// Input that the program does not read.
+  /// Limit on input that the program has not read.
   private static let inputMax = 64 << 20
 
   init(
@@ -47,7 +47,7 @@ final class ExecSession {
     for descriptor in [main, errors] where descriptor >= 0 {
       _ = fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | O_NONBLOCK)
     }
-    // The shell connects standard input, which a task does not have. Opened by a new session, the terminal is its own.
+    // The shell connects stdin, which tasks lack. A new session that opens the terminal becomes its owner.
     let script = hasTerminal ? "exec \"$@\" <>\(streams.name) >&0 2>&0" : "exec \"$@\" <&1"
     var request = ProcessRequest(
       record: record, program: "/bin/sh",
@@ -79,9 +79,9 @@ final class ExecSession {
     var pair: [Int32] = [-1, -1]
     var pipe: [Int32] = [-1, -1]
     let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
-    guard unsafe socketpair(AF_UNIX, kind, 0, &pair) == 0 else { throw TaskDirectory.failure("make a socket") }
+    guard unsafe socketpair(AF_UNIX, kind, 0, &pair) == 0 else { throw TaskDirectory.failure("create a socket") }
     guard unsafe Glibc.pipe(&pipe) == 0 else {
-      let failure = TaskDirectory.failure("make a pipe")
+      let failure = TaskDirectory.failure("create a pipe")
       for descriptor in pair { Glibc.close(descriptor) }
       throw failure
     }
@@ -127,9 +127,9 @@ final class ExecSession {
     process.follow { [weak self] in
       guard let self else { return }
       (hasExited, exitCode) = (true, $0?.code)
-      lookSoon()
+      pollSoon()
     }
-    look()
+    poll()
   }
 
   func take(_ input: ExecInput) {
@@ -140,16 +140,16 @@ final class ExecSession {
       _ = unsafe ioctl(main, UInt(TIOCSWINSZ), &size)
     }
     if self.input.count > Self.inputMax {
-      finish(FileFailure(500, "the program does not read its input"))
+      finish(FileFailure(500, "the program is not reading its input"))
     } else {
-      lookSoon()
+      pollSoon()
     }
   }
 
   /// The reader has caught up.
   func resume() {
     isPaused = false
-    lookSoon()
+    pollSoon()
   }
 
   /// The reader is gone.
@@ -160,18 +160,18 @@ final class ExecSession {
     kill()
   }
 
-  private func lookSoon() {
+  private func pollSoon() {
     delay = Self.shortest
     if process != nil, !isClosed { schedule() }
   }
 
   private func schedule() {
     timer?.cancel()
-    timer = DelayedCall(on: loop, after: delay) { [weak self] in self?.look() }
+    timer = DelayedCall(on: loop, after: delay) { [weak self] in self?.poll() }
   }
 
   /// Transfers pending data, and checks whether the program has exited.
-  private func look() {
+  private func poll() {
     guard !isClosed else { return }
     var hasMoved = writeInput()
     while !isPaused, !isClosed, readPiece() { hasMoved = true }
@@ -202,7 +202,7 @@ final class ExecSession {
     unsafe unlink(record)
     guard let process else { return }
     process.close()
-    // A runtime passes this on to what it runs; the supervisor then ends whatever is left of the session.
+    // A runtime forwards this to its child; the supervisor then kills whatever is left of the session.
     process.signal(SIGTERM, wholeGroup: true)
     var grace: DelayedCall?
     grace = DelayedCall(on: loop, after: .seconds(1)) { [record] in
@@ -229,7 +229,7 @@ final class ExecSession {
       if count > 0 {
         offset += count
       } else {
-        // Nobody will read it any more.
+        // The program will read no more input.
         if errno != EAGAIN, errno != EINTR { offset = input.count }
         break
       }
@@ -243,7 +243,7 @@ final class ExecSession {
     return offset > 0
   }
 
-  /// False: there is nothing to read.
+  /// Returns false if there is nothing to read.
   private func readPiece() -> Bool {
     let hasOutput = pass(main, "stdout")
     let hasErrors = !isPaused && pass(errors, "stderr")

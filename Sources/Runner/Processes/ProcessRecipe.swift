@@ -2,16 +2,16 @@ import Client
 import Glibc
 import Workload
 
-/// How a driver turns a task into a process of this machine.
+/// How a driver turns a task into a local process.
 protocol ProcessRecipe {
   /// Program, arguments, user, directory and environment; the rest of the request is filled in later.
   func command(_ task: TaskSpecification, in directory: TaskDirectory) throws(TaskFailure) -> ProcessCommand
-  /// A program that joins the running task.
+  /// A program to run inside the running task.
   func command(_ words: [String], hasTerminal: Bool, beside task: TaskSpecification, in directory: TaskDirectory)
     throws(TaskFailure) -> ProcessCommand
-  /// The process that a runtime has started for the task, if that still runs.
+  /// The process that a runtime started for the task, if it is still running.
   func detachedProcess(_ task: TaskSpecification) -> Int32?
-  /// Removes what a runtime keeps of the task.
+  /// Removes the runtime's state for the task.
   func removalCommand(_ task: TaskSpecification) -> [String]?
 }
 
@@ -26,7 +26,7 @@ struct ProcessCommand {
   var pidFile = ""
 }
 
-/// The driver `raw_exec`: the process is the task.
+/// The `raw_exec` driver: the process is the task.
 struct RawExecRecipe: ProcessRecipe {
   func command(_ task: TaskSpecification, in directory: TaskDirectory) throws(TaskFailure) -> ProcessCommand {
     let config = try RawExecConfig(task.config)

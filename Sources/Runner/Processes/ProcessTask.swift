@@ -4,7 +4,7 @@ import Glibc
 import Reactor
 import Workload
 
-/// A task that is a process of this machine, in a session of its own.
+/// A task that is a local process, in its own session.
 final class ProcessTask: DriverTask {
   private let specification: TaskSpecification
   private let recipe: any ProcessRecipe
@@ -47,7 +47,7 @@ final class ProcessTask: DriverTask {
     errors = specification.keepsLogs ? pipe("stderr") : nil
   }
 
-  /// One file for each run, so that the end of the last one is never taken for the end of this one.
+  /// One file per run, so that the previous run's exit is never mistaken for this one's.
   private let record: String
 
   // MARK: Starting
@@ -111,7 +111,7 @@ final class ProcessTask: DriverTask {
     if !hasEnded { report(.recovered) }
   }
 
-  // MARK: Ending
+  // MARK: Stopping
 
   private func follow() {
     process?.successor = { [recipe, specification] in recipe.detachedProcess(specification) }
@@ -123,11 +123,11 @@ final class ProcessTask: DriverTask {
       let unknown = TaskExit(code: -1, message: "exit code unknown: the task supervisor was killed or could not write")
       return end(hasStarted ? .exited(unknown) : .lost)
     }
-    exit.isOutOfMemory = exit.code == 128 + Int(SIGKILL) && group?.hasRunOutOfMemory == true
+    exit.isOutOfMemory = exit.code == 128 + Int(SIGKILL) && group?.wasOOMKilled == true
     end(.exited(exit))
   }
 
-  /// Reports only when nothing is left of this run, because the next one has the same names.
+  /// Reports only after this run is cleaned up, because the next one uses the same names.
   private func end(_ outcome: TaskReport) {
     guard !hasEnded else { return }
     hasEnded = true
@@ -144,7 +144,7 @@ final class ProcessTask: DriverTask {
     }
   }
 
-  /// Blocks. A process that is stuck in the kernel is given up after two seconds.
+  /// Blocks. Gives up after two seconds on a process that is stuck in the kernel.
   private static func remove(_ group: ControlGroup?, with command: [String]?) {
     if let command { HostSystem.run(command) }
     for _ in 0..<200 {
@@ -167,7 +167,7 @@ final class ProcessTask: DriverTask {
 
   func kill() {
     process?.signal(SIGKILL)
-    // Nobody will ask for the exit code, and the directory is about to be deleted.
+    // The exit code is not needed, and the directory is about to be deleted.
     unsafe unlink(record)
     Self.remove(group, with: recipe.removalCommand(specification))
   }

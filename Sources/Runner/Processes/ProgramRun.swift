@@ -3,7 +3,7 @@ import Client
 import Glibc
 import Reactor
 
-/// A program that runs to its end beside the loop. Whatever it has started ends with it.
+/// A program that runs to completion in the background. Its children are killed when it exits.
 final class ProgramRun {
   private let record: String
   private var ended: ((Result<Int, TaskFailure>, _ errors: String) -> Void)?
@@ -14,7 +14,7 @@ final class ProgramRun {
 
   private static let errorBytesMax = 1024
 
-  /// `output` is closed here; nil discards the output. `ended` gets -1 when the time is up.
+  /// `output` is closed here; nil discards the output. `ended` receives -1 on timeout.
   init(
     _ command: ProcessCommand, output: Int32? = nil, within limit: Interval, record: String, _ supervisor: [String],
     on loop: Loop, ended: @escaping (Result<Int, TaskFailure>, _ errors: String) -> Void
@@ -24,7 +24,7 @@ final class ProgramRun {
     let output = unsafe output ?? open("/dev/null", O_WRONLY | O_CLOEXEC)
     guard output >= 0, let (reader, writer) = Self.makePipe() else {
       defer { close(output) }
-      throw TaskDirectory.failure("make a pipe")
+      throw TaskDirectory.failure("create a pipe")
     }
     pipe = PipeEndpoint(on: loop) { [weak self] in
       guard let self else { return }
@@ -32,7 +32,7 @@ final class ProgramRun {
     } ended: { _ in
     }
     _ = pipe?.adopt(reader)
-    // The shell looks the program up.
+    // The shell searches `PATH` for the program.
     var request = ProcessRequest(
       record: record, program: "/bin/sh",
       arguments: ["sh", "-c", "exec \"$@\"", "sh", command.program] + command.arguments,

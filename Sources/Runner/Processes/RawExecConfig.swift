@@ -33,12 +33,12 @@ struct RawExecConfig {
     }
   }
 
-  /// The first that exists: below the task's directory, as it is, or in a directory of `PATH`.
+  /// The first match: in the task's directory, as an absolute path, or in `PATH`.
   func program(in directory: TaskDirectory, path: String?) throws(TaskFailure) -> String {
     var places = ["\(directory.task)/local/\(command)", "\(directory.task)/\(command)"]
     if command.hasPrefix("/") { places.append(command) }
     if !command.contains("/") {
-      // The agent's comes first, because Nomad looks only there.
+      // The agent's `PATH` comes first, because Nomad searches only that.
       let own = unsafe getenv("PATH").map { unsafe String(cString: $0) }
       let paths = [own ?? "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", path ?? ""]
       places += paths.joined(separator: ":").split(separator: ":").map { "\($0)/\(command)" }

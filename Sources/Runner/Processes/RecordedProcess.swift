@@ -3,20 +3,20 @@ import Client
 import Glibc
 import Reactor
 
-/// Follows a process of the supervisor to its end, also when the supervisor is killed.
+/// Watches a child of the supervisor until it exits, even if the supervisor is killed.
 final class RecordedProcess {
   private(set) var id: Int32
   private var start: UInt64
   private let supervisor: Int32
   private let record: String
   private let loop: Loop
-  /// Finds the task that a runtime has left behind, when no supervisor is there to record it.
+  /// Finds the task that a runtime has detached from, when there is no supervisor to record it.
   var successor: () -> Int32? = { nil }
   private var watch: ProcessWatch?
   private var timer: DelayedCall?
   private var delay = Interval.milliseconds(1)
 
-  /// Nil unless the line says that a process runs.
+  /// Nil unless the line is a `running` record.
   init?(_ line: String, record: String, on loop: Loop) {
     guard case .running(let id, let start, let parent, _) = ProcessRecord(line) else { return nil }
     self.id = id
@@ -26,19 +26,19 @@ final class RecordedProcess {
     supervisor = parent
   }
 
-  /// Why a process has not started, from the supervisor's answer.
+  /// Why a process failed to start, from the supervisor's answer.
   static func reason(_ line: String) -> String {
     line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "the task supervisor was killed"
   }
 
-  /// `ended` may be called at once. It gets nil if no exit code was recorded.
+  /// `ended` may be called immediately. It receives nil if no exit code was recorded.
   func follow(_ ended: @escaping (TaskExit?) -> Void) {
     // The record is written before the process is reaped, so it is read second.
     let isPresent = isPresent
     switch ProcessRecord(FileBytes.read(record) ?? "") {
     case .exited(let code, let signal): return ended(TaskExit(code: code, signal: signal))
     case .running(let next, let nextStart, _, _) where next != id:
-      // A runtime has left the task behind.
+      // A runtime has detached from the task.
       close()
       (id, start, watch) = (next, nextStart, nil)
       return follow(ended)
@@ -50,7 +50,7 @@ final class RecordedProcess {
         FileBytes.replace(record, with: Array("running \(next) \(nextStart) \(supervisor) 0\n".utf8))
         return follow(ended)
       }
-      // Only right after the end is the number sure to be that of its process group.
+      // Only right after the exit is the ID sure to still refer to its process group.
       if watch != nil { kill(-id, SIGKILL) }
       return ended(nil)
     }
@@ -71,9 +71,9 @@ final class RecordedProcess {
     timer?.cancel()
   }
 
-  /// A process that has ended is present for as long as the supervisor may yet record that.
+  /// An exited process counts as present while the supervisor may still record its exit.
   private var isPresent: Bool {
-    // An agent that is out of descriptors must not take its tasks for dead.
+    // An agent that is out of descriptors must not assume that its tasks are dead.
     guard let facts = Self.facts(of: id) else { return FileTree.isDirectory("/proc/\(id)") }
     return facts.start == start && (!facts.hasEnded || facts.parent == supervisor)
   }

@@ -3,10 +3,10 @@ import Monitoring
 import State
 import Wire
 
-/// How long the entries of the log took to apply.
+/// How long log entries took to apply.
 struct ApplyActivity {
   private var all = Series()
-  /// By the number of the message type, as far as those have been seen.
+  /// Indexed by message type, up to the highest seen.
   private var byType: [Series] = []
   private var saturation = Saturation()
 
@@ -28,7 +28,7 @@ struct ApplyActivity {
     }
   }
 
-  /// Those that Nomad was seen to print.
+  /// The metric names that Nomad was observed to emit.
   private static let names: [(MessageType, String)] = [
     (.nodeRegister, "register_node"), (.nodeUpdateStatus, "node_status_update"), (.jobRegister, "register_job"),
     (.jobDeregister, "deregister_job"), (.evaluationUpdate, "update_eval"), (.evaluationDelete, "delete_eval"),

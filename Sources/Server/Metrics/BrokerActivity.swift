@@ -16,7 +16,7 @@ struct BrokerActivity {
   private static let maximumSeries = 256
   private static let retention = Interval.minutes(5)
 
-  /// By the values of the labels.
+  /// By label values.
   private var times: [[String]: Times] = [:]
   private var batch: [(labels: [String], wait: Interval?)] = []
 
@@ -26,28 +26,28 @@ struct BrokerActivity {
     batch.append((labels, wasReady ? now - evaluation.modifyTime : nil))
   }
 
-  /// All that have begun are planned together.
+  /// All started evaluations are planned as one batch.
   mutating func ended(after time: Interval, at now: Instant) {
     while let (labels, wait) = batch.popLast() {
       let key = times.count < Self.maximumSeries || times[labels] != nil ? labels : labels.map { _ in "" }
-      var own = times.removeValue(forKey: key) ?? Times()
-      own.processing.record(time, at: now)
+      var entry = times.removeValue(forKey: key) ?? Times()
+      entry.processing.record(time, at: now)
       if let wait {
-        own.waiting.record(wait, at: now)
-        own.response.record(wait + time, at: now)
+        entry.waiting.record(wait, at: now)
+        entry.response.record(wait + time, at: now)
       }
-      own.usedAt = now
-      times[key] = own
+      entry.usedAt = now
+      times[key] = entry
     }
   }
 
   mutating func report(into metrics: inout Metrics) {
     times = times.filter { metrics.now - $0.value.usedAt < Self.retention }
-    for (values, own) in times.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+    for (values, entry) in times.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
       let labels = zip(Self.labels, values).map { (key: $0, value: $1) }
-      metrics.sample("nomad.nomad.broker.wait_time", own.waiting, labels)
-      metrics.sample("nomad.nomad.broker.process_time", own.processing, labels)
-      metrics.sample("nomad.nomad.broker.response_time", own.response, labels)
+      metrics.sample("nomad.nomad.broker.wait_time", entry.waiting, labels)
+      metrics.sample("nomad.nomad.broker.process_time", entry.processing, labels)
+      metrics.sample("nomad.nomad.broker.response_time", entry.response, labels)
     }
   }
 }

@@ -59,7 +59,7 @@ struct CallActivity {
     if answered.count == Self.maximumAnswered { turnEnded(at: now) }
   }
 
-  /// The caller has gone, or another server answers and times the call.
+  /// The caller has disconnected, or another server answers and times the call.
   mutating func forget(_ key: Key) { _ = take(key) }
 
   mutating func turnEnded(at now: Instant) {

@@ -5,7 +5,7 @@ import Workload
 
 /// What a leader is waiting for.
 extension ServerCore {
-  /// One timer covers both the life of a lock and the delay after it. O(variables) while any lock is held.
+  /// One timer covers both a lock's TTL and the delay after it. O(variables) while any lock is held.
   func reportLocks(into metrics: inout Metrics) {
     var delayed = 0
     if !lockTimers.isEmpty {

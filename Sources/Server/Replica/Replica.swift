@@ -16,7 +16,7 @@ struct Replica: Sendable {
     /// An `.encodeState` is in progress; everything else that wants a snapshot gets the same one.
     var isEncoding = false
     /// The state that is being encoded has been replaced meanwhile.
-    var isVoid = false
+    var isNoOp = false
     var begunAt: Instant?
     /// The state of a leader's snapshot that was checked and is on its way to the disk.
     var checked: StateStore?

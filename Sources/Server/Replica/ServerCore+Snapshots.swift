@@ -31,10 +31,10 @@ extension ServerCore {
   }
 
   mutating func stateEncoded(_ bytes: [UInt8], at index: LogIndex, _ effects: inout Effects) {
-    let isVoid = replica.snapshots.isVoid
+    let isNoOp = replica.snapshots.isNoOp
     replica.snapshots.isEncoding = false
-    replica.snapshots.isVoid = false
-    if !isVoid { region.raft.provideSnapshot(bytes, at: index, now: now.instant, effects: &effects) }
+    replica.snapshots.isNoOp = false
+    if !isNoOp { region.raft.provideSnapshot(bytes, at: index, now: now.instant, effects: &effects) }
   }
 
   /// A server of another version or implementation shares the region, and what it writes is not in our state. It stays

@@ -137,7 +137,7 @@ extension ServerCore {
   /// The leader's state has replaced ours.
   mutating func stateReplaced(_ effects: inout Effects) {
     // What is being encoded belongs to the old one.
-    replica.snapshots.isVoid = replica.snapshots.isEncoding
+    replica.snapshots.isNoOp = replica.snapshots.isEncoding
     replica.checks.begin(at: 0)
     guard replica.checks.isDoubted else { return }
     effects.log.log(

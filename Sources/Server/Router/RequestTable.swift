@@ -190,7 +190,7 @@ struct RequestTable: Sendable {
 /// What the caller of a proposal is told when its entry is applied.
 enum ProposalAnswer: Hashable, Sendable {
   case node(NodeAnswer)
-  case job(JobAnswer)
+  case job(JobReply)
   /// No answer yet: another entry follows.
   case removal(JobRemoval)
   case variable(VariableAnswer)

@@ -29,7 +29,7 @@ extension ServerCore {
   func reply(to endpoint: ReadEndpoint, _ request: borrowing Request) throws(RequestError) -> [UInt8] {
     let state = replica.state
     let options = request.options
-    guard state.foreignTables.isDisjoint(with: endpoint.foreignTables) else { throw .notModelled }
+    guard state.foreignTables.isDisjoint(with: endpoint.foreignTables) else { throw .unsupported }
     var out: [UInt8] = []
     switch endpoint {
     case .leader: out.pack(region.raft.leader?.address ?? "")

@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// A record that keeps all its fields as they came, and decodes only those it is looked up by.
+/// A record that keeps all its fields verbatim, and decodes only those it is looked up by.
 protocol CatalogRecord: TableRecord {
   var fields: FieldMap { get set }
 }
@@ -103,9 +103,9 @@ public struct ServiceRegistration: CatalogRecord, Hashable, Sendable {
 public struct WrappedRootKey: CatalogRecord, Hashable, Sendable {
   public let key: String
   public private(set) var state: String
-  /// Made by Nomad 1.4 to 1.8, which keeps the secret in files. nomadd adds it to the record, where they ignore it.
+  /// Created by Nomad 1.4 to 1.8, which keep the secret in files. nomadd adds it to the record; they ignore it.
   public let isLegacy: Bool
-  /// It comes with an RSA key, or must stay active because the Nomad that made it could not read a new one.
+  /// It comes with an RSA key, or must stay active because the Nomad version that created it could not read a new one.
   public let signsIdentities: Bool
   /// The log does not hold the key that unwraps it.
   public let isExternal: Bool
@@ -132,7 +132,7 @@ public struct WrappedRootKey: CatalogRecord, Hashable, Sendable {
 public struct VariableLock: Hashable, Sendable {
   public let id: String
   public let lifetime: Interval
-  /// How long nobody gets the lock after it has expired.
+  /// How long the lock stays unavailable after it expires.
   public let delay: Interval
 
   init?(_ fields: FieldMap) throws(WireError) {

@@ -88,7 +88,7 @@ extension Table where Record: CatalogRecord {
 }
 
 extension StateStore {
-  /// Takes a record of a snapshot. False: it is of another kind.
+  /// Restores a snapshot record. Returns false for other record types.
   mutating func restoreCatalog(_ record: SnapshotRecord) throws(WireError) -> Bool {
     let isLegacyKey = record.type == SnapshotRecord.legacyKey
     guard let table = isLegacyKey ? .rootKeys : CatalogTable.allCases.first(where: { $0.snapshotType == record.type })

@@ -125,7 +125,7 @@ public struct FieldMap: Hashable, Sendable {
 
   public mutating func remove(_ name: String) { values[name] = nil }
 
-  /// Takes over fields of another map, where it has them.
+  /// Copies the named fields from another map, if present.
   public mutating func adopt(_ names: String..., from other: FieldMap?) {
     for name in names { values[name] = other?.values[name] ?? values[name] }
   }

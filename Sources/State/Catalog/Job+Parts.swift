@@ -10,7 +10,7 @@ extension Job {
     return try FieldMap(bytes.bytes(place))
   }
 
-  /// Nomad keeps these in a table of its own, which holds nothing that the jobs do not.
+  /// Nomad keeps these in a separate table, which can be derived from the jobs.
   func scalingPolicies() throws(WireError) -> [FieldMap] {
     var policies: [FieldMap] = []
     for group in specification.groups {

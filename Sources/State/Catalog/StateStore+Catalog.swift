@@ -6,7 +6,7 @@ import Workload
 extension StateStore {
   private static let maximumScalingEvents = 20
 
-  /// Nil: a message of another kind, or one whose effect is not fully modelled.
+  /// Returns nil for other message types, or one whose effect is not fully modelled.
   mutating func applyCatalog(
     _ type: MessageType, _ body: RawSpan, _ change: inout Change
   ) throws(WireError) -> ApplyResult? {
@@ -57,7 +57,7 @@ extension StateStore {
     change.touch(.catalog(table))
   }
 
-  /// A client may name a pool that nobody has created.
+  /// A client may name a pool that does not exist yet.
   mutating func ensureNodePool(_ name: String, _ change: inout Change) {
     guard !name.isEmpty, nodePool(name) == nil else { return }
     catalog.nodePools.store(.pool(name), at: change.index)
@@ -171,7 +171,7 @@ extension StateStore {
   }
 }
 
-/// What can be done to a variable.
+/// An operation on a variable.
 public enum VariableOperation: String, Sendable {
   case set, delete
   case checkedSet = "cas"

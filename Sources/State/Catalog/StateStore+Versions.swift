@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// What is attached to the versions of a job: the submitted file and a tag.
+/// Per-version job data: the submitted source and the tag.
 extension StateStore {
   public func submission(of job: JobKey, version: UInt64) -> FieldMap? {
     catalog.submissions[JobSubmission.Key(job: job, version: version)]?.fields
@@ -69,7 +69,7 @@ extension MessageType {
 }
 
 extension JobHistory {
-  /// How many versions the author of an entry wants kept. There is always room for the current and a stable one.
+  /// How many versions the entry asks to keep. There is always room for the current and a stable one.
   static func length(in body: RawSpan) throws(ApplyError) -> Int {
     try ApplyError.decoding { () throws(WireError) in
       var length = defaultLength
@@ -83,7 +83,7 @@ extension JobHistory {
   }
 }
 
-/// The file from which one version of a job was made.
+/// The source of one job version.
 struct JobSubmission: CatalogRecord {
   struct Key: Hashable, Comparable {
     let job: JobKey

@@ -1,6 +1,6 @@
-/// The events of the latest log entries. Beside the state, not in it: each server has its own.
+/// The events of the latest log entries. Not part of the replicated state: each server has its own.
 ///
-/// It shares its records with the state and encodes nothing, so it costs little while nobody reads it.
+/// It shares its records with the state and encodes nothing, so it costs little without subscribers.
 public struct EventJournal: Sendable {
   /// Events with the same index, which a subscriber gets as one line.
   public struct Line: Sendable {
@@ -9,9 +9,9 @@ public struct EventJournal: Sendable {
     public let events: [StateEvent]
   }
 
-  /// A single plan can have a thousand events, so the number of lines alone would not bound the memory.
+  /// A single plan can have a thousand events, so the number of lines alone would not bound memory use.
   private static let eventsPerLine = 20
-  /// Kept for a subscriber that is behind.
+  /// Maximum number of events kept for a lagging subscriber.
   public static let maximumUnread = 1 << 15
 
   /// Lines that are kept for later subscribers; 0 turns the journal off.

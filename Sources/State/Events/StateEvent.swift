@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// A record as a log entry has left it, or as it was before the entry deleted it.
+/// A record after a log entry was applied, or as it was before the entry deleted it.
 public indirect enum StateEvent: Sendable {
   case node(Node)
   case nodePool(NamedRecord)
@@ -13,7 +13,7 @@ public indirect enum StateEvent: Sendable {
   case service(ServiceRegistration)
   case variable(ScopedRecord, isDeleted: Bool)
 
-  /// What subscribers select by.
+  /// The fields that subscribers filter on.
   public struct Subject {
     public let topic: String
     public let key: String

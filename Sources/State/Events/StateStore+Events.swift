@@ -22,7 +22,7 @@ extension StateStore {
       }
     }
     if !replaced.isEmpty {
-      // They have changed once more, to name their successors.
+      // Replaced allocations changed again, to point to their replacements.
       events.removeAll { if case .allocation(let one) = $0 { replaced.contains(one.id) } else { false } }
       events += replaced.sorted().compactMap { allocation($0).map(StateEvent.allocation) }
     }
@@ -41,7 +41,7 @@ extension StateStore {
 }
 
 extension MessageType {
-  /// Events are named after the write that caused them. Nil: it has none.
+  /// Events are named after the write that caused them. Nil if it emits none.
   fileprivate var eventType: String? {
     switch self {
     case .nodeRegister: "NodeRegistration"

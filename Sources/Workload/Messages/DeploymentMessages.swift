@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// An update to one deployment (types 14, 15 and 16).
-public struct DeploymentOrder: Sendable {
+public struct DeploymentChange: Sendable {
   public var id: DeploymentID?
   public var update: DeploymentUpdate?
   /// Groups to promote; nil: none. An empty list: all.
@@ -11,7 +11,7 @@ public struct DeploymentOrder: Sendable {
   public var unhealthy: [AllocationID] = []
   /// When it happened.
   public var time = GoTime.zero
-  /// Registered again, when the deployment goes back to an earlier version.
+  /// The job version to register if the deployment rolls back.
   public var job: Job?
   public var evaluation: Evaluation?
 
@@ -20,13 +20,13 @@ public struct DeploymentOrder: Sendable {
   /// `promotes`: the entry is of type 15.
   public init(_ body: RawSpan, promotes: Bool = false) throws(WireError) {
     var groups: [String] = []
-    var isForAll = false
+    var promotesAll = false
     var reader = MessagePackReader(body)
     try reader.readFields { key, value throws(WireError) in
       switch key {
       case "DeploymentID": id = try value.readID()
       case "DeploymentUpdate": update = try value.readRecordIfPresent()
-      case "All": isForAll = try value.readBool()
+      case "All": promotesAll = try value.readBool()
       case "Groups": groups = try value.readTexts()
       case "PromotedAt": time = GoTime(try value.readWallTime())
       case "HealthyAllocationIDs": healthy = try value.readIDs()
@@ -37,7 +37,7 @@ public struct DeploymentOrder: Sendable {
       default: try value.skip()
       }
     }
-    if promotes, isForAll || !groups.isEmpty { promotedGroups = isForAll ? [] : groups }
+    if promotes, promotesAll || !groups.isEmpty { promotedGroups = promotesAll ? [] : groups }
     id = id ?? update?.id
   }
 

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What an evaluation has decided, written in one entry (type 13). The job is there once, not in every allocation.
+/// The result of an evaluation, written as one entry (type 13). The job is included once, not per allocation.
 public struct PlanResult: Sendable {
   /// An allocation to stop.
   public struct Ending: Sendable {
@@ -15,7 +15,7 @@ public struct PlanResult: Sendable {
     public init(_ id: AllocationID) { self.id = id }
   }
 
-  /// New and changed ones, complete but for the job.
+  /// New and updated allocations, complete except for the job.
   public var updated: [Allocation] = []
   public var stopped: [Ending] = []
   public var preempted: [Ending] = []
@@ -28,8 +28,9 @@ public struct PlanResult: Sendable {
 
   public init() {}
 
-  /// The same plan as several entries, because the size of one is limited. Stops come before the placements that need
-  /// their room. If only the first entries are committed, the evaluation stays pending and the next leader finishes it.
+  /// Splits the plan into several entries, because entry size is limited. Stops come before the placements that need
+  /// their capacity. If only the first entries are committed, the evaluation stays pending and the next leader finishes
+  /// it.
   public func split<Part>(allocationsEach limit: Int, _ convert: (PlanResult) -> Part) -> [Part] {
     var (stopped, preempted, updated) = (stopped[...], preempted[...], updated[...])
     // Each allocation of an older version carries a whole job.
@@ -71,7 +72,7 @@ public struct PlanResult: Sendable {
 
   public func pack(into out: inout [UInt8]) {
     FieldWriter.map(into: &out) { fields in
-      // An allocation that stays on an older version brings it along, or it would be given the new one.
+      // An allocation that stays on an older version includes that job, or it would be given the new one.
       fields.add("AllocsUpdated", updated) { $1.pack(into: &$0, withJob: $1.job?.version != job?.version) }
       fields.add("AllocsStopped", stopped) { $1.pack(into: &$0) }
       fields.add("AllocsPreempted", preempted) { $1.pack(into: &$0) }
@@ -88,13 +89,13 @@ public struct PlanResult: Sendable {
 extension PlanResult.Ending: DecodedRecord {
   init(_ reader: inout MessagePackReader) throws(WireError) {
     self.init(AllocationID(high: 0, low: 0))
-    var isNamed = false
+    var hasID = false
     try reader.readFields { key, value throws(WireError) in
       switch key {
       case "ID":
         guard let id: AllocationID = try value.readID() else { throw .malformed }
         self.id = id
-        isNamed = true
+        hasID = true
       case "DesiredDescription": description = try value.readString()
       case "ClientStatus":
         let word = try value.readString()
@@ -108,7 +109,7 @@ extension PlanResult.Ending: DecodedRecord {
       default: try value.skip()
       }
     }
-    guard isNamed else { throw .malformed }
+    guard hasID else { throw .malformed }
   }
 
   func pack(into out: inout [UInt8]) {
@@ -123,7 +124,7 @@ extension PlanResult.Ending: DecodedRecord {
   }
 }
 
-/// A new status of a deployment.
+/// A deployment status change.
 public struct DeploymentUpdate: Hashable, Sendable, DecodedRecord {
   public var id: DeploymentID
   public var status: DeploymentStatus

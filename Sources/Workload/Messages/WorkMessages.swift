@@ -114,7 +114,7 @@ public struct JobDeregistration: Sendable {
   }
 }
 
-/// Evaluations as they are now (type 6).
+/// New or updated evaluations (type 6).
 public struct EvaluationUpdate: Sendable {
   public var evaluations: [Evaluation] = []
 
@@ -193,8 +193,8 @@ public struct ClientReport: Sendable {
   }
 }
 
-/// Which allocations have to move, restart elsewhere or be replaced (type 27).
-public struct TransitionOrder: Sendable {
+/// Marks allocations to be migrated or rescheduled (type 27).
+public struct TransitionUpdate: Sendable {
   public var transitions: [(id: AllocationID, transition: DesiredTransition)] = []
   public var evaluations: [Evaluation] = []
 

@@ -51,14 +51,14 @@ final class AgentProcess {
   /// Sends SIGKILL, like a power failure.
   func kill() { process?.end() }
 
-  /// Sends a signal and waits for the process to end.
+  /// Sends a signal and waits for the process to exit.
   func stop(signal: Int32 = SIGTERM, within limit: Interval = .seconds(20)) async throws -> ChildProcess.End {
     guard let process else { throw HarnessError.system("stop \(name)", "it was never started") }
     process.send(signal: signal)
     return try await end(within: limit)
   }
 
-  /// Waits for the process to end by itself.
+  /// Waits for the process to exit by itself.
   func end(within limit: Interval = .seconds(20)) async throws -> ChildProcess.End {
     var end: ChildProcess.End?
     try await eventually("the end of \(name)", within: limit) {

@@ -45,7 +45,7 @@ final class TestCluster {
     return servers
   }
 
-  /// Runs the operator's command against an agent and waits for it to end.
+  /// Runs the operator's command against an agent and waits for it to exit.
   func nomad(
     _ words: String..., at agent: AgentProcess, within limit: Interval = .seconds(30)
   ) async throws -> CommandResult {
@@ -53,7 +53,7 @@ final class TestCluster {
       "nomad", words, environment: ["NOMAD_ADDR": "http://\(agent.settings.httpAddress)"], within: limit)
   }
 
-  /// Runs one of our programs and waits for it to end.
+  /// Runs one of our programs and waits for it to exit.
   func run(
     _ program: String, _ words: [String], environment: [String: String] = [:], within limit: Interval = .seconds(30)
   ) async throws -> CommandResult {

@@ -63,7 +63,7 @@ final class LikenessScript {
   func playRepeatedSuspicion() throws -> [String] {
     let victim = try ScriptedMember("victim")
     stage.enter(victim)
-    // News is sent a few times to members chosen at random, so any one of them may miss it.
+    // Gossip is sent a few times to random members, so any one of them may miss it.
     let all = [speaker, listener, victim]
     for member in all { _ = try member.join(place, on: stage) }
     // The victim answers pings, so that the target does not suspect it on its own.
@@ -474,7 +474,7 @@ final class LikenessScript {
     return try outcome(listener, kind, 0)
   }
 
-  /// Returns what any member receives, since news reaches some members but not all.
+  /// Returns what any member receives, since gossip reaches some members but not all.
   private func rumour(_ kind: String, _ count: Int) throws -> String {
     try outcome([speaker, listener] + others.map(\.0), kind, count)
   }

@@ -53,7 +53,7 @@ final class MachineMember: PoolMember, Performer {
   /// Drops incoming datagrams, like a firewall that only lets streams in.
   func blockDatagrams(_ areBlocked: Bool) { driver?.dropsDatagrams = areBlocked }
 
-  /// Ends without telling anyone.
+  /// Stops without notifying the pool.
   func crash() {
     driver?.close()
     driver = nil

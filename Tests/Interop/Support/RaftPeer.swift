@@ -9,13 +9,13 @@ protocol RaftPeer: Performer {
   var address: SocketAddress { get }
   var isRunning: Bool { get }
   var isLeader: Bool { get }
-  /// The address of its leader (its own when it leads), or an empty text.
+  /// The address of its leader (its own when it leads), or an empty string.
   var leader: String { get }
   var appliedCount: Int { get }
 
   /// With `servers` it writes the first configuration of a new cluster.
   func start(bootstrapping servers: [RaftServer]) throws
-  /// Ends it abruptly. Its stored data may be lost.
+  /// Stops it abruptly. Its stored data may be lost.
   func crash()
   /// Proposes `prefix-0` to `prefix-(count - 1)`, in order.
   func apply(_ prefix: String, count: Int, on stage: Stage) throws

@@ -44,7 +44,7 @@ final class RegionServer {
     "\(name) (\(kind), \(address)): \(isRunning ? "up" : "down")\n" + FileText.tail("\(directory)/log", lines: 25)
   }
 
-  /// Set when the process has ended unexpectedly.
+  /// Set when the process has exited unexpectedly.
   var unexpectedEnd: HarnessError? {
     guard let process, let end = process.result else { return nil }
     return .agentEnded(name, "\(end)", output: FileText.tail("\(directory)/log", lines: 25))

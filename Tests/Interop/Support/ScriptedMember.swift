@@ -191,13 +191,13 @@ struct ScriptedMachine: DrivenMachine {
         AckMessage.encode(sequence: sequence, payload: nil, into: &ack)
         send(ack, to: peer, effects: &effects)
       case "indirect":
-        // It pings nobody for the asker, but without any answer the asker would lower its own health score.
+        // It does not relay the ping, but without any answer the requester would lower its own health score.
         guard let sequence = GossipTranscript.sequence(of: message) else { continue }
         var nack: [UInt8] = []
         NackMessage.encode(sequence: sequence, into: &nack)
         send(nack, to: peer, effects: &effects)
       case "suspect" where words.dropFirst().first == name[...], "dead" where words.dropFirst().first == name[...]:
-        // Repetitions concern what was already refuted.
+        // Repeated accusations have already been refuted.
         guard refutes, let accused = UInt32(words[2]), accused >= incarnation else { continue }
         incarnation = accused + 1
         var alive: [UInt8] = []

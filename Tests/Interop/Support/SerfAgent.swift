@@ -17,7 +17,7 @@ protocol PoolMember: AnyObject {
   func sendEvent(_ name: String, _ payload: String, on stage: Stage) throws
   /// Replaces all tags.
   func retag(_ tags: [String: String], on stage: Stage) throws
-  /// Leaves gracefully; it has ended when this returns.
+  /// Leaves gracefully; it has exited when this returns.
   func leave(on stage: Stage) throws
 }
 
@@ -123,7 +123,7 @@ final class SerfAgent: PoolMember, Performer {
     try call("tags", gone + tags.flatMap { ["-set", "\($0.key)=\($0.value)"] }, on: stage)
   }
 
-  /// Leaves gracefully and ends.
+  /// Leaves gracefully and exits.
   func leave(on stage: Stage) throws {
     try call("leave", on: stage)
     crash()

@@ -33,7 +33,7 @@ final class Stage {
   }
 
   private func advance() throws {
-    // Foreign programs run on their own, so without participants of ours this only waits.
+    // External programs run on their own, so without participants of ours this only waits.
     if performers.isEmpty { usleep(1000) }
     for performer in performers { try performer.turn() }
   }

@@ -44,7 +44,7 @@ import Workload
     #expect(host.exit?.code == 137)
   }
 
-  @Test func `a container is found again by the next agent, and no output is lost`() throws {
+  @Test func `a container is recovered by a restarted agent, and no output is lost`() throws {
     let host = try RunnerHost(docker: Self.socket)
     defer { host.end() }
     let task = Self.task("web", "for i in 1 2 3 4 5 6; do echo $i; sleep 0.3; done; exit 4")
@@ -62,7 +62,7 @@ import Workload
     #expect(host.reports == [.lost])
   }
 
-  @Test func `a container that takes too much memory is told so`() throws {
+  @Test func `a container that exceeds its memory is reported as such`() throws {
     let host = try RunnerHost(docker: Self.socket)
     defer { host.end() }
     host.perform(.start(Self.task("web", "tail /dev/zero")))
@@ -70,7 +70,7 @@ import Workload
     #expect(host.exit == TaskExit(code: 137, isOutOfMemory: true, message: "OOM Killed"))
   }
 
-  @Test func `a command that the image does not have fails the task for good`() throws {
+  @Test func `a command missing from the image fails the task permanently`() throws {
     let host = try RunnerHost(docker: Self.socket)
     defer { host.end() }
     var task = Self.task("web", "")
@@ -81,7 +81,7 @@ import Workload
     #expect(host.failure?.text.hasPrefix("Failed to start container ") == true)
   }
 
-  @Test func `the engine is told as a driver`() throws {
+  @Test func `the engine is reported as a driver`() throws {
     let host = try RunnerHost(docker: Self.socket)
     defer { host.end() }
     var names: [String] = []

@@ -15,7 +15,7 @@ import Workload
     return task
   }
 
-  @Test func `a task sees its own root with the programs of the host`() throws {
+  @Test func `a task sees its own root with the host's programs`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     host.perform(.start(Self.task("id -u; id -g; pwd; echo $HOME $WORD; echo x > /local/file; ls /; touch /usr/x")))
@@ -27,7 +27,7 @@ import Workload
     #expect(host.text("alloc/logs/web.stderr.0").contains("Read-only file system"))
   }
 
-  @Test func `signals reach the task, and a deaf one is killed`() throws {
+  @Test func `signals reach the task, and a task that ignores them is killed`() throws {
     let host = try RunnerHost()
     defer { host.end() }
     let task = Self.task("trap 'exit 7' TERM; echo up; while true; do sleep 0.05; done")

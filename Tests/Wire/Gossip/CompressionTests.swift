@@ -20,7 +20,7 @@ import Wire
   /// The formula that generates the test input: byte i is the low byte of i * i / 8.
   func squares(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncatingIfNeeded: ($0 * $0) >> 3) } }
 
-  @Test func compressesSmallInputsAsPeersDo() throws {
+  @Test func `compresses small inputs as peers do`() throws {
     #expect(compress([]) == hex("000302"))
     #expect(compress(utf8("ABABABA")) == hex("00830811483020"))
     #expect(try expand(hex("00830811483020")) == utf8("ABABABA"))
@@ -30,7 +30,7 @@ import Wire
     #expect(message == hex("0982a4416c676f00a3427566a700830811483020"))
   }
 
-  @Test func switchesCodeWidthWherePeersDo() throws {
+  @Test func `switches code width where peers do`() throws {
     let all = (0...254).map { UInt8($0) }
     let shorter = compress(Array(all.dropLast()))
     #expect(shorter.count == 288 && Array(shorter.suffix(6)) == hex("d3b78f5fbf80"))
@@ -44,7 +44,7 @@ import Wire
     (256, UInt32(0xBDA7_1F47), 290, UInt32(0xC34A_5177)), (1000, 0xCD46_636A, 1247, 0x7588_23FF),
     (10_000, 0x0802_77CD, 6329, 0xE113_EFA7),
   ])
-  func matchesTheLongVectors(count: Int, crc: UInt32, size: Int, compressedCRC: UInt32) throws {
+  func `matches the long vectors`(count: Int, crc: UInt32, size: Int, compressedCRC: UInt32) throws {
     let input = squares(count)
     #expect(CRC32.checksum(input.bytes) == crc)
     let output = compress(input)
@@ -53,7 +53,7 @@ import Wire
     #expect(try expand(output) == input)
   }
 
-  @Test func expandsRunsWithinTheDatagramLimit() throws {
+  @Test func `expands runs within the datagram limit`() throws {
     let zeros = [UInt8](repeating: 0, count: 60_000)
     var message: [UInt8] = []
     var encoder = LempelZivWelchEncoder()
@@ -66,13 +66,13 @@ import Wire
     #expect(out == zeros)
   }
 
-  @Test func stopsAZipBombAtTheLimit() {
+  @Test func `stops a zip bomb at the limit`() {
     let bomb = compress([UInt8](repeating: 0, count: 2 << 20))
     #expect(throws: WireError.tooLarge) { _ = try expand(bomb, limit: 1 << 20) }
     #expect(throws: Never.self) { _ = try expand(bomb, limit: 2 << 20) }
   }
 
-  @Test func rejectsDamagedInput() {
+  @Test func `rejects damaged input`() {
     let good = compress(squares(1000))
     #expect(throws: WireError.truncated) { _ = try expand(Array(good.dropLast(2))) }
     #expect(throws: WireError.truncated) { _ = try expand([]) }
@@ -88,7 +88,7 @@ import Wire
     }
   }
 
-  @Test func frozenTableDecodesInputWithoutClear() throws {
+  @Test func `a frozen table decodes input that has no clear code`() throws {
     // An encoder that never clears: a 9-bit clear code, then only literals. The table fills up and stays full.
     var bits: [Bool] = []
     func put(_ code: Int, _ width: Int) { for bit in 0..<width { bits.append(code >> bit & 1 == 1) } }

@@ -5,7 +5,7 @@ import Wire
 @Suite struct MemberlistMessageTests {
   let b = SocketAddress(IPAddress.v4(0x7F00_0001), port: 4648)
 
-  @Test func writesPingsAsPeersDo() throws {
+  @Test func `writes pings as peers do`() throws {
     let golden = hex(
       """
       0085a44e6f6465a8612e676c6f62616ca55365714e6f2aaa536f7572636541646472a47f000001aa536f757263654e6f6465a8622e676c
@@ -27,7 +27,7 @@ import Wire
     #expect(check5)
   }
 
-  @Test func readsTheMinimalPing() throws {
+  @Test func `reads the minimal ping`() throws {
     let golden = hex("82a44e6f6465a8612e676c6f62616ca55365714e6f2a")
     let ping = try PingMessage(golden.bytes)
     let check6 = ping.sequence == 42
@@ -38,7 +38,7 @@ import Wire
     #expect(check8)
   }
 
-  @Test func writesIndirectPingsAsPeersDo() throws {
+  @Test func `writes indirect pings as peers do`() throws {
     let golden = hex(
       """
       0188a44e61636bc3a44e6f6465a8632e676c6f62616ca4506f7274cd1228a55365714e6f2aaa536f7572636541646472a47f000001aa53
@@ -58,7 +58,7 @@ import Wire
     #expect(check11)
   }
 
-  @Test func writesAckAndNackAndError() throws {
+  @Test func `writes acks, nacks and errors`() throws {
     var out: [UInt8] = []
     AckMessage.encode(sequence: 42, payload: nil, into: &out)
     #expect(out == hex("0282a75061796c6f6164c0a55365714e6f2a"))
@@ -72,7 +72,7 @@ import Wire
     #expect(text == "boom")
   }
 
-  @Test func writesAccusations() throws {
+  @Test func `writes accusations`() throws {
     var out: [UInt8] = []
     AccusationMessage.encode(.suspect, incarnation: 3, node: utf8("c.global"), from: utf8("a.global"), into: &out)
     #expect(
@@ -86,7 +86,7 @@ import Wire
     #expect(check12)
   }
 
-  @Test func writesAliveForBothFamilies() throws {
+  @Test func `writes alive messages for both address families`() throws {
     var out: [UInt8] = []
     AliveMessage.encode(
       incarnation: 1, node: utf8("c.global"), address: b, metadata: hex("ff80"), versions: .nomad, into: &out)
@@ -114,7 +114,7 @@ import Wire
           """))
   }
 
-  @Test func writesPushPullParts() throws {
+  @Test func `writes push-pull parts`() throws {
     var out: [UInt8] = []
     PushPullHeader(nodes: 2, userStateBytes: 60, isJoin: true).encode(into: &out)
     #expect(out == hex("0683a44a6f696ec3a54e6f64657302ac5573657253746174654c656e3c"))
@@ -141,7 +141,7 @@ import Wire
     #expect(out == hex("0881aa557365724d73674c656e05"))
   }
 
-  @Test func rejectsImpossibleCounts() {
+  @Test func `rejects impossible counts`() {
     for text in [
       "82a54e6f646573ffac5573657253746174654c656e00", "82a54e6f64657300ac5573657253746174654c656ed3ffffffffffffffff",
       "81a54e6f646573ce00100001", "81ac5573657253746174654c656ece01400001",
@@ -154,7 +154,7 @@ import Wire
     }
   }
 
-  @Test func acceptsWhateverGoAccepts() throws {
+  @Test func `accepts whatever Go accepts`() throws {
     // Positional array, str8 and bin strings, unknown and duplicate keys, wide integers, nil.
     let positional = hex("932aa8612e676c6f62616ca47f000001")
     let ping = try PingMessage(positional.bytes)
@@ -171,7 +171,7 @@ import Wire
     #expect(throws: WireError.outOfRange) { _ = try NackMessage(negative.bytes) }
   }
 
-  @Test func splitsCompounds() throws {
+  @Test func `splits compound messages`() throws {
     let golden = hex(
       """
       07020017002b0082a44e6f6465a8612e676c6f62616ca55365714e6f2a0383a446726f6da8622e676c6f62616cab496e6361726e617469

@@ -3,7 +3,7 @@ import Testing
 import Wire
 
 @Suite struct SerfMessageTests {
-  @Test func writesIntents() throws {
+  @Test func `writes intents`() throws {
     var out: [UInt8] = []
     SerfIntent.encodeJoin(lamportTime: 2, node: utf8("a.global"), into: &out)
     #expect(out == hex("0182a54c54696d6502a44e6f6465a8612e676c6f62616c"))
@@ -15,7 +15,7 @@ import Wire
     #expect(check1)
   }
 
-  @Test func writesUserEvents() throws {
+  @Test func `writes user events`() throws {
     var out: [UInt8] = []
     SerfUserEvent.encode(lamportTime: 7, name: utf8("dep"), payload: utf8("x"), mayCoalesce: true, into: &out)
     #expect(out == hex("0384a24343c3a54c54696d6507a44e616d65a3646570a75061796c6f6164a178"))
@@ -24,7 +24,7 @@ import Wire
     #expect(check2)
   }
 
-  @Test func writesQueriesAndResponses() throws {
+  @Test func `writes queries and responses`() throws {
     let golden = hex(
       """
       048ba441646472a47f000001a746696c7465727391b40092a8612e676c6f62616ca8622e676c6f62616ca5466c61677301a24944ce0102
@@ -62,7 +62,7 @@ import Wire
       out == hex("0585a5466c61677301a446726f6da8622e676c6f62616ca24944ce01020304a54c54696d6509a75061796c6f6164c0"))
   }
 
-  @Test func rejectsEmptyFilters() throws {
+  @Test func `rejects empty filters`() throws {
     var out: [UInt8] = []
     SerfQuery.encode(
       lamportTime: 9, id: 1, source: SocketAddress(.loopback, port: 1), sourceNode: [], filters: [[]], flags: 0,
@@ -72,7 +72,7 @@ import Wire
     }
   }
 
-  @Test func writesKeyMessages() throws {
+  @Test func `writes key messages`() throws {
     let key = (0..<16).map { UInt8($0) }
     var out: [UInt8] = []
     SerfKeyRequest.encode(key: key, into: &out)
@@ -94,7 +94,7 @@ import Wire
     #expect(decodedResponse == response)
   }
 
-  @Test func writesRelays() throws {
+  @Test func `writes relays`() throws {
     let inner = hex("0585a5466c61677301a446726f6da8622e676c6f62616ca24944ce01020304a54c54696d6509a75061796c6f6164c0")
     var out: [UInt8] = []
     SerfRelay.encodeHeader(
@@ -114,7 +114,7 @@ import Wire
     #expect(same)
   }
 
-  @Test func readsAndWritesState() throws {
+  @Test func `reads and writes state`() throws {
     let golden = hex(
       """
       0286aa4576656e744c54696d6503a64576656e747394c0c082a64576656e74739282a44e616d65a3646570a75061796c6f6164a17882a4
@@ -156,7 +156,7 @@ import Wire
     #expect(text == ["event 2 dep x", "left b.global", "status a.global 2"])
   }
 
-  @Test func readsTagsOfEveryKind() {
+  @Test func `reads tags of every kind`() {
     #expect(SerfTags(["role": "nomad"]).metadata == hex("ff81a4726f6c65a56e6f6d6164"))
     #expect(SerfTags([:]).metadata == hex("ff80"))
     let tags = SerfTags(metadata: hex("ff82a162a132a161a131").bytes)

@@ -56,7 +56,7 @@ import Wire
     #expect(unpackFailure("02") { r throws(WireError) in try r.readBool() }.error == .typeMismatch)
   }
 
-  @Test func `floats of both widths`() throws {
+  @Test func `floats of both widths are accepted`() throws {
     #expect(try unpacked("ca3fc00000") { r throws(WireError) in try r.readDouble() } == 1.5)
     #expect(try unpacked("cb3ff8000000000000") { r throws(WireError) in try r.readDouble() } == 1.5)
     #expect(try unpacked("fe") { r throws(WireError) in try r.readDouble() } == -2)
@@ -89,7 +89,7 @@ import Wire
     "d8ff00000000000000000000000000000000", "c70101ff", "c8000101ff", "c90000000101ff", "80", "8100a161", "de000101c0",
     "df0000000101c0", "90", "920190", "dc00029190c0", "dd0000000101", "82a16181a16291c0a16301",
   ])
-  func `skip and scanner pass exactly one value, whole or in parts`(text: String) throws {
+  func `skip and the scanner consume exactly one value, whole or in parts`(text: String) throws {
     let value = packedBytes(text)
     let bytes = value + [0xC1, 0xC1]
     var reader = MessagePackReader(bytes.bytes)
@@ -142,7 +142,7 @@ import Wire
     return nil
   }
 
-  @Test func `kinds`() throws {
+  @Test func `the kind of a value is recognised`() throws {
     let expected: [(String, MessagePackKind)] = [
       ("00", .integer), ("e0", .integer), ("cf", .integer), ("d3", .integer), ("80", .map), ("df", .map),
       ("90", .array),

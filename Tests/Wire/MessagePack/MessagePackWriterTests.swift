@@ -44,7 +44,7 @@ import Wire
     #expect(packedText { $0.pack(["a", "b"] as [String]?) } == "92a161a162")
   }
 
-  @Test func `bools and floats`() {
+  @Test func `bools and floats are encoded`() {
     #expect(packedText { $0.pack(true) } == "c3")
     #expect(packedText { $0.pack(false) } == "c2")
     #expect(packedText { $0.packNil() } == "c0")
@@ -56,7 +56,7 @@ import Wire
     (0, "80", "90"), (15, "8f", "9f"), (16, "de0010", "dc0010"), (28, "de001c", "dc001c"),
     (65_535, "deffff", "dcffff"), (65_536, "df00010000", "dd00010000"),
   ])
-  func `container headers`(count: Int, map: String, array: String) {
+  func `container headers are encoded`(count: Int, map: String, array: String) {
     #expect(packedText { $0.packMapHeader(count) } == map)
     #expect(packedText { $0.packArrayHeader(count) } == array)
   }

@@ -19,7 +19,7 @@ import Wire
     af5250434d616a6f7256657273696f6e01af5250434d696e6f7256657273696f6e01
     """)
 
-  @Test func replyToARegistrationIsByteExact() throws {
+  @Test func `the reply to a registration is byte-exact`() throws {
     var reply = NodeUpdateResponse()
     reply.heartbeatTTL = Interval(nanoseconds: 0x3_8825_879C)
     reply.index = 8
@@ -34,7 +34,7 @@ import Wire
     #expect(try NodeUpdateResponse(&reader) == reply)
   }
 
-  @Test func everyPrefixOfAReplyIsRejected() {
+  @Test func `every prefix of a reply is rejected`() {
     for count in 0..<Self.registerReply.count {
       let part = Array(Self.registerReply.prefix(count))
       var reader = MessagePackReader(part.bytes)
@@ -43,7 +43,7 @@ import Wire
     }
   }
 
-  @Test func heartbeatIsByteExact() {
+  @Test func `a heartbeat is byte-exact`() {
     var out: [UInt8] = []
     ClientRequest.encodeUpdateStatus(nodeID: "n", status: "ready", WriteRequest(region: "global"), into: &out)
     #expect(
@@ -55,7 +55,7 @@ import Wire
           """))
   }
 
-  @Test func registrationIsByteExact() {
+  @Test func `a registration is byte-exact`() {
     var node = NodeDescription(
       id: "11111111-2222-3333-4444-555555555555", secretID: "66666666-7777-8888-9999-000000000000", name: "n1",
       datacenter: "dc1", httpAddress: "127.0.0.1:4646")
@@ -99,7 +99,7 @@ import Wire
           """))
   }
 
-  @Test func pushOfTheServerListRoundTrips() throws {
+  @Test func `a server list push survives a round trip`() throws {
     let push = ServersChanged(
       servers: [ServerInfo(rpcAdvertiseAddress: "[::1]:4647", datacenter: "dc2")], leaderRPCAddress: "x", index: 9)
     var out: [UInt8] = []
@@ -112,7 +112,7 @@ import Wire
     ("127.0.0.1:1", "127.0.0.1:1"), ("127.0.0.1", "127.0.0.1:4647"), ("::1", "[::1]:4647"), ("[::1]", "[::1]:4647"),
     ("[::1]:7", "[::1]:7"), ("host:4647", nil), ("", nil),
   ])
-  func serverAddressesGetTheDefaultPort(_ text: String, _ expected: String?) {
+  func `server addresses get the default port`(_ text: String, _ expected: String?) {
     let server = ServerInfo(rpcAdvertiseAddress: text, datacenter: "")
     #expect(server.socketAddress?.description == expected)
   }

@@ -12,23 +12,24 @@ import Wire
     try unpacked(hex) { (reader) throws(WireError) in try StreamPiece(&reader) }
   }
 
-  @Test func aPieceWithBytes() throws {
+  @Test func `a piece can carry bytes`() throws {
     #expect(try decode(Self.payload) == StreamPiece(payload: Array("{}".utf8)))
     #expect(packedText { StreamPiece(payload: Array("{}".utf8)).encode(into: &$0) } == Self.payload)
   }
 
-  @Test func aPieceWithAnError() throws {
+  @Test func `a piece can carry an error`() throws {
     let piece = StreamPiece(error: .init(text: "Unknown log level", code: 400))
     #expect(try decode(Self.failure) == piece)
     #expect(try decode(packedText { piece.encode(into: &$0) }) == piece)
   }
 
-  @Test func aKeepaliveIsEmpty() throws {
+  @Test func `a keepalive is empty`() throws {
     #expect(try decode("82a54572726f72c0a75061796c6f6164c0") == StreamPiece(payload: []))
     #expect(packedText { StreamPiece(payload: []).encode(into: &$0) } == "82a54572726f72c0a75061796c6f6164c0")
   }
 
-  @Test(arguments: [0, 1, 32 << 10, (32 << 10) + 1, 100_000]) func aWholeInputEndsWithTheMark(count: Int) throws {
+  @Test(arguments: [0, 1, 32 << 10, (32 << 10) + 1, 100_000])
+  func `a complete input ends with the EOF marker`(count: Int) throws {
     let bytes = (0..<count).map { UInt8(truncatingIfNeeded: $0) }
     var out: [UInt8] = []
     StreamPiece.encode(whole: bytes, into: &out)
@@ -45,7 +46,7 @@ import Wire
   }
 
   /// As sent by a Go agent.
-  @Test func monitorRequest() throws {
+  @Test func `a monitor request survives a round trip`() throws {
     let hex =
       "8faa416c6c6f775374616c65c2a941757468546f6b656ea0a9466f72776172646564c2a74c6f674a534f4ec2a84c6f674c6576656c"
       + "a4696e666fac4d6178517565727954696d6500ad4d696e5175657279496e64657800a94e616d657370616365a0a94e657874546f"
@@ -61,13 +62,13 @@ import Wire
   }
 
   @Test(arguments: [("", LogLevel.info), ("TRACE", .trace), ("warn", .warn), ("err", .error), ("bogus", nil)])
-  func levels(name: String, level: LogLevel?) {
+  func `log levels are parsed`(name: String, level: LogLevel?) {
     var request = MonitorRequest()
     request.logLevel = name
     #expect(request.level == level)
   }
 
-  @Test func theAnswerToASnapshotCarriesTheChecksumOrTheError() throws {
+  @Test func `the answer to a snapshot carries the checksum or the error`() throws {
     var reply = SnapshotReply()
     reply.checksum = "sha-256=abc"
     reply.meta = QueryMeta(index: 7, knownLeader: true)
@@ -79,7 +80,7 @@ import Wire
     }
   }
 
-  @Test func everyTruncationIsTruncated() {
+  @Test func `every prefix is reported as truncated`() {
     for hex in [Self.payload, Self.failure] {
       for count in stride(from: 0, to: hex.count - 2, by: 2) {
         #expect(throws: WireError.truncated) { try decode(String(hex.prefix(count))) }

@@ -17,7 +17,7 @@ import Wire
       YamuxHeader(.data, flags: [.synchronize, .acknowledge, .finish, .reset], stream: 1 << 31)
     ),
   ])
-  func `yamux headers`(text: String, header: YamuxHeader) throws {
+  func `yamux headers match their bytes`(text: String, header: YamuxHeader) throws {
     let bytes = packedBytes(text)
     #expect(try YamuxHeader(bytes.bytes) == header)
     #expect(packedText { header.encode(into: &$0) } == text)
@@ -34,7 +34,7 @@ import Wire
 
   // MARK: Headers
 
-  @Test func `request and response headers`() throws {
+  @Test func `request and response headers match their bytes`() throws {
     let request = "82a353657101ad536572766963654d6574686f64ab5374617475732e50696e67"
     #expect(packedText { RPCRequestHeader.encode(method: "Status.Ping", sequence: 1, into: &$0) } == request)
     let header = try unpacked(request) { r throws(WireError) in try RPCRequestHeader(&r) }
@@ -67,7 +67,7 @@ import Wire
     #expect(unpackFailure("9100") { r throws(WireError) in _ = try RPCRequestHeader(&r) }.error == .typeMismatch)
   }
 
-  @Test func `streaming headers`() throws {
+  @Test func `streaming headers match their bytes`() throws {
     #expect(
       packedText { StreamingHeader.encode(method: "Agent.Monitor", into: &$0) }
         == "81a64d6574686f64ad4167656e742e4d6f6e69746f72")
@@ -102,7 +102,7 @@ import Wire
     + "ad4d696e5175657279496e64657800a94e616d657370616365a0a94e657874546f6b656ea0a75065725061676500"
     + "a6507265666978a0a6526567696f6ea6676c6f62616c"
 
-  @Test func `query options`() throws {
+  @Test func `query options match their bytes`() throws {
     let options = QueryOptions(region: "global", allowStale: true)
     #expect(packedText { options.encode(into: &$0) } == Self.generic)
     #expect(try unpacked(Self.generic) { r throws(WireError) in try QueryOptions(&r) } == options)
@@ -122,7 +122,7 @@ import Wire
     #expect(try unpacked(text) { r throws(WireError) in try QueryOptions(&r) } == full)
   }
 
-  @Test func `write requests in any key order, among unknown fields`() throws {
+  @Test func `write requests are read in any key order, among unknown fields`() throws {
     let sorted =
       "88a941757468546f6b656ea0a9466f72776172646564c2a94e616d657370616365a0a94e6f64654576656e74c0a64e6f64654944a16e"
       + "a6526567696f6ea6676c6f62616ca6537461747573a57265616479a955706461746564417400"
@@ -142,7 +142,7 @@ import Wire
     #expect(try unpacked("c0") { r throws(WireError) in try WriteRequest(&r) } == WriteRequest())
   }
 
-  @Test func `reply fields`() throws {
+  @Test func `reply fields match their bytes`() throws {
     let query = QueryMeta(index: 7, knownLeader: true)
     let text = "83a5496e64657807ab4b6e6f776e4c6561646572c3ab4c617374436f6e7461637400"
     #expect(packedText { query.encode(into: &$0) } == text)
@@ -176,7 +176,7 @@ import Wire
       try packedText { try MessagePackPatch.forwarded.apply(to: fifteen.bytes, into: &$0) }.hasPrefix("de001000c001c0"))
   }
 
-  @Test func `several fields at once, the last setting wins`() throws {
+  @Test func `a patch sets several fields, and the last setting wins`() throws {
     var patch = MessagePackPatch()
     patch.set("A") { $0.pack("old") }
     patch.set("B") { $0.packNil() }
@@ -195,7 +195,7 @@ import Wire
 
   // MARK: Times
 
-  @Test func `times`() throws {
+  @Test func `times match their bytes`() throws {
     let time = GoTime(seconds: 0xE_D86F_AD70, nanoseconds: 0x075B_CD15)
     let text = "af010000000ed86fad70075bcd15ffff"
     #expect(packedText { $0.pack(time) } == text)

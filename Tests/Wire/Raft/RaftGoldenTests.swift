@@ -85,7 +85,7 @@ import Testing
     ),
   ]
 
-  @Test(arguments: requests.indices) func requestsMatchTheirBytesInBothDirections(_ index: Int) throws {
+  @Test(arguments: requests.indices) func `requests match their bytes in both directions`(_ index: Int) throws {
     let (hex, request) = Self.requests[index]
     let bytes = raftBytes(hex)
     var decoder = RaftRequestDecoder()
@@ -154,7 +154,7 @@ import Testing
     ),
   ]
 
-  @Test(arguments: replies.indices) func repliesMatchTheirBytesInBothDirections(_ index: Int) throws {
+  @Test(arguments: replies.indices) func `replies match their bytes in both directions`(_ index: Int) throws {
     let (hex, kind, reply) = Self.replies[index]
     let bytes = raftBytes(hex)
     var decoder = RaftReplyDecoder()
@@ -166,13 +166,13 @@ import Testing
     #expect(out == bytes)
   }
 
-  @Test func aNilIdentityInANewerReplyCountsAsAbsent() throws {
+  @Test func `a nil identity in a newer reply counts as absent`() throws {
     var decoder = RaftReplyDecoder()
     decoder.append(raftBytes("a0 83a441646472c0a24944c0af50726f746f636f6c56657273696f6e00").bytes)
     #expect(try decoder.next(to: .timeoutNow) == RaftReply(.timeoutNow(TimeoutNowResponse())))
   }
 
-  @Test func configurationMatchesItsBytes() throws {
+  @Test func `a configuration matches its bytes`() throws {
     let bytes = raftBytes(
       "81a75365727665727391 83a741646472657373af3132372e302e382e313a3235303031 a24944a26e31 a8537566667261676500")
     let configuration = try RaftConfiguration(decoding: bytes.bytes)
@@ -180,7 +180,7 @@ import Testing
     #expect(configuration.encoded == bytes)
   }
 
-  @Test func legacyPeersMatchTheirBytes() throws {
+  @Test func `legacy peers match their bytes`() throws {
     let bytes = raftBytes("92af3132372e302e382e313a3235303031af3132372e302e382e323a3235303032")
     let configuration = try RaftConfiguration(of: LogEntry(index: 1, term: 1, kind: .removePeer, data: bytes))
     #expect(configuration.servers.map(\.id) == ["127.0.8.1:25001", "127.0.8.2:25002"])
@@ -188,7 +188,7 @@ import Testing
     #expect(configuration.encodedPeers == bytes)
   }
 
-  @Test func snapshotHeaderHasTheRecordedKeysAndTheStateFollows() throws {
+  @Test func `a snapshot header has the recorded keys and is followed by the state`() throws {
     let servers = (1...3).map { RaftServer(id: "id-\($0)", address: "127.0.7.\($0):14647") }
     let request = InstallSnapshotRequest(
       header: Self.old, term: 2, leader: "127.0.7.1:14647", lastIndex: 9, lastTerm: 2,
@@ -214,7 +214,7 @@ import Testing
     arguments: [
       "a8212106706b02e16c", "af010000000ee294d8a918a0d9ff0000", "a400000000", "ac000000000000000000000000", "c0",
       "d60012345678",
-    ]) func appendedAtOfNewerLeadersIsSkippedInEveryForm(_ time: String) throws
+    ]) func `AppendedAt from newer leaders is skipped in every form`(_ time: String) throws
   {
     let bytes = raftBytes(
       "00 82a7456e74726965739186aa417070656e6465644174 \(time)"

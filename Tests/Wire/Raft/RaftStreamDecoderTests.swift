@@ -18,7 +18,7 @@ import Testing
     return (bytes, requests)
   }
 
-  @Test(arguments: [1, 2, 3, 7, 64, 1000, 100_000]) func anyChunkingGivesTheSameRequests(_ size: Int) throws {
+  @Test(arguments: [1, 2, 3, 7, 64, 1000, 100_000]) func `any chunking produces the same requests`(_ size: Int) throws {
     let (bytes, expected) = stream()
     var decoder = RaftRequestDecoder()
     var requests: [RaftRequest] = []
@@ -33,7 +33,7 @@ import Testing
     #expect(decoder.bufferedBytes == 0)
   }
 
-  @Test(arguments: [1, 5, 1000]) func anyChunkingGivesTheSameReplies(_ size: Int) throws {
+  @Test(arguments: [1, 5, 1000]) func `any chunking produces the same replies`(_ size: Int) throws {
     var bytes: [UInt8] = []
     for item in RaftGoldenTests.replies { item.reply.encode(into: &bytes) }
     var decoder = RaftReplyDecoder()
@@ -54,7 +54,7 @@ import Testing
 
   /// Each entry takes one byte on the wire and far more in memory.
   @Test(arguments: [(1, [UInt8(0xC0)]), (4097, [0x81, 0xA5, 0x49, 0x6E, 0x64, 0x65, 0x78, 0x01])])
-  func emptyAndTooManyEntriesAreRejected(_ count: Int, _ entry: [UInt8]) {
+  func `empty entries and too many entries are rejected`(_ count: Int, _ entry: [UInt8]) {
     var bytes: [UInt8] = [0]
     bytes.packMapHeader(1)
     bytes.pack("Entries")
@@ -65,32 +65,32 @@ import Testing
     #expect(throws: WireError.self) { try decoder.next() }
   }
 
-  @Test func anUnknownKindIsRejected() {
+  @Test func `an unknown kind is rejected`() {
     var decoder = RaftRequestDecoder()
     decoder.append(raftBytes("05").bytes)
     #expect(throws: WireError.malformed) { try decoder.next() }
   }
 
-  @Test func anEntryAboveTheLimitIsRejectedBeforeItArrives() {
+  @Test func `an entry above the limit is rejected before it arrives`() {
     var decoder = RaftRequestDecoder()
     decoder.append(raftBytes("00 81 a7456e7472696573 91 81 a444617461 db7fffffff").bytes)
     #expect(throws: WireError.tooLarge) { try decoder.next() }
   }
 
   /// Every announced value takes at least one byte, so the size limit applies before any memory is reserved.
-  @Test func aHugeCountIsRejectedAtOnce() {
+  @Test func `a huge count is rejected immediately`() {
     var decoder = RaftRequestDecoder()
     decoder.append(raftBytes("00 81 a7456e7472696573 ddffffffff c0").bytes)
     #expect(throws: WireError.tooLarge) { try decoder.next() }
   }
 
-  @Test func nestingIsBounded() {
+  @Test func `nesting is bounded`() {
     var decoder = RaftRequestDecoder()
     decoder.append(raftBytes("00 81 a161" + String(repeating: "91", count: 100) + "c0").bytes)
     #expect(throws: WireError.tooDeep) { try decoder.next() }
   }
 
-  @Test func aSnapshotAboveTheLimitIsConsumedAndNotKept() throws {
+  @Test func `a snapshot above the limit is consumed and not kept`() throws {
     let (bytes, expected) = stream()
     var decoder = RaftRequestDecoder(maximumSnapshotBytes: 999)
     decoder.append(bytes.bytes)
@@ -102,20 +102,20 @@ import Testing
     #expect(snapshot.state.isEmpty && snapshot.size == 1000)
   }
 
-  @Test func aNegativeSnapshotSizeIsRejected() {
+  @Test func `a negative snapshot size is rejected`() {
     var decoder = RaftRequestDecoder()
     decoder.append(raftBytes("02 81 a453697a65 ff").bytes)
     #expect(throws: WireError.outOfRange) { try decoder.next() }
   }
 
-  @Test func anEndlessReplyIsRejected() {
+  @Test func `an endless reply is rejected`() {
     var decoder = RaftReplyDecoder()
     decoder.append(raftBytes("db00ffffff").bytes)
     #expect(throws: WireError.tooLarge) { try decoder.next(to: .appendEntries) }
   }
 
   /// Random damage must never trap; decoding must end with an error, a request, or a wait for more bytes.
-  @Test func damagedStreamsNeverTrap() {
+  @Test func `damaged streams never trap`() {
     let (bytes, _) = stream()
     var random = RandomSource(seed: 7)
     for _ in 0..<3000 {

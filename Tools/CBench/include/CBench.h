@@ -21,7 +21,9 @@ typedef struct {
 /// The baseline: libuv's own UDP, echoing every datagram. Returns only on failure, with libuv's code.
 int cbench_echo(const char *host, uint16_t port);
 
-/// Keeps `outstanding` memberlist pings (at most 256) in flight to `host` for `seconds`. Returns 0 or a negative errno.
-int cbench_ping(const char *host, uint16_t port, unsigned outstanding, double seconds, cbench_result *result);
+/// Keeps `outstanding` memberlist pings (at most 256) in flight to `host` for `seconds`, and sleeps for `pause`
+/// nanoseconds before it sends more. Returns 0 or a negative errno.
+int cbench_ping(const char *host, uint16_t port, unsigned outstanding, double seconds, uint64_t pause,
+                cbench_result *result);
 
 #endif

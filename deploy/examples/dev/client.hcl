@@ -11,7 +11,7 @@ client {
   node_class = "lab"
 }
 
-# Plain processes can do whatever the agent may, so they are off unless the operator turns them on.
+# Plain processes can do anything the agent can, so they are off unless the operator turns them on.
 plugin "raw_exec" {
   config {
     enabled = true

@@ -1,4 +1,4 @@
-# Server 2 of three on one machine, each on a loopback address of its own.
+# The second of three servers on one machine, each with its own loopback address.
 # Start: nomadd --config deploy/examples/dev/server2.hcl
 
 name      = "server2"

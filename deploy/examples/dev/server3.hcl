@@ -1,4 +1,4 @@
-# Server 3 of three on one machine, each on a loopback address of its own.
+# The third of three servers on one machine, each with its own loopback address.
 # Start: nomadd --config deploy/examples/dev/server3.hcl
 
 name      = "server3"

@@ -14,7 +14,7 @@ from .node import differences
 
 
 def run(node, allocation, text):
-    """Returns the exit code, the output and the errors."""
+    """Returns the exit code, stdout and stderr."""
     command, typed, sizes = re.fullmatch(r"(.*?)(?: +\(stdin '(.*)'\)|, terminal (.*))?", text).groups()
     words = shlex.split(command if " A " in command else command + " A")
     words = [os.path.dirname(node.machine.program[0]) + "/nomad"] + [{"A": allocation["ID"]}.get(w, w) for w in words]

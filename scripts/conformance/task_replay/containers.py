@@ -62,7 +62,7 @@ def flatten(value, path=""):
 
 
 def summary(requests, has_cores):
-    """Of the first pull and the first container, from triples of path, headers and body."""
+    """Describes the first pull and the first container, from (path, headers, body) triples."""
     found = {}
     for path, headers, body in requests:
         query = dict(urllib.parse.parse_qsl(path.partition("?")[2]))

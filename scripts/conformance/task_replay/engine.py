@@ -1,4 +1,4 @@
-"""A stand-in on the engine's socket: it records requests, and answers them or passes them on."""
+"""A stand-in on the engine's socket: it records requests, and answers them or forwards them."""
 import base64
 import contextlib
 import json
@@ -38,7 +38,7 @@ class Request:
 
 
 class Engine:
-    """`answer` gets each request. It returns a status and a text, or None for the real engine's answer."""
+    """`answer` gets each request. It returns a status and a body, or None to use the real engine's response."""
 
     def __init__(self, path):
         self.path, self.requests, self.is_up = path, [], True

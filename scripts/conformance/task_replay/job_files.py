@@ -1,6 +1,6 @@
 """The Docker tasks of the public job files. A file agrees if all of them start on the real engine.
 
-Their images and hosts are not to be had. So each runs `sleep` once, without constraints, volumes, artifacts, devices
+Their images and hosts are not available. So each runs `sleep` once, without constraints, volumes, artifacts, devices
 and privileges. Variables, and a stand-in for Consul, have the data that templates.jsonl gives for these files.
 """
 import base64

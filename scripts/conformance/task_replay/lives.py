@@ -103,7 +103,7 @@ class Life:
         return step["status"], "" if step["status"] < 400 else (texts + ["EOF"])[0]
 
     def events(self):
-        """A task keeps only its last ten, so they are collected."""
+        """A task keeps only its last ten events, so they are accumulated here."""
         if self.job and self.node.process.poll() is None:
             self.allocation = self.node.allocation(self.job)
             self.seen |= {(each["Task"], each["Time"], each["Type"], each["Text"]): each
@@ -120,7 +120,7 @@ class Life:
             if step.get("event") not in (None, "Alloc Unhealthy"):
                 wanted.append((step.get("task", ""), step["event"], step["text"]))
             if "do" in step:
-                # Once the two lives have parted, there is nothing to wait for.
+                # Once the two runs have diverged, there is nothing to wait for.
                 limit = patience if self.node.engine.is_up else 1
                 if not await_quietly(lambda: len(self.events()) >= len(wanted), limit):
                     patience = 2
@@ -204,7 +204,7 @@ def story(events):
 
 
 def stops(lines):
-    """Nomad also stops containers that have ended, with t=0."""
+    """Nomad also stops containers that have exited, with t=0."""
     return sorted({line.split("/")[-1] for line in lines if re.search(r"/stop\?t=[1-9]|/kill", line)})
 
 

@@ -25,7 +25,7 @@ def differences(what, recorded, ours):
 
 
 def await_quietly(condition, seconds=30, pause=0.2):
-    """What does not happen shows in the comparison."""
+    """A timeout shows up in the comparison."""
     with contextlib.suppress(Failure):
         return wait("", condition, seconds, pause)
 
@@ -101,7 +101,7 @@ class Node(Agent):
         return self.neutral(allocation, path.read_text()) if path.exists() else ""
 
     def neutral(self, allocation, text):
-        """Puts in the corpus's stand-ins for what changes."""
+        """Replaces values that vary with the corpus's placeholders."""
         for ours, word in [(self.directory(allocation), "ALLOC_DIR"), (allocation["ID"], "ALLOC"),
                            (allocation["ID"][:8], "ALLOC8"), (self.id, "NODE"), (self.host, "127.0.0.1"),
                            (self.volume, "HOST_VOLUME"), ("a" * 64, "DIGEST")]:

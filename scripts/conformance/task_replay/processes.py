@@ -1,7 +1,7 @@
 """exec.jsonl, with busybox as /bin/sh like the recording.
 
 Compared: both streams of output, the event that ends the task, and the user, capabilities, namespaces and limits of its
-process. Free: sizes, dates and link counts of files, the host's name, disk and resource limits, and process numbers.
+process. Ignored: sizes, dates and link counts of files, the host's name, disk and resource limits, and PIDs.
 """
 import os
 import pathlib
@@ -39,7 +39,7 @@ class Player:
         node = self.node
         job = node.run(node.parse(case["job"])["Job"])
         try:
-            # A recorded process was running, and ended only because the job was stopped.
+            # A recorded process was running, and exited only because the job was stopped.
             runs = "process" in case or "process_differs" in case
             states = ["failed", "complete"] + ["running"] * runs
             wait("the task", lambda: node.allocation(job).get("ClientStatus") in states)

@@ -4,11 +4,11 @@ import State
 import Wire
 import Workload
 
-/// The native service catalog. The writes check a request and return its log message.
+/// The native service catalog. Write methods validate a request and return its log message.
 struct DiscoveryService {
   private static let maximumPerAllocation = 1024
 
-  let query: Query
+  let query: CatalogQuery
 
   /// The names of the services in each namespace, with the tags of all their instances.
   func list() throws -> FieldMap {
@@ -93,7 +93,7 @@ struct DiscoveryService {
       guard query.state.services(of: allocation.id).count + accepted.count < Self.maximumPerAllocation else {
         throw RequestError.invalid("an allocation can register at most \(Self.maximumPerAllocation) services")
       }
-      // The end of an allocation removes its services; a late request must not bring them back.
+      // A terminal allocation's services are removed; a late request must not bring them back.
       if !allocation.clientStatus.hasEnded { accepted.append(fields) }
     }
     return FieldMap("Services", maps: accepted)
@@ -101,7 +101,7 @@ struct DiscoveryService {
 
   func delete() throws -> FieldMap {
     let key = ScopedName(try query.fields.text("ID"), in: query.namespace)
-    // Clients stop retrying when they read this text.
+    // Clients stop retrying on this exact message.
     guard query.state.service(key) != nil else { throw RequestError.refused("service registration not found") }
     return FieldMap(texts: ["ID": key.name, "Namespace": key.namespace])
   }

@@ -20,7 +20,7 @@ struct NamespaceCapabilities {
     return fields
   }
 
-  func objections(to job: JSONObject, in namespace: String) -> [String] {
+  func violations(to job: JSONObject, in namespace: String) -> [String] {
     func used(_ block: String, _ field: String) -> [String] {
       let blocks: [JSONValue] = (job["TaskGroups"]?.array ?? []).flatMap { $0[block]?.array ?? [] }
       return blocks.map { $0[field]?.string ?? "" }

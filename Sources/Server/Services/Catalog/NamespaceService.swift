@@ -4,11 +4,11 @@ import State
 import Wire
 import Workload
 
-/// Namespaces. The writes check a request and return its log message.
+/// Namespaces. Write methods validate a request and return its log message.
 struct NamespaceService {
-  let query: Query
+  let query: CatalogQuery
 
-  /// Nomad has no pages here, so its callers never ask for a second one.
+  /// Nomad does not paginate this list, so callers never request a second page.
   func list() throws -> FieldMap {
     let all = query.state.namespaces.filter { $0.key.hasPrefix(query.options.prefix) }
     return FieldMap("Namespaces", maps: try Listing.named.filter(all, query.options).map(\.fields))

@@ -3,9 +3,9 @@ import State
 import Wire
 import Workload
 
-/// Node pools. The writes check a request and return its log message.
+/// Node pools. Write methods validate a request and return its log message.
 struct NodePoolService {
-  let query: Query
+  let query: CatalogQuery
 
   func list() throws -> FieldMap {
     let pools = query.state.nodePools.filter { $0.key.hasPrefix(query.options.prefix) }

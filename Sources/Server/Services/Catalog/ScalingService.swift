@@ -5,9 +5,10 @@ import State
 import Wire
 import Workload
 
-/// What autoscalers read. Policies have no table of their own: listing them decodes every job of the namespace.
+/// Read endpoints for autoscalers. Policies have no table of their own: listing them decodes every job of the
+/// namespace.
 struct ScalingService {
-  let query: Query
+  let query: CatalogQuery
 
   func status() throws -> FieldMap {
     let key = try query.jobKey()

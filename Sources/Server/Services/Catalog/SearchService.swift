@@ -7,12 +7,12 @@ import Workload
 /// The `search` block of a server.
 public struct FuzzySearchSettings: Sendable {
   public var isEnabled = true
-  /// In each context.
+  /// Per context.
   public var resultsMax = 20
   public var lengthMin = 2
 }
 
-/// Finds objects by the start of their ID or by a part of their name. Scans each table that it is asked about.
+/// Finds objects by ID prefix or name substring. Scans each requested table.
 struct SearchService {
   private static let maximumMatches = 20
 
@@ -54,7 +54,7 @@ struct SearchService {
     }
   }
 
-  let query: Query
+  let query: CatalogQuery
 
   func byPrefix() throws -> FieldMap {
     var (matches, truncations) = (FieldMap(), FieldMap())
@@ -70,7 +70,7 @@ struct SearchService {
     return reply(matches, truncations)
   }
 
-  func fuzzily(_ settings: FuzzySearchSettings) throws -> FieldMap {
+  func fuzzy(_ settings: FuzzySearchSettings) throws -> FieldMap {
     guard settings.isEnabled else { throw RequestError.refused("fuzzy search is not enabled") }
     let text = try query.fields.text("Text").lowercased()
     guard text.utf8.count >= settings.lengthMin else {
@@ -95,7 +95,7 @@ struct SearchService {
           consider(kind, id, [])
         }
       }
-      if context == .jobs { try forEachPartOfJobs(consider) }
+      if context == .jobs { try forEachJobComponent(consider) }
     }
     for (kind, all) in found {
       let best = all.sorted { ($0.position, $0.name) < ($1.position, $1.name) }.prefix(settings.resultsMax)
@@ -140,12 +140,12 @@ struct SearchService {
     case .scalingPolicy:
       let policies = try ScalingService(query: query).policies { query.covers($0.namespace) }
       for policy in policies { body(try policy.text("ID"), "", nil) }
-    // `contexts` has made sure that the region has none.
+    // `contexts` has verified that the region has none.
     case .plugins, .volumes, .hostVolumes: break
     }
   }
 
-  private func forEachPartOfJobs(_ body: (_ kind: String, _ name: String, _ scope: [String]) -> Void) throws {
+  private func forEachJobComponent(_ body: (_ kind: String, _ name: String, _ scope: [String]) -> Void) throws {
     /// Reports a group or task and its services, and returns the scope of what is inside it.
     func visit(_ kind: String, _ part: JSONValue, _ scope: [String]) -> [String] {
       let name = part["Name"]?.string ?? ""

@@ -17,7 +17,7 @@ enum CatalogRead {
     case .namespaces, .namespace, .nodePools, .nodePool: []
     case .services, .service, .jobServices, .allocationServices, .scaleStatus, .scalingPolicies, .scalingPolicy:
       .allocations
-    // Where there may be tokens, only a server that checks them may hand out secrets.
+    // If ACLs may be enabled, only a server that enforces them may return secrets.
     case .variables, .variable, .rootKey: [.variables, .other]
     case .identity: .other
     case .rootKeys, .publicKeys, .issuer: .variables
@@ -58,8 +58,8 @@ extension ServerCore {
     return (.catalog(table), ownIndex(endpoint, request) ?? state.index(ofCatalog: table))
   }
 
-  /// A record that exists is read with its own index. Callers use it for check-and-set, and their blocking queries
-  /// sleep through the changes of its neighbors.
+  /// An existing record is returned with its own index. Callers use it for check-and-set, and their blocking queries
+  /// ignore changes to other records.
   private func ownIndex(_ endpoint: CatalogRead, _ request: borrowing Request) -> UInt64? {
     let namespace = request.options.namespace.isEmpty ? "default" : request.options.namespace
     let record: FieldMap? =
@@ -74,7 +74,7 @@ extension ServerCore {
 
   func pack(catalog endpoint: CatalogRead, _ request: borrowing Request, into out: inout [UInt8]) throws(RequestError) {
     let reply: FieldMap
-    do { reply = try read(endpoint, try Query(request, replica.state)) } catch { throw RequestError(error) }
+    do { reply = try read(endpoint, try CatalogQuery(request, replica.state)) } catch { throw RequestError(error) }
     var meta = queryMeta
     meta.index = watch(catalog: endpoint, request).index
     out.packMapHeader(reply.names.count + meta.fieldCount)
@@ -82,7 +82,7 @@ extension ServerCore {
     meta.encodeFields(into: &out)
   }
 
-  private func read(_ endpoint: CatalogRead, _ query: Query) throws -> FieldMap {
+  private func read(_ endpoint: CatalogRead, _ query: CatalogQuery) throws -> FieldMap {
     switch endpoint {
     case .namespaces: try NamespaceService(query: query).list()
     case .namespace: FieldMap("Namespace", map: query.state.namespace(try query.fields.text("Name"))?.fields)
@@ -104,18 +104,18 @@ extension ServerCore {
     case .scalingPolicies: try ScalingService(query: query).list()
     case .scalingPolicy: try ScalingService(query: query).policy()
     case .prefixSearch: try SearchService(query: query).byPrefix()
-    case .fuzzySearch: try SearchService(query: query).fuzzily(configuration.search)
+    case .fuzzySearch: try SearchService(query: query).fuzzy(configuration.search)
     }
   }
 
-  /// A Nomad client renders no template until a server has named the caller. This token grants nothing.
+  /// A Nomad client renders no template until a server has identified the caller. This token grants nothing.
   private static let tokenWithoutACLs = FieldMap(texts: [
     "AccessorID": "acls-disabled", "Name": "ACLs disabled token", "Type": "client",
   ])
 
   mutating func write(catalog endpoint: CatalogWrite, _ request: borrowing Request, _ effects: inout Effects) {
     do {
-      let query = try Query(request, replica.state)
+      let query = try CatalogQuery(request, replica.state)
       let data: [UInt8]
       switch endpoint {
       case .upsertNamespaces: data = try entry(.namespaceUpsert, NamespaceService(query: query).upsert())
@@ -141,7 +141,7 @@ extension ServerCore {
     }
   }
 
-  /// A log entry, unless a server of the region is too old for it: Nomad crashes on a type that it does not know.
+  /// Builds a log entry, unless a server in the region is too old for it: Nomad crashes on unknown entry types.
   func entry(_ type: MessageType, _ message: FieldMap, since first: String? = nil) throws(RequestError) -> [UInt8] {
     if let release = first ?? Self.firstReleases[type], let needed = BuildNumber(release) {
       for server in region.directory.local where server.nomaddVersion == 0 && server.status != .left {

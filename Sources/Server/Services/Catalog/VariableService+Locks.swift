@@ -4,11 +4,11 @@ import Security
 import State
 import Wire
 
-/// Locks on variables. The state says who holds one; only the leader knows until when.
+/// Variable locks. The state records the holder; only the leader tracks expiry.
 extension VariableService {
   private static let defaultLockTime = Interval.seconds(15)
 
-  /// The lock of a write, with its defaults.
+  /// The lock in a write request, with defaults applied.
   static func lock(_ posted: FieldMap) throws -> FieldMap {
     func time(_ name: String) throws -> Interval {
       let given = try posted.signed(name)
@@ -27,7 +27,7 @@ extension VariableService {
     return lock
   }
 
-  /// The lock of a release.
+  /// The lock in a release request.
   static func lock(releasing posted: FieldMap) throws -> FieldMap {
     let id = try posted.map("Lock").text("ID")
     if id.isEmpty { throw RequestError.invalid("missing lock information") }
@@ -43,7 +43,7 @@ extension VariableService {
     if try query.fields.text("LockID").isEmpty { throw RequestError.refused(RequestError.list(["missing lock ID"])) }
     let key = ScopedName(try query.fields.text("Path"), in: query.namespace)
     guard let variable = query.state.variable(key) else { throw refusal(404, "variable doesn't exist") }
-    // Without a timer the lock has expired, and its release is on the way.
+    // Without a timer the lock has expired, and its release is pending.
     guard let lock = variable.lock, core.lockTimers[key] != nil else {
       throw refusal(409, "variable doesn't hold a lock")
     }

@@ -8,7 +8,7 @@ import Wire
 struct VariableService {
   private static let maximumBytes = 64 << 10
 
-  let query: Query
+  let query: CatalogQuery
 
   func list() throws -> FieldMap {
     let all = query.state.variables.filter {
@@ -85,7 +85,7 @@ struct VariableService {
   }
 }
 
-/// What the caller of `Variables.Apply` is told, from the state right after its entry.
+/// The reply to `Variables.Apply`, built from the state right after its entry is applied.
 struct VariableAnswer: Hashable, Sendable {
   let operation: VariableOperation
   let key: ScopedName
@@ -97,7 +97,7 @@ struct VariableAnswer: Hashable, Sendable {
     do {
       current = try core.replica.state.decrypted(key)
       if operation == .releaseLock { current?.remove("Items") }
-      // A caller that has only run into a lock learns nothing about the variable.
+      // A caller that was only blocked by a lock learns nothing about the variable.
       if !isApplied, try !operation.isChecked || current?.unsigned("ModifyIndex") == expectedIndex { current = nil }
     } catch {
       return core.fail(caller, RequestError(error).text, &effects)

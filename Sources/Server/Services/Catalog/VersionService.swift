@@ -5,11 +5,11 @@ import State
 import Wire
 import Workload
 
-/// The submitted files and the tags of job versions.
+/// Job submissions and version tags.
 struct VersionService {
   private static let maximumTagBytes = 1000
 
-  let query: Query
+  let query: CatalogQuery
 
   func submission() throws -> FieldMap {
     let version = try query.fields.unsigned("Version")

@@ -13,13 +13,13 @@ extension Allocation {
     else { return pack(into: &out) }
     var bytes: [UInt8] = []
     pack(into: &bytes)
-    // The client is the judge of a job that cannot be read.
+    // If the job cannot be rewritten, send it unchanged and let the client decide.
     out += (try? ConsulSubstitute.rewriting(bytes)) ?? bytes
   }
 
-  /// Whether this report would undo a later one, as when a frozen server passes it on after its client has turned to
-  /// another. Nothing would correct the status again. The order of task events tells, whatever the clocks say.
-  func isOvertaken(by stored: Allocation) -> Bool {
+  /// Whether this report would undo a later one, as when a stalled server forwards it after the client has switched
+  /// servers. Nothing would correct the status afterward. Uses the order of task events, not clocks.
+  func isSuperseded(by stored: Allocation) -> Bool {
     guard clientStatus != stored.clientStatus, !clientStatus.hasEnded, stored.clientStatus != .unknown else {
       return false
     }

@@ -9,11 +9,11 @@ extension Allocation {
   func forReaders() throws(WireError) -> FieldMap {
     var bytes: [UInt8] = []
     withoutIdentities.pack(into: &bytes)
-    var whole = try FieldMap(bytes.bytes)
-    whole.set("SigningKeyID", signingKeyID ?? "")
-    guard !whole.has("SharedResources") else { return whole }
+    var record = try FieldMap(bytes.bytes)
+    record.set("SigningKeyID", signingKeyID ?? "")
+    guard !record.has("SharedResources") else { return record }
 
-    let allocated = try whole.map("AllocatedResources")
+    let allocated = try record.map("AllocatedResources")
     var shared = FieldMap()
     shared.adopt("DiskMB", "Networks", from: try allocated.map("Shared"))
     var networks = try shared.maps("Networks")
@@ -29,12 +29,12 @@ extension Allocation {
       memoryMax &+= max(try legacy.signed("MemoryMB"), try legacy.signed("MemoryMaxMB"))
       tasks.set(name, map: legacy)
     }
-    var sum = try whole.map("Resources")
+    var sum = try record.map("Resources")
     sum.set("MemoryMaxMB", signed: memoryMax)
     sum.set("Networks", maps: networks.isEmpty ? nil : networks)
-    whole.set("Resources", map: sum)
-    whole.set("SharedResources", map: shared)
-    whole.set("TaskResources", map: tasks)
-    return whole
+    record.set("Resources", map: sum)
+    record.set("SharedResources", map: shared)
+    record.set("TaskResources", map: tasks)
+    return record
   }
 }

@@ -22,9 +22,9 @@ struct AllocationService {
     let now = core.now.wall
     let state = core.replica.state
     var reports: [Allocation] = []
-    var orders: [JobKey: Evaluation] = [:]
+    var evaluations: [JobKey: Evaluation] = [:]
     for var report in message.allocations {
-      guard let old = state.allocation(report.id), !report.isOvertaken(by: old) else { continue }
+      guard let old = state.allocation(report.id), !report.isSuperseded(by: old) else { continue }
       // The heartbeat must come first, or the scheduler would mark the allocation as unknown again.
       if old.clientStatus == .unknown, let node = old.nodeID.flatMap({ state.node(NodeID($0)) }),
         node.status == Node.disconnected
@@ -37,23 +37,23 @@ struct AllocationService {
       var new = old
       new.take(report: report, at: state.lastIndex &+ 1)
       let job = state.job(old.jobKey)
-      guard orders[old.jobKey] == nil, let owner = job ?? old.job,
-        let trigger = EvaluationCauses.trigger(of: new, insteadOf: old, jobExists: job != nil)
+      guard evaluations[old.jobKey] == nil, let owner = job ?? old.job,
+        let trigger = EvaluationCauses.trigger(of: new, replacing: old, jobExists: job != nil)
       else { continue }
-      orders[old.jobKey] = EvaluationCauses.evaluation(of: owner, trigger, at: now, using: &effects.random)
+      evaluations[old.jobKey] = EvaluationCauses.evaluation(of: owner, trigger, at: now, using: &effects.random)
     }
     guard !reports.isEmpty else {
       let index = state.lastIndex
       return core.respond(caller, &effects) { WriteMeta(index: index).encode(into: &$0) }
     }
     var data = [MessageType.allocationClientUpdate.rawValue]
-    ClientReport(reports, orders.sorted { $0.key < $1.key }.map(\.value)).pack(
+    ClientReport(reports, evaluations.sorted { $0.key < $1.key }.map(\.value)).pack(
       WriteRequest(region: core.configuration.region.name), into: &data)
     core.propose(data, .writeMeta, caller, &effects)
   }
 
-  /// Clients before 1.10 ask for Vault and Consul tokens. They would repeat a failed call without end; this reply fails
-  /// the task instead.
+  /// Clients before 1.10 ask for Vault and Consul tokens. They would retry a failed call forever; this reply fails the
+  /// task instead.
   func refuseToken(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
     var error = FieldMap(texts: ["Err": "nomadd servers cannot derive Vault or Consul tokens"])
     error.set("Recoverable", flag: false)
@@ -70,7 +70,7 @@ struct AllocationService {
     guard let job = core.replica.state.job(allocation.jobKey) ?? allocation.job else {
       return core.fail(caller, RPCErrorText.coded(404, "job not found"), &effects)
     }
-    let order = EvaluationCauses.evaluation(
+    let evaluation = EvaluationCauses.evaluation(
       of: job, Trigger.allocationStop, at: core.now.wall, using: &effects.random)
     var transition = DesiredTransition()
     transition.migrates = true
@@ -81,8 +81,8 @@ struct AllocationService {
     } catch {
       return core.fail(caller, "msgpack decode error: \(error)", &effects)
     }
-    core.write(.allocationTransition, JobAnswer(evaluation: order.id), caller, &effects) {
-      TransitionOrder([(id, transition)], [order]).pack($0, into: &$1)
+    core.write(.allocationTransition, JobReply(evaluation: evaluation.id), caller, &effects) {
+      TransitionUpdate([(id, transition)], [evaluation]).pack($0, into: &$1)
     }
   }
 }

@@ -3,7 +3,7 @@ import Scheduler
 import State
 import Workload
 
-/// A decision of the leader that may have to read every allocation. In a large state it is made off the loop.
+/// Leader work that may have to read every allocation. If the state is large, it runs off the loop.
 enum Chore: Sendable {
   case drain([NodeProfile])
   case collect(Retention, purgeLimit: Int)

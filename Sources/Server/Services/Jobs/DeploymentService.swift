@@ -15,18 +15,18 @@ struct DeploymentService {
     _ endpoint: DeploymentWrite, _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     let caller = request.caller
-    do throws(JobRefusal) {
+    do throws(JobRejection) {
       let body = try JobRequest(request.body)
       guard let id = DeploymentID(body.fields["DeploymentID"]?.string ?? ""),
         let deployment = core.replica.state.deployment(id)
-      else { throw JobRefusal("deployment not found") }
+      else { throw JobRejection("deployment not found") }
       let verb = endpoint == .pause && !body.flag("Pause") ? "resume" : endpoint.rawValue
-      if deployment.status.isFinal { throw JobRefusal("can't \(verb) terminal deployment") }
+      if deployment.status.isFinal { throw JobRejection("can't \(verb) terminal deployment") }
       let order = try order(endpoint, body, deployment, core, &effects)
       let type: MessageType =
         endpoint == .promote ? .deploymentPromotion : endpoint == .setHealth ? .deploymentHealth : .deploymentStatus
-      var answer = JobAnswer(evaluation: order.evaluation?.id)
-      answer.isAboutDeployment = true
+      var answer = JobReply(evaluation: order.evaluation?.id)
+      answer.isForDeployment = true
       answer.revertedVersion = order.job?.version
       core.write(type, answer, caller, &effects) { order.pack($0, into: &$1) }
     } catch {
@@ -37,10 +37,10 @@ struct DeploymentService {
   private func order(
     _ endpoint: DeploymentWrite, _ body: JobRequest, _ deployment: Deployment, _ core: borrowing ServerCore,
     _ effects: inout Effects
-  ) throws(JobRefusal) -> DeploymentOrder {
+  ) throws(JobRejection) -> DeploymentChange {
     let state = core.replica.state
     let now = core.now.wall
-    var order = DeploymentOrder(deployment.id)
+    var order = DeploymentChange(deployment.id)
     order.time = GoTime(now)
     if let job = state.job(deployment.jobKey) {
       var evaluation = EvaluationCauses.evaluation(of: job, Trigger.deploymentWatcher, at: now, using: &effects.random)
@@ -50,10 +50,10 @@ struct DeploymentService {
     switch endpoint {
     case .promote:
       let names = body.flag("All") ? nil : body.fields["Groups"]?.array?.compactMap(\.string) ?? []
-      if let text = deployment.objection(toPromoting: names) { throw JobRefusal(text) }
+      if let text = deployment.promotionError(for: names) { throw JobRejection(text) }
       order.promotedGroups = names ?? []
       if names == [] { order.promotedGroups = nil }
-    case .unblock: throw JobRefusal("only multiregion deployments are blocked, and nomadd has none")
+    case .unblock: throw JobRejection("only multiregion deployments are blocked, and nomadd has none")
     case .pause:
       let isPaused = body.flag("Pause")
       order.update = DeploymentUpdate(
@@ -74,12 +74,12 @@ struct DeploymentService {
       order.healthy = ids("HealthyAllocationIDs")
       order.unhealthy = ids("UnhealthyAllocationIDs")
       if order.healthy.isEmpty, order.unhealthy.isEmpty {
-        throw JobRefusal("must specify at least one healthy/unhealthy allocation ID")
+        throw JobRejection("must specify at least one healthy/unhealthy allocation ID")
       }
       for id in order.healthy + order.unhealthy {
-        guard let allocation = state.allocation(id) else { throw JobRefusal("unknown alloc \"\(id)\"") }
+        guard let allocation = state.allocation(id) else { throw JobRejection("unknown alloc \"\(id)\"") }
         guard allocation.deploymentID == deployment.id else {
-          throw JobRefusal("alloc \"\(id)\" is not part of deployment \"\(deployment.id)\"")
+          throw JobRejection("alloc \"\(id)\" is not part of deployment \"\(deployment.id)\"")
         }
       }
     }

@@ -5,38 +5,38 @@ import Wire
 import Workload
 
 extension StateStore {
-  /// Operators pause scheduling to get a cluster out of trouble. Evaluations wait meanwhile.
+  /// Operators pause scheduling to get a cluster out of trouble. Evaluations stay queued.
   var isSchedulingPaused: Bool { scheduler?.isSet("PauseEvalBroker") == true }
 
-  /// Appends an evaluation with all that came before and after it.
-  func packWithRelatives(_ evaluation: Evaluation, into out: inout [UInt8]) throws(WireError) {
-    var (family, seen, next) = ([evaluation], Set([evaluation.id]), 0)
-    while next < family.count {
-      let one = family[next]
+  /// Appends an evaluation with its related evaluations.
+  func packWithRelated(_ evaluation: Evaluation, into out: inout [UInt8]) throws(WireError) {
+    var (related, seen, next) = ([evaluation], Set([evaluation.id]), 0)
+    while next < related.count {
+      let one = related[next]
       for case let id? in [one.previousEvaluation, one.nextEvaluation, one.blockedEvaluation] {
-        if seen.insert(id).inserted, let relative = self.evaluation(id) { family.append(relative) }
+        if seen.insert(id).inserted, let relative = self.evaluation(id) { related.append(relative) }
       }
       next += 1
     }
     var maps: [FieldMap] = []
-    for one in family {
+    for one in related {
       var bytes: [UInt8] = []
       one.pack(into: &bytes)
       maps.append(try FieldMap(bytes.bytes))
     }
-    let stubs = maps.dropFirst().map { whole in
+    let stubs = maps.dropFirst().map { record in
       var stub = FieldMap()
       stub.adopt(
         "BlockedEval", "CreateIndex", "CreateTime", "DeploymentID", "ID", "JobID", "ModifyIndex", "ModifyTime",
         "Namespace", "NextEval", "NodeID", "PreviousEval", "Priority", "Status", "StatusDescription", "TriggeredBy",
-        "Type", "WaitUntil", from: whole)
+        "Type", "WaitUntil", from: record)
       return stub
     }
     if !stubs.isEmpty { maps[0].set("RelatedEvals", maps: stubs) }
     out += maps[0].encoded
   }
 
-  /// An evaluation stays as long as one of its allocations runs.
+  /// An evaluation is kept while any of its allocations is non-terminal.
   fileprivate var evaluationsInUse: Set<EvaluationID?> {
     var ids: Set<EvaluationID?> = []
     forEachAllocation { if !$0.isTerminal { ids.insert($0.evaluationID) } }
@@ -50,10 +50,10 @@ extension ServerCore {
 
   mutating func deleteEvaluations(_ request: borrowing Request, _ effects: inout Effects) {
     let ids: [EvaluationID]
-    do { ids = try Self.deletable(Query(request, replica.state)) } catch {
+    do { ids = try Self.deletable(CatalogQuery(request, replica.state)) } catch {
       return fail(request.caller, RequestError(error).text, &effects)
     }
-    var answer = JobAnswer(evaluation: nil)
+    var answer = JobReply(evaluation: nil)
     answer.deletedCount = ids.count
     var rest = ids[...]
     repeat {
@@ -65,7 +65,7 @@ extension ServerCore {
     } while !rest.isEmpty
   }
 
-  private static func deletable(_ query: Query) throws -> [EvaluationID] {
+  private static func deletable(_ query: CatalogQuery) throws -> [EvaluationID] {
     try query.require(.allocations)
     guard query.state.isSchedulingPaused else {
       throw RequestError.refused("eval broker is enabled; eval broker must be paused to delete evals")

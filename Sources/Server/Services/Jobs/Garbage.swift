@@ -2,9 +2,9 @@ import Base
 import State
 import Workload
 
-/// How long history is kept after it has ended, with Nomad's defaults.
+/// How long terminal records are kept, with Nomad's defaults.
 public struct Retention: Sendable {
-  /// The time between two collections.
+  /// The garbage collection interval.
   public var interval = Interval.minutes(5)
   public var jobs = Interval.hours(4)
   public var evaluations = Interval.hours(1)
@@ -20,14 +20,14 @@ public struct Retention: Sendable {
 
 /// The records that can be deleted without changing any later decision of the scheduler.
 public struct Garbage: Sendable {
-  /// As they were when they were chosen. A job that is too large to purge at once is stopped, so that the next
-  /// collections can take its allocations.
+  /// The jobs as of their selection. One that is too large to purge in one entry is stopped, so that later collections
+  /// can delete its allocations.
   private(set) var jobs: [(job: Job, purges: Bool)] = []
   private(set) var evaluations: [EvaluationID] = []
   private(set) var allocations: [AllocationID] = []
   private(set) var deployments: [DeploymentID] = []
 
-  /// Of each kind in one collection.
+  /// The maximum number of records of each kind per collection.
   private static let limit = 4096
 
   /// There may be more.
@@ -87,7 +87,7 @@ public struct Garbage: Sendable {
     if max(jobs.count, evaluations.count, allocations.count, deployments.count) >= Self.limit { isPartial = true }
   }
 
-  /// Without a finished batch allocation the work would run again, and a failed one counts the attempts to reschedule.
+  /// Without a finished batch allocation the work would run again, and a failed one tracks reschedule attempts.
   private static func isNeeded(_ allocation: Allocation, by job: Job?) -> Bool {
     guard let job, !job.isStopped, allocation.nextAllocation == nil else { return false }
     if job.type.ends { return allocation.job?.version == job.version }

@@ -11,31 +11,31 @@ import Workload
 
 /// Dry runs of registrations (`nomad job plan`): planned like any evaluation, and never written.
 struct JobDryRuns {
-  private struct Trial {
+  private struct DryRun {
     var nextLaunch: GoTime?
     var caller: Caller
     var diff: JobDiff?
     var warnings: String
-    /// Of the stored job; 0 when it is new.
+    /// The stored job's index; 0 for a new job.
     var jobModifyIndex: UInt64
   }
 
-  private var trials: [UInt64: Trial] = [:]
+  private var dryRuns: [UInt64: DryRun] = [:]
   private var next: UInt64 = 1
 
-  var count: Int { trials.count }
-  var callers: [Caller] { trials.sorted { $0.key < $1.key }.map(\.value.caller) }
+  var count: Int { dryRuns.count }
+  var callers: [Caller] { dryRuns.sorted { $0.key < $1.key }.map(\.value.caller) }
 
   mutating func begin(
     _ request: borrowing Request, _ fleet: Fleet, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     let caller = request.caller
-    do throws(JobRefusal) {
+    do throws(JobRejection) {
       let body = try JobRequest(request.body)
-      guard let posted = body.job else { throw JobRefusal("Job required for plan") }
+      guard let posted = body.job else { throw JobRejection("Job required for plan") }
       let (admitted, warnings) = try JobService().admit(posted, core)
-      let object = JobService().identifyingPolicies(admitted, core.replica.state, &effects.random)
-      guard var job = Job(object) else { throw JobRefusal("the job cannot be encoded") }
+      let object = JobService().assigningPolicyIDs(admitted, core.replica.state, &effects.random)
+      guard var job = Job(object) else { throw JobRejection("the job cannot be encoded") }
       let stored = core.replica.state.job(job.key)
       if let stored, stored.specification.isSame(as: job.specification) {
         job = stored
@@ -43,15 +43,16 @@ struct JobDryRuns {
         job.version = stored.map { $0.version &+ 1 } ?? 0
         job.createIndex = stored?.createIndex ?? core.replica.state.lastIndex &+ 1
       }
-      trials[next] = Trial(
+      dryRuns[next] = DryRun(
         nextLaunch: Self.nextLaunch(of: object, core), caller: caller,
         diff: body.flag("Diff") ? JobDiff(from: stored?.json, to: object) : nil, warnings: warnings,
         jobModifyIndex: stored?.jobModifyIndex ?? 0)
-      let order = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
+      let evaluation = EvaluationCauses.evaluation(
+        of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
       core.events.append(
         .plan(
           PlanningWork(
-            task: .dryRun(next, order, job), snapshot: PlannerSnapshot(core.replica.state, fleet),
+            task: .dryRun(next, evaluation, job), snapshot: PlannerSnapshot(core.replica.state, fleet),
             now: core.now.wall, seed: effects.random.next())))
       next += 1
     } catch {
@@ -60,15 +61,15 @@ struct JobDryRuns {
   }
 
   mutating func finish(_ number: UInt64, _ plan: Plan, _ core: inout ServerCore, _ effects: inout Effects) {
-    guard var trial = trials.removeValue(forKey: number) else { return }
+    guard var dryRun = dryRuns.removeValue(forKey: number) else { return }
     var bytes: [UInt8] = []
     plan.evaluation.pack(into: &bytes)
     var reader = MessagePackReader(bytes.bytes)
     guard let evaluation = try? JSONObject(encodedJob: &reader) else {
-      return core.fail(trial.caller, "the plan cannot be encoded", &effects)
+      return core.fail(dryRun.caller, "the plan cannot be encoded", &effects)
     }
     let updates = evaluation["PlanAnnotations"]?["DesiredTGUpdates"]?.object
-    if let updates { trial.diff?.annotate(with: updates) }
+    if let updates { dryRun.diff?.annotate(with: updates) }
     var created: [JSONValue] = []
     for var next in plan.followUps {
       (next.jobModifyIndex, next.snapshotIndex) = (0, 0)
@@ -80,18 +81,18 @@ struct JobDryRuns {
     let answer: JSONObject = [
       "Annotations": ["DesiredTGUpdates": updates.map { .object($0) } ?? nil, "PreemptedAllocs": nil],
       "CreatedEvals": created.isEmpty ? nil : .array(created),
-      "Diff": trial.diff.map { .object($0.json) } ?? nil,
+      "Diff": dryRun.diff.map { .object($0.json) } ?? nil,
       "FailedTGAllocs": evaluation["FailedTGAllocs"] ?? .null,
-      "Index": .unsigned(trial.jobModifyIndex), "JobModifyIndex": .unsigned(trial.jobModifyIndex),
-      "Warnings": .string(trial.warnings),
+      "Index": .unsigned(dryRun.jobModifyIndex), "JobModifyIndex": .unsigned(dryRun.jobModifyIndex),
+      "Warnings": .string(dryRun.warnings),
     ]
-    core.respond(trial.caller, &effects) { out in
-      // JSON has no form for a time, so it is added to the encoded map, whose header is a single byte.
+    core.respond(dryRun.caller, &effects) { out in
+      // JSON has no time type, so it is added to the encoded map, whose header is a single byte.
       let header = out.count
       answer.packJob(into: &out)
       out[header] += 1
       out.pack("NextPeriodicLaunch")
-      if let time = trial.nextLaunch { out.pack(time) } else { out.packNil() }
+      if let time = dryRun.nextLaunch { out.pack(time) } else { out.packNil() }
     }
   }
 
@@ -106,8 +107,8 @@ struct JobDryRuns {
 }
 
 extension Pattern {
-  /// Why a text is not a regular expression; nil if it is one.
-  static func mistake(in text: String) -> String? {
+  /// Why a string is not a valid regular expression; nil if it is valid.
+  static func syntaxError(in text: String) -> String? {
     do throws(PatternError) {
       _ = try Pattern(text)
       return nil

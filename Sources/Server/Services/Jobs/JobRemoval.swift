@@ -7,8 +7,8 @@ import Workload
 
 /// `Job.Deregister`: stops or purges a job.
 ///
-/// A purge deletes all of the job's allocations, and every server would stand still while it does. So a large job is
-/// stopped first and loses its allocations in parts. If the leader fails meanwhile, a stopped job is left.
+/// A purge deletes all of the job's allocations, which would stall every server. So a large job is stopped first, and
+/// its allocations are deleted in batches. If the leader fails midway, the job is left stopped.
 struct JobRemoval: Hashable, Sendable {
   private let key: JobKey
   private let purges: Bool
@@ -25,7 +25,7 @@ struct JobRemoval: Hashable, Sendable {
   /// Writes the next entry. The caller is answered after the last one.
   func proceed(for caller: Caller, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let job = core.replica.state.job(key) else {
-      return core.respond(JobAnswer(evaluation: nil), index: 0, to: caller, &effects)
+      return core.respond(JobReply(evaluation: nil), index: 0, to: caller, &effects)
     }
     let limit = core.configuration.allocationsPerWrite
     let isLast = !purges || !core.replica.state.hasMoreAllocations(than: limit, of: key)
@@ -39,7 +39,7 @@ struct JobRemoval: Hashable, Sendable {
     message.skipsShutdownDelay = skipsShutdownDelay
     message.submitTime = core.now.wall
     let data = core.workEntry(.jobDeregister, message.pack)
-    core.propose(data, isLast ? .job(JobAnswer(evaluation: evaluation?.id)) : .removal(self), caller, &effects)
+    core.propose(data, isLast ? .job(JobReply(evaluation: evaluation?.id)) : .removal(self), caller, &effects)
   }
 
   private func evaluation(of job: Job, at now: WallTime, using random: inout RandomSource) -> Evaluation {

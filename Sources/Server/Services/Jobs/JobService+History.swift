@@ -7,20 +7,20 @@ import State
 import Wire
 import Workload
 
-/// Stability marks, forced launches, scaling events and differences between versions.
+/// Stability marks, forced launches, scaling events and version diffs.
 extension JobService {
   func markStable(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRefusal) {
+  ) throws(JobRejection) {
     let (key, version) = (request.key, request.unsigned("JobVersion"))
     guard core.replica.state.versions(of: key).contains(where: { $0.version == version }) else {
-      throw JobRefusal("job \(key.id.quoted) in namespace \(key.namespace.quoted) at version \(version) not found")
+      throw JobRejection("job \(key.id.quoted) in namespace \(key.namespace.quoted) at version \(version) not found")
     }
     // Nomad makes the marked version the current one, so the servers would disagree about the job.
     if version != core.replica.state.job(key)?.version,
       core.region.directory.local.contains(where: { $0.nomaddVersion == 0 && $0.status != .left })
     {
-      throw JobRefusal("only the current version can be marked while the region has Nomad servers", status: 400)
+      throw JobRejection("only the current version can be marked while the region has Nomad servers", status: 400)
     }
     var message = FieldMap(texts: ["JobID": key.id, "Namespace": key.namespace])
     message.set("JobVersion", unsigned: version)
@@ -30,37 +30,37 @@ extension JobService {
 
   func forceLaunch(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRefusal) {
+  ) throws(JobRejection) {
     guard let job = core.replica.state.job(request.key), let object = job.json else {
-      throw JobRefusal("job not found")
+      throw JobRejection("job not found")
     }
-    guard job.isPeriodic else { throw JobRefusal("can't force launch non-periodic job") }
+    guard job.isPeriodic else { throw JobRejection("can't force launch non-periodic job") }
     guard !job.isStopped, !job.isParameterized || job.isDispatched, object["Periodic"]?["Enabled"]?.bool ?? true else {
-      throw JobRefusal("can't force launch a periodic job that is stopped, disabled or not yet dispatched")
+      throw JobRejection("can't force launch a periodic job that is stopped, disabled or not yet dispatched")
     }
     let child = StoredJob(object).launched(at: core.now.wall.unixSeconds, now: core.now.wall)
     try store(child, Trigger.periodicJob, for: caller, &core, &effects)
   }
 
-  /// Records a scaling request. `caller` nil: it gets its answer from the new version of the job.
+  /// Records a scaling request. `caller` is nil if the job registration sends the reply.
   func record(
     _ request: ScalingRequest, of job: Job, evaluation: EvaluationID?, for caller: Caller?, _ core: inout ServerCore,
     _ effects: inout Effects
-  ) throws(JobRefusal) {
+  ) throws(JobRejection) {
     guard let group = job.specification.group(request.group) else {
-      throw JobRefusal("task group \(request.group.quoted) specified for scaling does not exist in job", status: 400)
+      throw JobRejection("task group \(request.group.quoted) specified for scaling does not exist in job", status: 400)
     }
     let event = request.event(
       previousCount: Int64(group.count), evaluation: evaluation?.description, now: core.now.wall)
     var message = FieldMap(texts: ["JobID": job.key.id, "Namespace": job.key.namespace, "TaskGroup": group.name])
     message.set("ScalingEvent") { event.packJob(into: &$0) }
-    var answer = JobAnswer(evaluation: nil)
+    var answer = JobReply(evaluation: nil)
     answer.jobModifyIndex = job.jobModifyIndex
     core.write(.scalingEvent, answer, caller, &effects) { $1 += message.encoded }
   }
 
-  /// Compares each version with the one before it, or with the one that the request names. Nil: not asked for.
-  static func differences(_ query: Query) throws -> [FieldMap]? {
+  /// Compares each version with the one before it, or with the one that the request names. Nil if not requested.
+  static func differences(_ query: CatalogQuery) throws -> [FieldMap]? {
     let versions = query.state.versions(of: try query.jobKey())
     guard try query.fields.flag("Diffs"), !versions.isEmpty else { return nil }
     var bases = Array(versions.dropFirst())

@@ -15,7 +15,7 @@ import Workload
 struct JobService {
   func answer(_ endpoint: JobWrite, _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
     let caller = request.caller
-    do throws(JobRefusal) {
+    do throws(JobRejection) {
       let body = try JobRequest(request.body)
       switch endpoint {
       case .register: try register(body, caller, &core, &effects)
@@ -37,21 +37,21 @@ struct JobService {
 
   private func register(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRefusal) {
-    guard let posted = request.job else { throw JobRefusal("missing job for registration") }
+  ) throws(JobRejection) {
+    guard let posted = request.job else { throw JobRejection("missing job for registration") }
     var (job, warnings) = try admit(posted, core)
     let key = JobKey(namespace: job["Namespace"]?.string ?? "default", id: job["ID"]?.string ?? "")
     let stored = core.replica.state.job(key)
     if request.flag("EnforceIndex"),
       let text = StoredJob.refusal(of: request.unsigned("JobModifyIndex"), stored: stored?.jobModifyIndex)
     {
-      throw JobRefusal(text)
+      throw JobRejection(text)
     }
     if request.flag("EnforceIndex"), core.requests.changingJobs.contains(key) {
-      throw JobRefusal("Enforcing job modify index \(request.unsigned("JobModifyIndex")): the job is being changed")
+      throw JobRejection("Enforcing job modify index \(request.unsigned("JobModifyIndex")): the job is being changed")
     }
     if let stored = stored?.json.map(StoredJob.init) {
-      if let text = stored.refusal(of: job) { throw JobRefusal(text) }
+      if let text = stored.refusal(of: job) { throw JobRejection(text) }
       stored.preserve(
         counts: request.flag("PreserveCounts"), resources: request.flag("PreserveResources"), in: &job)
     }
@@ -64,13 +64,13 @@ struct JobService {
   }
 
   /// The job with defaults applied, and its warnings.
-  func admit(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRefusal) -> (job: JSONObject, String) {
-    let (job, errors, warnings) = try judge(posted, core)
-    if !errors.isEmpty { throw JobRefusal(RequestError.list(errors)) }
+  func admit(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRejection) -> (job: JSONObject, String) {
+    let (job, errors, warnings) = try runAdmission(posted, core)
+    if !errors.isEmpty { throw JobRejection(RequestError.list(errors)) }
     return (job, warnings)
   }
 
-  private func judge(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRefusal) -> (
+  private func runAdmission(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRejection) -> (
     job: JSONObject, errors: [String], warnings: String
   ) {
     var settings = core.configuration.admission
@@ -79,19 +79,19 @@ struct JobService {
     let admission = Admission(settings: settings)
     let job: JSONObject
     do throws(JobShapeError) { job = try admission.canonicalize(posted) } catch {
-      throw JobRefusal(error.text, status: 400)
+      throw JobRejection(error.text, status: 400)
     }
     let state = core.replica.state
-    let surroundings = Surroundings(
+    let surroundings = ValidationContext(
       hasNamespace: { state.hasNamespace($0) }, hasNodePool: { $0.isEmpty || state.nodePool($0) != nil },
-      zones: core.configuration.timeZones, regularExpressionMistake: { Pattern.mistake(in: $0) })
+      zones: core.configuration.timeZones, regularExpressionError: { Pattern.syntaxError(in: $0) })
     let verdict = admission.verdict(on: job, in: surroundings)
     var errors = verdict.errors
     if let namespace = state.namespace(job["Namespace"]?.string ?? "default") {
       do throws(WireError) {
-        errors += try NamespaceCapabilities(of: namespace.fields).objections(to: job, in: namespace.key)
+        errors += try NamespaceCapabilities(of: namespace.fields).violations(to: job, in: namespace.key)
       } catch {
-        throw JobRefusal("cannot read the capabilities of the namespace: \(error)")
+        throw JobRejection("cannot read the capabilities of the namespace: \(error)")
       }
     }
     return (job, errors, verdict.warningText)
@@ -102,27 +102,27 @@ struct JobService {
   func store(
     _ object: JSONObject, _ trigger: String, for caller: Caller?, priority: Int64 = 0, warnings: String = "",
     file: [UInt8]? = nil, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRefusal) -> EvaluationID? {
-    guard var job = Job(identifyingPolicies(object, core.replica.state, &effects.random)) else {
-      throw JobRefusal("the job cannot be encoded")
+  ) throws(JobRejection) -> EvaluationID? {
+    guard var job = Job(assigningPolicyIDs(object, core.replica.state, &effects.random)) else {
+      throw JobRejection("the job cannot be encoded")
     }
     job.submitTime = core.now.wall
     core.prepareIdentities(for: job, &effects)
     // A scaled or reverted job is copied from a version that may be stable, and Nomad servers would keep the mark.
     job.isStable = false
     let stored = core.replica.state.job(job.key)
-    let isKnown = stored.map { $0.specification.isSame(as: job.specification) } ?? false
+    let isUnchanged = stored.map { $0.specification.isSame(as: job.specification) } ?? false
     var evaluation: Evaluation?
     if !job.isParent {
-      var order = EvaluationCauses.evaluation(of: job, trigger, at: core.now.wall, using: &effects.random)
-      if priority > 0 { order.priority = Int(clamping: priority) }
-      if isKnown { order.jobModifyIndex = stored?.jobModifyIndex ?? 0 }
-      evaluation = order
+      var created = EvaluationCauses.evaluation(of: job, trigger, at: core.now.wall, using: &effects.random)
+      if priority > 0 { created.priority = Int(clamping: priority) }
+      if isUnchanged { created.jobModifyIndex = stored?.jobModifyIndex ?? 0 }
+      evaluation = created
     }
-    var answer = JobAnswer(evaluation: evaluation?.id, warnings: warnings)
+    var answer = JobReply(evaluation: evaluation?.id, warnings: warnings)
     answer.job = job.key
     answer.dispatchedID = job.isDispatched ? job.key.id : ""
-    if isKnown {
+    if isUnchanged {
       answer.jobModifyIndex = stored?.jobModifyIndex
       guard let evaluation else {
         core.respond(answer, index: 0, to: caller, &effects)
@@ -137,8 +137,8 @@ struct JobService {
     return evaluation?.id
   }
 
-  /// Gives the job's scaling policies their IDs, which stay the same from version to version.
-  func identifyingPolicies(_ job: JSONObject, _ state: StateStore, _ random: inout RandomSource) -> JSONObject {
+  /// Assigns IDs to the job's scaling policies; they are stable across versions.
+  func assigningPolicyIDs(_ job: JSONObject, _ state: StateStore, _ random: inout RandomSource) -> JSONObject {
     if ScalingPolicies.policies(of: job).isEmpty { return job }
     let key = JobKey(namespace: job["Namespace"]?.string ?? "default", id: job["ID"]?.string ?? "")
     var job = job
@@ -148,9 +148,9 @@ struct JobService {
 
   private func validate(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRefusal) {
-    guard let posted = request.job else { throw JobRefusal("missing job for validation") }
-    let (_, errors, warnings) = try judge(posted, core)
+  ) throws(JobRejection) {
+    guard let posted = request.job else { throw JobRejection("missing job for validation") }
+    let (_, errors, warnings) = try runAdmission(posted, core)
     core.respond(caller, &effects) { out in
       out.packMapHeader(4)
       out.pack("DriverConfigValidated" as StaticString)
@@ -164,44 +164,42 @@ struct JobService {
     }
   }
 
-  // MARK: Stopping
-
   // MARK: Other changes
 
-  private func stored(_ request: JobRequest, _ core: borrowing ServerCore) throws(JobRefusal) -> (Job, StoredJob) {
+  private func stored(_ request: JobRequest, _ core: borrowing ServerCore) throws(JobRejection) -> (Job, StoredJob) {
     guard let job = core.replica.state.job(request.key), let object = job.json else {
-      throw JobRefusal("job \"\(request.key.id)\" not found", status: 404)
+      throw JobRejection("job \"\(request.key.id)\" not found", status: 404)
     }
     return (job, StoredJob(object))
   }
 
   private func evaluate(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRefusal) {
-    guard let job = core.replica.state.job(request.key) else { throw JobRefusal("job not found") }
-    if job.isPeriodic { throw JobRefusal("can't evaluate periodic job") }
-    if job.isParent { throw JobRefusal("can't evaluate parameterized job") }
-    let order = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
-    var answer = JobAnswer(evaluation: order.id)
+  ) throws(JobRejection) {
+    guard let job = core.replica.state.job(request.key) else { throw JobRejection("job not found") }
+    if job.isPeriodic { throw JobRejection("can't evaluate periodic job") }
+    if job.isParent { throw JobRejection("can't evaluate parameterized job") }
+    let created = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
+    var answer = JobReply(evaluation: created.id)
     answer.jobModifyIndex = job.jobModifyIndex
     var transitions: [(id: AllocationID, transition: DesiredTransition)] = []
     if request.object("EvalOptions")?["ForceReschedule"]?.bool == true {
       var forced = DesiredTransition()
       forced.forcesReschedule = true
-      for copy in core.replica.state.allocations(of: job.key)
-      where copy.clientStatus == .failed && copy.nextAllocation == nil {
-        transitions.append((copy.id, forced))
+      for allocation in core.replica.state.allocations(of: job.key)
+      where allocation.clientStatus == .failed && allocation.nextAllocation == nil {
+        transitions.append((allocation.id, forced))
       }
     }
     core.write(.allocationTransition, answer, caller, &effects) {
-      TransitionOrder(transitions, [order]).pack($0, into: &$1)
+      TransitionUpdate(transitions, [created]).pack($0, into: &$1)
     }
   }
 
   private func revert(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRefusal) {
-    if core.replica.state.job(request.key) == nil { throw JobRefusal("job \"\(request.key.id)\" not found") }
+  ) throws(JobRejection) {
+    if core.replica.state.job(request.key) == nil { throw JobRejection("job \"\(request.key.id)\" not found") }
     let (job, stored) = try stored(request, core)
     let number = request.unsigned("JobVersion")
     let version = core.replica.state.versions(of: job.key).first { $0.version == number }?.json
@@ -209,17 +207,17 @@ struct JobService {
       to: number, version, enforcing: request.fields["EnforcePriorVersion"]?.unsigned)
     // The new version gets the job file of this one.
     reverted["Version"] = .unsigned(number)
-    let warnings = try judge(reverted, core).warnings
+    let warnings = try runAdmission(reverted, core).warnings
     try store(reverted, Trigger.jobRegister, for: caller, warnings: warnings, &core, &effects)
   }
 
   private func scale(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRefusal) {
+  ) throws(JobRejection) {
     let (job, stored) = try stored(request, core)
     let wanted = try ScalingRequest(request.fields, job: job.key.id)
     if let meta = request.fields["Meta"], !meta.isNull, meta.object == nil {
-      throw JobRefusal("the Meta of a scaling action must be an object", status: 400)
+      throw JobRejection("the Meta of a scaling action must be an object", status: 400)
     }
     guard let count = wanted.count else {
       return try record(wanted, of: job, evaluation: nil, for: caller, &core, &effects)
@@ -228,7 +226,7 @@ struct JobService {
     let limit = core.configuration.admission.countMax
     let total = job.groups.reduce(Int128(count)) { $0 + ($1.name == wanted.group ? 0 : Int128($1.count)) }
     if limit > 0, total > Int128(limit), count > Int64(job.specification.group(wanted.group)?.count ?? .max) {
-      throw JobRefusal("total count was greater than configured job_max_count: \(total) > \(limit)", status: 400)
+      throw JobRejection("total count was greater than configured job_max_count: \(total) > \(limit)", status: 400)
     }
     let isDeploying = core.replica.state.latestDeployment(of: job.key).map { !$0.status.isFinal } ?? false
     let scaled = try stored.scaled(group: wanted.group, to: count, hasActiveDeployment: isDeploying)
@@ -238,21 +236,21 @@ struct JobService {
 
   private func dispatch(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRefusal) {
-    if core.replica.state.job(request.key) == nil { throw JobRefusal("parameterized job not found") }
+  ) throws(JobRejection) {
+    if core.replica.state.job(request.key) == nil { throw JobRejection("parameterized job not found") }
     let stored = try stored(request, core).1
     let token = request.fields["IdempotencyToken"]?.string ?? ""
     if !token.isEmpty {
       let children = core.replica.state.children(of: request.key)
       if let child = children.first(where: { $0.json?["DispatchIdempotencyToken"]?.string == token }) {
-        var answer = JobAnswer(evaluation: nil)
+        var answer = JobReply(evaluation: nil)
         answer.dispatchedID = child.key.id
         return core.respond(answer, index: child.createIndex, to: caller, &effects)
       }
     }
     let limit = core.configuration.admission.priorityMax
     guard request.integer("Priority") >= 0, request.integer("Priority") <= limit else {
-      throw JobRefusal("dispatch job priority must be between [1, \(limit)]")
+      throw JobRejection("dispatch job priority must be between [1, \(limit)]")
     }
     let wanted = DispatchRequest(request.fields, idempotencyToken: token)
     let child = try stored.dispatched(wanted, now: core.now.wall, using: &effects.random)
@@ -260,20 +258,20 @@ struct JobService {
   }
 }
 
-/// The body of a request about a job.
+/// The body of a job request.
 struct JobRequest {
   let fields: JSONObject
 
-  init(_ body: RawSpan) throws(JobRefusal) {
+  init(_ body: RawSpan) throws(JobRejection) {
     var reader = MessagePackReader(body)
     do throws(WireError) { fields = try JSONObject(encodedJob: &reader) } catch {
-      throw JobRefusal("msgpack decode error: \(error)")
+      throw JobRejection("msgpack decode error: \(error)")
     }
   }
 
   var job: JSONObject? {
     var job = object("Job")
-    // The agent that took the request does not know this region's `job_default_priority`.
+    // The agent that received the request does not know this region's `job_default_priority`.
     if flag("LacksPriority") { job?["Priority"] = 0 }
     return job
   }
@@ -306,20 +304,20 @@ extension Job {
   }
 }
 
-/// What the caller of a change to a job is told.
-struct JobAnswer: Hashable, Sendable {
+/// The reply to a job write.
+struct JobReply: Hashable, Sendable {
   var evaluation: EvaluationID?
   var warnings = ""
   /// Nil: the index of the entry.
   var jobModifyIndex: UInt64?
-  /// Of a parameterized job's new child.
+  /// The ID of a newly dispatched child job.
   var dispatchedID = ""
   /// The job that gets a new version.
   var job: JobKey?
-  var isAboutDeployment = false
-  /// The version that a failed deployment goes back to.
+  var isForDeployment = false
+  /// The version that a failed deployment rolls back to.
   var revertedVersion: UInt64?
-  /// The whole answer to a deletion of evaluations.
+  /// If set, the reply to `Eval.Delete`, which has no other fields.
   var deletedCount: Int?
 
   init(evaluation: EvaluationID?, warnings: String = "") {
@@ -333,8 +331,8 @@ struct JobAnswer: Hashable, Sendable {
       return answer.packJob(into: &out)
     }
     let hasEvaluation = evaluation != nil
-    out.packMapHeader((dispatchedID.isEmpty ? 7 : 9) + (isAboutDeployment ? 2 : 0))
-    if isAboutDeployment {
+    out.packMapHeader((dispatchedID.isEmpty ? 7 : 9) + (isForDeployment ? 2 : 0))
+    if isForDeployment {
       out.pack("DeploymentModifyIndex" as StaticString)
       out.pack(unsigned: index)
       out.pack("RevertedJobVersion" as StaticString)
@@ -364,9 +362,9 @@ struct JobAnswer: Hashable, Sendable {
 }
 
 extension ServerCore {
-  /// Writes a message about work. `caller` nil: initiated by the leader, with no reply.
+  /// Writes a workload log entry. `caller` is nil if the leader initiated it; no reply is sent then.
   mutating func write(
-    _ type: MessageType, _ answer: JobAnswer, _ caller: Caller?, _ effects: inout Effects,
+    _ type: MessageType, _ answer: JobReply, _ caller: Caller?, _ effects: inout Effects,
     _ body: (WriteRequest, inout [UInt8]) -> Void
   ) {
     guard let caller else { return writeOwn(type, &effects, body) }
@@ -379,7 +377,7 @@ extension ServerCore {
     proposeOwn(workEntry(type, body), &effects)
   }
 
-  /// The number of versions to keep travels in the entry, so that servers with different settings keep equal states.
+  /// The number of versions to keep is stored in the entry, so that servers with different settings do not diverge.
   func workEntry(_ type: MessageType, _ body: (WriteRequest, inout [UInt8]) -> Void) -> [UInt8] {
     var data = [type.rawValue]
     body(WriteRequest(region: configuration.region.name), &data)
@@ -390,7 +388,7 @@ extension ServerCore {
     return [type.rawValue] + fields.encoded
   }
 
-  mutating func respond(_ answer: JobAnswer, index: UInt64, to caller: Caller?, _ effects: inout Effects) {
+  mutating func respond(_ answer: JobReply, index: UInt64, to caller: Caller?, _ effects: inout Effects) {
     if let caller { respond(caller, &effects) { answer.pack(index: index, into: &$0) } }
   }
 }

@@ -25,11 +25,11 @@ struct PlannerSnapshot: SchedulerSnapshot, Sendable {
 }
 
 extension PlannerSnapshot {
-  /// Notes in new blocked evaluations which computed classes of nodes could run the job. That is for readers and for
-  /// Nomad's leaders; ours try again whenever there is new room.
-  func notingEligibility(_ plan: Plan) -> Plan {
+  /// Records in a new blocked evaluation which computed node classes could run the job. This is for API users and Nomad
+  /// leaders; nomadd leaders retry whenever capacity is freed.
+  func addingClassEligibility(_ plan: Plan) -> Plan {
     guard let job = plan.job,
-      let place = plan.followUps.firstIndex(where: { $0.id == plan.evaluation.blockedEvaluation })
+      let position = plan.followUps.firstIndex(where: { $0.id == plan.evaluation.blockedEvaluation })
     else { return plan }
     var patch = MessagePackPatch()
     if let examples = fleet.eligibility(for: job) {
@@ -44,11 +44,11 @@ extension PlannerSnapshot {
       patch.set("EscapedComputedClass") { $0.pack(true) }
     }
     var (plan, old, new) = (plan, [UInt8](), [UInt8]())
-    plan.followUps[place].pack(into: &old)
+    plan.followUps[position].pack(into: &old)
     do throws(WireError) {
       try patch.apply(to: old.bytes, into: &new)
       var reader = MessagePackReader(new.bytes)
-      plan.followUps[place] = try Evaluation(&reader)
+      plan.followUps[position] = try Evaluation(&reader)
       return plan
     } catch {
       return plan  // An evaluation without the note is retried on every change.

@@ -35,22 +35,22 @@ extension PlanningService {
     (evaluation.deploymentID, evaluation.jobModifyIndex) = (deployment.id, 0)
     switch action {
     case .evaluate:
-      // The same entry as Nomad writes, since it gives the event its type.
-      core.writeOwn(.allocationTransition, &effects) { TransitionOrder([], [evaluation]).pack($0, into: &$1) }
+      // The same entry as Nomad writes, since it determines the event type.
+      core.writeOwn(.allocationTransition, &effects) { TransitionUpdate([], [evaluation]).pack($0, into: &$1) }
     case .reschedule(let allocations):
       var transition = DesiredTransition()
       transition.reschedules = true
       core.writeOwn(.allocationTransition, &effects) {
-        TransitionOrder(allocations.map { ($0, transition) }, [evaluation]).pack($0, into: &$1)
+        TransitionUpdate(allocations.map { ($0, transition) }, [evaluation]).pack($0, into: &$1)
       }
     case .promote:
-      var order = DeploymentOrder(deployment.id)
+      var order = DeploymentChange(deployment.id)
       order.promotedGroups = []
       order.time = GoTime(now)
       order.evaluation = evaluation
       core.writeOwn(.deploymentPromotion, &effects) { order.pack($0, into: &$1) }
     case .fail(let description, let version):
-      var order = DeploymentOrder(deployment.id)
+      var order = DeploymentChange(deployment.id)
       order.update = DeploymentUpdate(deployment.id, .failed, description)
       order.time = GoTime(now)
       order.job = version.flatMap { number in versions.first { $0.version == number } }
@@ -73,16 +73,16 @@ extension PlanningService {
   }
 
   mutating func write(_ step: DrainStep, _ core: inout ServerCore, _ effects: inout Effects) {
-    // A drain that has changed meanwhile is due again.
+    // If a drain has changed in the meantime, run the step again.
     guard step.nodes.allSatisfy({ profiles[NodeID($0.id)]?.drain == $0.drain }) else { return isDrainDue = true }
     let (marks, done, now) = (step.marks, step.done, core.now.wall)
     guard !marks.isEmpty || !done.isEmpty else { return }
     if !marks.isEmpty {
       let moved = Set(marks.compactMap { core.replica.state.allocation($0.id)?.jobKey })
-      let orders = moved.sorted().compactMap { core.replica.state.job($0) }.map {
+      let evaluations = moved.sorted().compactMap { core.replica.state.job($0) }.map {
         EvaluationCauses.evaluation(of: $0, Trigger.nodeDrain, at: now, using: &effects.random)
       }
-      core.writeOwn(.allocationTransition, &effects) { TransitionOrder(marks, orders).pack($0, into: &$1) }
+      core.writeOwn(.allocationTransition, &effects) { TransitionUpdate(marks, evaluations).pack($0, into: &$1) }
     }
     if !done.isEmpty {
       core.proposeOwn(
@@ -95,13 +95,13 @@ extension PlanningService {
 
   // MARK: Periodic jobs
 
-  /// The first launch after `last`; after the one before it if nothing is given.
-  mutating func planLaunch(of job: Job, after last: WallTime? = nil, _ core: borrowing ServerCore) {
+  /// Schedules the first launch after `last`, which defaults to the previous launch.
+  mutating func scheduleLaunch(of job: Job, after last: WallTime? = nil, _ core: borrowing ServerCore) {
     launches[job.key] = nil
     guard job.isPeriodic, !job.isStopped, let periodic = job.json?["Periodic"]?.object,
       periodic["Enabled"]?.bool ?? true, let schedule = PeriodicSchedule(periodic, zones: core.configuration.timeZones)
     else { return }
-    // A launch that was missed while there was no leader is made up for, once.
+    // A launch that was missed while there was no leader is run late, once.
     let recorded = core.replica.state.lastLaunch(of: job.key)?.wall
     let last = last ?? max(recorded ?? job.submitTime, job.submitTime)
     launches[job.key] = schedule.next(after: last).map { WallTime(unixNanoseconds: $0.unixSeconds &* 1_000_000_000) }
@@ -118,13 +118,13 @@ extension PlanningService {
       children.running > 0 || children.pending > 0
     {
       effects.log.log(.info, "nomad.periodic", "not launching, the last child is still running", ["job": key.id])
-      planLaunch(of: job, after: now, core)
+      scheduleLaunch(of: job, after: now, core)
       return false
     }
-    // A late launch counts as now, so that it makes up for all that were missed.
+    // A late launch counts as now, so that it covers all missed launches.
     let time = now - due > .seconds(1) ? now : due
     let child = StoredJob(object).launched(at: time.unixSeconds, now: now)
-    do throws(JobRefusal) {
+    do throws(JobRejection) {
       try JobService().store(child, Trigger.periodicJob, for: nil, &core, &effects)
     } catch {
       effects.log.log(.error, "nomad.periodic", "cannot launch a periodic job", ["job": key.id, "error": error.text])
@@ -162,13 +162,13 @@ extension PlanningService {
         out.pack(garbage.deployments.map { "\($0)" })
       }
     }
-    // Not jobs that have been run again meanwhile, or are about to be.
+    // Skip jobs that were registered again in the meantime, or are about to be.
     let changing = core.requests.changingJobs
     for (job, purges) in garbage.jobs
     where core.replica.state.job(job.key)?.modifyIndex == job.modifyIndex && !changing.contains(job.key)
       && core.replica.state.versions(of: job.key).allSatisfy({ $0.tagName == nil })
     {
-      // Nomad's entry for collected jobs, which gives the event its type.
+      // Nomad's entry for collected jobs, which determines the event type.
       core.writeOwn(.jobBatchDeregister, &effects) { _, out in
         var options = FieldMap()
         options.set("Purge", flag: purges)
@@ -181,7 +181,7 @@ extension PlanningService {
     awaitWrites(core)
   }
 
-  /// `nomad system gc`: deletes everything that has ended, whatever its age.
+  /// `nomad system gc`: deletes everything terminal, regardless of age.
   mutating func forceCollection(_ core: inout ServerCore, _ effects: inout Effects) {
     (collectAt, isCollectionForced) = (core.now.instant, true)
     step(&core, &effects)

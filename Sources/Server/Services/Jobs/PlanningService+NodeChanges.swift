@@ -5,7 +5,7 @@ import State
 import Wire
 import Workload
 
-/// A change of drain or eligibility whose caller waits to hear which evaluations it has caused.
+/// A drain or eligibility change whose caller is waiting for the resulting evaluations.
 struct AppliedNodeChange {
   let node: NodeID
   let caller: Caller
@@ -14,12 +14,15 @@ struct AppliedNodeChange {
 
 extension PlanningService {
   /// The evaluations of each change get an entry of their own, and its caller is answered when they can be read.
-  mutating func answerNodeChanges(taking orders: inout [Evaluation], _ core: inout ServerCore, _ effects: inout Effects)
-  {
+  mutating func answerNodeChanges(
+    taking toWrite: inout [Evaluation], _ core: inout ServerCore, _ effects: inout Effects
+  ) {
     for change in nodeChanges {
-      func isCaused(_ order: Evaluation) -> Bool { order.nodeID == change.node.record && order.status == .pending }
-      let caused = orders.filter(isCaused)
-      orders.removeAll(where: isCaused)
+      func isCaused(_ evaluation: Evaluation) -> Bool {
+        evaluation.nodeID == change.node.record && evaluation.status == .pending
+      }
+      let caused = toWrite.filter(isCaused)
+      toWrite.removeAll(where: isCaused)
       let before = core.region.raft.lastLogIndex
       write(caused, &core, &effects)
       let index = core.region.raft.lastLogIndex

@@ -6,22 +6,22 @@ import State
 import Wire
 import Workload
 
-/// The leader's work: it decides which evaluation is next, has it planned, and writes the result; it watches
-/// deployments, empties draining nodes and launches periodic jobs.
+/// Scheduling on the leader: picks the next evaluation, has it planned and writes the result. Also watches deployments,
+/// drains nodes and launches periodic jobs.
 ///
-/// One step at a time: the next one begins when the entries of the last one are applied, so no decision rests on a
-/// state that another one is about to change.
+/// One step runs at a time, and the next starts once its entries are applied, so no decision is based on state that
+/// another is about to change.
 struct PlanningService {
   private enum Stage {
     case idle
-    /// The plan is being made, off the loop. Its seed tells it from a plan that was begun in an earlier term.
+    /// Planning off the loop. The seed distinguishes this plan from one started in an earlier term.
     case planning(seed: UInt64)
     /// Written; waits until this entry is applied.
     case writing(LogIndex)
   }
 
   private var stage = Stage.idle
-  /// The jobs that are being planned, and what is left to write of their plans.
+  /// The jobs being planned, and the unwritten parts of their plans.
   private var busyJobs: [JobKey] = []
   var unwritten: ArraySlice<[[UInt8]]> = []
   private var queue = EvaluationQueue()
@@ -40,7 +40,7 @@ struct PlanningService {
   var draining: Set<NodeID> = []
   var isDrainDue = false
   var launches: [JobKey: WallTime] = [:]
-  private var trials = JobDryRuns()
+  private var dryRuns = JobDryRuns()
   var drainedAt = WallTime(unixNanoseconds: 0)
   var collectAt: Instant?
   var isCollectionForced = false
@@ -50,45 +50,45 @@ struct PlanningService {
   private(set) var deadline: Instant?
 
   /// Queue size, for leak checks.
-  var trialCount: Int { trials.count }
+  var dryRunCount: Int { dryRuns.count }
 
   /// `Job.Plan`: what a registration would do.
-  mutating func tryOut(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func dryRun(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
     for id in staleNodes.sorted() { refresh(id, core.replica.state) }
-    trials.begin(request, fleet, &core, &effects)
+    dryRuns.begin(request, fleet, &core, &effects)
   }
 
   // MARK: Leadership
 
   mutating func becomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     self = PlanningService()
-    core.replica.watches.gatherChanges(true)
+    core.replica.watches.trackChanges(true)
     let state = core.replica.state
     state.forEachNode { node in
       if node.isDraining { refresh(node.id, state) } else { staleNodes.insert(node.id) }
     }
-    var superfluous: [Evaluation] = []
+    var duplicates: [Evaluation] = []
     state.forEachEvaluation { evaluation in
       switch evaluation.status {
       case .pending: queue.add(evaluation)
-      case .blocked: if let older = blocked.add(evaluation) { superfluous.append(older) }
+      case .blocked: if let older = blocked.add(evaluation) { duplicates.append(older) }
       case .complete, .failed, .canceled: break
       }
     }
     rollouts = Rollouts(state)
     state.forEachJob { job in
-      planLaunch(of: job, core)
+      scheduleLaunch(of: job, core)
       if job.type == .system, !job.isStopped { systemJobs.insert(job.key) }
     }
     isDrainDue = !draining.isEmpty
     collectAt = core.now.instant + core.configuration.retention.interval
-    write(superfluous + evaluationsAfterFailover(core, &effects.random), &core, &effects)
+    write(duplicates + evaluationsAfterFailover(core, &effects.random), &core, &effects)
     wake()
     step(&core, &effects)
   }
 
-  /// A node's status and the evaluations that follow from it are separate entries, and the last leader may have died
-  /// between them.
+  /// A node's status change and the evaluations that it triggers are separate entries, and the last leader may have
+  /// died between them.
   private func evaluationsAfterFailover(_ core: borrowing ServerCore, _ random: inout RandomSource) -> [Evaluation] {
     guard !core.leavesSchedulingToNomad else { return [] }
     var keys = systemJobs
@@ -110,17 +110,17 @@ struct PlanningService {
   }
 
   mutating func loseLeadership(_ core: inout ServerCore, _ effects: inout Effects) {
-    let callers = trials.callers
+    let callers = dryRuns.callers
     self = PlanningService()
-    core.replica.watches.gatherChanges(false)
+    core.replica.watches.trackChanges(false)
     for caller in callers { core.fail(caller, "leadership lost while planning", &effects) }
   }
 
   // MARK: Following the state
 
-  /// Entries are applied: takes note of what they have changed, and continues.
+  /// Call after entries are applied: processes their changes and takes the next step.
   mutating func follow(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
-    var orders: [Evaluation] = []
+    var toWrite: [Evaluation] = []
     var stranded: Set<JobKey> = []
     var nodes: [NodeID] = []
     for change in core.replica.watches.takeChanges() {
@@ -128,26 +128,26 @@ struct PlanningService {
       case .node(let id): nodes.append(id)
       case .job(let key):
         launches[key] = nil
-        // A child that was launched moves the next launch of its parent.
+        // Launching a child advances its parent's next launch.
         let job = core.replica.state.job(key)
         if job?.type == .system, job?.isStopped == false { systemJobs.insert(key) } else { systemJobs.remove(key) }
         for one in [job, job?.parentKey.flatMap { core.replica.state.job($0) }] {
-          if let one { planLaunch(of: one, core) }
+          if let one { scheduleLaunch(of: one, core) }
         }
-      case .evaluation(let evaluation): orders += note(evaluation)
+      case .evaluation(let evaluation): toWrite += note(evaluation)
       case .evaluationDeleted(let evaluation): queue.remove(evaluation.id, of: evaluation.jobKey)
       case .allocation(let old, let new):
-        note(new, insteadOf: old)
-        // Its node went down while the plan was made.
+        note(new, replacing: old)
+        // Its node went down during planning.
         if old == nil, let new, isStranded(new, core) { stranded.insert(new.jobKey) }
       case .deployment(let id): rollouts.note(id, core.replica.state.deployment(id))
       }
     }
-    // Last, because a node that is new to the fleet brings all its allocations along.
-    for id in nodes { orders += noteNode(id, core, &effects.random) }
-    if !stranded.isEmpty { orders += evaluations(of: stranded, core, &effects.random) }
-    answerNodeChanges(taking: &orders, &core, &effects)
-    write(orders, &core, &effects)
+    // Last, because a node that is new to the fleet is added with all its allocations.
+    for id in nodes { toWrite += noteNode(id, core, &effects.random) }
+    if !stranded.isEmpty { toWrite += evaluations(of: stranded, core, &effects.random) }
+    answerNodeChanges(taking: &toWrite, &core, &effects)
+    write(toWrite, &core, &effects)
     if case .writing(let last) = stage, last <= index, !core.hasPostponed {
       if unwritten.isEmpty { finish() } else { writeMore(&core, &effects) }
     }
@@ -179,7 +179,7 @@ struct PlanningService {
     if case .writing = stage { awaitWrites(core) }
   }
 
-  /// Returns evaluations that are to be written.
+  /// Returns the evaluations to write.
   private mutating func note(_ evaluation: Evaluation) -> [Evaluation] {
     queue.remove(evaluation.id, of: evaluation.jobKey)
     switch evaluation.status {
@@ -190,8 +190,8 @@ struct PlanningService {
     return []
   }
 
-  private mutating func note(_ new: Allocation?, insteadOf old: Allocation?) {
-    fleet.note(new, insteadOf: old)
+  private mutating func note(_ new: Allocation?, replacing old: Allocation?) {
+    fleet.note(new, replacing: old)
     if let allocation = new ?? old { rollouts.note(allocation) }
     if !draining.isEmpty { isDrainDue = true }
     let hasEnded = new?.clientStatus.hasEnded ?? true
@@ -218,13 +218,13 @@ struct PlanningService {
     refresh(id, core.replica.state)
     guard let node = profiles[id] else { return evaluations(of: Set(allocations.map(\.jobKey)), core, &random) }
     if node.drain != old?.drain { isDrainDue = true }
-    if node.takesWork, old != node { wake() }
-    let isNews = old?.status != node.status || (old?.takesWork == false && node.takesWork)
-    // A driver that comes up late, or new metadata, can make the node fit for a system job.
-    guard isNews || (node.takesWork && old != node), node.status != .initializing else { return [] }
-    let jobs = node.takesWork ? systemJobs.compactMap { core.replica.state.job($0) } : []
+    if node.isSchedulable, old != node { wake() }
+    let hasStatusChanged = old?.status != node.status || (old?.isSchedulable == false && node.isSchedulable)
+    // A driver that comes up late, or new metadata, can make the node feasible for a system job.
+    guard hasStatusChanged || (node.isSchedulable && old != node), node.status != .initializing else { return [] }
+    let jobs = node.isSchedulable ? systemJobs.compactMap { core.replica.state.job($0) } : []
     return EvaluationCauses.nodeChanged(
-      node, index: core.replica.state.lastIndex, allocations: isNews ? allocations : [], systemJobs: jobs,
+      node, index: core.replica.state.lastIndex, allocations: hasStatusChanged ? allocations : [], systemJobs: jobs,
       at: core.now.wall,
       using: &random)
   }
@@ -251,7 +251,7 @@ struct PlanningService {
     step(&core, &effects)
   }
 
-  /// Does the next thing that is due, if nothing is in progress.
+  /// Runs the next step that is due, if nothing is in progress.
   mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.isEstablished, core.region.raft.role == .leader else { return }
     guard !core.leavesSchedulingToNomad, !core.awaitsSigningKey else {
@@ -338,10 +338,10 @@ struct PlanningService {
     }
   }
 
-  /// The answer to `.plan`.
+  /// Handles the result of `.plan`.
   mutating func planned(_ outcome: PlanningWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
     switch outcome {
-    case .dryRun(let number, let plan): trials.finish(number, plan, &core, &effects)
+    case .dryRun(let number, let plan): dryRuns.finish(number, plan, &core, &effects)
     case .chore(let result, let seed):
       guard case .planning(seed) = stage else { return }
       conclude(result, &core, &effects)
@@ -351,7 +351,7 @@ struct PlanningService {
       core.activity.planMade(at: core.now.instant)
       for evaluation in batch.stillBlocked { _ = blocked.add(evaluation) }
       for evaluation in batch.unplanned {
-        // One that has changed meanwhile is already where it belongs.
+        // Any that changed in the meantime have already been handled.
         if core.replica.state.evaluation(evaluation.id)?.status == evaluation.status { queue.add(evaluation) }
       }
       for (job, answer) in batch.answers {

@@ -7,7 +7,7 @@ import Workload
 /// Evaluations to be planned off the loop. Their log entries are encoded there too.
 public struct PlanningWork: Sendable {
   enum Task {
-    /// Of different jobs, most important first.
+    /// For different jobs, highest priority first.
     case evaluations([Evaluation], allocationsPerWrite: Int, region: String)
     /// For a job that is not stored.
     case dryRun(UInt64, Evaluation, Job)
@@ -32,7 +32,8 @@ public struct PlanningWork: Sendable {
     case .chore(let chore): return .chore(chore.carryOut(on: snapshot.state, at: now), seed: seed)
     case .dryRun(let number, let evaluation, let job):
       let state = DryRunSnapshot(base: snapshot, job: job)
-      return .dryRun(number, snapshot.notingEligibility(Scheduler.plan(evaluation, on: state, at: now, using: &random)))
+      return .dryRun(
+        number, snapshot.addingClassEligibility(Scheduler.plan(evaluation, on: state, at: now, using: &random)))
     case .evaluations(let evaluations, let limit, let region):
       var batch = PlanBatch(unplanned: evaluations[...], limit: limit, request: WriteRequest(region: region))
       fill(&batch, &random)
@@ -46,13 +47,13 @@ public struct PlanningWork: Sendable {
     var snapshot = snapshot
     let signer = IdentitySigner(state: snapshot.state, issuer: issuer, now: now)
     while let evaluation = batch.unplanned.first {
-      let plan = snapshot.notingEligibility(Scheduler.plan(evaluation, on: snapshot, at: now, using: &random))
+      let plan = snapshot.addingClassEligibility(Scheduler.plan(evaluation, on: snapshot, at: now, using: &random))
       guard plan.evicted.isEmpty || batch.writes.isEmpty else { return }
       batch.unplanned.removeFirst()
       batch.add(signer.signing(plan, using: &random), at: now)
       guard plan.evicted.isEmpty, batch.allocations < batch.limit, !batch.unplanned.isEmpty else { return }
-      for new in plan.placed { snapshot.fleet.note(new, insteadOf: nil) }
-      for new in plan.updated { snapshot.fleet.note(new, insteadOf: snapshot.state.allocation(new.id)) }
+      for new in plan.placed { snapshot.fleet.note(new, replacing: nil) }
+      for new in plan.updated { snapshot.fleet.note(new, replacing: snapshot.state.allocation(new.id)) }
     }
   }
 }
@@ -61,20 +62,20 @@ public struct PlanningWork: Sendable {
 public struct PlanBatch: Sendable {
   /// Left for the next batch.
   var unplanned: ArraySlice<Evaluation>
-  /// Allocations in one entry.
+  /// The maximum number of allocations per entry.
   let limit: Int
   let request: WriteRequest
   /// Groups of entries. Each is written when the one before it is applied, so a huge plan never holds up a turn.
   var writes: ArraySlice<[[UInt8]]> = []
   var allocations = 0
   var stillBlocked: [Evaluation] = []
-  var answers: [(job: JobKey, answer: PlacementAnswer)] = []
+  var answers: [(job: JobKey, answer: PlacementFailure)] = []
 
   mutating func add(_ plan: Plan, at now: WallTime) {
-    guard !plan.isVoid else { return stillBlocked.append(plan.evaluation) }
+    guard !plan.isNoOp else { return stillBlocked.append(plan.evaluation) }
     var entries = writes.popLast() ?? []
     if !plan.followUps.isEmpty { entries.append(entry(plan.followUps)) }
-    let parts = plan.changesSomething ? PlanResult(plan, at: now).split(allocationsEach: limit, entry) : []
+    let parts = plan.hasChanges ? PlanResult(plan, at: now).split(allocationsEach: limit, entry) : []
     for (number, part) in parts.enumerated() {
       if number > 0 {
         writes.append(entries)

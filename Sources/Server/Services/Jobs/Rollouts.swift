@@ -4,19 +4,19 @@ import State
 import Wire
 import Workload
 
-/// The deployments that the leader watches. A review costs what has changed since the last one, however large the job.
+/// The deployments that the leader watches. The cost of a review depends on what changed, not on the job's size.
 struct Rollouts {
   private struct Rollout {
     var watch = DeploymentWatch()
     /// Allocations whose health the next review must see.
-    var judged: Set<AllocationID> = []
+    var withHealth: Set<AllocationID> = []
     var unreported = UnreportedHealth()
     var isDue = false
   }
 
   private var rollouts: [DeploymentID: Rollout] = [:]
   private var progressDeadlines: [DeploymentID: WallTime] = [:]
-  /// Until when reports of health are collected for one evaluation.
+  /// When the window for batching health reports into one evaluation ends.
   private var collecting: [DeploymentID: WallTime] = [:]
   private static let collectingTime = Interval.milliseconds(500)
   private var healthDeadlines: [DeploymentID: WallTime] = [:]
@@ -47,7 +47,7 @@ struct Rollouts {
       healthDeadlines[id] = rollouts[id]?.unreported.deadline
     }
     guard allocation.health?.isHealthy != nil else { return }
-    rollouts[id]?.judged.insert(allocation.id)
+    rollouts[id]?.withHealth.insert(allocation.id)
     markDue(id)
   }
 
@@ -56,10 +56,10 @@ struct Rollouts {
     for id in collecting.filter({ $0.value <= now }).keys.sorted() { markDue(id) }
   }
 
-  /// The next allocations that the leader must declare healthy; nil if none are due.
-  mutating func takeHealthy(_ state: StateStore, at now: WallTime) -> DeploymentOrder? {
+  /// The next allocations that the leader must mark healthy; nil if none are due.
+  mutating func takeHealthy(_ state: StateStore, at now: WallTime) -> DeploymentChange? {
     for id in healthDeadlines.filter({ $0.value <= now }).keys.sorted() {
-      var order = DeploymentOrder(id)
+      var order = DeploymentChange(id)
       order.healthy = rollouts[id]?.unreported.takeHealthy(state, at: now) ?? []
       order.time = GoTime(now)
       healthDeadlines[id] = rollouts[id]?.unreported.deadline
@@ -78,19 +78,19 @@ struct Rollouts {
   mutating func review(_ state: StateStore, at now: WallTime) -> (Deployment, [DeploymentWatch.Action])? {
     while let id = due.popFirst() {
       guard var rollout = rollouts[id], let deployment = state.deployment(id) else { continue }
-      let judged = rollout.judged.sorted().compactMap { state.allocation($0) }.filter { $0.deploymentID == id }
+      let withHealth = rollout.withHealth.sorted().compactMap { state.allocation($0) }.filter { $0.deploymentID == id }
       let before = rollout.watch
       var actions = rollout.watch.review(
-        deployment, allocations: judged, versions: state.versions(of: deployment.jobKey), at: now)
+        deployment, allocations: withHealth, versions: state.versions(of: deployment.jobKey), at: now)
       let end = collecting.removeValue(forKey: id) ?? now + Self.collectingTime
       if actions == [.evaluate], now < end, deployment.onlyAwaitsHealth {
         (rollout.watch, actions, collecting[id]) = (before, [], end)
       }
       // Unhealthy ones count until they are replaced. The latest healthy one stands for all of them.
-      let latest = judged.filter { $0.health?.isHealthy == true }.max {
+      let latest = withHealth.filter { $0.health?.isHealthy == true }.max {
         ($0.health?.modifyIndex ?? 0) < ($1.health?.modifyIndex ?? 0)
       }
-      rollout.judged = Set(judged.filter { $0.health?.isHealthy == false || $0.id == latest?.id }.map(\.id))
+      rollout.withHealth = Set(withHealth.filter { $0.health?.isHealthy == false || $0.id == latest?.id }.map(\.id))
       rollout.isDue = false
       rollouts[id] = rollout
       return (deployment, actions)
@@ -100,7 +100,7 @@ struct Rollouts {
 }
 
 extension Deployment {
-  /// Everything is placed but not yet healthy, so an evaluation is in no hurry.
+  /// Everything is placed but not yet healthy, so an evaluation is not urgent.
   fileprivate var onlyAwaitsHealth: Bool {
     !isComplete
       && groups.values.allSatisfy { $0.placed == $0.desiredTotal && $0.desiredCanaries == 0 && $0.unhealthy == 0 }

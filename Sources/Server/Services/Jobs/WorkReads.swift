@@ -4,7 +4,7 @@ import State
 import Wire
 import Workload
 
-/// Reads about jobs, evaluations, allocations and deployments.
+/// Read queries for jobs, evaluations, allocations and deployments.
 struct WorkReads {
   let state: StateStore
   let endpoint: WorkRead
@@ -15,9 +15,9 @@ struct WorkReads {
   private let ids: [AllocationID]
   private let options: QueryOptions
   private let evaluationStatus: String
-  /// What the caller wants besides the usual fields.
-  private var extras = (meta: false, resources: false, taskStates: true, relatives: false)
-  private var differences: [FieldMap]?
+  /// The optional fields that the caller requested.
+  private var extras = (meta: false, resources: false, taskStates: true, related: false)
+  private var diffs: [FieldMap]?
 
   init(_ endpoint: WorkRead, _ request: borrowing Request, _ state: StateStore) throws(RequestError) {
     self.endpoint = endpoint
@@ -41,14 +41,14 @@ struct WorkReads {
         extras.meta = try wanted.flag("Meta")
         extras.resources = try wanted.flag("Resources")
         if body.has("Fields") { extras.taskStates = try wanted.flag("TaskStates") }
-        extras.relatives = try body.flag("IncludeRelated")
+        extras.related = try body.flag("IncludeRelated")
       } catch {
         throw .undecodable(error)
       }
     }
     if endpoint == .jobVersions { try options.refuseFilter() }
     guard endpoint == .jobVersions else { return }
-    do { differences = try JobService.differences(try Query(request, state)) } catch { throw RequestError(error) }
+    do { diffs = try JobService.differences(try CatalogQuery(request, state)) } catch { throw RequestError(error) }
   }
 
   private static func ids(_ body: RawSpan) throws(RequestError) -> [AllocationID] {
@@ -64,7 +64,7 @@ struct WorkReads {
     } catch {
       throw .undecodable(error)
     }
-    // Each repetition would cost a copy of the job.
+    // Each duplicate ID would add another copy of the job to the reply.
     var seen: Set<AllocationID> = []
     return ids.filter { seen.insert($0).inserted }
   }
@@ -145,7 +145,7 @@ struct WorkReads {
       meta.nextToken = page.next
       return page.records
     }
-    // The header is a single byte, corrected below: only the page tells whether there is a next token.
+    // The header is a single byte, corrected below: the next token is only known after paging.
     let header = out.count
     out.packMapHeader(0)
     defer {
@@ -159,7 +159,7 @@ struct WorkReads {
       }
     case .job: pack("Job", state.job(key), into: &out) { $1.pack(into: &$0) }
     case .jobVersions:
-      FieldMap("Diffs", maps: differences).packFields(into: &out)
+      FieldMap("Diffs", maps: diffs).packFields(into: &out)
       pack("Versions", state.versions(of: key), into: &out) { $1.pack(into: &$0) }
     case .jobSummary: pack("JobSummary", state.summary(of: key), into: &out) { $1.pack(into: &$0) }
     case .jobAllocations: try packStubs("Allocations", state.allocations(of: key), into: &out)
@@ -176,7 +176,7 @@ struct WorkReads {
       pack("Allocations", try page(.allocations, allocations { _ in true }), into: &out) {
         $1.packStub(into: &$0, withResources: extras.resources, withTaskStates: extras.taskStates)
       }
-    case .allocation: pack("Alloc", try allocation().map(whole), into: &out) { $0 += $1 }
+    case .allocation: pack("Alloc", try allocation().map(encoded), into: &out) { $0 += $1 }
     case .allocationsByID:
       // An allocation without its job would crash the client.
       pack("Allocs", ids.compactMap { state.allocation($0) }.filter { $0.job != nil }, into: &out) {
@@ -184,29 +184,29 @@ struct WorkReads {
       }
     case .nodeAllocations:
       let all = nodeID.map { state.allocations(on: $0) } ?? []
-      pack("Allocs", try Listing.allocations.filter(all, options).map(whole), into: &out) { $0 += $1 }
+      pack("Allocs", try Listing.allocations.filter(all, options).map(encoded), into: &out) { $0 += $1 }
     case .evaluations: pack("Evaluations", try page(.evaluations, evaluations), into: &out) { $1.pack(into: &$0) }
     case .evaluationCount:
       out.pack("Count")
       out.pack(signed: Int64(try Listing.evaluations.filter(evaluations, options).count))
     case .evaluation:
       let found = EvaluationID(id).flatMap { state.evaluation($0) }
-      guard extras.relatives, let found else { return pack("Eval", found, into: &out) { $1.pack(into: &$0) } }
+      guard extras.related, let found else { return pack("Eval", found, into: &out) { $1.pack(into: &$0) } }
       out.pack("Eval")
-      do throws(WireError) { try state.packWithRelatives(found, into: &out) } catch { throw .undecodable(error) }
+      do throws(WireError) { try state.packWithRelated(found, into: &out) } catch { throw .undecodable(error) }
     case .evaluationAllocations:
       let wanted = EvaluationID(id)
       let key = wanted.flatMap { state.evaluation($0)?.jobKey }
-      let copies = key.map { state.allocations(of: $0) } ?? []
-      try packStubs("Allocations", copies.filter { $0.evaluationID == wanted }, into: &out)
+      let candidates = key.map { state.allocations(of: $0) } ?? []
+      try packStubs("Allocations", candidates.filter { $0.evaluationID == wanted }, into: &out)
     case .deployments: pack("Deployments", try page(.deployments, deployments), into: &out) { $1.pack(into: &$0) }
     case .deployment:
       pack("Deployment", DeploymentID(id).flatMap { state.deployment($0) }, into: &out) { $1.pack(into: &$0) }
     case .deploymentAllocations:
       let wanted = DeploymentID(id)
       let key = wanted.flatMap { state.deployment($0)?.jobKey }
-      let copies = key.map { state.allocations(of: $0) } ?? []
-      try packStubs("Allocations", copies.filter { $0.deploymentID == wanted }, into: &out)
+      let candidates = key.map { state.allocations(of: $0) } ?? []
+      try packStubs("Allocations", candidates.filter { $0.deploymentID == wanted }, into: &out)
     }
   }
 
@@ -228,7 +228,7 @@ struct WorkReads {
     }
   }
 
-  private func whole(_ allocation: Allocation) throws(RequestError) -> [UInt8] {
+  private func encoded(_ allocation: Allocation) throws(RequestError) -> [UInt8] {
     do throws(WireError) { return try allocation.forReaders().encoded } catch { throw .undecodable(error) }
   }
 

@@ -6,11 +6,11 @@ import State
 import Wire
 import Workload
 
-/// The default identities of tasks, which travel in their allocations. A signature takes thirty times as long as a
+/// The default identities of tasks, which are stored in their allocations. A signature takes thirty times as long as a
 /// placement and adds 800 bytes to every copy of the state, so an allocation is signed only if it uses its identities
 /// or its node expects them.
 extension IdentitySigner {
-  /// Stands in when no root key can sign: a Nomad client would otherwise give the task the secret of its node.
+  /// A placeholder for when no root key can sign: a Nomad client would otherwise give the task its node secret.
   private static let unsigned = "unsigned"
 
   func signing(_ plan: Plan, using random: inout RandomSource) -> Plan {
@@ -71,12 +71,12 @@ extension Node {
   var runsNomadd: Bool { attribute(ServersChanged.attribute.name) != nil }
 
   /// A Nomad client of 1.4 or later, which uses its own secret wherever a task has no identity. Its releases report the
-  /// commit they were built from; nodes that a load generator makes up do not, and they run no tasks.
+  /// commit they were built from; nodes simulated by a load generator do not, and they run no tasks.
   var expectsIdentities: Bool {
-    guard attribute("nomad.revision") != nil, !runsNomadd, let own = BuildNumber(version),
+    guard attribute("nomad.revision") != nil, !runsNomadd, let build = BuildNumber(version),
       let first = BuildNumber("1.4")
     else { return false }
-    return own >= first
+    return build >= first
   }
 }
 
@@ -88,7 +88,7 @@ enum IdentityUse: Comparable {
 }
 
 extension Job {
-  /// By group; those that make no use of their identities are missing.
+  /// By group; groups that do not use their identities are omitted.
   var identityUses: [String: IdentityUse] {
     var uses: [String: IdentityUse] = [:]
     for group in specification.groups {

@@ -41,7 +41,7 @@ struct IdentitySigner: Sendable {
     return reply
   }
 
-  /// The successor of the identity that a node has presented.
+  /// Renews the identity that a node presented.
   func renew(_ token: String, of node: Node, region: String, using random: inout RandomSource) throws -> String {
     try state.authenticate(token, as: node.id)
     let pool = node.nodePool.isEmpty ? "default" : node.nodePool
@@ -99,7 +99,7 @@ struct IdentitySigner: Sendable {
     return result
   }
 
-  /// `identity` is the block of the job, `workload` the name of its task or service.
+  /// `identity` is the job's identity block, `workload` the name of its task or service.
   func claims(
     _ identity: FieldMap, of workload: String, in allocation: Allocation, _ job: Job, _ random: inout RandomSource
   ) throws(WireError) -> JSONObject {

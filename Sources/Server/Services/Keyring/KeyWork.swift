@@ -8,14 +8,14 @@ public struct KeyWork: Sendable {
     /// The caller is nil for the region's first key.
     case generate(Rotation, Caller?)
     case identities(request: FieldMap, Caller)
-    /// Adds a new identity to the reply to a heartbeat.
+    /// Adds a renewed identity to a heartbeat reply.
     case renew(token: String, Node, reply: [UInt8], Caller)
   }
 
   struct Rotation {
-    /// Encrypt all variables again.
+    /// Re-encrypt all variables.
     var isFull = false
-    /// Unix nanoseconds at which the key becomes active; 0: at once.
+    /// Unix nanoseconds at which the key becomes active; 0: immediately.
     var publishTime: Int64 = 0
   }
 
@@ -51,7 +51,7 @@ public struct KeyWork: Sendable {
         return .failure(RequestError(error).text, caller)
       }
     case .renew(let token, let node, let reply, let caller):
-      // The heartbeat has counted, whatever becomes of its token.
+      // The heartbeat succeeds even if its token cannot be renewed.
       guard let identity = try? signer.renew(token, of: node, region: region, using: &random),
         var fields = try? FieldMap(reply.bytes)
       else { return .reply(reply, caller) }

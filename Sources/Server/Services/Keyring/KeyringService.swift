@@ -4,9 +4,9 @@ import State
 import Wire
 import Workload
 
-/// The root keys, as operators and the verifiers of identities see them.
+/// Root key endpoints for operators and identity verifiers.
 struct KeyringService {
-  let query: Query
+  let query: CatalogQuery
 
   func list() -> FieldMap { FieldMap("Keys", maps: query.state.rootKeys.map { Self.metadata(of: $0.fields) }) }
 
@@ -17,7 +17,7 @@ struct KeyringService {
     return metadata
   }
 
-  /// `Keyring.Get`, by which Nomad's servers get the secret of a legacy key.
+  /// `Keyring.Get`, which Nomad servers use to fetch the secret of a legacy key.
   func export() throws -> FieldMap {
     let stored = query.state.rootKey(try query.fields.text("KeyID"))
     return FieldMap("Key", map: try stored.map { try RootKey($0).exported(with: Self.metadata(of: $0.fields)) })

@@ -23,7 +23,7 @@ struct RootKey {
 
   /// Fails for a key that only an external key service can unwrap.
   init(_ stored: WrappedRootKey?) throws {
-    guard let stored, try stored.fields.text("Algorithm") == Self.algorithm else { throw RequestError.notModelled }
+    guard let stored, try stored.fields.text("Algorithm") == Self.algorithm else { throw RequestError.unsupported }
     for wrapped in try stored.fields.maps("WrappedKeys") {
       let sealed = try wrapped.map("WrappedDataEncryptionKey").bytes("Ciphertext")
       let wrapper = AESGCM(key: try wrapped.bytes("KeyEncryptionKey"))
@@ -34,7 +34,7 @@ struct RootKey {
         return
       }
     }
-    throw RequestError.notModelled
+    throw RequestError.unsupported
   }
 
   /// From the answer to `Keyring.Get`.
@@ -63,7 +63,7 @@ struct RootKey {
 
   var publicKey: [UInt8]? { signingKey == nil ? Ed25519.publicKey(seed: cipher.key) : signingKey?.publicKey }
 
-  /// The secret as the log holds it.
+  /// The secret as stored in the log.
   func wrapped() throws(RequestError) -> FieldMap {
     let wrapper = try AESGCM.generate()
     var sealed = FieldMap("KeyInfo", map: FieldMap(texts: ["KeyId": id]))

@@ -21,8 +21,8 @@ struct KeyringDuties {
   var copies = KeyCopies()
 }
 
-/// A region gets its first root key when something needs one. Until then it stays open to Nomad servers before 1.9,
-/// its servers spend no memory on OpenSSL, and simulations draw no secure random numbers.
+/// A region gets its first root key when something needs one. Until then Nomad servers before 1.9 can still join, its
+/// servers spend no memory on OpenSSL, and simulations draw no secure random numbers.
 extension ServerCore {
   private static let maximumWaitingBytes = 128 << 10
 
@@ -30,13 +30,13 @@ extension ServerCore {
     replica.state.activeRootKey?.signsIdentities != true && !replica.state.foreignTables.contains(.variables)
   }
 
-  /// Keeps a request until the first key is in the state.
+  /// Holds a request until the first key is in the state.
   mutating func awaitRootKey(_ request: borrowing Request, _ effects: inout Effects) {
     do throws(RequestError) {
       guard keyring.waiting.count < KeyringDuties.maximumWaiting / 16,
         request.body.byteCount <= Self.maximumWaitingBytes
       else { throw .refused("keyring has not been initialized yet") }
-      try orderFirstKey(&effects)
+      try requestFirstKey(&effects)
       keyring.waiting.append(keep(request, until: now.instant + Self.leaderHold))
     } catch {
       fail(request.caller, error.text, &effects)
@@ -52,7 +52,7 @@ extension ServerCore {
     if uses.contains(.byTask) || !hasOnlyOldClients { prepareIdentities(&effects) }
   }
 
-  /// Nomad's clients here know no identities, and a key would bar the way back to servers of their version.
+  /// All Nomad clients here predate identities, and a key would prevent a downgrade to servers of their version.
   private var hasOnlyOldClients: Bool {
     guard let first = BuildNumber("1.4") else { return false }
     var (hasOld, hasNew) = (false, false)
@@ -65,12 +65,12 @@ extension ServerCore {
 
   mutating func prepareIdentities(_ effects: inout Effects) {
     guard lacksRootKey else { return }
-    do throws(RequestError) { try orderFirstKey(&effects) } catch {
+    do throws(RequestError) { try requestFirstKey(&effects) } catch {
       effects.log.log(.warn, "nomad.keyring", "cannot sign identities", ["error": error.text])
     }
   }
 
-  private mutating func orderFirstKey(_ effects: inout Effects) throws(RequestError) {
+  private mutating func requestFirstKey(_ effects: inout Effects) throws(RequestError) {
     guard !keyring.awaitsFirstKey else { return }
     _ = try entry(.rootKeyUpsert, FieldMap())
     try order(.generate(KeyWork.Rotation(), nil), &effects)
@@ -85,7 +85,7 @@ extension ServerCore {
     prepareIdentities(for: uses, &effects)
   }
 
-  /// Call when entries are applied or leadership is lost. Returns the requests that need wait no longer.
+  /// Call when entries are applied or leadership is lost. Returns the requests that can stop waiting.
   mutating func followKeyring() -> [RequestTable.Kept] {
     let index = replica.state.index(ofCatalog: .rootKeys)
     if index > 1, index != keyring.seenIndex { (keyring.seenIndex, keyring.deadline) = (index, now.instant) }
@@ -117,7 +117,7 @@ extension ServerCore {
       .useKeys(KeyWork(tasks: tasks, signer: signer, region: configuration.region.name, seed: effects.random.next())))
   }
 
-  mutating func keysUsed(_ outcome: KeyWork.Outcome, _ effects: inout Effects) {
+  mutating func keyWorkFinished(_ outcome: KeyWork.Outcome, _ effects: inout Effects) {
     for item in outcome.items {
       switch item {
       case .reply(let bytes, let caller): respond(caller, &effects) { $0 += bytes }

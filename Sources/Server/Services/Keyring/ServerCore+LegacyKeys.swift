@@ -8,12 +8,12 @@ import Wire
 struct KeyCopies {
   fileprivate var keys: [String: RootKey] = [:]
   fileprivate var deadline = Instant.start
-  /// Since the last time that none was missing.
+  /// Fetch attempts since the last time that no key was missing.
   fileprivate var attempts = 0
 }
 
-/// Nomad 1.4 to 1.8 keeps the secret of a root key in the files of its servers, and variables are lost with the last of
-/// them. So every nomadd server fetches it while they are there, and the first one that leads writes it to the log.
+/// Nomad 1.4 to 1.8 keeps root key secrets in files on its servers, so variables are lost with the last such server.
+/// Every nomadd server therefore fetches the secrets while it can, and the first to lead writes them to the log.
 extension ServerCore {
   private static let copiesPerStep = 16
   private static let attemptsBeforeWarning = 8
@@ -25,13 +25,13 @@ extension ServerCore {
 
   var legacyKeysDeadline: Instant? { incompleteKeys.isEmpty ? nil : keyring.copies.deadline }
 
-  /// The keys that the state lacks are no reason for a warning.
+  /// Whether the missing keys are still expected to arrive, so no warning is needed.
   var expectsLegacyKeys: Bool {
     !incompleteKeys.isEmpty && keyring.copies.attempts < Self.attemptsBeforeWarning
       && replica.state.rootKeys.allSatisfy { $0.isLegacy || !$0.isExternal }
   }
 
-  /// A key that plans may need for their signatures is on its way into the state.
+  /// A key that plans may need for signing is about to be stored.
   var awaitsSigningKey: Bool {
     keyring.awaitsFirstKey || incompleteKeys.contains { $0.isActive && keyring.copies.keys[$0.key] != nil }
   }
@@ -58,7 +58,7 @@ extension ServerCore {
   }
 
   private mutating func fetch(_ key: WrappedRootKey, _ effects: inout Effects) {
-    // Gossip gives no authority, and a false key would be stored for good.
+    // Gossip is not trusted, and a forged key would be stored permanently.
     let servers = region.directory.localAlive.filter {
       $0.id != configuration.region.id && region.raft.configuration.server(id: $0.raftID)?.address == "\($0.address)"
     }
@@ -72,7 +72,7 @@ extension ServerCore {
     calls[call] = .legacyKey
   }
 
-  /// A call that fails needs no attention: the next step asks another server.
+  /// Failed calls can be ignored: the next step asks another server.
   mutating func legacyKeyFetched(_ reply: RawSpan, _ effects: inout Effects) {
     do {
       let key = try RootKey(exported: try FieldMap(reply).map("Key"))

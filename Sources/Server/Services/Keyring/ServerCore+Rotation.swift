@@ -3,7 +3,7 @@ import State
 import Wire
 import Workload
 
-/// Finishes rotations, also those that a Nomad leader has begun.
+/// Completes key rotations, including those started by a Nomad leader.
 extension ServerCore {
   private static let variablesPerStep = 128
 
@@ -23,7 +23,7 @@ extension ServerCore {
     }
   }
 
-  /// Encrypts some of the key's variables with the active key. One that is written meanwhile fails the check.
+  /// Re-encrypts some of the key's variables with the active key. A concurrent write fails the check-and-set.
   private mutating func retire(_ key: WrappedRootKey, _ effects: inout Effects) throws {
     let variables = try replica.state.variables.filter { try $0.fields.text("KeyID") == key.key }
     if variables.isEmpty { return try change(key, to: "inactive", &effects) }

@@ -4,7 +4,7 @@ import Security
 import State
 import Wire
 
-/// A JSON Web Token as a caller has presented it.
+/// A JSON Web Token presented by a caller.
 struct WebToken {
   private static let maximumBytes = 8 << 10
 
@@ -14,7 +14,7 @@ struct WebToken {
   private let content: [UInt8]
   private let signature: [UInt8]
 
-  /// Nil for any other text, such as the secret of a node.
+  /// Nil if the string is not a token, such as a node secret.
   init?(_ text: String) {
     // That is `{"` in base64.
     guard text.hasPrefix("eyJ"), text.utf8.count <= Self.maximumBytes else { return nil }
@@ -53,8 +53,8 @@ struct WebToken {
 }
 
 extension StateStore {
-  /// Refuses a token that is neither the secret nor the signed identity of the node. An expired identity counts,
-  /// because a client that was cut off for a day presents nothing else until it is restarted.
+  /// Refuses a token that is neither the secret nor the signed identity of the node. An expired identity is accepted,
+  /// because a client that was disconnected for a day presents nothing else until it is restarted.
   func authenticate(_ token: String, as id: NodeID?) throws(RequestError) {
     if let node = id.flatMap({ node($0) }), !token.isEmpty {
       if token == node.secretID { return }

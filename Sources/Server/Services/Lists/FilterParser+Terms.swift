@@ -8,7 +8,7 @@ extension FilterParser {
     }
   }
 
-  /// A value has no type until it meets a field.
+  /// A value is untyped until it is compared with a field.
   mutating func value() throws(FilterError) -> String? {
     if let words = try path() { return words.joined(separator: ".") }
     if let number = try number() { return number }
@@ -65,7 +65,7 @@ extension FilterParser {
     return offset > start ? text(from: start) : nil
   }
 
-  /// A string literal of Go.
+  /// A Go string literal.
   private mutating func string() throws(FilterError) -> String? {
     let start = offset
     let isRaw = take("`")

@@ -1,4 +1,4 @@
-/// Reads a filter expression. As in Nomad, an error lists what could have come at the farthest place that was reached.
+/// Parses a filter expression. As in Nomad, an error lists what was expected at the farthest position reached.
 struct FilterParser {
   private static let maximumBytes = 16 << 10
   private static let maximumDepth = 32
@@ -99,9 +99,9 @@ struct FilterParser {
     return nil
   }
 
-  // MARK: Input. What does not match consumes nothing.
+  // MARK: Input. A failed match consumes nothing.
 
-  /// Keywords; a blank stands for any white space.
+  /// Keywords; a space matches any whitespace.
   private mutating func phrase(_ text: String) -> Bool {
     let start = offset
     for (index, word) in text.split(separator: " ", omittingEmptySubsequences: false).enumerated() {
@@ -113,7 +113,7 @@ struct FilterParser {
     return true
   }
 
-  /// Punctuation, with optional white space around it.
+  /// Punctuation, with optional whitespace around it.
   private mutating func symbol(_ text: String) -> Bool {
     let start = offset
     space()
@@ -155,8 +155,8 @@ struct FilterParser {
     return failure("no match found, expected: " + list.joined(separator: " or "), at: farthest)
   }
 
-  func failure(_ text: String, at place: Int? = nil) -> FilterError {
-    let before = input[..<(place ?? offset)]
+  func failure(_ text: String, at position: Int? = nil) -> FilterError {
+    let before = input[..<(position ?? offset)]
     let lines = before.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
     return FilterError("\(lines.count):\((lines.last?.count ?? 0) + 1) (\(before.count)): \(text)")
   }

@@ -4,7 +4,7 @@ import Wire
 /// A value in an encoded record, with the type that it has in Nomad. Containers stay encoded: the payload is the offset
 /// of their header, which may also be a nil.
 enum FilterValue {
-  /// A block that is not there.
+  /// A missing block.
   case absent
   case flag(Bool)
   case integer(Int64)
@@ -80,15 +80,15 @@ enum FilterValue {
     return entries
   }
 
-  /// Nil if the text cannot be read as a value of this type.
+  /// Nil if the string cannot be parsed as a value of this type.
   func equals(_ text: String) throws(FilterError) -> Bool? {
     switch self {
-    case .text(let own): return own.utf8.elementsEqual(text.utf8)
-    case .integer(let own): return Self.readInteger(text).map { $0 == own }
-    case .float(let own): return Double(text).map { $0 == own }
-    case .flag(let own):
-      if ["1", "t", "T", "TRUE", "true", "True"].contains(text) { return own }
-      return ["0", "f", "F", "FALSE", "false", "False"].contains(text) ? !own : nil
+    case .text(let value): return value.utf8.elementsEqual(text.utf8)
+    case .integer(let value): return Self.readInteger(text).map { $0 == value }
+    case .float(let value): return Double(text).map { $0 == value }
+    case .flag(let value):
+      if ["1", "t", "T", "TRUE", "true", "True"].contains(text) { return value }
+      return ["0", "f", "F", "FALSE", "false", "False"].contains(text) ? !value : nil
     case .absent, .list, .map, .structure:
       throw FilterError("unable to find suitable primitive comparison function for matching")
     }
@@ -109,7 +109,7 @@ struct OmittedFields: Sendable {
 
   private(set) var offsets: [String: Int] = [:]
 
-  /// Names are separated by white space.
+  /// Names are separated by whitespace.
   init(containers: String = "", numbers: String = "", flags: String = "", texts: String = "") {
     for (offset, names) in [containers, numbers, flags, texts].enumerated() {
       for name in names.split(whereSeparator: \.isWhitespace) { offsets[String(name)] = offset }

@@ -4,11 +4,11 @@ import Wire
 
 /// Applies a filter expression to encoded records, so that it sees every field, including those of newer versions.
 struct ListFilter {
-  /// Nested loops multiply, and filters run on the event loop. So the bytes that one may look at are limited to this
-  /// allowance and a number of passes over each record.
+  /// Nested loops multiply the cost, and filters run on the event loop. So a filter may scan only this many bytes, plus
+  /// a fixed number of passes over each record.
   private static let allowance = 8 << 20
   private static let passes = 128
-  /// Beyond so many bytes of records, there are fewer passes.
+  /// Beyond this many bytes of records, fewer passes are allowed.
   private static let longListBytes = 1 << 20
   private static let longListPasses = 24
   private static let maximumPatternSize = 20_000
@@ -71,7 +71,7 @@ struct ListFilter {
   private mutating func passes(
     _ test: FilterExpression.Test, _ value: FilterValue, _ selector: [String], _ record: RawSpan
   ) throws -> Bool {
-    func unfit(_ operation: String) -> FilterError {
+    func unsupported(_ operation: String) -> FilterError {
       let name = selector.joined(separator: ".").quoted
       return FilterError("cannot perform \(operation) operations on type \(value.kind) for selector: \(name)")
     }
@@ -84,7 +84,7 @@ struct ListFilter {
       try spend(part.utf8.count + text.utf8.count * (1 + part.utf8.count / 16))
       return part.isEmpty || Array(text.utf8).firstRange(of: Array(part.utf8)) != nil
     case (.contains(let wanted), _):
-      guard let entries = try value.entries(in: record) else { throw unfit("in/contains") }
+      guard let entries = try value.entries(in: record) else { throw unsupported("in/contains") }
       try spend(entries.count * wanted.utf8.count)
       if case .map = value { return try entries.contains { try $0.key.equals(wanted) == true } }
       return try entries.contains { try $0.value.equals(wanted) == true }
@@ -98,8 +98,8 @@ struct ListFilter {
     case (.isNil, .structure): return false
     case (.isEmpty, .list), (.isEmpty, .map), (.isNil, .list), (.isNil, .map):
       return try value.entries(in: record)?.isEmpty == true
-    case (.isEmpty, _): throw unfit("is-empty")
-    case (.isNil, _): throw unfit("is-nil")
+    case (.isEmpty, _): throw unsupported("is-empty")
+    case (.isNil, _): throw unsupported("is-nil")
     }
   }
 
@@ -110,11 +110,11 @@ struct ListFilter {
     if case .list(let offset)? = bound { try spend(record.byteCount - offset) }
     var value = bound ?? .structure(at: OmittedFields.zeros.count)
     for (number, part) in selector.enumerated().dropFirst(bound == nil ? 0 : 1) {
-      var place: String { "error finding value in datum: /" + selector.joined(separator: "/") }
-      func failure(_ text: String) -> FilterError { FilterError("\(place) at part \(number): \(text)") }
+      var context: String { "error finding value in datum: /" + selector.joined(separator: "/") }
+      func failure(_ text: String) -> FilterError { FilterError("\(context) at part \(number): \(text)") }
       switch value {
       case .structure(let start):
-        // A filter could spell out a secret, one question at a time.
+        // A filter could leak a secret, one query at a time.
         guard part != "SignedIdentities", let offset = try member(part, at: start, record) ?? omitted.offsets[part]
         else { throw failure("couldn't find key: struct field with name \(part.quoted)") }
         value = try FilterValue(record, at: offset, field: part)
@@ -132,7 +132,7 @@ struct ListFilter {
         }
         value = entries[index].value
       case .absent, .flag, .integer, .float, .text:
-        throw FilterError("\(place): at part \(number), invalid value kind: \(value.kind)")
+        throw FilterError("\(context): at part \(number), invalid value kind: \(value.kind)")
       }
     }
     return value

@@ -3,12 +3,12 @@ import State
 import Wire
 import Workload
 
-/// How a list of one kind of record is filtered, ordered and cut into pages.
+/// How a list of one kind of record is filtered, sorted and paginated.
 struct Listing<Record>: Sendable {
   /// Unique, and ordered like the list, so that a page can start where a record has since been deleted.
   let token: @Sendable (Record) -> PageToken
   var omitted = OmittedFields()
-  /// Appends the record as a filter sees it. What the expression does not read may be left out.
+  /// Appends the record as a filter sees it. Fields that the expression does not read may be omitted.
   let pack: @Sendable (Record, FilterExpression, inout [UInt8]) -> Void
 
   func filter(_ records: [Record], _ options: QueryOptions) throws(RequestError) -> [Record] {
@@ -38,7 +38,7 @@ struct Listing<Record>: Sendable {
   }
 }
 
-/// The place of a record in its list: `NAME`, or `INDEX.NAME` in a list that is ordered by age.
+/// The position of a record in its list: `NAME`, or `INDEX.NAME` in a list that is ordered by age.
 struct PageToken: Comparable {
   var index: UInt64?
   let name: String
@@ -88,7 +88,7 @@ extension Listing<ServiceRegistration> {
 }
 
 extension Listing<FieldMap> {
-  /// For lists without pages.
+  /// For unpaginated lists.
   static let entries = Listing(token: { _ in PageToken(name: "") }, pack: { $2 += $0.encoded })
 }
 

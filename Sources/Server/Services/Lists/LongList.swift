@@ -3,7 +3,7 @@ import RPC
 import State
 import Wire
 
-/// A list with thousands of records. It is made off the loop, from a copy of the state.
+/// A list with thousands of records. It is built off the loop, from a copy of the state.
 public struct LongList: Sendable {
   /// Shorter lists take a few milliseconds at most.
   static let length = 1000
@@ -26,9 +26,9 @@ public struct LongList: Sendable {
 extension ServerCore {
   mutating func begin(_ list: LongList, _ effects: inout Effects) {
     let host = host(of: list.caller)
-    let own = isTrusted(host) ? 0 : longLists.count { self.host(of: $0.caller) == host }
-    guard longLists.count < LongList.maximumWaiting, own < LongList.maximumWaiting / 4 else {
-      return fail(list.caller, RPCErrorText.coded(429, "too many long lists are being made; try again"), &effects)
+    let fromHost = isTrusted(host) ? 0 : longLists.count { self.host(of: $0.caller) == host }
+    guard longLists.count < LongList.maximumWaiting, fromHost < LongList.maximumWaiting / 4 else {
+      return fail(list.caller, RPCErrorText.coded(429, "too many large list requests; try again"), &effects)
     }
     longLists.append(list)
     if longLists.count == 1 { events.append(.list(list)) }

@@ -17,7 +17,7 @@ enum OverviewRead {
 
 /// Lists that combine several tables.
 struct Overviews {
-  let query: Query
+  let query: CatalogQuery
 
   static func pack(
     _ endpoint: OverviewRead, _ request: borrowing Request, _ state: StateStore, _ meta: QueryMeta,
@@ -25,7 +25,7 @@ struct Overviews {
   ) throws(RequestError) {
     let reply: FieldMap
     do {
-      let lists = Overviews(query: try Query(request, state))
+      let lists = Overviews(query: try CatalogQuery(request, state))
       switch endpoint {
       case .poolNodes: reply = try lists.nodes(StateStore.stubFields(of: request.body))
       case .poolJobs: reply = try lists.jobs()
@@ -66,9 +66,9 @@ struct Overviews {
     return try page("Jobs", .jobs, jobs) { $0.packStub(query.state.summary(of: $0.key), withMeta: withMeta, into: &$1) }
   }
 
-  /// Records of versions without pools are in the default pool.
-  private static func pool(_ name: String, includes own: String) -> Bool {
-    ["", "all", own.isEmpty ? "default" : own].contains(name)
+  /// Records that predate node pools are in the default pool.
+  private static func pool(_ name: String, includes recordPool: String) -> Bool {
+    ["", "all", recordPool.isEmpty ? "default" : recordPool].contains(name)
   }
 
   private func page<Record>(
@@ -102,7 +102,7 @@ struct Overviews {
     return FieldMap("Actions", maps: entries)
   }
 
-  // MARK: The job list of the web interface
+  // MARK: The web UI's job list
 
   private func statuses() throws -> FieldMap {
     var named: Set<JobKey> = []
@@ -119,7 +119,7 @@ struct Overviews {
     }
     var options = query.options
     options.reverse.toggle()
-    // The web interface makes its own tokens, from an index alone, and means all jobs that have it.
+    // The web UI builds its own tokens from an index alone, meaning all jobs with that index.
     if options.reverse, let index = UInt64(options.nextToken), index < .max { options.nextToken = String(index + 1) }
     // A token without an index counts as index 0.
     if options.nextToken.first?.isNumber == false { options.nextToken = "0" }

@@ -60,7 +60,7 @@ public struct EventWork: Sendable {
     for event in line.events {
       let subject = event.subject
       guard filter.matches(subject) else { continue }
-      // Services also go with their allocation or job, and subscribers know only one name for that.
+      // Services are also removed with their allocation or job; subscribers know only one event type for that.
       let type = subject.topic == "Service" && line.type != "ServiceRegistration" ? "ServiceDeregistration" : line.type
       var fields = FieldMap(texts: [
         "Topic": subject.topic, "Type": type, "Key": subject.key, "Namespace": subject.namespace,

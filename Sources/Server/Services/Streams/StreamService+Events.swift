@@ -3,7 +3,7 @@ import Region
 import State
 import Wire
 
-/// Who follows this server's event journal.
+/// The subscribers to this server's event journal.
 struct EventSubscribers: Sendable {
   fileprivate struct Subscriber {
     let stream: StreamTaskID
@@ -12,7 +12,7 @@ struct EventSubscribers: Sendable {
     var position: Int
   }
 
-  /// Whoever was served last is at the end.
+  /// The most recently served subscribers are last.
   fileprivate var list: [Subscriber] = []
   fileprivate var isEncoding = false
   fileprivate(set) var heartbeatAt: Instant?
@@ -29,7 +29,7 @@ extension StreamService {
     guard let request = tasks[id]?.request else { return }
     guard !core.replica.state.hasForeignData else {
       switch core.route {
-      case .here: return failStream(id, 501, RequestError.notModelled.text, &core, &effects)
+      case .here: return failStream(id, 501, RequestError.unsupported.text, &core, &effects)
       case .leader(let address): return relay(id, to: address, &core, &effects)
       case .nobody, .notReady: return hold(id, until, &core, &effects)
       }
@@ -50,7 +50,7 @@ extension StreamService {
     deliver(Self.heartbeat, to: id, &core, &effects)
   }
 
-  /// Has new events encoded for the subscribers that have taken their last ones.
+  /// Starts encoding new events for the subscribers that have consumed their previous ones.
   mutating func publishEvents(_ core: inout ServerCore, _ effects: inout Effects) {
     guard !subscribers.list.isEmpty, !subscribers.isEncoding else { return }
     let positions = core.replica.watches.journal.positions

@@ -28,7 +28,7 @@ extension StreamService {
     relayMonitor(id, to: entry.address, &core, &effects)
   }
 
-  /// The next hop is the target, so that it need not look for it.
+  /// The next hop is the target, so clear `ServerID` to spare it the lookup.
   private mutating func relayMonitor(
     _ id: StreamTaskID, to address: SocketAddress, _ core: inout ServerCore, _ effects: inout Effects
   ) {
@@ -81,7 +81,7 @@ extension StreamService {
     relay(id, toClient: node, &core, &effects)
   }
 
-  /// Files, logs and programs of an allocation, which the client that runs it reads.
+  /// File, log and exec streams of an allocation, served by the client that runs it.
   mutating func routeFiles(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let bytes = tasks[id]?.request else { return }
     switch core.node(ofAllocation: Request.text("AllocID", of: bytes.bytes)) {
@@ -91,7 +91,7 @@ extension StreamService {
     }
   }
 
-  /// Over the client's own connection, which it may have to another server.
+  /// Relays over the client's connection, which may be to another server.
   private mutating func relay(
     _ id: StreamTaskID, toClient node: NodeID, _ core: inout ServerCore, _ effects: inout Effects
   ) {
@@ -112,7 +112,7 @@ extension StreamService {
     }
   }
 
-  /// The other servers have said which of them the client is connected to.
+  /// The other servers have reported which of them the client is connected to.
   mutating func clientSurveyed(
     _ id: StreamTaskID, at server: SocketAddress?, _ core: inout ServerCore, _ effects: inout Effects
   ) {
@@ -126,8 +126,8 @@ extension StreamService {
 }
 
 extension RPCMethod {
-  /// Whether the answer consists of `StreamPiece` objects, also when it is an error.
-  var answersInPieces: Bool {
+  /// Whether the answer consists of `StreamPiece` objects, even for an error.
+  var repliesWithPieces: Bool {
     switch self {
     case .agentMonitor, .fileSystemLogs, .fileSystemStream, .allocationsExec, .eventStream: true
     default: false

@@ -22,7 +22,7 @@ extension StreamService {
     route(task, until: nil, &core, &effects)
   }
 
-  /// The shell wants no more of a stream; no event follows.
+  /// Closes a stream at the shell's request; no event follows.
   mutating func close(_ id: LocalStreamID, _ core: inout ServerCore, _ effects: inout Effects) {
     if let task = self.task(ofCaller: id) { drop(task, &core, &effects) }
   }
@@ -165,7 +165,7 @@ extension StreamService {
 
   // MARK: Routing
 
-  /// Serves a stream whose request is known, forwards it, or keeps it until a leader is known.
+  /// Serves a stream whose request is known, forwards it, or holds it until a leader is known.
   mutating func route(_ id: StreamTaskID, until: Instant?, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = tasks[id] else { return }
     let request: MonitorRequest
@@ -177,18 +177,18 @@ extension StreamService {
     }
     let region = request.options.region
     if region.isEmpty {
-      return failStream(id, task.method.answersInPieces ? 400 : 500, "missing target RPC", &core, &effects)
+      return failStream(id, task.method.repliesWithPieces ? 400 : 500, "missing target RPC", &core, &effects)
     }
     guard region == core.configuration.region.name else {
       let servers = core.region.directory.alive(inRegion: region)
       guard !servers.isEmpty else {
-        return failStream(id, task.method.answersInPieces ? 400 : 500, core.noPathText(to: region), &core, &effects)
+        return failStream(id, task.method.repliesWithPieces ? 400 : 500, core.noPathText(to: region), &core, &effects)
       }
       return relay(id, to: servers[effects.random.below(servers.count)].address, &core, &effects)
     }
     if task.method == .agentMonitor { return routeMonitor(id, request, until: until, &core, &effects) }
     if task.method == .eventStream { return subscribe(id, until: until, &core, &effects) }
-    if task.method.answersInPieces { return routeFiles(id, &core, &effects) }
+    if task.method.repliesWithPieces { return routeFiles(id, &core, &effects) }
     if task.method == .operatorSnapshotSave, request.options.allowStale { return saveSnapshot(id, &core, &effects) }
     switch core.route {
     case .here:
@@ -206,7 +206,7 @@ extension StreamService {
     tasks[id]?.stage = .held(until: until)
   }
 
-  /// Tries again what waited for a leader.
+  /// Retries the streams that were waiting for a leader.
   mutating func retryHeld(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.route.isOpen else { return }
     for id in tasks.keys.sorted() {
@@ -255,7 +255,7 @@ extension StreamService {
     tasks[id]?.input = []
     tasks[id]?.toNext.append(request)
     tasks[id]?.toNext.append(task.input)
-    // A local caller hears our own end; only remote ones have a side of their own to close.
+    // Only remote callers have their own side to close; a local caller just waits for our end of stream.
     if task.hasCallerEnded, case .remote = task.caller { tasks[id]?.toNext.isEnded = true }
     pump(id, &core, &effects)
   }
@@ -283,7 +283,7 @@ extension StreamService {
     tasks[id] = task
     guard task.toCaller.isEmpty, task.toCaller.isEnded, !task.toCaller.isDone else { return }
     tasks[id]?.toCaller.isDone = true
-    endTowardsCaller(id, &core, &effects)
+    closeCallerSide(id, &core, &effects)
   }
 
   private mutating func pumpToCaller(_ task: inout StreamTask, _ core: inout ServerCore, _ effects: inout Effects) {
@@ -313,7 +313,7 @@ extension StreamService {
     pump(id, &core, &effects)
   }
 
-  private mutating func endTowardsCaller(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
+  private mutating func closeCallerSide(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = tasks[id] else { return }
     switch task.caller {
     case .local(let local):
@@ -349,7 +349,7 @@ extension StreamService {
       core.rpc.resetStream(next, at: core.now.instant, effects: &effects)
     }
     var answer: [UInt8] = []
-    if method.answersInPieces {
+    if method.repliesWithPieces {
       StreamPiece(error: .init(text: text, code: code)).encode(into: &answer)
     } else {
       SnapshotReply(errorCode: code, errorText: text).encode(into: &answer)

@@ -3,11 +3,11 @@ import Raft
 import State
 import Wire
 
-/// Snapshots for operators: the shell makes and reads the archive on another thread; when and where is decided here.
+/// Operator snapshots. This decides when and where; the shell packs and unpacks the archive on another thread.
 extension StreamService {
   // MARK: Saving
 
-  /// Gives the state as it is now to the shell.
+  /// Hands the current state to the shell.
   mutating func saveSnapshot(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard core.replica.state.canSnapshot else {
       return failStream(
@@ -44,7 +44,7 @@ extension StreamService {
 
   // MARK: Restoring
 
-  /// Takes pieces of the archive out of what has arrived.
+  /// Extracts archive chunks from the received bytes.
   mutating func collect(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard var task = tasks[id], task.stage == .collecting else { return }
     var input: [UInt8] = []
@@ -91,7 +91,7 @@ extension StreamService {
     failStream(id, 500, "failed to restore from snapshot: \(text)", &core, &effects)
   }
 
-  /// The state of an `.unpackSnapshot`, wholly checked, or why it cannot be used. A barrier comes first: when it is
+  /// The state of an `.unpackSnapshot`, fully validated, or why it cannot be used. A barrier comes first: when it is
   /// applied, a majority follows this leader.
   mutating func snapshotUnpacked(
     _ job: SnapshotJob, _ result: Result<UnpackedSnapshot, RPCErrorMessage>, _ core: inout ServerCore,
@@ -143,7 +143,7 @@ extension StreamService {
     finishStream(id, &core, &effects)
   }
 
-  /// Leadership is lost: what was in progress is uncertain.
+  /// Leadership was lost: fails the restores in progress, whose outcome may be unknown.
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
     for (_, restore) in restores.sorted(by: { $0.key < $1.key }) {
       failRestore(

@@ -6,7 +6,7 @@ import Wire
 /// Identifies a streaming RPC that the shell opened for HTTP.
 public struct LocalStreamID: Hashable, Sendable {
   public var number: UInt64
-  /// Who asked: the other end of the HTTP connection.
+  /// The HTTP client's address.
   public var host: IPAddress
 
   public init(number: UInt64, host: IPAddress = .loopback) {
@@ -31,20 +31,20 @@ struct StreamTaskID: Hashable, Comparable, Sendable {
   static func < (a: StreamTaskID, b: StreamTaskID) -> Bool { a.number < b.number }
 }
 
-/// Bytes on their way through this server in one direction. Their source may send more only when they have left.
+/// Bytes passing through this server in one direction. The source may send more only after they are forwarded.
 struct StreamPipe: Sendable {
   private var bytes: [UInt8] = []
   private var offset = 0
-  /// Taken from the source and not given back to it as window.
+  /// Bytes received from the source and not yet credited back to its window.
   var owed = 0
   /// The source has ended.
   var isEnded = false
   /// The end was forwarded.
   var isDone = false
 
-  /// Given to the connection in one piece.
+  /// The most bytes written to the connection at a time.
   static let pieceBytes = 64 << 10
-  /// Waiting for the peer's window, at most.
+  /// The most bytes that may wait for the peer's window.
   static let maximumBacklog = 256 << 10
 
   var isEmpty: Bool { offset == bytes.count }
@@ -66,7 +66,7 @@ struct StreamPipe: Sendable {
   }
 }
 
-/// One streaming RPC that this server answers or passes on.
+/// One streaming RPC that this server serves or forwards.
 struct StreamTask: Sendable {
   enum Caller: Hashable, Sendable {
     case remote(StreamHandle)
@@ -78,17 +78,17 @@ struct StreamTask: Sendable {
     case request
     /// Waits for a leader. Next: as `request`.
     case held(until: Instant)
-    /// Asks the other servers who is connected to a client. Next: opening, ending.
+    /// Asking the other servers which one is connected to the client. Next: opening, ending.
     case asking
     /// The next hop has not answered. Next: relaying, ending.
     case opening
     /// Bytes pass both ways. Next: ending.
     case relaying
-    /// An archive comes in. Next: working, ending.
+    /// Receiving an archive. Next: working, ending.
     case collecting
     /// Waiting for the shell or Raft. Next: ending.
     case working
-    /// Log lines or events go out. Next: ending.
+    /// Sending log lines or events. Next: ending.
     case monitoring
     /// Flushing the remaining bytes.
     case ending
@@ -98,18 +98,18 @@ struct StreamTask: Sendable {
   let host: IPAddress
   let method: RPCMethod
   var stage = Stage.request
-  /// Received and not used.
+  /// Received but not yet consumed.
   var input: [UInt8] = []
   var hasCallerEnded = false
   var request: [UInt8] = []
-  /// The archive of a restore, as far as it has come.
+  /// The part of a restore's archive received so far.
   var archive: [UInt8] = []
   var next: StreamHandle?
   var toNext = StreamPipe()
   var toCaller = StreamPipe()
   /// The local caller has paused reading.
   var isPaused = false
-  /// When a peer that does not say what it wants, or does not end its side, is cut off.
+  /// When to disconnect a peer that sends no request or does not close its side.
   var closeBy: Instant?
 
   init(_ caller: Caller, _ method: RPCMethod, from host: IPAddress) {
@@ -123,13 +123,13 @@ struct StreamTask: Sendable {
 struct StreamService: Sendable {
   /// Concurrency limit; more are refused.
   static let maximumTasks = 256
-  /// Of these, for one address.
+  /// The limit per address.
   static let maximumOfAddress = 16
-  /// A request must be complete after this time.
+  /// A request must be complete within this time.
   static let requestTimeout = Interval.seconds(10)
   /// A request object is small.
   static let maximumRequestBytes = 64 << 10
-  /// As large as the HTTP body that brings it.
+  /// The same limit as for the HTTP body that carries it.
   static let maximumArchiveBytes = 256 << 20
   /// How long a peer may leave its side of a finished stream open.
   static let closeTimeout = Interval.seconds(30)
@@ -145,7 +145,7 @@ struct StreamService: Sendable {
   var restores: [LogIndex: PendingRestore] = [:]
   private var nextNumber: UInt64 = 1
 
-  /// A restore on its way through Raft.
+  /// A restore waiting on Raft.
   struct PendingRestore: Sendable {
     var task: StreamTaskID
     var state: [UInt8]
@@ -184,7 +184,7 @@ struct StreamService: Sendable {
   func task(ofCaller id: LocalStreamID) -> StreamTaskID? { callers[.local(id)] }
   func task(ofNext handle: StreamHandle) -> StreamTaskID? { nexts[handle] }
 
-  /// Forgets a task; returns the monitors that were its own.
+  /// Removes a task and returns its monitors.
   mutating func remove(_ id: StreamTaskID) -> [MonitorID] {
     guard let task = tasks.removeValue(forKey: id) else { return [] }
     tally.add(-1, to: task.host)

@@ -1,7 +1,7 @@
 import HTTP
 
-/// What the allocations of a node are given, and what they use now.
-struct NodeUse {
+/// Allocated and used resources of a node's allocations.
+struct NodeUsage {
   /// MHz and bytes.
   struct Amount: Equatable {
     var cpu: UInt64 = 0
@@ -13,7 +13,7 @@ struct NodeUse {
   private(set) var used = Amount()
   private(set) var count = 0
 
-  /// Asks the node about each allocation that has not ended. Those that it does not know are omitted.
+  /// Fetches usage for each non-terminal allocation; those without stats add no usage.
   init(of allocations: [JSONValue], _ client: APIClient) {
     let mebibyte: UInt64 = 1 << 20
     for allocation in allocations.newestFirst

@@ -1,10 +1,10 @@
 import HTTP
 
-/// Lays out the difference between two versions of a job, as the server sends it.
+/// Formats the server's diff between two versions of a job.
 ///
 /// Each line begins with `+ `, `- `, `+/- ` or nothing. Within a block these marks are padded to the widest one, the
-/// names of fields to the longest one, and what is inside begins two columns after the mark.
-struct JobDifference {
+/// names of fields to the longest one, and nested content starts two columns after the mark.
+struct JobDiffFormatter {
   let console: Console
   let isVerbose: Bool
 
@@ -43,7 +43,7 @@ struct JobDifference {
     block(task, bold + "Task: " + task.text("Name").goQuoted + annotations(task), at: column, width, tasks: [])
   }
 
-  /// A group or a task. What is new or removed as a whole is shown in detail only on request.
+  /// A group or a task. Added and removed ones are only shown in detail with `-verbose`.
   private func block(
     _ value: JSONValue, _ title: String, at column: Int, _ width: Int, tasks: [JSONValue]
   ) -> [String] {

@@ -7,7 +7,7 @@ import Workload
 ///     [TAG.]SERVICE.service[.NAMESPACE].nomad    A, AAAA, SRV
 ///     _SERVICE._tcp.service[.NAMESPACE].nomad    the same
 ///     HEX.addr.nomad                             the targets of SRV records
-public struct NameQuestion: Sendable {
+public struct DNSQuery: Sendable {
   public enum Subject: Hashable, Sendable {
     case service(String, tag: String?, namespace: String)
     /// Another name in our domain.
@@ -33,7 +33,7 @@ public struct NameQuestion: Sendable {
   private let labels: [String]
   private let kind: Kind?
 
-  /// What every resolver takes over UDP. Of more instances than fit, each answer has a random choice.
+  /// The UDP size that every resolver accepts. If not all instances fit, each answer has a random subset.
   static let maximumBytes = 512
   private static let headerBytes = 12
   /// A pointer to the name in the question.
@@ -82,7 +82,7 @@ public struct NameQuestion: Sendable {
 
   /// The answer for `.local`.
   public var localAnswer: [UInt8] {
-    // Resolvers that ask label by label give up at a name that does not exist.
+    // Resolvers that query label by label give up at a name that does not exist.
     if labels.count <= 2 || labels.first == "service" { return answer(.success) }
     guard labels.count == 3, labels[1] == "addr", let number = UInt128(labels[0], radix: 16),
       [8, 32].contains(labels[0].count)
@@ -144,7 +144,7 @@ public struct NameQuestion: Sendable {
     return labels.flatMap { [UInt8($0.count)] + $0 } + [0]
   }
 
-  /// With no time to live: an instance that has left must get no more requests.
+  /// The TTL is zero: a deregistered instance must get no more requests.
   private static func record(_ name: [UInt8], _ data: [UInt8], kind: Kind? = nil) -> [UInt8] {
     var bytes = name
     for word in [(kind ?? Self.kind(of: data)).rawValue, 1, 0, 0, UInt16(data.count)] { bytes.append(bigEndian: word) }

@@ -1,5 +1,5 @@
 /// Where a setting comes from, in the form that operators need to find it.
-public enum SourcePlace: Hashable, Sendable {
+public enum ConfigurationLocation: Hashable, Sendable {
   /// Line and column count from 1; columns are characters.
   case file(path: String, line: Int, column: Int)
   /// A command line option in its long form, such as `--bootstrap-expect`.
@@ -7,7 +7,7 @@ public enum SourcePlace: Hashable, Sendable {
   case developmentMode
 }
 
-extension SourcePlace: CustomStringConvertible {
+extension ConfigurationLocation: CustomStringConvertible {
   public var description: String {
     switch self {
     case .file(let path, let line, let column): "\(path):\(line):\(column)"
@@ -20,10 +20,10 @@ extension SourcePlace: CustomStringConvertible {
 /// Why a configuration is refused: one sentence with the place, what is wrong there, and how to fix it.
 public struct ConfigurationError: Error, Hashable, Sendable, CustomStringConvertible {
   /// `nil` when there is no single place to blame, such as when neither mode is enabled.
-  public var place: SourcePlace?
+  public var place: ConfigurationLocation?
   public var message: String
 
-  public init(_ message: String, at place: SourcePlace? = nil) {
+  public init(_ message: String, at place: ConfigurationLocation? = nil) {
     self.place = place
     self.message = message
   }

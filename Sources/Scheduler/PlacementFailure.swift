@@ -1,14 +1,14 @@
 import Workload
 
 /// A one-sentence explanation of a placement failure: the closest node, and what it lacks.
-public struct PlacementAnswer: Hashable, Sendable {
+public struct PlacementFailure: Hashable, Sendable {
   public enum Reason: Hashable, Sendable {
-    /// Amounts that are short: what is needed and what is free.
+    /// The exhausted resources: how much is needed and how much is free.
     case amounts([Amount], on: String)
     case obstacle(Obstacle, on: String)
     /// The node would fit, but is not accepting work.
-    case idle(Idleness, String)
-    case noMachine(datacenters: [String], pool: String)
+    case idle(Unavailability, String)
+    case noNodes(datacenters: [String], pool: String)
     case allDown
   }
 
@@ -20,7 +20,7 @@ public struct PlacementAnswer: Hashable, Sendable {
   }
 
   /// Why a node is not accepting work.
-  public enum Idleness: String, Sendable {
+  public enum Unavailability: String, Sendable {
     case draining = "is draining"
     case ineligible = "is marked as ineligible"
     case initializing = "is still initializing"
@@ -39,12 +39,12 @@ public struct PlacementAnswer: Hashable, Sendable {
   }
 }
 
-extension PlacementAnswer: CustomStringConvertible {
+extension PlacementFailure: CustomStringConvertible {
   /// `2 of 3 placed; needs 4096 MB of memory, the emptiest machine nas1 has 2900 MB free`
   public var description: String { "\(placed == 0 ? "none" : "\(placed)") of \(wanted) placed; \(reason)" }
 }
 
-extension PlacementAnswer.Reason: CustomStringConvertible {
+extension PlacementFailure.Reason: CustomStringConvertible {
   public var description: String {
     switch self {
     case .amounts(let amounts, let machine):
@@ -52,20 +52,22 @@ extension PlacementAnswer.Reason: CustomStringConvertible {
       let free = amounts.map { "\($0.free) \($0.unit.prefix { $0 != " " })" }.joined(separator: " and ")
       return "needs \(needed), the emptiest machine \(machine) has \(free) free"
     case .obstacle(let obstacle, let machine): return Self.text(obstacle, machine)
-    case .idle(let idleness, let machine): return "the machine \(machine) has room, but \(idleness.rawValue)"
-    case .noMachine(let datacenters, let pool): return Self.text(datacenters, pool)
+    case .idle(let unavailability, let machine):
+      return "the machine \(machine) has room, but \(unavailability.rawValue)"
+    case .noNodes(let datacenters, let pool): return Self.text(datacenters, pool)
     case .allDown: return "no machine is up"
     }
   }
 
   private static func text(_ datacenters: [String], _ pool: String) -> String {
-    var places: [String] = []
+    var locations: [String] = []
     if !datacenters.isEmpty, datacenters != ["*"] {
       let names = datacenters.map { "\"\($0)\"" }.joined(separator: ", ")
-      places.append(datacenters.count == 1 ? "the datacenter \(names)" : "the datacenters \(names)")
+      locations.append(datacenters.count == 1 ? "the datacenter \(names)" : "the datacenters \(names)")
     }
-    if pool != "default", pool != "all" { places.append("the node pool \"\(pool)\"") }
-    return places.isEmpty ? "no machine has joined yet" : "there is no machine in " + places.joined(separator: " and ")
+    if pool != "default", pool != "all" { locations.append("the node pool \"\(pool)\"") }
+    return locations.isEmpty
+      ? "no machine has joined yet" : "there is no machine in " + locations.joined(separator: " and ")
   }
 
   private static func text(_ obstacle: Obstacle, _ machine: String) -> String {

@@ -4,7 +4,7 @@ import Scheduler
 import Testing
 import Workload
 
-/// What users read when a group finds no place.
+/// What users read when a group cannot be placed.
 @Suite struct PlacementAnswerTests {
   private func answer(_ nodes: JSONValue, _ group: JSONValue, job: JSONValue = [:]) throws -> String? {
     var task: JSONValue = ["Name": "t", "Driver": "exec", "Resources": ["CPU": 100, "MemoryMB": 4096]]
@@ -17,9 +17,8 @@ import Workload
     return try Player(["nodes": nodes]).dryRun(Job(whole)).answers.first?.description
   }
 
-  @Test(arguments: ["http", "script"]) func `the native catalogue stands in for Consul where it can`(check: String)
-    throws
-  {
+  @Test(arguments: ["http", "script"])
+  func `the native catalogue stands in for Consul where it can`(check: String) throws {
     let group: JSONValue = [
       "Count": 1, "Services": [["Provider": "consul", "Checks": [["Type": .string(check)]]]],
       "Constraints": [["LTarget": "${attr.consul.version}", "Operand": "semver", "RTarget": ">= 1.8.0"]],
@@ -28,13 +27,13 @@ import Workload
     #expect((text == nil) == (check == "http"))
   }
 
-  @Test func `amounts name the emptiest machine`() throws {
+  @Test func `a resource shortage names the emptiest machine`() throws {
     let nodes: JSONValue = ["nas1": ["mem": 6996], "pi": ["mem": 1000], "box": ["mem": 4100]]
     let text = "2 of 3 placed; needs 4096 MB of memory, the emptiest machine nas1 has 2900 MB free"
     #expect(try answer(nodes, [:]) == text)
   }
 
-  @Test func `several amounts can be short`() throws {
+  @Test func `several resources can be short`() throws {
     let lacks = "needs 4096 MB of memory and 100 MHz, the emptiest machine pi has 1000 MB and 50 MHz free"
     #expect(try answer(["pi": ["mem": 1000, "cpu": 50]], [:]) == "none of 3 placed; " + lacks)
   }
@@ -59,27 +58,27 @@ import Workload
   ]
 
   @Test(arguments: missing)
-  func `what is missing has a name`(_ group: JSONValue, _ text: String) throws {
+  func `a missing requirement is named`(_ group: JSONValue, _ text: String) throws {
     #expect(try answer(["a": [:]], group) == "none of 3 placed; " + text)
   }
 
-  @Test func `a port that is taken is named`() throws {
+  @Test func `a port in use is named`() throws {
     let text = try answer(["a": ["mem": 64000]], ["Networks": [["ReservedPorts": [["Label": "http", "Value": 80]]]]])
     #expect(text == "1 of 3 placed; port 80 (\"http\") is taken on the nearest machine a")
   }
 
-  @Test func `copies that want machines of their own run out of them`() throws {
+  @Test func `allocations that need distinct hosts run out of them`() throws {
     let text = try answer(["a": [:], "b": [:]], ["Constraints": [["Operand": "distinct_hosts", "RTarget": "true"]]])
     #expect(text == "2 of 3 placed; needs distinct hosts, and every suitable machine already has an allocation")
   }
 
-  @Test func `nobody is there`() throws {
+  @Test func `the absence of nodes is explained`() throws {
     #expect(try answer([:], [:]) == "none of 3 placed; no machine has joined yet")
     let text = try answer(["a": [:]], [:], job: ["Datacenters": ["dc7"], "NodePool": "gpu"])
     #expect(text == "none of 3 placed; there is no machine in the datacenter \"dc7\" and the node pool \"gpu\"")
   }
 
-  @Test func `a machine that takes no work is one command away`() throws {
+  @Test func `an ineligible machine with room is pointed out`() throws {
     let player = try Player(["nodes": ["a": [:], "b": ["mem": 100]], "given": [["node": "a", "eligible": false]]])
     let job: JSONValue = ["ID": "web", "TaskGroups": [["Name": "g", "Tasks": [["Name": "t", "Driver": "exec"]]]]]
     #expect(player.dryRun(try Job(job)).answers.isEmpty)

@@ -1,20 +1,20 @@
 import Base
 
-/// One value of a configuration document, HCL or JSON, with its place.
-struct Value: Hashable, Sendable {
+/// One value of a configuration document, HCL or JSON, with its source location.
+struct ConfigurationValue: Hashable, Sendable {
   enum Kind: Hashable, Sendable {
     case text(String)
     /// The source text, because a string setting keeps `0x10` as written.
     case number(String)
     case boolean(Bool)
-    case list([Value])
+    case list([ConfigurationValue])
     case block(Block)
   }
 
   var kind: Kind
-  var place: SourcePlace
+  var place: ConfigurationLocation
 
-  init(_ kind: Kind, at place: SourcePlace) {
+  init(_ kind: Kind, at place: ConfigurationLocation) {
     self.kind = kind
     self.place = place
   }
@@ -37,14 +37,14 @@ struct Block: Hashable, Sendable {
 
   struct Item: Hashable, Sendable {
     var key: String
-    var place: SourcePlace
+    var place: ConfigurationLocation
     /// Words between key and brace: `plugin "docker" { ... }`.
     var labels: [Label] = []
-    var value: Value
+    var value: ConfigurationValue
   }
 
   struct Label: Hashable, Sendable {
     var text: String
-    var place: SourcePlace
+    var place: ConfigurationLocation
   }
 }

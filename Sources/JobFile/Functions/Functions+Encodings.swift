@@ -2,7 +2,7 @@ import Base
 import JSON
 
 extension Function {
-  static let codings: [String: Function] = [
+  static let encodings: [String: Function] = [
     "base64encode": Function([.init("str", .string)]) { _, values in
       .string(Base64.encode(Array(values[0].text.utf8).bytes))
     },
@@ -14,7 +14,7 @@ extension Function {
         throw .call("failed to decode base64 data '\(values[0].text)'")
       }
       guard let text = String(validating: bytes, as: UTF8.self) else {
-        // Doubled in Nomad.
+        // Nomad's message has the doubled "the".
         throw .call("the result of decoding the the provided string is not valid UTF-8")
       }
       return .string(text.normalized)
@@ -35,7 +35,7 @@ extension Function {
     },
   ]
 
-  /// As in a query: a space is `+`.
+  /// Query string encoding: a space becomes `+`.
   private static func urlEncoded(_ text: String) -> String {
     var result = ""
     for byte in text.utf8 {

@@ -5,7 +5,7 @@ import Security
 
 /// Digests, and the formats besides JSON.
 extension TemplateFunction {
-  static let codings: Table = [
+  static let encodings: Table = [
     "md5sum": digest(.md5), "sprig_sha1sum": digest(.sha1), "sha256Hex": digest(.sha256),
     "sprig_sha256sum": digest(.sha256), "sprig_sha512sum": digest(.sha512),
     "hmacSHA256Hex": strings(2) { given, _ throws(TemplateError) in
@@ -35,7 +35,7 @@ extension TemplateFunction {
     },
     "parseYAML": strings(1) { given, run throws(TemplateError) in
       if given[0].isEmpty { return .map([:]) }
-      try run.pay(4 * TemplateRun.stepCost, times: given[0].utf8.count)
+      try run.charge(4 * TemplateRun.stepCost, times: given[0].utf8.count)
       guard let json = YAMLDocument.json(given[0]) else { throw TemplateError("invalid syntax") }
       return TemplateValue(json)
     },
@@ -71,7 +71,7 @@ extension TemplateFunction {
 
   private static let base32 = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZ234567")
 
-  /// The same bits in groups of another size; zeros fill the last.
+  /// The same bits in groups of another size; the last is zero-padded.
   private static func regrouped(_ values: [Int], from: Int, to: Int) -> [Int] {
     var (result, bits, count) = ([Int](), 0, 0)
     for value in values {

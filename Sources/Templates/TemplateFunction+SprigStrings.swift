@@ -1,9 +1,9 @@
 import Base
 import Patterns
 
-/// Sprig's further functions of strings, paths and regular expressions.
+/// More Sprig functions for strings, paths and regular expressions.
 extension TemplateFunction {
-  static let wording: Table = [
+  static let sprigStrings: Table = [
     "sprig_hello": Self(0) { _, _ in .string("Hello!") },
     "sprig_fail": strings(1) { given, run throws(TemplateError) in
       // The message is meant for the task's events, unless it could hold a secret.
@@ -39,11 +39,11 @@ extension TemplateFunction {
       let (lines, separator) = (
         try wrapped(given[2].string(), at: given[0].count(), cutsWords: true), try given[1].string()
       )
-      try run.pay(separator.utf8.count, times: lines.count)
+      try run.charge(separator.utf8.count, times: lines.count)
       return .string(lines.joined(separator: separator))
     },
-    "sprig_clean": text(cleaned),
-    "sprig_dir": text { path in cleaned(path.lastIndex(of: "/").map { String(path[...$0]) } ?? "") },
+    "sprig_clean": text(\.normalizedPath),
+    "sprig_dir": text { path in (path.lastIndex(of: "/").map { String(path[...$0]) } ?? "").normalizedPath },
     "sprig_ext": text { path in
       guard let dot = path.lastIndex(of: "."), !path[dot...].contains("/") else { return "" }
       return String(path[dot...])
@@ -82,7 +82,7 @@ extension TemplateFunction {
     let pattern = try pattern(source, for: String(bytes: bytes), &run)
     var (found, offset) = ([Range<Int>](), 0)
     while found.count != most, let range = pattern.firstMatch(in: bytes, from: offset)?[0] {
-      try run.pay(TemplateRun.stepCost + (bytes.count - offset) / 16)
+      try run.charge(TemplateRun.stepCost + (bytes.count - offset) / 16)
       if range.upperBound != found.last?.upperBound { found.append(range) }
       offset = max(range.upperBound, offset + 1)
       while offset < bytes.count, UTF8.isContinuation(bytes[offset]) { offset += 1 }
@@ -90,7 +90,7 @@ extension TemplateFunction {
     return found
   }
 
-  /// `HTTPServer v2` has three.
+  /// `HTTPServer v2` has three words.
   private static func lowerWords(_ text: String) -> [Substring] {
     let letters = Array(" \(text) ".unicodeScalars)
     var spaced = ""
@@ -109,25 +109,12 @@ extension TemplateFunction {
   private static func wrapped(_ text: String, at width: Int, cutsWords: Bool) -> [String] {
     var (lines, rest, width) = ([String](), ArraySlice(text), max(1, width))
     while rest.count > width {
-      let blank = rest.prefix(width + 1).lastIndex(of: " ")
-      guard let end = blank ?? (cutsWords ? rest.startIndex + width : rest.firstIndex(of: " ")) else { break }
+      let space = rest.prefix(width + 1).lastIndex(of: " ")
+      guard let end = space ?? (cutsWords ? rest.startIndex + width : rest.firstIndex(of: " ")) else { break }
       if end > rest.startIndex { lines.append(String(rest[..<end])) }
       rest = rest[end...].drop { $0 == " " }
     }
     return lines + [String(rest)]
-  }
-
-  private static func cleaned(_ path: String) -> String {
-    let root = path.hasPrefix("/") ? "/" : ""
-    var parts: [Substring] = []
-    for part in path.split(separator: "/") where part != "." {
-      if part == "..", let last = parts.last, last != ".." {
-        parts.removeLast()
-      } else if part != ".." || root.isEmpty {
-        parts.append(part)
-      }
-    }
-    return root.isEmpty && parts.isEmpty ? "." : root + parts.joined(separator: "/")
   }
 }
 

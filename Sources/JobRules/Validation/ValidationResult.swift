@@ -1,5 +1,5 @@
 /// The result of validating a job.
-public struct Verdict: Hashable, Sendable {
+public struct ValidationResult: Hashable, Sendable {
   /// A job with errors is not stored.
   public let errors: [String]
   public let warnings: [String]
@@ -7,7 +7,7 @@ public struct Verdict: Hashable, Sendable {
   /// All errors as one string: the body of a registration's 500 response, or `Error` in a validation response.
   public var errorText: String { errors.isEmpty ? "" : ErrorList(errors).text }
 
-  /// `Warnings` of the answers.
+  /// The `Warnings` field of API responses.
   public var warningText: String {
     guard !warnings.isEmpty else { return "" }
     return "\(warnings.count) warning\(warnings.count == 1 ? "" : "s"):\n\n* " + warnings.joined(separator: "\n* ")
@@ -15,20 +15,20 @@ public struct Verdict: Hashable, Sendable {
 }
 
 /// The inputs to validation besides the job and the configuration.
-public struct Surroundings: Sendable {
+public struct ValidationContext: Sendable {
   public var hasNamespace: @Sendable (String) -> Bool
   public var hasNodePool: @Sendable (String) -> Bool
   public var zones: TimeZones
   /// Why a regular expression is invalid; `nil` if it is valid.
-  public var regularExpressionMistake: @Sendable (String) -> String?
+  public var regularExpressionError: @Sendable (String) -> String?
 
   public init(
     hasNamespace: @escaping @Sendable (String) -> Bool, hasNodePool: @escaping @Sendable (String) -> Bool,
-    zones: TimeZones, regularExpressionMistake: @escaping @Sendable (String) -> String?
+    zones: TimeZones, regularExpressionError: @escaping @Sendable (String) -> String?
   ) {
     self.hasNamespace = hasNamespace
     self.hasNodePool = hasNodePool
     self.zones = zones
-    self.regularExpressionMistake = regularExpressionMistake
+    self.regularExpressionError = regularExpressionError
   }
 }

@@ -1,7 +1,7 @@
 import Workload
 
 /// Per-node details, read only for candidates or when a job has special requirements.
-final class Machine: Sendable {
+final class NodeDetails: Sendable {
   let id: RecordID<NodeProfile>
   let name: String
   let uniqueAttributes: NameMap<String>
@@ -33,7 +33,7 @@ final class Machine: Sendable {
     devices = resources.devices
   }
 
-  /// On any address.
+  /// Whether the port is reserved on any address.
   func reserves(_ port: Int) -> Bool {
     reservedPorts.contains(port) || addresses.contains { $0.reservedPorts.contains(port) }
   }

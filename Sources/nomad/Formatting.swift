@@ -1,7 +1,7 @@
-// How values are shown, the same in all commands.
+// Value formatting shared by all commands.
 import HTTP
 
-/// IDs are cut to eight characters unless `-verbose` is given.
+/// IDs are truncated to eight characters unless `-verbose` is given.
 struct IDLength {
   let count: Int
 
@@ -27,7 +27,7 @@ struct Timestamp {
     return Self.text(seconds: seconds.magnitude, parts: parts) + (seconds < 0 ? " from now" : " ago")
   }
 
-  /// Leaves out units that are zero, and all but the first `parts` units.
+  /// Shows only the first `parts` non-zero units.
   private static func text(seconds: UInt64, parts: Int) -> String {
     var rest = seconds
     var words: [String] = []
@@ -43,7 +43,7 @@ struct Timestamp {
 
 extension JSONValue {
   /// A member with nanoseconds since 1970.
-  func moment(_ name: String) -> Timestamp { Timestamp(nanoseconds: integer(name)) }
+  func unixTime(_ name: String) -> Timestamp { Timestamp(nanoseconds: integer(name)) }
 
   /// A member such as `2026-12-17T08:42:15.5Z`; `nil` when there is none, and for Go's zero time.
   func timestamp(_ name: String) -> Timestamp? {
@@ -51,12 +51,12 @@ extension JSONValue {
     return text.hasPrefix("0001-") ? nil : unixNanoseconds(text).map { Timestamp(nanoseconds: $0) }
   }
 
-  /// The names with their whole numbers, in order.
+  /// The entries of a map of integers, sorted by name.
   func counts(_ name: String) -> [(name: String, count: Int64)] {
     members(name).map { ($0.name, $0.value.integer ?? 0) }
   }
 
-  /// Leaves out what HashiCorp's command does not show. A path leads through lists.
+  /// Removes fields that Nomad's CLI does not show. Paths descend into arrays.
   func without(_ paths: String...) -> JSONValue {
     paths.reduce(self) { $0.without($1.split(separator: ".")[...]) }
   }
@@ -82,7 +82,7 @@ extension JSONValue {
 }
 
 extension [JSONValue] {
-  /// Newest first, by the index of their creation. Those of one index keep their order.
+  /// Newest first, by `CreateIndex`. Ties keep their order.
   var newestFirst: [JSONValue] {
     enumerated().sorted {
       let (a, b) = ($0.element.integer("CreateIndex"), $1.element.integer("CreateIndex"))
@@ -92,7 +92,7 @@ extension [JSONValue] {
 }
 
 extension [JSONValue] {
-  /// Newest first, by the index of their creation. Those of one index are turned round too, as in lists of evaluations.
+  /// Newest first, by `CreateIndex`. Ties are reversed, as in evaluation lists.
   var latestFirst: [JSONValue] { [JSONValue](reversed()).newestFirst }
 }
 
@@ -101,28 +101,6 @@ extension String {
     var rest = self[...]
     while let last = rest.last, last.isWhitespace { rest.removeLast() }
     return String(rest.drop(while: \.isWhitespace))
-  }
-
-  /// In quotes, with Go's escapes.
-  var goQuoted: String {
-    var text = "\""
-    for scalar in unicodeScalars {
-      switch scalar {
-      case "\"": text += "\\\""
-      case "\\": text += "\\\\"
-      case "\n": text += "\\n"
-      case "\t": text += "\\t"
-      case "\r": text += "\\r"
-      case "\u{7}": text += "\\a"
-      case "\u{8}": text += "\\b"
-      case "\u{b}": text += "\\v"
-      case "\u{c}": text += "\\f"
-      case _ where scalar.value < 32 || scalar.value == 127:
-        text += "\\x" + (scalar.value < 16 ? "0" : "") + String(scalar.value, radix: 16)
-      default: text.unicodeScalars.append(scalar)
-      }
-    }
-    return text + "\""
   }
 }
 

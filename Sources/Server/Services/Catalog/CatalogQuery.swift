@@ -6,7 +6,7 @@ import Wire
 import Workload
 
 /// A decoded request, with the state that answers it.
-struct Query {
+struct CatalogQuery {
   let state: StateStore
   let options: QueryOptions
   let fields: FieldMap
@@ -25,7 +25,7 @@ struct Query {
 
   /// Refuses the request if the region holds data in these tables that is missing from the state.
   func require(_ tables: ForeignTables) throws(RequestError) {
-    guard state.foreignTables.isDisjoint(with: tables) else { throw .notModelled }
+    guard state.foreignTables.isDisjoint(with: tables) else { throw .unsupported }
   }
 }
 

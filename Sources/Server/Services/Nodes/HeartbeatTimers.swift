@@ -9,7 +9,7 @@ public struct HeartbeatTimers: Sendable {
 
   public init() {}
 
-  /// With the mistake of an earlier version: a deadline that moves nearer gets a further entry, which stays for as long
+  /// With the bug of an earlier version: a deadline that moves nearer gets a further entry, which stays for as long
   /// as the node lives.
   package init(growing: Bool) {
     if growing { leftovers = ([:], DeadlineQueue(), 0) }

@@ -5,7 +5,7 @@ import Region
 import State
 import Wire
 
-/// Client nodes: registration, heartbeats, drains, events. The leader watches over them.
+/// Client nodes: registration, heartbeats, drains, events. The leader tracks their liveness.
 struct NodeService {
   /// Every server keeps a registration for as long as the node exists.
   private static let maximumRegistrationBytes = 256 << 10
@@ -13,7 +13,7 @@ struct NodeService {
   var watch = NodeWatch()
   var clones = CloneChecks()
   /// Registrations under way that came with the identity of another region.
-  var unverifiable: [NodeID: Caller] = [:]
+  private var unverifiable: [NodeID: Caller] = [:]
 
   /// Nodes that the leader watches; 0 on every other server.
   var watchedCount: Int { watch.timers.count }
@@ -119,8 +119,7 @@ struct NodeService {
   /// The answer to registrations and heartbeats: the time until the next one, and every server of the region.
   private mutating func respondUpdate(
     _ caller: Caller, nodeID: NodeID?, status: String, index: UInt64, evaluations: [String] = [], token: String = "",
-    _ core: inout ServerCore,
-    _ effects: inout Effects
+    _ core: inout ServerCore, _ effects: inout Effects
   ) {
     var response = NodeUpdateResponse()
     response.index = index
@@ -133,12 +132,61 @@ struct NodeService {
       guard core.region.raft.role == .leader else {
         return core.fail(caller, "failed to reset heartbeat since server is not leader", &effects)
       }
-      response.heartbeatTTL = armHeartbeat(nodeID, core, &effects.random)
+      response.heartbeatTTL = renewTTL(nodeID, core, &effects.random)
       response.schedulingEligibility = core.replica.state.eligibility(ofNode: nodeID) ?? ""
       clones.registered(nodeID)
       if case .remote(_, let session) = caller { core.clients.noted(session, .accepted) }
     }
     send(response, to: caller, node: nodeID, presenting: token, &core, &effects)
+  }
+
+  /// Restarts a node's timer and returns the time until its next heartbeat: `baseTTL` plus up to as much at random.
+  private mutating func renewTTL(_ id: NodeID, _ core: borrowing ServerCore, _ random: inout RandomSource) -> Interval {
+    let nodes = watch.arming == nil ? watch.timers.count : core.replica.state.nodeCount
+    let base = Self.baseTTL(nodes: nodes, core.configuration)
+    let ttl = base + random.interval(.zero, base)
+    watch.timers.arm(id, at: core.now.instant + ttl + core.configuration.heartbeatGrace)
+    watch.settle(id)
+    return ttl
+  }
+
+  /// Grows with the number of nodes, so that the rate of heartbeats stays bounded.
+  static func baseTTL(nodes: Int, _ configuration: ServerConfiguration) -> Interval {
+    let spread = Interval.seconds(fraction: Double(nodes) / max(1, configuration.heartbeatsPerSecond))
+    return max(configuration.heartbeatMinimumTTL, spread)
+  }
+
+  // MARK: Identities
+
+  // Clients may always present their secret, so nomadd gives no node its first identity. But one that a Nomad server
+  // has signed must stay valid, or its client would be refused when a Nomad server leads again.
+
+  /// A registration proves the secret. If it comes with an identity that this region cannot verify, the reply hands the
+  /// secret back as the token to use from now on.
+  private mutating func checkIdentity(of id: NodeID?, _ request: borrowing Request, _ core: borrowing ServerCore) {
+    guard let id, let token = WebToken(request.options.authToken), core.replica.state.rootKey(token.keyID) == nil
+    else { return }
+    unverifiable[id] = request.caller
+  }
+
+  private mutating func send(
+    _ response: NodeUpdateResponse, to caller: Caller, node id: NodeID?, presenting token: String,
+    _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    var response = response
+    // Most tokens are secrets of 36 characters, and not worth parsing.
+    if let id, !unverifiable.isEmpty, unverifiable[id] == caller {
+      unverifiable[id] = nil
+      response.signedIdentity = core.replica.state.node(id)?.secretID ?? ""
+    } else if let id, token.utf8.count > 36, let identity = WebToken(token), identity.needsRenewal(at: core.now.wall),
+      core.replica.state.rootKey(identity.keyID) != nil, let node = core.replica.state.node(id)
+    {
+      var reply: [UInt8] = []
+      response.encode(into: &reply)
+      // If too much is waiting to be signed, the next heartbeat tries again.
+      if (try? core.order(.renew(token: token, node, reply: reply, caller), &effects)) != nil { return }
+    }
+    core.respond(caller, &effects) { response.encode(into: &$0) }
   }
 
   // MARK: Leadership

@@ -16,30 +16,13 @@ extension NodeService {
   /// How long a Nomad client may wait between two attempts while no server answers.
   private static let retryMargin = Interval.seconds(30)
 
-  /// ttl = max(minimum, nodes / rate), plus up to as much again at random.
-  mutating func armHeartbeat(
-    _ id: NodeID, _ core: borrowing ServerCore, _ random: inout RandomSource
-  ) -> Interval {
-    let nodes = watch.arming == nil ? watch.timers.count : core.replica.state.nodeCount
-    let base = Self.heartbeatBase(nodes: nodes, core.configuration)
-    let ttl = base + random.interval(.zero, base)
-    watch.timers.arm(id, at: core.now.instant + ttl + core.configuration.heartbeatGrace)
-    watch.settle(id)
-    return ttl
-  }
-
-  private static func heartbeatBase(nodes: Int, _ configuration: ServerConfiguration) -> Interval {
-    let spread = Interval.seconds(fraction: Double(nodes) / max(1, configuration.heartbeatsPerSecond))
-    return max(configuration.heartbeatMinimumTTL, spread)
-  }
-
   /// Only the old leader knew how much time each client still had, and none may be declared down because leaders have
   /// changed. It can have given at most twice the base, and a client that finds no leader tries again within half a
   /// minute. `failover_heartbeat_ttl` overrides this.
   mutating func armAllAfterFailover(_ core: borrowing ServerCore) {
     let nodes = core.replica.state.nodeCount
     let configuration = core.configuration
-    let longest = Self.heartbeatBase(nodes: nodes, configuration) * 2 + configuration.heartbeatGrace + Self.retryMargin
+    let longest = Self.baseTTL(nodes: nodes, configuration) * 2 + configuration.heartbeatGrace + Self.retryMargin
     watch.timers.reserve(nodes)
     watch.arming = NodeWatch.Arming(
       next: NodeID(high: 0, low: 0), until: core.now.instant + (configuration.heartbeatFailoverTTL ?? longest),

@@ -1,0 +1,81 @@
+import Workload
+
+/// Finds the closest match for a group when no node fits.
+struct NearestNode {
+  private struct Distance: Comparable {
+    /// Higher is closer.
+    let rank: Int
+    /// The shortfall of the scarcest resource, relative to the need.
+    var share = 0.0
+
+    static func < (a: Distance, b: Distance) -> Bool { a.rank != b.rank ? a.rank > b.rank : a.share < b.share }
+  }
+
+  private let job: Job
+  private let group: JobGroup
+  private let requirements: Requirements
+  private let demand: Demand
+  private let draft: DraftFleet
+
+  init(_ group: JobGroup, of job: Job, in draft: DraftFleet, _ settings: SchedulerSettings) {
+    self.job = job
+    self.group = group
+    self.draft = draft
+    requirements = Requirements(group, of: job)
+    demand = Demand(group, settings)
+  }
+
+  /// `presence` is needed for the distinct constraints.
+  func reason(_ presence: Presence) -> PlacementFailure.Reason {
+    let fleet = draft.fleet
+    var distinct = DistinctRules(group, of: job)
+    distinct.update(presence, in: fleet)
+    var best: (distance: Distance, name: String, reason: PlacementFailure.Reason)?
+    var hasNodesInScope = false
+    for slot in 0..<fleet.count {
+      guard let kind = fleet.kind(at: slot), requirements.isInScope(kind) else { continue }
+      hasNodesInScope = true
+      if fleet.statuses[slot] == .down || fleet.statuses[slot] == .disconnected { continue }
+      let node = fleet.details(at: slot)
+      let obstacle =
+        requirements.obstacle(on: kind) ?? requirements.obstacle(on: node, kind)
+        ?? distinct.obstacle(at: slot, presence, in: fleet)
+        ?? demand.shortage(at: slot, in: draft).map { .shortage($0) }
+      let (distance, reason) = assess(obstacle, at: slot, node)
+      if let best, (best.distance, best.name) <= (distance, node.name) { continue }
+      best = (distance, node.name, reason)
+    }
+    if let best { return best.reason }
+    if hasNodesInScope { return .allDown }
+    return .noNodes(datacenters: job.datacenters, pool: job.nodePool.isEmpty ? "default" : job.nodePool)
+  }
+
+  private func assess(
+    _ obstacle: Obstacle?, at slot: Int, _ node: NodeDetails
+  ) -> (Distance, PlacementFailure.Reason) {
+    guard let obstacle else {
+      // An ineligible node that would otherwise fit is one command away.
+      return (Distance(rank: 9), .idle(draft.fleet.unavailability(at: slot), node.name))
+    }
+    let rank = obstacle.rank - (draft.fleet.isSchedulable[slot] ? 0 : 10)
+    guard case .shortage(let shortage) = obstacle, shortage == .cpu || shortage == .memory || shortage == .disk else {
+      return (Distance(rank: rank), .obstacle(obstacle, on: node.name))
+    }
+    let needed = demand.amounts(at: slot, in: draft.fleet)
+    let free = draft.fleet.capacities[slot] - draft.used(at: slot)
+    let amounts = [
+      PlacementFailure.Amount(needed: needed.memory, free: max(0, free.memory), unit: "MB of memory"),
+      PlacementFailure.Amount(needed: needed.cpu, free: max(0, free.cpu), unit: "MHz"),
+      PlacementFailure.Amount(needed: needed.disk, free: max(0, free.disk), unit: "MB of disk"),
+    ].filter { $0.needed > $0.free }
+    let share = amounts.map { Double($0.needed - $0.free) / Double(max($0.needed, 1)) }.max() ?? 0
+    return (Distance(rank: rank, share: share), .amounts(amounts, on: node.name))
+  }
+}
+
+extension Fleet {
+  fileprivate func unavailability(at slot: Int) -> PlacementFailure.Unavailability {
+    if statuses[slot] == .initializing || statuses[slot] == .unset { return .initializing }
+    return isDraining[slot] ? .draining : .ineligible
+  }
+}

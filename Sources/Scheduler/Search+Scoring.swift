@@ -1,0 +1,169 @@
+import Workload
+
+extension Search {
+  /// The node's free capacity, or the job's allocations on it, changed.
+  mutating func update(at slot: Int, _ draft: DraftFleet, _ presence: Presence) {
+    evictionScores[slot] = nil
+    if distinct.affectsOtherNodes {
+      for index in slots.indices { note(index, -1, in: draft.fleet) }
+      evaluateAll(draft, presence)
+    } else if let index = index(of: slot) {
+      note(index, -1, in: draft.fleet)
+      let count = presence.count(group.name, at: slot)
+      allocations[slot] = count > 0 ? count : nil
+      evaluate(index, draft, presence)
+    }
+  }
+
+  mutating func evaluateAll(_ draft: DraftFleet, _ presence: Presence) {
+    distinct.update(presence, in: draft.fleet)
+    allocations = presence.slots(of: group.name)
+    averages = [Double](repeating: 0, count: slots.count)
+    parts = [Double](repeating: 1, count: slots.count)
+    obstacleIndexes = [Int](repeating: -1, count: slots.count)
+    // Comparing a few totals is nearly always enough.
+    let isSimple = distinct.isEmpty && !demand.hasDeviceAffinities && affinities.isEmpty
+    let kindFits = isSimple ? draft.fleet.kinds.map { $0.map { KindFit($0.value, demand) } } : []
+    for index in slots.indices {
+      let slot = slots[index]
+      if isSimple, !draft.hasChanged(slot), allocations.isEmpty || allocations[slot] == nil,
+        let kindFit = kindFits[draft.fleet.kindIndexes[slot]], draft.fleet.used[slot].fits(into: kindFit.limit),
+        demand.hasNonScalarResources(at: slot, in: draft.fleet)
+      {
+        averages[index] = (draft.fleet.emptiness[slot] * kindFit.factor).fitness(algorithm)
+      } else {
+        evaluate(index, draft, presence)
+      }
+    }
+  }
+
+  /// The effect of one placement on nodes of one kind.
+  private struct KindFit {
+    /// The highest usage at which the allocation still fits.
+    let limit: Amounts
+    let factor: Emptiness
+
+    init(_ kind: NodeKind, _ demand: Demand) {
+      let amounts = demand.amounts(on: kind)
+      limit = kind.capacity - amounts
+      factor = Emptiness(adding: amounts, to: kind.capacity)
+    }
+  }
+
+  private mutating func evaluate(_ index: Int, _ draft: DraftFleet, _ presence: Presence) {
+    let slot = slots[index]
+    guard let obstacle = obstacle(at: slot, draft, presence) else {
+      obstacleIndexes[index] = -1
+      rescore(index, draft)
+      return
+    }
+    obstacleIndexes[index] = number(of: obstacle)
+    note(index, 1, in: draft.fleet)
+    parts[index] = 1
+    averages[index] = -.infinity
+  }
+
+  private func obstacle(at slot: Int, _ draft: DraftFleet, _ presence: Presence) -> Obstacle? {
+    if !distinct.isEmpty, let obstacle = distinct.obstacle(at: slot, presence, in: draft.fleet) { return obstacle }
+    return demand.shortage(at: slot, in: draft).map { .shortage($0) }
+  }
+
+  private mutating func number(of obstacle: Obstacle) -> Int {
+    if let number = obstacles.firstIndex(of: obstacle) { return number }
+    obstacles.append(obstacle)
+    return obstacles.count - 1
+  }
+
+  private mutating func rescore(_ index: Int, _ draft: DraftFleet) {
+    let slot = slots[index]
+    var sum = fitness(at: slot, draft)
+    var count = 1.0
+    if allocations[slot] != nil {
+      sum += antiAffinity(at: slot)
+      count += 1
+    }
+    if !affinities.isEmpty {
+      sum += affinities[index]
+      count += 1
+    }
+    if demand.hasDeviceAffinities {
+      sum += demand.devicePreference(at: slot, in: draft)
+      count += 1
+    }
+    parts[index] = count
+    averages[index] = sum / count
+  }
+
+  /// The node's `binpack` score after the placement.
+  func fitness(at slot: Int, _ draft: DraftFleet) -> Double {
+    let used = draft.used(at: slot) + demand.amounts(at: slot, in: draft.fleet)
+    return Emptiness(used, of: draft.fleet.capacities[slot]).fitness(algorithm)
+  }
+
+  /// Penalizes nodes that already run allocations of the group.
+  func antiAffinity(at slot: Int) -> Double {
+    guard let count = allocations[slot] else { return 0 }
+    return -Double(count + 1) / Double(max(group.count, 1))
+  }
+
+  // MARK: Counting
+
+  /// Adds a rejected candidate to the counts, or removes it.
+  private mutating func note(_ index: Int, _ count: Int, in fleet: Fleet) {
+    guard obstacleIndexes[index] >= 0 else { return }
+    metric.note(obstacles[obstacleIndexes[index]], fleet.nodeClass(at: slots[index]), count)
+  }
+
+  /// Adds the reason that one node was rejected to those of the other nodes.
+  func failure(at slot: Int, after others: PlacementMetric?, in fleet: Fleet) -> PlacementMetric {
+    var result = others ?? emptyMetric
+    result.nodesEvaluated += 1
+    if let index = index(of: slot), obstacleIndexes[index] >= 0 {
+      result.note(obstacles[obstacleIndexes[index]], fleet.nodeClass(at: slot), 1)
+    }
+    return result
+  }
+
+  /// A metric with only the fields that are the same for every node.
+  var emptyMetric: PlacementMetric {
+    var result = PlacementMetric()
+    result.nodePool = metric.nodePool
+    result.nodesInPool = metric.nodesInPool
+    result.nodesAvailable = metric.nodesAvailable
+    return result
+  }
+
+  /// Feasible nodes without capacity.
+  var exhaustedSlots: [Int] {
+    zip(slots, obstacleIndexes).compactMap { slot, number in
+      number >= 0 && obstacles[number].isShortage ? slot : nil
+    }
+  }
+}
+
+extension Fleet {
+  fileprivate func nodeClass(at slot: Int) -> String { kinds[kindIndexes[slot]]?.value.nodeClass ?? "" }
+}
+
+extension PlacementMetric {
+  /// Counts rejected nodes; a negative `count` removes them.
+  mutating func note(_ obstacle: Obstacle, _ nodeClass: String, _ count: Int) {
+    if obstacle.isShortage {
+      nodesExhausted += count
+      dimensionExhausted.count(obstacle.text, count)
+      if !nodeClass.isEmpty { classExhausted.count(nodeClass, count) }
+    } else {
+      nodesFiltered += count
+      constraintFiltered.count(obstacle.text, count)
+      if !nodeClass.isEmpty { classFiltered.count(nodeClass, count) }
+    }
+  }
+}
+
+extension NameMap<Int> {
+  /// Zero counts are omitted.
+  fileprivate mutating func count(_ name: String, _ change: Int) {
+    let sum = (self[name] ?? 0) + change
+    self[name] = sum == 0 ? nil : sum
+  }
+}
