@@ -14,6 +14,8 @@ public enum APICall: Hashable, Sendable {
   case join([String])
   /// `.done` once the broadcast is sent. Unknown names succeed.
   case forceLeave(node: String, prune: Bool)
+  /// nomadd only: form the first quorum without the servers that do not answer; `.done`, or why that cannot help.
+  case bootstrap
   /// nomadd only: detach this region from another one, or allow it again; `.done` once the event is sent.
   case detach(region: String, undo: Bool)
   /// nomadd only: leave the cluster gracefully and stop; `.done`, sent before the agent exits. Unless forced, a server

@@ -102,7 +102,7 @@ extension APICall {
   /// Snapshots contain the secrets of all nodes, and a client's server list controls what it runs.
   func needsOperator(isGet: Bool) -> Bool {
     switch self {
-    case .join, .forceLeave, .detach, .leave, .reload, .snapshotSave, .snapshotRestore, .setServers: true
+    case .join, .forceLeave, .bootstrap, .detach, .leave, .reload, .snapshotSave, .snapshotRestore, .setServers: true
     case .keyring(let operation): operation != .list
     case .rpc(let rpc):
       isGet ? Self.sensitive.contains(where: rpc.method.hasPrefix) : !Self.readOnly.contains(rpc.method)

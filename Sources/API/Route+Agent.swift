@@ -30,6 +30,10 @@ extension Route {
       try requireWrite()
       try requireServer()
       return try forceLeave()
+    case "bootstrap":
+      try requireWrite()
+      try requireServer()
+      return .call(.bootstrap)
     case "detach":
       try requireWrite()
       try requireServer()

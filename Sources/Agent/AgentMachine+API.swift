@@ -75,6 +75,9 @@ extension AgentMachine {
     case .members: members(id, context)
     case .join(let texts): events.append(.resolve(.join(expect(id, context), texts)))
     case .forceLeave(let node, let prune): forceLeave(node, prune: prune, id, context)
+    case .bootstrap:
+      let obstacle = server?.withRegion(at: now, effects: &effects) { $0.forceBootstrap(effects: &$1) } ?? nil
+      respond(id, context, obstacle.map { .failure(APIFailure($0, status: 409)) } ?? .done)
     case .detach(let region, let undo):
       let isSent =
         server?.withRegion(at: now, effects: &effects) {

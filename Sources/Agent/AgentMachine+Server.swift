@@ -89,18 +89,17 @@ extension AgentMachine {
 
   // MARK: Names
 
-  /// The answer to `.resolve`; `failures` describes the failed lookups.
+  /// The answer to `.resolve`; `names` groups the addresses that share a name, and `failures` describes the failed
+  /// lookups.
   public mutating func resolved(
-    _ query: NameQuery, _ addresses: [SocketAddress], failures: [String] = [], at now: Moment
+    _ query: NameQuery, _ addresses: [SocketAddress], names: [[SocketAddress]] = [], failures: [String] = [],
+    at now: Moment
   ) {
     self.now = now
     switch query {
     case .joinEntries:
-      for failure in failures {
-        effects.log.log(.warn, "agent.joiner", "failed to resolve a join entry", ["error": failure])
-      }
       server?.withRegion(at: now, effects: &effects) {
-        $0.joinAddressesResolved(addresses, isComplete: failures.isEmpty, effects: &$1)
+        $0.joinAddressesResolved(addresses, names: names, failures: failures, effects: &$1)
       }
     case .join(let call, _):
       if addresses.isEmpty { return answer(call, .join(JoinAnswer(joined: 0, errors: failures))) }

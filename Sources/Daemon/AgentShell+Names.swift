@@ -27,8 +27,9 @@ extension AgentShell {
         read([name], defaultPort: AgentConfiguration.defaultRPCPort)
       }
     }
-    JoinResolution(loop: loop, entries: entries).run { [unowned self] addresses, failures in
-      agent.resolved(query, addresses, failures: errors + failures, at: loop.moment)
+    let resolution = JoinResolution(loop: loop, entries: entries)
+    resolution.run { [unowned self] addresses, failures in
+      agent.resolved(query, addresses, names: resolution.names, failures: errors + failures, at: loop.moment)
     }
   }
 }

@@ -10,6 +10,8 @@ final class JoinResolution {
   private let loop: Loop
   private let entries: [JoinEntry]
   private var addresses: [[SocketAddress]]
+  /// The addresses of each name that was looked up.
+  private(set) var names: [[SocketAddress]] = []
   private var failures: [String] = []
   private var pending: Int
   private var completion: (([SocketAddress], [String]) -> Void)?
@@ -34,7 +36,7 @@ final class JoinResolution {
     case .endpoint(.name(let name, let port)):
       loop.resolve(name) { [self] result in
         switch result {
-        case .success(let hosts): settle(position, hosts.map { SocketAddress($0, port: port) })
+        case .success(let hosts): settle(position, noteName(hosts, port))
         case .failure(let error): settle(position, [], failure: "\(name): \(error)")
         }
       }
@@ -67,6 +69,12 @@ final class JoinResolution {
     }
   }
 
+  private func noteName(_ hosts: [IPAddress], _ port: UInt16) -> [SocketAddress] {
+    let found = hosts.map { SocketAddress($0, port: port) }
+    names.append(found)
+    return found
+  }
+
   /// Without comments; nil when there is no such file.
   private static func content(of path: String) -> String? {
     do throws(DurableError) {
@@ -84,7 +92,7 @@ final class JoinResolution {
     var open = targets.count
     for target in targets {
       loop.resolve(target.host) { [self] result in
-        if case .success(let hosts) = result { found += hosts.map { SocketAddress($0, port: target.port) } }
+        if case .success(let hosts) = result { found += noteName(hosts, target.port) }
         open -= 1
         if open == 0 { settle(position, found, failure: found.isEmpty ? "no SRV target has an address" : nil) }
       }
@@ -111,7 +119,7 @@ final class JoinResolution {
     for name in names {
       loop.resolve(name.host) { [self] result in
         switch result {
-        case .success(let hosts): found += hosts.map { SocketAddress($0, port: name.port) }
+        case .success(let hosts): found += noteName(hosts, name.port)
         case .failure(let error): failures.append("\(source): \(name.host): \(error)")
         }
         open -= 1

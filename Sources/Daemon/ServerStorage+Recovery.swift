@@ -53,7 +53,8 @@ extension ServerStorage {
     }
     let state = try replay(restored, through: summary.lastIndex)
     let metadata = SnapshotMetadata(
-      index: summary.lastIndex, term: summary.lastTerm, configuration: after, configurationIndex: 1)
+      index: summary.lastIndex, term: summary.lastTerm, configuration: after, configurationIndex: 1,
+      cluster: summary.cluster)
     let hasLog = restored.region.raft.bounds != nil
     try StartFailure.reporting { () throws(DurableError) in
       try snapshots.save(
@@ -137,6 +138,7 @@ struct RaftSummary {
   var lastTerm: Term
   var configuration: RaftConfiguration
   var configurationIndex: LogIndex
+  var cluster: String?
 
   /// `place` is named when the log contradicts itself.
   init(_ state: RaftRestoredState, _ reader: any LogReader, _ place: String) throws(StartFailure) {
@@ -146,6 +148,7 @@ struct RaftSummary {
       let node = try RaftNode(
         configuration: RaftNodeConfiguration(id: "", address: ""), restoring: state, reader: reader, at: .start,
         effects: &effects)
+      cluster = node.cluster
       lastIndex = node.lastLogIndex
       lastTerm = node.lastLogTerm
       configuration = node.configuration

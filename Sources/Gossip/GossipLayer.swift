@@ -85,6 +85,8 @@ public enum ExchangeOutcome: Hashable, Sendable {
   case reachedOurselves
   /// The peer reported an error, or one side's rules forbid the exchange.
   case refused(String)
+  /// Something answered that is not a gossip port.
+  case wrongPort(ForeignPort)
   /// The dial failed or the stream ended early.
   case ended(StreamEnd)
 }

@@ -64,6 +64,10 @@ extension GossipMachine {
     _ id: ConnectionID, _ bytes: RawSpan, at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {
     guard let index = streams.firstIndex(where: { $0.id == id }) else { return }
+    if streams[index].isJoin, streams[index].reader.buffer.isEmpty, let port = ForeignPort(answer: bytes) {
+      effects.outbox.abort(id)
+      return finish(streams.remove(at: index), .wrongPort(port), at: now, above: &above, effects: &effects)
+    }
     do throws(StreamFailure) {
       let buffered = streams.reduce(0) { $0 + $1.reader.buffer.count }
       guard buffered + bytes.byteCount <= configuration.maximumBufferedBytes else { throw .envelope(.tooLarge) }
@@ -203,7 +207,7 @@ extension GossipMachine {
   ) {
     switch outcome {
     case .merged, .reachedOurselves: break
-    case .refused, .ended: count(\.streamsFailed)
+    case .refused, .wrongPort, .ended: count(\.streamsFailed)
     }
     guard case .exchange(_, let token?) = stream.role else { return }
     above.handleExchangeFinished(token, outcome, at: now, effects: &effects)

@@ -1,4 +1,5 @@
 import Base
+import Gossip
 
 /// Identifies one `join` command.
 public struct JoinID: Hashable, Sendable {
@@ -15,6 +16,8 @@ public struct JoinOutcome: Hashable, Sendable {
     case ownAddress
     /// The peer answered, but one side's rules forbid the join, or the peer reported an error.
     case refused(String)
+    /// Something answered that is not a gossip port.
+    case wrongPort(ForeignPort)
     /// No answer.
     case failed(StreamEnd)
   }
@@ -30,7 +33,7 @@ public struct JoinOutcome: Hashable, Sendable {
   public var isSuccess: Bool {
     switch result {
     case .joined: true
-    case .ownAddress, .refused, .failed: false
+    case .ownAddress, .refused, .wrongPort, .failed: false
     }
   }
 }

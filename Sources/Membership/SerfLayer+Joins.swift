@@ -44,6 +44,7 @@ extension SerfLayer {
       case .merged(let nodes): .joined(nodes: nodes)
       case .reachedOurselves: .ownAddress
       case .refused(let reason): .refused(reason)
+      case .wrongPort(let port): .wrongPort(port)
       case .ended(let end): .failed(end)
       }
     switch exchange.purpose {

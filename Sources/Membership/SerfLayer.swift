@@ -143,10 +143,11 @@ extension SerfLayer: GossipLayer {
   private func refusal(of name: RawSpan, metadata: RawSpan) -> String? {
     guard configuration.admission != .anybody else { return nil }
     let tags = SerfTags(metadata: metadata)
-    if let other = foreignCluster(in: tags) {
+    // A member that we knew before it belonged to a cluster must be able to tell us which one it is.
+    if let other = foreignCluster(in: tags), !isMember(name, id: tags["id"]) {
       return "Member '\(name.text())' belongs to cluster \(other) of region \(tags["region"] ?? ""), but this server "
-        + "to \(configuration.tags["cluster"] ?? ""): two established clusters of one region cannot be joined; stop "
-        + "the servers of one, empty their data directories and start them again"
+        + "to \(configuration.tags["cluster"] ?? ""): two established clusters of one region cannot be joined; both go "
+        + "on unchanged. Remove the address from retry_join, or give one of the clusters another region name"
     }
     if let region = foreignRegion(in: tags), detachments.contains(region) {
       return "Member '\(name.text())' is in region \(region), which was detached from this region; to allow it again, "
@@ -157,6 +158,11 @@ extension SerfLayer: GossipLayer {
         + "from the join addresses, or add \"\(region)\" to server.federates_with and restart"
     }
     return configuration.admission.refusal(of: tags).map { "Member '\(name.text())' \($0)" }
+  }
+
+  private func isMember(_ name: RawSpan, id: String?) -> Bool {
+    guard let known = members.find(name) else { return false }
+    return members[known].member.tags["id"] == id
   }
 
   mutating func handleJoined(_ node: NodeRecord, at now: Instant, effects: inout Effects) {

@@ -75,6 +75,7 @@ extension RaftMachine {
     guard let verified = store(request.entries, after: request.previousIndex, effects: &effects) else {
       return answerAppend(false, lastIndex, token)
     }
+    if cluster == nil, verified > 0 { cluster = request.header.cluster ?? request.entries.first?.foundedCluster }
     // Entries below the snapshot cannot be compared, so they do not show that we agree.
     if verified >= log.snapshotIndex { disputes = Disputes() }
     // Commit only what this request has verified: entries beyond it may still be replaced.

@@ -6,17 +6,19 @@ import Wire
 extension RaftMachine {
   /// Writes the first configuration of a new cluster. Each of its servers may do so; only index and term must be the
   /// same.
-  mutating func bootstrap(_ servers: [RaftServer]) throws(RaftError) {
+  mutating func bootstrap(_ servers: [RaftServer], cluster: String? = nil) throws(RaftError) {
     guard !isHalted else { throw .storageFailed }
     guard isPristine, operations.isEmpty else { throw .notPristine }
     let first = RaftConfiguration(servers)
     if let defect = first.defect { throw .invalidConfiguration(defect) }
     // Protocol 2 has only a list of voters, in the deprecated entry kind.
     let isLegacy = configuration.protocolVersion < 3 && servers.allSatisfy { $0.isVoter && $0.id == $0.address }
-    let entry =
+    var entry =
       isLegacy
       ? LogEntry(index: 1, term: 1, kind: .removePeer, data: first.encodedPeers)
       : LogEntry(index: 1, term: 1, kind: .configuration, data: first.encoded)
+    entry.extensions = Array((cluster ?? "").utf8)
+    self.cluster = entry.foundedCluster
     hardState = HardState(term: 1)
     log.append([entry])
     write(LogWrite(hardState: hardState, append: [entry]), through: 1)
@@ -117,6 +119,15 @@ extension RaftMachine {
     if let reply, reply.error.isEmpty { return }
     leadership.transfer = nil
     events.append(.transferFailed)
+  }
+}
+
+extension LogEntry {
+  /// The ID that its founders gave a cluster. It is in the extensions of the first entry, which leaders of every
+  /// implementation pass on unchanged.
+  var foundedCluster: String? {
+    index == 1 && (1...RaftWire.maximumNameBytes).contains(extensions.count)
+      ? String(decoding: extensions, as: UTF8.self) : nil
   }
 }
 

@@ -43,7 +43,8 @@ extension RaftMachine {
     else { return }
     let item = history.item(at: index)
     let metadata = SnapshotMetadata(
-      index: index, term: snapshotTerm, configuration: item.configuration, configurationIndex: item.index)
+      index: index, term: snapshotTerm, configuration: item.configuration, configurationIndex: item.index,
+      cluster: cluster)
     if role == .leader { sendSnapshot(metadata, state, at: now) }
     // A leader's snapshot that is being saved must remain the newest one on disk.
     guard index > log.snapshotIndex, !isSavingSnapshot, incoming == nil else { return }
@@ -158,9 +159,10 @@ extension RaftMachine {
     effects.log.log(
       .info, "nomad.raft", "installing snapshot",
       ["index": "\(request.lastIndex)", "term": "\(request.lastTerm)", "size": "\(request.size)"])
+    cluster = cluster ?? request.header.cluster
     let metadata = SnapshotMetadata(
       index: request.lastIndex, term: request.lastTerm, configuration: request.configuration,
-      configurationIndex: request.configurationIndex)
+      configurationIndex: request.configurationIndex, cluster: cluster)
     snapshotSenderTerm = request.term
     incoming = IncomingSnapshot(metadata: metadata, state: request.state, token: token)
     events.append(.snapshotReceived(metadata, request.state))

@@ -22,7 +22,8 @@ extension RaftMachine {
     }
     let index = max(log.lastIndex, floor).next
     let metadata = SnapshotMetadata(
-      index: index, term: term, configuration: history.latest, configurationIndex: history.latestIndex)
+      index: index, term: term, configuration: history.latest, configurationIndex: history.latestIndex,
+      cluster: cluster)
     effects.log.log(
       .warn, "nomad.raft", "replacing the state with a restored snapshot",
       ["index": "\(index)", "term": "\(term)", "last-index": "\(log.lastIndex)"])

@@ -11,6 +11,8 @@ struct RaftMachine {
   let configuration: RaftNodeConfiguration
   var log: RaftLog
   var history: ConfigurationHistory
+  /// See `RaftNode.cluster`. Once known it never changes.
+  var cluster: String?
   /// The state as issued; durable once `hardTicket` is nil.
   var hardState: HardState
   var role = RaftRole.follower
@@ -94,6 +96,7 @@ struct RaftMachine {
     pace = RaftPace(configuration.timings)
     discardLogBehindSnapshot()
     try restoreHistory()
+    cluster = state.snapshot?.cluster ?? log.entries(from: 1, through: 1, count: 1, bytes: .max).first?.foundedCluster
     // The log cannot have a higher term than the stored one, because the term is written first.
     if log.lastTerm > hardState.term { hardState = HardState(term: log.lastTerm) }
     restartElectionTimer(at: now, effects: &effects)
@@ -107,7 +110,11 @@ struct RaftMachine {
 
   var flaw: PlantedFlaw? { configuration.rehearsal.flaw }
   var timings: RaftTimings { configuration.timings }
-  var header: RaftHeader { configuration.header }
+  var header: RaftHeader {
+    var header = configuration.header
+    header.cluster = cluster
+    return header
+  }
   var term: Term { hardState.term }
 
   /// No term, no log, no snapshot: bootstrapping is allowed.

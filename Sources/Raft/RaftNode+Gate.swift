@@ -22,17 +22,38 @@ extension RaftNode {
 
   /// Why this request is rejected without being examined further.
   func fault(of request: RaftRequest, _ token: ReplyToken) -> String? {
-    guard let members else { return nil }
     let claimed = machine.address(of: request.header, or: request.legacyAddress)
+    if let fault = clusterFault(of: request, from: claimed), machine.flaw != .clustersMix {
+      return "\(claimed.prefix(64)) \(fault)"
+    }
+    guard let members else { return nil }
     // Most requests follow others on the same connection.
     if !claimed.isEmpty, transport.accepted[token.connection]?.sender == claimed { return nil }
     // Older servers do not identify themselves in a leadership transfer.
     if claimed.isEmpty { return request.kind == .timeoutNow ? nil : "the sender does not identify itself" }
     if claimed == machine.configuration.address { return "the sender claims to be this server" }
-    let isKnown =
-      machine.history.items.contains { $0.configuration.server(address: claimed) != nil }
-      || SocketAddress(claimed).map { members.contains($0) } ?? false
-    return isKnown ? nil : "\(claimed.prefix(64)) is not a server of this region"
+    let isKnown = isConfigured(claimed) || SocketAddress(claimed).map { members.contains($0) } ?? false
+    return isKnown ? nil : "\(claimed.prefix(64)) is not a server of this cluster"
+  }
+
+  /// What shows that the sender has another history. Terms and indexes cannot: every young cluster has the same ones.
+  private func clusterFault(of request: RaftRequest, from claimed: String) -> String? {
+    let other = request.header.cluster
+    if let other, let own = machine.cluster {
+      return other == own ? nil : "belongs to cluster \(other.prefix(64)), and this server to \(own)"
+    }
+    // One of the two names no cluster, so only a sender from our own configurations is above suspicion.
+    guard members != nil, !claimed.isEmpty, claimed != machine.leader?.address, !isConfigured(claimed),
+      machine.history.latest.server(id: request.header.identity?.id ?? "") == nil
+    else { return nil }
+    if let other, machine.log.lastIndex > 0, other != stateCluster {
+      return "belongs to cluster \(other.prefix(64)), and this server to an older one"
+    }
+    return machine.leader.map { "is not in the configuration of this cluster, which \($0.address) leads" }
+  }
+
+  private func isConfigured(_ address: String) -> Bool {
+    machine.history.items.contains { $0.configuration.server(address: address) != nil }
   }
 
   /// Closes a connection. Logs at most one line a minute, however many there are.

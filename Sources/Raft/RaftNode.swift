@@ -17,6 +17,8 @@ public struct RaftNode {
   /// Addresses of the region's live servers, as the owner knows them from gossip; see `admits`. Nil disables the check,
   /// as in a simulation of consensus alone.
   public var members: Set<SocketAddress>?
+  /// The cluster ID in the owner's replicated state, which stands in where `cluster` is nil.
+  public var stateCluster: String?
   /// Rejected requests that are not in the log yet, and until when none are logged.
   var refusals = 0
   var refusalsQuietUntil = Instant.start
@@ -75,11 +77,11 @@ public struct RaftNode {
   // MARK: Commands
 
   /// Writes the first configuration (index 1, term 1) of a new cluster; only allowed on a pristine node. All servers of
-  /// the cluster may do this independently with the same set of servers.
+  /// the cluster may do this independently with the same set of servers and the same `cluster` ID.
   public mutating func bootstrap(
-    _ servers: [RaftServer], at now: Instant, effects: inout Effects
+    _ servers: [RaftServer], cluster: String? = nil, at now: Instant, effects: inout Effects
   ) throws(RaftError) {
-    try machine.bootstrap(servers)
+    try machine.bootstrap(servers, cluster: cluster)
     machine.restartElectionTimer(at: now, effects: &effects)
     settle(at: now, effects: &effects)
   }
@@ -200,6 +202,9 @@ public struct RaftNode {
   package var hardState: HardState { machine.hardState }
   package var isHalted: Bool { machine.isHalted }
 
+  /// ID of the cluster that this log belongs to, from its first entry on; servers of another one are refused. Nil for
+  /// an empty log, and for a cluster that Nomad or an earlier nomadd founded.
+  public var cluster: String? { machine.cluster }
   public var role: RaftRole { machine.role }
   public var term: Term { machine.term }
   public var leader: RaftLeader? { machine.leader }

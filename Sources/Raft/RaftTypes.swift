@@ -42,8 +42,13 @@ public struct SnapshotMetadata: Hashable, Sendable {
   public var term: Term
   public var configuration: RaftConfiguration
   public var configurationIndex: LogIndex
+  /// See `RaftNode.cluster`: the snapshot keeps it when the first entry is gone.
+  public var cluster: String?
 
-  public init(index: LogIndex, term: Term, configuration: RaftConfiguration, configurationIndex: LogIndex) {
+  public init(
+    index: LogIndex, term: Term, configuration: RaftConfiguration, configurationIndex: LogIndex, cluster: String? = nil
+  ) {
+    self.cluster = cluster
     self.index = index
     self.term = term
     self.configuration = configuration

@@ -55,10 +55,15 @@ package enum PlantedFlaw: String, CaseIterable, Hashable, Sendable {
   case replacedServerFlaps
   /// The heap of heartbeat timers grows with many of the heartbeats.
   case heartbeatTimersGrow
+  /// A newcomer founds a cluster without looking around, and nothing asks which cluster a server belongs to.
+  case clustersMix
+  /// Each address of a name counts as a machine that might form another first quorum.
+  case addressesCountAsMachines
 
   /// Those found by the simulation of whole agents; the others are found with Raft alone.
   package static let ofAgents: [PlantedFlaw] = [
-    .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow,
+    .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow, .clustersMix,
+    .addressesCountAsMachines,
   ]
   package static let ofConsensus = allCases.filter { !ofAgents.contains($0) }
 }

@@ -5,7 +5,7 @@ extension SnapshotMetadata {
   /// Encoding for the snapshot file: a map of our own, so that later versions can add to it.
   public var encoded: [UInt8] {
     var out: [UInt8] = []
-    out.packMapHeader(4)
+    out.packMapHeader(cluster == nil ? 4 : 5)
     out.pack("Index" as StaticString)
     out.pack(unsigned: index.value)
     out.pack("Term" as StaticString)
@@ -14,6 +14,10 @@ extension SnapshotMetadata {
     out.pack(unsigned: configurationIndex.value)
     out.pack("Configuration" as StaticString)
     out.pack(raw: configuration.encoded)
+    if let cluster {
+      out.pack("Cluster" as StaticString)
+      out.pack(cluster)
+    }
     return out
   }
 
@@ -27,6 +31,7 @@ extension SnapshotMetadata {
       case "Term": term = Term(try reader.readUInt64())
       case "ConfigurationIndex": configurationIndex = LogIndex(try reader.readUInt64())
       case "Configuration": configuration = try RaftConfiguration(decoding: try reader.readRaw())
+      case "Cluster": cluster = try reader.readString()
       default: try reader.skip()
       }
     }

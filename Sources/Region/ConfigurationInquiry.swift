@@ -3,10 +3,12 @@ import Monitoring
 import Raft
 import Wire
 
-/// A server's self-reported identity. Both fields are empty for Nomad servers, which do not report it.
+/// A server's self-reported identity. All fields are empty for Nomad servers, which do not report it.
 struct ServerIdentity: Hashable {
   var id = ""
   var address = ""
+  /// `RaftNode.cluster`
+  var cluster = ""
 
   init(id: String = "", address: String = "") { (self.id, self.address) = (id, address) }
 
@@ -19,11 +21,12 @@ struct ServerIdentity: Hashable {
         switch key {
         case "ID": id = try values.readString()
         case "Address": address = try values.readString()
+        case "Cluster": cluster = try values.readString()
         default: try values.skip()
         }
       }
     } catch {
-      (id, address) = ("", "")
+      self = ServerIdentity()
     }
   }
 }
@@ -36,6 +39,8 @@ public struct IdentityClaim: Hashable, Sendable {
     /// No server answers, or another one does, or the server itself says that its address is `to` now; a leaving server
     /// gives none. `isTaken`: gossip shows another server there, so an answer without a name comes from that one.
     case isGone(to: String, isTaken: Bool)
+    /// Its log belongs to this cluster.
+    case belongs(to: String)
   }
 
   var id: String
@@ -46,6 +51,7 @@ public struct IdentityClaim: Hashable, Sendable {
   func holds(_ answer: ServerIdentity?) -> Bool {
     switch expectation {
     case .isThere: answer.map { $0.id.isEmpty || $0.id == id } ?? false
+    case .belongs(let cluster): answer?.id == id && answer?.cluster == cluster
     case .isGone(let new, let isTaken):
       answer.map { $0.id.isEmpty ? isTaken : $0.id != id || $0.address == new } ?? true
     }
@@ -90,8 +96,9 @@ extension RegionMachine {
 
   private var nextConfigurationStep: ConfigurationPlan.Step? {
     var plan = ConfigurationPlan(
-      configuration: raft.configuration, own: configuration.raftID, cluster: facts.cluster,
-      members: directory.local, departed: departed.sorted { $0.key < $1.key }.map(\.value))
+      configuration: raft.configuration, own: configuration.raftID,
+      members: directory.local.filter { !isBeingAsked($0) }, departed: departed.sorted { $0.key < $1.key }.map(\.value),
+      foreign: directory.foreign)
     plan.refused = duties?.refusedSteps(at: now.instant) ?? []
     plan.trustsAddresses = configuration.rehearsal.flaw == .replacedServerFlaps
     return plan.next
@@ -124,6 +131,7 @@ extension RegionMachine {
     switch purpose {
     case .bootstrap(let id): handleBootstrapAnswer(answer, to: id, &effects)
     case .identity(let claim): handleIdentity(answer, of: claim, &effects)
+    case .voters(let id): handleVoters(answer, of: id, &effects)
     case .removal: handleRemovalAnswer(answer, &effects)
     }
   }

@@ -17,12 +17,12 @@ struct ConfigurationPlan {
   var configuration: RaftConfiguration
   /// Raft ID of the leader, which never removes itself.
   var own: String
-  /// ID of the cluster, once there is one.
-  var cluster: String?
-  /// The servers of the region, in any state, sorted by name.
+  /// The servers of the region that belong to no other cluster, in any state, sorted by name.
   var members: [ServerEntry]
   /// Servers that left or were forgotten, and that `members` may lack.
   var departed: [ServerEntry] = []
+  /// Servers of another cluster. One that was added while it still had none must go again.
+  var foreign: [ServerEntry] = []
   /// Steps whose claims were refuted.
   var refused: Set<Step> = []
   /// A planted flaw: addresses count as identities, so one step undoes another.
@@ -36,14 +36,15 @@ struct ConfigurationPlan {
     for member in members.filter({ $0.status == .left }) + departed {
       if let step = removal(of: member), !refused.contains(step) { return step }
     }
+    for member in foreign {
+      if let step = expulsion(of: member), !refused.contains(step) { return step }
+    }
     return nil
   }
 
-  /// May this server be taken into the configuration, or changed there? Not when it belongs to another cluster, nor
-  /// when two claim its ID.
+  /// May this server be taken into the configuration, or changed there? Not when two claim its ID.
   func mayAdmit(_ member: ServerEntry) -> Bool {
     guard member.status == .alive else { return false }
-    if let cluster, !member.cluster.isEmpty, member.cluster != cluster { return false }
     if member.id == "unknown" { return true }
     return !members.contains {
       $0.status == .alive && $0.id == member.id && $0.gossipName != member.gossipName
@@ -69,8 +70,9 @@ struct ConfigurationPlan {
         reason: "server \(member.gossipName) moved to \(address)",
         claims: id == own ? [] : claims(of: member, movedFrom: known.address))
     }
+    // Nomad's rule, for servers that cannot say which cluster they belong to.
     let isRival = { (other: ServerEntry) in other.bootstrapsAlone && other.gossipName != member.gossipName }
-    if member.bootstrapsAlone, members.contains(where: isRival) { return nil }
+    if member.bootstrapsAlone, member.isNomad, members.contains(where: isRival) { return nil }
     // The autopilot gives it a vote when it has been healthy for a while.
     return Step(
       change: .addNonvoter(RaftServer(id: id, address: address, suffrage: .nonvoter)),
@@ -110,6 +112,13 @@ struct ConfigurationPlan {
   /// The live gossip member for this server.
   private func owner(of id: String) -> ServerEntry? {
     members.first { $0.raftID == id && ($0.status == .alive || $0.status == .leaving) }
+  }
+
+  private func expulsion(of member: ServerEntry) -> Step? {
+    guard let server = configuration.server(id: member.raftID) else { return nil }
+    return Step(
+      change: .remove(id: server.id), reason: "removing server \(member.gossipName), which belongs to another cluster",
+      claims: [IdentityClaim(id: server.id, address: server.address, expectation: .belongs(to: member.cluster))])
   }
 
   /// Takes out a server that left. Its address says nothing about it anymore, unless the address is the ID.

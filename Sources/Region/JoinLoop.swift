@@ -1,4 +1,5 @@
 import Base
+import Membership
 
 /// Finds the other servers and never gives up: joins the configured addresses until the cluster is healthy, then keeps
 /// retrying any missing servers.
@@ -7,7 +8,8 @@ import Base
 /// minute, so that it hardly matters which server starts first; then they back off to `retryInterval`.
 ///
 /// Calling order: the owner calls `poll` when `deadline` is reached and after each answer, and executes the directive
-/// it returns: `.resolve` is answered by `resolved`, `.join` by `joined` for every address and then `roundFinished`.
+/// it returns: `.resolve` is answered by `resolved`, and `.join` by `joined` for every address. A round does not wait
+/// long for a silent address: that dial goes on, and later rounds leave the address out until it has ended.
 public struct JoinLoop: Sendable {
   public struct Configuration: Hashable, Sendable {
     /// Whether there is anything to resolve: `retry_join` or `start_join` entries, kept by the shell.
@@ -34,7 +36,8 @@ public struct JoinLoop: Sendable {
     /// Next: `resolving` or `joining` at the instant.
     case waiting(until: Instant)
     case resolving
-    case joining
+    /// Next: `waiting`, when the addresses have answered or at the instant.
+    case joining(Set<SocketAddress>, until: Instant)
     case stopped
   }
 
@@ -42,16 +45,17 @@ public struct JoinLoop: Sendable {
   static let eagerPeriod = Interval.minutes(1)
   static let firstDelay = Interval.milliseconds(100)
   static let eagerDelayMax = Interval.milliseconds(400)
-  /// Addresses kept from one round of names.
-  public static let maximumAddresses = 256
+  static let roundLength = Interval.milliseconds(500)
 
   let configuration: Configuration
-  private(set) var own: Set<SocketAddress>
+  /// `bootstrap_expect` is 1, so a single server that was overlooked is one too many.
+  private let foundsAlone: Bool
   private(set) var state: State
-  private var addresses: [SocketAddress] = []
+  private var addresses: JoinAddresses
   /// What the configured entries stand for now; `remembered` is not in it.
   private var entries: [SocketAddress] = []
   private var areAllResolved = false
+  private var dialing: Set<SocketAddress> = []
   /// An exchange we initiated with a join entry has completed.
   private var hasMetEntry = false
   /// A member appeared while a round was in progress: the next one begins at once.
@@ -61,34 +65,41 @@ public struct JoinLoop: Sendable {
   private var delay = Self.firstDelay
   public private(set) var attempts = 0
   public private(set) var hasSucceeded = false
-  /// Addresses that answered a join at least once.
-  private var reached: Set<SocketAddress> = []
-  public private(set) var lastFailure = ""
+  private var lastFailure = "no address has answered"
 
-  public init(configuration: Configuration, own: [SocketAddress], at now: Instant) {
+  public init(configuration: Configuration, own: [SocketAddress], foundsAlone: Bool = false, at now: Instant) {
     self.configuration = configuration
-    self.own = Set(own)
+    self.foundsAlone = foundsAlone
     eagerSince = now
     startedAt = now
     state = configuration.hasEntries || !configuration.remembered.isEmpty ? .waiting(until: now) : .stopped
-    addresses = configuration.remembered.filter { !self.own.contains($0) }
+    addresses = JoinAddresses(own: own)
+    addresses.replace(with: configuration.remembered, names: [], at: now)
   }
 
   public var deadline: Instant? {
-    if case .waiting(let until) = state { return until }
-    return nil
+    switch state {
+    case .waiting(let until), .joining(_, let until): until
+    case .resolving, .stopped: nil
+    }
   }
 
-  /// Whether we have read a join target's state, or are that target. Being joined is not enough: the joiner may never
-  /// get our reply, and knows only itself (decision 0001, theorem 2).
-  public var hasSynced: Bool {
-    if !configuration.hasEntries || hasMetEntry { return true }
-    return areAllResolved && !entries.isEmpty && entries.allSatisfy(own.contains)
+  /// Whether this server has looked around: it has read a join target's state, or is the only target that runs a
+  /// server. Being joined is not enough: the joiner may never get our reply, and knows only itself (decision 0001,
+  /// theorem 2). `known` are the gossip addresses of all members.
+  public func hasSynced(known: Set<SocketAddress>, at now: Instant) -> Bool {
+    guard configuration.hasEntries else { return true }
+    let open = unreached(known: known)
+    if open.contains(where: { addresses.isAwaited($0, at: now) }) { return false }
+    if hasMetEntry { return areAllResolved || !foundsAlone }
+    let others = entries.filter { !addresses.own.contains($0) }
+    return areAllResolved && open.isEmpty && (foundsAlone ? !entries.isEmpty : others.count < entries.count)
+      && !others.contains { known.contains($0) || addresses.isAwaited($0, at: now) }
   }
 
-  /// Addresses that never answered: there may be servers behind them. `known` are the gossip addresses of members.
+  /// One address for each machine that never answered and may run a server.
   public func unreached(known: Set<SocketAddress>) -> [SocketAddress] {
-    addresses.filter { !reached.contains($0) && !known.contains($0) }
+    addresses.unreached(known: known, isStrict: foundsAlone)
   }
 
   /// What to do now, if anything. `missing` lists members to look for beside the configured addresses (Raft peers that
@@ -98,7 +109,14 @@ public struct JoinLoop: Sendable {
     isRegionComplete: Bool, present: Set<SocketAddress>, missing: [SocketAddress], at now: Instant,
     random: inout RandomSource
   ) -> Directive? {
-    guard case .waiting(let until) = state, now >= until else { return nil }
+    guard deadline.isDue(at: now) else { return nil }
+    if case .joining(let waiting, _) = state {
+      guard configuration.firstRoundIsFatal, !hasSucceeded else {
+        return roundFinished(isRegionComplete: isRegionComplete, at: now, random: &random)
+      }
+      state = .joining(waiting, until: now + Self.roundLength)
+      return nil
+    }
     if configuration.hasEntries, !(isRegionComplete && hasSucceeded) {
       state = .resolving
       return .resolve
@@ -106,66 +124,81 @@ public struct JoinLoop: Sendable {
     return startRound(isRegionComplete: isRegionComplete, present: present, missing: missing, at: now, random: &random)
   }
 
-  /// The configured entries as addresses; names that did not resolve are missing, and `isComplete` is false.
+  /// The configured entries as addresses. `names` groups those that share a name; `failure` says why an entry did not
+  /// resolve.
   public mutating func resolved(
-    _ answer: [SocketAddress], isComplete: Bool = true, isRegionComplete: Bool, present: Set<SocketAddress>,
-    missing: [SocketAddress], at now: Instant, random: inout RandomSource
+    _ answer: [SocketAddress], names: [[SocketAddress]] = [], failure: String? = nil, isRegionComplete: Bool,
+    present: Set<SocketAddress>, missing: [SocketAddress], at now: Instant, random: inout RandomSource
   ) -> Directive? {
     guard state == .resolving else { return nil }
     entries = answer
-    areAllResolved = isComplete
-    var all: [SocketAddress] = []
-    for address in answer + configuration.remembered where !own.contains(address) && !all.contains(address) {
-      if all.count < Self.maximumAddresses { all.append(address) }
-    }
-    addresses = all
-    return startRound(isRegionComplete: isRegionComplete, present: present, missing: missing, at: now, random: &random)
+    areAllResolved = failure == nil
+    addresses.replace(with: answer + configuration.remembered, names: names, at: now)
+    lastFailure = failure ?? lastFailure
+    let next = startRound(
+      isRegionComplete: isRegionComplete, present: present, missing: missing, at: now, random: &random)
+    // A round in which no name resolves has failed like one in which no address answers.
+    return next ?? (failure != nil && answer.isEmpty ? verdict(at: now) : nil)
   }
 
-  public mutating func joined(_ address: SocketAddress, failure: String?) {
-    if let failure {
+  /// The end of one dial of a `.join`.
+  public mutating func joined(
+    _ outcome: JoinOutcome, isRegionComplete: Bool, at now: Instant, random: inout RandomSource
+  ) -> Directive? {
+    dialing.remove(outcome.address)
+    addresses.note(outcome, at: now)
+    if let failure = outcome.failure {
       lastFailure = failure
-    } else if !own.contains(address) {
+    } else if !addresses.own.contains(outcome.address) {
       hasSucceeded = true
-      reached.insert(address)
-      if entries.contains(address) { hasMetEntry = true }
+      if entries.contains(outcome.address) { hasMetEntry = true }
     }
-  }
-
-  /// The address is our own, by name or through NAT.
-  public mutating func foundOurselves(at address: SocketAddress) {
-    own.insert(address)
-    addresses.removeAll { $0 == address }
+    guard case .joining(var waiting, let until) = state, waiting.remove(outcome.address) != nil else { return nil }
+    state = .joining(waiting, until: until)
+    return waiting.isEmpty ? roundFinished(isRegionComplete: isRegionComplete, at: now, random: &random) : nil
   }
 
   /// A successful manual join counts as a join entry.
-  public mutating func joinedByHand() { hasMetEntry = true }
+  public mutating func joinedByHand(_ outcome: JoinOutcome, at now: Instant) {
+    addresses.note(outcome, at: now)
+    hasSucceeded = true
+    hasMetEntry = true
+  }
 
   /// A new member appeared. Until we have read a peer's view, it may be a join target that refused us earlier.
   public mutating func noteNewcomer(at now: Instant) {
-    guard !hasSynced else { return }
+    guard needsEntry else { return }
     if case .waiting = state { state = .waiting(until: now) } else { isCalled = true }
   }
 
-  public mutating func roundFinished(isRegionComplete: Bool, at now: Instant, random: inout RandomSource) -> Directive?
-  {
-    guard state == .joining else { return nil }
+  /// An entry other than ourselves has yet to be met.
+  private var needsEntry: Bool {
+    configuration.hasEntries && !hasMetEntry && !(areAllResolved && entries.allSatisfy(addresses.own.contains))
+  }
+
+  private mutating func roundFinished(
+    isRegionComplete: Bool, at now: Instant, random: inout RandomSource
+  ) -> Directive? {
     attempts += 1
-    if !hasSucceeded, configuration.firstRoundIsFatal {
+    wait(isRegionComplete: isRegionComplete, at: now, random: &random)
+    return verdict(at: now)
+  }
+
+  /// Ends the agent if the configuration allows no further attempt.
+  private mutating func verdict(at now: Instant) -> Directive? {
+    guard !hasSucceeded else { return nil }
+    if configuration.firstRoundIsFatal {
       state = .stopped
       return .giveUp(
         "start_join: no server could be joined (\(lastFailure)); start one of them first, or use retry_join")
     }
-    if !hasSucceeded, configuration.retryMax > 0,
-      now - startedAt >= configuration.retryInterval * configuration.retryMax
-    {
-      state = .stopped
-      return .giveUp(
-        "max join retry exhausted, exiting: retry_join found no server in \(configuration.retryMax) intervals "
-          + "(\(lastFailure)); check the addresses or raise retry_max")
+    guard configuration.retryMax > 0, now - startedAt >= configuration.retryInterval * configuration.retryMax else {
+      return nil
     }
-    wait(isRegionComplete: isRegionComplete, at: now, random: &random)
-    return nil
+    state = .stopped
+    return .giveUp(
+      "max join retry exhausted, exiting: retry_join found no server in \(configuration.retryMax) intervals "
+        + "(\(lastFailure)); check the addresses or raise retry_max")
   }
 
   /// Something changed for the worse (a member failed, the leader is gone): look again soon.
@@ -180,15 +213,20 @@ public struct JoinLoop: Sendable {
     isRegionComplete: Bool, present: Set<SocketAddress>, missing: [SocketAddress], at now: Instant,
     random: inout RandomSource
   ) -> Directive? {
-    var targets = hasSynced ? addresses.filter { !present.contains($0) } : addresses
-    for address in missing where !own.contains(address) && !targets.contains(address) { targets.append(address) }
+    var targets = needsEntry ? addresses.all : addresses.all.filter { !present.contains($0) }
+    for address in missing where !addresses.own.contains(address) && !targets.contains(address) {
+      targets.append(address)
+    }
     // While no leader is known a join to a present member can still bring news that gossip lost.
-    if targets.isEmpty, !isRegionComplete { targets = addresses }
+    if targets.isEmpty, !isRegionComplete { targets = addresses.all }
     guard !targets.isEmpty else {
       wait(isRegionComplete: isRegionComplete, at: now, random: &random)
       return nil
     }
-    state = .joining
+    targets.removeAll(where: dialing.contains)
+    if targets.isEmpty { return roundFinished(isRegionComplete: isRegionComplete, at: now, random: &random) }
+    dialing.formUnion(targets)
+    state = .joining(Set(targets), until: now + Self.roundLength)
     return .join(targets)
   }
 
@@ -203,7 +241,7 @@ public struct JoinLoop: Sendable {
       let limit = now - eagerSince < Self.eagerPeriod ? Self.eagerDelayMax : configuration.retryInterval
       delay = min(delay * 1.5, limit)
     }
-    let isUrgent = isCalled && !hasSynced
+    let isUrgent = isCalled && needsEntry
     isCalled = false
     state = .waiting(until: isUrgent ? now : now + random.interval(pause * 0.75, pause * 1.25))
   }

@@ -126,7 +126,7 @@ extension RegionMachine {
   public mutating func follow(_ facts: RegionFacts, _ effects: inout Effects) {
     guard facts != self.facts else { return }
     self.facts = facts
-    announce(&effects)
+    checkIdentities(&effects)
     updateStanding()
   }
 }

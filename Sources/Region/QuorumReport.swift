@@ -47,9 +47,10 @@ extension RegionMachine {
         report.remedy = "Start another voter."
       }
     } else if configuration.isEmpty {
-      report.summary =
-        "There is no cluster yet: "
-        + Self.text(of: bootstrap.standing, expect: self.configuration.bootstrapExpect) + "."
+      report.summary = "There is no cluster yet: \(bootstrapText)."
+      if let failure = joinFailure(orSilence: bootstrap.standing == .notJoined) {
+        report.summary += " Joining fails: \(failure)."
+      }
       report.remedy = firstRemedy
     } else if reachable.count < configuration.quorum {
       let missing = configuration.servers.filter { !reachable.contains($0) && $0.isVoter }.map(\.address)
@@ -96,15 +97,18 @@ extension RegionMachine {
     guard raft.leader == nil, let contact = raft.contacts[id], let failed = contact.failedAt,
       failed > contact.answeredAt ?? .start, now.instant - failed < Self.contactMemory
     else { return "" }
-    return "does not answer over Raft (port 4647 of its gossip address)"
+    return "does not answer over Raft (the RPC port of its gossip address, usually 4647)"
   }
 
   private var firstRemedy: String {
     switch bootstrap.standing {
     case .tooFew: "Start the other servers, and let one of them join one of these: retry_join or nomad server join."
     case .conflicting: "Give all servers of the region the same bootstrap_expect and restart those that differ."
-    case .tooManyOutside: "Start the servers that are out of reach, or remove them from retry_join or with force-leave."
-    case .notJoined: "Correct retry_join, or pass another server's address to nomad server join."
+    case .tooManyOutside, .notJoined:
+      "A machine that refuses the connection counts for \(Int(JoinAddresses.refusalPatience.seconds)) seconds, a silent "
+        + "one until it answers. Start those servers, or correct retry_join. If you know that no cluster runs there, "
+        + "run 'nomad server bootstrap' against this server."
+    case .joinsCluster(let name): "If this lasts, see 'nomad operator quorum' on \(name)."
     case .waitsForLeader: "Set bootstrap_expect, or join a cluster that has a leader."
     case .leftToPeer, .ready, .finished: ""
     }
@@ -116,6 +120,11 @@ extension RegionMachine {
         name: entry.gossipName, id: entry.id, address: "\(entry.address)", status: entry.status.rawValue,
         isVoter: raft.configuration.server(id: entry.raftID)?.isVoter ?? false, expect: entry.expect,
         note: bootstrap.obstacles[entry.raftID] ?? note(about: entry))
+    }
+    list += directory.foreign.map { entry in
+      QuorumReport.Server(
+        name: entry.gossipName, id: entry.id, address: "\(entry.address)", status: entry.status.rawValue,
+        isVoter: false, expect: entry.expect, note: "belongs to another cluster")
     }
     for server in raft.configuration.servers where !list.contains(where: { $0.address == server.address }) {
       list.append(

@@ -70,7 +70,17 @@ public struct RegionConfiguration: Sendable {
   public var raftID: String { raftProtocol >= 3 ? id : "\(raftAddress)" }
 
   /// False: the gossip tags do not fit into the 512 bytes that other members accept.
-  public var tagsFit: Bool { MembershipMachine.fits(ServerEntry.tags(of: self)) }
+  public var tagsFit: Bool {
+    // The ID of a cluster is as long as that of a server.
+    MembershipMachine.fits(
+      ServerEntry.tags(of: self, .init(cluster: id, build: build, isFounder: bootstrapExpect == 1)))
+  }
+
+  /// Whether this server founds a cluster alone, which the gossip tag `bootstrap` announces. One that has join
+  /// addresses may yet become a member of another, and Nomad's leaders do not add a second server with that tag.
+  func isFounder(of raft: RaftConfiguration) -> Bool {
+    bootstrapExpect == 1 && (!join.hasEntries || raft.servers.map(\.id) == [raftID])
+  }
 
   /// The gossip snapshot without members of regions that this server no longer federates with.
   public func federated(_ snapshot: [String]) -> [String] {

@@ -5,18 +5,37 @@ import Wire
 /// Connects the bootstrap machine to gossip, the other servers, the disk and Raft.
 extension RegionMachine {
   private var bootstrapView: BootstrapView {
-    let others = directory.local.filter { $0.status != .left && $0.gossipName != configuration.gossipName }
-    let peers = others.map { entry in
-      BootstrapView.Peer(
+    // A machine that was renamed is listed twice for a while.
+    var seen: Set<String> = [configuration.raftID]
+    let present = directory.localAlive + directory.local.filter { $0.status == .failed || $0.status == .leaving }
+    let peers = present.filter { seen.insert($0.raftID).inserted }.map { entry in
+      var peer = BootstrapView.Peer(
         server: BootstrapServer(id: entry.raftID, address: "\(entry.address)"), name: entry.gossipName,
         expect: entry.expect, isAlive: entry.status == .alive, isVoter: entry.isVoter,
         bootstrapsAlone: entry.bootstrapsAlone, speaksBootstrap: entry.nomaddVersion >= 1)
+      peer.isEstablished = !entry.cluster.isEmpty || nomadVoters[entry.id].map { $0.addresses != [] } ?? false
+      return peer
     }
-    let known = Set(directory.all.map(\.gossipAddress))
-    let unknown = rivals.subtracting(known).union(joins.loop.unreached(known: known))
-    return BootstrapView(
-      peers: peers.sorted { $0.server < $1.server }, unreachedJoinAddresses: unknown.count,
-      isPristine: raft.isPristine, hasSynced: joins.loop.hasSynced)
+    var view = BootstrapView(
+      peers: peers.sorted { $0.server < $1.server }, unreachedJoinAddresses: unreachedAddresses.count,
+      isPristine: raft.isPristine,
+      hasSynced: joins.loop.hasSynced(known: Set(directory.all.map(\.gossipAddress)), at: now.instant))
+    view.isForced = joins.isForced
+    return view
+  }
+
+  /// `nomad server bootstrap`: the operator declares that no server runs where nothing answers. Returns why that does
+  /// not help, in which case nothing has changed.
+  public mutating func forceBootstrap(effects: inout Effects) -> String? {
+    switch bootstrap.standing {
+    case .ready, .notJoined, .tooManyOutside: break
+    case .finished: return "this server belongs to a cluster already"
+    case .waitsForLeader, .tooFew, .conflicting, .leftToPeer, .joinsCluster: return bootstrapText
+    }
+    effects.log.log(.warn, "nomad", "bootstrap: an operator says that no server runs where nothing answers")
+    joins.isForced = true
+    updateBootstrapView(&effects)
+    return nil
   }
 
   public mutating func updateBootstrapView(_ effects: inout Effects) {
@@ -34,8 +53,8 @@ extension RegionMachine {
           "own": "\(configuration.bootstrapExpect)", "set_in": configuration.bootstrapExpectPlace,
           "members": names.joined(separator: ","),
         ])
-    case .ready, .waitsForLeader, .tooFew, .notJoined, .tooManyOutside, .leftToPeer, .finished:
-      effects.log.log(.info, "nomad", "bootstrap: \(Self.text(of: standing, expect: configuration.bootstrapExpect))")
+    case .ready, .waitsForLeader, .tooFew, .notJoined, .tooManyOutside, .leftToPeer, .joinsCluster, .finished:
+      effects.log.log(.info, "nomad", "bootstrap: \(bootstrapText)")
     }
   }
 
@@ -74,7 +93,8 @@ extension RegionMachine {
       .info, "nomad", "found expected number of peers, attempting to bootstrap cluster...", ["peers": addresses])
     do throws(RaftError) {
       try raft.bootstrap(
-        servers.map { RaftServer(id: $0.id, address: $0.address) }, at: now.instant, effects: &effects)
+        servers.map { RaftServer(id: $0.id, address: $0.address) },
+        cluster: bootstrap.promisedCluster ?? effects.random.uuid(), at: now.instant, effects: &effects)
       // Every member may campaign. They take turns by ID, and only one that has the configuration can win.
       raft.campaign(at: now.instant, effects: &effects)
     } catch {
@@ -119,22 +139,21 @@ extension RegionMachine {
     return servers.isEmpty ? bootstrap.promisedServers.map(\.address) : servers.map(\.address)
   }
 
-  static func text(of standing: BootstrapMachine.Standing, expect: Int) -> String {
-    switch standing {
+  var bootstrapText: String {
+    let expect = configuration.bootstrapExpect
+    switch bootstrap.standing {
     case .ready: return "all expected servers are present, agreeing on the first configuration"
     case .waitsForLeader: return "bootstrap_expect is not set; waiting to be added by a leader"
     case .tooFew(let have, let need): return "waiting for servers: \(have) of \(need) present"
-    case .notJoined:
-      return "no address in retry_join has answered yet; correct the list, or run nomad server join"
+    case .notJoined: return "waiting for an answer from the servers in retry_join"
+    case .joinsCluster(let name): return "\(name) belongs to a cluster already; waiting to be added by its leader"
     case .conflicting(let names):
       return
         "bootstrap_expect is \(expect) here but not on \(names.joined(separator: ", ")); set the same number on all"
-    case .tooManyOutside(let names, let addresses):
-      var parts: [String] = []
-      if !names.isEmpty { parts.append("out of reach: \(names.joined(separator: ", "))") }
-      if addresses > 0 { parts.append("\(addresses) join addresses never answered") }
-      return "not bootstrapping, because another quorum could form elsewhere (\(parts.joined(separator: "; "))); "
-        + "start those servers, or take them out of retry_join or force-leave them"
+    case .tooManyOutside(let names, _):
+      let all = names + unreachedAddresses.map(\.description)
+      return "not bootstrapping, because another quorum could form elsewhere (out of reach: "
+        + all.prefix(8).joined(separator: ", ") + (all.count > 8 ? " and \(all.count - 8) more)" : ")")
     case .leftToPeer(let name): return "waiting for Nomad server \(name) to write the first configuration"
     case .finished: return "the first configuration is written"
     }

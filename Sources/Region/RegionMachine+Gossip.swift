@@ -80,17 +80,9 @@ extension RegionMachine {
   }
 
   /// Servers came or went: everything that depends on the directory looks again.
-  private mutating func directoryChanged(_ effects: inout Effects) {
+  mutating func directoryChanged(_ effects: inout Effects) {
     status.isStale = true
-    let list = directory.forClients.map {
-      ServerInfo(rpcAdvertiseAddress: "\($0.clientAddress)", datacenter: $0.datacenter)
-    }
-    if list != serversForClients {
-      serversForClients = list
-      events.append(.serversChanged)
-    }
     checkIdentities(&effects)
-    announce(&effects)
     updateStanding()
     updateBootstrapView(&effects)
     duties?.reconcileAt = now.instant

@@ -5,12 +5,15 @@ import Raft
 /// The joins in progress.
 struct Joins: Sendable {
   var loop: JoinLoop
-  /// The join of the loop.
-  var ofLoop: JoinID?
+  /// Why the last attempt at an address failed, for the quorum report.
+  var failures: [SocketAddress: JoinOutcome] = [:]
+  /// Why a join entry did not resolve.
+  var nameFailure: String?
+  /// See `BootstrapView.isForced`.
+  var isForced = false
   /// Joins that an operator asked for.
   var commands: [JoinID: LocalCallID] = [:]
   var keyringCommands: [QueryID: LocalCallID] = [:]
-  var hasSucceeded = false
 }
 
 extension RegionMachine {
@@ -35,21 +38,35 @@ extension RegionMachine {
     Set(directory.all.filter { $0.status == .alive }.map(\.gossipAddress))
   }
 
+  /// Join addresses behind which a server may be that this one has not met, and rivals for a name.
+  var unreachedAddresses: [SocketAddress] {
+    let known = Set(directory.all.map(\.gossipAddress))
+    return rivals.subtracting(known).union(joins.loop.unreached(known: known)).sorted { "\($0)" < "\($1)" }
+  }
+
   mutating func pollJoining(_ effects: inout Effects) {
     let directive = joins.loop.poll(
       isRegionComplete: isRegionComplete, present: presentAddresses, missing: missingPeers, at: now.instant,
       random: &effects.random)
     carryOut(directive, &effects)
+    // Waiting for a first answer ends without any event.
+    updateBootstrapView(&effects)
   }
 
-  /// The answer to `.resolveJoinEntries`. Names that did not resolve are left out, and then `isComplete` is false.
+  /// The answer to `.resolveJoinEntries`. `names` groups the addresses that share a name; `failures` says which entries
+  /// did not resolve, and why.
   public mutating func joinAddressesResolved(
-    _ addresses: [SocketAddress], isComplete: Bool = true, effects: inout Effects
+    _ addresses: [SocketAddress], names: [[SocketAddress]], failures: [String], effects: inout Effects
   ) {
+    let failure =
+      failures.isEmpty ? nil : failures.sorted().joined(separator: ", ") + "; correct the entry, or the name service"
+    if failure != joins.nameFailure { status.isStale = true }
+    joins.nameFailure = failure
+    if let failure { complainAboutJoin("failed to resolve a join entry", failure, at: nil, &effects) }
     let directive = joins.loop.resolved(
-      addresses, isComplete: isComplete, isRegionComplete: isRegionComplete, present: presentAddresses,
-      missing: missingPeers,
-      at: now.instant, random: &effects.random)
+      addresses, names: configuration.rehearsal.flaw == .addressesCountAsMachines ? [] : names, failure: failure,
+      isRegionComplete: isRegionComplete, present: presentAddresses, missing: missingPeers, at: now.instant,
+      random: &effects.random)
     updateBootstrapView(&effects)
     carryOut(directive, &effects)
   }
@@ -65,59 +82,53 @@ extension RegionMachine {
     case .resolve: events.append(.resolveJoinEntries)
     case .join(let addresses):
       if joins.loop.attempts == 0 { effects.log.log(.info, "agent.joiner", "starting retry join") }
-      joins.ofLoop = membership.join(addresses, at: now.instant, effects: &effects)
+      // One by one, so that a silent address delays no other's answer.
+      for address in addresses { _ = membership.join([address], at: now.instant, effects: &effects) }
     case .giveUp(let text): events.append(.fatal(text))
     }
   }
 
   mutating func joinFinished(_ id: JoinID, _ outcomes: [JoinOutcome], _ effects: inout Effects) {
-    let joined = outcomes.filter(\.isSuccess)
     if let command = joins.commands.removeValue(forKey: id) {
-      let failures = outcomes.filter { !$0.isSuccess }.map {
-        "Failed to join \($0.address.host): \(Self.failureText($0.result, of: $0.address))"
+      let joined = outcomes.filter(\.isSuccess)
+      let failures = outcomes.compactMap { outcome in
+        outcome.failure.map { "Failed to join \(outcome.address.host): \($0)" }
       }
       events.append(.joinCommandFinished(command, joined: joined.count, failures: failures))
-      for outcome in joined { joins.loop.joined(outcome.address, failure: nil) }
-      if !joined.isEmpty { joins.loop.joinedByHand() }
-    } else if joins.ofLoop == id {
-      joins.ofLoop = nil
-      for outcome in outcomes {
-        if outcome.result == .ownAddress { joins.loop.foundOurselves(at: outcome.address) }
-        let failure = outcome.isSuccess ? nil : Self.failureText(outcome.result, of: outcome.address)
-        joins.loop.joined(outcome.address, failure: failure)
-      }
-      if !joined.isEmpty, !joins.hasSucceeded {
-        joins.hasSucceeded = true
-        effects.log.log(
-          .info, "agent.joiner", "retry join completed",
-          ["initial_servers": "\(joined.count)", "agent_mode": "server"])
-      } else if joined.isEmpty {
-        complainAboutJoin(&effects)
-      }
-      carryOut(
-        joins.loop.roundFinished(isRegionComplete: isRegionComplete, at: now.instant, random: &effects.random), &effects
-      )
+      for outcome in joined { joins.loop.joinedByHand(outcome, at: now.instant) }
+    } else {
+      for outcome in outcomes { retryFinished(outcome, &effects) }
     }
     updateBootstrapView(&effects)
   }
 
-  private mutating func complainAboutJoin(_ effects: inout Effects) {
-    guard let count = complaints.join.count(joins.loop.lastFailure, at: now.instant) else { return }
-    effects.log.log(
-      .warn, "agent.joiner", "join failed", ["error": joins.loop.lastFailure, "attempts": "\(count)"])
+  private mutating func retryFinished(_ outcome: JoinOutcome, _ effects: inout Effects) {
+    if outcome.isSuccess, !joins.loop.hasSucceeded {
+      effects.log.log(.info, "agent.joiner", "retry join completed", ["initial_servers": "1", "agent_mode": "server"])
+    }
+    let directive = joins.loop.joined(
+      outcome, isRegionComplete: isRegionComplete, at: now.instant, random: &effects.random)
+    let failed = outcome.isSuccess || outcome.result == .ownAddress ? nil : outcome
+    if joins.failures.count > JoinAddresses.maximumCount { (joins.failures, complaints.joins) = ([:], [:]) }
+    if joins.failures[outcome.address] != failed { status.isStale = true }
+    joins.failures[outcome.address] = failed
+    // Lists often name machines that run no server, which is only worth a line while servers are missing.
+    if let failure = failed?.failure, outcome.isMistake || !isRegionComplete {
+      complainAboutJoin("join failed", failure, at: outcome.address, &effects)
+    }
+    carryOut(directive, &effects)
   }
 
-  /// Worded as Go words it, which is what runbooks search for.
-  private static func failureText(_ result: JoinOutcome.Result, of address: SocketAddress) -> String {
-    switch result {
-    case .joined: "joined"
-    case .ownAddress: "\(address) is the address of this server"
-    case .refused(let text): text
-    case .failed(.refused): "dial tcp \(address): connect: connection refused"
-    case .failed(.timedOut): "dial tcp \(address): i/o timeout"
-    case .failed(.unreachable): "dial tcp \(address): connect: no route to host"
-    case .failed(.reset), .failed(.finished): "read tcp \(address): connection closed by the peer"
-    case .failed(.local): "dial tcp \(address): connect: resource temporarily unavailable"
-    }
+  private mutating func complainAboutJoin(
+    _ message: String, _ failure: String, at address: SocketAddress?, _ effects: inout Effects
+  ) {
+    guard let count = complaints.joins[address, default: LogThrottle()].count(failure, at: now.instant) else { return }
+    effects.log.log(.warn, "agent.joiner", message, ["error": failure, "attempts": "\(count)"])
+  }
+
+  /// A failure of the join loop that the operator should know about: a mistake, or with `orSilence` any.
+  func joinFailure(orSilence: Bool) -> String? {
+    let failed = unreachedAddresses.compactMap { joins.failures[$0] }
+    return failed.first(where: \.isMistake)?.failure ?? joins.nameFailure ?? (orSilence ? failed.first?.failure : nil)
   }
 }

@@ -78,39 +78,12 @@ extension RegionMachine {
     guard raft.role != .leader, let leader = raft.leader, let address = SocketAddress(leader.address) else {
       return carryOut(leaving.answered(isRemoved: false), &effects)
     }
-    var body: [UInt8] = []
-    QueryOptions(region: configuration.name, allowStale: true).encode(into: &body)
-    queries.append(
-      RegionQuery(
-        purpose: .removal, method: .operatorRaftGetConfiguration, address: address, timeout: .seconds(1), body: body))
+    askForConfiguration(at: address, .removal)
   }
 
   mutating func handleRemovalAnswer(_ answer: PeerAnswer, _ effects: inout Effects) {
-    var isRemoved = false
-    if case .reply(let bytes) = answer { isRemoved = Self.lacksServer(configuration.raftID, bytes.bytes) }
+    let isRemoved = answer.raftServers?.allSatisfy { $0.id != configuration.raftID } ?? false
     carryOut(leaving.answered(isRemoved: isRemoved), &effects)
     continueLeaving(&effects)
-  }
-
-  /// True when a reply of `Operator.RaftGetConfiguration` is readable and does not list the ID.
-  private static func lacksServer(_ id: String, _ reply: RawSpan) -> Bool {
-    var isListed = false
-    var hasList = false
-    var reader = MessagePackReader(reply)
-    do throws(WireError) {
-      try reader.readPairs { key, values throws(WireError) in
-        guard key.equals("Servers") else { return _ = try values.skip() }
-        hasList = true
-        for _ in 0..<(try values.readArrayHeader()) {
-          try values.readPairs { field, fields throws(WireError) in
-            guard field.equals("ID") else { return _ = try fields.skip() }
-            if try fields.readString() == id { isListed = true }
-          }
-        }
-      }
-    } catch {
-      return false
-    }
-    return hasList && !isListed
   }
 }

@@ -35,6 +35,8 @@ public struct RegionMachine {
 
   /// Gossip shows two clusters, and this server belongs to neither yet.
   public internal(set) var isBetweenClusters = false
+  /// What Nomad servers outside of our Raft configuration say about theirs, by server ID.
+  var nomadVoters: [String: NomadVoters] = [:]
   /// Other servers that claim a name which is taken.
   var rivals: Set<SocketAddress> = []
   static let maximumRivals = 64
@@ -58,6 +60,7 @@ public struct RegionMachine {
   struct Announcement: Hashable, Sendable {
     var cluster: String?
     var build: String
+    var isFounder: Bool
   }
 
   /// `facts` come from the restored state.
@@ -69,30 +72,37 @@ public struct RegionMachine {
     self.now = now
     self.facts = facts
     directory = ServerDirectory(ownRegion: configuration.name)
+    let mixesClusters = configuration.rehearsal.flaw == .clustersMix
+    var settings = RaftNodeConfiguration(
+      id: configuration.raftID, address: "\(configuration.raftAddress)",
+      protocolVersion: Int64(configuration.raftProtocol), multiplier: configuration.raftMultiplier,
+      limits: configuration.raftLimits, standsLast: configuration.isWitness)
+    if mixesClusters { settings.rehearsal.flaw = .clustersMix }
     raft = try RaftNode(
-      configuration: RaftNodeConfiguration(
-        id: configuration.raftID, address: "\(configuration.raftAddress)",
-        protocolVersion: Int64(configuration.raftProtocol), multiplier: configuration.raftMultiplier,
-        limits: configuration.raftLimits, standsLast: configuration.isWitness),
-      restoring: restored.raft, reader: reader, at: now.instant, effects: &effects)
+      configuration: settings, restoring: restored.raft, reader: reader, at: now.instant, effects: &effects)
     raft.members = []
+    raft.stateCluster = facts.cluster
+    announcement = Announcement(
+      cluster: raft.cluster ?? facts.cluster, build: configuration.build,
+      isFounder: configuration.isFounder(of: raft.configuration))
     membership = MembershipMachine(
-      configuration: Self.membershipConfiguration(configuration, cluster: facts.cluster),
+      configuration: Self.membershipConfiguration(configuration, announcement),
       cipher: configuration.keyring,
       restoring: configuration.federated(restored.gossipSnapshot), at: now.instant, effects: &effects)
     joins = Joins(
       loop: JoinLoop(
         configuration: configuration.join,
-        own: [configuration.gossipAdvertise] + configuration.ownGossipAddresses, at: now.instant))
+        own: [configuration.gossipAdvertise] + configuration.ownGossipAddresses,
+        foundsAlone: configuration.bootstrapExpect == 1, at: now.instant))
     bootstrap = BootstrapMachine(
       configuration: .init(
         own: BootstrapServer(id: configuration.raftID, address: "\(configuration.raftAddress)"),
         name: configuration.gossipName, expect: configuration.bootstrapExpect, isVoter: configuration.isVoter),
       restoring: restored.bootstrap,
       view: BootstrapView(
-        peers: [], unreachedJoinAddresses: 0, isPristine: raft.isPristine, hasSynced: joins.loop.hasSynced),
+        peers: [], unreachedJoinAddresses: configuration.join.remembered.count, isPristine: raft.isPristine,
+        hasSynced: !configuration.join.hasEntries || mixesClusters),
       at: now.instant)
-    announcement = Announcement(cluster: facts.cluster, build: configuration.build)
     reportConfiguration()
     if configuration.keyring == nil, !configuration.gossipAdvertise.host.isLoopback {
       effects.log.log(
@@ -103,11 +113,11 @@ public struct RegionMachine {
   }
 
   private static func membershipConfiguration(
-    _ configuration: RegionConfiguration, cluster: String?
+    _ configuration: RegionConfiguration, _ announcement: Announcement
   ) -> MembershipConfiguration {
     var result = MembershipConfiguration(
       gossip: .wan(name: configuration.gossipName, address: configuration.gossipAdvertise),
-      tags: ServerEntry.tags(of: configuration, cluster: cluster))
+      tags: ServerEntry.tags(of: configuration, announcement))
     result.localAddresses = configuration.ownGossipAddresses
     result.rejoinAfterLeave = configuration.rejoinAfterLeave
     result.federation = configuration.federation
@@ -227,7 +237,8 @@ public struct RegionMachine {
 
 /// Messages that would repeat.
 struct Complaints: Sendable {
-  var join = LogThrottle()
+  /// By address, and under nil for names that do not resolve.
+  var joins: [SocketAddress?: LogThrottle] = [:]
   var names = LogThrottle()
   var strangers = LogThrottle()
   /// Conflicts of identity that were logged, and members that were refused.

@@ -76,6 +76,8 @@ public struct RegionQuery: Sendable {
     case identity(IdentityClaim)
     /// Whether a leaving server is still in the Raft configuration.
     case removal
+    /// Who votes in the cluster of the Nomad server with this ID.
+    case voters(of: String)
   }
 
   public var purpose: Purpose

@@ -5,10 +5,13 @@ import Base
 public struct ServerDirectory: Sendable {
   /// All entries, sorted by gossip name.
   public private(set) var all: [ServerEntry] = []
-  /// Servers of our own region, whatever their status.
+  /// Servers of our own region, whatever their status, except `foreign` ones.
   public private(set) var local: [ServerEntry] = []
   /// Alive servers of our own region.
   public private(set) var localAlive: [ServerEntry] = []
+  /// Servers of our own region that belong to another cluster.
+  public private(set) var foreign: [ServerEntry] = []
+  private var foreignNames: Set<String> = []
   let ownRegion: String
 
   public init(ownRegion: String) { self.ownRegion = ownRegion }
@@ -41,6 +44,13 @@ public struct ServerDirectory: Sendable {
     return true
   }
 
+  /// Sets which servers are `foreign`, by gossip name.
+  mutating func exclude(_ names: Set<String>) {
+    guard names != foreignNames else { return }
+    foreignNames = names
+    refresh()
+  }
+
   private func position(of name: String) -> Int {
     var low = 0
     var high = all.count
@@ -52,14 +62,16 @@ public struct ServerDirectory: Sendable {
   }
 
   private mutating func refresh() {
-    local = all.filter { $0.region == ownRegion }
+    foreign = all.filter { foreignNames.contains($0.gossipName) }
+    local = all.filter { $0.region == ownRegion && !foreignNames.contains($0.gossipName) }
     localAlive = local.filter { $0.status == .alive }
   }
 
-  /// The list that clients get: without witnesses, unless there are only witnesses.
-  public var forClients: [ServerEntry] {
-    let full = localAlive.filter { !$0.isWitness }
-    return full.isEmpty ? localAlive : full
+  /// The list that clients get: the alive members, without witnesses unless there are only witnesses.
+  func forClients(where isMember: (ServerEntry) -> Bool) -> [ServerEntry] {
+    let members = localAlive.filter(isMember)
+    let full = members.filter { !$0.isWitness }
+    return full.isEmpty ? members : full
   }
 
   public func alive(inRegion region: String) -> [ServerEntry] {

@@ -84,21 +84,19 @@ public struct ServerEntry: Hashable, Sendable {
   }
 
   /// The tags of the local server.
-  static func tags(
-    of configuration: RegionConfiguration, cluster: String? = nil, build: String? = nil
-  ) -> [String: String] {
+  static func tags(of configuration: RegionConfiguration, _ said: RegionMachine.Announcement) -> [String: String] {
     var tags = [
       "role": "nomad", "region": configuration.name, "dc": configuration.datacenter,
-      "build": build ?? configuration.build,
+      "build": said.build,
       "vsn": "1", "mvn": "1", "raft_vsn": "\(configuration.raftProtocol)", "id": configuration.id,
       "rpc_addr": "\(configuration.rpcAdvertise.host)", "port": "\(configuration.rpcAdvertise.port)",
       "nomadd": "\(RegionMachine.protocolVersion)",
     ]
     if configuration.rehearsal.isNomad { tags["nomadd"] = nil }
-    if let cluster { tags["cluster"] = cluster }
+    if let cluster = said.cluster { tags["cluster"] = cluster }
     if !configuration.revision.isEmpty { tags["revision"] = configuration.revision }
     if configuration.bootstrapExpect != 0 { tags["expect"] = "\(configuration.bootstrapExpect)" }
-    if configuration.bootstrapExpect == 1 { tags["bootstrap"] = "1" }
+    if said.isFounder { tags["bootstrap"] = "1" }
     if !configuration.isVoter { tags["nonvoter"] = "1" }
     if configuration.isWitness { tags["witness"] = "1" }
     if !configuration.upgradeVersion.isEmpty { tags["ap_version"] = configuration.upgradeVersion }

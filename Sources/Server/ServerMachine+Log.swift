@@ -149,7 +149,8 @@ extension ServerMachine {
         StateMessage.scheduler(core.configuration.scheduler, checked: false, write: WriteRequest()), &effects)
     }
     if core.replica.state.cluster == nil {
-      let metadata = ClusterMetadata(clusterID: effects.random.uuid(), createTime: core.now.wall.unixNanoseconds)
+      let metadata = ClusterMetadata(
+        clusterID: core.region.raft.cluster ?? effects.random.uuid(), createTime: core.now.wall.unixNanoseconds)
       core.proposeOwn(StateMessage.clusterMetadata(metadata), &effects)
       effects.log.log(.info, "nomad.core", "established cluster id", ["cluster_id": metadata.clusterID])
     }

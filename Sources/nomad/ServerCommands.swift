@@ -32,7 +32,7 @@ enum ServerCommands {
     let old = [
       members.formerly("server-members"), join.formerly("server-join"), forceLeave.formerly("server-force-leave"),
     ]
-    return [members, join, forceLeave, leave, RemoveCommand.make(), DetachCommand.make()] + old
+    return [members, join, forceLeave, leave, RemoveCommand.make(), BootstrapCommand.make(), DetachCommand.make()] + old
   }
 
   private static func members(_ call: inout Invocation) -> Int32 {

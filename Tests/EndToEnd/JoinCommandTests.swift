@@ -80,8 +80,24 @@ extension EndToEnd {
         let result = try await cluster.nomad("server", "join", dead, at: server)
         #expect(result.status == 1)
         #expect(result.output == "")
-        let line = "\t* Failed to join \(dead): dial tcp \(dead):4648: connect: connection refused"
+        let line =
+          "\t* Failed to join \(dead): dial tcp \(dead):4648: connect: connection refused; no server listens there: "
+          + "start it, or correct the address"
         #expect(result.error == "Error joining: failed joining: 1 error occurred:\n\(line)\n\n\n")
+      }
+    }
+
+    @Test func `a wrong port is named as what it is`() async throws {
+      try await withCluster { cluster in
+        let server = try cluster.server("server1")
+        try server.start()
+        try await eventually("HTTP") { try await cluster.members(at: server).count == 1 }
+        let host = server.settings.httpAddress.host
+        for (port, kind) in [(4647, "an RPC port"), (4646, "an HTTP port")] {
+          let result = try await cluster.nomad("server", "join", "\(host):\(port)", at: server)
+          #expect(result.status == 1)
+          #expect(result.error.contains("\(host):\(port) is \(kind)") && result.error.contains("4648"))
+        }
       }
     }
   }

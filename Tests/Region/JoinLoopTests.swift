@@ -1,4 +1,5 @@
 import Base
+import Membership
 import Testing
 
 @testable import Region
@@ -16,7 +17,8 @@ import Testing
 
   /// One round with the given result; returns what follows and when the next one is due.
   private func round(
-    _ loop: inout JoinLoop, at now: Instant, failure: String? = "refused", isRegionComplete: Bool = false,
+    _ loop: inout JoinLoop, at now: Instant, result: JoinOutcome.Result = .failed(.refused),
+    isRegionComplete: Bool = false,
     _ random: inout RandomSource
   ) -> JoinLoop.Directive? {
     let first = loop.poll(isRegionComplete: isRegionComplete, present: [], missing: [], at: now, random: &random)
@@ -24,8 +26,13 @@ import Testing
       _ = loop.resolved(
         [Self.own, Self.other], isRegionComplete: isRegionComplete, present: [], missing: [], at: now, random: &random)
     }
-    loop.joined(Self.other, failure: failure)
-    return loop.roundFinished(isRegionComplete: isRegionComplete, at: now, random: &random)
+    return loop.joined(
+      JoinOutcome(address: Self.other, result: result), isRegionComplete: isRegionComplete, at: now, random: &random)
+  }
+
+  private func succeed(_ loop: inout JoinLoop, _ address: SocketAddress, _ random: inout RandomSource) {
+    let outcome = JoinOutcome(address: address, result: .joined(nodes: 2))
+    _ = loop.joined(outcome, isRegionComplete: false, at: .start, random: &random)
   }
 
   @Test func `retries within half a second for a minute, then backs off`() {
@@ -53,14 +60,14 @@ import Testing
     #expect(loop.poll(isRegionComplete: false, present: [], missing: [], at: .start, random: &random) == .resolve)
     let next = loop.resolved([Self.own], isRegionComplete: false, present: [], missing: [], at: .start, random: &random)
     #expect(next == nil && !loop.hasSucceeded && loop.deadline != nil)
-    loop.joined(Self.own, failure: nil)
+    succeed(&loop, Self.own, &random)
     #expect(!loop.hasSucceeded)
   }
 
   @Test func `continues in the background after a success`() {
     var random = RandomSource(seed: 1)
     var loop = loop()
-    #expect(round(&loop, at: .start, failure: nil, isRegionComplete: true, &random) == nil)
+    #expect(round(&loop, at: .start, result: .joined(nodes: 2), isRegionComplete: true, &random) == nil)
     #expect(loop.hasSucceeded)
     #expect(loop.deadline.map { $0 > .start + .seconds(20) } == true)
     loop.retrySoon(at: .start + .seconds(1))
@@ -104,29 +111,77 @@ import Testing
     #expect(loop.unreached(known: [Self.other]) == [])
   }
 
+  @Test func `an address that keeps refusing runs no server, but a silent one may`() {
+    var random = RandomSource(seed: 1)
+    var loop = loop()
+    for second in 0...5 {
+      #expect(loop.unreached(known: []) == (second == 0 ? [] : [Self.other]))
+      _ = round(&loop, at: .start + .seconds(1) * second, &random)
+    }
+    #expect(loop.unreached(known: []) == [])
+    _ = round(&loop, at: .start + .seconds(6), result: .failed(.timedOut), &random)
+    #expect(loop.unreached(known: []) == [Self.other])
+  }
+
+  @Test func `machines are counted, not addresses`() throws {
+    func unreached(_ names: [[String]], known: [String], isStrict: Bool = false) throws -> Int {
+      func address(_ host: String) throws -> SocketAddress { SocketAddress(try #require(IPAddress(host)), port: 4648) }
+      let names = try names.map { try $0.map(address) }
+      var addresses = JoinAddresses(own: [])
+      addresses.replace(with: names.flatMap { $0 }, names: names, at: .start)
+      return addresses.unreached(known: Set(try known.map(address)), isStrict: isStrict).count
+    }
+    #expect(try unreached([["10.0.0.1", "fd00::1"], ["10.0.0.2", "fd00::2"]], known: []) == 2)
+    #expect(try unreached([["10.0.0.1", "fd00::1"], ["10.0.0.2", "fd00::2"]], known: ["10.0.0.1"]) == 1)
+    #expect(try unreached([["10.0.0.1", "10.1.0.1"]], known: ["10.0.0.1"]) == 0)
+    #expect(try unreached([["10.0.0.1", "10.1.0.1"]], known: ["10.0.0.1"], isStrict: true) == 1)
+    // One name for all servers.
+    let pool = (1...6).flatMap { ["10.0.0.\($0)", "fd00::\($0)"] }
+    #expect(try unreached([pool], known: ["10.0.0.1", "10.0.0.2", "10.0.0.3"]) == 3)
+  }
+
+  @Test func `a silent address does not hold up the next round`() {
+    var random = RandomSource(seed: 1)
+    var loop = loop()
+    let silent = SocketAddress(.v4(0x7F00_0003), port: 4648)
+    var rounds: [JoinLoop.Directive] = []
+    while let now = loop.deadline, now < .start + .seconds(2) {
+      guard loop.poll(isRegionComplete: false, present: [], missing: [], at: now, random: &random) == .resolve,
+        let join = loop.resolved(
+          [silent, Self.other], isRegionComplete: false, present: [], missing: [], at: now, random: &random)
+      else { continue }
+      rounds.append(join)
+      let refusal = JoinOutcome(address: Self.other, result: .failed(.refused))
+      _ = loop.joined(refusal, isRegionComplete: false, at: now, random: &random)
+    }
+    #expect(rounds.prefix(3) == [.join([silent, Self.other]), .join([Self.other]), .join([Self.other])])
+  }
+
   /// Decision 0001: being joined by another server is not enough.
   @Test func `counts as synced only after reading the view of a join entry`() {
     var random = RandomSource(seed: 1)
-    func resolved(_ addresses: [SocketAddress], isComplete: Bool = true) -> JoinLoop {
+    func isSynced(_ loop: JoinLoop) -> Bool { loop.hasSynced(known: [Self.other], at: .start + .seconds(10)) }
+    func resolved(_ addresses: [SocketAddress], failure: String? = nil) -> JoinLoop {
       var loop = self.loop()
-      #expect(!loop.hasSynced)
+      #expect(!isSynced(loop))
       _ = loop.poll(isRegionComplete: false, present: [], missing: [], at: .start, random: &random)
       _ = loop.resolved(
-        addresses, isComplete: isComplete, isRegionComplete: false, present: [Self.other], missing: [], at: .start,
+        addresses, failure: failure, isRegionComplete: false, present: [Self.other], missing: [], at: .start,
         random: &random)
       return loop
     }
     var loop = resolved([Self.own, Self.other])
-    #expect(loop.state == .joining, "who is present is joined all the same")
-    loop.joined(SocketAddress(.v4(0x7F00_0009), port: 4648), failure: nil)
-    #expect(!loop.hasSynced)
-    loop.joined(Self.other, failure: nil)
-    #expect(loop.hasSynced)
-    #expect(resolved([Self.own]).hasSynced)
-    #expect(!resolved([Self.own], isComplete: false).hasSynced)
-    #expect(!resolved([]).hasSynced)
-    let first = self.loop { $0.hasEntries = false }
-    #expect(first.hasSynced)
+    #expect(
+      loop.state == .joining([Self.other], until: .start + JoinLoop.roundLength),
+      "who is present is joined all the same")
+    succeed(&loop, SocketAddress(.v4(0x7F00_0009), port: 4648), &random)
+    #expect(!isSynced(loop))
+    succeed(&loop, Self.other, &random)
+    #expect(isSynced(loop))
+    #expect(isSynced(resolved([Self.own])))
+    #expect(!isSynced(resolved([Self.own], failure: "no such name")))
+    #expect(!isSynced(resolved([])))
+    #expect(isSynced(self.loop { $0.hasEntries = false }))
   }
 
   @Test func `a new member triggers an immediate round`() {

@@ -22,6 +22,8 @@ public struct AgentPlan: Sendable {
     public var bootstrapExpect: Int
     /// `retry_join`
     public var join: [SocketAddress]
+    /// The addresses in `join` that share a name.
+    public var names: [[SocketAddress]] = []
     public var isWitness = false
     /// Stands in for a Nomad server with this build, which models all of a region's data.
     public var nomadBuild: String?

@@ -18,6 +18,17 @@ public struct Checker {
   /// Agents expected to exit with a fatal error.
   public var mayExit: Set<Int> = []
 
+  /// Whether a region may have several clusters. Each is then checked by itself, and a server belongs for good to the
+  /// one whose first entry it had first: no server may ever apply an entry of another.
+  public var allowsSeveralClusters = false
+  /// By server ID.
+  private var clusters: [String: String] = [:]
+
+  /// The key in `regions`.
+  private func history(of agent: VirtualAgent) -> String {
+    agent.plan.region + (clusters[agent.serverID].map { ", cluster \($0)" } ?? "")
+  }
+
   struct Region {
     /// The entries that any server has committed; position 0 is index 1.
     var committed: [LogEntry] = []
@@ -72,6 +83,9 @@ public struct Checker {
     }
     process.machine.readServer { server in
       let raft = server.raftPosition
+      if allowsSeveralClusters, clusters[agent.serverID] == nil {
+        clusters[agent.serverID] = server.region.raft.cluster
+      }
       if raft.isLeader { observeLeader(agent, raft.term) }
       if raft.commitIndex > compared[agent.number] ?? .none {
         compareLog(agent, server, through: raft.commitIndex)
@@ -84,7 +98,7 @@ public struct Checker {
   private mutating func examineState(_ agent: VirtualAgent, _ server: borrowing ServerMachine, always: Bool = false) {
     let due = always ? .none : examined[agent.number] ?? .none
     guard server.appliedIndex >= due,
-      let expected = regions[agent.plan.region]?.history.state(at: server.appliedIndex)
+      let expected = regions[history(of: agent)]?.history.state(at: server.appliedIndex)
     else { return }
     examined[agent.number] = LogIndex(server.appliedIndex.value + UInt64(Self.examinationPause))
     guard server.state != expected else { return }
@@ -95,7 +109,7 @@ public struct Checker {
 
   /// Election safety: at most one leader in a term.
   private mutating func observeLeader(_ agent: VirtualAgent, _ term: Term) {
-    let name = agent.plan.region
+    let name = history(of: agent)
     guard let other = regions[name, default: Region()].leaders.updateValue(agent.number, forKey: term) else { return }
     if other != agent.number { violation("agents \(other) and \(agent.number) both lead term \(term) of \(name)") }
   }
@@ -104,7 +118,7 @@ public struct Checker {
   private mutating func compareLog(
     _ agent: VirtualAgent, _ server: borrowing ServerMachine, through commit: LogIndex
   ) {
-    let name = agent.plan.region
+    let name = history(of: agent)
     var index = max(compared[agent.number] ?? .none, server.region.raft.snapshotIndex)
     while index < commit, let entry = server.region.raft.entry(at: index.next) {
       index = index.next
@@ -142,7 +156,7 @@ public struct Checker {
   mutating func finish(_ agents: [VirtualAgent]) {
     for agent in agents {
       if let first = agent.disk.observedEntry(at: 1), first.kind.isConfiguration {
-        noteFirst(first, of: agent.plan.region)
+        noteFirst(first, of: history(of: agent))
       }
     }
     for (name, region) in regions.sorted(by: { $0.key < $1.key }) where region.firstSets.count > 1 {

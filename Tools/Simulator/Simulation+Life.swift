@@ -137,6 +137,12 @@ extension Simulation {
     agentsByHost[host] = agent
   }
 
+  /// The machine has another host name at its next start.
+  public func rename(_ agent: VirtualAgent, to name: String) {
+    note("\(agent.plan.name) is renamed to \(name)")
+    agent.plan.name = name
+  }
+
   /// Replaces its disk with an empty one. Precondition: it is not running.
   public func wipe(_ agent: VirtualAgent) {
     precondition(!agent.isRunning)

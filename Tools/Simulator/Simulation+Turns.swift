@@ -85,7 +85,7 @@ extension Simulation {
     case .resolve(let query):
       after(random.interval(.zero, .milliseconds(3))) { [self] in
         let addresses = addresses(for: query, agent)
-        turn(agent, life: life) { $0.resolved(query, addresses, at: $1) }
+        turn(agent, life: life) { $0.resolved(query, addresses, names: agent.plan.server?.names ?? [], at: $1) }
       }
     case .metricsWanted(let query): process.machine.answerMetrics(query, at: moment(agent))
     case .statisticsWanted(let query):

@@ -66,7 +66,7 @@ struct MemberLayer: GossipLayer {
   ) {
     switch outcome {
     case .merged, .reachedOurselves: isJoined = true
-    case .refused, .ended: hasFailedJoin = true
+    case .refused, .wrongPort, .ended: hasFailedJoin = true
     }
   }
 

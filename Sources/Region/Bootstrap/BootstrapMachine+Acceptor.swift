@@ -18,7 +18,7 @@ extension BootstrapMachine {
     case .decide where !isFromSender, .abort where !isFromSender:
       reply(token, BootstrapReply(.yes))
       if phase == .promised { askForOutcome(at: now) }
-    case .prepare where phase != .done && !view.hasSynced && postponed.count < Self.maximumServers:
+    case .prepare where phase != .done && !view.hasSynced && !request.isForced && postponed.count < Self.maximumServers:
       // It takes one exchange more, a matter of milliseconds. Whoever asks waits as long as for a silent server.
       postponed.append((request, token))
     case .prepare: reply(token, answer(toPrepare: request))
@@ -69,10 +69,11 @@ extension BootstrapMachine {
       }
       return
     }
-    if let refusal = refusal(of: request) ?? refusal(ofServers: request.servers) {
+    if let refusal = refusal(of: request) ?? refusal(ofServers: request.servers, isForced: request.isForced) {
       return reply(token, BootstrapReply(.no, reason: refusal))
     }
-    record.promise = BootstrapRecord.Promise(ballot: request.ballot, servers: request.servers, isDecided: false)
+    record.promise = BootstrapRecord.Promise(
+      ballot: request.ballot, servers: request.servers, isDecided: false, cluster: request.cluster)
     persist(.replyToAccept([token]))
   }
 
@@ -137,11 +138,13 @@ extension BootstrapMachine {
       return "\(configuration.name) has bootstrap_expect \(configuration.expect), not \(request.expect)"
     }
     if !configuration.isVoter { return "\(configuration.name) is not a voter" }
-    if !view.hasSynced { return "\(configuration.name) has not reached any server in its retry_join" }
+    if !view.hasSynced, !view.isForced, !request.isForced {
+      return "\(configuration.name) has not reached any server in its retry_join"
+    }
     return nil
   }
 
-  private func refusal(ofServers servers: [BootstrapServer]) -> String? {
+  private func refusal(ofServers servers: [BootstrapServer], isForced: Bool) -> String? {
     guard servers.contains(configuration.own) else { return "\(configuration.name) is not in the proposed set" }
     guard servers.count >= configuration.expect, servers.count <= Self.maximumServers,
       Set(servers.map(\.id)).count == servers.count
@@ -150,7 +153,7 @@ extension BootstrapMachine {
     if let unknown = servers.first(where: { $0 != configuration.own && !isPresent($0) }) {
       return "\(configuration.name) does not see server \(unknown.id) at \(unknown.address)"
     }
-    let outside = outsiders(of: servers)
+    let outside = outsiders(of: servers, isForced: isForced || view.isForced)
     if outside >= configuration.expect {
       return "\(configuration.name) knows \(outside) servers outside of the proposed set, enough for another quorum"
     }

@@ -5,6 +5,7 @@ extension BootstrapMachine {
   mutating func proposeIfDue(at now: Instant, random: inout RandomSource) {
     if standing == .ready, eligibleSince == nil { eligibleSince = now }
     guard let due = proposalInstant, now >= due else { return }
+    if candidates.isEmpty { return foundAlone() }
     attempts += 1
     obstacles.removeAll(keepingCapacity: true)
     let asked = candidates.map(\.server)
@@ -67,16 +68,18 @@ extension BootstrapMachine {
     if !preparing.waiting.isEmpty { becomePatient() }
     let servers = preparing.ready.sorted()
     guard servers.count >= configuration.expect, servers.count <= Self.maximumServers,
-      outsiders(of: servers) < configuration.expect
+      outsiders(of: servers, isForced: view.isForced) < configuration.expect
     else { return backOff(at: now, random: &random) }
     record.counter += 1
     record.promise = BootstrapRecord.Promise(
-      ballot: Ballot(counter: record.counter, proposer: configuration.own.id), servers: servers, isDecided: false)
+      ballot: Ballot(counter: record.counter, proposer: configuration.own.id), servers: servers, isDecided: false,
+      cluster: random.uuid())
     persist(.startAccepting)
   }
 
   mutating func startAccepting(_ promise: BootstrapRecord.Promise, at now: Instant) {
     let others = Set(promise.servers.map(\.id)).subtracting([configuration.own.id])
+    if others.isEmpty { return decideProposal() }
     phase = .accepting(
       Accepting(
         missing: others, resendAt: now + Self.resendInterval * patience,
@@ -103,8 +106,11 @@ extension BootstrapMachine {
     }
     accepting.missing.remove(server.id)
     phase = .accepting(accepting)
-    guard accepting.missing.isEmpty else { return }
-    // Durable before anybody is told: a proposer that forgot its decision could abort it after a restart.
+    if accepting.missing.isEmpty { decideProposal() }
+  }
+
+  /// Durable before anybody is told: a proposer that forgot its decision could abort it after a restart.
+  private mutating func decideProposal() {
     record.promise?.isDecided = true
     persist(.decide)
   }

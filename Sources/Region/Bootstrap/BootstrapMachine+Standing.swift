@@ -15,28 +15,49 @@ extension BootstrapMachine {
     case tooManyOutside(names: [String], joinAddresses: Int)
     /// A Nomad server is among them: it writes the first configuration under its own rules.
     case leftToPeer(name: String)
+    /// A server that belongs to a cluster is in sight, whose leader will add this one.
+    case joinsCluster(name: String)
     case finished
   }
 
   public var standing: Standing {
     if phase == .done { return .finished }
     if configuration.expect == 0 || !configuration.isVoter { return .waitsForLeader }
-    let odd = view.peers.filter { $0.bootstrapsAlone || ($0.expect != 0 && $0.expect != configuration.expect) }
+    if let member = view.peers.first(where: { $0.isAlive && $0.isEstablished }) {
+      return .joinsCluster(name: member.name)
+    }
+    let odd = view.peers.filter(conflicts)
     if !odd.isEmpty { return .conflicting(names: odd.map(\.name)) }
-    let candidates = self.candidates
     let present = candidates.count + 1
-    if let foreign = view.peers.first(where: { $0.isAlive && !$0.speaksBootstrap && $0.expect != 0 }) {
+    if configuration.expect > 1,
+      let foreign = view.peers.first(where: { $0.isAlive && !$0.speaksBootstrap && $0.expect != 0 })
+    {
       let all = view.peers.count { $0.isAlive && $0.isVoter } + 1
       return all < configuration.expect
         ? .tooFew(have: all, need: configuration.expect) : .leftToPeer(name: foreign.name)
     }
     if present < configuration.expect { return .tooFew(have: present, need: configuration.expect) }
+    if view.isForced { return .ready }
     if !view.hasSynced { return .notJoined }
-    let outside = view.peers.filter { !$0.isAlive && $0.isVoter }
+    let outside = view.peers.filter { !$0.isAlive && mayFormAnother($0) }
     if outside.count + view.unreachedJoinAddresses >= configuration.expect {
       return .tooManyOutside(names: outside.map(\.name), joinAddresses: view.unreachedJoinAddresses)
     }
     return .ready
+  }
+
+  /// Servers that expect different numbers wait for the operator. But a nomadd server that expects 1 gives way to a
+  /// group that is large enough to form a cluster, and otherwise founds one and adds them.
+  private func conflicts(with peer: BootstrapView.Peer) -> Bool {
+    if peer.bootstrapsAlone { return peer.isAlive || !view.isForced }
+    if peer.expect == 0 || peer.expect == configuration.expect { return false }
+    if configuration.expect > 1 { return peer.expect > 1 || !peer.speaksBootstrap }
+    return view.peers.count { $0.isAlive && $0.isVoter && $0.expect == peer.expect } >= peer.expect
+  }
+
+  /// A single founder need not ask servers that only wait to be added.
+  private func mayFormAnother(_ peer: BootstrapView.Peer) -> Bool {
+    peer.isVoter && (configuration.expect > 1 || peer.expect == 1 || peer.isEstablished)
   }
 
   /// Alive voters with the same expectation that can be asked for a promise, without the local server.
@@ -45,9 +66,10 @@ extension BootstrapMachine {
   }
 
   /// How many voters this server knows of that are not in `servers`; each might be part of another first quorum.
-  func outsiders(of servers: [BootstrapServer]) -> Int {
+  func outsiders(of servers: [BootstrapServer], isForced: Bool) -> Int {
     let members = Set(servers.map(\.id))
-    return view.peers.count { $0.isVoter && !members.contains($0.server.id) } + view.unreachedJoinAddresses
+    let known = view.peers.count { mayFormAnother($0) && !members.contains($0.server.id) && ($0.isAlive || !isForced) }
+    return known + (isForced ? 0 : view.unreachedJoinAddresses)
   }
 
   /// The lowest ID goes first; each later one waits its turn, so that proposals seldom meet. Safety needs none of this.

@@ -14,7 +14,7 @@ public struct BootstrapMachine: Sendable {
   public struct Configuration: Hashable, Sendable {
     public var own: BootstrapServer
     public var name: String
-    /// 0: never bootstraps. 1: alone, at once.
+    /// 0: never bootstraps. 1: alone, as soon as it is sure that there is no other cluster.
     public var expect: Int
     /// Servers that are added later by a leader must not form the first quorum.
     public var isVoter: Bool
@@ -111,9 +111,8 @@ public struct BootstrapMachine: Sendable {
       phase = .done
     } else if let promise = record.promise {
       resume(promise, at: now)
-    } else if configuration.expect == 1, configuration.isVoter {
-      directives.append(.bootstrap([configuration.own], campaign: true))
-      phase = .done
+    } else if configuration.expect == 1, standing == .ready, candidates.isEmpty {
+      foundAlone()
     }
   }
 
@@ -132,6 +131,9 @@ public struct BootstrapMachine: Sendable {
 
   /// What this server is committed to, if anything: a Nomad server that asks for Raft peers is told so.
   public var promisedServers: [BootstrapServer] { record.promise?.servers ?? [] }
+
+  /// The ID of the cluster that was agreed on. Nil for a server that founds one alone, and draws the ID itself.
+  public var promisedCluster: String? { record.promise?.cluster }
 
   public var deadline: Instant? {
     switch phase {
@@ -218,6 +220,11 @@ public struct BootstrapMachine: Sendable {
     phase = .done
   }
 
+  mutating func foundAlone() {
+    directives.append(.bootstrap([configuration.own], campaign: true))
+    phase = .done
+  }
+
   mutating func rest() {
     phase = .done
     afterPersist = nil
@@ -242,7 +249,10 @@ public struct BootstrapMachine: Sendable {
   }
 
   func request(_ kind: BootstrapRequest.Kind, ballot: Ballot, servers: [BootstrapServer]) -> BootstrapRequest {
-    BootstrapRequest(
+    var request = BootstrapRequest(
       kind: kind, ballot: ballot, sender: configuration.own, expect: configuration.expect, servers: servers)
+    if kind == .accept { request.cluster = record.promise?.cluster ?? "" }
+    request.isForced = view.isForced
+    return request
   }
 }

@@ -5,7 +5,11 @@ import Wire
 
 extension BootstrapRequest {
   public func encode(into out: inout [UInt8]) {
-    out.packMapHeader(7)
+    out.packMapHeader(9)
+    out.pack("Cluster" as StaticString)
+    out.pack(cluster)
+    out.pack("Force" as StaticString)
+    out.pack(isForced)
     out.pack("Kind" as StaticString)
     out.pack(kind.rawValue)
     out.pack("Counter" as StaticString)
@@ -35,11 +39,14 @@ extension BootstrapRequest {
       case "Proposer": request.ballot.proposer = try reader.readString()
       case "SenderID": request.sender.id = try reader.readString()
       case "SenderAddress": request.sender.address = try reader.readString()
+      case "Cluster": request.cluster = try reader.readString()
+      case "Force": request.isForced = try reader.readBool()
       case "Expect": request.expect = try reader.readInteger(as: Int.self)
       case "Servers": request.servers = try [BootstrapServer](&reader)
       default: try reader.skip()
       }
     }
+    guard request.cluster.utf8.count <= 64 else { throw .tooLarge }
     self = request
   }
 }
@@ -71,7 +78,7 @@ extension BootstrapReply {
 extension BootstrapRecord {
   /// The disk form: version, record, then a checksum is the file store's business.
   public func encode(into out: inout [UInt8]) {
-    out.packMapHeader(promise == nil ? 2 : 6)
+    out.packMapHeader(promise == nil ? 2 : 7)
     out.pack("Version" as StaticString)
     out.pack(unsigned: 1)
     out.pack("Counter" as StaticString)
@@ -81,6 +88,8 @@ extension BootstrapRecord {
     out.pack(unsigned: promise.ballot.counter)
     out.pack("BallotProposer" as StaticString)
     out.pack(promise.ballot.proposer)
+    out.pack("Cluster" as StaticString)
+    out.pack(promise.cluster)
     out.pack("Decided" as StaticString)
     out.pack(promise.isDecided)
     out.pack("Servers" as StaticString)
@@ -93,6 +102,7 @@ extension BootstrapRecord {
     var ballot: Ballot?
     var proposer = ""
     var isDecided = false
+    var cluster = ""
     var servers: [BootstrapServer] = []
     for _ in 0..<(try reader.readMapHeader()) {
       switch try reader.readString() {
@@ -100,6 +110,7 @@ extension BootstrapRecord {
       case "Counter": counter = try reader.readUInt64()
       case "BallotCounter": ballot = Ballot(counter: try reader.readUInt64(), proposer: "")
       case "BallotProposer": proposer = try reader.readString()
+      case "Cluster": cluster = try reader.readString()
       case "Decided": isDecided = try reader.readBool()
       case "Servers": servers = try [BootstrapServer](&reader)
       default: try reader.skip()
@@ -107,7 +118,7 @@ extension BootstrapRecord {
     }
     if var ballot {
       ballot.proposer = proposer
-      promise = Promise(ballot: ballot, servers: servers, isDecided: isDecided)
+      promise = Promise(ballot: ballot, servers: servers, isDecided: isDecided, cluster: cluster)
     }
   }
 }

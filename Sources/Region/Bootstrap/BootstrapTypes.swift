@@ -37,6 +37,8 @@ public struct BootstrapRecord: Hashable, Sendable {
     /// Sorted by ID.
     public var servers: [BootstrapServer]
     public var isDecided: Bool
+    /// The ID that the cluster gets; empty if the proposer is too old to draw one.
+    public var cluster = ""
   }
 
   public init() {}
@@ -56,6 +58,8 @@ public struct BootstrapView: Hashable, Sendable {
     public var bootstrapsAlone: Bool
     /// Speaks nomadd's bootstrap protocol.
     public var speaksBootstrap: Bool
+    /// It belongs to a cluster already, or may.
+    public var isEstablished = false
 
     public init(
       server: BootstrapServer, name: String, expect: Int, isAlive: Bool, isVoter: Bool = true,
@@ -73,13 +77,15 @@ public struct BootstrapView: Hashable, Sendable {
 
   /// Every server but the local server, sorted by ID.
   public var peers: [Peer]
-  /// Configured join addresses that never answered and belong to no known peer: servers that may exist.
+  /// Machines among the join addresses that never answered and are no known peer: servers that may exist.
   public var unreachedJoinAddresses: Int
   /// Raft has no term, entry or snapshot.
   public var isPristine: Bool
   /// An exchange of state that this server began with one of its join addresses is complete, or it is itself what
   /// others join. Before that it may know nobody of a whole other quorum.
   public var hasSynced: Bool
+  /// An operator has declared that no server runs where nothing answers.
+  public var isForced = false
 
   public init(peers: [Peer], unreachedJoinAddresses: Int, isPristine: Bool, hasSynced: Bool = true) {
     self.peers = peers
@@ -109,6 +115,10 @@ public struct BootstrapRequest: Hashable, Sendable {
   public var sender: BootstrapServer
   public var expect: Int
   public var servers: [BootstrapServer]
+  /// The ID that the cluster gets, in an `accept`.
+  public var cluster = ""
+  /// The proposer's `BootstrapView.isForced`, so that an operator need not say it on every server.
+  public var isForced = false
 
   public init(kind: Kind, ballot: Ballot, sender: BootstrapServer, expect: Int, servers: [BootstrapServer]) {
     self.kind = kind

@@ -41,8 +41,10 @@ struct StatusService {
       contact = "never"
     }
     let configuration = core.configuration.region
-    out.packMapHeader(5)
-    // Nomad's own answer lacks these two: who this is, for a leader that hears of a move.
+    out.packMapHeader(6)
+    // Nomad's own answer lacks these three: who this is, for a leader that hears of a change.
+    out.pack("Cluster" as StaticString)
+    out.pack(core.region.raft.cluster ?? "")
     out.pack("ID" as StaticString)
     out.pack(configuration.raftID)
     out.pack("Address" as StaticString)

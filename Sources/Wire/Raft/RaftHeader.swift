@@ -34,6 +34,8 @@ public struct RaftHeader: Hashable, Sendable {
   public var protocolVersion: Int64
   /// If `nil`, the keys are omitted on the wire; from a peer, it means an older version of the library.
   public var identity: Identity?
+  /// ID of the sender's cluster, under the key `Cluster`. Only nomadd sends it, and other programs ignore it.
+  public var cluster: String?
 
   public init(protocolVersion: Int64, identity: Identity? = nil) {
     self.protocolVersion = protocolVersion
@@ -46,6 +48,7 @@ struct RaftHeaderFields {
   private var protocolVersion: Int64 = 0
   private var id = ""
   private var address = ""
+  private var cluster: String?
 
   /// True if the key belonged to the header and its value was consumed.
   mutating func decode(_ key: RawSpan, _ reader: inout MessagePackReader) throws(WireError) -> Bool {
@@ -53,6 +56,7 @@ struct RaftHeaderFields {
     case "ProtocolVersion": protocolVersion = try reader.readInt64()
     case "ID": id = try reader.readName()
     case "Addr": address = try reader.readName()
+    case "Cluster": cluster = try reader.readName()
     default: return false
     }
     return true
@@ -60,8 +64,10 @@ struct RaftHeaderFields {
 
   var header: RaftHeader {
     let known = !id.isEmpty || !address.isEmpty
-    return RaftHeader(
+    var header = RaftHeader(
       protocolVersion: protocolVersion, identity: known ? RaftHeader.Identity(id: id, address: address) : nil)
+    header.cluster = cluster
+    return header
   }
 }
 
@@ -95,6 +101,9 @@ extension [UInt8] {
   mutating func packVersion(_ header: RaftHeader) {
     pack("ProtocolVersion" as StaticString)
     pack(signed: header.protocolVersion)
+    guard let cluster = header.cluster else { return }
+    pack("Cluster" as StaticString)
+    pack(cluster)
   }
 
   mutating func pack(_ key: StaticString, _ index: LogIndex) {
@@ -115,5 +124,5 @@ extension [UInt8] {
 
 extension RaftHeader {
   /// Number of keys the header adds to a map.
-  var fieldCount: Int { identity == nil ? 1 : 3 }
+  var fieldCount: Int { (identity == nil ? 1 : 3) + (cluster == nil ? 0 : 1) }
 }

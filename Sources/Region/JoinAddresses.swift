@@ -1,0 +1,132 @@
+import Base
+import Membership
+
+/// What is known about the addresses that a server was told to join, and behind which of them a server may be that it
+/// has not met. Decision 0001 has the reasons.
+struct JoinAddresses: Sendable {
+  /// How long an address must refuse before it counts as a machine without a server: one may be restarting.
+  static let refusalPatience = Interval.seconds(5)
+  /// How long the first dial of an address is waited for; enough for one lost packet.
+  static let firstDialPatience = Interval.seconds(3)
+  /// Addresses kept from one round of names.
+  static let maximumCount = 256
+
+  enum Contact: Hashable {
+    /// The first dial has not ended.
+    case awaited(since: Instant)
+    /// A server has answered at least once. Final.
+    case reached
+    case refusing(since: Instant, until: Instant)
+    case wrongPort
+    /// Silent, or a server that does not let us in.
+    case failed
+  }
+
+  private(set) var own: Set<SocketAddress>
+  /// Entries and remembered members, without our own addresses.
+  private(set) var all: [SocketAddress] = []
+  /// The addresses that share a name.
+  private var names: [[SocketAddress]] = []
+  private var contacts: [SocketAddress: Contact] = [:]
+
+  init(own: [SocketAddress]) { self.own = Set(own) }
+
+  mutating func replace(with addresses: [SocketAddress], names: [[SocketAddress]], at now: Instant) {
+    var seen = own
+    all = Array(addresses.filter { seen.insert($0).inserted }.prefix(Self.maximumCount))
+    self.names = names.filter { $0.count > 1 }
+    contacts = Dictionary(uniqueKeysWithValues: all.map { ($0, contacts[$0] ?? .awaited(since: now)) })
+  }
+
+  mutating func note(_ outcome: JoinOutcome, at now: Instant) {
+    if outcome.result == .ownAddress {
+      own.insert(outcome.address)
+      all.removeAll { $0 == outcome.address }
+    }
+    guard let before = contacts[outcome.address], before != .reached else { return }
+    var since = now
+    if case .refusing(let first, _) = before { since = first }
+    contacts[outcome.address] =
+      switch outcome.result {
+      case .joined, .ownAddress: .reached
+      case .failed(.refused): .refusing(since: since, until: now)
+      case .wrongPort: .wrongPort
+      case .refused, .failed: .failed
+      }
+  }
+
+  /// Whether the first answer of this address may still be on its way.
+  func isAwaited(_ address: SocketAddress, at now: Instant) -> Bool {
+    guard case .awaited(let since)? = contacts[address] else { return false }
+    return now - since < Self.firstDialPatience
+  }
+
+  /// One address for each machine that may run a server which we have not met. `known` are the gossip addresses of all
+  /// members. With `isStrict`, two addresses of one family are always two machines.
+  func unreached(known: Set<SocketAddress>, isStrict: Bool) -> [SocketAddress] {
+    let hosts = Set(known.map(\.host))
+    func isOpen(_ address: SocketAddress) -> Bool {
+      if known.contains(address) || own.contains(address) { return false }
+      switch contacts[address] {
+      case .reached, nil: return false
+      case .refusing(let since, let until): return until - since < Self.refusalPatience
+      case .wrongPort: return !hosts.contains(address.host)
+      case .awaited, .failed: return true
+      }
+    }
+    var aliases: Set<SocketAddress> = []
+    var needed: Set<SocketAddress> = []
+    for name in names {
+      // A machine has an address in each family, so one family lists them all: one that works, or else the longer one.
+      let families = [name.filter(\.isIPv4), name.filter { !$0.isIPv4 }]
+      let working = families.filter { !$0.allSatisfy(isOpen) }.map { $0.filter(isOpen) }
+      let isOneMachine = !isStrict && !working.isEmpty && name.count(where: known.contains) <= 1
+      let machines = working.min { $0.count < $1.count } ?? families.max { $0.count < $1.count } ?? []
+      aliases.formUnion(name)
+      if !isOneMachine { needed.formUnion(machines) }
+    }
+    return all.filter { isOpen($0) && (needed.contains($0) || !aliases.contains($0)) }
+  }
+}
+
+extension SocketAddress {
+  fileprivate var isIPv4: Bool { host.networkBytes.count == 4 }
+}
+
+extension JoinOutcome {
+  /// The address, the cause and the remedy; nil for a success. Causes are worded as Go words them, which is what
+  /// runbooks search for.
+  var failure: String? {
+    let useGossipPort = "servers join at the gossip port, which is 4648 unless ports.serf changes it"
+    let check = "check that the machine is up, and that TCP and UDP port \(address.port) are open between the servers"
+    return switch result {
+    case .joined: nil
+    case .ownAddress: "\(address) is the address of this server; name another server"
+    case .wrongPort(.rpc): "\(address) is an RPC port, which clients use; \(useGossipPort)"
+    case .wrongPort(.http): "\(address) is an HTTP port; \(useGossipPort)"
+    case .wrongPort(.tls): "\(address) is a TLS port; \(useGossipPort)"
+    case .wrongPort(.ssh): "\(address) is an SSH port; \(useGossipPort)"
+    case .refused(let text) where text.contains("crypt"):
+      "\(address): \(text); give all servers the same encrypt key (a stored serf.keyring overrides the setting)"
+    case .refused(let text) where text.contains(";"): "\(address): \(text)"
+    case .refused(let text): "\(address): \(text); check that a server runs there: \(useGossipPort)"
+    case .failed(.refused):
+      "dial tcp \(address): connect: connection refused; no server listens there: start it, or correct the address"
+    case .failed(.timedOut): "dial tcp \(address): i/o timeout; \(check)"
+    case .failed(.unreachable): "dial tcp \(address): connect: no route to host; \(check)"
+    case .failed(.reset), .failed(.finished):
+      "read tcp \(address): connection closed by the peer, as an RPC port does; \(useGossipPort)"
+    case .failed(.local):
+      "dial tcp \(address): this machine cannot open the connection; check that bind_addr is of the same address "
+        + "family, and the limit on open files"
+    }
+  }
+
+  /// Something answered, so waiting will not help.
+  var isMistake: Bool {
+    switch result {
+    case .wrongPort, .refused, .failed(.reset), .failed(.finished): true
+    case .joined, .ownAddress, .failed: false
+    }
+  }
+}
