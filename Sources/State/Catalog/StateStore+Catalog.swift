@@ -123,6 +123,8 @@ extension StateStore {
       released.remove("Lock")
       new = try ScopedRecord(released, by: "Path")
     }
+    // A lock without items leaves them alone, including those of a write that was still under way.
+    if try message.flag("KeepItems") { new.fields.adopt("KeyID", "Data", from: old) }
     if operation.isChecked, try new.fields.unsigned("ModifyIndex") != (old?.unsigned("ModifyIndex") ?? 0) {
       return .checked(false)
     }

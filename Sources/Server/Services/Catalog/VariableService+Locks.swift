@@ -77,10 +77,13 @@ extension ServerCore {
     }
   }
 
-  func entry(_ operation: VariableOperation, of variable: FieldMap) throws(RequestError) -> [UInt8] {
+  func entry(_ operation: VariableOperation, of variable: FieldMap, keepingItems: Bool = false) throws(RequestError)
+    -> [UInt8]
+  {
     var message = FieldMap("Var", map: variable)
     message.set("Op", operation.rawValue)
     message.adopt("Namespace", from: variable)
+    if keepingItems { message.set("KeepItems", flag: true) }
     // Older servers skip the entry, so the variable would be gone when one of them leads.
     return try entry(.variable, message, since: operation == .acquireLock ? "1.7.0" : nil)
   }

@@ -33,6 +33,7 @@ struct VariableService {
     let key = ScopedName(try posted.text("Path"), in: namespace.isEmpty ? query.namespace : namespace)
     try Self.check(key)
     var variable = FieldMap(texts: ["Namespace": key.namespace, "Path": key.name])
+    var keepsItems = false
     let expected = try posted.unsigned("ModifyIndex")
     variable.set("ModifyIndex", unsigned: expected)
     if operation == .releaseLock {
@@ -43,14 +44,19 @@ struct VariableService {
       if operation == .acquireLock || posted.has("Lock") {
         variable.set("Lock", map: try Self.lock(posted.map("Lock")))
       }
-      let plain = try Self.encode(items)
-      let root = try RootKey(query.state.activeRootKey)
-      variable.set("KeyID", root.id)
-      variable.set("Data", bytes: try root.encrypt(plain))
+      keepsItems = items.isEmpty
+      if keepsItems, let stored = query.state.variable(key)?.fields {
+        // For Nomad's servers, which do not know `KeepItems`.
+        variable.adopt("KeyID", "Data", from: stored)
+      } else {
+        let root = try RootKey(query.state.activeRootKey)
+        variable.set("KeyID", root.id)
+        variable.set("Data", bytes: try root.encrypt(Self.encode(items)))
+      }
       for name in ["CreateTime", "ModifyTime"] { variable.set(name, signed: core.now.wall.unixNanoseconds) }
     }
     let answer = VariableAnswer(operation: operation, key: key, expectedIndex: expected)
-    core.propose(try core.entry(operation, of: variable), .variable(answer), caller, &effects)
+    core.propose(try core.entry(operation, of: variable, keepingItems: keepsItems), .variable(answer), caller, &effects)
   }
 
   private static func encode(_ items: [String: String]) throws(RequestError) -> [UInt8] {
