@@ -33,6 +33,22 @@ extension JobDecoder {
     return content
   }
 
+  /// The arguments of a body whose names are the user's own, and in which a block is a mistake.
+  mutating func arguments(of body: Body) -> [Body.Argument] {
+    var arguments: [Body.Argument] = []
+    for item in items(of: body, .anyArgument) {
+      switch item {
+      case .argument(let argument): arguments.append(argument)
+      case .block(let block):
+        note(
+          "Unexpected \"\(block.type)\" block",
+          "Blocks are not allowed here; for a map, write \(block.type) = { ... }.",
+          block.typeRange)
+      }
+    }
+    return arguments
+  }
+
   private mutating func note(missing name: String, in body: Body) {
     note(
       "Missing required argument", "The argument \"\(name)\" is required, but no definition was found.",
@@ -100,6 +116,12 @@ extension JobDecoder {
         dynamic.body.start.lowerBound..<dynamic.body.start.lowerBound)
       return []
     }
+    if let second = content.blocks.dropFirst().first {
+      note(
+        "Extraneous dynamic content block", "Only one nested content block is allowed for each dynamic block.",
+        second.header)
+      return []
+    }
     guard let pairs = pairs(of: forEach, in: scope) else { return [] }
     var iterator = label.text
     if let name = content.arguments["iterator"]?.value {
@@ -115,6 +137,12 @@ extension JobDecoder {
       guard evaluator.mayContinue(forEach.range, cost: 50) else { return blocks }
       let scope = scope.with(iterator, .object([.init(name: "key", value: key), .init(name: "value", value: value)]))
       guard let labels = labels(content.arguments["labels"]?.value, in: scope) else { return blocks }
+      if let extra = labels.dropFirst(type.label == nil ? 0 : 1).first {
+        note(
+          "Extraneous dynamic block label",
+          "Blocks of type \"\(type.name)\" require \(type.label == nil ? 0 : 1) label(s).", extra.range)
+        return blocks
+      }
       blocks.append(
         .init(
           type: label.text, labels: labels, body: template.body, header: dynamic.headerRange,

@@ -20,7 +20,7 @@ struct LocalTable {
   static func value(of blocks: [BodyContent.Block], variables: Value, decoder: inout JobDecoder) -> Value {
     var table = LocalTable()
     for block in blocks {
-      for case .argument(let argument) in decoder.items(of: block.body, .anyArgument) {
+      for argument in decoder.arguments(of: block.body) {
         // If a name is defined twice, the last definition wins.
         table.open[argument.name] = Local(argument.value)
       }

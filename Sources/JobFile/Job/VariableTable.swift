@@ -21,7 +21,7 @@ struct VariableTable {
 
   mutating func declare(_ blocks: [BodyContent.Block], decoder: inout JobDecoder) {
     for block in blocks where block.type == "variables" {
-      for case .argument(let argument) in decoder.items(of: block.body, .anyArgument) {
+      for argument in decoder.arguments(of: block.body) {
         var variable = Variable(name: argument.name)
         setDefault(of: &variable, argument.value, &decoder)
         declare(variable, at: decoder.evaluator.source.place(argument.nameRange))

@@ -1,0 +1,41 @@
+import Client
+import Foundation
+import JobFile
+import Testing
+import Workload
+
+@testable import Runner
+
+/// `job validate` warns by `DriverKeys`, so that list and the drivers must agree about every word in the drivers' code.
+@Suite struct DriverKeysTests {
+  @Test(arguments: [
+    ("raw_exec", ["Processes/RawExecConfig"]), ("exec", ["Processes/ExecConfig"]), ("docker", ["Docker/DockerConfig"]),
+    ("podman", ["Docker/DockerConfig", "Docker/DockerConfig+Podman"]),
+  ])
+  func `a driver accepts exactly the listed keys`(driver: String, files: [String]) throws {
+    let keys = try #require(DriverKeys.all[driver])
+    let sources = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../../Sources/Runner")
+    var words = Set(keys.names)
+    for file in files {
+      let code = try String(contentsOf: sources.appending(path: file + ".swift"), encoding: .utf8)
+      words.formUnion(code.matches(of: /"([a-z0-9_]+)"/).map { String($0.output.1) })
+    }
+    for word in words.sorted() { #expect(accepts(driver, word) == keys.names.contains(word), "\(word)") }
+  }
+
+  private func accepts(_ driver: String, _ key: String) -> Bool {
+    let config = NameMap([(name: key, value: DriverValue.list([]))])
+    var task = TaskSpecification(id: TaskID(allocation: AllocationID(high: 1, low: 1), task: "t"))
+    (task.driver, task.config) = (driver, config)
+    do throws(TaskFailure) {
+      switch driver {
+      case "raw_exec": _ = try RawExecConfig(config)
+      case "exec": _ = try ExecConfig(config)
+      default: _ = try DockerConfig(of: task)
+      }
+      return true
+    } catch {
+      return error.text != DriverValue.unknown(key).text
+    }
+  }
+}
