@@ -2,17 +2,18 @@ import Base
 
 /// Turns `bind_addr`, `addresses`, `advertise` and `ports` into endpoints.
 ///
-/// One rule differs from Nomad on purpose. Nomad does not start on a loopback `bind_addr` until every `advertise`
-/// address is set. Here an explicit loopback address is accepted with a warning; only an address that would fall back
-/// to loopback on its own is refused.
+/// Nomad does not start without a private address, or on a loopback `bind_addr`, until every `advertise` address is
+/// set. Here the agent starts with the best address that it has, and a warning says what follows from it.
 struct AddressResolution {
   var host: HostFacts
   var developmentMode: Bool
   var isServer: Bool
+  /// Set by `resolve`: see `AgentConfiguration.awaitsAddress`.
+  var awaitsAddress = false
 
   private static let services = ["http", "rpc", "serf"]
 
-  func resolve(_ settings: inout Settings) throws(ConfigurationError) -> (BindAddresses, AdvertisedAddresses) {
+  mutating func resolve(_ settings: inout Settings) throws(ConfigurationError) -> (BindAddresses, AdvertisedAddresses) {
     let ports = [
       UInt16(clamping: settings.integer("ports.http") ?? Int(AgentConfiguration.defaultHTTPPort)),
       UInt16(clamping: settings.integer("ports.rpc") ?? Int(AgentConfiguration.defaultRPCPort)),
@@ -35,7 +36,7 @@ struct AddressResolution {
         // A client does not use gossip; the value is only shown.
         advertised.append(HostAndPort(advertised[1].host, port: ports[index]))
       } else {
-        advertised.append(HostAndPort(try implied(service, bind: binds[index][0], &settings), port: ports[index]))
+        advertised.append(HostAndPort(implied(service, bind: &binds[index][0], &settings), port: ports[index]))
       }
     }
     return (
@@ -129,28 +130,32 @@ struct AddressResolution {
     return endpoint
   }
 
-  private func implied(
-    _ service: String, bind: HostText, _ settings: inout Settings
-  ) throws(ConfigurationError) -> HostText {
-    guard case .address(let address) = bind else { return bind }
-    if address.isUnspecified {
-      if let address = privateAddress { return .address(address) }
+  /// The address to advertise for a service without an `advertise` setting. A wildcard `bind` is made to fit it.
+  private mutating func implied(_ service: String, bind: inout HostText, _ settings: inout Settings) -> HostText {
+    guard case .address(let bound) = bind else { return bind }
+    guard bound.isUnspecified else {
+      if bound.isLoopback, !developmentMode {
+        settings.warn("the agent advertises \(bound), so only agents on this machine can reach it")
+      }
+      return bind
+    }
+    guard let address = host.defaultAddress else {
       if developmentMode { return .address(.loopback) }
-      throw ConfigurationError(
-        "no address to advertise for \(service): the agent binds to \(address), and this machine has no private "
-          + "address. Defaulting advertise to localhost is unsafe, please set advertise manually, such as --advertise "
-          + "192.0.2.10, or pass a single address to --bind",
-        at: settings.place("addresses.\(service)") ?? settings.place("bind_addr"))
+      awaitsAddress = true
+      settings.warn(
+        "this machine has no network address, so only agents on this machine can reach this one; it starts again by "
+          + "itself when an address appears")
+      // Other machines must never learn a loopback address, not even in the moment before that start.
+      if isServer, service != "http" { bind = .address(.loopback) }
+      return .address(.loopback)
     }
-    if address.isLoopback, !developmentMode {
-      settings.warn("the agent advertises \(address), so only agents on this machine can reach it")
+    if case .v6 = address { bind = .address(.any6) }
+    if !address.isPrivate {
+      settings.warn(
+        "this machine has no private address, so the agent advertises the public address \(address); there is no TLS "
+          + "or access control, so let a firewall admit only your own machines to its ports, or choose another "
+          + "address with --bind")
     }
-    return bind
-  }
-
-  /// The result of `{{ GetPrivateIP }}`.
-  private var privateAddress: IPAddress? {
-    guard let text = try? AddressTemplate("{{ GetPrivateIP }}").evaluate(host.interfaces) else { return nil }
-    return IPAddress(text)
+    return .address(address)
   }
 }

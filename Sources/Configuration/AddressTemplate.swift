@@ -265,7 +265,7 @@ struct AddressTemplate {
 
 extension [InterfaceAddress] {
   /// The default route's interface first, then IPv4 before IPv6, otherwise in the system's order.
-  fileprivate var preferred: [InterfaceAddress] {
+  var preferred: [InterfaceAddress] {
     enumerated().sorted { a, b in
       func rank(_ entry: InterfaceAddress) -> Int { (entry.hasDefaultRoute ? 0 : 2) + (entry.isIPv4 ? 0 : 1) }
       return (rank(a.element), a.offset) < (rank(b.element), b.offset)

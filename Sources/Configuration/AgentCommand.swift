@@ -7,14 +7,17 @@ extension Command {
     "nomadd", synopsis: "Run a server agent, a client agent, or both",
     help: """
       Runs a Nomad agent: a server, a client, or both.
-      Settings come from the -config files, in order, and then from the options
+      Settings come from the --config files, in order, and then from the options
       below, which override the files.
 
       One of three servers (same command on each machine):
-        nomadd --server --bootstrap-expect 3 --retry-join 10.0.0.1 --data-dir /d
+        nomadd --server --bootstrap-expect 3 --retry-join 10.0.0.1
       A client of those servers:
-        nomadd --client --servers 10.0.0.1:4647 --data-dir /d
+        nomadd --client --servers 10.0.0.1
+      Both in one process, to try it out:
+        nomadd --dev
       """,
+    dashes: "--",
     options: [
       Option(
         "config", .strings, "<path>", "File, or directory of *.hcl and *.json files. Repeatable; later files win."),
@@ -41,7 +44,10 @@ extension Command {
     "ports.http": Option("http-port", .string, "<port>", "HTTP port. Default: 4646"),
     "ports.rpc": Option("rpc-port", .string, "<port>", "RPC port. Default: 4647"),
     "ports.serf": Option("serf-port", .string, "<port>", "Gossip port. Default: 4648"),
-    "data_dir": Option("data-dir", .string, "<directory>", "Absolute path of the directory for the agent's state."),
+    "data_dir": Option(
+      "data-dir", .string, "<directory>",
+      "Absolute path of the directory for the agent's state. Default: /var/lib/nomadd for root, otherwise "
+        + "$XDG_STATE_HOME/nomadd or ~/.local/state/nomadd"),
     "name": Option(
       "name", .string, "<name>", "Name of this agent, unique in its region. Default: the host name", aliases: ["node"]),
     "region": Option("region", .string, "<name>", "Region. Default: global"),

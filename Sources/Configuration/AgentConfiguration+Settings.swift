@@ -23,14 +23,19 @@ extension AgentConfiguration {
 
     dataDirectory = try settings.directory("data_dir")
     for path in ["plugin_dir", "client.alloc_dir"] { _ = try settings.directory(path) }
-    if isServer, dataDirectory == nil, !developmentMode {
-      throw ConfigurationError(
-        "Must specify \"data_dir\" config option or \"data-dir\" CLI flag: a server needs an absolute path for its "
-          + "state, such as --data-dir /var/lib/nomad")
+    let hasOwnDirectories =
+      (!isServer || settings.text("server.data_dir") != nil) && (!isClient || settings.text("client.state_dir") != nil)
+    if dataDirectory == nil, !developmentMode, !hasOwnDirectories {
+      guard let directory = host.dataDirectory else {
+        throw ConfigurationError(
+          "this user has no home directory for the agent's state; set data_dir or --data-dir to an absolute path")
+      }
+      dataDirectory = directory
     }
 
-    (bind, advertise) = try AddressResolution(host: host, developmentMode: developmentMode, isServer: isServer)
-      .resolve(&settings)
+    var addresses = AddressResolution(host: host, developmentMode: developmentMode, isServer: isServer)
+    (bind, advertise) = try addresses.resolve(&settings)
+    awaitsAddress = addresses.awaitsAddress
     log = try LogSettings(settings)
     settings.warnAboutUnusedSettings()
     leaveOnInterrupt = settings.boolean("leave_on_interrupt") ?? false
@@ -59,8 +64,7 @@ extension AgentConfiguration {
       : nil
     client =
       isClient
-      ? try ClientSettings(
-        &settings, dataDirectory: dataDirectory, isServer: isServer, developmentMode: developmentMode)
+      ? try ClientSettings(&settings, dataDirectory: dataDirectory, isServer: isServer)
       : nil
   }
 
@@ -112,7 +116,7 @@ extension Settings {
     guard text.hasPrefix("/"), !text.contains("\0") else {
       let option = (path.split(separator: ".").last ?? "").map { $0 == "_" ? "-" : String($0) }.joined()
       throw refused(
-        "\(option) must be given as an absolute path: got \(text); start it with \"/\", such as /var/lib/nomad", path)
+        "\(option) must be given as an absolute path: got \(text); start it with \"/\"", path)
     }
     return text.count > 1 && text.hasSuffix("/") ? String(text.dropLast()) : text
   }

@@ -7,13 +7,15 @@ public struct AgentConfiguration: Hashable, Sendable {
   public var datacenter: String
   /// Gossip name of this agent without the region; the host name by default.
   public var name: String
-  /// Absolute. `nil` in development mode, which keeps everything in memory, and for a client with only a `state_dir`.
+  /// Absolute. `nil` in development mode, which keeps everything in memory, and when each role has its own.
   public var dataDirectory: String?
   /// `-dev`: server and client in one process, nothing on disk, unless files and options override it.
   public var developmentMode: Bool
 
   public var bind: BindAddresses
   public var advertise: AdvertisedAddresses
+  /// Loopback is advertised only because the machine has no other address yet.
+  public var awaitsAddress: Bool
 
   public var log: LogSettings
   public var leaveOnInterrupt: Bool

@@ -10,17 +10,16 @@ public enum CommandLineOutcome: Sendable {
 }
 
 /// Resolves the agent's command line. `arguments` are the words after the program name; a leading `agent` is skipped.
-/// Reads the `-config` files through `files`; a reload calls this again with the same arguments. `version` is printed
-/// as `Nomad v<version>`.
+/// Reads the `-config` files through `files`; a reload calls this again with the same arguments. `version` is what
+/// `--version` prints.
 public func resolveCommandLine(
   _ arguments: [String], host: HostFacts, version: String, files: some ConfigurationFiles = DiskFiles()
 ) -> CommandLineOutcome {
   let words = arguments.first == "agent" ? arguments.dropFirst() : arguments[...]
-  let versionText = "Nomad v\(version)"
-  if words.first == "version" { return .printAndExit(text: versionText, status: 0) }
+  if words.first == "version" { return .printAndExit(text: version, status: 0) }
   do {
     let flags = try Flags(words, of: .agent)
-    if flags.bool("version") { return .printAndExit(text: versionText, status: 0) }
+    if flags.bool("version") { return .printAndExit(text: version, status: 0) }
     var settings = Settings()
     for warning in flags.warnings { settings.warn(warning) }
     let files = try settings.merge(flags, files: files)

@@ -62,7 +62,7 @@ extension HostAndPort {
   /// Parses `host`, `host:port`, an IPv4 or IPv6 address, `[IPv6]` or `[IPv6]:port`. Does not resolve names.
   public init(_ text: String, defaultPort: UInt16) throws(EndpointError) {
     let (hostText, portText) = try Self.split(text)
-    let host = try HostText(hostText, in: text)
+    let host = try HostText(hostText, in: text, example: "the address of a server, such as \"10.0.0.1:\(defaultPort)\"")
     guard let portText else {
       self.init(host, port: defaultPort)
       return
@@ -109,8 +109,9 @@ extension HostText {
   /// The longest name that DNS allows.
   static let maximumNameBytes = 253
 
-  /// `input` is the full string, for error messages.
-  init(_ text: Substring, in input: String) throws(EndpointError) {
+  /// `input` is the full string, for error messages; `example` is what replaces a placeholder.
+  init(_ text: Substring, in input: String, example: String = "an address, such as \"10.0.0.1\"") throws(EndpointError)
+  {
     if let address = IPAddress(text) {
       self = .address(address)
       return
@@ -118,7 +119,7 @@ extension HostText {
     func refused(_ reason: String) -> EndpointError { EndpointError(description: "\(input.quoted) \(reason)") }
     if text.isEmpty { throw refused("has no host; write host:port or an IP address") }
     if text.contains("<") || text.contains(">") {
-      throw refused("is a placeholder; replace it with the address of a server, such as \"10.0.0.1:4648\"")
+      throw refused("is a placeholder; replace it with \(example)")
     }
     if text.contains("://") || input.contains("://") { throw refused("is a URL; remove the scheme and the path") }
     if text.contains(":") { throw refused("is not an IPv6 address; write [address]:port") }

@@ -6,10 +6,31 @@ public struct HostFacts: Sendable {
   public var hostName: String
   /// One entry per address of every interface, in the system's order.
   public var interfaces: [InterfaceAddress]
+  /// Default of `data_dir`; `nil` for a user without a home directory.
+  public var dataDirectory: String?
 
-  public init(hostName: String, interfaces: [InterfaceAddress]) {
+  public init(hostName: String, interfaces: [InterfaceAddress], dataDirectory: String? = nil) {
     self.hostName = hostName
     self.interfaces = interfaces
+    self.dataDirectory = dataDirectory
+  }
+
+  /// Where an agent keeps its state unless it is told otherwise. `stateHome` is `$XDG_STATE_HOME`; as its
+  /// specification demands, a path that is not absolute counts as not set.
+  public static func dataDirectory(isRoot: Bool, stateHome: String?, home: String?) -> String? {
+    if isRoot { return "/var/lib/nomadd" }
+    func join(_ base: String?, _ rest: String) -> String? {
+      guard let base, base.hasPrefix("/") else { return nil }
+      return base.split(separator: "/").map { "/" + $0 }.joined() + rest
+    }
+    return join(stateHome, "/nomadd") ?? join(home, "/.local/state/nomadd")
+  }
+
+  /// The address to advertise when none is configured: a private one, else a public one. Never that of a local bridge,
+  /// which is the same on every machine.
+  public var defaultAddress: IPAddress? {
+    let usable = interfaces.filter { $0.isForwardable && $0.isUp && !$0.isLocalBridge }.preferred
+    return (usable.first { $0.address.isPrivate } ?? usable.first)?.address
   }
 }
 
@@ -40,6 +61,13 @@ public struct InterfaceAddress: Hashable, Sendable {
     case .v4(let value): return value >> 16 != 0xA9FE && value >> 28 != 0xE
     case .v6(let high, _, _): return high >> 54 != 0xFE80 >> 6 && high >> 56 != 0xFF
     }
+  }
+
+  /// Made by a container engine or a hypervisor for its guests, going by the name.
+  var isLocalBridge: Bool {
+    guard !hasDefaultRoute else { return false }
+    return ["docker", "podman", "cni", "nomad", "virbr", "lxcbr", "lxdbr"].contains { name.hasPrefix($0) }
+      || name.hasPrefix("br-") && name.count == 15 && name.dropFirst(3).allSatisfy(\.isHexDigit)
   }
 
   var isIPv4: Bool { if case .v4 = address { true } else { false } }

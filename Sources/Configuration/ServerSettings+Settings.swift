@@ -12,6 +12,7 @@ extension ServerSettings {
     }
     dataDirectory = try settings.directory("server.data_dir") ?? parent.map { $0 == "/" ? "/server" : $0 + "/server" }
     join = try JoinSettings(server: settings, serfPort: serfPort)
+    settings.warnAboutPorts(of: join.endpoints.filter { $0.port != serfPort }, wanted: .gossip)
     rejoinAfterLeave = settings.boolean("server.rejoin_after_leave") ?? false
 
     if let version = settings.integer("server.protocol_version"), version > 1 {
@@ -100,15 +101,8 @@ extension ServerSettings {
 }
 
 extension ClientSettings {
-  init(
-    _ settings: inout Settings, dataDirectory parent: String?, isServer: Bool, developmentMode: Bool
-  ) throws(ConfigurationError) {
+  init(_ settings: inout Settings, dataDirectory parent: String?, isServer: Bool) throws(ConfigurationError) {
     stateDirectory = try settings.directory("client.state_dir") ?? parent.map { $0 == "/" ? "/client" : $0 + "/client" }
-    if stateDirectory == nil, !developmentMode {
-      throw ConfigurationError(
-        "Must specify the state, alloc dir, and plugin dir if data-dir is omitted: use --data-dir, such as "
-          + "--data-dir /var/lib/nomad, or at least --state-dir")
-    }
     join = try JoinSettings(client: settings)
     taskNetwork = try TaskNetworkSettings(&settings)
     servers = []
@@ -119,6 +113,7 @@ extension ClientSettings {
         throw ConfigurationError("client.servers: \(error)", at: entry.place)
       }
     }
+    settings.warnAboutPorts(of: servers + join.endpoints, wanted: .rpc)
     if !isServer, servers.isEmpty, join.retry.isEmpty {
       settings.warn(
         "no servers are configured, so the client will wait; set servers = [\"address:4647\"] or pass --servers"
@@ -150,7 +145,32 @@ extension ClientSettings {
   }
 }
 
+/// The default ports, which are easily mixed up.
+private enum UsualPort: UInt16 {
+  case http = 4646
+  case rpc, gossip
+
+  var name: String { self == .gossip ? "gossip" : "\(self)".uppercased() }
+}
+
+extension Settings {
+  /// Only a warning, because the other machine may have moved its ports.
+  fileprivate mutating func warnAboutPorts(of endpoints: [HostAndPort], wanted: UsualPort) {
+    for endpoint in endpoints {
+      guard let usual = UsualPort(rawValue: endpoint.port), usual != wanted else { continue }
+      warn(
+        "\(endpoint) is usually a server's \(usual.name) port, but "
+          + (wanted == .rpc ? "clients need" : "joining needs")
+          + " its \(wanted.name) port; did you mean \(HostAndPort(endpoint.host, port: wanted.rawValue))?")
+    }
+  }
+}
+
 extension JoinSettings {
+  fileprivate var endpoints: [HostAndPort] {
+    (start + retry).compactMap { if case .endpoint(let endpoint) = $0 { endpoint } else { nil } }
+  }
+
   /// Each entry costs a dial per round.
   static let maximumEntries = 1000
 

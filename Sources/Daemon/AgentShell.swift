@@ -201,7 +201,7 @@ final class AgentShell: LoopDelegate {
     case .metricsWanted(let query): measure(query)
     case .statisticsWanted(let query):
       var reply: [UInt8] = []
-      host.pack(directory: configuration.client?.stateDirectory, at: loop.moment, into: &reply)
+      host.pack(directory: clientStorage.map(configuration.allocationsDirectory), at: loop.moment, into: &reply)
       agent.answerStatistics(query, reply, at: loop.moment)
     case .newIdentityNeeded: takeNewIdentity()
     case .answered(let call, let result): names?.finish(call, try? result.get(), using: &agent.effects.random)

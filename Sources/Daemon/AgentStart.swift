@@ -17,11 +17,11 @@ import Wire
 
 /// Runs an agent from its command line until it ends; returns the exit status.
 ///
-/// Order: configuration, listening sockets, disk, machines. A failure is reported on standard error with status 1, and
-/// nothing is left half-started.
+/// Order: configuration, data directory, listening sockets, disk, machines. A failure is reported on standard error
+/// with status 1, and nothing is left half-started.
 public func runAgent(arguments: [String]) -> Int32 {
   let host = HostFacts.forAgent(arguments)
-  let resolve = { resolveCommandLine(arguments, host: host, version: NomadVersion.compatible) }
+  let resolve = { resolveCommandLine(arguments, host: host, version: ProgramVersion.text) }
   switch resolve() {
   case .printAndExit(let text, let status):
     printText(text, to: status == 0 ? STDOUT_FILENO : STDERR_FILENO)
@@ -62,6 +62,8 @@ private struct AgentStart {
   let reread: () -> CommandLineOutcome
   /// How long answers that are in progress may take when the agent exits.
   static let lastAnswersWithin = Interval.milliseconds(500)
+  /// In place of an exit status.
+  static let startAgain: Int32 = -1
 
   init(
     _ configuration: AgentConfiguration, _ warnings: [String], rereading reread: @escaping () -> CommandLineOutcome
@@ -93,6 +95,9 @@ private struct AgentStart {
   private func run(_ loop: Loop, _ network: NetworkShell, seed: UInt64) throws(StartFailure) -> Int32 {
     network.maximumStreams = HostSystem.raiseDescriptorLimit()
     let resolved = try ResolvedAddresses(configuration)
+    // Before the ports: the same command typed twice has both in use, and other ports would not help.
+    let directory = try DataDirectory(configuration)
+    defer { withExtendedLifetime(directory) {} }
     try listen(network, resolved)
     var effects = Effects(seed: seed, minimumLogLevel: configuration.log.level ?? .error)
     let storage = try configuration.server.map { settings throws(StartFailure) in
@@ -119,24 +124,34 @@ private struct AgentStart {
       notifier: notifier, rereading: reread)
     if let clientStorage { try shell.runTasks(clientStorage) }
     try shell.publishServices(at: resolved.bindHTTP.first?.host ?? .loopback)
-    greet(resolved)
+    greet(resolved, &shell.agent.effects.log)
     let trusted = ["this machine", "the cluster's servers"] + configuration.trustedNetworks.map(\.description)
     let operators = configuration.operatorToken.isEmpty ? trusted : ["callers with the operator_token"]
     shell.agent.effects.log.log(.info, "http", "accepting changes from: " + operators.joined(separator: ", "))
-    for warning in warnings { shell.agent.effects.log.log(.warn, "agent", warning) }
+    for warning in warnings + directory.warnings { shell.agent.effects.log.log(.warn, "agent", warning) }
+    let watch = configuration.awaitsAddress ? watchAddresses(shell) : nil
     // Work on other threads may still report to the shell while the loop winds down.
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
+    watch?.cancel()
     _ = loop.run(shell, within: Self.lastAnswersWithin) { network.closingCount == 0 && !shell.hasUnsentBytes }
     shell.names?.close()
     shell.files?.close()
     shell.runner?.close(killingTasks: clientStorage?.keepsTasks == false)
     shell.printer.print(&shell.agent.effects.log, at: loop.wall, from: shell.agent.settings.logLevel)
     if let words = shell.exitMessage { printText("nomadd: \(words)", to: STDERR_FILENO) }
+    if shell.exitStatus == Self.startAgain { throw AddressWatch.startAgain() }
     return shell.exitStatus ?? 1
   }
 
   // MARK: Helpers
+
+  private func watchAddresses(_ shell: AgentShell) -> AddressWatch {
+    AddressWatch(on: shell.loop) { [unowned shell] address in
+      shell.agent.effects.log.log(.info, "agent", "starting again with a new address", ["address": "\(address)"])
+      shell.exitStatus = shell.exitStatus ?? Self.startAgain
+    }
+  }
 
   private func listen(_ network: NetworkShell, _ resolved: ResolvedAddresses) throws(StartFailure) {
     do throws(BindError) {
@@ -179,10 +194,6 @@ private struct AgentStart {
     }
     for warning in skipped { effects.log.log(.warn, "nomad.raft", warning) }
     if let warning = keys.warning { effects.log.log(.warn, "nomad.serf", warning) }
-    if keys.keyring == nil, !resolved.bindSerf.host.isLoopback {
-      effects.log.log(
-        .warn, "nomad.serf", "gossip is not encrypted: anyone who can reach the gossip port can join; set encrypt")
-    }
     var restored = stored
     let identity = ServerStorage.RecoveryIdentity(configuration.server?.raftProtocol ?? 3, id: id, resolved)
     if let recovery = try storage.recover(&restored, as: identity) {
@@ -205,8 +216,7 @@ private struct AgentStart {
         configuration: settings, restoring: restored, reader: StoredLogReader(storage.log), at: now, effects: &effects)
     } catch {
       throw StartFailure(
-        sentence: "\(storage.directory)/raft: \(error.text); move the directory away and let this server join its "
-          + "cluster again, or restore it from a backup")
+        sentence: "\(storage.directory)/raft: \(error.text); \(DurableError.remedyForDamage)")
     }
   }
 
@@ -338,15 +348,23 @@ private struct AgentStart {
     return list
   }
 
-  private func greet(_ resolved: ResolvedAddresses) {
-    guard configuration.log.file == nil else { return }
+  private func greet(_ resolved: ResolvedAddresses, _ log: inout LogSink) {
+    let own = [configuration.server?.dataDirectory, configuration.client?.stateDirectory].compactMap { $0 }
+    let parent = configuration.dataDirectory
+    let places = (parent.map { [$0] } ?? []) + own.filter { path in parent.map { !path.hasPrefix($0 + "/") } ?? true }
+    let data = places.isEmpty ? "none, everything is lost when the agent ends" : places.joined(separator: ", ")
+    guard configuration.log.file == nil else {
+      return log.log(.info, "agent", "started", ["version": ProgramVersion.own, "data": data])
+    }
     let roles = [configuration.server == nil ? nil : "server", configuration.client == nil ? nil : "client"]
+    let ports = configuration.server == nil ? "" : "   RPC: \(resolved.advertiseRPC)   Serf: \(resolved.advertiseSerf)"
     printText(
       """
-      ==> nomadd \(NomadVersion.own) (Nomad \(NomadVersion.compatible) protocols)
+      ==> \(ProgramVersion.text)
            Role: \(roles.compactMap { $0 }.joined(separator: ", "))
            Name: \(configuration.name)   Region: \(configuration.region) (DC: \(configuration.datacenter))
-           HTTP: \(resolved.advertiseHTTP)   RPC: \(resolved.advertiseRPC)   Serf: \(resolved.advertiseSerf)
+           Data: \(data)
+           HTTP: \(resolved.advertiseHTTP)\(ports)
       ==> Nomad agent started! Log data will stream in below:
 
       """, to: STDOUT_FILENO)

@@ -14,16 +14,31 @@ extension HostFacts {
       })
   }
 
+  /// The environment comes first, and the user database is only asked without it: that may need the network.
+  private static var ownDataDirectory: String? {
+    let environment = ProcessEnvironment.all
+    return dataDirectory(
+      isRoot: geteuid() == 0, stateHome: environment["XDG_STATE_HOME"], home: environment["HOME"])
+      ?? dataDirectory(isRoot: false, stateHome: nil, home: registeredHome)
+  }
+
+  private static var registeredHome: String? {
+    guard let entry = unsafe getpwuid(geteuid()), let home = unsafe entry.pointee.pw_dir else { return nil }
+    return unsafe String(cString: home)
+  }
+
   /// The facts for an agent that starts. Only its configuration knows where `recalling` must look, and that needs some
   /// address to be read at all.
   static func forAgent(_ arguments: [String]) -> HostFacts {
-    var trial = current
-    guard !trial.interfaces.contains(where: \.hasDefaultRoute) else { return trial }
+    var facts = current
+    facts.dataDirectory = ownDataDirectory
+    guard !facts.interfaces.contains(where: \.hasDefaultRoute) else { return facts }
+    var trial = facts
     trial.interfaces.append(InterfaceAddress(name: "", address: .v4(0x0A00_0001)))
     guard case .run(let configuration, _) = resolveCommandLine(arguments, host: trial, version: "") else {
-      return current
+      return facts
     }
-    return current.recalling(from: configuration.client?.stateDirectory)
+    return facts.recalling(from: configuration.client?.stateDirectory)
   }
 
   /// A client whose link is down must still start its tasks, so it counts on getting its last addresses back.

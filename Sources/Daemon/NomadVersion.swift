@@ -1,12 +1,10 @@
-import Configuration
+import Flags
 
 /// The versions that this agent reports.
 enum NomadVersion {
-  /// nomadd's own version. scripts/release.sh reads it from this line for packages and releases.
-  static let own = "0.1.0"
   /// The Nomad release that nomadd follows, announced as the gossip tag `build`. It must be high from the first packet:
   /// Nomad servers keep the build with which a server joined, and disable every feature that is newer.
-  static let compatible = "2.0.5"
+  static let compatible = ProgramVersion.compatible
   /// The version our client announces. Servers from 1.9 on refuse heartbeats of clients below 1.6, and named
   /// identities need 1.7.
   static let client = "1.7.0"
@@ -18,11 +16,4 @@ enum NomadVersion {
   #else
     static let architecture = "unknown"
   #endif
-}
-
-/// Resolves the agent's command line with the files of this machine. `-version` prints `Nomad v<version>` first, which
-/// scripts parse, and then nomadd's own version.
-func resolveCommandLine(_ arguments: [String], host: HostFacts, version: String) -> CommandLineOutcome {
-  let text = "\(version)\nnomadd \(NomadVersion.own) (speaks the protocols of Nomad \(version))"
-  return Configuration.resolveCommandLine(arguments, host: host, version: text, files: DiskFiles())
 }

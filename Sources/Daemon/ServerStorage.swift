@@ -65,7 +65,9 @@ final class ServerStorage {
         _ = try NodeID(text)
         return text
       } catch {
-        throw .damaged(path: file.path, what: "it holds \"\(text)\", which is not a UUID")
+        throw .unusable(
+          path: file.path, what: "it holds \"\(text)\", which is not a UUID",
+          remedy: "write this server's ID into it, as 'nomad operator raft list-peers' or raft/peers.info shows it")
       }
     }
     guard let id = SecureRandom.uuid() else {
@@ -80,7 +82,9 @@ final class ServerStorage {
   func keyring(configured: [UInt8]?) throws(DurableError) -> (keyring: GossipKeyring?, warning: String?) {
     if let bytes = try keyringFile.read() {
       guard let keys = KeyringFile.decode(bytes), let keyring = GossipKeyring(keys: keys) else {
-        throw .damaged(path: keyringFile.path, what: "it is not a list of gossip keys in base64")
+        throw .unusable(
+          path: keyringFile.path, what: "it is not a list of gossip keys in base64",
+          remedy: "copy it from another server, or remove this one file and set encrypt")
       }
       let differs = configured.map { $0 != keys.first } ?? false
       return (keyring, differs ? "encrypt is ignored: \(keyringFile.path) has a different primary key" : nil)

@@ -18,16 +18,19 @@ public struct Command: Sendable {
   public let help: String
   public let arguments: Arguments
   public let options: [Option]
+  /// How help writes options: `-` or `--`. Both are accepted.
+  let dashes: String
 
   public init(
     _ name: String, synopsis: String, usage: String = "[options]", help: String, arguments: Arguments = .none,
-    options: [Option] = []
+    dashes: String = "-", options: [Option] = []
   ) {
     self.name = name
     self.synopsis = synopsis
     self.usage = usage
     self.help = help
     self.arguments = arguments
+    self.dashes = dashes
     self.options = options
   }
 
@@ -43,15 +46,20 @@ public struct Command: Sendable {
     for (title, isGeneral) in [("General ", true), (title, false)] {
       let listed = options.filter { $0.isGeneral == isGeneral && !$0.isHidden }
       if listed.isEmpty { continue }
-      text += "\n\n\(title)Options:\n\n" + listed.map(Self.describe).joined(separator: "\n\n")
+      text += "\n\n\(title)Options:\n\n" + listed.map(describe).joined(separator: "\n\n")
     }
     return text
   }
 
-  private static func describe(_ option: Option) -> String {
-    let head = ([option.usage] + option.aliases.map { "-" + $0 }).joined(separator: ", ")
-    return "  \(head)\n"
-      + block(option.help + (option.defaultValue.map { " Default: \($0)" } ?? ""), indentation: "    ")
+  /// The option with its value and its aliases.
+  func spellings(of option: Option) -> String {
+    ([dashes + option.usage.dropFirst()] + option.aliases.map { ($0.count > 1 ? dashes : "-") + $0 })
+      .joined(separator: ", ")
+  }
+
+  private func describe(_ option: Option) -> String {
+    "  \(spellings(of: option))\n"
+      + Self.block(option.help + (option.defaultValue.map { " Default: \($0)" } ?? ""), indentation: "    ")
   }
 
   private static func block(_ text: String, indentation: String) -> String {

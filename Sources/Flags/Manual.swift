@@ -21,9 +21,8 @@ extension Command {
       let listed = options.filter { $0.isGeneral == isGeneral && !$0.isHidden }
       if !listed.isEmpty { lines.append(".SH " + title) }
       for option in listed {
-        let names = [option.usage] + option.aliases.map { "-" + $0 }
         let defaultValue = option.defaultValue.map { " Default: \($0)" } ?? ""
-        lines += [".TP", ".B " + Self.roff(names.joined(separator: ", ")), Self.roff(option.help + defaultValue)]
+        lines += [".TP", ".B " + Self.roff(spellings(of: option)), Self.roff(option.help + defaultValue)]
       }
     }
     return lines.filter { !$0.isEmpty }.joined(separator: "\n")

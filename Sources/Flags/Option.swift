@@ -64,7 +64,8 @@ public struct Option: Sendable {
   var usage: String { "-" + name + (value.isEmpty ? "" : "=" + value) }
 
   var isHidden: Bool { help.isEmpty }
-  var isSwitch: Bool { if case .switch = kind { true } else { false } }
+  /// Takes no value.
+  public var isSwitch: Bool { if case .switch = kind { true } else { false } }
 
   /// Describes the value this option expects if `text` is not valid; otherwise `nil`.
   func expectation(missedBy text: String) -> String? {

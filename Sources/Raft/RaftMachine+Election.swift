@@ -86,7 +86,8 @@ extension RaftMachine {
     if role == .follower {
       activity.heartbeatTimeouts.add(at: now)
       effects.log.log(
-        .warn, "nomad.raft", "heartbeat timeout reached, starting election",
+        // An only voter has nobody to hear from.
+        history.latest.voterCount > 1 ? .warn : .debug, "nomad.raft", "heartbeat timeout reached, starting election",
         ["last-leader-addr": leader?.address ?? "", "last-leader-id": leader?.id ?? ""])
     } else {
       effects.log.log(.warn, "nomad.raft", "Election timeout reached, restarting election")

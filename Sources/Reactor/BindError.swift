@@ -45,21 +45,23 @@ public struct BindError: Error, Hashable, Sendable, CustomStringConvertible {
     "cannot listen on \(address) (\(transport.rawValue), \(tag.rawValue)): \(explanation)"
   }
 
-  /// The setting names are those of the configuration file, which are the same as Nomad's.
+  /// Names both the option and the setting of the configuration file.
   private var explanation: String {
-    let port = tag == .gossip ? "ports.serf" : "ports.\(tag.rawValue)"
-    let bind = tag == .gossip ? "addresses.serf" : "addresses.\(tag.rawValue)"
+    let service = tag == .gossip ? "serf" : tag.rawValue
+    let port = "--\(service)-port or ports.\(service)"
+    let bind = "addresses.\(service)"
     return switch reason {
     case .inUse:
-      "address already in use; another process uses this port: stop it, or choose another port with \(port)"
+      "address already in use; another agent may be running already; if both are wanted, "
+        + "choose another port with \(port)"
     case .notLocal:
-      "no interface of this machine has this address; choose one of its addresses with bind_addr or \(bind)"
+      "no interface of this machine has this address; choose one of its addresses with --bind, bind_addr or \(bind)"
     case .forbidden:
       "permission denied; ports below 1024 need CAP_NET_BIND_SERVICE: choose another port with \(port)"
     case .outOfDescriptors:
       "no file descriptors left; raise LimitNOFILE (ulimit -n)"
     case .unsupportedFamily:
-      "IPv6 is disabled on this machine; choose an IPv4 address with bind_addr or \(bind)"
+      "IPv6 is disabled on this machine; choose an IPv4 address with --bind, bind_addr or \(bind)"
     case .other(let text):
       text
     }

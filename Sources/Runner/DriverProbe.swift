@@ -100,7 +100,7 @@ final class DriverProbe {
       }
       // Existing tasks may still be running; only new placements go elsewhere.
       docker?.isHealthy = false
-      docker?.description = "Failed to connect to docker daemon"
+      docker?.description = "Failed to connect to docker daemon" + (settings.obstacle.map { ": " + $0 } ?? "")
     }
     docker?.updatedAt = before?.updatedAt ?? .zero
     guard docker != before else { return }

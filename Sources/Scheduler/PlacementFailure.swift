@@ -71,13 +71,14 @@ extension PlacementFailure.Reason: CustomStringConvertible {
   }
 
   private static func text(_ obstacle: Obstacle, _ machine: String) -> String {
-    let nearest = "the nearest machine \(machine)"
+    let nearest = "the best-fitting machine \(machine)"
     switch obstacle {
     case .condition(let text, nil) where text.hasPrefix("${attr.plugins.cni.version."):
       return "needs a bridge network, \(nearest) lacks the CNI plugins (package containernetworking-plugins) or root"
     case .condition(let text, let found):
       return "needs \(text), \(nearest) has \(found.map { "\"\($0)\"" } ?? "no such value")"
-    case .driver(let name): return "needs the driver \"\(name)\", which is missing or not healthy on \(nearest)"
+    case .driver(let name):
+      return "needs the driver \"\(name)\", which is missing or not healthy on \(nearest)" + remedy(forDriver: name)
     case .device(let name): return "needs the device \"\(name)\", \(nearest) does not have it or not enough of them"
     case .networkMode(let mode): return "needs a network of mode \"\(mode)\", \(nearest) offers none"
     case .hostNetwork(let name, let port):
@@ -90,6 +91,15 @@ extension PlacementFailure.Reason: CustomStringConvertible {
       return "needs distinct values of \(name), and \(allocations) allocations run where it is \"\(value)\""
     case .missingProperty(let name): return "needs distinct values of \(name), and \(nearest) does not have it"
     case .shortage(let shortage): return text(shortage, nearest)
+    }
+  }
+
+  private static func remedy(forDriver name: String) -> String {
+    switch name {
+    case "docker", "podman": "; start the engine there ('nomad node status -verbose' shows what is wrong)"
+    case "exec": "; it needs runc, and an agent that runs as root"
+    case "raw_exec": #"; enable it in that agent's configuration: plugin "raw_exec" { config { enabled = true } }"#
+    default: ""
     }
   }
 

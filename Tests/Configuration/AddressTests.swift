@@ -134,12 +134,26 @@ import Testing
     #expect(six.advertise.serf == endpoint("10.0.0.5:4648"))
   }
 
-  @Test func `a wildcard bind without a private address is refused`() {
-    #expect(
-      refusal(minimal, host: lonely)
-        == "no address to advertise for http: the agent binds to 0.0.0.0, and this machine has no private address. "
-        + "Defaulting advertise to localhost is unsafe, please set advertise manually, such as --advertise 192.0.2.10, "
-        + "or pass a single address to --bind")
+  @Test func `without a network, a server stays on loopback and waits for an address`() throws {
+    let configuration = try accepted(minimal, host: lonely)
+    #expect(configuration.awaitsAddress)
+    #expect(configuration.advertise.serf == endpoint("127.0.0.1:4648"))
+    #expect(configuration.bind.serf == endpoint("127.0.0.1:4648"))
+    #expect(try !accepted(minimal, ["--bind", "127.0.0.1"], host: lonely).awaitsAddress)
+  }
+
+  @Test(arguments: [("203.0.113.7", "0.0.0.0:4647"), ("2001:db8::7", "[::]:4647")])
+  func `a public address is advertised with a warning, never a container bridge`(own: String, bind: String) throws {
+    let address = try #require(IPAddress(own))
+    var host = lonely
+    host.interfaces += [
+      InterfaceAddress(name: "docker0", address: .v4(0xAC11_0001)),
+      InterfaceAddress(name: "eth0", address: address, hasDefaultRoute: true),
+    ]
+    let outcome = resolve([], hcl: minimal, host: host)
+    #expect(outcome.configuration?.advertise.rpc == .address(SocketAddress(address, port: 4647)))
+    #expect(outcome.configuration?.bind.rpc == endpoint(bind))
+    #expect(outcome.warnings.count == 1 && outcome.warnings[0].contains("firewall"))
   }
 
   @Test func `an explicit loopback address is allowed with a warning`() throws {

@@ -147,13 +147,13 @@ import Testing
       let outcome = resolve(words)
       #expect(outcome.status == 0)
       let text = try #require(outcome.text)
-      #expect(text.contains("-bootstrap-expect=<number>"))
+      #expect(text.contains("  --bootstrap-expect=<number>"))
       #expect(text.contains("-node"))
       #expect(!text.contains("plugin-dir"))
     }
     for words in [["--version"], ["-version"], ["-v"], ["version"]] {
       let outcome = resolve(words)
-      #expect(outcome.text == "Nomad v1.2.3", "\(words)")
+      #expect(outcome.text == "nomadd 1.2.3", "\(words)")
       #expect(outcome.status == 0)
     }
   }

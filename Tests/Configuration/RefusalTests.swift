@@ -140,27 +140,20 @@ import Testing
       resolve([]).text
         == "Must specify either server, client or dev mode for the agent: set enabled = true in the server "
         + "or client block, or use --server, --client or --dev")
-    #expect(
-      refusal("server { enabled = true }")
-        == "Must specify \"data_dir\" config option or \"data-dir\" CLI flag: a server needs an absolute "
-        + "path for its state, such as --data-dir /var/lib/nomad")
-    #expect(
-      refusal("client { enabled = true }")
-        == "Must specify the state, alloc dir, and plugin dir if data-dir is omitted: use --data-dir, such as "
-        + "--data-dir /var/lib/nomad, or at least --state-dir")
+    for role in ["server", "client"] {
+      #expect(refusal("\(role) { enabled = true }")?.hasPrefix("this user has no home directory") == true)
+    }
     #expect(
       refusal("data_dir = \"foo\" server { enabled = true }")
-        == "a.hcl:1:12: data-dir must be given as an absolute path: got foo; start it with \"/\", such as "
-        + "/var/lib/nomad"
+        == "a.hcl:1:12: data-dir must be given as an absolute path: got foo; start it with \"/\""
     )
     #expect(
       resolve(["--server", "--data-dir", "foo"]).text
-        == "--data-dir: data-dir must be given as an absolute path: got foo; start it with \"/\", such as "
-        + "/var/lib/nomad"
+        == "--data-dir: data-dir must be given as an absolute path: got foo; start it with \"/\""
     )
     #expect(
       refusal("data_dir = \"/d\" client { enabled = true state_dir = \"s\" }")
-        == "a.hcl:1:53: state-dir must be given as an absolute path: got s; start it with \"/\", such as /var/lib/nomad"
+        == "a.hcl:1:53: state-dir must be given as an absolute path: got s; start it with \"/\""
     )
   }
 

@@ -50,7 +50,7 @@ func resolve(
     all["a.hcl"] = hcl
     words = ["--config", "a.hcl"] + words
   }
-  switch resolveCommandLine(words, host: host, version: "1.2.3", files: MemoryFiles(files: all)) {
+  switch resolveCommandLine(words, host: host, version: "nomadd 1.2.3", files: MemoryFiles(files: all)) {
   case .run(let configuration, let warnings): return Outcome(configuration: configuration, warnings: warnings)
   case .printAndExit(let text, let status): return Outcome(text: text, status: status)
   }

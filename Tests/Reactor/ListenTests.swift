@@ -31,8 +31,8 @@ import Testing
       #expect(error?.reason == .inUse)
       #expect(
         error?.description
-          == "cannot listen on \(taken) (tcp, rpc): address already in use; another process uses this port: stop it, "
-          + "or choose another port with ports.rpc")
+          == "cannot listen on \(taken) (tcp, rpc): address already in use; another agent may be running already; "
+          + "if both are wanted, choose another port with --rpc-port or ports.rpc")
       #expect(station.network.listeners.count == 1)
       try station.network.listen(.rpc, at: [free])
     }

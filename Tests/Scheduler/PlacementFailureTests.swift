@@ -41,19 +41,20 @@ import Workload
   private static let missing: [(group: JSONValue, text: String)] = [
     (
       ["Constraints": [["LTarget": "${attr.kernel.name}", "Operand": "=", "RTarget": "windows"]]],
-      #"needs ${attr.kernel.name} = windows, the nearest machine a has "linux""#
+      #"needs ${attr.kernel.name} = windows, the best-fitting machine a has "linux""#
     ),
     (
       ["task": ["Driver": "docker"]],
-      #"needs the driver "docker", which is missing or not healthy on the nearest machine a"#
+      #"needs the driver "docker", which is missing or not healthy on the best-fitting machine a"#
+        + "; start the engine there ('nomad node status -verbose' shows what is wrong)"
     ),
     (
       ["Volumes": ["v": ["Name": "v", "Type": "host", "Source": "data"]]],
-      #"needs the host volume "data", which the nearest machine a lacks or offers read-only"#
+      #"needs the host volume "data", which the best-fitting machine a lacks or offers read-only"#
     ),
     (
       ["Networks": [["Mode": "cni/x"]]],
-      #"needs a network of mode "cni/x", the nearest machine a offers none"#
+      #"needs a network of mode "cni/x", the best-fitting machine a offers none"#
     ),
   ]
 
@@ -64,7 +65,7 @@ import Workload
 
   @Test func `a port in use is named`() throws {
     let text = try answer(["a": ["mem": 64000]], ["Networks": [["ReservedPorts": [["Label": "http", "Value": 80]]]]])
-    #expect(text == "1 of 3 placed; port 80 (\"http\") is taken on the nearest machine a")
+    #expect(text == "1 of 3 placed; port 80 (\"http\") is taken on the best-fitting machine a")
   }
 
   @Test func `allocations that need distinct hosts run out of them`() throws {

@@ -57,6 +57,14 @@ extension DockerSettings {
     socket = places.first { unsafe access($0, W_OK) == 0 } ?? socket
   }
 
+  /// Why the engine's socket cannot be used, with the remedy; `nil` if it can, or if containers are turned off.
+  var obstacle: String? {
+    guard !socket.isEmpty, unsafe access(socket, W_OK) != 0 else { return nil }
+    return errno == EACCES
+      ? "containers need access to \(socket); join its group, or run rootless Docker or Podman"
+      : "containers need Docker or Podman, and there is no \(socket); install and start one of them"
+  }
+
   static func matches(_ text: String, _ patterns: [String]) -> Bool {
     patterns.contains { unsafe fnmatch($0, text, 0) == 0 }
   }
@@ -65,14 +73,11 @@ extension DockerSettings {
 extension RunnerSettings {
   /// Features that are unavailable on this machine, one sentence each.
   public var limitations: [String] {
-    var list = [network.obstacle].compactMap(\.self)
+    var list = [network.obstacle, docker.obstacle].compactMap(\.self)
     if getuid() != 0 {
       list.append("the exec driver, and processes that set a user, need an agent that runs as root")
     } else if runtime == nil {
       list.append("the exec driver needs runc; install it and restart the agent")
-    }
-    if unsafe access(docker.socket, W_OK) != 0, errno == EACCES {
-      list.append("containers need access to \(docker.socket); join its group, or run rootless Docker or Podman")
     }
     return list
   }

@@ -1,0 +1,77 @@
+import Base
+import Configuration
+import Durable
+import Glibc
+
+/// An agent's `data_dir`, created and locked for as long as the value lives. The directory of each role has a lock of
+/// its own; this one also keeps a client out of the directory of a running server.
+final class DataDirectory {
+  private var descriptor: Int32 = -1
+  /// Sentences for the log.
+  private(set) var warnings: [String] = []
+
+  init(_ configuration: AgentConfiguration) throws(StartFailure) {
+    let (server, client) = (configuration.server?.dataDirectory, configuration.client?.stateDirectory)
+    try Self.refuseNomad(in: server, theirs: "raft/raft.db", ours: "raft/data.mdb")
+    try Self.refuseNomad(in: client, theirs: "state.db", ours: "client-state")
+    let allocations = configuration.client.flatMap { client in
+      client.allocations.directory ?? configuration.dataDirectory.map { $0 + "/alloc" }
+    }
+    // Tasks of other users must get through to their directories.
+    if let allocations { try Self.makeParents(of: allocations, mode: geteuid() == 0 ? 0o711 : 0o700) }
+    guard let path = configuration.dataDirectory,
+      [server, client, allocations].contains(where: { $0?.hasPrefix(path + "/") == true })
+    else { return }
+    try Self.makeParents(of: path + "/in-use", mode: 0o700)
+    descriptor = unsafe open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+    guard descriptor >= 0 else { throw Self.failure("open", path) }
+    // A file system that cannot lock directories is left to the locks of the roles.
+    if flock(descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK {
+      throw StartFailure(
+        sentence: "another agent is already running on \(path); one agent can be both --server and --client, and a "
+          + "second one needs its own --data-dir and ports")
+    }
+    var status = stat()
+    if geteuid() == 0, unsafe fstat(descriptor, &status) == 0, status.st_uid != 0 {
+      warnings.append(
+        "\(path) belongs to user \(status.st_uid), who cannot use the files that root creates in it; before that user "
+          + "runs the agent again, run: chown -R \(status.st_uid) \(path)")
+    }
+    if configuration.client == nil, SmallFile.exists(path + "/client/client-state") {
+      warnings.append(
+        "\(path) was also used by a client, and nothing looks after its tasks now; add --client to run both roles")
+    }
+    if configuration.server == nil, SmallFile.exists(path + "/server/raft") {
+      warnings.append(
+        "\(path) also holds a server's state, and its cluster may be missing it; add --server to run both roles")
+    }
+  }
+
+  deinit { if descriptor >= 0 { close(descriptor) } }
+
+  /// A server would take the ID of Nomad's without its log, and a client would remove the directories of its tasks.
+  private static func refuseNomad(in directory: String?, theirs: String, ours: String) throws(StartFailure) {
+    guard let directory, SmallFile.exists(directory + "/" + theirs), !SmallFile.exists(directory + "/" + ours) else {
+      return
+    }
+    throw StartFailure(
+      sentence: "\(directory) holds the state of HashiCorp Nomad (\(theirs)), which nomadd cannot read; leave it as "
+        + "it is, and give nomadd a directory of its own with --data-dir")
+  }
+
+  private static func makeParents(of path: String, mode: mode_t) throws(StartFailure) {
+    var parent = ""
+    for name in path.split(separator: "/").dropLast() {
+      parent += "/" + name
+      if SmallFile.directoryExists(parent) { continue }
+      guard unsafe mkdir(parent, mode) == 0 || errno == EEXIST else { throw failure("create", parent) }
+    }
+  }
+
+  private static func failure(_ operation: String, _ path: String) -> StartFailure {
+    let reason = unsafe String(cString: strerror(errno))
+    return StartFailure(
+      sentence: "cannot \(operation) \(path): \(reason); check its owner and permissions, or choose another directory "
+        + "with --data-dir")
+  }
+}

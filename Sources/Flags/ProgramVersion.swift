@@ -1,0 +1,9 @@
+/// The version of both programs. docs/COMPATIBILITY.md explains the versions that peers see.
+public enum ProgramVersion {
+  /// nomadd's own version. scripts/release.sh reads it from this line for packages and releases.
+  public static let own = "0.1.0"
+  /// The Nomad release whose protocols and command line nomadd follows.
+  public static let compatible = "2.0.5"
+  /// What `-version` prints. Scripts that were written for Nomad look for `Nomad v` and a number.
+  public static let text = "nomadd \(own) (compatible with Nomad v\(compatible))"
+}
