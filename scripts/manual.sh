@@ -24,8 +24,7 @@ page() {
 pages() {
   local word
   for word in $(COMP_LINE="nomad $* " "$programs/nomad"); do
-    page nomad "$@" "$word" || true
-    pages "$@" "$word"
+    page nomad "$@" "$word" || pages "$@" "$word"
   done
 }
 
@@ -69,6 +68,7 @@ Region to forward requests to.
 Token to authenticate with.
 .SH SEE ALSO
 .BR nomadd (1),
+.BR nomadd\\-config\\-validate (1),
 .BR nomadd\\-operator\\-discover (1),
 .BR nomadd\\-operator\\-raft\\-recover (1)
 END

@@ -19,6 +19,14 @@ struct APIClient {
   /// `user:password` for basic authentication.
   var credentials = ""
   var transport: Transport
+  var timeouts = RequestTimeouts()
+
+  /// The same client for a side question, which must not keep anybody waiting.
+  var impatient: APIClient {
+    var client = self
+    client.timeouts = RequestTimeouts(connect: 2, read: 2)
+    return client
+  }
 
   func get(_ path: String, _ query: [Parameter] = []) throws(ClientError) -> JSONValue {
     try json(send("GET", path, query))
@@ -82,6 +90,7 @@ struct APIClient {
       .joined(separator: "&")
     let target = path + (text.isEmpty ? "" : (path.contains("?") ? "&" : "?") + text)
     var request = OutgoingRequest(method: method, address: address, target: target, headers: headers, body: body)
+    request.timeouts = timeouts
     if !token.isEmpty { request.headers.append(HTTPHeader("X-Nomad-Token", token)) }
     let basic = address.userInfo ?? credentials
     if !basic.isEmpty {

@@ -243,6 +243,8 @@ struct NodeClient {
     var client = server
     if let parsed = try? Address(address), info.text("Status") != "down" {
       client.address = parsed
+      // A node behind NAT or a firewall stays silent, and the way through the server is as good.
+      client.timeouts.connect = 1
       if client.region.isEmpty { client.region = "global" }
       node = client
     } else {

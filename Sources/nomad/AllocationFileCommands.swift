@@ -33,8 +33,9 @@ enum AllocationLogsCommand {
     let log = TaskLog(allocation: allocation, task: task, tail: tail, client: client, call: call)
     // When following, show both logs, each on the matching standard stream.
     guard tail.follows, !wanted.output, !wanted.errors else { return log.print(wanted.errors ? .errors : .output) }
-    call.system.concurrently({ _ = log.print(.output) }, { _ = log.print(.errors, to: .error) })
-    return 0
+    var code: Int32 = 0
+    call.system.concurrently({ code = log.print(.output) }, { _ = log.print(.errors, to: .error) })
+    return code
   }
 
   /// The allocation that the first argument names.

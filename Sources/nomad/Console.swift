@@ -25,6 +25,9 @@ final class Console {
     print(bytes: Array((styled(text, .brightRed) + "\n").utf8), to: .error)
   }
 
+  /// Prints what to do about an error. It gets a line of its own, so that the error itself stays as Nomad words it.
+  func advise(_ text: String) { print(bytes: Array("Hint: \(text)\n".utf8), to: .error) }
+
   /// Prints bytes unchanged.
   func print(bytes: [UInt8], to stream: StandardStream = .output) {
     if isLive { return writeBytes(bytes, to: stream) }

@@ -22,7 +22,11 @@ enum DeploymentCommands {
       Subcommand(
         words: ["deployment", "status"], synopsis: "Display the status of a deployment",
         usage: "[options] <deployment id>", help: "Shows a deployment, or lists all deployments.",
-        options: [.init("monitor", help: "Monitor the deployment until it finishes."), json, verbose], run: status),
+        options: [
+          .init("monitor", help: "Monitor the deployment until it finishes."),
+          .init("wait", .duration, "<duration>", default: "2s", "With -monitor: longest time between updates."), json,
+          verbose,
+        ], run: status),
       change(
         "promote", "Promote canaries in a deployment", "Promotes a deployment's canaries.",
         [.init("group", .strings, "<name>", "Promote only this group. Repeatable.")], promote),

@@ -1,3 +1,5 @@
+import Base
+import Flags
 import HTTP
 
 /// Prints a deployment each time it changes, until it finishes. Also follows a rollback.
@@ -12,7 +14,7 @@ struct DeploymentMonitor {
 
   let client: APIClient
   let call: Invocation
-  /// For `deployment status -monitor`, which also polls at least every two seconds.
+  /// For `deployment status -monitor`, which also polls at least as often as `-wait` says.
   var isStandalone = false
 
   init(_ client: APIClient, _ call: Invocation, isStandalone: Bool = false) {
@@ -54,7 +56,8 @@ struct DeploymentMonitor {
   private func path(_ id: String) -> String { "/v1/deployment/\(id.percentEncoded())" }
 
   private func query(_ index: UInt64) -> [Parameter] {
-    [("stale", "")] + (index > 0 ? [("index", "\(index)")] : []) + (isStandalone ? [("wait", "2000ms")] : [])
+    let wait = max(100, call.flags.duration("wait").nanoseconds / 1_000_000)
+    return [("stale", "")] + (index > 0 ? [("index", "\(index)")] : []) + (isStandalone ? [("wait", "\(wait)ms")] : [])
   }
 
   private func print(_ deployment: JSONValue) throws(ClientError) {

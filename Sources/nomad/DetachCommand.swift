@@ -51,7 +51,9 @@ enum DetachCommand {
     for member in members
     where ServerCommands.tag(member, "region") == own && ServerCommands.tag(member, "nomadd").isEmpty {
       call.console.error(
-        "\(member.text("Name")) does not run nomadd and stays in both pools; stop it, or the regions will merge again")
+        "\(member.text("Name")) does not run nomadd and stays in both pools, so the regions "
+          + "will merge again until nomadd replaces it"
+      )
     }
   }
 }

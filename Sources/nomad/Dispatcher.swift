@@ -1,3 +1,4 @@
+import Base
 import Flags
 import HTTP
 
@@ -6,7 +7,7 @@ struct Dispatcher {
   let commands: [Subcommand]
   let console: Console
   let environment: (String) -> String?
-  let transport: Transport
+  var transport: Transport
   var system = LocalSystem.real
 
   /// All commands of the program.
@@ -16,24 +17,43 @@ struct Dispatcher {
       + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all + VolumeCommands.all
   }
 
-  /// The Nomad version whose command line this program follows. Scripts read it from `versionLine`.
-  static let version = "1.1.2"
-  static let versionLine = "Nomad v\(version) (nomadd)"
-
   /// Runs the command and returns the exit code: 0, 1, 2 (`check`), 127 (unknown command).
   func run(_ arguments: [String]) -> Int32 {
-    if let line = environment("COMP_LINE") { return complete(line) }
+    if let line = environment("COMP_LINE") {
+      let typed = environment("COMP_POINT").flatMap { Int($0) }.map { line.prefix(max(0, $0)) } ?? line[...]
+      Completion(dispatcher: self).candidates(for: typed).forEach { console.print($0) }
+      return 0
+    }
+    let diagnosis = Diagnosis(transport)
+    var observed = self
+    observed.transport = { request, sink throws(TransportError) in try diagnosis.exchange(request, sink) }
+    let code = observed.dispatch(arguments)
+    if code != 0, let advice = diagnosis.advice { console.advise(advice) }
+    return code
+  }
+
+  /// Like `run`, for a command that hands over to another.
+  func dispatch(_ arguments: [String]) -> Int32 {
     guard let first = arguments.first else {
       console.print(mainHelp)
       return 127
     }
     if ["-v", "-version", "--version"].contains(first) {
-      console.print(Self.versionLine)
+      console.print(ProgramVersion.text)
       return 0
+    }
+    if first == "help" { return dispatch(arguments.dropFirst().prefix { !$0.hasPrefix("-") } + ["-help"]) }
+    if let wanted = Completion.installs[String(first.drop { $0 == "-" })], first.hasPrefix("-") {
+      return Completion(dispatcher: self).setInstalled(wanted)
     }
     let path = arguments.prefix { !$0.hasPrefix("-") }
     let wantsHelp = arguments.prefix { $0 != "--" }.contains(where: Command.isHelp)
     if path.isEmpty { return flagsFirst(arguments, wantsHelp: wantsHelp) }
+    if let missing = Self.unavailable.first(where: { path.starts(with: $0.key.split(separator: " ").map(String.init)) })
+    {
+      console.error("\"nomad \(missing.key)\" is not available in this program." + missing.value)
+      return 1
+    }
     guard let command = command(for: Array(path)) else { return group(Array(path), wantsHelp: wantsHelp) }
     do throws(FlagError) {
       guard let run = command.run else {
@@ -44,9 +64,11 @@ struct Dispatcher {
       var invocation = Invocation(
         command: command, console: console, environment: environment, transport: transport,
         flags: try command.flags(Array(arguments.dropFirst(command.words.count))), system: system,
-        typed: (["nomad"] + arguments).joined(separator: " "))
+        typed: (["nomad"] + arguments).map(\.shellQuoted).joined(separator: " "))
       let isPlain = ["NOMAD_CLI_NO_COLOR", "NO_COLOR"].contains { environment($0)?.isEmpty == false }
-      console.usesColor = console.isTerminal && !isPlain && !invocation.flags.bool("no-color")
+      let isForced = invocation.flags.bool("force-color") || environment("NOMAD_CLI_FORCE_COLOR")?.isEmpty == false
+      console.usesColor = (console.isTerminal || isForced) && !isPlain && !invocation.flags.bool("no-color")
+      for warning in invocation.flags.warnings { console.error(warning) }
       if let replacement = command.replacedBy { warn(command, replacement) }
       return run(&invocation)
     } catch {
@@ -62,15 +84,11 @@ struct Dispatcher {
   }
 
   private func warn(_ command: Subcommand, _ replacement: [String]) {
-    let text =
-      "WARNING! The \"nomad \(command.name)\" command is deprecated. Please use \"nomad "
-      + replacement.joined(separator: " ")
-      + "\" instead. This command will be removed in Nomad 0.10 (or later)."
-    console.error(wrapped(text, at: 78) + "\n")
+    console.error("\"nomad \(command.name)\" is an old name of \"nomad \(replacement.joined(separator: " "))\".")
   }
 
   /// The longest command that the words begin with.
-  private func command(for path: [String]) -> Subcommand? {
+  func command(for path: [String]) -> Subcommand? {
     commands.filter { path.starts(with: $0.words) }.max { $0.words.count < $1.words.count }
   }
 
@@ -91,23 +109,43 @@ struct Dispatcher {
 
   /// Handles words that name a group of commands, or no known command.
   private func group(_ path: [String], wantsHelp: Bool) -> Int32 {
-    for count in stride(from: path.count, to: 0, by: -1) {
-      guard let help = groupHelp(Array(path.prefix(count))) else { continue }
+    let known = (0...path.count).last { !names(after: Array(path.prefix($0))).isEmpty } ?? 0
+    let group = Array(path.prefix(known))
+    let help = group.isEmpty ? mainHelp : groupHelp(group) ?? mainHelp
+    guard known < path.count else {
       console.print(help)
       return wantsHelp ? 0 : 1
     }
-    if Self.outOfScope.contains(path[0]) {
-      console.error("\"nomad \(path[0])\" is not available in this program.")
-      return 1
+    func line(_ word: String) -> String { (["nomad"] + group + [word]).joined(separator: " ").quoted }
+    let near = Spelling.nearest(to: path[known], among: names(after: group)) ?? Self.synonyms[path[known]]
+    if let near, names(after: group).contains(near) {
+      console.error("Unknown command \(line(path[known])); did you mean \(line(near))?")
+    } else {
+      console.print(help)
+      console.error("\nUnknown command \(line(path[known])).")
     }
-    console.print(mainHelp)
-    return 127
+    return group.isEmpty ? 127 : 1
   }
 
-  /// Nomad command groups that are not implemented here.
-  private static let outOfScope: Set<String> = [
-    "plugin", "acl", "quota", "recommendation", "sentinel", "license",
-    "login", "setup", "tls",
+  /// The words that may follow these in a listed command.
+  func names(after path: [String]) -> [String] {
+    let inside = commands.filter { !$0.isHidden && $0.words.count > path.count && $0.words.starts(with: path) }
+    return Set(inside.map { $0.words[path.count] }).sorted()
+  }
+
+  /// What people know from other programs.
+  private static let synonyms = ["list": "status", "ls": "status", "ps": "status", "delete": "stop", "apply": "run"]
+
+  /// Nomad's commands that are not implemented here, each with what to use instead.
+  private static let unavailable: KeyValuePairs<String, String> = [
+    "plugin": "", "acl": "", "quota": "", "recommendation": "", "sentinel": "", "license": "", "login": "",
+    "setup": "", "tls": "", "node identity": "", "node intro": "", "operator client-state": "",
+    "operator utilization": "", "operator snapshot redact": "", "volume init": "", "volume claim": "",
+    "volume deregister": "", "volume detach": "", "volume snapshot": "",
+    "operator debug": " See 'nomad operator quorum', 'nomad agent-info' and 'nomad monitor'.",
+    "operator raft info": " See 'nomad agent-info'.", "operator raft logs": "",
+    "operator raft state": " See 'nomad operator snapshot state'.",
+    "monitor export": " Read the agent's log_file, or run 'journalctl -u nomadd'.",
   ]
 
   // MARK: Help
@@ -120,16 +158,16 @@ struct Dispatcher {
         "    " + name + String(repeating: " ", count: width - name.count) + "    " + synopsis([name])
       }.joined(separator: "\n")
     }
-    let others = Set(commands.filter { !$0.isHidden }.map { $0.words[0] }).subtracting(common).sorted()
+    // `ui` and `volume` work, but only with Nomad's agents.
+    let others = names(after: []).filter { !(common + ["ui", "volume"]).contains($0) }
     return "Usage: nomad [-version] [-help] <command> [args]\n\nCommon commands:\n"
       + lines(common) + "\n\nOther commands:\n" + lines(others)
   }
 
   /// Returns `nil` when no command begins with these words.
   private func groupHelp(_ path: [String]) -> String? {
-    let inside = commands.filter { !$0.isHidden && $0.words.count > path.count && $0.words.starts(with: path) }
-    guard !inside.isEmpty else { return nil }
-    let names = Set(inside.map { $0.words[path.count] }).sorted()
+    let names = names(after: path)
+    guard !names.isEmpty else { return nil }
     let width = names.map(\.count).max() ?? 0
     let lines = names.map { name in
       "    " + name + String(repeating: " ", count: width - name.count) + "    " + synopsis(path + [name])
@@ -154,28 +192,9 @@ struct Dispatcher {
     "operator autopilot": "Provides tools for modifying Autopilot configuration",
     "operator root": "Provides access to root encryption keys", "operator root keyring": "Manages root encryption keys",
     "operator snapshot": "Saves, restores and inspects snapshots of the cluster state",
-    "volume": "Interact with dynamic host volumes",
+    "volume": "Interact with the dynamic host volumes of Nomad's servers", "config": "Interact with configurations",
     "operator gossip": "Manages gossip encryption keys",
     "operator gossip keyring": "Manages gossip encryption keys",
     "operator scheduler": "Provides access to the scheduler configuration",
   ]
-
-  // MARK: Completion
-
-  /// Prints completions, one per line. The shell runs us with the line typed so far in `COMP_LINE`.
-  private func complete(_ line: String) -> Int32 {
-    var words = line.split(separator: " ", omittingEmptySubsequences: false).map(String.init)
-    let last = words.popLast() ?? ""
-    let path = words.dropFirst().filter { !$0.isEmpty && !$0.hasPrefix("-") }
-    var candidates: Set<String> = []
-    if last.hasPrefix("-") {
-      if let command = command(for: Array(path)) { candidates = Set(command.commandLine.options.map { "-" + $0.name }) }
-    } else {
-      for command in commands where !command.isHidden && command.words.count > path.count {
-        if command.words.starts(with: path) { candidates.insert(command.words[path.count]) }
-      }
-    }
-    for candidate in candidates.sorted() where candidate.hasPrefix(last) { console.print(candidate) }
-    return 0
-  }
 }

@@ -159,13 +159,14 @@ enum Paging {
   /// Prints how to get the next page, if there is one.
   static func printNext(_ response: HTTPResponse, _ call: Invocation, margin: String = "") {
     guard let token = token(response) else { return }
-    call.console.print("\n\(margin)\(notice)\n\n\(margin)\(call.typed) -page-token \(token)")
+    call.console.print("\n\(margin)\(notice)\n\n\(margin)\(call.typed) -page-token \(token.shellQuoted)")
   }
 
   /// The same with the option before the last argument, spaced as Nomad's `service info` does.
   static func printNext(_ response: HTTPResponse, _ call: Invocation, before argument: String) {
     guard let token = token(response) else { return }
-    call.console.print("\n\(notice) \n\n\(call.typed.dropLast(argument.count))-page-token=\(token) \(argument) ")
+    let last = argument.shellQuoted
+    call.console.print("\n\(notice) \n\n\(call.typed.dropLast(last.count))-page-token=\(token.shellQuoted) \(last) ")
   }
 
   private static let notice = "Results have been paginated. To get the next page run:"

@@ -122,6 +122,10 @@ struct EvaluationMonitor {
     }
     let deployment = evaluation.text("DeploymentID")
     guard !deployment.isEmpty else { return .ended(failed.isEmpty ? 0 : 2) }
+    if failed.contains(where: { !$0.metrics.text("Reason").isEmpty }) {
+      call.console.advise(
+        "The job is registered, and is placed as soon as a machine fits. Ctrl-C only ends this command.")
+    }
     title("Monitoring deployment \"\(id(deployment))\"")
     switch DeploymentMonitor(client, call).follow(deployment) {
     case .successful: return .ended(0)

@@ -87,6 +87,9 @@ enum ExampleCommands {
       group "cache" {
         count = 1
 
+        # Time between leaving the service catalogue and stopping, so that no request is lost.
+        shutdown_delay = "5s"
+
         # Maps a dynamic port on the node to port 6379 in the container.
         network {
           port "db" {
@@ -124,6 +127,8 @@ enum ExampleCommands {
     # Requires Consul, and clients that run HashiCorp Nomad.
     job "mesh" {
       group "cache" {
+        shutdown_delay = "5s"
+
         network {
           mode = "bridge"
         }

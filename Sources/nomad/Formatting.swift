@@ -97,6 +97,15 @@ extension [JSONValue] {
 }
 
 extension String {
+  /// One word for a POSIX shell, in quotes only if it needs them.
+  var shellQuoted: String {
+    let isPlain = unicodeScalars.allSatisfy {
+      $0.isASCII && (Character($0).isLetter || Character($0).isNumber) || "_-+=:,./@%".unicodeScalars.contains($0)
+    }
+    if isPlain, !isEmpty { return self }
+    return "'" + unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"
+  }
+
   var trimmed: String {
     var rest = self[...]
     while let last = rest.last, last.isWhitespace { rest.removeLast() }

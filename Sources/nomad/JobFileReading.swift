@@ -10,6 +10,14 @@ struct SubmittedJob {
 
   var id: String { JSONValue.object(job).text("ID") }
 
+  /// A client for the job's namespace and region. As in Nomad, the file's own win over options and environment.
+  func client(_ call: Invocation) -> APIClient? {
+    guard var client = call.client() else { return nil }
+    if let own = job["Namespace"]?.string, !own.isEmpty { client.namespace = own }
+    if let own = job["Region"]?.string, !own.isEmpty { client.region = own }
+    return client
+  }
+
   /// Options that control how a job file is parsed.
   static let options: [Option] = [
     .init("json", help: "Parse the file as API JSON: either {\"Job\": {...}} or a bare job."),

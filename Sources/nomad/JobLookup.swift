@@ -37,11 +37,13 @@ struct JobLookup {
   static func find(_ argument: String, _ client: APIClient, _ call: Invocation, _ kind: Kind = .any) -> Match? {
     do throws(ClientError) {
       let jobs = try client.get("/v1/jobs", [("prefix", argument), ("per_page", "20")] + kind.filter).array ?? []
-      guard let first = jobs.first else {
+      // Several namespaces may have a job of this very name.
+      let exact = jobs.filter { $0.text("ID") == argument }
+      guard let first = exact.first ?? jobs.first else {
         call.console.error("No \(kind.adjective)job(s) with prefix or ID \"\(argument)\" found")
         return nil
       }
-      guard jobs.count == 1 || first.text("ID") == argument else {
+      guard jobs.count == 1 || exact.count == 1 else {
         call.console.error(
           "Prefix \"\(argument)\" matched multiple jobs\n\n" + jobTable(jobs, withNamespace: client.namespace == "*"))
         return nil

@@ -19,7 +19,7 @@ enum JobPlanCommand {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <path>") }
-    guard let submitted = SubmittedJob.read(call), let client = call.client() else { return 255 }
+    guard let submitted = SubmittedJob.read(call), let client = submitted.client(call) else { return 255 }
     var body: JSONObject = ["Job": .object(submitted.job), "Diff": true]
     for (option, name) in [
       ("policy-override", "PolicyOverride"), ("preserve-counts", "PreserveCounts"),
@@ -57,12 +57,16 @@ enum JobPlanCommand {
       }
       call.console.print(groups.joined(separator: "\n\n"))
     }
-    if let next = plan.timestamp("NextPeriodicLaunch") {
+    // A parameterized job launches nothing by itself.
+    if let next = plan.timestamp("NextPeriodicLaunch"), submitted.job["ParameterizedJob"]?.isNull != false {
+      // With a time zone, the server's own text shows it.
+      let given = plan.text("NextPeriodicLaunch")
       let age = next.age(at: call.system.now(), parts: 3)
-      call.console.print("- If submitted now, next periodic launch would be at \(next.text) (\(age)).")
+      let time = given.hasSuffix("Z") ? next.text : given
+      call.console.print("- If submitted now, next periodic launch would be at \(time) (\(age)).")
     }
     call.console.print("")
-    RegistrationOutput.printWarnings(plan, call)
+    RegistrationOutput.printWarnings(plan, about: submitted.job, call)
     let index = plan.text("JobModifyIndex")
     call.console.print(
       """
@@ -70,16 +74,27 @@ enum JobPlanCommand {
       To submit the planned job, pass this index. The job is rejected if it has
       changed in the meantime:
 
-      nomad job run -check-index \(index) \(variables(call))\(call.arguments[0])
+      nomad job run -check-index \(index) \(arguments(call))
 
       The nodes may have changed too, so tasks may be placed differently.
       """)
   }
 
-  private static func variables(_ call: Invocation) -> String {
-    let values = call.flags.strings("var").map { "-var=\"\($0)\" " }
-    let files = call.flags.strings("var-file").map { "-var-file=\"\($0)\" " }
-    return (values + files).joined()
+  /// Everything that decides which job goes where, quoted for a shell. The token is left out: plans end up in logs.
+  private static func arguments(_ call: Invocation) -> String {
+    var words: [String] = []
+    for name in ["address", "region", "namespace", "var", "var-file"] {
+      for value in call.flags.strings(name) {
+        let isLiteral = !value.unicodeScalars.contains { "\"$`\\!".unicodeScalars.contains($0) }
+        words.append("-\(name)=" + (isLiteral ? "\"\(value)\"" : value.shellQuoted))
+      }
+    }
+    for name in ["json", "hcl2-strict", "policy-override", "preserve-counts", "preserve-resources"]
+    where call.flags.isGiven(name) {
+      words.append(call.flags.bool(name) ? "-\(name)" : "-\(name)=false")
+    }
+    let path = call.arguments[0]
+    return (words + [(path.hasPrefix("-") && path != "-" ? "./" + path : path).shellQuoted]).joined(separator: " ")
   }
 
   /// A plan with an empty diff changes nothing, even if allocations are still missing.

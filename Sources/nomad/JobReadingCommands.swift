@@ -8,16 +8,16 @@ enum JobValidateCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["job", "validate"], synopsis: "Checks if a given job specification is valid", usage: "[options] <path>",
-      help: "Validates a job file. Without an agent, driver configuration is not checked.",
+      help: "Validates a job file. Without an agent, it is not checked against the servers' limits.",
       options: SubmittedJob.options, run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <path>") }
-    guard let submitted = SubmittedJob.read(call), let client = call.client() else { return 1 }
+    guard let submitted = SubmittedJob.read(call), let client = submitted.client(call) else { return 1 }
     do throws(ClientError) {
       let answer = try client.json(client.put("/v1/validate/job", [], ["Job": .object(submitted.job)]))
-      return show(errors: answer.text("Error"), warnings: answer, call)
+      return show(errors: answer.text("Error"), warnings: answer, of: submitted.job, call)
     } catch {
       guard error.text.contains("dial tcp") else { return call.fail("Error validating job: \(error.text)") }
       call.console.print(
@@ -36,7 +36,7 @@ enum JobValidateCommand {
         in: JobRules.ValidationContext(
           hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: NextLaunch.timeZones,
           regularExpressionError: syntaxError(inPattern:)))
-      return show(errors: verdict.errorText, warnings: ["Warnings": .string(verdict.warningText)], call)
+      return show(errors: verdict.errorText, warnings: ["Warnings": .string(verdict.warningText)], of: posted, call)
     } catch {
       return call.fail("Error validating job: \(error.text)")
     }
@@ -51,9 +51,9 @@ enum JobValidateCommand {
     }
   }
 
-  private static func show(errors: String, warnings: JSONValue, _ call: Invocation) -> Int32 {
+  private static func show(errors: String, warnings: JSONValue, of job: JSONObject, _ call: Invocation) -> Int32 {
     guard errors.isEmpty else { return call.fail("Job validation errors:\n\(errors)") }
-    RegistrationOutput.printWarnings(warnings, call)
+    RegistrationOutput.printWarnings(warnings, about: job, call)
     call.console.print("Job validation successful")
     return 0
   }
@@ -102,16 +102,20 @@ enum JobInspectCommand {
     let submission = try match.client.get(match.path + "/submission", [("version", job.text("Version"))])
     call.console.print(submission.text("Source"))
     guard call.flags.bool("with-vars") else { return 0 }
-    let namespace = job.text("Namespace")
-    var options = submission.members("VariableFlags").map { "-var \($0.name)=\($0.value.string ?? "")" }
-    options += submission.text("Variables").split(separator: "\n").map { "-var \($0)" }
+    let namespace = job.text("Namespace").shellQuoted
+    var options = submission.members("VariableFlags").map {
+      "-var " + "\($0.name)=\($0.value.string ?? "")".shellQuoted
+    }
+    let file = submission.text("Variables").trimmed
+    if !file.isEmpty { options.append("-var-file <(printf '%s\\n' \(file.shellQuoted))") }
+    if submission.text("Format") == "json" { options.append("-json") }
     call.console.error(
       """
 
       To run this job as originally submitted:
 
-      $ nomad job inspect -namespace \(namespace) -hcl \(match.id) |
-          nomad job run -namespace \(namespace) \((options + [match.id]).joined(separator: " "))
+      $ nomad job inspect -namespace \(namespace) -version \(job.text("Version")) -hcl \(match.id.shellQuoted) |
+          nomad job run -namespace \(namespace) \((options + ["-"]).joined(separator: " "))
 
       """)
     return 0

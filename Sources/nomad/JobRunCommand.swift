@@ -18,7 +18,6 @@ enum JobRunCommand {
         .init("preserve-counts", help: "Keep the current count of each group."),
         .init("preserve-resources", help: "Keep the resources of each task."),
         .init("verbose", help: "Print full IDs."),
-        .init("ui", help: ""),
       ], run: run)
   }
 
@@ -45,10 +44,10 @@ enum JobRunCommand {
     ] where call.flags.bool(option) {
       body[name] = true
     }
-    guard let client = call.client() else { return 1 }
+    guard let client = submitted.client(call) else { return 1 }
     do throws(ClientError) {
       let answer = try client.json(client.put("/v1/jobs", [], .object(body)))
-      RegistrationOutput.printWarnings(answer, call)
+      RegistrationOutput.printWarnings(answer, about: submitted.job, call)
       let page = WebInterface.page(ofJob: submitted.id, in: submitted.job["Namespace"]?.string ?? client.namespace)
       call.hint("View this job", page: page, client, endsParagraph: true)
       return RegistrationOutput.finish(answer, of: .object(submitted.job), verb: "registration", client, call)
@@ -65,8 +64,8 @@ enum JobRunCommand {
 
 /// Output shared by all commands that register a job.
 enum RegistrationOutput {
-  static func printWarnings(_ answer: JSONValue, _ call: Invocation) {
-    let warnings = answer.text("Warnings")
+  static func printWarnings(_ answer: JSONValue, about job: JSONObject = [:], _ call: Invocation) {
+    let warnings = JobWarnings.merging(JobWarnings.all(in: .object(job)), into: answer.text("Warnings"))
     if !warnings.isEmpty { call.console.print(call.console.styled("Job Warnings:\n\(warnings)\n", .bold, .yellow)) }
   }
 
@@ -75,7 +74,7 @@ enum RegistrationOutput {
     _ answer: JSONValue, of job: JSONValue, verb: String, _ client: APIClient, _ call: Invocation
   ) -> Int32 {
     let periodic = job["Periodic"] ?? .null
-    let isParameterized = job["ParameterizedJob"].map { !$0.isNull } ?? false
+    let isParameterized = job["ParameterizedJob"]?.isNull == false && !job.flag("Dispatched")
     let evaluation = answer.text("EvalID")
     var client = client
     let namespace = job.text("Namespace")

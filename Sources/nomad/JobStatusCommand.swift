@@ -77,25 +77,27 @@ private struct JobStatusReport {
   private var now: Int64 { call.system.now() }
   private var isVerbose: Bool { call.flags.bool("verbose") }
   private var id: IDLength { IDLength(isVerbose: isVerbose) }
-  private func has(_ name: String) -> Bool { job[name].map { !$0.isNull } ?? false }
+  private var isPeriodic: Bool { job["Periodic"]?.isNull == false }
+  /// A dispatched job keeps the `parameterized` block of its parent.
+  private var isParameterized: Bool { job["ParameterizedJob"]?.isNull == false && !job.flag("Dispatched") }
 
   func print() throws(ClientError) -> Int32 {
     var pairs = [
       ("ID", job.text("ID")), ("Name", job.text("Name")), ("Submit Date", job.unixTime("SubmitTime").text),
       ("Type", job.text("Type")), ("Priority", job.text("Priority")),
       ("Datacenters", job.texts("Datacenters").joined(separator: ",")), ("Namespace", job.text("Namespace")),
-      ("Node Pool", job.text("NodePool")), ("Status", jobStatus(job)), ("Periodic", "\(has("Periodic"))"),
-      ("Parameterized", "\(has("ParameterizedJob"))"),
+      ("Node Pool", job.text("NodePool")), ("Status", jobStatus(job)), ("Periodic", "\(isPeriodic)"),
+      ("Parameterized", "\(isParameterized)"),
     ]
-    if has("Periodic"), !has("ParameterizedJob"), let periodic = job["Periodic"] {
+    if isPeriodic, !isParameterized, let periodic = job["Periodic"] {
       let next = job.flag("Stop") ? "none (job stopped)" : NextLaunch.next(periodic, at: now)
       pairs.append(("Next Periodic Launch", next ?? "none"))
     }
     call.console.print(keyValues(pairs))
     if call.flags.bool("short") { return 0 }
-    if has("ParameterizedJob") {
+    if isParameterized {
       try parameterized()
-    } else if has("Periodic") {
+    } else if isPeriodic {
       try children(
         "Children Job Summary", of: "periodic", title: "Previously Launched Jobs",
         none: "No instances of periodic job found")
@@ -133,7 +135,9 @@ private struct JobStatusReport {
     // Children are listed in the command's namespace.
     var client = match.client
     client.namespace = call.client()?.namespace ?? ""
-    let jobs = try client.get("/v1/jobs", [("prefix", "\(match.id)/\(kind)-")]).array ?? []
+    var jobs = try client.get("/v1/jobs", [("prefix", "\(match.id)/\(kind)-")]).array ?? []
+    // The prefix also matches grandchildren and, with `*`, the children of a namesake.
+    jobs.removeAll { $0.text("ParentID") != match.id || $0.text("Namespace") != job.text("Namespace") }
     if jobs.isEmpty {
       call.console.print("\n" + none)
     } else {

@@ -41,7 +41,7 @@ enum JobVersionCommands {
       var body: JSONObject = ["Job": .object(job)]
       // Keeps the source of the job for the new version too.
       if let submission { body["Submission"] = submission.without("JobID", "JobModifyIndex", "Namespace", "Version") }
-      let answer = try client.json(client.put("/v1/jobs", [], .object(body)))
+      let answer = try client.json((client.namespace == "*" ? match.client : client).put("/v1/jobs", [], .object(body)))
       return RegistrationOutput.finish(answer, of: value, verb: "start", client, call)
     } catch {
       return call.fail("Error starting job: \(error.text)")

@@ -58,8 +58,10 @@ enum NodeStatusCommand {
     if call.wantsData {
       return call.printData(JSONValue.array(nodes).without("HostVolumes"))
     }
-    // Nomad 1.1.2 prints nothing for an empty list.
-    guard !nodes.isEmpty else { return 0 }
+    guard !nodes.isEmpty else {
+      if !call.flags.bool("quiet") { call.console.print("No nodes registered") }
+      return 0
+    }
     if call.flags.bool("quiet") {
       for node in nodes { call.console.print(node.text("ID")) }
       return 0

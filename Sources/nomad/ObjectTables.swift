@@ -42,8 +42,7 @@ func jobTable(_ jobs: [JSONValue], withNamespace: Bool, isSorted: Bool = true) -
 /// `batch/periodic`. These fields are booleans in list stubs and objects in full jobs.
 private func jobType(_ job: JSONValue) -> String {
   func has(_ name: String) -> Bool { job.flag(name) || job[name]?.object != nil }
-  if has("Periodic") { return job.text("Type") + "/periodic" }
-  return job.text("Type") + (has("ParameterizedJob") ? "/parameterized" : "")
+  return job.text("Type") + (has("Periodic") ? "/periodic" : "") + (has("ParameterizedJob") ? "/parameterized" : "")
 }
 
 func jobStatus(_ job: JSONValue) -> String { job.text("Status") + (job.flag("Stop") ? " (stopped)" : "") }

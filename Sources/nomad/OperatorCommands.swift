@@ -279,7 +279,7 @@ enum OperatorCommands {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
-      let report = try client.get("/v1/operator/quorum")
+      let report = try QuorumReportLookup.find(client)
       if call.wantsData { return call.printData(report) }
       call.console.print(QuorumOutput.text(report))
       return 0

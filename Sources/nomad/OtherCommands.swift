@@ -10,6 +10,9 @@ enum OtherCommands {
         words: ["agent"], synopsis: "Runs a Nomad agent", usage: "[options]",
         help: "Starts the agent: same as running nomadd with these options.", run: nil),
       Subcommand(
+        words: ["config", "validate"], synopsis: "Check configuration files without starting an agent",
+        usage: "<path>...", help: "Same as 'nomadd config validate'.", run: nil),
+      Subcommand(
         words: ["agent-info"], synopsis: "Display status information about the local agent", usage: "[options]",
         help: "Shows the agent's statistics.",
         options: [.init("json", help: "Print as JSON.")], run: agentInfo),
@@ -37,10 +40,10 @@ enum OtherCommands {
         words: ["system", "reconcile", "summaries"], synopsis: "Reconciles the summaries of all registered jobs",
         usage: "[options]", help: "Has no effect on nomadd servers; kept for scripts.", run: reconcile),
       Subcommand(
-        words: ["version"], synopsis: "Prints the Nomad version", usage: "", help: "Prints the version.",
+        words: ["version"], synopsis: "Prints the version", usage: "", help: "Prints the version.",
         usesAPI: false
       ) { call in
-        call.console.print(Dispatcher.versionLine)
+        call.console.print(ProgramVersion.text)
         return 0
       },
       WebInterface.make(), FormatCommand.make(),

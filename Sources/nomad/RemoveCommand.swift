@@ -33,7 +33,10 @@ enum RemoveCommand {
         return call.fail("No server has the name, ID or address \"\(name)\"")
       }
       if let member, member.text("Status") == "alive" {
-        return call.fail("\(member.text("Name")) is alive; make it leave with nomad server leave -address=...")
+        return call.fail(
+          "\(member.text("Name")) is alive and was not removed; if it is meant to go for good, "
+            + "run 'nomad server leave' on its own machine"
+        )
       }
       if let obstacle = obstacle(removing: peer, peers, members), !call.flags.bool("force") {
         return call.fail(obstacle)

@@ -30,7 +30,7 @@ enum ServerCommands {
         + "It refuses if the remaining servers would lose quorum.\nNot in HashiCorp's nomad command.",
       options: [.init("force", help: "Leave even if the remaining servers would lose quorum.")], run: leave)
     let old = [
-      members.formerly("server-members"), join.formerly("server-join"), forceLeave.formerly("server-force-leave"),
+      members.formerly("server-members"), join.also("server-join"), forceLeave.formerly("server-force-leave"),
     ]
     return [members, join, forceLeave, leave, RemoveCommand.make(), DetachCommand.make()] + old
   }
@@ -190,7 +190,8 @@ enum ServerCommands {
     let known = member.text("Name")
     switch member.text("Status") {
     case "alive":
-      call.console.error("\(known) is alive and was not changed; stop it first, or use nomad server leave on it")
+      call.console.error(
+        "\(known) is alive and was not changed; if it is meant to go for good, run 'nomad server leave' on it")
     case "left":
       call.console.print("\(known) had already left" + (call.flags.bool("prune") ? "; removed from the list" : ""))
     case let status:

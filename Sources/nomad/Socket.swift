@@ -17,15 +17,21 @@ struct OutgoingRequest {
   var target: String
   var headers: [HTTPHeader] = []
   var body: [UInt8]?
+  var timeouts = RequestTimeouts()
+}
+
+/// How long a request may wait, in seconds.
+struct RequestTimeouts {
+  /// By default as long as Go's client does.
+  var connect: Int32 = 30
+  /// For each part of the response; `nil` waits as long as it takes.
+  var read: Int32?
 }
 
 /// Sends a request. The parts of a streamed body go to the sink, if there is one, as they arrive.
 typealias Transport = (OutgoingRequest, (([UInt8]) -> Void)?) throws(TransportError) -> HTTPResponse
 
-/// The timeout of Go's default client.
-private let connectMilliseconds: Int32 = 30_000
-
-/// Sends one request over a new connection and waits for the response without a timeout: blocking queries take minutes.
+/// Sends one request over a new connection and by default waits without a timeout: blocking queries take minutes.
 func exchangeOverTCP(
   _ request: OutgoingRequest, _ sink: (([UInt8]) -> Void)?
 ) throws(TransportError) -> HTTPResponse {
@@ -35,8 +41,12 @@ func exchangeOverTCP(
         ? "https: this build of the command does not support TLS"
         : "unsupported protocol scheme \"\(request.address.scheme)\"")
   }
-  let descriptor = try connect(request.address)
+  let descriptor = try connect(request.address, within: request.timeouts.connect * 1000)
   defer { close(descriptor) }
+  if let seconds = request.timeouts.read {
+    var limit = timeval(tv_sec: Int(seconds), tv_usec: 0)
+    unsafe setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
+  }
   try send(encoded(request), descriptor)
   var parser = HTTPClient()
   var chunk = [UInt8](repeating: 0, count: 64 << 10)
@@ -72,7 +82,7 @@ func runWebSocketOverTCP(
   guard request.address.scheme == "http" else {
     throw TransportError(text: "\(request.address.scheme): this build of the command does not support TLS")
   }
-  let descriptor = try connect(request.address)
+  let descriptor = try connect(request.address, within: request.timeouts.connect * 1000)
   defer { close(descriptor) }
   var upgrade = request
   upgrade.headers += [
@@ -162,7 +172,7 @@ private func encoded(_ request: OutgoingRequest, connection: String = "close") -
     body: request.body ?? [])
 }
 
-private func connect(_ address: Address) throws(TransportError) -> Int32 {
+private func connect(_ address: Address, within milliseconds: Int32) throws(TransportError) -> Int32 {
   var hints = unsafe addrinfo()
   unsafe hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
   var list: UnsafeMutablePointer<addrinfo>?
@@ -176,7 +186,9 @@ private func connect(_ address: Address) throws(TransportError) -> Int32 {
   var candidate: UnsafeMutablePointer<addrinfo>? = unsafe first
   var failure = TransportError(text: "dial tcp: lookup \(address.host): no such host")
   while let current = unsafe candidate {
-    do throws(TransportError) { return try unsafe connect(current.pointee) } catch { failure = error }
+    do throws(TransportError) { return try unsafe connect(current.pointee, within: milliseconds) } catch {
+      failure = error
+    }
     unsafe candidate = current.pointee.ai_next
   }
   throw failure
@@ -185,7 +197,7 @@ private func connect(_ address: Address) throws(TransportError) -> Int32 {
 /// `EAI_NODATA`, which Glibc does not export.
 private let nameWithoutAddress: Int32 = -5
 
-private func connect(_ info: addrinfo) throws(TransportError) -> Int32 {
+private func connect(_ info: addrinfo, within milliseconds: Int32) throws(TransportError) -> Int32 {
   let name = unsafe numericName(info)
   let descriptor = unsafe socket(info.ai_family, info.ai_socktype | Int32(SOCK_CLOEXEC.rawValue), info.ai_protocol)
   guard descriptor >= 0 else { throw TransportError(text: "dial tcp \(name): socket: \(systemMessage(errno))") }
@@ -195,7 +207,7 @@ private func connect(_ info: addrinfo) throws(TransportError) -> Int32 {
   var code: Int32 = 0
   if unsafe connect(descriptor, info.ai_addr, info.ai_addrlen) != 0 {
     code = errno
-    if code == EINPROGRESS { code = waitForConnection(descriptor) }
+    if code == EINPROGRESS { code = waitForConnection(descriptor, milliseconds) }
   }
   _ = fcntl(descriptor, F_SETFL, flags)
   guard code == 0 else {
@@ -207,10 +219,10 @@ private func connect(_ info: addrinfo) throws(TransportError) -> Int32 {
 }
 
 /// Waits for the connection attempt and returns its error number, 0 for success.
-private func waitForConnection(_ descriptor: Int32) -> Int32 {
+private func waitForConnection(_ descriptor: Int32, _ milliseconds: Int32) -> Int32 {
   var event = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
   while true {
-    let count = unsafe poll(&event, 1, connectMilliseconds)
+    let count = unsafe poll(&event, 1, milliseconds)
     if count == 0 { return ETIMEDOUT }
     if count > 0 { break }
     if errno != EINTR { return errno }

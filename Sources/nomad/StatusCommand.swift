@@ -50,13 +50,15 @@ enum StatusCommand {
 
   private static func show(_ id: String, _ command: [String], _ call: Invocation) -> Int32 {
     var words = command
-    for option in ["verbose", "json", "no-color"] where call.flags.bool(option) { words.append("-" + option) }
+    for option in ["verbose", "json", "no-color", "force-color"] where call.flags.bool(option) {
+      words.append("-" + option)
+    }
     for option in ["address", "region", "namespace", "token", "t"] where call.flags.isGiven(option) {
       words.append("-\(option)=\(call.flags.string(option))")
     }
     return Dispatcher(
       commands: Dispatcher.everything, console: call.console, environment: call.environment,
       transport: call.transport, system: call.system
-    ).run(words + ["--", id])
+    ).dispatch(words + ["--", id])
   }
 }

@@ -174,24 +174,28 @@ func currentDirectory() -> String {
   return unsafe String(cString: text)
 }
 
-/// Returns the paths of all files below a directory, relative to it.
-func listFiles(below directory: String, levels: Int = 32) -> [String] {
-  guard levels > 0, let stream = unsafe opendir(directory) else { return [] }
+/// Returns the names in a directory, those of directories with a slash at the end; none if it cannot be read.
+func listDirectory(_ directory: String) -> [String] {
+  guard let stream = unsafe opendir(directory) else { return [] }
   defer { unsafe closedir(stream) }
-  var files: [String] = []
+  var names: [String] = []
   while let entry = unsafe readdir(stream) {
     let isDirectory = unsafe entry.pointee.d_type == UInt8(DT_DIR)
     let name = unsafe withUnsafePointer(to: &entry.pointee.d_name) {
       unsafe $0.withMemoryRebound(to: CChar.self, capacity: 256) { unsafe String(cString: $0) }
     }
-    if name == "." || name == ".." { continue }
-    if isDirectory {
-      files += listFiles(below: directory + "/" + name, levels: levels - 1).map { name + "/" + $0 }
-    } else {
-      files.append(name)
-    }
+    if name != ".", name != ".." { names.append(isDirectory ? name + "/" : name) }
   }
-  return files
+  return names
+}
+
+/// Returns the paths of all files below a directory, relative to it.
+func listFiles(below directory: String, levels: Int = 32) -> [String] {
+  guard levels > 0 else { return [] }
+  return listDirectory(directory).flatMap { name in
+    name.utf8.last == UInt8(ascii: "/")
+      ? listFiles(below: directory + "/" + name.dropLast(), levels: levels - 1).map { name + $0 } : [name]
+  }
 }
 
 /// The process forked by `runConcurrently`, or 0.
@@ -227,22 +231,30 @@ func localTime(_ unixSeconds: Int) -> String {
   return text
 }
 
-/// Reads an RFC 3339 time in UTC, as the API writes it, as seconds since 1970; `nil` for anything else.
+/// Reads an RFC 3339 time as seconds since 1970; `nil` for anything else.
 func unixSeconds(_ text: String) -> Int? {
   let bytes = Array(text.utf8)
-  guard bytes.count >= 20, bytes.last == 0x5A else { return nil }
+  guard bytes.count >= 20 else { return nil }
   func number(_ range: Range<Int>) -> Int? { Int(String(decoding: bytes[range], as: UTF8.self)) }
+  var offset = 0
+  if bytes.last != UInt8(ascii: "Z") {
+    let sign = bytes.count - 6
+    guard sign >= 19, "+-".utf8.contains(bytes[sign]), let hours = number(sign + 1..<sign + 3),
+      let minutes = number(sign + 4..<sign + 6)
+    else { return nil }
+    offset = (hours * 3600 + minutes * 60) * (bytes[sign] == UInt8(ascii: "-") ? -1 : 1)
+  }
   guard let year = number(0..<4), let month = number(5..<7), let day = number(8..<10), let hour = number(11..<13),
     let minute = number(14..<16), let second = number(17..<19)
   else { return nil }
   let time = CalendarTime(year: year, month: month, day: day, hour: hour, minute: minute, second: second)
-  return time.isValid && year > 0 ? Int(time.seconds) : nil
+  return time.isValid && year > 0 ? Int(time.seconds) - offset : nil
 }
 
 /// Like `unixSeconds`, but in nanoseconds, including the fraction.
 func unixNanoseconds(_ text: String) -> Int64? {
   guard let seconds = unixSeconds(text) else { return nil }
-  let digits = text.utf8.dropFirst(19).dropFirst().dropLast().prefix(9)
+  let digits = text.utf8.dropFirst(19).drop { $0 == UInt8(ascii: ".") }.prefix { (0x30...0x39).contains($0) }.prefix(9)
   let fraction = Int64(String(decoding: digits, as: UTF8.self) + String(repeating: "0", count: 9 - digits.count)) ?? 0
   let (whole, overflow) = Int64(seconds).multipliedReportingOverflow(by: 1_000_000_000)
   return overflow ? nil : whole &+ fraction

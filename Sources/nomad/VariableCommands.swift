@@ -151,7 +151,7 @@ enum VariableCommands {
         modify_time  = \(variable.text("ModifyTime"))   # Set by server
 
         items = {
-        \(items.map { "  \($0.key) = \($0.value.goQuoted)" }.joined(separator: "\n"))
+        \(items.map { "  \(Self.hclKey($0.key)) = \(Self.hclString($0.value))" }.joined(separator: "\n"))
         }
 
         """)
@@ -163,6 +163,29 @@ enum VariableCommands {
         terminator: "")
     }
     return 0
+  }
+
+  /// Quoted so that `var put` reads the same text back, and evaluates nothing in it.
+  private static func hclString(_ text: String) -> String {
+    var quoted = "\""
+    var last: Unicode.Scalar = " "
+    for scalar in text.unicodeScalars {
+      switch scalar {
+      case "\"", "\\": quoted += "\\" + String(scalar)
+      case "\n": quoted += "\\n"
+      case "{" where last == "$" || last == "%": quoted += String(last) + "{"
+      case "\0"..<" ": quoted += "\\u00" + String(scalar.value + 0x100, radix: 16).dropFirst()
+      default: quoted.unicodeScalars.append(scalar)
+      }
+      last = scalar
+    }
+    return quoted + "\""
+  }
+
+  private static func hclKey(_ key: String) -> String {
+    let isName =
+      key.first?.isLetter == true && key.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "_") }
+    return isName && key != "for" ? key : hclString(key)
   }
 
   // MARK: Change
@@ -190,7 +213,8 @@ enum VariableCommands {
       guard let index = Int64(text), index >= 0 else { return invalidIndex(text, call) }
       variable.index = index
     }
-    guard let client = call.client() else { return 1 }
+    guard var client = call.client() else { return 1 }
+    if !variable.namespace.isEmpty, !call.flags.isGiven("namespace") { client.namespace = variable.namespace }
     do throws(ClientError) {
       let query = call.flags.bool("force") ? [] : [("cas", "\(variable.index)")]
       let body = Array(variable.json.text().utf8)
@@ -237,6 +261,7 @@ enum VariableCommands {
 /// A variable assembled from arguments and files.
 private struct VariableInput {
   var path = ""
+  var namespace = ""
   var index: Int64 = 0
   private var items = JSONObject()
 
@@ -259,21 +284,26 @@ private struct VariableInput {
       value = try SettingsFile.read(bytes, name: name)
     }
     if path.isEmpty { path = value["Path"]?.string ?? value.text("path") }
+    namespace = value["Namespace"]?.string ?? value.text("namespace")
     index = value["ModifyIndex"]?.integer ?? value.integer("modify_index")
     items = value.block("Items") ?? value.block("items") ?? JSONObject()
   }
 
-  /// Adds `key=value` or `key=@file`.
+  /// Adds `key=value`, `key=@file` or `key=-` for standard input. `key=` removes the item, and `\@` is a plain `@`.
   mutating func add(_ argument: String, _ system: LocalSystem) throws(SettingsFile.Failure) {
     let halves = argument.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
     guard halves.count == 2, !halves[0].isEmpty else {
       throw SettingsFile.Failure(
         text: "Failed to parse K=V data: invalid key/value pair \(argument.goQuoted): format must be key=value")
     }
-    let value =
-      halves[1].hasPrefix("@")
-      ? String(decoding: try Self.content(String(halves[1].dropFirst()), system), as: UTF8.self) : halves[1]
-    items[halves[0]] = .string(value)
+    let (key, value) = (halves[0], halves[1])
+    switch value {
+    case "": items.members.removeAll { $0.name == key }
+    case "-": items[key] = .string(String(decoding: system.standardInput(), as: UTF8.self))
+    case _ where value.hasPrefix("@"):
+      items[key] = .string(String(decoding: try Self.content(String(value.dropFirst()), system), as: UTF8.self))
+    default: items[key] = .string(value.hasPrefix("\\@") ? String(value.dropFirst()) : value)
+    }
   }
 
   private static func content(_ name: String, _ system: LocalSystem) throws(SettingsFile.Failure) -> [UInt8] {

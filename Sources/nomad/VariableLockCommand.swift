@@ -16,6 +16,9 @@ struct VariableLockCommand {
         .init("ttl", .duration, "<duration>", default: "15s", "How long the lock lasts unless it is renewed."),
         .init("delay", .duration, "<duration>", default: "15s", "How long an expired lock stays unavailable."),
         .init("early-return", help: "Exit instead of waiting if the lock is already held."),
+        .init("backoff", .duration, "<duration>", default: "1s", "Time between attempts to get the lock."),
+        .init(
+          "max-retry", .integer(), "<number>", "", use: .ignored("renewals are retried for as long as the TTL allows")),
         .init("shell", help: "Run the command with /bin/sh. On by default."), JobCommands.verbose,
       ], forwardsArguments: true
     ) { call in
@@ -56,7 +59,7 @@ struct VariableLockCommand {
       if response.status == 200 { return try client.json(response)["Lock"]?.text("ID") ?? "" }
       guard response.status == 409 else { throw ClientError(text: APIClient.errorMessage(response)) }
       if call.flags.bool("early-return") { return nil }
-      call.system.pause(1000)
+      call.system.pause(max(100, Int(call.flags.duration("backoff").nanoseconds / 1_000_000)))
     }
   }
 

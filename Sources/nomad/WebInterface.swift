@@ -5,7 +5,7 @@ import HTTP
 enum WebInterface {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["ui"], synopsis: "Open the Nomad Web UI", usage: "[options] [<identifier>]",
+      words: ["ui"], synopsis: "Open the web UI of a Nomad agent", usage: "[options] [<identifier>]",
       help: "Opens the web UI, optionally at a job, allocation or node.\n"
         + "nomadd agents only serve a page of API links.",
       options: [

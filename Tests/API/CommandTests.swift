@@ -1,20 +1,28 @@
+import Flags
 import HTTP
 import Testing
 
 @testable import nomad
 
-/// Runs one command against canned responses: `GET /v1/nodes` -> status and body. Other requests are refused.
+/// Runs one command against canned responses: `GET /v1/nodes` -> status and body. A key may begin with
+/// the address of one agent. Other requests are refused.
 struct CommandBench {
   var answers: [String: (status: Int, body: String)] = [:]
   var variables: [String: String] = [:]
   var input: [String] = []
+  /// Standard input, such as a job file named `-`.
+  var jobFile = ""
   private(set) var output = ""
   private(set) var errors = ""
   private(set) var sent: [String] = []
 
   init(_ answers: [String: String] = [:]) { self.answers = answers.mapValues { (200, $0) } }
 
-  mutating func run(_ line: String) -> Int32 {
+  mutating func run(_ line: String) -> Int32 { run(words: line.split(separator: " ").map(String.init)) }
+
+  mutating func run(words: [String]) -> Int32 {
+    var system = LocalSystem.real
+    system.standardInput = { [jobFile] in Array(jobFile.utf8) }
     let answers = answers
     let variables = variables.merging(["NOMAD_CLI_SHOW_HINTS": "0"]) { own, _ in own }
     var input = input
@@ -22,15 +30,17 @@ struct CommandBench {
     let console = Console(isLive: false, input: { input.isEmpty ? nil : input.removeFirst() })
     let transport: Transport = { request, _ throws(TransportError) in
       requests.append(request)
-      guard let answer = answers[request.method + " " + request.target] else {
+      let key = request.method + " " + request.target
+      guard let answer = answers[request.address.authority + " " + key] ?? answers[key] else {
         throw TransportError(text: "dial tcp 127.0.0.1:4646: connect: connection refused")
       }
       return HTTPResponse(
         status: answer.status, headers: [HTTPHeader("X-Nomad-Index", "9")], body: Array(answer.body.utf8))
     }
     let code = Dispatcher(
-      commands: Dispatcher.everything, console: console, environment: { variables[$0] }, transport: transport
-    ).run(line.split(separator: " ").map(String.init))
+      commands: Dispatcher.everything, console: console, environment: { variables[$0] }, transport: transport,
+      system: system
+    ).run(words)
     output = console.output
     errors = console.errors
     sent = requests.map { request in
@@ -77,13 +87,7 @@ struct CommandBench {
     #expect(bench.run("server-members") == 0)
     #expect(bench.output == Self.memberTable)
     #expect(
-      bench.errors == """
-        WARNING! The "nomad server-members" command is deprecated. Please use "nomad
-        server members" instead. This command will be removed in Nomad 0.10 (or
-        later).
-
-
-        """)
+      bench.errors == "\"nomad server-members\" is an old name of \"nomad server members\".\n")
   }
 
   @Test func `a region that does not answer fails the command after the table`() {
@@ -110,11 +114,6 @@ struct CommandBench {
     (
       "node status a b", 1,
       "This command takes either one or no arguments\nFor additional help try 'nomad node status -help'\n"
-    ),
-    (
-      "server members -address 127.0.0.1:4646", 1,
-      "Error initializing client: invalid address '127.0.0.1:4646': parse \"127.0.0.1:4646\": first "
-        + "path segment in URL cannot contain colon\n"
     ),
     (
       "server force-leave nope", 1,
@@ -145,7 +144,7 @@ struct CommandBench {
   func `error messages match Nomad's`(line: String, code: Int32, errors: String) {
     var bench = CommandBench()
     #expect(bench.run(line) == code)
-    #expect(bench.errors == errors)
+    #expect(bench.errors.replacing(/(?m)^Hint: .*\n/, with: "") == errors)
     #expect(bench.output == "")
   }
 
@@ -155,7 +154,7 @@ struct CommandBench {
     #expect(
       bench.output.hasPrefix(
         "Usage: nomad [-version] [-help] <command> [args]\n\nCommon commands:\n    run "))
-    #expect(bench.run("help") == 127)
+    #expect(bench.run("help") == 0)
     #expect(bench.run("-h") == 0)
     #expect(bench.run("server") == 1)
     #expect(
@@ -177,7 +176,7 @@ struct CommandBench {
     #expect(bench.errors == "unknown option --bogus; 'nomad operator raft list-peers -help' lists the options\n")
     for line in ["version", "-v", "--version"] {
       #expect(bench.run(line) == 0)
-      #expect(bench.output.split(separator: " ")[1] == "v1.1.2")
+      #expect(bench.output.hasPrefix("nomadd \(ProgramVersion.own) "))
     }
   }
 
@@ -206,11 +205,11 @@ struct CommandBench {
     "GET /v1/client/stats?node_id=f717f0f9-db57-a4ed-2588-74b061d1a2c5": stats,
   ]
 
-  @Test func `prints nothing without nodes`() {
+  @Test func `says so when there are no nodes`() {
     var bench = CommandBench(Self.nodes)
     bench.answers["GET /v1/nodes"] = (200, "[]")
     #expect(bench.run("node-status") == 0)
-    #expect(bench.output == "" && bench.errors == "")
+    #expect(bench.output == "No nodes registered\n" && bench.errors == "")
   }
 
   @Test func `shows one node`() {

@@ -24,7 +24,9 @@ import Testing
     #expect(bench.output == "forgotten: d1.dev\nforgotten: d2.dev\n")
     #expect(
       bench.errors
-        == "s2.global does not run nomadd and stays in both pools; stop it, or the regions will merge again\n")
+        == "s2.global does not run nomadd and stays in both pools, so the regions "
+        + "will merge again until nomadd replaces it\n"
+    )
     #expect(bench.sent.last == "PUT /v1/agent/detach?from=dev")
   }
 

@@ -59,7 +59,8 @@ import Testing
     let (code, text) = check(Self.health([Self.server("s1")]), Self.members([("s1", "alive")]))
     #expect(code == 1)
     #expect(text == "No: there is only one voter, so the cluster is down while it restarts\n")
-    #expect(check("No cluster leader", status: 500) == (1, "No: No cluster leader\n"))
+    let leaderless = check("No cluster leader", status: 500)
+    #expect(leaderless.0 == 1 && leaderless.1.hasPrefix("No: No cluster leader\nHint: "))
   }
 
   @Test func `reports unknown without an agent`() {
@@ -114,7 +115,7 @@ import Testing
   @Test func `does not remove a server that is alive, unknown or needed`() {
     var bench = bench(Self.alive)
     #expect(bench.run("server remove s3") == 1)
-    #expect(bench.errors.hasPrefix("s3.global is alive; make it leave with nomad server leave"))
+    #expect(bench.errors.hasPrefix("s3.global is alive and was not removed"))
     #expect(bench.run("server remove s9") == 1)
     #expect(bench.errors == "No server has the name, ID or address \"s9\"\n")
     bench = self.bench(Self.members([("s1", "alive"), ("s2", "failed"), ("s3", "failed")]))

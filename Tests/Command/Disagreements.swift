@@ -5,6 +5,8 @@ enum Disagreements {
     ("a job that is started again keeps its source", [603, 604, 607]),
     ("it polls for a replacement, where Nomad keeps two queries waiting at once", [582, 716, 726, 727]),
     ("it follows a drain with one query at a time, where Nomad keeps two waiting", [712, 719]),
+    ("an unknown command is named", [655]), ("an address needs no scheme", [684, 685]),
+    ("the command that it prints works in a shell", [202]),
     ("templates may have brackets after a function", [194]),
     ("there is no `volume init`: nomadd's servers could not use the example", [520, 521, 522, 523]),
   ]

@@ -16,19 +16,22 @@ import Testing
       ])
   }
 
-  @Test func `only non-terminal allocations count against a node's resources`() throws {
+  @Test func `only running allocations count against a node's resources`() throws {
     func allocation(_ status: String) -> JSONValue {
       let task: JSONValue = ["Cpu": ["CpuShares": 50], "Memory": ["MemoryMB": 16]]
       return [
         "ID": "a", "ClientStatus": .string(status),
-        "AllocatedResources": ["Shared": ["DiskMB": 300], "Tasks": ["x": task, "y": task]],
+        "AllocatedResources": [
+          "Shared": ["DiskMB": 300], "Tasks": ["x": task, "y": task, "before": task],
+          "TaskLifecycles": ["before": ["Hook": "prestart"]],
+        ],
       ]
     }
     let usage = #"{"ResourceUsage":{"CpuStats":{"TotalTicks":7.5},"MemoryStats":{"RSS":1024}}}"#
     let client = APIClient(
       address: try Address(Address.default),
       transport: { _, _ in HTTPResponse(status: 200, headers: [], body: Array(usage.utf8)) })
-    let use = NodeUsage(of: ["running", "failed", "pending"].map(allocation), client)
+    let use = NodeUsage(of: ["running", "failed", "pending", "unknown", "running"].map(allocation), client)
     #expect(use.allocated == NodeUsage.Amount(cpu: 200, memory: 64 << 20, disk: 600 << 20))
     #expect(use.used == NodeUsage.Amount(cpu: 14, memory: 2048))
   }

@@ -49,8 +49,10 @@ import Testing
       if real.styled != ours.styled { differences.append("styles \(ours.styled) instead of \(real.styled)") }
       output = (real.text, ours.text)
     }
+    // Advice that Nomad does not give has lines of its own.
+    let errors = player.errors.replacing(/(?m)^Hint: .*\n/, with: "")
     for (name, real, ours) in [
-      ("output", output.real, output.ours), ("errors", recording.errors, player.errors),
+      ("output", output.real, output.ours), ("errors", recording.errors, errors),
     ] where !Self.agree(real, ours, isOrdered: isOrdered) {
       differences.append("--- \(name), real\n\(real)\n--- ours\n\(ours)\n---")
     }

@@ -31,14 +31,14 @@ extension EndToEnd {
       }
     }
 
-    @Test func `the version output is one line whose second word is the version`() async throws {
+    @Test func `the version output is one line that begins with nomadd's own`() async throws {
       try await withCluster { cluster in
         // Nothing listens there: the version needs no agent.
         let nobody = try cluster.server("nobody")
         for word in ["version", "-v", "-version", "--version"] {
           let result = try await cluster.nomad(word, at: nobody)
           #expect(result.status == 0 && result.error == "")
-          let version = /Nomad v[0-9]+\.[0-9]+\.[0-9]+\S*( \(\S+\))?\n/
+          let version = /nomadd [0-9.]+ \(compatible with Nomad v[0-9.]+\)\n/
           #expect(result.output.wholeMatch(of: version) != nil, "\(result.output)")
         }
       }
@@ -52,7 +52,7 @@ extension EndToEnd {
         let result = try await cluster.nomad("server", "members", at: nobody)
         #expect(result.status == 1)
         #expect(result.output == "")
-        #expect(result.error == "Error querying servers: Get \"\(url)/v1/agent/members\": \(reason)\n")
+        #expect(result.error.hasPrefix("Error querying servers: Get \"\(url)/v1/agent/members\": \(reason)\nHint: "))
         #expect(try await cluster.nomad("node", "status", at: nobody).status == 1)
         #expect(try await cluster.nomad("operator", "raft", "list-peers", at: nobody).status == 1)
         #expect(try await cluster.nomad("agent-info", at: nobody).status == 1)

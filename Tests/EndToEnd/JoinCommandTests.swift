@@ -21,7 +21,7 @@ extension EndToEnd {
             : try await cluster.nomad("server", "join", known, at: server)
           #expect(result.output == "Joined 1 servers successfully\n")
           #expect(result.status == 0)
-          #expect(result.error.isEmpty != oldSpelling, "the old name warns, the new one does not")
+          #expect(result.error == "")
         }
         let joined = MonotonicClock.now()
         try await cluster.leader(of: servers)

@@ -1,2 +1,2 @@
 # Bash completion for nomad. The program completes its own command line.
-complete -C nomad nomad
+complete -o default -C nomad nomad

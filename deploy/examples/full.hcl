@@ -7,7 +7,7 @@ region     = "global"
 datacenter = "dc1"
 
 # Absolute path. Contains the Raft log, the identity of this agent and the gossip keyring.
-data_dir = "/var/lib/nomad"
+data_dir = "/var/lib/nomadd"
 
 # Address to listen on, or a template such as {{ GetInterfaceIP "eth0" }}.
 bind_addr = "10.0.0.1"

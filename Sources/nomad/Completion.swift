@@ -1,0 +1,122 @@
+import Flags
+import HTTP
+
+/// Tab completion. The shell runs the program with the line typed so far in `COMP_LINE`.
+struct Completion {
+  let dispatcher: Dispatcher
+
+  /// The words that could replace the last one of `line`, sorted.
+  func candidates(for line: Substring) -> [String] {
+    var words = line.split(separator: " ", omittingEmptySubsequences: false).dropFirst().map(String.init)
+    let last = words.popLast() ?? ""
+    words.removeAll(where: \.isEmpty)
+    let path = Array(words.prefix { !$0.hasPrefix("-") })
+    guard let command = dispatcher.command(for: path) else {
+      return dispatcher.names(after: path).filter { $0.hasPrefix(last) }
+    }
+    let rest = Array(words.dropFirst(command.words.count))
+    return Set(candidates(of: command, after: rest, last)).sorted()
+  }
+
+  private func candidates(of command: Subcommand, after words: [String], _ last: String) -> [String] {
+    let options = command.commandLine.options
+    func option(_ word: some StringProtocol) -> Option? {
+      word.hasPrefix("-") ? options.first { $0.name == word.drop { $0 == "-" } } : nil
+    }
+    if last.hasPrefix("-") {
+      guard let equals = last.firstIndex(of: "=") else {
+        let dashes = String(last.prefix { $0 == "-" })
+        return options.map { dashes + $0.name }.filter { $0.hasPrefix(last) }
+      }
+      // For the shell, the value is a word of its own.
+      let value = String(last[equals...].dropFirst())
+      return option(last[..<equals]).map { values(of: $0, value, command, words) } ?? []
+    }
+    if let pending = words.last.flatMap({ option($0) }), !pending.isSwitch {
+      return values(of: pending, last, command, Array(words.dropLast()))
+    }
+    guard let flags = try? command.flags(words) else { return [] }
+    let usage = command.commandLine.usage
+    guard flags.arguments.isEmpty || usage.hasSuffix("<job>...") || usage.contains("<path>...") else { return [] }
+    if flags.bool("job") { return search("jobs", last, command, words) }
+    let first = usage.replacing("-name <name>", with: "").drop { $0 != "<" }.dropFirst().prefix { $0 != ">" }
+    if command.words[0] == "var", first != "file" { return search("vars", last, command, words) }
+    if ["path", "file", "input"].contains(first) { return command.name == "operator api" ? [] : files(last) }
+    return Self.contexts[String(first), default: []].flatMap { search($0, last, command, words) }
+  }
+
+  /// What `/v1/search` calls the things that usage lines name.
+  private static let contexts: [String: [String]] = [
+    "job": ["jobs"], "job id": ["jobs"], "job_id": ["jobs"], "parameterized job": ["jobs"], "allocation": ["allocs"],
+    "alloc-id": ["allocs"], "node": ["nodes"], "evaluation": ["evals"], "deployment id": ["deployment"],
+    "namespace": ["namespaces"], "node-pool": ["node_pools"], "identifier": ["jobs", "allocs", "nodes"],
+  ]
+
+  private func values(of option: Option, _ prefix: String, _ command: Subcommand, _ words: [String]) -> [String] {
+    if case .choice(let choices) = option.kind { return choices.filter { $0.hasPrefix(prefix) } }
+    let name = String(option.value.dropFirst().dropLast())
+    if name == "path" { return files(prefix) }
+    return Self.contexts[name, default: []].flatMap { search($0, prefix, command, words) }
+  }
+
+  /// Errors only mean that there is nothing to offer: they would land in the middle of the user's line.
+  private func search(_ context: String, _ prefix: String, _ command: Subcommand, _ words: [String]) -> [String] {
+    guard command.name != "server force-leave", let flags = try? command.flags(words) else { return [] }
+    let call = Invocation(
+      command: command, console: Console(isLive: false), environment: dispatcher.environment,
+      transport: dispatcher.transport, flags: flags, system: dispatcher.system, typed: "")
+    guard let client = call.client()?.impatient,
+      let answer = try? client.json(
+        client.put("/v1/search", [], ["Context": .string(context), "Prefix": .string(prefix)]))
+    else { return [] }
+    // Others choose these names, and the shell puts them on the line as they are.
+    return (answer["Matches"]?.texts(context) ?? []).filter { $0.hasPrefix(prefix) }.map(\.shellQuoted)
+  }
+
+  private func files(_ prefix: String) -> [String] {
+    let folder = prefix.lastIndex(of: "/").map { String(prefix[...$0]) } ?? ""
+    let start = prefix.dropFirst(folder.count)
+    let names = listDirectory(dispatcher.system.absolute(folder)).filter {
+      $0.hasPrefix(start) && (!$0.hasPrefix(".") || !start.isEmpty)
+    }
+    // With a second candidate the shell stops at the slash, and does not end the word.
+    guard names.count == 1, names[0].hasSuffix("/") else { return names.map { (folder + $0).shellQuoted } }
+    let inner = folder + names[0]
+    return ([inner] + listDirectory(dispatcher.system.absolute(inner)).map { inner + $0 }).map(\.shellQuoted)
+  }
+
+  // MARK: Installing
+
+  /// The options that add completion to the user's shell, or remove it.
+  static let installs = ["autocomplete-install": true, "autocomplete-uninstall": false]
+
+  private static let startupLines: KeyValuePairs<String, String> = [
+    ".bashrc": "complete -o default -C nomad nomad",
+    ".zshrc": "autoload -U +X bashcompinit && bashcompinit && complete -o default -C nomad nomad",
+  ]
+
+  /// Edits the startup files that exist, and returns the exit code.
+  func setInstalled(_ isWanted: Bool) -> Int32 {
+    let (console, home) = (dispatcher.console, dispatcher.environment("HOME") ?? "")
+    let found = Self.startupLines.filter { fileExists(home + "/" + $0.key) }
+    guard !found.isEmpty else {
+      console.error("There is no ~/.bashrc or ~/.zshrc. This line turns completion on: \(Self.startupLines[0].value)")
+      return 1
+    }
+    for (name, line) in found {
+      let path = home + "/" + name
+      do throws(SystemError) {
+        let (old, own) = (try readFile(path), Array((line + "\n").utf8))
+        let newline: [UInt8] = old.isEmpty || old.last == 10 ? [] : [10]
+        var new = old.replacing(own, with: [UInt8]())
+        if isWanted { new = new.count < old.count ? old : old + newline + own }
+        if new != old { try overwriteFile(path, new) }
+      } catch {
+        console.error("Error changing \(path): \(error.text)")
+        return 1
+      }
+      console.print("Completion is \(isWanted ? "on" : "off") in \(path), for new shells")
+    }
+    return 0
+  }
+}

@@ -1,0 +1,105 @@
+import Base
+import HTTP
+import JobFile
+
+/// Mistakes that servers accept, because only a client that starts the task would notice them. They are warnings,
+/// since Nomad's clients may have more drivers and keys.
+enum JobWarnings {
+  /// One sentence each.
+  static func all(in job: JSONValue) -> [String] {
+    job.rows("TaskGroups").flatMap { group in
+      let place = "group \(group.text("Name").quoted)"
+      let ports = labels(of: group.rows("Networks"))
+      return services(of: group, ports, place)
+        + group.rows("Tasks").flatMap { task in
+          warnings(about: task, ports, "task \(task.text("Name").quoted) in \(place)")
+        }
+    }
+  }
+
+  /// Adds sentences to the `Warnings` of a server, which are a count, an empty line and a list.
+  static func merging(_ own: [String], into text: String) -> String {
+    guard !own.isEmpty else { return text }
+    let theirs = text.firstRange(of: "\n\n").map { String(text[$0.upperBound...]) } ?? text
+    let count = own.count + (Int(text.prefix(while: \.isNumber)) ?? (text.isEmpty ? 0 : 1))
+    let lines = own.map { "* " + $0 } + (theirs.isEmpty ? [] : [theirs])
+    return "\(count) warning\(count == 1 ? "" : "s"):\n\n" + lines.joined(separator: "\n")
+  }
+
+  private static func warnings(about task: JSONValue, _ groupPorts: [String], _ place: String) -> [String] {
+    let ports = groupPorts + labels(of: task["Resources"]?.rows("Networks") ?? [])
+    let (driver, config) = (task.text("Driver"), task["Config"] ?? .null)
+    var found = services(of: task, ports, place) + portVariables(in: [config, task["Env"] ?? .null], ports, place)
+    guard let keys = DriverKeys.all[driver] else {
+      if driver.isEmpty { return found }
+      let known = DriverKeys.all.keys.sorted()
+      return found + [
+        "\(place) uses the driver \(driver.quoted), which nomadd does not have"
+          + (suggestion(for: driver, known) ?? "; it has " + known.joined(separator: ", "))
+      ]
+    }
+    found += unknownKeys(in: config, keys, path: "config").map { "\(place): the driver \(driver.quoted) has no \($0)" }
+    if let required = keys.required, config[required] == nil, !found.contains(where: { $0.contains("\(required)\"?") })
+    {
+      found.append("\(place): the driver \(driver.quoted) needs \(required.quoted) in config")
+    }
+    if keys.arguments.contains("ports") {
+      found += config.texts("ports").compactMap { unknownPort($0, ports, "\(place): config.ports") }
+    }
+    return found
+  }
+
+  /// A block arrives as an object, or as a list of objects.
+  private static func unknownKeys(in block: JSONValue, _ keys: DriverKeys, path: String) -> [String] {
+    if let list = block.array { return list.flatMap { unknownKeys(in: $0, keys, path: path) } }
+    return (block.object?.sorted.members ?? []).flatMap { member -> [String] in
+      if let inner = keys.blocks[member.name] {
+        return unknownKeys(in: member.value, inner, path: path + "." + member.name)
+      }
+      if keys.arguments.contains(member.name) { return [] }
+      return ["key \(member.name.quoted) in \(path)" + (suggestion(for: member.name, keys.names) ?? "")]
+    }
+  }
+
+  // MARK: Ports
+
+  private static func labels(of networks: [JSONValue]) -> [String] {
+    networks.flatMap { $0.rows("ReservedPorts") + $0.rows("DynamicPorts") }.map { $0.text("Label") }
+  }
+
+  private static func services(of owner: JSONValue, _ ports: [String], _ place: String) -> [String] {
+    // Servers add the ports of sidecars and gateways themselves, and a driver may have ports of its own.
+    owner.rows("Services").filter { ($0["Connect"]?.isNull ?? true) && $0.text("AddressMode") != "driver" }
+      .flatMap { service -> [String] in
+        let subject = "\(place): service \(service.text("Name").quoted)"
+        let used = Set(([service] + service.rows("Checks")).map { $0.text("PortLabel") })
+        return used.sorted().filter { Int($0) == nil && !$0.hasPrefix("connect-") }
+          .compactMap { unknownPort($0, ports, subject) }
+      }
+  }
+
+  /// `${NOMAD_PORT_label}` and its relatives.
+  private static func portVariables(in values: JSONValue, _ ports: [String], _ place: String) -> [String] {
+    let text = values.text()
+    let known = ports + ports.map { $0.replacing("-", with: "_") }
+    return ["PORT", "HOST_PORT", "HOST_ADDR", "HOST_IP"].flatMap { kind -> [String] in
+      let uses = text.split(separator: "${NOMAD_\(kind)_").dropFirst()
+      let used = Set(uses.filter { $0.contains("}") }.map { String($0.prefix { $0 != "}" }) })
+      // Other tasks' ports are `task_label`, and a shell may have more to say between the braces.
+      return used.sorted().filter { label in
+        label.allSatisfy { $0.isLetter || $0.isNumber } && !known.contains(label)
+      }.compactMap { unknownPort($0, ports, "\(place): ${NOMAD_\(kind)_\($0)}") }
+    }
+  }
+
+  private static func unknownPort(_ label: String, _ ports: [String], _ subject: String) -> String? {
+    guard !label.isEmpty, !label.contains("${"), !ports.contains(label) else { return nil }
+    let others = ports.isEmpty ? "" : "; there " + (ports.count == 1 ? "is " : "are ")
+    return "\(subject) names the port \(label.quoted), which no network block defines"
+      + (suggestion(for: label, ports) ?? others + ports.map(\.quoted).joined(separator: ", "))
+  }
+
+  private static func suggestion(for word: String, _ words: [String]) -> String? {
+    Spelling.nearest(to: word, among: words).map { "; did you mean \($0.quoted)?" }
+  }
+}
