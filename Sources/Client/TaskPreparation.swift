@@ -35,8 +35,13 @@ struct TaskPreparation {
     optionalMeta = NameMap(keys.map { (name: $0.string, value: "") })
   }
 
-  /// Files in the secrets directory count as memory.
-  private var memoryMB: Int64 { given.memoryMB + Int64(clamping: max(0, task.resources.secretsMB)) }
+  /// Includes the secrets directory, which the scheduler adds. Earlier servers of nomadd did not; their allocations keep
+  /// it, up to the size that a job may ask for.
+  private var memoryMB: Int64 {
+    let wanted = task.resources
+    guard given.memoryMB == Int64(wanted.memoryMB) else { return given.memoryMB }
+    return given.memoryMB &+ Int64(max(0, min(wanted.secretsMB, wanted.memoryMB)))
+  }
   private var given: AllocatedResources.Task { resources.tasks[task.name] ?? AllocatedResources.Task() }
 
   var ports: [AllocatedPort] { resources.ports + mapping(Self.ports(of: given.networks)) }

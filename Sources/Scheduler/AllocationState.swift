@@ -13,6 +13,8 @@ enum AllocationState {
   case migrating
   /// Marked to stop without a replacement; its name stays taken.
   case stopping
+  /// A batch allocation that is marked to stop, and to be rescheduled at that time.
+  case stoppingUntil(WallTime)
   /// Lost along with its node.
   case lost
   /// Lost after it was told to stop.
@@ -41,7 +43,8 @@ struct AllocationClassifier {
   /// The job's deployment, if it is for this version.
   let deployment: Deployment?
   let status: (Allocation) -> NodeProfile.Status?
-  let isPending: (EvaluationID) -> Bool
+  /// Whether a follow-up evaluation is still to come. One that is due is covered by this pass, and may be canceled.
+  let isAhead: (EvaluationID) -> Bool
   /// Allocations that have a live replacement.
   let replacedIDs: Set<AllocationID>
   let changes: VersionChanges
@@ -61,7 +64,7 @@ struct AllocationClassifier {
     let snapshot = draft.snapshot
     let fleet = draft.fleet.fleet
     status = { allocation in allocation.nodeID.flatMap(fleet.slot(of:)).map { fleet.statuses[$0] } }
-    isPending = { id in snapshot.evaluation(id)?.status == .pending }
+    isAhead = { [now] id in snapshot.evaluation(id).map { $0.status == .pending && $0.waitUntil.wall > now } ?? false }
     replacedIDs = Set(allocations.filter { !$0.isTerminal }.compactMap(\.previousAllocation))
     changes = VersionChanges(to: job, from: allocations)
   }
@@ -72,39 +75,59 @@ struct AllocationClassifier {
     let status = status(allocation)
     let isUnreachable = status == nil || status == .down || status == .disconnected
     if allocation.desiredStatus != .run {
-      return state(ofStopped: allocation, isLost: status == nil || status == .down)
+      let isLost = (status == nil || status == .down) && !allocation.clientStatus.hasEnded
+      return isLost ? .lostWhileStopping : state(ofStopped: allocation)
     }
     switch allocation.clientStatus {
-    case .unknown: return state(ofUnknown: allocation)
+    // Stopping it is how an operator gives up on an allocation that is not replaced by itself.
+    case .unknown: return state(ofMarked: allocation) ?? state(ofUnknown: allocation)
     case .complete: return job.type.ends ? (runsCurrentVersion(allocation) ? .done : .gone) : .gone
     case .failed: return state(ofFailed: allocation)
     case .lost: return .gone
     case .pending, .running: break
     }
-    if isUnreachable { return state(ofUnreachable: allocation, isDown: status != .disconnected) }
-    if allocation.wasUnknown { return .reconnected }
-    guard allocation.transition.migrates == true else { return .live }
-    return allocation.transition.isNotReplaced == true ? .stopping : .migrating
+    if isUnreachable {
+      let state = state(ofUnreachable: allocation, isDown: status != .disconnected)
+      if case .disconnecting = state { return self.state(ofMarked: allocation) ?? state }
+      return state
+    }
+    return state(ofMarked: allocation) ?? (allocation.wasUnknown ? .reconnected : .live)
   }
 
   func runsCurrentVersion(_ allocation: Allocation) -> Bool {
     allocation.job?.version == job.version && allocation.job?.createIndex == job.createIndex
   }
 
-  private func state(ofStopped allocation: Allocation, isLost: Bool) -> AllocationState {
-    if isLost, !allocation.clientStatus.hasEnded { return .lostWhileStopping }
-    if allocation.clientStatus == .lost, let followUp = allocation.followUpEvaluation,
-      !replacedIDs.contains(allocation.id)
-    {
-      // Its follow-up evaluation places the replacement.
-      return followUp == evaluation.id ? .rescheduleNow(delay: .zero) : isPending(followUp) ? .failed : .gone
-    }
-    return isDone(allocation) ? .done : .gone
+  /// Nil unless a drain or an operator has asked for it to stop.
+  private func state(ofMarked allocation: Allocation) -> AllocationState? {
+    guard allocation.transition.migrates == true else { return nil }
+    if allocation.transition.isNotReplaced == true { return .stopping }
+    guard followsReschedulePolicy(allocation) else { return .migrating }
+    return allocation.nextAttempt(at: now).map { .stoppingUntil($0.due) } ?? .stopping
   }
 
-  /// Whether it was stopped permanently at a drain deadline.
-  func isDone(_ allocation: Allocation) -> Bool {
-    allocation.transition.isNotReplaced == true && runsCurrentVersion(allocation)
+  /// Whether it is stopped with `reschedule=true`, which for a batch job counts as a failure.
+  private func followsReschedulePolicy(_ allocation: Allocation) -> Bool {
+    job.type == .batch && allocation.transition.reschedules == true && runsCurrentVersion(allocation)
+  }
+
+  /// Whether an allocation that was told to stop still holds its name.
+  func state(ofStopped allocation: Allocation) -> AllocationState {
+    guard allocation.nextAllocation == nil else { return .gone }
+    if followsReschedulePolicy(allocation) {
+      guard let followUp = allocation.followUpEvaluation, let attempt = allocation.nextAttempt(at: now) else {
+        return .done
+      }
+      return isAhead(followUp) ? .failed : .rescheduleNow(delay: attempt.delay)
+    }
+    if allocation.clientStatus == .lost, allocation.group?.disconnect?.stopOnClientAfter != nil,
+      let followUp = allocation.followUpEvaluation
+    {
+      // Its follow-up evaluation places the replacement.
+      return followUp == evaluation.id ? .rescheduleNow(delay: .zero) : isAhead(followUp) ? .failed : .gone
+    }
+    // It was stopped for good at a drain deadline.
+    return allocation.transition.isNotReplaced == true && runsCurrentVersion(allocation) ? .done : .gone
   }
 
   private func state(ofUnreachable allocation: Allocation, isDown: Bool) -> AllocationState {
@@ -125,7 +148,7 @@ struct AllocationClassifier {
   }
 
   private func state(ofFailed allocation: Allocation) -> AllocationState {
-    if replacedIDs.contains(allocation.id) { return .gone }
+    if allocation.nextAllocation != nil || replacedIDs.contains(allocation.id) { return .gone }
     if !runsCurrentVersion(allocation), job.type.ends { return .gone }
     guard let policy = allocation.group?.reschedulePolicy else { return .failed }
     if allocation.transition.forcesReschedule == true { return .rescheduleNow(delay: .zero) }
@@ -162,6 +185,11 @@ extension AllocationClassifier {
 }
 
 extension Allocation {
+  /// The attempt that its group's `reschedule` block allows if it ends at `time`.
+  func nextAttempt(at time: WallTime) -> RescheduleRules.Attempt? {
+    group?.reschedulePolicy.flatMap { RescheduleRules(policy: $0).next(after: self, at: time) }
+  }
+
   /// The servers marked it `unknown`, and the client has reported since.
   var wasUnknown: Bool { clientStatus != .unknown && statusChanges.last?.value == ClientStatus.unknown.rawValue }
 }

@@ -22,26 +22,35 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
     let classifier = AllocationClassifier(job, allocations, deployments.current, draft)
     let groups = isStopped ? [] : job.groups
     for allocation in allocations { draft.recordExisting(allocation) }
+    let byGroup = Dictionary(grouping: allocations, by: \.groupName)
+    var budget = PlacementBudget()
     let reconcilers = allGroups(groups).map { group in
       let requirements = Requirements(group, of: job)
-      return GroupReconciler(group, allocations.filter { $0.groupName == group.name }, classifier) { allocation in
+      let reconciler = GroupReconciler(group, byGroup[group.name] ?? [], classifier, budget: budget) { allocation in
         draft.slot(of: allocation).map {
           requirements.fits($0, in: draft.fleet.fleet, allocation: allocation.index ?? 0)
         } ?? false
       }
+      budget = reconciler.budget
+      return reconciler
     }
     draft.deploymentID = deployments.start(
       reconcilers.map {
-        DeploymentPlan.GroupTarget(group: $0.group, total: $0.wantedTotal, canaries: $0.wantedCanaries)
+        DeploymentPlan.GroupTarget(
+          group: $0.group, total: $0.wantedTotal, canaries: $0.wantedCanaries,
+          isUpdating: $0.wantedCanaries > 0 || $0.updates.destructiveUpdate > 0)
       },
       priority: evaluation.priority, at: draft.now, using: &draft.random,
       isFirst: !allocations.contains(where: classifier.runsCurrentVersion))
     // Stops come first, so that all groups can use the freed capacity.
     for reconciler in reconcilers {
-      for (allocation, action) in reconciler.actions { apply(action, allocation) }
+      for (allocation, action) in reconciler.actions { apply(action, allocation, classifier) }
       updates[reconciler.group.name] = reconciler.updates
     }
     for reconciler in reconcilers { place(reconciler) }
+    for reconciler in reconcilers where reconciler.isDeferring && reconciler.updates.destructiveUpdate > 0 {
+      draft.continueUpdate(of: reconciler.group, after: deployments.current)
+    }
     deployments.finish(isIdle: draft.plan.placed.isEmpty && !reconcilers.contains(where: \.isDeferring))
     draft.plan.deployment = deployments.created
     draft.plan.deploymentUpdates = deployments.updates
@@ -54,21 +63,26 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
     return groups + names.sorted().map { JobGroup(name: $0, count: 0) }
   }
 
-  private mutating func apply(_ action: GroupReconciler.Action, _ allocation: Allocation) {
+  private mutating func apply(
+    _ action: GroupReconciler.Action, _ allocation: Allocation, _ classifier: AllocationClassifier
+  ) {
     switch action {
-    case .stop(let reason): draft.stop(allocation, reason)
+    case .stop(let reason, let time):
+      let followUp = time.map { draft.followUp(Trigger.allocationReschedule, Reason.rescheduling, at: $0) }
+      draft.stop(allocation, reason, followUp: followUp)
     case .lose(let time):
       let followUp = time.map { draft.followUp(Trigger.allocationFailure, Reason.rescheduling, at: $0) }
       draft.stop(allocation, Reason.lost, clientStatus: .lost, followUp: followUp)
     case .update: draft.update(allocation)
     case .retry(let time):
       // An earlier pass already created a follow-up.
-      if let id = allocation.followUpEvaluation, id != evaluation.id,
-        draft.snapshot.evaluation(id)?.status == .pending
+      if let id = allocation.followUpEvaluation, classifier.isAhead(id),
+        draft.snapshot.evaluation(id)?.triggeredBy != Trigger.disconnectTimeout
       {
         return
       }
-      let followUp = draft.followUp(Trigger.allocationReschedule, Reason.rescheduling, at: time)
+      // One that comes too early for this allocation is followed by another.
+      let followUp = draft.followUp(Trigger.allocationReschedule, Reason.rescheduling, at: time, early: .seconds(5))
       draft.revise(allocation) { $0.followUpEvaluation = followUp }
     case .disconnect(let end, let replacement): draft.disconnect(allocation, until: end, replacement: replacement)
     case .reconnect: draft.reconnect(allocation)
@@ -76,7 +90,8 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
   }
 
   private mutating func place(_ reconciler: GroupReconciler) {
-    var missing = 0
+    var missing = reconciler.refused
+    draft.beginGroup(placing: reconciler.requests.count)
     let evicted = draft.plan.evicted.count
     if draft.plan.placed.isEmpty { draft.plan.placed.reserveCapacity(reconciler.requests.count) }
     for request in reconciler.requests {
@@ -84,7 +99,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
       guard let group = request.job.specification.group(reconciler.group.name) else { continue }
       if !draft.place(request, of: group) { missing += 1 }
     }
-    draft.finishGroup()
+    if reconciler.refused > 0 { draft.refuse(reconciler.refused, of: reconciler.group) }
     queued[reconciler.group.name] = missing
     updates[reconciler.group.name]?.preemptions = draft.plan.evicted.count - evicted
   }

@@ -31,7 +31,7 @@ struct Demand {
     var sum = PhaseSum()
     for task in group.tasks {
       let cpu = task.resources.cores > 0 ? 0 : task.resources.cpu
-      sum.add(cpu: Int64(cpu), memoryMB: Int64(task.resources.memoryMB), in: task.lifecycle)
+      sum.add(cpu: Int64(cpu), memoryMB: Int64(task.resources.reservedMemoryMB), in: task.lifecycle)
     }
     amounts = Amounts(cpu: sum.cpu, memory: sum.memoryMB, disk: Int64(group.disk.megabytes))
     cores = group.tasks.reduce(0) { $0 &+ max(0, $1.resources.cores) }
@@ -114,8 +114,11 @@ struct Demand {
       }
       for device in devices { assigned.devices.append(try deviceAllocator.take(device)) }
       assigned.cpu = Int64(task.resources.cpu)
-      assigned.memoryMB = Int64(task.resources.memoryMB)
-      if allowsOversubscription { assigned.memoryMaxMB = Int64(task.resources.memoryMaxMB) }
+      assigned.memoryMB = Int64(task.resources.reservedMemoryMB)
+      if allowsOversubscription {
+        let limit = task.resources.memoryMaxMB
+        assigned.memoryMaxMB = Int64(limit > 0 ? task.resources.addingSecrets(to: limit) : limit)
+      }
       if task.resources.cores > 0 {
         guard task.resources.cores <= freeCores.count else { throw .cores }
         assigned.cores = Array(freeCores.prefix(task.resources.cores))
@@ -153,5 +156,16 @@ struct Demand {
       network.dynamicPorts[position].to = port.to
     }
     return network
+  }
+}
+
+extension RequestedResources {
+  /// The memory that the task takes on its node.
+  var reservedMemoryMB: Int { addingSecrets(to: memoryMB) }
+
+  /// Files in the secrets directory are in memory. The sum is capped far above any node's size, so that no sum of
+  /// tasks wraps around to something that fits.
+  fileprivate func addingSecrets(to megabytes: Int) -> Int {
+    min(megabytes, 1 << 40) + min(max(0, secretsMB), 1 << 40)
   }
 }

@@ -26,18 +26,22 @@ struct DeploymentPlan {
     /// Allocations to place, replace or change.
     let total: Int
     let canaries: Int
+    /// Whether allocations of an older version have to be replaced.
+    let isUpdating: Bool
   }
 
   /// The progress of each group, including in a newly created deployment.
   var groups: NameMap<DeploymentGroup> { (created ?? current)?.groups ?? [:] }
 
-  /// Creates a deployment when this version first places or updates allocations. Returns the deployment that
-  /// allocations belong to.
+  /// Creates a deployment when this version first places allocations, or has older ones to replace. Returns the
+  /// deployment that allocations belong to.
   mutating func start(
     _ targets: [GroupTarget], priority: Int, at now: WallTime, using random: inout RandomSource, isFirst: Bool
   ) -> DeploymentID? {
     if let current { return current.status.isFinal ? nil : current.id }
-    guard isFirst, job.type == .service || job.type == .system else { return nil }
+    guard isFirst || targets.contains(where: \.isUpdating), job.type == .service || job.type == .system else {
+      return nil
+    }
     var groups: NameMap<DeploymentGroup> = [:]
     for target in targets {
       guard let update = target.group.update, update.maxParallel > 0 else { continue }

@@ -7,7 +7,8 @@ import Workload
 struct GroupReconciler {
   /// An unconditional change to an allocation.
   enum Action {
-    case stop(String)
+    /// `followUp`: when to place its replacement.
+    case stop(String, followUp: WallTime? = nil)
     /// Its node is down: servers set the client status.
     case lose(followUp: WallTime?)
     case disconnect(until: WallTime?, replacement: WallTime?)
@@ -32,6 +33,10 @@ struct GroupReconciler {
   private(set) var wantedCanaries = 0
   /// Some allocations are still waiting to be replaced.
   private(set) var isDeferring = false
+  /// How many new allocations are not among `requests`, because they exceed the budget.
+  private(set) var refused = 0
+  /// What is left for the job's other groups.
+  private(set) var budget: PlacementBudget
 
   /// An allocation that holds one of the group's names.
   private struct Holder {
@@ -41,11 +46,24 @@ struct GroupReconciler {
     var isDisconnected: Bool { if case .disconnected = state { true } else { false } }
     var isLeaving: Bool {
       switch state {
-      case .migrating, .lost, .lostReplaceLater, .rescheduleNow, .rescheduleLater, .failed: true
+      case .migrating, .stoppingUntil, .lost, .lostReplaceLater, .rescheduleNow, .rescheduleLater, .failed: true
       default: false
       }
     }
-    var isLive: Bool { if case .live = state { true } else { false } }
+    var isLive: Bool {
+      switch state {
+      case .live, .reconnected: true
+      default: false
+      }
+    }
+    /// It can be neither updated nor replaced until its node returns or is given up.
+    var isOutOfReach: Bool {
+      switch state {
+      case .disconnecting, .disconnected:
+        allocation.group?.disconnect?.replaces != true || allocation.group?.reschedulePolicy?.isEnabled != true
+      default: false
+      }
+    }
   }
 
   private var holders: [Holder] = []
@@ -58,9 +76,11 @@ struct GroupReconciler {
 
   /// `mayStay`: whether the allocation's node is still feasible for the new version.
   init(
-    _ group: JobGroup, _ allocations: [Allocation], _ classifier: AllocationClassifier, mayStay: (Allocation) -> Bool
+    _ group: JobGroup, _ allocations: [Allocation], _ classifier: AllocationClassifier, budget: PlacementBudget,
+    mayStay: (Allocation) -> Bool
   ) {
     self.group = group
+    self.budget = budget
     self.classifier = classifier
     classify(allocations)
     reconcileReconnected()
@@ -71,7 +91,7 @@ struct GroupReconciler {
       let older = versions.filter { $0.createIndex == job.createIndex && $0.version < job.version }
       fallback = older.max { $0.version < $1.version }.map { updatesInPlace($0) ? job : $0 }
     }
-    wantedTotal = group.count - holders.count { classifier.runsCurrentVersion($0.allocation) }
+    wantedTotal = group.count - holders.count { classifier.runsCurrentVersion($0.allocation) || $0.isOutOfReach }
     let changed = reconcileHolders(mayStay)
     replace(changed, missing: max(0, group.count - holders.count))
     deduplicateNames()
@@ -87,7 +107,7 @@ struct GroupReconciler {
     guard let deployment = classifier.deployment else {
       return canaryCount > 0
         && holders.contains {
-          !classifier.runsCurrentVersion($0.allocation) && needsReplacement($0.allocation, mayStay)
+          !classifier.runsCurrentVersion($0.allocation) && !$0.isOutOfReach && needsReplacement($0.allocation, mayStay)
         }
     }
     if deployment.status == .successful { return false }
@@ -117,7 +137,9 @@ struct GroupReconciler {
       case .gone: if job.type.ends { updates.ignore += 1 }
       case .lostWhileStopping:
         actions.append((allocation, .lose(followUp: nil)))
-        if classifier.isDone(allocation) { holders.append(Holder(allocation: allocation, state: .done)) }
+        let remaining = classifier.state(ofStopped: allocation)
+        if case .gone = remaining { break }
+        holders.append(Holder(allocation: allocation, state: remaining))
       default: holders.append(Holder(allocation: allocation, state: state))
       }
     }
@@ -125,12 +147,14 @@ struct GroupReconciler {
 
   /// Canaries of other deployments are stopped. A lost canary is replaced.
   private mutating func classify(canary allocation: Allocation, _ state: AllocationState) {
-    guard allocation.deploymentID == classifier.activeDeployment?.id else { return stop(allocation, Reason.notNeeded) }
+    guard let deployment = classifier.activeDeployment, allocation.deploymentID == deployment.id else {
+      return scaleDown(Holder(allocation: allocation, state: state))
+    }
     switch state {
     case .lost, .lostReplaceLater, .disconnecting:
       actions.append((allocation, .lose(followUp: nil)))
       updates.stop += 1
-    case .migrating, .stopping:
+    case .migrating, .stopping, .stoppingUntil:
       actions.append((allocation, .stop(Reason.migrating)))
       updates.migrate += 1
     case .rescheduleNow: stop(allocation, "")
@@ -139,6 +163,7 @@ struct GroupReconciler {
       canaries.append(allocation)
       updates.ignore += 1
       if case .rescheduleLater(let time) = state { actions.append((allocation, .retry(time))) }
+      if case .reconnected = state { actions.append((allocation, .reconnect)) }
     }
   }
 
@@ -161,25 +186,37 @@ struct GroupReconciler {
   /// Keeps either a reconnected allocation or its replacement.
   private mutating func reconcileReconnected() {
     let reconnected = holders.filter { if case .reconnected = $0.state { true } else { false } }.map(\.allocation)
-    let byName = reconnected.isEmpty ? [:] : Dictionary(grouping: holders.map(\.allocation), by: \.name)
+    let byName = reconnected.isEmpty ? [:] : Dictionary(grouping: holders, by: \.allocation.name)
     var losers: Set<AllocationID> = []
     for original in reconnected where !losers.contains(original.id) {
-      let replacement = byName[original.name]?.first { $0.id != original.id && !losers.contains($0.id) }
-      if replacement.map({ Reconnection(original: original, replacement: $0).keepsOriginal }) ?? true {
-        actions.append((original, .reconnect))
-        updates.reconnect += 1
-        guard let replacement else { continue }
-        stop(replacement, Reason.reconnected)
-        losers.insert(replacement.id)
-      } else {
+      // There are several if a replacement was disconnected in its turn.
+      let rivals = byName[original.name, default: []].filter {
+        $0.allocation.id != original.id && !losers.contains($0.allocation.id)
+      }
+      let isBeaten = rivals.contains {
+        ($0.isLive || $0.allocation.clientStatus == .complete)
+          && !Reconnection(original: original, replacement: $0.allocation).keepsOriginal
+      }
+      if isBeaten {
         stop(original, Reason.notNeeded)
         losers.insert(original.id)
+        continue
+      }
+      actions.append((original, .reconnect))
+      updates.reconnect += 1
+      for rival in rivals {
+        if rival.allocation.desiredStatus == .run { stop(rival.allocation, Reason.reconnected) }
+        losers.insert(rival.allocation.id)
       }
     }
     if !losers.isEmpty { holders.removeAll { losers.contains($0.allocation.id) } }
     // While an allocation is disconnected, its replacement holds the name.
+    guard holders.contains(where: \.isDisconnected) else { return }
     let present = Set(holders.filter { !$0.isDisconnected }.map(\.allocation.name))
-    replaced = holders.filter { $0.isDisconnected && present.contains($0.allocation.name) }.map(\.allocation)
+    let newest = Dictionary(holders.map { ($0.allocation.name, $0.allocation.id) }) { _, later in later }
+    replaced = holders.filter {
+      $0.isDisconnected && (present.contains($0.allocation.name) || newest[$0.allocation.name] != $0.allocation.id)
+    }.map(\.allocation)
     let ids = Set(replaced.map(\.id))
     holders.removeAll { ids.contains($0.allocation.id) }
   }
@@ -193,9 +230,14 @@ struct GroupReconciler {
       holders.indices.filter {
         !classifier.runsCurrentVersion(holders[$0].allocation) && names.contains(holders[$0].allocation.name)
       })
+    // A batch allocation that finished while it was disconnected makes its replacement needless, whatever the count.
+    if job.type.ends, holders.contains(where: { !$0.allocation.statusChanges.isEmpty }) {
+      let priorities = keepPriorities()
+      scaleDown(priorities.indices.filter { priorities[$0] == .leavingDuplicate || priorities[$0] == .duplicate })
+    }
     if holders.count > group.count {
-      let priorities = holders.map(keepPriority)
-      let positions = (0...2).flatMap { priority in
+      let priorities = keepPriorities()
+      let positions = KeepPriority.allCases.flatMap { priority in
         priorities.indices.reversed().filter { priorities[$0] == priority }
       }
       scaleDown(Array(positions.prefix(holders.count - max(group.count, 0))))
@@ -204,9 +246,20 @@ struct GroupReconciler {
     for allocation in replaced where !left.contains(allocation.name) { stop(allocation, Reason.notNeeded) }
   }
 
-  /// The order for scaling down: allocations that must stop anyway, then the highest indexes.
-  private func keepPriority(_ holder: Holder) -> Int {
-    !holder.isLeaving ? 2 : classifier.runsCurrentVersion(holder.allocation) ? 1 : 0
+  /// The order for scaling down; within each, the highest indexes go first. A duplicate's name is held by another.
+  private enum KeepPriority: CaseIterable {
+    case leavingDuplicate, leavingOutdated, leaving, duplicate, staying
+  }
+
+  private func keepPriorities() -> [KeepPriority] {
+    let staying = holders.filter { !$0.isLeaving }.map { ($0.allocation.name, $0.allocation.id) }
+    let owners = Dictionary(staying) { first, _ in first }
+    return holders.map { holder in
+      let owner = owners[holder.allocation.name]
+      guard holder.isLeaving else { return owner == holder.allocation.id ? .staying : .duplicate }
+      if owner != nil { return .leavingDuplicate }
+      return classifier.runsCurrentVersion(holder.allocation) ? .leaving : .leavingOutdated
+    }
   }
 
   private mutating func scaleDown(_ positions: [Int]) {
@@ -265,6 +318,10 @@ struct GroupReconciler {
         updates.migrate += 1
         // It only counts as done if it ran the current version.
         if isOutdated(allocation) { request(after: allocation, .follows) }
+      case .stoppingUntil(let time):
+        actions.append((allocation, .stop(Reason.migrating, followUp: time)))
+        updates.migrate += 1
+        updates.rescheduleLater += 1
       case .lost:
         actions.append((allocation, .lose(followUp: nil)))
         updates.stop += 1
@@ -307,8 +364,7 @@ struct GroupReconciler {
     updates.disconnect += 1
     updates.ignore += 1
     guard let strategy = allocation.group?.disconnect else { return }
-    let policy = allocation.group?.reschedulePolicy.map(RescheduleRules.init)
-    let attempt = strategy.replaces ? policy?.next(after: allocation, at: classifier.now) : nil
+    let attempt = strategy.replaces ? allocation.nextAttempt(at: classifier.now) : nil
     if attempt != nil { updates.rescheduleLater += 1 }
     actions.append((allocation, .disconnect(until: classifier.now + strategy.lostAfter, replacement: attempt?.due)))
   }
@@ -365,13 +421,22 @@ struct GroupReconciler {
     updates.ignore += changed.count - count
   }
 
+  private mutating func admit(_ count: Int) -> Bool {
+    if budget.admit(count, of: group, job) { return true }
+    // Later sums must not overflow.
+    refused += min(count, Int(Int32.max))
+    isDeferring = true
+    return false
+  }
+
   private mutating func place(_ count: Int, of version: Job) {
+    guard count > 0, admit(count) else { return }
     requests += freeNames(count).lazy.map { PlacementRequest(name: $0, job: version) }
     updates.place += count
   }
 
   private mutating func placeCanaries(_ count: Int, instead changed: [Allocation]) {
-    guard count > 0 else { return }
+    guard count > 0, admit(count) else { return }
     let taken = Set(canaries.map(\.name))
     let names = changed.map(\.name).filter { !taken.contains($0) }.prefix(count)
     let others = freeNames(count - names.count, avoiding: taken.union(names))

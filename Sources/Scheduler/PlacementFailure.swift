@@ -10,6 +10,8 @@ public struct PlacementFailure: Hashable, Sendable {
     case idle(Unavailability, String)
     case noNodes(datacenters: [String], pool: String)
     case allDown
+    /// The records of that many allocations would take too much of the servers' memory.
+    case tooLarge(allocations: Int)
   }
 
   public struct Amount: Hashable, Sendable {
@@ -56,6 +58,9 @@ extension PlacementFailure.Reason: CustomStringConvertible {
       return "the machine \(machine) has room, but \(unavailability.rawValue)"
     case .noNodes(let datacenters, let pool): return Self.text(datacenters, pool)
     case .allDown: return "no machine is up"
+    case .tooLarge(let allocations):
+      return "the records of \(allocations) more allocations would exceed \(PlacementBudget.maximumMegabytes) MB; "
+        + "lower count or canary, or shorten the job's names and constraints"
     }
   }
 

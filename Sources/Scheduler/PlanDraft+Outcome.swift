@@ -3,10 +3,11 @@ import Wire
 import Workload
 
 extension PlanDraft {
-  /// A follow-up evaluation at `time`. Those due within a few seconds of each other are merged.
-  mutating func followUp(_ trigger: String, _ text: String, at time: WallTime) -> EvaluationID {
+  /// A follow-up evaluation at `time`. One of this plan that is due at most `early` before it is shared.
+  mutating func followUp(_ trigger: String, _ text: String, at time: WallTime, early: Interval = .zero) -> EvaluationID
+  {
     let known = plan.followUps.first {
-      $0.triggeredBy == trigger && $0.waitUntil.wall <= time && time <= $0.waitUntil.wall + Self.mergeWindow
+      $0.triggeredBy == trigger && $0.waitUntil.wall <= time && time <= $0.waitUntil.wall + early
     }
     if let known { return known.id }
     var next = successor(trigger, text)
@@ -16,7 +17,12 @@ extension PlanDraft {
     return next.id
   }
 
-  private static var mergeWindow: Interval { .seconds(5) }
+  /// Allocations that were out of reach during a successful deployment are updated when they return. Nothing watches
+  /// their health any more, so the next ones follow after a pause.
+  mutating func continueUpdate(of group: JobGroup, after deployment: Deployment?) {
+    guard deployment?.status == .successful, let update = group.update, failures[group.name] == nil else { return }
+    _ = followUp(Trigger.deploymentWatcher, "", at: now + max(update.minHealthyTime, .seconds(1)))
+  }
 
   private mutating func successor(_ trigger: String, _ text: String) -> Evaluation {
     let cause = plan.evaluation
@@ -83,10 +89,11 @@ extension PlanDraft {
   private mutating func answer(_ group: JobGroup, _ missing: Int) {
     guard let job = plan.job else { return }
     let wanted = job.type.runsEverywhere ? missing + plan.placed.count { $0.groupName == group.name } : group.count
-    let nearest = NearestNode(group, of: job, in: fleet, snapshot.settings)
+    let reason =
+      oversized.contains(group.name)
+      ? .tooLarge(allocations: missing) : NearestNode(group, of: job, in: fleet, snapshot.settings).reason(presence)
     plan.answers.append(
-      PlacementFailure(
-        group: group.name, wanted: wanted, placed: max(0, wanted - missing), reason: nearest.reason(presence)))
+      PlacementFailure(group: group.name, wanted: wanted, placed: max(0, wanted - missing), reason: reason))
   }
 
   // MARK: Failures
@@ -122,7 +129,7 @@ extension PlanDraft {
       for task in group.tasks {
         metric.resourcesExhausted[task.name] = ExhaustedResources(
           cpu: metric.dimensionExhausted["cpu"] == nil ? 0 : task.resources.cpu &* allocations,
-          memoryMB: metric.dimensionExhausted["memory"] == nil ? 0 : task.resources.memoryMB &* allocations)
+          memoryMB: metric.dimensionExhausted["memory"] == nil ? 0 : task.resources.reservedMemoryMB &* allocations)
       }
       result[group.name] = metric
     }

@@ -22,6 +22,11 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   private(set) var evictedJobs: [JobKey: Job] = [:]
   private var evictedAllocations: Set<AllocationID> = []
   var failures: NameMap<PlacementMetric> = [:]
+  private var budget = PlacementBudget()
+  /// The current group's requests, until the budget is charged with the size of the first that is placed.
+  private var uncharged = 0
+  /// The groups whose allocations exceed the budget.
+  private(set) var oversized: Set<String> = []
 
   /// Replacements may use an older job version, and some volumes are per allocation.
   private struct SearchKey: Hashable {
@@ -148,17 +153,26 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
 
   // MARK: New allocations
 
-  /// Finishes a group, so that the next one starts from the remaining capacity.
-  mutating func finishGroup() {
+  /// Begins a group, which starts from the capacity that the earlier ones have left.
+  mutating func beginGroup(placing count: Int) {
     searches = [:]
     exhausted = []
+    uncharged = count
+  }
+
+  /// Records that `count` allocations are not placed because they exceed the budget.
+  mutating func refuse(_ count: Int, of group: JobGroup) {
+    oversized.insert(group.name)
+    var metric = failures[group.name] ?? PlacementMetric()
+    metric.coalescedFailures += failures[group.name] == nil ? count - 1 : count
+    failures[group.name] = metric
   }
 
   /// Places an allocation and records the result. Returns false if no node has capacity.
   mutating func place(_ request: PlacementRequest, of group: JobGroup) -> Bool {
     let replaced: Allocation? = if case .replaces = request.succession { request.previous } else { nil }
     let key = SearchKey(request, group)
-    if replaced == nil, request.slot == nil, exhausted.contains(key) {
+    if oversized.contains(group.name) || (replaced == nil && request.slot == nil && exhausted.contains(key)) {
       failures[group.name]?.coalescedFailures += 1
       return false
     }
@@ -171,7 +185,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     var victims: [Allocation] = []
     let choice = choose(request, group, search) ?? evict(for: request, group, &search, &victims)
     guard let choice, let allocation = makeAllocation(request, group, choice, search, evicting: victims) else {
-      recordFailure(search, group, at: request.slot)
+      if oversized.contains(group.name) { refuse(1, of: group) } else { recordFailure(search, group, at: request.slot) }
       if let replaced, !replaced.clientStatus.hasEnded, let slot = slot(of: replaced) {
         take(replaced.claim, group.name, at: slot, &search)
       }
@@ -260,6 +274,12 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     allocation.previousAllocation = request.previous?.id
     allocation.rescheduleTracker = request.tracker
     allocation.preemptedAllocations = victims.map(\.id)
+    if uncharged > 0, !budget.admit(uncharged, like: allocation) {
+      oversized.insert(group.name)
+      for victim in victims { fleet.take(victim.claim, at: choice.slot) }
+      return nil
+    }
+    uncharged = 0
     for victim in victims { plan.evicted.append(Plan.Eviction(id: victim.id, by: allocation.id)) }
     allocation.createTime = now
     allocation.modifyTime = now

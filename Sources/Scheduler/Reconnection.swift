@@ -6,7 +6,9 @@ struct Reconnection {
   let replacement: Allocation
 
   var keepsOriginal: Bool {
-    if let old = original.job, let new = replacement.job, old.version < new.version { return false }
+    if let old = original.job, let new = replacement.job, old.version != new.version {
+      return old.version > new.version
+    }
     switch replacement.group?.disconnect?.reconcile ?? .bestScore {
     case .keepOriginal: return true
     case .keepReplacement: return false

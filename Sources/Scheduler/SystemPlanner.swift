@@ -13,6 +13,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   private var updates: NameMap<DesiredUpdates> = [:]
   private var queued: NameMap<Int> = [:]
   private var fullNodes: Set<RecordID<NodeProfile>> = []
+  private var budget = PlacementBudget()
 
   init(_ draft: PlanDraft<Snapshot>, _ job: Job) {
     self.draft = draft
@@ -27,10 +28,17 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   /// The pending changes for one group.
   private struct Work {
     let group: JobGroup
+    let allocations: [Allocation]
     var updates = DesiredUpdates()
-    /// Allocations of older versions on nodes that are still feasible.
+    /// Allocations of older versions on nodes that are still feasible: those to replace, and those to update in place.
     var changed: [Allocation] = []
-    var requests: [PlacementRequest] = []
+    var inPlace: [Allocation] = []
+    /// Fleet indexes of the feasible nodes without an allocation.
+    var vacant: [Int] = []
+    /// By fleet index: the last allocation that has ended or is stopping there.
+    var ended: [Int: Allocation] = [:]
+    /// How many vacant nodes are not listed, because they exceed the budget.
+    var refused = 0
     var wantedTotal = 0
     var wantedCanaries = 0
     /// Some allocations are still waiting to be replaced.
@@ -39,11 +47,14 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
 
   mutating func run() {
     for allocation in allocations { draft.recordExisting(allocation) }
-    var groupWork = job.groups.map { reconcile($0) }
-    stopRemovedGroups()
+    let byGroup = Dictionary(grouping: allocations.sorted { $0.createIndex < $1.createIndex }, by: \.groupName)
+    let groups = job.groups.filter { $0.count > 0 }
+    var groupWork = groups.map { reconcile($0, byGroup[$0.name] ?? []) }
+    for name in Set(byGroup.keys).subtracting(groups.map(\.name)).sorted() { stopGroup(name, byGroup[name] ?? []) }
     draft.deploymentID = deployments.start(
       groupWork.map {
-        DeploymentPlan.GroupTarget(group: $0.group, total: $0.wantedTotal, canaries: $0.wantedCanaries)
+        DeploymentPlan.GroupTarget(
+          group: $0.group, total: $0.wantedTotal, canaries: $0.wantedCanaries, isUpdating: !$0.changed.isEmpty)
       },
       priority: draft.plan.evaluation.priority, at: draft.now, using: &draft.random,
       isFirst: !allocations.contains(where: classifier.runsCurrentVersion))
@@ -53,7 +64,8 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
       areAllHealthy: areAllHealthy)
     draft.plan.deployment = deployments.created
     draft.plan.deploymentUpdates = deployments.updates
-    draft.finish(updates, queued, groups: job.groups, blockedNodes: fullNodes.sorted())
+    for group in job.groups where group.count <= 0 { queued[group.name] = 0 }
+    draft.finish(updates, queued, groups: groups, blockedNodes: fullNodes.sorted())
   }
 
   /// A deployment counts the nodes that existed when it started. One that is lost or drained must not make it fail.
@@ -63,108 +75,136 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
       !allocations.contains(where: { $0.deploymentID == deployment.id && $0.clientStatus == .failed }),
       deployment.groups.values.allSatisfy({ $0.desiredCanaries == 0 || $0.isPromoted })
     else { return false }
-    let stopped = Set(draft.plan.stopped.map(\.id))
-    let present = allocations.filter {
-      !$0.isTerminal && !stopped.contains($0.id) && deployment.groups[$0.groupName] != nil
-    }
+    let present = reachable(allocations).filter { !$0.isTerminal && deployment.groups[$0.groupName] != nil }
     return !present.isEmpty && present.allSatisfy { $0.deploymentID == deployment.id && $0.health?.isHealthy == true }
   }
 
-  private mutating func stopRemovedGroups() {
-    let names = Set(allocations.map(\.groupName)).subtracting(job.groups.map(\.name))
-    for name in names.sorted() {
-      var counts = DesiredUpdates()
-      for allocation in allocations where allocation.groupName == name && !allocation.isTerminal {
-        draft.stop(allocation, Reason.notNeeded)
-        counts.stop += 1
-      }
-      updates[name] = counts
+  /// Those that are meant to run after this plan, on nodes that are connected.
+  private func reachable(_ allocations: [Allocation]) -> [Allocation] {
+    let stopped = Set(draft.plan.stopped.map(\.id))
+    return allocations.filter {
+      let status = classifier.status($0)
+      return $0.desiredStatus == .run && !stopped.contains($0.id) && (status == .ready || status == .initializing)
     }
   }
 
+  /// Whether the group's canaries have not been promoted.
+  private func isOnTrial(_ group: JobGroup) -> Bool {
+    deployments.groups[group.name].map { $0.desiredCanaries > 0 && !$0.isPromoted } ?? false
+  }
+
+  /// Whether the deployment is paused or has failed.
+  private var isHalted: Bool { deployments.current.map { $0.status != .running && $0.status != .successful } ?? false }
+
   // MARK: Existing allocations
 
-  private mutating func reconcile(_ group: JobGroup) -> Work {
-    var work = Work(group: group)
+  /// For a group that was removed or scaled to zero.
+  private mutating func stopGroup(_ name: String, _ allocations: [Allocation]) {
+    var counts = DesiredUpdates()
+    for allocation in allocations where !allocation.clientStatus.hasEnded {
+      switch classifier.state(of: allocation) {
+      case .lost, .lostReplaceLater, .lostWhileStopping: draft.stop(allocation, Reason.lost, clientStatus: .lost)
+      default:
+        guard allocation.desiredStatus == .run else { continue }
+        draft.stop(allocation, Reason.notNeeded)
+        counts.stop += 1
+      }
+    }
+    updates[name] = counts
+  }
+
+  /// `allocations` are the group's, oldest first.
+  private mutating func reconcile(_ group: JobGroup, _ allocations: [Allocation]) -> Work {
+    var work = Work(group: group, allocations: allocations)
     let requirements = Requirements(group, of: job)
     // Fleet indexes of the nodes that need no placement.
     var taken: Set<Int> = []
-    var ended: [Int: Allocation] = [:]
-    for allocation in allocations.filter({ $0.groupName == group.name }).sorted(by: { $0.createIndex < $1.createIndex })
-    {
-      if let onlyNode, allocation.nodeID != onlyNode { continue }
-      let slot = draft.slot(of: allocation)
+    var live: [Int: Allocation] = [:]
+    for allocation in allocations where onlyNode == nil || allocation.nodeID == onlyNode {
+      let holdsNode: Bool
       switch classifier.state(of: allocation) {
-      case .gone, .failed, .rescheduleNow, .rescheduleLater:
-        guard let slot else { break }
-        if job.type == .sysbatch, allocation.desiredStatus == .run, allocation.clientStatus.hasEnded {
-          if classifier.runsCurrentVersion(allocation) {
-            work.updates.ignore += 1
-          } else {
-            work.changed.append(allocation)
-          }
-          taken.insert(slot)
-        } else {
-          ended[slot] = allocation
-        }
-      case .done:
-        work.updates.ignore += 1
-        if let slot { taken.insert(slot) }
-      case .lost, .lostReplaceLater, .lostWhileStopping: draft.stop(allocation, Reason.lost, clientStatus: .lost)
-      case .migrating, .stopping:
+      case .gone, .done, .failed, .rescheduleNow, .rescheduleLater:
+        holdsNode = hasHadItsRun(allocation)
+        if holdsNode { work.updates.ignore += 1 }
+      case .lost, .lostReplaceLater, .lostWhileStopping:
+        draft.stop(allocation, Reason.lost, clientStatus: .lost)
+        holdsNode = false
+      case .migrating, .stopping, .stoppingUntil:
         draft.stop(allocation, Reason.tainted)
         work.updates.migrate += 1
+        // As in Nomad, `alloc stop` leaves the node without one until the job's next evaluation.
+        holdsNode = job.type == .sysbatch || draft.plan.evaluation.triggeredBy == Trigger.allocationStop
       case .disconnecting:
         draft.disconnect(
           allocation, until: allocation.group?.disconnect.map { draft.now + $0.lostAfter }, replacement: nil)
         work.updates.disconnect += 1
-      case .disconnected: work.updates.ignore += 1
+        holdsNode = true
+      case .disconnected:
+        // Its node may be ready already, and has yet to report it.
+        work.updates.ignore += 1
+        holdsNode = true
       case .live, .reconnected:
         if allocation.wasUnknown { draft.reconnect(allocation) }
-        if let slot { taken.insert(slot) }
-        reconcileLive(allocation, at: slot, requirements, &work)
+        if let slot = draft.slot(of: allocation) { live[slot] = keep(allocation, or: live[slot], &work) }
+        holdsNode = true
       }
+      guard let slot = draft.slot(of: allocation) else { continue }
+      if holdsNode { taken.insert(slot) } else { work.ended[slot] = allocation }
     }
-    request(requirements, taken, ended, &work)
+    for allocation in allocations {
+      guard let slot = draft.slot(of: allocation), live[slot]?.id == allocation.id else { continue }
+      reconcileLive(allocation, at: slot, requirements, &work)
+    }
+    findVacancies(requirements, taken, &work)
     return work
   }
 
+  /// A version of a sysbatch job runs once on each node, unless it is lost or evicted.
+  private func hasHadItsRun(_ allocation: Allocation) -> Bool {
+    job.type == .sysbatch && classifier.runsCurrentVersion(allocation) && allocation.clientStatus != .lost
+      && allocation.desiredStatus != .evict
+  }
+
+  /// Of two allocations on one node, keeps the one of the newer version, or else the older one.
+  private mutating func keep(_ allocation: Allocation, or older: Allocation?, _ work: inout Work) -> Allocation {
+    guard let older else { return allocation }
+    let isNewer = allocation.job?.version ?? 0 > older.job?.version ?? 0
+    draft.stop(isNewer ? older : allocation, Reason.notNeeded)
+    work.updates.stop += 1
+    return isNewer ? allocation : older
+  }
+
   private mutating func reconcileLive(
-    _ allocation: Allocation, at slot: Int?, _ requirements: Requirements, _ work: inout Work
+    _ allocation: Allocation, at slot: Int, _ requirements: Requirements, _ work: inout Work
   ) {
-    if classifier.runsCurrentVersion(allocation) {
+    let fleet = draft.fleet.fleet
+    // A node that is initializing gets an evaluation when it is ready.
+    if classifier.runsCurrentVersion(allocation) || isHalted || fleet.statuses[slot] == .initializing {
       work.updates.ignore += 1
-      return
-    }
-    guard let slot, draft.fleet.fleet.isSchedulable[slot], requirements.fits(slot, in: draft.fleet.fleet) else {
+    } else if !fleet.isSchedulable[slot] || !requirements.fits(slot, in: fleet) {
+      guard !isOnTrial(work.group) else { return work.updates.ignore += 1 }
       draft.stop(allocation, Reason.notNeeded)
       work.updates.stop += 1
-      return
-    }
-    if classifier.changes.change(of: allocation) == .inPlace {
-      work.updates.inPlaceUpdate += 1
-      work.wantedTotal += 1
-      inPlace.append(allocation)
+    } else if classifier.changes.change(of: allocation) == .inPlace {
+      work.inPlace.append(allocation)
     } else {
       work.changed.append(allocation)
     }
   }
 
-  /// In-place updates, deferred until their deployment is known.
-  private var inPlace: [Allocation] = []
-
-  /// New allocations for nodes that have none.
-  private mutating func request(
-    _ requirements: Requirements, _ taken: Set<Int>, _ ended: [Int: Allocation], _ work: inout Work
-  ) {
+  private mutating func findVacancies(_ requirements: Requirements, _ taken: Set<Int>, _ work: inout Work) {
     let fleet = draft.fleet.fleet
     for slot in 0..<fleet.count where fleet.isSchedulable[slot] && !taken.contains(slot) {
       if let onlyNode, fleet.ids[slot] != onlyNode { continue }
       guard requirements.fits(slot, in: fleet) else { continue }
-      work.requests.append(
-        PlacementRequest(name: "\(job.name).\(work.group.name)[0]", job: job, previous: ended[slot], slot: slot))
+      if job.type == .sysbatch, let ended = work.ended[slot], ended.desiredStatus == .run, ended.clientStatus.hasEnded {
+        work.changed.append(ended)
+      } else {
+        work.vacant.append(slot)
+      }
     }
-    work.wantedTotal += work.requests.count + work.changed.count
+    work.wantedTotal = work.vacant.count + work.changed.count + work.inPlace.count
+    if !budget.admit(work.vacant.count, of: work.group, job) { (work.refused, work.vacant) = (work.vacant.count, []) }
     guard let update = work.group.update, update.maxParallel > 0, update.canary > 0, !work.changed.isEmpty
     else { return }
     let share = (work.changed.count * min(update.canary, 100) + 99) / 100
@@ -174,48 +214,78 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   // MARK: Changes
 
   private mutating func place(_ work: inout Work) {
-    for allocation in inPlace where allocation.groupName == work.group.name { draft.update(allocation) }
-    var missing = 0
-    for request in work.requests where !draft.place(request, of: work.group) {
-      missing += 1
-      if let slot = request.slot { fullNodes.insert(draft.fleet.fleet.ids[slot]) }
-    }
-    work.updates.place = work.requests.count - missing
+    draft.beginGroup(placing: work.vacant.count + work.changed.count)
+    for allocation in work.inPlace { draft.update(allocation) }
+    let requests = requests(for: work)
+    var missing = requests.count { !place($0, of: work.group) }
+    work.updates.inPlaceUpdate = work.inPlace.count
+    work.updates.place = requests.count - missing
     work.updates.destructiveUpdate = work.changed.count
-    let progress = deployments.groups[work.group.name]
-    let isCanaryPhase = (progress?.desiredCanaries ?? 0) > 0 && progress?.isPromoted != true
-    let stopped = Set(draft.plan.stopped.map(\.id))
-    let present = allocations.filter { $0.groupName == work.group.name && !$0.isTerminal && !stopped.contains($0.id) }
-    let limit: Int
+    let isCanaryPhase = isOnTrial(work.group) && !isHalted
+    let present = reachable(work.allocations).filter { $0.nextAllocation == nil && $0.clientStatus != .complete }
+    var limit = classifier.updateLimit(of: work.group, present, placing: 0)
     if isCanaryPhase {
+      // A canary that has failed still counts, or a version that crashes would take one node after the other.
       let placed = present.count { $0.health?.isCanary == true && $0.deploymentID == draft.deploymentID }
-      limit = max(0, (progress?.desiredCanaries ?? 0) - placed)
+      let renewed = requests.count { $0.isCanary && $0.previous?.desiredStatus != .run }
+      limit = max(0, (deployments.groups[work.group.name]?.desiredCanaries ?? 0) - placed - renewed)
       work.updates.canary = min(limit, work.changed.count)
-    } else {
-      limit = classifier.updateLimit(of: work.group, present, placing: 0)
     }
     var replacements = 0
     for allocation in work.changed {
       guard replacements < limit else {
         work.isDeferring = true
+        draft.continueUpdate(of: work.group, after: deployments.current)
         break
       }
       let request = PlacementRequest(
         name: allocation.name, job: job, previous: allocation, succession: .replaces(Reason.updating),
-        isCanary: isCanaryPhase,
-        slot: draft.slot(of: allocation))
-      if draft.place(request, of: work.group) {
-        replacements += 1
-      } else {
-        missing += 1
-        if let id = allocation.nodeID { fullNodes.insert(id) }
-      }
+        isCanary: isCanaryPhase, slot: draft.slot(of: allocation))
+      if place(request, of: work.group) { replacements += 1 } else { missing += 1 }
     }
-    draft.finishGroup()
+    if work.refused > 0 { draft.refuse(work.refused, of: work.group) }
+    missing += work.refused
     if onlyNode == nil { draft.recordInfeasible(of: work.group, job) }
     updates[work.group.name] = work.updates
     // Allocations that only wait for the canaries also count as queued.
     let waiting = min(work.changed.count, work.group.update?.maxParallel ?? 0) - replacements
     queued[work.group.name] = isCanaryPhase && missing == 0 ? max(0, waiting) : missing
+  }
+
+  private mutating func place(_ request: PlacementRequest, of group: JobGroup) -> Bool {
+    // An older version may define the group differently.
+    let defined = request.job.version == job.version ? group : request.job.specification.group(group.name) ?? group
+    if draft.place(request, of: defined) { return true }
+    if let slot = request.slot, !draft.oversized.contains(group.name) { fullNodes.insert(draft.fleet.fleet.ids[slot]) }
+    return false
+  }
+
+  /// For the vacant nodes. A version that is unproven or has failed goes only to those that already had it.
+  private func requests(for work: Work) -> [PlacementRequest] {
+    let name = "\(job.name).\(work.group.name)[0]"
+    let isOnTrial = isOnTrial(work.group)
+    let fallback = isOnTrial || isHalted ? fallback(work) : nil
+    return work.vacant.map { slot in
+      let previous = work.ended[slot]
+      let hadVersion = previous.map(classifier.runsCurrentVersion) == true
+      if let fallback, !hadVersion, fallback.requirements.fits(slot, in: draft.fleet.fleet) {
+        return PlacementRequest(name: name, job: fallback.job, previous: previous, slot: slot)
+      }
+      let isCanary = isOnTrial && hadVersion && previous?.health?.isCanary == true
+      return PlacementRequest(name: name, job: job, previous: previous, isCanary: isCanary, slot: slot)
+    }
+  }
+
+  /// The newest older version that is still in use and has not been rejected.
+  private func fallback(_ work: Work) -> (job: Job, requirements: Requirements)? {
+    let accepted = work.allocations.filter {
+      $0.nextAllocation == nil && $0.desiredDescription != Reason.notNeeded && $0.health?.isCanary != true
+        && $0.health?.isHealthy != false
+    }
+    let older = accepted.compactMap(\.job).filter { $0.createIndex == job.createIndex && $0.version < job.version }
+    guard let version = older.max(by: { $0.version < $1.version }),
+      let group = version.specification.group(work.group.name)
+    else { return nil }
+    return (version, Requirements(group, of: version))
   }
 }

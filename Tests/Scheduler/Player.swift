@@ -52,7 +52,7 @@ struct Player {
     } else if event["of"] != nil {
       report(event)
     } else if let name = event["stop_copy"]?.string {
-      stopCopy(name)
+      stopCopy(name, reschedules: event["reschedule"]?.bool)
     } else {
       try changeDeployment(event)
     }
@@ -158,7 +158,8 @@ struct Player {
       cluster.nodeChanged(gone)
     } else if let status = event["status"]?.string.flatMap(NodeProfile.Status.init) {
       cluster.change(name) { $0.status = status }
-      if status == .ready { cluster.reportAgain(on: before) }
+      // A client's heartbeat comes before its reports, and an evaluation may run between them.
+      if status == .ready, event["reports"]?.bool != false { cluster.reportAgain(on: before) }
       if let node = cluster.nodes[name] { cluster.nodeChanged(node) }
     } else if let isEligible = event["eligible"]?.bool {
       // The API refuses it.
@@ -194,12 +195,13 @@ struct Player {
     }
   }
 
-  private func stopCopy(_ name: String) {
-    guard let copy = cluster.allocations.values.first(where: { $0.name == name && !$0.isTerminal }),
+  private func stopCopy(_ name: String, reschedules: Bool?) {
+    guard
+      let copy = cluster.allocations.values.filter({ $0.name == name && !$0.isTerminal }).min(by: { $0.id < $1.id }),
       let job = cluster.job(copy.jobKey)
     else { return }
     cluster.commit()
-    cluster.change(copy.id) { $0.transition.migrates = true }
+    cluster.change(copy.id) { ($0.transition.migrates, $0.transition.reschedules) = (true, reschedules) }
     cluster.evaluate(job, Trigger.allocationStop)
   }
 
@@ -210,6 +212,7 @@ struct Player {
     guard let key = id?.string.map({ JobKey(id: $0) }), let job = cluster.job(key),
       let deployment = cluster.latestDeployment(of: key)
     else { return }
+    if deployment.status.isFinal { throw Refusal(status: 500, text: "can't change terminal deployment") }
     if event["promote"] != nil {
       if let text = deployment.promotionError(for: nil) { throw Refusal(status: 500, text: text) }
       cluster.commit()

@@ -1,0 +1,123 @@
+import Base
+import JSON
+import Scheduler
+import Testing
+import Workload
+
+/// Single cases of what `CombinationTests` draws at random.
+@Suite struct MeetingFeaturesTests {
+  private static let hour = JSONValue.integer(3_600_000_000_000)
+  private let player: Player
+  private var live: [Allocation] { player.cluster.allocations.values.filter { !$0.isTerminal } }
+  /// The version on each node, such as `A0`.
+  private var versions: [String] { live.map { "\($0.nodeName)\($0.job?.version ?? 0)" }.sorted() }
+
+  init() throws { player = try Player(["nodes": ["A": ["mem": 4000], "B": ["mem": 1000]]]) }
+
+  private func run(
+    _ type: String, _ settings: JSONValue = [:], id: String = "j", resources: JSONValue = ["CPU": 10, "MemoryMB": 10]
+  ) throws {
+    var group = settings
+    group[member: "Name"] = "g"
+    group[member: "Tasks"] = [["Name": "t", "Driver": "exec", "Resources": resources]]
+    try player.play(["run": ["ID": .string(id), "Type": .string(type), "TaskGroups": [group]]])
+    try player.play(["of": .string(id), "status": "running", "healthy": true])
+  }
+
+  @Test(arguments: ["system", "sysbatch"]) func `a node that reconnects keeps its one allocation`(_ type: String) throws
+  {
+    try run(type, ["Disconnect": ["LostAfter": Self.hour]])
+    let before = Set(live.map(\.id))
+    try player.play(["node": "A", "status": "disconnected"])
+    try player.play(["evaluate": "j"])
+    try player.play(["node": "A", "status": "ready", "reports": false])
+    try player.play(["evaluate": "j"])
+    try player.play(["node": "A", "status": "ready"])
+    #expect(Set(live.map(\.id)) == before && live.allSatisfy { $0.clientStatus == .running })
+  }
+
+  @Test func `a second allocation of a system group on a node is stopped`() throws {
+    try run("system")
+    var twin = try #require(live.first)
+    twin.id = AllocationID(high: 1, low: 1)
+    twin.createIndex += 1
+    player.cluster.store(twin)
+    try player.play(["evaluate": "j"])
+    #expect(versions == ["A0", "B0"] && player.cluster.allocations[twin.id]?.desiredStatus == .stop)
+  }
+
+  @Test(arguments: [true, false]) func `a rejected canary of a system job spreads no further`(_ crashes: Bool) throws {
+    try run("system", ["Update": ["Canary": 50]])
+    try run("system", ["Update": ["Canary": 50], "Meta": ["new": "yes"]])
+    if crashes { try player.play(["of": "j", "version": 1, "status": "failed"]) }
+    try player.play(["evaluate": "j"])
+    try player.play(["fail": "j"])
+    try player.play(["join": ["C": [:]]])
+    try player.play(["evaluate": "j"])
+    #expect(versions == ["A1", "B0", "C0"] || versions == ["A0", "B1", "C0"])
+    try player.play(["stop": "j"])
+    #expect(live.isEmpty)
+  }
+
+  @Test(arguments: ["system", "sysbatch"]) func `a job on every node scales to zero and back`(_ type: String) throws {
+    try run(type)
+    try player.play(["scale": "j", "count": 0])
+    #expect(live.isEmpty)
+    #expect(player.cluster.allocations.values.allSatisfy { $0.desiredDescription.hasPrefix("alloc not needed due") })
+    try player.play(["scale": "j", "count": 1])
+    #expect(versions == ["A2", "B2"])
+  }
+
+  @Test func `the secrets directory takes memory`() throws {
+    player.cluster.settings.allowsMemoryOversubscription = true
+    try run("service", ["Count": 2], resources: ["CPU": 10, "MemoryMB": 1500, "MemoryMaxMB": 2000, "SecretsMB": 1000])
+    #expect(live.map { $0.resources()?.tasks["t"]?.memoryMB } == [2500])
+    #expect(live.map { $0.resources()?.tasks["t"]?.memoryMaxMB } == [3000])
+  }
+
+  @Test(arguments: [0, 1]) func `a batch allocation that is stopped follows its reschedule block`(_ attempts: Int)
+    throws
+  {
+    try run("batch", ["ReschedulePolicy": ["Attempts": .integer(Int64(attempts))]])
+    try player.play(["stop_copy": "j.g[0]", "reschedule": true])
+    try player.play(["evaluate": "j"])
+    #expect(live.isEmpty)
+    try player.play(["wait": 6])
+    try player.play(["evaluate": "j"])
+    #expect(live.map { $0.rescheduleTracker?.events.count } == Array(repeating: 1, count: attempts))
+  }
+
+  @Test func `stopping an allocation that is not replaced by itself replaces it`() throws {
+    try run("service", ["Disconnect": ["LostAfter": Self.hour, "Replace": false]])
+    try player.play(["node": .string(try #require(live.first).nodeName), "status": "down"])
+    try player.play(["wait": 4000])
+    #expect(live.map(\.clientStatus) == [.unknown])
+    try player.play(["stop_copy": "j.g[0]"])
+    #expect(live.map(\.clientStatus) == [.pending])
+  }
+
+  // MARK: Limits
+
+  private var refusals: Int {
+    player.cluster.evaluations.values.count { $0.statusDescription.contains("would exceed 256 MB") }
+  }
+
+  @Test func `a count beyond the budget fails alone, with the reason`() throws {
+    try run("service", ["Count": .integer(.max)], id: "large")
+    try run("service")
+    #expect(refusals == 1 && live.map(\.jobKey.id) == ["j"])
+  }
+
+  @Test func `canaries beyond the budget leave the old version running`() throws {
+    try run("service")
+    try run("service", ["Update": ["Canary": 1_000_000], "Meta": ["new": "yes"]])
+    #expect(refusals == 1 && live.map { $0.job?.version } == [0])
+  }
+
+  @Test func `long names and large records count against the budget`() throws {
+    let text = String(repeating: "x", count: 10000)
+    try run("batch", ["Count": 30000], id: text)
+    try run("batch", ["Count": 30000, "Networks": [["DynamicPorts": [["Label": .string(text)]]]]])
+    #expect(refusals == 2 && live.isEmpty)
+  }
+}
