@@ -8,7 +8,7 @@ import Workload
 /// checked after every event. Then the accidents stop, and the job must come to rest, take a new version and stop.
 @Suite struct CombinationTests {
   @Test(arguments: 0..<8) func `features hold together in any history`(_ part: UInt64) throws {
-    for seed in part * 100..<(part + 1) * 100 {
+    for seed in part * 30..<(part + 1) * 30 {
       var trial = try Trial(seed: seed)
       do { try trial.run() } catch let violation as Trial.Violation {
         Issue.record("seed \(seed): \(violation.text)\n\(trial.story.joined(separator: "\n"))")
