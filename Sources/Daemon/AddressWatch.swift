@@ -3,18 +3,46 @@ import Configuration
 import Glibc
 import Reactor
 
-/// For an agent that started before its machine had an address. Listeners, gossip tags and the node all derive from
-/// the address, so when one appears the program simply starts again. Tasks outlive that like any other restart.
+/// For an agent that started before its machine had an address, and for a server whose address is replaced. Listeners,
+/// gossip tags and the node all derive from the address, so the program simply starts again. Tasks outlive that like
+/// any other restart.
 final class AddressWatch {
+  private let successor: () -> IPAddress?
+  private let found: (IPAddress) -> Void
   private var timer: DelayedCall?
 
-  /// Calls `found` once, on the loop.
-  init(on loop: Loop, found: @escaping (IPAddress) -> Void) { look(on: loop, found) }
+  /// Nil if the agent's address cannot change. Calls `found` once, on the loop.
+  init?(
+    _ configuration: AgentConfiguration, rereading reread: @escaping () -> CommandLineOutcome, on loop: Loop,
+    found: @escaping (IPAddress) -> Void
+  ) {
+    if configuration.awaitsAddress {
+      successor = { HostFacts.current.defaultAddress }
+    } else if configuration.server != nil, !configuration.developmentMode,
+      case .address(let own) = configuration.advertise.serf, !own.host.isLoopback, Self.isAssigned(own.host)
+    {
+      // A link that is down usually comes back with the same address, so only another one counts.
+      successor = {
+        guard !Self.isAssigned(own.host), case .run(let fresh, _) = reread(),
+          case .address(let new) = fresh.advertise.serf, !new.host.isLoopback, Self.isAssigned(new.host)
+        else { return nil }
+        return new.host
+      }
+    } else {
+      return nil
+    }
+    self.found = found
+    look(on: loop)
+  }
 
-  private func look(on loop: Loop, _ found: @escaping (IPAddress) -> Void) {
-    timer = DelayedCall(on: loop, after: .seconds(1)) { [weak self] in
+  private static func isAssigned(_ address: IPAddress) -> Bool {
+    HostFacts.current.interfaces.contains { $0.address == address }
+  }
+
+  private func look(on loop: Loop) {
+    timer = DelayedCall(on: loop, after: .seconds(2)) { [weak self] in
       guard let self else { return }
-      guard let address = HostFacts.current.defaultAddress else { return look(on: loop, found) }
+      guard let address = successor() else { return look(on: loop) }
       found(address)
     }
   }

@@ -129,7 +129,7 @@ private struct AgentStart {
     let operators = configuration.operatorToken.isEmpty ? trusted : ["callers with the operator_token"]
     shell.agent.effects.log.log(.info, "http", "accepting changes from: " + operators.joined(separator: ", "))
     for warning in warnings + directory.warnings { shell.agent.effects.log.log(.warn, "agent", warning) }
-    let watch = configuration.awaitsAddress ? watchAddresses(shell) : nil
+    let watch = watchAddresses(shell)
     // Work on other threads may still report to the shell while the loop winds down.
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
@@ -146,8 +146,8 @@ private struct AgentStart {
 
   // MARK: Helpers
 
-  private func watchAddresses(_ shell: AgentShell) -> AddressWatch {
-    AddressWatch(on: shell.loop) { [unowned shell] address in
+  private func watchAddresses(_ shell: AgentShell) -> AddressWatch? {
+    AddressWatch(configuration, rereading: reread, on: shell.loop) { [unowned shell] address in
       shell.agent.effects.log.log(.info, "agent", "starting again with a new address", ["address": "\(address)"])
       shell.exitStatus = shell.exitStatus ?? Self.startAgain
     }

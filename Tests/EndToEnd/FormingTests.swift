@@ -1,4 +1,5 @@
 import Base
+import Foundation
 import Harness
 import Testing
 
@@ -54,6 +55,26 @@ extension EndToEnd {
         try await never("a leader of one", for: .seconds(1)) { try await cluster.agreedLeader(of: [servers[0]]) != nil }
         for server in servers[1...] { try server.start() }
         try await cluster.leader(of: servers)
+      }
+    }
+
+    /// It is a race, so `NOMADD_ROUNDS` repeats it with fresh clusters.
+    @Test(arguments: 1...max(1, ProcessInfo.processInfo.environment["NOMADD_ROUNDS"].flatMap { Int($0) } ?? 2))
+    func `a newcomer that expects one server joins the cluster that is there`(round: Int) async throws {
+      try await withCluster { cluster in
+        let old = try await cluster.formed()
+        let newcomer = try cluster.server("newcomer", expect: 1, join: old)
+        try newcomer.start()
+        let all = old + [newcomer]
+        #expect(try await cluster.leader(of: all) !== newcomer)
+        for number in 1...5 {
+          #expect(try await cluster.nomad("var", "put", "v\(number)", "a=b", at: newcomer).status == 0)
+        }
+        try await eventually("the same variables and cluster on all four") {
+          for server in all where try await server.get("/v1/vars?stale").elements.count != 5 { return false }
+          let members = try await newcomer.get("/v1/agent/members")["Members"].elements
+          return members.count == 4 && Set(members.map { $0["Tags"]["cluster"].text }).count == 1
+        }
       }
     }
 
