@@ -17,7 +17,9 @@ VERSION = $(shell scripts/release.sh version)
 ARCHITECTURE = $(shell dpkg --print-architecture)
 DEB = $(DIST)/nomadd_$(VERSION)_$(ARCHITECTURE).deb
 ARCHIVE = $(DIST)/nomadd-$(VERSION)-linux-$(ARCHITECTURE).tar.gz
-RELEASE := -c release --static-swift-stdlib --disable-local-rpath --scratch-path $(SCRATCH)
+RELEASE := -c release --static-swift-stdlib --disable-local-rpath -debug-info-format none --scratch-path $(SCRATCH)
+# What make up and make test share. Debug information takes time to write, and neither reads it.
+QUICK := -debug-info-format none --scratch-path $(SCRATCH)
 
 .PHONY: help deps build release test up down bench bench-gossip fuzz sim sim-soak experiments torture conformance \
   install deb archive clean
@@ -29,7 +31,7 @@ deps: ## Install missing libraries and tools, or list what to install
 	@SWIFT="$(SWIFT)" scripts/deps.sh
 
 build: deps ## Build everything for development
-	$(SWIFT) build --scratch-path $(SCRATCH)
+	$(SWIFT) build $(QUICK)
 
 release: deps ## Build the programs for installation, in .build/dist
 	$(SWIFT) build $(RELEASE) --product nomadd
@@ -41,14 +43,19 @@ release: deps ## Build the programs for installation, in .build/dist
 	done
 	@ls -lh $(DIST) | awk 'NR > 1 { print "  " $$5 "  $(DIST)/" $$NF }'
 
-test: deps ## Run all tests, including the end-to-end suite
-	$(SWIFT) test --scratch-path $(SCRATCH)
+test: deps ## Run all tests, including the end-to-end suite; FILTER=GossipTests selects some
+	$(SWIFT) test $(QUICK) $(if $(FILTER),--filter '$(FILTER)')
 
-up: release ## Form a cluster of three servers and a client on 127.0.0.1 to 127.0.0.4
-	@NOMADD_BIN_DIR="$(abspath $(DIST))" scripts/up.sh
+up: deps ## Form a cluster of three servers and a client on 127.0.0.1 to 127.0.0.4
+	@echo "Building without optimisation, which is quick to build and slow to run. 'make release' is for real use."
+	@echo "1 of 2: the agent"
+	@$(SWIFT) build $(QUICK) --product nomadd
+	@echo "2 of 2: the command"
+	@$(SWIFT) build $(QUICK) --product nomad
+	@NOMADD_BIN_DIR="$(abspath $(SCRATCH))/debug" scripts/up.sh
 
 down: ## Stop that cluster; its data stays until make clean
-	@scripts/down.sh
+	@NOMADD_BIN_DIR="$(abspath $(SCRATCH))/debug" scripts/down.sh
 
 bench: release ## Measure how fast SERVERS=3 servers form a cluster, over ROUNDS=10 rounds
 	$(DIST)/nomad-bench form --servers $(SERVERS) --clients 1 --failover --rounds $(ROUNDS)

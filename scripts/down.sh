@@ -21,7 +21,7 @@ has_tasks() {
   [[ $("$bin/nomad" alloc status -t '{{range .}}{{.ClientStatus}} {{end}}' 2>/dev/null) =~ running|pending ]]
 }
 
-bin=${NOMADD_BIN_DIR:-$root/.build/dist}
+bin=${NOMADD_BIN_DIR:-$root/.build/debug}
 export NOMAD_ADDR=http://127.0.0.1:4646
 if pid_of client >/dev/null; then
   for job in $(running_jobs); do "$bin/nomad" job stop -detach "$job" >/dev/null || true; done

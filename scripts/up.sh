@@ -6,7 +6,7 @@ set -euo pipefail
 # shellcheck source=scripts/cluster.sh
 . "$(dirname "$0")/cluster.sh"
 
-bin=${NOMADD_BIN_DIR:-$root/.build/dist}
+bin=${NOMADD_BIN_DIR:-$root/.build/debug}
 export NOMAD_ADDR=http://127.0.0.1:4646
 
 mkdir -p "$run"
