@@ -6,6 +6,9 @@ public struct PatternError: Error, Hashable, Sendable, CustomStringConvertible {
   /// The offending part of the pattern.
   public var part: String
 
+  /// Compiling was given up at the limit of memory, which takes long.
+  public var isTooLarge: Bool { reason == Pattern.reason(cpatterns_too_large) }
+
   public var description: String { "error parsing regexp: \(reason): `\(part)`" }
 }
 

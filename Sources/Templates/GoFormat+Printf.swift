@@ -3,6 +3,7 @@ extension GoFormat {
   static func printf(
     _ format: String, _ given: ArraySlice<TemplateValue>, _ run: inout TemplateRun
   ) throws(TemplateError) -> String {
+    try run.charge(8, times: format.utf8.count)
     var (output, rest, values, isReordered) = ("", format[...], given, false)
     func take(_ set: String) -> Substring {
       let taken = rest.prefix { set.contains($0) }
@@ -15,6 +16,7 @@ extension GoFormat {
       return Int(clamping: number)
     }
     while let mark = rest.firstIndex(of: "%") {
+      try run.charge(4 * TemplateRun.stepCost)
       output += rest[..<mark]
       rest = rest[mark...].dropFirst()
       var flags = Set(take("+-0 #"))
@@ -31,7 +33,7 @@ extension GoFormat {
         output += letter == "%" ? "%" : "%!\(letter)(\(position == nil ? "MISSING" : "BADINDEX"))"
         continue
       }
-      try run.charge(for: value)
+      try run.charge(for: value, byteCost: "svd".contains(letter) && !flags.contains("#") ? 2 : 32)
       let verb = Verb(letter: letter, flags: flags, width: Int(clamping: width.magnitude), precision: precision)
       output += try verb.text(value, &run)
     }

@@ -4,6 +4,8 @@ public struct TemplateError: Error, Hashable, Sendable {
   public var text: String
   /// One-based; 0 if not yet known.
   public var line = 0
+  /// The pipeline that failed, as the template spells it; empty if none did.
+  public var pipeline = ""
 
   init(_ text: String, line: Int = 0) {
     self.text = text
@@ -13,7 +15,7 @@ public struct TemplateError: Error, Hashable, Sendable {
 
 /// A template in the language of Go's `text/template`, for the `template` blocks of jobs and the command's `-t`.
 ///
-/// Templates are untrusted and run on the agent's only thread, so their depth, work and output are limited.
+/// Templates are untrusted, so their depth, work and output are limited. Parsing and rendering may take a second.
 public struct Template: Sendable {
   indirect enum Node: Sendable {
     case text(String)
@@ -52,12 +54,17 @@ public struct Template: Sendable {
     /// Every query that the template made.
     public let queries: Set<TemplateQuery>
     public let missing: Set<TemplateQuery>
+    /// The work that it took, in the units of `maximumWork`.
+    public let work: Int
   }
 
   let nodes: [Node]
   let definitions: [String: [Node]]
 
   static let maximumDepth = 32
+  /// For one rendering, in units of roughly five nanoseconds. It also bounds the bytes that a rendering allocates.
+  public static let maximumWork = 64 << 20
+  public static let maximumOutputBytes = 8 << 20
 
   /// Empty delimiters mean the defaults.
   public init(_ text: String, left: String = "", right: String = "") throws(TemplateError) {
@@ -68,14 +75,33 @@ public struct Template: Sendable {
   }
 
   public func render(_ inputs: TemplateInputs) -> Rendering {
-    var run = TemplateRun(self, inputs, budget: 16 << 20, maximumBytes: 2 << 20)
+    var run = TemplateRun(self, inputs, budget: Self.maximumWork, maximumBytes: Self.maximumOutputBytes)
     let result = Result { () throws(TemplateError) in try run.text(of: .null) }
-    return Rendering(result: result, queries: run.queries, missing: run.missing)
+    return Rendering(result: result, queries: run.queries, missing: run.missing, work: Self.maximumWork - run.budget)
   }
 
   /// Formats a value. The limits allow for the lists of a large cluster.
   public func text(_ value: JSONValue) throws(TemplateError) -> String {
-    var run = TemplateRun(self, nil, budget: 1 << 30, maximumBytes: 256 << 20)
+    var run = TemplateRun(self, nil, budget: 8 << 30, maximumBytes: 256 << 20)
     return try run.text(of: TemplateValue(value))
+  }
+}
+
+/// For errors. The source names the variable that was at fault, and unlike its value it is no secret.
+extension Template.Pipeline {
+  var text: String { commands.map { $0.map(\.text).joined(separator: " ") }.joined(separator: " | ") }
+}
+
+extension Template.Operand {
+  fileprivate var text: String {
+    switch self {
+    case .dot: "."
+    case .variable(let name), .function(let name, _): name
+    case .literal(.string(let text)): GoFormat.quoted(String(bytes: text.utf8.prefix(80)))
+    case .literal(let value): value.text
+    case .group(let pipeline): "(\(pipeline.text))"
+    case .fields(.dot, let names): "." + names.joined(separator: ".")
+    case .fields(let base, let names): ([base.text] + names).joined(separator: ".")
+    }
   }
 }

@@ -11,7 +11,8 @@ extension TemplateFunction {
     },
     "mustEnv": strings(1) { given, run throws(TemplateError) in
       guard let value = try run.task().environment(given[0]), !value.isEmpty else {
-        throw TemplateError("a required environment variable is empty")
+        let name = run.hasSecrets ? "" : String(bytes: given[0].utf8.prefix(200)) + " "
+        throw TemplateError("required environment variable \(name)is empty")
       }
       return .string(value)
     },
@@ -86,7 +87,7 @@ extension TemplateFunction {
     guard !name.isEmpty else { return .list([]) }
     guard !name.contains(" ") else { throw TemplateError("invalid service name") }
     var found = try run.ask(.service, name, choice: choice).array ?? []
-    try run.charge(TemplateRun.stepCost, times: found.count)
+    for instance in found { try run.charge(TemplateRun.stepCost + 4 * (instance["Tags"]?.array?.count ?? 0)) }
     if let tag { found.removeAll { $0["Tags"]?.array?.contains(tag) != true } }
     let fields = [
       "ID": "ID", "Address": "Address", "Port": "Port", "JobID": "JobID", "AllocID": "AllocID", "Node": "NodeID",
@@ -118,8 +119,10 @@ extension TemplateRun {
     guard parts.count <= 2, text.utf8.count + choice.utf8.count <= TemplateQuery.maximumBytes else {
       throw TemplateError("invalid format")
     }
+    // `app/` lists what is below `app`, and not `apple`.
+    let name = kind == .variables ? String(parts[0].unicodeScalars.drop { $0 == "/" }) : parts[0].trimmed { $0 == "/" }
     var query = TemplateQuery(
-      kind: kind, name: parts[0].trimmed { $0 == "/" }, namespace: inputs.namespace, region: inputs.region,
+      kind: kind, name: name, namespace: inputs.namespace, region: inputs.region,
       choice: choice)
     var scope = parts.dropFirst().joined().split(separator: ".", maxSplits: 1).map(String.init)[...]
     if kind == .variable || kind == .variables, let namespace = scope.popFirst() { query.namespace = namespace }

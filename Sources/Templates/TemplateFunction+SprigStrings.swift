@@ -7,8 +7,7 @@ extension TemplateFunction {
     "sprig_hello": Self(0) { _, _ in .string("Hello!") },
     "sprig_fail": strings(1) { given, run throws(TemplateError) in
       // The message is meant for the task's events, unless it could hold a secret.
-      let isSecret = run.queries.contains { $0.kind == .variable || $0.kind == .file }
-      throw TemplateError(isSecret ? "[redacted]" : String(given[0].prefix(200)))
+      throw TemplateError(run.hasSecrets ? "[redacted]" : String(bytes: given[0].utf8.prefix(200)))
     },
     "sprig_untitle": text { zip(" " + $0, $0).map { $0.isWhitespace ? $1.lowercased() : String($1) }.joined() },
     "sprig_swapcase": text { $0.map { $0.isUppercase ? $0.lowercased() : $0.uppercased() }.joined() },
@@ -82,7 +81,7 @@ extension TemplateFunction {
     let pattern = try pattern(source, for: String(bytes: bytes), &run)
     var (found, offset) = ([Range<Int>](), 0)
     while found.count != most, let range = pattern.firstMatch(in: bytes, from: offset)?[0] {
-      try run.charge(TemplateRun.stepCost + (bytes.count - offset) / 16)
+      try run.charge(searchCost(pattern, bytes: bytes.count - offset))
       if range.upperBound != found.last?.upperBound { found.append(range) }
       offset = max(range.upperBound, offset + 1)
       while offset < bytes.count, UTF8.isContinuation(bytes[offset]) { offset += 1 }

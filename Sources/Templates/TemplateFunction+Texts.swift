@@ -18,8 +18,8 @@ extension TemplateFunction {
     "regexMatch": match, "sprig_mustRegexMatch": match,
     "sprig_regexMatch": Self(2) { given, run throws(TemplateError) in
       // In Sprig, an invalid pattern matches nothing.
-      let source = try given[0].string()
-      return (try? Pattern(source)) == nil ? .bool(false) : try match.body(given, &run)
+      if case .failure = try run.compile(given[0].string()) { return .bool(false) }
+      return try match.body(given, &run)
     },
     "regexReplaceAll": strings(3) { given, run throws(TemplateError) in
       try substitute(given[0], given[1], in: given[2], &run)
@@ -151,7 +151,7 @@ extension TemplateFunction {
 
   /// Go never turns one letter into two.
   private static func upper(_ text: String) -> String {
-    text.map { $0.uppercased().count == 1 ? $0.uppercased() : String($0) }.joined()
+    text.reduce(into: "") { $0 += $1.uppercased().count == 1 ? $1.uppercased() : String($1) }
   }
 
   private static func title(_ text: String, inWord: String) -> String {
@@ -185,12 +185,15 @@ extension TemplateFunction {
   static func pattern(_ source: String, for text: String, _ run: inout TemplateRun) throws(TemplateError)
     -> Pattern
   {
-    let pattern: Pattern
-    do throws(PatternError) { pattern = try Pattern(source) } catch {
-      throw TemplateError("error parsing regexp: \(error.reason)")
-    }
-    try run.charge(pattern.size, times: TemplateRun.stepCost + text.utf8.count)
+    let pattern = try run.compile(source).mapError { TemplateError("error parsing regexp: \($0.reason)") }.get()
+    // At worst, each byte moves every state, with the positions of all groups.
+    try run.charge(pattern.size * (1 + pattern.groupCount / 16), times: 1 + text.utf8.count)
     return pattern
+  }
+
+  /// Each search may scan all remaining input, and a large pattern leaves no room for the fast way to do so.
+  static func searchCost(_ pattern: Pattern, bytes: Int) -> Int {
+    TemplateRun.stepCost * (2 + pattern.groupCount) + bytes * (1 + pattern.size / 64) / 16
   }
 
   static func substitute(
@@ -199,8 +202,7 @@ extension TemplateFunction {
     let (pattern, bytes) = (try pattern(source, for: text, &run), Array(text.utf8))
     var (output, copied, offset) = ("", 0, 0)
     while offset <= bytes.count, let groups = pattern.firstMatch(in: bytes, from: offset), let whole = groups[0] {
-      // Each search may scan all remaining input.
-      try run.charge(TemplateRun.stepCost + replacement.utf8.count + (bytes.count - offset) / 16)
+      try run.charge(8 * replacement.utf8.count + searchCost(pattern, bytes: bytes.count - offset))
       output += String(bytes: bytes[copied..<whole.lowerBound])
       // An empty match right after another one does not count.
       var rest = whole.upperBound > copied || whole.lowerBound == 0 ? replacement[...] : ""

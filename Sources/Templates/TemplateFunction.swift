@@ -11,6 +11,8 @@ struct TemplateFunction: Sendable {
   /// Short-circuits: returns the first argument with this truth value without evaluating the rest.
   let stopsAt: Bool?
   let body: Body
+  /// The work for each byte of its arguments: 1 if they are only copied or compared.
+  var byteCost = 1
 
   init(_ count: Int, to most: Int? = nil, isFree: Bool = false, stopsAt: Bool? = nil, _ body: @escaping Body) {
     counts = count...(most ?? count)
@@ -20,10 +22,11 @@ struct TemplateFunction: Sendable {
   }
 
   static func named(_ name: String) throws(TemplateError) -> TemplateFunction {
-    for table in [
-      builtIn, texts, values, cluster, sprigStrings, encodings, numbers, collections, times, consulKeys, consulCatalog,
-    ] {
-      if let function = table[name] ?? aliases[name].flatMap({ table[$0] }) { return function }
+    let own = aliases[name] ?? name
+    for (table, byteCost) in tables {
+      guard var function = table[own] else { continue }
+      function.byteCost = parsersAndEncoders.contains(own) ? 8 : byteCost
+      return function
     }
     // As in Nomad, these only fail when they are reached.
     if disabled.contains(name) { return refusal("function is disabled") }
@@ -34,14 +37,24 @@ struct TemplateFunction: Sendable {
     throw TemplateError("function \"\(name)\" not defined")
   }
 
+  private static let tables = [
+    (builtIn, 1), (values, 1), (collections, 1), (texts, 6), (cluster, 8), (consulKeys, 8), (consulCatalog, 8),
+    (numbers, 16), (times, 16), (sprigStrings, 16), (encodings, 16),
+  ]
+
+  /// Among the functions that otherwise only move values.
+  private static let parsersAndEncoders: Set = [
+    "parseJSON", "toJSON", "sprig_toJson", "toJSONPretty", "sprig_toPrettyJson", "toUnescapedJSON", "sprig_toRawJson",
+    "toUnescapedJSONPretty", "sprig_sortAlpha", "splitToMap", "explodeMap",
+  ]
+
   private static func refusal(_ text: String) -> Self {
     Self(0, to: .max) { _, _ throws(TemplateError) in throw TemplateError(text) }
   }
 
   private static let disabled = ["executeTemplate", "plugin", "writeToFile"]
 
-  /// Generating keys and hashing passwords would stall the agent's loop, and most give different output on every
-  /// render.
+  /// Generating keys and hashing passwords takes long, and most give different output on every render.
   private static let unsupported =
     ["call", "spew_dump", "spew_sdump", "spew_printf"]
     + [

@@ -7,6 +7,8 @@ public struct TemplateInputs {
   public var region = "global"
   public var time = WallTime(unixNanoseconds: 0)
   public var failsOnMissingKey = false
+  /// Functions that fail when they are called. A name may end in `*`.
+  public var deniedFunctions: [String] = []
   /// For `sprig_randInt` and `sprig_shuffle`. With the same seed, rendering again changes nothing.
   public var seed: UInt64 = 0
   /// Turns the argument of `file` into the name of a query; nil if the task may not read it.
@@ -16,6 +18,10 @@ public struct TemplateInputs {
   public var answer: (TemplateQuery) -> JSONValue? = { _ in nil }
 
   public init() {}
+
+  func denies(_ function: String) -> Bool {
+    deniedFunctions.contains { $0 == function || ($0.hasSuffix("*") && function.hasPrefix($0.dropLast())) }
+  }
 }
 
 /// Data that a template needs from the servers or from the host.

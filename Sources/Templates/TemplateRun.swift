@@ -1,14 +1,16 @@
 import Base
+import Patterns
 
 /// One evaluation of a template.
 ///
-/// All work is charged to one budget: a unit for each byte that a function takes or returns, and `stepCost` for each
-/// step and each element. That also limits memory, and values that share their parts cost what they would when printed.
+/// All work is charged to one budget: `byteCost` for each byte that a function takes, one for each that it returns, and
+/// `stepCost` for each step and each element. That also limits memory, and values that share their parts cost what they
+/// would when printed.
 struct TemplateRun {
   private let template: Template
   /// Nil outside of a task.
   private let inputs: TemplateInputs?
-  private var budget: Int
+  private(set) var budget: Int
   private let maximumBytes: Int
   private var output = ""
   private var variables: [(name: String, value: TemplateValue)] = []
@@ -16,11 +18,14 @@ struct TemplateRun {
   private var depth = 0
   var queries: Set<TemplateQuery> = []
   var scratch: [String: TemplateValue] = [:]
+  private var patterns: [String: Result<Pattern, PatternError>] = [:]
   var random: RandomSource
   var missing: Set<TemplateQuery> = []
 
   static let stepCost = 32
   private static let maximumDepth = 64
+  /// Each may hold some megabytes.
+  private static let maximumPatterns = 16
 
   init(_ template: Template, _ inputs: TemplateInputs?, budget: Int, maximumBytes: Int) {
     self.template = template
@@ -33,7 +38,9 @@ struct TemplateRun {
   mutating func text(of value: TemplateValue) throws(TemplateError) -> String {
     variables = [("$", value)]
     do throws(TemplateError) { _ = try walk(template.nodes, value) } catch {
-      throw TemplateError(error.text, line: line)
+      var error = error
+      error.line = line
+      throw error
     }
     return output
   }
@@ -42,6 +49,9 @@ struct TemplateRun {
     guard let inputs else { throw TemplateError("this function is only available in task templates") }
     return inputs
   }
+
+  /// Whether a value may be a secret, which no error may quote.
+  var hasSecrets: Bool { queries.contains { [.variable, .file, .consul].contains($0.kind) } }
 
   // MARK: Limits
 
@@ -52,19 +62,41 @@ struct TemplateRun {
     budget -= total
   }
 
-  mutating func charge(for value: TemplateValue, depth: Int = 0) throws(TemplateError) {
+  mutating func charge(for value: TemplateValue, byteCost: Int = 1, depth: Int = 0) throws(TemplateError) {
     guard depth < Self.maximumDepth else { throw TemplateError("the template exceeds its work limit") }
-    try charge(Self.stepCost)
+    // Encoders copy and indent each part once for every level above it.
+    let cost = byteCost > 1 ? byteCost + 2 * depth : 1
+    try charge(Self.stepCost + 4 * (cost - 1))
     switch value {
     case .null, .bool, .integer, .number: break
-    case .string(let text): try charge(text.utf8.count)
-    case .list(let list): for element in list { try charge(for: element, depth: depth + 1) }
+    case .string(let text):
+      guard text.utf8.count <= maximumBytes else {
+        throw TemplateError("a text is larger than \(maximumBytes >> 20) MiB")
+      }
+      try charge(cost, times: text.utf8.count)
+    case .list(let list): for element in list { try charge(for: element, byteCost: byteCost, depth: depth + 1) }
     case .map(let map), .items(let map, _), .record(let map, _):
       for (key, element) in map {
-        try charge(key.utf8.count)
-        try charge(for: element, depth: depth + 1)
+        try charge(cost, times: key.utf8.count)
+        try charge(for: element, byteCost: byteCost, depth: depth + 1)
       }
     }
+  }
+
+  /// Compiles a pattern, or finds it among the recent ones.
+  mutating func compile(_ source: String) throws(TemplateError) -> Result<Pattern, PatternError> {
+    if let known = patterns[source] { return known }
+    // A class such as `\pL` has hundreds of ranges, which take time even if the pattern is then refused.
+    let classes = zip(source.utf8, source.utf8.dropFirst()).count { $0 == UInt8(ascii: "\\") && $1 | 0x20 == 0x70 }
+    try charge(1024 + 256 * source.utf8.count + 32_768 * classes)
+    let result = Result { () throws(PatternError) in try Pattern(source) }
+    switch result {
+    case .success(let pattern): try charge(128, times: pattern.size)
+    case .failure(let error): if error.isTooLarge { try charge(Template.maximumWork / 4) }
+    }
+    if patterns.count == Self.maximumPatterns { patterns = [:] }
+    patterns[source] = result
+    return result
   }
 
   private mutating func write(_ text: String) throws(TemplateError) {
@@ -123,7 +155,9 @@ struct TemplateRun {
     switch value {
     case .null: pairs = []
     case .list(let list): pairs = list.enumerated().map { (.integer(Int64($0)), $1) }
-    case .map(let map), .items(let map, _): pairs = map.ordered.map { (.string($0.key), $0.value) }
+    case .map(let map), .items(let map, _):
+      for key in map.keys { try charge(Self.stepCost + key.utf8.count) }
+      pairs = map.ordered.map { (.string($0.key), $0.value) }
     case .integer(let count) where pipeline.variables.count < 2: pairs = try numbers(0, count).map { ($0, $0) }
     default: throw TemplateError("range can't iterate over \(value.kind)")
     }
@@ -150,6 +184,15 @@ struct TemplateRun {
   private mutating func evaluate(
     _ pipeline: Template.Pipeline, _ dot: TemplateValue
   ) throws(TemplateError) -> TemplateValue {
+    do throws(TemplateError) { return try run(pipeline, dot) } catch {
+      var error = error
+      if error.pipeline.isEmpty { error.pipeline = String(bytes: pipeline.text.utf8.prefix(200)) }
+      throw error
+    }
+  }
+
+  private mutating func run(_ pipeline: Template.Pipeline, _ dot: TemplateValue) throws(TemplateError) -> TemplateValue
+  {
     line = pipeline.line
     var last: TemplateValue?
     for command in pipeline.commands {
@@ -197,11 +240,14 @@ struct TemplateRun {
     _ name: String, _ function: TemplateFunction, _ operands: [Template.Operand], _ dot: TemplateValue
   ) throws(TemplateError) -> TemplateValue {
     guard function.counts.contains(operands.count) else { throw TemplateError("wrong number of args for \(name)") }
+    if inputs?.denies(name) == true {
+      throw TemplateError("error calling \(name): function is disabled by the client's function_denylist")
+    }
     var arguments: [TemplateValue] = []
     for operand in operands {
       let argument = try value(of: operand, dot)
       if function.stopsAt == argument.isTrue { return argument }
-      if !function.isFree { try charge(for: argument) }
+      if !function.isFree { try charge(for: argument, byteCost: function.byteCost) }
       arguments.append(argument)
     }
     do throws(TemplateError) {

@@ -11,6 +11,7 @@ struct TemplateScanner {
   private let left: [UInt8]
   private let right: [UInt8]
   private(set) var line = 1
+  private var tokenCount = 0
 
   init(_ text: String, left: String, right: String) {
     rest = ArraySlice(text.utf8)
@@ -19,6 +20,8 @@ struct TemplateScanner {
   }
 
   private static let maximumWordBytes = 256
+  /// Each takes some hundred bytes once it is parsed.
+  private static let maximumTokens = 250_000
 
   /// The text up to the next action, and whether there is one.
   mutating func text() -> (text: String, hasAction: Bool) {
@@ -42,6 +45,9 @@ struct TemplateScanner {
     var tokens: [Token] = []
     while !close() {
       guard let byte = rest.first else { throw TemplateError("unclosed action") }
+      guard tokenCount + tokens.count < Self.maximumTokens else {
+        throw TemplateError("the actions have more than \(Self.maximumTokens) words")
+      }
       if Self.isWhitespace(byte) {
         take(1)
       } else if skip(":=".utf8) {
@@ -56,6 +62,7 @@ struct TemplateScanner {
         guard isAtBoundary else { throw TemplateError("unexpected \"\(String(bytes: rest.prefix(1)))\" in operand") }
       }
     }
+    tokenCount += tokens.count
     return tokens
   }
 

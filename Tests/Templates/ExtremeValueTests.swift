@@ -14,6 +14,19 @@ import Testing
     #expect(throws: TemplateError.self) { try TemplateFunction.named("parseYAML").body([.string(text)], &run) }
   }
 
+  @Test(arguments: ["regexMatch", "sprig_regexMatch"])
+  func `compiling a pattern is charged, once for each`(name: String) throws {
+    let work = { (pattern: String) in
+      try Template("{{range loop 20}}{{\(name) (print `\\pL+` \(pattern)) `b`}}{{end}}").render(TemplateInputs()).work
+    }
+    #expect(try work(".") > 10 * work("1"))
+  }
+
+  @Test func `a large honest template renders`() throws {
+    let text = "{{range loop 3000}}server s{{.}} {{sprig_repeat 100 `0123456789`}} check\n{{end}}"
+    #expect(try Template(text).render(TemplateInputs()).result.get().utf8.count > 3_000_000)
+  }
+
   @Test func `no function traps on extreme arguments`() throws {
     let template = try Template("", left: "", right: "")
     let tables = [
