@@ -99,6 +99,8 @@ public struct AgentConfigurationAnswer: Hashable, Sendable {
   public var networkInterface = ""
   public var allowsExec = true
   public var killTimeoutMax = Interval.zero
+  public var sandboxesTemplates = true
+  public var deniedFunctions: [String] = []
   public var gcInterval = Interval.zero
   public var gcCount = 0
   public var gcDiskPercent = 0.0
@@ -172,7 +174,10 @@ public struct AgentConfigurationAnswer: Hashable, Sendable {
       "Reserved": ["CPU": 0, "Cores": "", "DiskMB": 0, "MemoryMB": 0, "ReservedPorts": ""],
       "ServerJoin": join(clientJoin), "Servers": clientServers.map(list) ?? nil,
       "StateDir": .string(stateDirectory),
-      "TemplateConfig": ["DisableSandbox": false, "FunctionBlacklist": nil, "FunctionDenylist": ["plugin"]],
+      "TemplateConfig": [
+        "DisableSandbox": .bool(!sandboxesTemplates), "FunctionBlacklist": nil,
+        "FunctionDenylist": .array((deniedFunctions.isEmpty ? ["plugin"] : deniedFunctions).map { .string($0) }),
+      ],
     ]
   }
 

@@ -157,7 +157,9 @@ extension AgentMachine {
     if server != nil {
       server?.call(call, method, body, at: now, effects: &effects)
     } else if let id = client?.forward(
-      method, body: body, deadline: now.instant + Self.apiCallTimeout, at: now.instant, effects: &effects)
+      method, body: body,
+      deadline: now.instant + Self.apiCallTimeout + (RPCMethod(rawValue: method)?.extraTime ?? .zero), at: now.instant,
+      effects: &effects)
     {
       forwards[id] = call
     }

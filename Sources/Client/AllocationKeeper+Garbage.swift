@@ -5,6 +5,7 @@ import Workload
 public struct AllocationRules: Hashable, Sendable {
   public var killTimeoutMax = Interval.seconds(30)
   public var allowsExec = true
+  public var templates = TemplateRules()
   public var gcInterval = Interval.minutes(1)
   /// Above this many allocations, live ones included, the oldest terminal ones are collected.
   public var gcCount = 50

@@ -36,6 +36,10 @@ struct AllocationKeeper: Sendable {
   var collectsAt: Instant?
   var isDiskFull = false
 
+  /// What is left of this turn's budget (`WorkMeter`), and the first allocation that it did not reach.
+  var workLeft = WorkMeter.turnLimit
+  private var postponed: AllocationID?
+
   static let maximumCount = 10_000
   static let restoreTime = Interval.minutes(10)
 
@@ -135,17 +139,18 @@ struct AllocationKeeper: Sendable {
   /// Advances every allocation. Disk writes come before the actions that depend on them.
   mutating func settle(at now: Moment, _ effects: inout Effects) -> [Output] {
     var outputs: [Output] = []
-    for id in machines.keys.sorted() {
+    var checks = runningChecks
+    for id in takeOrder() {
       guard var machine = machines[id] else { continue }
       // Moved out, so that changing it copies nothing.
       machines[id] = nil
       var directives: [TaskDirective] = []
-      machine.advance(context(of: machine), at: now, &effects, into: &directives)
+      advance(&machine, &checks, at: now, &effects, into: &directives)
       if machine.hasEnded, let fresh = revived.removeValue(forKey: id),
         let next = try? AllocationMachine(fresh, at: now)
       {
         machine = next
-        machine.advance(context(of: machine), at: now, &effects, into: &directives)
+        advance(&machine, &checks, at: now, &effects, into: &directives)
       }
       if machine.isForgotten, machine.hasEnded {
         unreported.remove(id)
@@ -162,6 +167,36 @@ struct AllocationKeeper: Sendable {
     }
     return outputs + collectGarbage(at: now)
   }
+
+  /// Begins with the first allocation that got nothing last time, so that none can keep the others waiting.
+  private mutating func takeOrder() -> [AllocationID] {
+    let ids = machines.keys.sorted()
+    guard let first = postponed.take() else { return ids }
+    return ids.filter { $0 >= first } + ids.filter { $0 < first }
+  }
+
+  private mutating func advance(
+    _ machine: inout AllocationMachine, _ checks: inout [JobKey: Int], at now: Moment, _ effects: inout Effects,
+    into directives: inout [TaskDirective]
+  ) {
+    let hasChecks = !machine.services.checks.isEmpty
+    let room = AllocationServices.maximumRunningChecks - (hasChecks ? checks[machine.owner] ?? 0 : 0)
+    let hasWork = workLeft > 0
+    (machine.workLeft, machine.services.checkRoom) = (workLeft, room)
+    machine.advance(context(of: machine), at: now, &effects, into: &directives)
+    workLeft = machine.workLeft - (machine.isChanged ? machine.storingCost : 0)
+    if machine.services.checkRoom < room { checks[machine.owner, default: 0] += room - machine.services.checkRoom }
+    if machine.isPostponed, !hasWork, postponed == nil { postponed = machine.id }
+  }
+
+  private var runningChecks: [JobKey: Int] {
+    machines.values.reduce(into: [:]) { counts, machine in
+      let count = machine.services.checks.count { $0.nextAt == nil }
+      if count > 0 { counts[machine.owner, default: 0] += count }
+    }
+  }
+
+  var isPostponed: Bool { machines.values.contains(where: \.isPostponed) }
 
   private func context(of machine: AllocationMachine) -> AllocationMachine.Context {
     let former = [machine.allocation.previousAllocation].compactMap(\.self) + machine.allocation.preemptedAllocations

@@ -56,8 +56,13 @@ extension AllocationMachine {
   mutating func download(for index: Int, _ host: TaskHost, at now: Moment, into out: inout [TaskDirective]) -> Bool {
     guard let block = tasks[index].artifacts.first else { return true }
     guard !tasks[index].isDownloading else { return false }
-    let preparation: TaskPreparation
-    do throws(TaskFailure) { preparation = try TaskPreparation(self, tasks[index].task, host) } catch {
+    let artifact: Artifact
+    let meter = WorkMeter()
+    defer { workLeft -= meter.spent + WorkMeter.processCost }
+    do throws(TaskFailure) {
+      artifact = try TaskPreparation(self, tasks[index].task, host, meter).artifact(block)
+      try meter.check()
+    } catch {
       tasks[index].fail(error.text, at: now)
       isChanged = true
       return false
@@ -67,7 +72,7 @@ extension AllocationMachine {
       isChanged = true
     }
     tasks[index].isDownloading = true
-    out.append(chore(.download(preparation.artifact(block)), of: index))
+    out.append(chore(.download(artifact), of: index))
     return false
   }
 
@@ -105,6 +110,7 @@ extension AllocationMachine {
       let hasRun = !tasks[index].state.startedAt.isZero
       handle(hasRun ? .failure(error) : .success(["Error": .string(error.text)]), to: query, of: tasks[index].task.name)
     case .readFromConsul(let query, let result): handle(result, to: query, of: tasks[index].task.name)
+    case .rendered(let outcome): finishRendering(outcome, of: index, at: now)
     case .scriptEnded(let script, let result): finishScript(script, result, of: index, at: now)
     case .diskMeasured: break
     }
@@ -113,6 +119,8 @@ extension AllocationMachine {
   private mutating func finishScript(
     _ script: ChangeScript, _ result: Result<Int, TaskFailure>, of index: Int, at now: Moment
   ) {
+    let task = tasks[index].task.name
+    if let count = templates[task]?.runningScripts { templates[task]?.runningScripts = max(0, count - 1) }
     let (name, list) = ("script \(script.command) with arguments", "[\(script.arguments.joined(separator: " "))]")
     let text =
       switch result {

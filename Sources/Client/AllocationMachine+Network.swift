@@ -57,8 +57,11 @@ extension AllocationMachine {
   mutating func prepareNetwork(_ host: TaskHost, into out: inout [TaskDirective]) -> Bool {
     guard let wanted = ownNetwork else { return true }
     guard network.phase == .unknown else { return network.phase == .answered }
+    guard mayWork() else { return false }
+    let meter = WorkMeter()
+    defer { workLeft -= meter.spent + WorkMeter.processCost }
     do throws(TaskFailure) {
-      out.append(.connect(try request(wanted, host)))
+      out.append(.connect(try request(wanted, host, meter)))
       network.phase = .asked
     } catch {
       handle(network: .failed(error), of: "")
@@ -66,11 +69,13 @@ extension AllocationMachine {
     return network.phase == .answered
   }
 
-  private func request(_ wanted: NetworkResource, _ host: TaskHost) throws(TaskFailure) -> NetworkRequest {
+  private func request(_ wanted: NetworkResource, _ host: TaskHost, _ meter: WorkMeter) throws(TaskFailure)
+    -> NetworkRequest
+  {
     var request = NetworkRequest(allocation: id, mode: wanted.mode)
     guard let task = group.tasks.first else { return request }
-    let preparation = try TaskPreparation(self, task, host)
-    let interpolation = Interpolation(variables: preparation.variables, host: host)
+    let preparation = try TaskPreparation(self, task, host, meter)
+    let interpolation = preparation.interpolation()
     request.hostname = interpolation.replacing(wanted.hostname)
     request.ports = preparation.resources.ports
     request.publishesEverywhere = (wanted.reservedPorts + wanted.dynamicPorts).allSatisfy {
@@ -84,6 +89,7 @@ extension AllocationMachine {
     for (name, value) in try job.blocks("Networks", at: group.place).first?["CNI"]["Args"].members ?? [:] {
       request.arguments[name] = interpolation.replacing(value.string)
     }
+    try meter.check()
     return request
   }
 

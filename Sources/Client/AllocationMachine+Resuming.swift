@@ -40,7 +40,11 @@ extension AllocationMachine {
     isStartingOver = false
     isChanged = true
     for index in tasks.indices where tasks[index].kind != .poststop {
-      if tasks[index].isDead { tasks[index].restart(after: .zero, reason: "", at: now) }
+      if tasks[index].isDead {
+        tasks[index].restart(after: .zero, reason: "", at: now)
+        // Nothing has followed its templates since it ended.
+        (tasks[index].rendered, tasks[index].written) = ([:], [])
+      }
       tasks[index].state.finishedAt = .zero
       tasks[index].phase = .waiting
     }

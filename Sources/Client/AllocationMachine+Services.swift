@@ -15,6 +15,12 @@ struct AllocationServices: Sendable {
   var nextNumber = 0
   /// During an update, other allocations serve while this one starts, so it must get no traffic until it is ready.
   var isOnProbation = true
+  /// How many more checks of its job may run on this node. Each holds a descriptor or a process.
+  var checkRoom = Self.maximumRunningChecks
+
+  static let maximumRunningChecks = 256
+  /// Of services, and of checks.
+  static let maximumCount = 1024
 
   /// Tasks must stop even if no server confirms that their services are deregistered.
   static let deregistrationTimeout = Interval.seconds(2)
@@ -25,21 +31,24 @@ struct AllocationServices: Sendable {
   /// What belongs in the catalogue now.
   var listed: [OfferedService] {
     guard isOnProbation else { return offered }
-    let awaited = checks.filter { $0.check.countsForHealth && !$0.hasPassed }.map(\.check.id)
+    let awaited = Set(checks.lazy.filter { $0.check.countsForHealth && !$0.hasPassed }.map(\.check.id))
     return offered.filter { !$0.checks.contains { awaited.contains($0.id) } }
   }
 
   var forConsul: [ConsulService] {
-    offered.compactMap { service in
+    var outcomes: [String: CheckOutcome] = [:]
+    for run in checks where run.check.request.kind == .script { outcomes[run.check.id] = run.outcome }
+    return offered.compactMap { service in
       var result = service.consul
-      for run in checks where run.check.request.kind == .script && service.checks.contains(run.check) {
-        if let outcome = run.outcome { result?.note(outcome, of: run.check) }
+      for check in outcomes.isEmpty ? [] : service.checks {
+        if let outcome = outcomes[check.id] { result?.note(outcome, of: check) }
       }
       return result
     }
   }
 
-  var deadline: Instant? { checks.reduce(nil) { earliest($0, $1.nextAt) } }
+  /// Without room, the end of another check is the next event.
+  var deadline: Instant? { checkRoom > 0 ? checks.reduce(nil) { earliest($0, $1.nextAt) } : nil }
 
   /// Why the allocation is not healthy.
   var problem: String? {
@@ -53,19 +62,34 @@ struct AllocationServices: Sendable {
 extension AllocationMachine {
   /// If an update is invalid, the previous services stay.
   mutating func defineServices(_ host: TaskHost) {
-    guard services.isStale else { return }
+    guard services.isStale, mayWork() else { return }
     services.isStale = false
     services.failure = nil
     var defined = NameMap<OfferedService>()
+    var scopes: [Int: (preparation: TaskPreparation, variables: TaskPreparation.Variables)] = [:]
+    var counts = (services: 0, checks: 0)
+    let meter = WorkMeter(limit: 2 * WorkMeter.stepLimit)
+    defer { workLeft -= meter.spent + group.place.count / 4 }
     do throws(TaskFailure) {
-      for run in [nil] + tasks.map(Optional.some) {
-        for block in try job.blocks("Services", at: run?.task.place ?? group.place) {
+      for index in [nil] + tasks.indices.map(Optional.some) {
+        let task = index.map { tasks[$0].task }
+        for block in try job.blocks("Services", at: task?.place ?? group.place) {
+          counts = (counts.services + 1, counts.checks + block["Checks"].elements.count)
+          guard max(counts.services, counts.checks) <= AllocationServices.maximumCount else {
+            throw TaskFailure(
+              .validation, "a group can have at most \(AllocationServices.maximumCount) services, and as many checks")
+          }
           // A group service is prepared with the task that it names, or else the first task.
-          let named = tasks.first { $0.task.name == block["TaskName"].string }
-          guard let scope = run ?? named ?? tasks.first else { continue }
-          let preparation = try TaskPreparation(self, scope.task, host)
-          let service = try OfferedService(
-            block, of: run?.task.name ?? "", preparation, variables: try preparation.variables(with: scope.rendered))
+          let name = block["TaskName"].string
+          guard let position = index ?? tasks.firstIndex(where: { $0.task.name == name }) ?? tasks.indices.first
+          else { continue }
+          if scopes[position] == nil {
+            let preparation = try TaskPreparation(self, tasks[position].task, host, meter)
+            scopes[position] = (preparation, try preparation.variables(with: tasks[position].rendered))
+          }
+          guard let scope = scopes[position] else { continue }
+          let service = try OfferedService(block, of: task?.name ?? "", scope.preparation, variables: scope.variables)
+          try meter.check()
           defined[service.id] = service
         }
       }
@@ -83,11 +107,11 @@ extension AllocationMachine {
     let offered = services.defined.filter { isOffering($0.owner.task) }
     if offered != services.offered {
       services.offered = offered
-      var former = services.checks
+      var former = Dictionary(services.checks.map { ($0.check.id, $0) }) { $1 }
       services.checks = []
       for check in offered.flatMap(\.checks) {
-        if let index = former.firstIndex(where: { $0.check == check }) {
-          services.checks.append(former.remove(at: index))
+        if let run = former.removeValue(forKey: check.id), run.check == check {
+          services.checks.append(run)
           continue
         }
         services.nextNumber += 1
@@ -99,8 +123,15 @@ extension AllocationMachine {
         )
       }
     }
-    for (index, run) in services.checks.enumerated() {
-      guard let due = run.nextAt, now >= due else { continue }
+    // The longest overdue first, in case there is not room for all.
+    let due = services.checks.indices.compactMap { index in
+      services.checks[index].nextAt.flatMap { $0 <= now ? (since: $0, index: index) : nil }
+    }
+    for (_, index) in due.sorted(by: { $0 < $1 }) {
+      guard services.checkRoom > 0, mayWork() else { break }
+      let run = services.checks[index]
+      services.checkRoom -= 1
+      workLeft -= run.check.request.kind == .script ? WorkMeter.processCost : WorkMeter.connectionCost
       services.checks[index].nextAt = nil
       out.append(.check(TaskID(allocation: id, task: run.check.scriptTask), number: run.number, run.check.request))
     }
@@ -172,6 +203,7 @@ extension AllocationMachine {
       services.checks[position].failures = 0
       // Nothing can answer yet while only prestart tasks run.
       if check.task.isEmpty, !tasks.contains(where: { $0.kind == .main && $0.phase == .running }) { continue }
+      if check.task.isEmpty { isRestartingAll = true }
       let reason = "healthcheck: check \(check.name.quoted) unhealthy"
       for index in tasks.indices where check.task.isEmpty || check.task == tasks[index].task.name {
         if restart(tasks[index].task.name, reason: reason, at: now, into: &out) { tasks[index].isUnhealthy = true }

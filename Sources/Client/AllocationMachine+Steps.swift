@@ -6,11 +6,15 @@ import Workload
 extension AllocationMachine {
   /// Takes every step that is due. Call it after every change, and at `deadline`.
   mutating func advance(_ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]) {
-    defer { releaseNetwork(into: &out) }
+    defer {
+      releaseNetwork(into: &out)
+      logEvents(to: &effects.log)
+    }
+    isPostponed = false
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
     defineServices(context.host)
     abandonedAt = group.disconnect?.stopOnClientAfter.map { max(context.lastContact + $0, context.nextContact) }
-    killTimeoutMax = context.host.rules.killTimeoutMax
+    rules = context.host.rules
     if let due = resumesAt, now.instant >= due { resumesAt = nil }
     var before: [TaskRun.Phase]
     // A task that dies can stop others, or unblock a later one.
@@ -31,17 +35,20 @@ extension AllocationMachine {
     followTurn(at: now)
     noteEnd(at: now)
     watchHealth(at: now)
+    if services.isStale { isPostponed = true }
   }
 
   // MARK: Stopping
 
   var mustStop: Bool { isForgotten || allocation.desiredStatus != .run }
 
+  /// `-no-shutdown-delay`, which also cuts short a delay that has begun.
+  private var skipsDelays: Bool { allocation.transition.skipsShutdownDelay == true }
+
   private mutating func findCause(at now: Moment) {
     guard ending == nil else { return }
     if mustStop || abandonedAt.map({ now.instant >= $0 }) ?? false {
-      let delay = allocation.transition.skipsShutdownDelay == true ? .zero : group.shutdownDelay ?? .zero
-      ending = Ending(cause: .stopped, startsAt: now.instant + delay)
+      ending = Ending(cause: .stopped, startsAt: now.instant + (group.shutdownDelay ?? .zero))
       // Nomad counts an allocation as unhealthy if it is stopped before it was healthy.
       if health != nil, allocation.desiredStatus != .run {
         allocation.setHealth(false, timestamp: GoTime(now.wall), at: 0)
@@ -70,13 +77,13 @@ extension AllocationMachine {
   }
 
   private mutating func end(_ cause: Cause, at now: Moment) {
-    ending = Ending(cause: cause, startsAt: now.instant)
+    ending = Ending(cause: cause, startsAt: now.instant + (group.shutdownDelay ?? .zero))
     isChanged = true
   }
 
   /// First the leader, alone; then all others; then sidecars, which the others may still need.
   private mutating func endTasks(at now: Moment, into out: inout [TaskDirective]) {
-    guard let ending, ending.isDeregistered, now.instant >= ending.startsAt else { return }
+    guard let ending, ending.isDeregistered, now.instant >= ending.startsAt || skipsDelays else { return }
     self.ending?.hasBegun = true
     let live = tasks.indices.filter { !tasks[$0].isDead && tasks[$0].kind != .poststop }
     let rank = { (task: TaskRun) in task.task.isLeader ? 0 : task.isSidecar ? 2 : 1 }
@@ -92,8 +99,8 @@ extension AllocationMachine {
       tasks[index].isRestartWanted = false
       return
     case .delayed(let until):
-      guard now.instant >= until else { return }
-      isChanged = true
+      guard now.instant >= until || skipsDelays else { return }
+      (isChanged, tasks[index].isRestartWanted) = (true, false)
       return sendStop(index, into: &out)
     case nil: break
     }
@@ -107,14 +114,15 @@ extension AllocationMachine {
         "Killing", "Sent interrupt. Waiting \(timeout) before force killing", ["kill_timeout": timeout], at: now)
     }
     guard tasks[index].isHeld else { return tasks[index].end(at: now) }
-    guard task.shutdownDelay > .zero, allocation.transition.skipsShutdownDelay != true else {
+    guard task.shutdownDelay > .zero else { return sendStop(index, into: &out) }
+    let delay = "shutdown_delay of \(GoDuration.text(task.shutdownDelay)) before killing the task."
+    guard !skipsDelays else {
+      tasks[index].note("Skipping shutdown delay", "Skipping \(delay)", at: now)
       return sendStop(index, into: &out)
     }
     tasks[index].stop = .delayed(until: now.instant + task.shutdownDelay)
     tasks[index].state.state = .pending
-    tasks[index].note(
-      "Waiting for shutdown delay",
-      "Waiting for shutdown_delay of \(GoDuration.text(task.shutdownDelay)) before killing the task.", at: now)
+    tasks[index].note("Waiting for shutdown delay", "Waiting for \(delay)", at: now)
   }
 
   // MARK: Starting
@@ -124,10 +132,13 @@ extension AllocationMachine {
   ) {
     guard context.isUnblocked || tasks.contains(where: { $0.phase != .waiting }) else { return }
     guard !isStartingOver, ending != nil || prepareDisk(context, at: now, into: &out) else { return }
+    var turns: [TaskRun.Kind: Bool] = [:]
     for index in tasks.indices where tasks[index].stop == nil && (ending == nil || tasks[index].kind == .poststop) {
       switch tasks[index].phase {
       case .waiting:
-        guard isTurn(of: tasks[index]), prepareNetwork(context.host, into: &out) else { continue }
+        let kind = tasks[index].kind
+        if turns[kind] == nil { turns[kind] = isTurn(of: tasks[index]) }
+        guard turns[kind] == true, prepareNetwork(context.host, into: &out) else { continue }
         if tasks[index].kind == .poststop, ending?.cause == .expired {
           isChanged = true
           tasks[index].end(at: now)
@@ -142,6 +153,7 @@ extension AllocationMachine {
       case .lost where mayResume(context) && isTurn(of: tasks[index]): break
       case .starting, .running, .recovering, .delayed, .lost, .dead: continue
       }
+      guard mayWork() else { continue }
       guard prepareNetwork(context.host, into: &out), download(for: index, context.host, at: now, into: &out),
         takeLatestOutput(of: index)
       else {
@@ -170,9 +182,11 @@ extension AllocationMachine {
     isChanged = true
     tasks[index].phase = .starting
     bootID = context.host.bootID
+    let meter = WorkMeter()
+    defer { workLeft -= meter.spent + WorkMeter.processCost }
     do throws(TaskFailure) {
       if let failure = network.failure ?? services.failure { throw failure }
-      out.append(.start(try specification(of: tasks[index], context.host)))
+      out.append(.start(try specification(of: tasks[index], context.host, meter)))
     } catch {
       handle(.failed(error), of: tasks[index].task.name, at: now, &effects)
     }
@@ -195,14 +209,31 @@ extension AllocationMachine {
     }
   }
 
-  private func specification(of run: TaskRun, _ host: TaskHost) throws(TaskFailure) -> TaskSpecification {
-    var result = try TaskPreparation(self, run.task, host).specification(rendered: run.rendered, written: run.written)
+  private func specification(of run: TaskRun, _ host: TaskHost, _ meter: WorkMeter = WorkMeter()) throws(TaskFailure)
+    -> TaskSpecification
+  {
+    var result = try TaskPreparation(self, run.task, host, meter).specification(
+      rendered: run.rendered, written: run.written)
     result.run = run.state.restarts
     result.wantsAddress = services.defined.contains { $0.owner.task == run.task.name }
     return result
   }
 
   // MARK: After a change
+
+  private mutating func logEvents(to log: inout LogSink) {
+    for index in tasks.indices where !tasks[index].unlogged.isEmpty {
+      for event in tasks[index].unlogged {
+        log.log(
+          .info, "client.alloc_runner.task_runner", "Task event",
+          [
+            "job": job.specification.key.id, "alloc_id": "\(id)", "task": tasks[index].task.name, "type": event.type,
+            "msg": event.message, "failed": "\(event.details["fails_task"] == "true")",
+          ])
+      }
+      tasks[index].unlogged = []
+    }
+  }
 
   /// Servers compute the reschedule time from `FinishedAt`, so it is set for tasks that lack it.
   private mutating func noteEnd(at now: Moment) {
@@ -213,7 +244,7 @@ extension AllocationMachine {
   }
 
   private mutating func watchHealth(at now: Moment) {
-    guard var watch = health else { return }
+    guard var watch = health, !services.isStale else { return }
     let decision = watch.decide(tasks, services, at: now.instant)
     health = watch
     guard let decision else { return }

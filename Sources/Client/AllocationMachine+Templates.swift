@@ -3,70 +3,46 @@ import JSON
 import Templates
 import Workload
 
-/// The templates of a task, from its setup until it is dead.
-struct TaskTemplates: Sendable {
-  var list: [TaskTemplate]
-  /// Their files, relative to the task's directory.
-  var destinations: [String] = []
-  var answers: [TemplateQuery: JSONValue] = [:]
-  /// Why a query has no answer.
-  var errors: [TemplateQuery: String] = [:]
-  /// Queries whose results changed since the last render; nil before the first.
-  var changed: Set<TemplateQuery>?
-  /// When the next event about missing data is due, and the text of the last one.
-  var noticeAt: Instant?
-  var notice = ""
-  var hasRunFirstScripts = false
-
-  static let noticeDelay = Interval.seconds(3)
-  static let maximumCount = 256
-  static let maximumBytes = 8 << 20
-
-  var queries: Set<TemplateQuery> { Set(list.flatMap(\.queries)) }
-
-  var missingText: String {
-    let names = Set(list.flatMap(\.missing)).sorted().map { "\($0)" + (errors[$0].map { " (\($0))" } ?? "") }
-    return names.prefix(3).joined(separator: ", ") + (names.count > 3 ? ", and \(names.count - 3) more" : "")
-  }
-}
-
+/// Templates are evaluated by the shell (`TemplateWork`). This decides when, and what a changed text leads to.
 extension AllocationMachine {
   var templateDeadline: Instant? {
-    tasks.reduce(nil) { due, run in
-      guard let state = templates[run.task.name] else { return due }
-      let change = run.takesChanges ? state.list.compactMap(\.change).filter { !$0.isQueued }.map(\.dueAt).min() : nil
-      return earliest(due, earliest(state.noticeAt, change))
-    }
+    tasks.reduce(nil) { earliest($0, templates[$1.task.name]?.deadline(takesChanges: $1.takesChanges)) }
   }
 
-  /// A task keeps the last answer while queries fail.
   mutating func handle(_ answer: Result<JSONValue, TaskFailure>, to query: TemplateQuery, of task: String) {
-    switch answer {
-    case .failure(let error): templates[task]?.errors[query] = String(error.text.prefix(200))
-    case .success(let value):
-      templates[task]?.errors[query] = nil
-      guard templates[task]?.answers.updateValue(value, forKey: query) != .some(value) else { return }
-      templates[task]?.changed?.insert(query)
-    }
+    templates[task]?.take(answer, to: query)
   }
 
   mutating func followTemplates(
     _ host: TaskHost, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
   ) {
     for index in tasks.indices where tasks[index].phase != .waiting && tasks[index].artifacts.isEmpty {
-      let run = tasks[index]
-      guard !run.isDead, !run.state.hasFailed, ending == nil || run.kind == .poststop else {
-        templates[run.task.name] = nil
+      let name = tasks[index].task.name
+      guard !tasks[index].isDead, !tasks[index].state.hasFailed, ending == nil || tasks[index].kind == .poststop else {
+        dropTemplates(of: index, into: &out)
         continue
       }
       do throws(TaskFailure) {
-        var state = try currentTemplates(of: run.task)
-        if state.changed?.isEmpty != true { try render(&state, of: index, host, at: now, &effects) }
+        if templates[name] == nil {
+          guard mayWork() else { continue }
+          workLeft -= tasks[index].task.place.count
+          templates[name] = try TaskTemplates(tasks[index], of: job)
+        }
+        guard var state = templates[name], !state.list.isEmpty else { continue }
+        if let failure = state.failure { throw TaskFailure(.setup, failure) }
+        refresh(&state, of: index, at: now.instant)
+        // Its own services may be among what it reads.
+        if state.work == nil, state.changed?.isEmpty != true, !services.isStale {
+          let work = TemplateWork(
+            number: effects.random.next(), machine: self, index: index, state: state, host: host, time: now.wall)
+          (state.work, state.changed) = (work.number, [])
+          out.append(chore(.render(work), of: index))
+        }
         noteMissing(&state, of: index, at: now)
-        try applyChanges(&state, of: index, host, at: now, into: &out)
-        templates[run.task.name] = state
+        if tasks[index].takesChanges { try applyChanges(&state, of: index, host, at: now, &effects, into: &out) }
+        templates[name] = state
       } catch {
-        templates[run.task.name] = nil
+        dropTemplates(of: index, into: &out)
         tasks[index].fail("Template failed: \(error.text)", at: now)
         isChanged = true
       }
@@ -76,86 +52,69 @@ extension AllocationMachine {
     }
   }
 
+  mutating func dropTemplates(of index: Int, into out: inout [TaskDirective]) {
+    let name = tasks[index].task.name
+    if templates[name]?.work != nil { out.append(chore(.cancelRendering, of: index)) }
+    templates[name] = nil
+  }
+
+  mutating func finishRendering(_ outcome: TemplateWork.Outcome, of index: Int, at now: Moment) {
+    let name = tasks[index].task.name
+    guard var state = templates[name], state.work == outcome.number else { return }
+    defer { templates[name] = state }
+    state.work = nil
+    switch outcome.result {
+    case .failure(let error): state.failure = error.text
+    case .success(let outputs):
+      for (position, output) in outputs {
+        state.list[position].take(output)
+        let written = tasks[index].rendered[position]
+        let isRefreshed = output.text != nil && state.stale.remove(position) != nil
+        guard let text = output.text, text != written else {
+          state.list[position].change = nil
+          continue
+        }
+        if written == nil {
+          tasks[index].rendered[position] = text
+        } else if isRefreshed || !output.queries.isEmpty {
+          // Without queries, only an agent restart can change the output, and that must not disturb the task.
+          state.list[position].schedule(text, rules.templates, at: now.instant)
+        }
+      }
+      state.collectQueries()
+    }
+  }
+
   /// A starting task gets the latest output without waiting. False while a template has not rendered.
   mutating func takeLatestOutput(of index: Int) -> Bool {
     let name = tasks[index].task.name
-    guard let list = templates[name]?.list else { return false }
-    for (position, template) in list.enumerated() {
+    guard let state = templates[name], state.stale.isEmpty,
+      !state.rendersAtRestart || state.run == tasks[index].state.restarts
+    else { return false }
+    for (position, template) in state.list.enumerated() {
       guard let change = template.change else { continue }
       tasks[index].rendered[position] = change.text
       tasks[index].written.remove(position)
       templates[name]?.list[position].change = nil
     }
-    return list.indices.allSatisfy { tasks[index].rendered[$0] != nil }
+    templates[name]?.actsAt = nil
+    templates[name]?.runningScripts = 0
+    return state.list.indices.allSatisfy { tasks[index].rendered[$0] != nil }
   }
 
-  private func currentTemplates(of task: JobTask) throws(TaskFailure) -> TaskTemplates {
-    if let known = templates[task.name] { return known }
-    let blocks = try job.templates(of: task)
-    guard blocks.count <= TaskTemplates.maximumCount else {
-      throw TaskFailure(.setup, "a task can have at most \(TaskTemplates.maximumCount) templates")
+  /// `render_templates`: when the delay of a restart is over, every template is evaluated again, even with `once`.
+  private func refresh(_ state: inout TaskTemplates, of index: Int, at now: Instant) {
+    let run = tasks[index]
+    if state.rendersAtRestart, run.phase == .rendering, state.run != run.state.restarts {
+      (state.run, state.work, state.changed) = (run.state.restarts, nil, nil)
+      (state.stale, state.staleUntil) = (Set(state.list.indices), now + TaskTemplates.refreshTimeout)
     }
-    return TaskTemplates(list: try blocks.map(TaskTemplate.init))
-  }
-
-  private mutating func render(
-    _ state: inout TaskTemplates, of index: Int, _ host: TaskHost, at now: Moment, _ effects: inout Effects
-  ) throws(TaskFailure) {
-    defer { state.changed = [] }
-    guard !state.list.isEmpty else { return }
-    let task = try TaskPreparation(self, tasks[index].task, host)
-    if state.destinations.isEmpty { state.destinations = state.list.map { task.place($0.block["DestPath"].string) } }
-    let interpolation = Interpolation(variables: task.variables, host: host)
-    var inputs = TemplateInputs()
-    inputs.namespace = job.specification.key.namespace
-    inputs.region = host.region
-    inputs.time = now.wall
-    inputs.environment = { interpolation.value($0[...]) }
-    inputs.seed = "\(id)".utf8.reduce(0) { $0 &* 31 &+ UInt64($1) }
-    inputs.place = task.place(ofAbsolute:)
-    for (position, template) in state.list.enumerated() where state.changed?.isDisjoint(with: template.queries) != true
-    {
-      let written = tasks[index].rendered[position]
-      if written != nil, template.block["Once"].isTrue { continue }
-      let answers = state.answers.merging(unwrittenFiles(state, of: index, task)) { $1 }
-      inputs.answer = { answers[$0] }
-      guard let text = try state.list[position].render(inputs, task, written: written), text != written else {
-        state.list[position].change = nil
-        continue
-      }
-      if written == nil {
-        tasks[index].rendered[position] = text
-      } else if !state.list[position].queries.isEmpty {
-        // Without queries, only an agent restart can change the output, and that must not disturb the task.
-        state.list[position].schedule(text, at: now.instant, using: &effects.random)
-      }
-      let texts = Array(tasks[index].rendered.values) + state.list.compactMap(\.change?.text)
-      guard texts.reduce(0, { $0 + $1.utf8.count }) <= TaskTemplates.maximumBytes else {
-        throw TaskFailure(.setup, "the templates of the task are larger than \(TaskTemplates.maximumBytes >> 20) MiB")
-      }
+    guard !state.stale.isEmpty, now >= state.staleUntil else { return }
+    for position in state.stale where state.list[position].isOnce && run.rendered[position] != nil {
+      state.list[position].forgetQueries()
     }
-    let queries = state.queries
-    guard queries.count <= TaskTemplates.maximumCount else {
-      throw TaskFailure(.setup, "a task can watch at most \(TaskTemplates.maximumCount) variables and services")
-    }
-    state.answers = state.answers.filter { queries.contains($0.key) }
-    state.errors = state.errors.filter { queries.contains($0.key) }
-  }
-
-  /// A template may read the payload and other templates' output, which are not written until the task starts.
-  private func unwrittenFiles(
-    _ state: TaskTemplates, of index: Int, _ task: TaskPreparation
-  ) -> [TemplateQuery: JSONValue] {
-    var files: [TemplateQuery: JSONValue] = [:]
-    if !task.details.payloadFile.isEmpty {
-      let payload = String(decoding: job.specification.payload, as: UTF8.self)
-      files[TemplateQuery(.file, "local/\(task.details.payloadFile)")] = .string(payload)
-    }
-    for (position, text) in tasks[index].rendered.sorted(by: { $0.key < $1.key })
-    where state.destinations.indices.contains(position) {
-      files[TemplateQuery(.file, state.destinations[position])] = .string(text)
-    }
-    return files
+    state.stale = []
+    state.collectQueries()
   }
 
   private mutating func noteMissing(_ state: inout TaskTemplates, of index: Int, at now: Moment) {
@@ -171,34 +130,101 @@ extension AllocationMachine {
     state.noticeAt = nil
   }
 
+  // MARK: Changes
+
+  /// The unit of a change is the task: one splay, then all files, then each action once.
   private mutating func applyChanges(
-    _ state: inout TaskTemplates, of index: Int, _ host: TaskHost, at now: Moment, into out: inout [TaskDirective]
+    _ state: inout TaskTemplates, of index: Int, _ host: TaskHost, at now: Moment, _ effects: inout Effects,
+    into out: inout [TaskDirective]
   ) throws(TaskFailure) {
-    let task = tasks[index].task
-    if tasks[index].takesChanges, !state.hasRunFirstScripts {
+    if !state.hasRunFirstScripts {
       state.hasRunFirstScripts = true
       for case .script(let script) in state.list.map(\.action) where script.runsAtStart {
-        out.append(chore(.runScript(script), of: index))
+        run(script, &state, of: index, into: &out)
       }
     }
-    for (position, template) in state.list.enumerated() where tasks[index].takesChanges {
-      guard let change = template.change, now.instant >= change.dueAt else { continue }
-      state.list[position].change?.isQueued = true
-      guard template.action != .restart || takeTurn(for: index, at: now) else { continue }
+    guard state.list.contains(where: { $0.change != nil }) else { return (state.actsAt, state.isQueued) = (nil, false) }
+    guard state.runningScripts == 0, mayWork() else { return }
+    let batch = takeBatch(&state, of: index, at: now, &effects)
+    guard !batch.isEmpty else { return }
+    let meter = WorkMeter()
+    let task = try TaskPreparation(self, tasks[index].task, host, meter)
+    let files = batch.compactMap { task.file(of: state.list[$0].block, state.list[$0].change?.text ?? "") }
+    workLeft -= files.reduce(meter.spent) { $0 + WorkMeter.connectionCost + $1.bytes.count }
+    try meter.check()
+    out += files.map { .write(TaskID(allocation: id, task: task.task.name), $0) }
+    for position in batch {
+      tasks[index].rendered[position] = state.list[position].change?.text
       state.list[position].change = nil
-      tasks[index].rendered[position] = change.text
-      isChanged = true
-      if let file = try TaskPreparation(self, task, host).file(of: template.block, change.text) {
-        out.append(.write(TaskID(allocation: id, task: task.name), file))
-      }
-      let renewal = template.identity.map { "Identity[\($0.name)]: new Identity token acquired" }
+    }
+    isChanged = true
+    tell(index, of: batch, &state, at: now, into: &out)
+  }
+
+  /// The positions of the templates that are written now.
+  private mutating func takeBatch(
+    _ state: inout TaskTemplates, of index: Int, at now: Moment, _ effects: inout Effects
+  ) -> [Int] {
+    for position in state.list.indices where state.list[position].change?.dueAt ?? .distantFuture <= now.instant {
+      state.list[position].change?.dueAt = nil
+    }
+    let list = state.list
+    let ripe = list.indices.filter {
+      list[$0].change?.ripeAt ?? .distantFuture <= now.instant + TaskTemplates.closeness
+    }
+    let due = ripe.filter { list[$0].change?.dueAt == nil }
+    let silent = due.filter { list[$0].action == .none }
+    state.isQueued = false
+    guard due.count > silent.count else {
+      state.actsAt = nil
+      return silent
+    }
+    // The splay keeps a job's allocations from acting together.
+    let actsAt =
+      state.actsAt ?? now.instant + effects.random.interval(.zero, ripe.map { list[$0].splay }.max() ?? .zero)
+    state.actsAt = actsAt
+    guard now.instant >= actsAt else { return silent }
+    let restarts = ripe.filter { list[$0].action == .restart }
+    if restarts.isEmpty || takeTurn(for: index, at: now) {
+      state.actsAt = nil
+      return ripe
+    }
+    // The turn may take minutes, which only holds up the files that read the same data.
+    state.isQueued = true
+    let awaited = Set(restarts.flatMap { list[$0].queries })
+    return ripe.filter {
+      silent.contains($0) || (list[$0].action != .restart && list[$0].queries.isDisjoint(with: awaited))
+    }
+  }
+
+  private mutating func run(
+    _ script: ChangeScript, _ state: inout TaskTemplates, of index: Int, into out: inout [TaskDirective]
+  ) {
+    workLeft -= WorkMeter.processCost
+    state.runningScripts += 1
+    out.append(chore(.runScript(script), of: index))
+  }
+
+  /// A restart makes signals and scripts pointless.
+  private mutating func tell(
+    _ index: Int, of batch: [Int], _ state: inout TaskTemplates, at now: Moment, into out: inout [TaskDirective]
+  ) {
+    let (name, changed) = (tasks[index].task.name, batch.map { state.list[$0] })
+    let renewal = { (template: TaskTemplate) in
+      template.identity.map { "Identity[\($0.name)]: new Identity token acquired" }
+    }
+    if let template = changed.first(where: { $0.action == .restart }) {
+      _ = restart(
+        name, reason: renewal(template) ?? "Template with change_mode restart re-rendered", at: now, into: &out)
+      return
+    }
+    for (position, template) in changed.enumerated()
+    where !changed[..<position].contains(where: { $0.action == template.action }) {
       switch template.action {
-      case .none: break
-      case .script(let script): out.append(chore(.runScript(script), of: index))
-      case .signal(let name):
-        _ = signal(task.name, name, reason: renewal ?? "Template re-rendered", at: now, into: &out)
-      case .restart:
-        _ = restart(task.name, reason: renewal ?? "Template with change_mode restart re-rendered", at: now, into: &out)
+      case .none, .restart: break
+      case .script(let script): run(script, &state, of: index, into: &out)
+      case .signal(let signal):
+        _ = self.signal(name, signal, reason: renewal(template) ?? "Template re-rendered", at: now, into: &out)
       }
     }
   }

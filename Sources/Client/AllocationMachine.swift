@@ -68,18 +68,27 @@ struct AllocationMachine: Sendable {
   var resumesAt: Instant?
   /// All tasks stop, then restart in lifecycle order.
   var isStartingOver = false
-  /// A user is restarting the whole allocation, so the group's services are deregistered first.
+  /// The whole allocation is restarting, so the group's services are deregistered first.
   var isRestartingAll = false
-  var killTimeoutMax = AllocationRules().killTimeoutMax
+  var rules = AllocationRules()
+  /// What it may spend in this turn (`WorkMeter`), and whether a step is waiting for the next.
+  var workLeft = Int.max
+  var isPostponed = false
   /// When `max_run_duration` expires.
   var expiresAt: Instant?
   /// When the group stops because no server is reachable (`stop_on_client_after`).
   var abandonedAt: Instant?
 
+  /// Many steps compare every task with every other.
+  static let maximumTasks = 256
+
   /// Throws when the allocation cannot run at all.
   init(_ allocation: Allocation, at now: Moment) throws(TaskFailure) {
     guard let job = allocation.job, let group = job.specification.group(allocation.groupName) else {
       throw TaskFailure(.setup, "failed to lookup task group \"\(allocation.groupName)\"")
+    }
+    guard group.tasks.count <= Self.maximumTasks else {
+      throw TaskFailure(.setup, "a group can have at most \(Self.maximumTasks) tasks; split it")
     }
     if let network = group.networks.first, !network.hostname.isEmpty, ["", "host"].contains(network.mode) {
       throw TaskFailure(
@@ -114,12 +123,23 @@ struct AllocationMachine: Sendable {
   // MARK: State
 
   var id: AllocationID { allocation.id }
+  /// Who is charged for what jobs share on a node. The children of a job count as that job.
+  var owner: JobKey {
+    let (key, parent) = (job.specification.key, job.specification.parentID)
+    return parent.isEmpty ? key : JobKey(namespace: key.namespace, id: parent)
+  }
+  /// The work of encoding and writing its record.
+  var storingCost: Int {
+    tasks.reduce(job.specification.fields.bytes.count) { $1.rendered.values.reduce($0 + 4096) { $0 + $1.utf8.count } }
+  }
   /// No task is running or will run.
   var hasEnded: Bool { tasks.allSatisfy(\.isDead) }
 
   var deadline: Instant? {
     guard !hasEnded else { return nil }
-    var due = tasks.reduce(earliest(services.deadline, templateDeadline)) { earliest($0, $1.deadline) }
+    var due = tasks.reduce(earliest(services.deadline, templateDeadline)) {
+      earliest($0, $1.deadline(mayStart: ending == nil || $1.kind == .poststop))
+    }
     due = earliest(due, earliest(turn.deadline, resumesAt))
     if let ending, !ending.hasBegun { due = earliest(due, ending.deadline) }
     return earliest(due, earliest(health?.deadline, ending == nil ? earliest(expiresAt, abandonedAt) : nil))
@@ -150,6 +170,12 @@ struct AllocationMachine: Sendable {
   mutating func handleUpdate(_ fresh: Allocation, at now: Moment) {
     let deployment = allocation.deploymentID
     let knownHealth = allocation.health
+    // The servers send an allocation with this status when its node is back after a disconnect.
+    if fresh.clientStatus == .unknown, !hasEnded {
+      for index in tasks.indices where !tasks[index].hasJustReconnected(at: now.wall) {
+        tasks[index].note("Reconnected", "Client reconnected", at: now)
+      }
+    }
     allocation = fresh
     services.isStale = true
     if let job = fresh.job, let group = job.specification.group(fresh.groupName) {
@@ -257,7 +283,8 @@ struct AllocationMachine: Sendable {
 
   // MARK: Commands
 
-  /// Restarts a task immediately, ignoring the restart policy. Returns false if it is not running.
+  /// Restarts a task once its services have had `shutdown_delay` to drain, ignoring the restart policy. Returns
+  /// false if it is not running.
   mutating func restart(_ name: String, reason: String, at now: Moment, into out: inout [TaskDirective]) -> Bool {
     guard ending == nil, let index = tasks.firstIndex(where: { $0.task.name == name }),
       tasks[index].phase == .running, tasks[index].stop == nil
@@ -265,10 +292,10 @@ struct AllocationMachine: Sendable {
     isChanged = true
     tasks[index].isRestartWanted = true
     tasks[index].note("Restart Signaled", reason, ["restart_reason": reason], at: now)
-    let owners = services.defined.map(\.owner.task)
-    var delay = owners.contains(name) ? tasks[index].task.shutdownDelay : nil
-    if isRestartingAll, owners.contains("") { delay = (delay ?? .zero) + (group.shutdownDelay ?? .zero) }
-    if let delay { tasks[index].stop = .delayed(until: now.instant + delay) } else { sendStop(index, into: &out) }
+    let hasServices = services.defined.contains { $0.owner.task == name }
+    let delay =
+      (hasServices ? tasks[index].task.shutdownDelay : .zero) + (isRestartingAll ? group.shutdownDelay ?? .zero : .zero)
+    if delay > .zero { tasks[index].stop = .delayed(until: now.instant + delay) } else { sendStop(index, into: &out) }
     return true
   }
 
@@ -280,9 +307,18 @@ struct AllocationMachine: Sendable {
       return false
     }
     isChanged = true
-    tasks[index].note("Signaling", reason, ["signal": signal], at: now)
+    tasks[index].note("Signaling", reason, ["signal": signal, "task_signal": Self.description(of: signal)], at: now)
     out.append(.signal(TaskID(allocation: id, task: name), signal))
     return true
+  }
+
+  /// As Go names the signals that programs reload on.
+  private static func description(of signal: String) -> String {
+    let known = [
+      "SIGHUP": "hangup", "SIGINT": "interrupt", "SIGQUIT": "quit", "SIGTERM": "terminated", "SIGKILL": "killed",
+      "SIGUSR1": "user defined signal 1", "SIGUSR2": "user defined signal 2", "SIGWINCH": "window changed",
+    ]
+    return known[signal.uppercased()] ?? signal
   }
 
   mutating func sendStop(_ index: Int, into out: inout [TaskDirective]) {
@@ -293,6 +329,6 @@ struct AllocationMachine: Sendable {
   }
 
   func killTimeout(of task: JobTask) -> Interval {
-    task.killTimeout > .zero ? min(task.killTimeout, killTimeoutMax) : .seconds(5)
+    task.killTimeout > .zero ? min(task.killTimeout, rules.killTimeoutMax) : .seconds(5)
   }
 }

@@ -21,8 +21,6 @@ extension ClientMachine {
       guard let allocation = AllocationID(request.allocation), let machine = keeper.machines[allocation] else {
         throw .unknown(request.allocation)
       }
-      let start = method == .allocationsRestart ? configuration.stopwatch.start() : nil
-      defer { restartTimes.record(configuration.stopwatch.stop(start)) }
       let query = FileQueryID(request: id)
       switch method {
       case .fileSystemList: emit(.files(.ask(query, .list(allocation, path: request.path))))
@@ -39,14 +37,7 @@ extension ClientMachine {
         }
         emit(keeper.collect(allocation))
         confirm(id, at: now, effects: &effects)
-      case .allocationsRestart where request.isAllTasks && machine.ending == nil && !machine.hasEnded:
-        guard request.task.isEmpty else { throw FileFailure(500, "task name cannot be set when restarting all tasks") }
-        keeper.change(allocation) { ($0.isStartingOver, $0.isRestartingAll) = (true, true) }
-        settle(at: now, effects: &effects)
-        confirm(id, at: now, effects: &effects)
-      case .allocationsRestart:
-        try restart(machine, request.task, at: now, effects: &effects)
-        confirm(id, at: now, effects: &effects)
+      case .allocationsRestart: try restart(machine, request, for: id, at: now, effects: &effects)
       case .allocationsSignal:
         try request.checkSignal()
         try signal(machine, request.task, request.signal, at: now, effects: &effects)
@@ -58,47 +49,12 @@ extension ClientMachine {
     }
   }
 
-  private mutating func confirm(_ id: RequestID, at now: Instant, effects: inout Effects) {
+  mutating func confirm(_ id: RequestID, at now: Instant, effects: inout Effects) {
     rpc.respond(to: id, at: now, effects: &effects) {
       $0.packMapHeader(1)
       $0.pack("Index" as StaticString)
       $0.pack(unsigned: 0)
     }
-  }
-
-  /// Restarts one task, or all running tasks.
-  private mutating func restart(
-    _ machine: AllocationMachine, _ task: String, at now: Instant, effects: inout Effects
-  ) throws(FileFailure) {
-    let reason = "User requested \(task.isEmpty ? "running tasks" : "task") to restart"
-    guard machine.ending == nil, !machine.hasEnded else {
-      throw FileFailure(500, "restart of an alloc that should not run")
-    }
-    guard task.isEmpty || machine.tasks.contains(where: { $0.task.name == task }) else {
-      throw FileFailure(500, "Could not find task runner for task: \(task)")
-    }
-    for run in machine.tasks where task.isEmpty || run.task.name == task {
-      let id = TaskID(allocation: machine.id, task: run.task.name)
-      if task.isEmpty, run.phase == .running { keeper.change(machine.id) { $0.isRestartingAll = true } }
-      let isRunning = restartTask(id, reason: reason, at: now, effects: &effects)
-      if !task.isEmpty, !isRunning, !run.isRestartWanted { throw FileFailure(500, "Task not running") }
-    }
-  }
-
-  private mutating func signal(
-    _ machine: AllocationMachine, _ task: String, _ signal: String, at now: Instant, effects: inout Effects
-  ) throws(FileFailure) {
-    let tasks = machine.tasks.map(\.task.name).filter { task.isEmpty || $0 == task }
-    guard !tasks.isEmpty else { throw FileFailure(500, "Task not found") }
-    var failures: [String] = []
-    for name in tasks
-    where !signalTask(TaskID(allocation: machine.id, task: name), signal, at: now, effects: &effects) {
-      failures.append("\t* Failed to signal task: \(name), err: Task not running\n")
-    }
-    guard !failures.isEmpty else { return }
-    if !task.isEmpty { throw FileFailure(500, "Task not running") }
-    let count = failures.count == 1 ? "1 error" : "\(failures.count) errors"
-    throw FileFailure(500, "\(count) occurred:\n\(failures.joined())\n")
   }
 
   /// The answer to `.ask`: the encoded reply, or a failure.

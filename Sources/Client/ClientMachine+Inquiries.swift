@@ -33,12 +33,17 @@ extension AllocationMachine {
 
 extension ClientMachine {
   mutating func updateInquiries(at now: Instant, effects: inout Effects) {
-    for id in inquiries.keys.sorted() where inquiries[id]?.subject != keeper.machines[id]?.inquiry {
+    // One allocation asks for all that have the same question about their siblings.
+    var (wanted, jobs) = ([AllocationID: Inquiry.Subject](), Set<JobKey>())
+    let asking = keeper.machines.compactMap { id, machine in machine.inquiry.map { (id: id, subject: $0) } }
+    for (id, subject) in asking.sorted(by: { $0.id < $1.id }) {
+      if case .siblings(let job) = subject, !jobs.insert(job).inserted { continue }
+      wanted[id] = subject
+    }
+    for id in inquiries.keys.sorted() where inquiries[id]?.subject != wanted[id] {
       if let call = inquiries.removeValue(forKey: id)?.call { rpc.cancel(call, at: now, effects: &effects) }
     }
-    for (id, machine) in keeper.machines {
-      if let subject = machine.inquiry, inquiries[id] == nil { inquiries[id] = Inquiry(subject: subject, nextAt: now) }
-    }
+    for (id, subject) in wanted where inquiries[id] == nil { inquiries[id] = Inquiry(subject: subject, nextAt: now) }
     for id in inquiries.keys.sorted() where inquiries[id]?.nextAt ?? .distantFuture <= now {
       startInquiry(for: id, at: now, effects: &effects)
     }
@@ -75,12 +80,18 @@ extension ClientMachine {
     guard var inquiry = inquiries[id] else { return }
     inquiry.call = nil
     var failure = answer.errorText
+    let asking = keeper.machines.filter { $0.value.inquiry == inquiry.subject }.keys.sorted()
     if case .reply(let bytes) = answer {
       do throws(WireError) {
         let reply = try InquiryReply(bytes.bytes)
         inquiry.index = max(1, reply.meta.index)
         let (token, now) = (poll.migrateTokens["\(id)"].string, moment(at: now))
-        keeper.change(id) { $0.handle(reply, about: inquiry.subject, token: token, at: now) }
+        if case .siblings = inquiry.subject {
+          let siblings = reply.allocations.map(RestartTurn.Sibling.init)
+          for id in asking { keeper.change(id) { $0.handle(siblings: siblings, at: now) } }
+        } else {
+          keeper.change(id) { $0.handle(reply, about: inquiry.subject, token: token, at: now) }
+        }
       } catch {
         failure = "cannot decode answer: \(error)"
       }
@@ -93,7 +104,7 @@ extension ClientMachine {
       effects.log.logSparingly(
         .warn, Self.logModule, "error querying other allocations", ["alloc_id": "\(id)", "error": failure], at: now)
       // Servers with ACLs never reveal the queue, so only the template's splay applies.
-      if failure.contains(Self.permissionDenied) {
+      for id in asking where failure.contains(Self.permissionDenied) {
         keeper.change(id) { if case .waiting(let task, _, _) = $0.turn { $0.turn = .granted(task: task) } }
       }
     }
@@ -135,7 +146,7 @@ extension AllocationMachine {
   {
     guard subject == inquiry else { return }
     switch subject {
-    case .siblings: handle(siblings: reply.allocations, at: now)
+    case .siblings: break
     case .allocation:
       guard let previous = reply.allocations.first, let node = previous.nodeID else {
         return finishDisk(failure: "the previous allocation no longer exists", at: now)

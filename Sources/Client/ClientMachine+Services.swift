@@ -48,6 +48,12 @@ extension ClientMachine {
     keeper.inCatalogue = Set(catalogue.map(\.value.service.owner.allocation))
   }
 
+  /// Allocations with a service that the servers have yet to confirm, unless an attempt has failed.
+  var registeringAllocations: Set<AllocationID> {
+    let open = catalogue.values.filter { $0.isWanted && (!$0.isSent || $0.call != nil) && $0.backoff.isFresh }
+    return Set(open.map(\.service.owner.allocation))
+  }
+
   /// Servers delete the services of a node that is down.
   mutating func registerServicesAgain(at now: Instant) {
     for id in catalogue.names {
@@ -96,6 +102,7 @@ extension ClientMachine {
     let isGone = !entry.isWanted && (entry.isSent || keeper.machines[entry.service.owner.allocation] == nil)
     catalogue[id] = isGone ? nil : entry
     updateCatalogue(at: now, effects: &effects)
-    if isGone { settle(at: now, effects: &effects) }
+    // Stops, restarts and templates may be waiting for this.
+    renderAt = now
   }
 }

@@ -27,35 +27,11 @@ extension ClientMachine {
   public mutating func handleTask(_ id: TaskID, _ report: TaskReport, at now: Instant, effects: inout Effects) {
     guard !isStopped else { return }
     keeper.handle(report, of: id, at: moment(at: now), &effects)
-    settle(at: now, effects: &effects)
-  }
-
-  /// Restarts a task immediately. Returns false if it is not running.
-  public mutating func restartTask(
-    _ id: TaskID, reason: String, at now: Instant, effects: inout Effects
-  ) -> Bool {
-    var directives: [TaskDirective] = []
-    let now = moment(at: now)
-    let isRunning = keeper.change(id.allocation) {
-      $0.restart(id.task, reason: reason, at: now, into: &directives)
+    switch report {
+    // A job decides how many of these come, so all of one turn are settled together.
+    case .checked, .chore(.answered), .chore(.readFromConsul): renderAt = now
+    default: settle(at: now, effects: &effects)
     }
-    settle(at: now.instant, effects: &effects)
-    emit(directives.map { .task($0) })
-    return isRunning ?? false
-  }
-
-  /// Sends a signal to a running task. Returns false if it is not running.
-  public mutating func signalTask(
-    _ id: TaskID, _ signal: String, at now: Instant, effects: inout Effects
-  ) -> Bool {
-    var directives: [TaskDirective] = []
-    let now = moment(at: now)
-    let isRunning = keeper.change(id.allocation) {
-      $0.signal(id.task, signal, at: now, into: &directives)
-    }
-    settle(at: now.instant, effects: &effects)
-    emit(directives.map { .task($0) })
-    return isRunning ?? false
   }
 
   /// Handles a new driver fingerprint. Re-registers the node if anything changed.
@@ -69,10 +45,11 @@ extension ClientMachine {
 
   mutating func settle(at now: Instant, effects: inout Effects) {
     emit(keeper.settle(at: moment(at: now), &effects))
-    renderAt = nil
+    renderAt = keeper.isPostponed ? now : nil
     updateInquiries(at: now, effects: &effects)
-    updateWatches(at: now, effects: &effects)
     updateCatalogue(at: now, effects: &effects)
+    updateWatches(at: now, effects: &effects)
+    answerRestarts(at: now, effects: &effects)
     updateConsul()
     scheduleReport(at: now)
   }
@@ -81,7 +58,8 @@ extension ClientMachine {
     // A call can fail immediately, and its event must not wait for the next packet.
     if rpc.hasEvents { return clock.instant }
     let next = inquiries.values.reduce(earliest(keeper.deadline, renderAt)) { earliest($0, $1.nextAt) }
-    let due = watches.values.reduce(next) { earliest($0, $1.nextAt) }
+    var due = watches.values.reduce(next) { earliest($0, $1.deadline) }
+    due = restarts.reduce(due) { earliest($0, $1.answerBy) }
     return catalogue.reduce(due) { earliest($0, $1.value.retryAt) }
   }
 

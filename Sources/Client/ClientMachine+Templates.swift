@@ -5,7 +5,7 @@ import Templates
 import Wire
 import Workload
 
-/// A blocking query for a task's templates. Not shared between tasks, because each uses its own identity.
+/// A repeated query for a task's templates. Not shared between tasks, because each uses its own identity.
 struct TemplateWatch: Sendable {
   struct Key: Hashable, Comparable {
     let task: TaskID
@@ -14,17 +14,48 @@ struct TemplateWatch: Sendable {
     static func < (a: Key, b: Key) -> Bool { (a.task, a.query) < (b.task, b.query) }
   }
 
+  let owner: JobKey
   var call: CallID?
   var address: SocketAddress?
   var index: UInt64 = 0
   /// Nil while a call is in flight, or if the answer never expires.
   var nextAt: Instant?
-  var backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(15))
+  /// It is due, and waits for another call to end.
+  var isHeld = false
+  /// The server may hold its call.
+  var isBlocking = false
+  /// The time between an answer and the next call.
+  var pause = Self.spacing
+  var backoff: Backoff
+  var failures = 0
 
-  static let wait = Interval.minutes(1)
+  var deadline: Instant? { isHeld ? nil : nextAt }
+
+  /// How often the shell must hear that a Consul query is still wanted.
+  static let renewal = Interval.minutes(1)
   static let spacing = Interval.milliseconds(100)
-  /// Half of a session's streams, so that heartbeats always get one. Further queries wait for a free slot.
-  static let maximumCount = 2048
+  /// For one job on this node.
+  static let maximumCount = 4096
+  /// Jobs get equal shares of the blocking calls. Their other watches poll, so that no watch is ever left out.
+  static let maximumBlocking = 384
+  /// Calls that are answered at once, of all jobs and of one.
+  static let maximumBrief = 96
+  static let maximumBriefOfJob = 16
+
+  /// A job polls at most a hundred times a second.
+  static func pollInterval(watches: Int) -> Interval { max(.seconds(2), .milliseconds(10) * watches) }
+}
+
+/// What watches use, for one job or for all.
+private struct WatchUse {
+  var watches = 0
+  var blocking = 0
+  var brief = 0
+
+  mutating func addCall(of watch: TemplateWatch?) {
+    guard let watch, watch.call != nil else { return }
+    if watch.isBlocking { blocking += 1 } else { brief += 1 }
+  }
 }
 
 extension ClientMachine {
@@ -39,25 +70,66 @@ extension ClientMachine {
     for key in watches.keys.filter({ !wanted.contains($0) }).sorted() {
       if let call = watches.removeValue(forKey: key)?.call { rpc.cancel(call, at: now, effects: &effects) }
     }
-    for key in wanted.subtracting(watches.keys).sorted() where watches.count < TemplateWatch.maximumCount {
-      watches[key] = TemplateWatch(nextAt: now)
-      // A new token could restart the task, so one from before an agent restart is kept until its renewal is due.
-      if let token = keeper.machines[key.task.allocation]?.token(for: key.query, of: key.task.task) {
-        let time = NamedIdentity.timeToRenewal(of: token, at: moment(at: now).wall)
-        watches[key]?.nextAt = time.map { now + $0 }
-      }
+    var (jobs, total) = ([JobKey: WatchUse](), WatchUse())
+    for watch in watches.values {
+      jobs[watch.owner, default: WatchUse()].watches += 1
+      jobs[watch.owner]?.addCall(of: watch)
+      total.addCall(of: watch)
     }
-    for key in watches.filter({ $0.value.nextAt ?? .distantFuture <= now }).keys.sorted() {
-      startWatch(key, at: now, effects: &effects)
+    for key in wanted.count == watches.count ? [] : wanted.subtracting(watches.keys).sorted() {
+      addWatch(key, &jobs, at: now)
+    }
+    let due = watches.compactMap { key, watch in watch.nextAt.flatMap { $0 <= now ? (since: $0, key: key) : nil } }
+    guard !due.isEmpty else { return }
+    let (share, registering) = (max(1, TemplateWatch.maximumBlocking / (jobs.count + 1)), registeringAllocations)
+    for (_, key) in due.sorted(by: { $0 < $1 }) {
+      guard var watch = watches[key], let own = jobs[watch.owner] else { continue }
+      let isFirst = watch.index == 0
+      watch.isBlocking = !isFirst && own.blocking < share && total.blocking < TemplateWatch.maximumBlocking
+      let hasRoom = own.brief < TemplateWatch.maximumBriefOfJob && total.brief < TemplateWatch.maximumBrief
+      // Of members that start together and look for each other, at least the later one then finds the earlier one.
+      let awaitsOwn =
+        isFirst && [.service, .services].contains(key.query.kind) && registering.contains(key.task.allocation)
+      watch.isHeld = !key.query.isLocal && (awaitsOwn || !(watch.isBlocking || hasRoom))
+      let isPolling = key.query.isLocal || !(isFirst || watch.isBlocking)
+      watch.pause = isPolling ? TemplateWatch.pollInterval(watches: own.watches) : TemplateWatch.spacing
+      if !watch.isHeld { start(&watch, key, at: now, effects: &effects) }
+      watches[key] = watch
+      jobs[watch.owner]?.addCall(of: watch)
+      total.addCall(of: watch)
     }
   }
 
-  private mutating func startWatch(_ key: TemplateWatch.Key, at now: Instant, effects: inout Effects) {
-    guard var watch = watches[key] else { return }
-    defer { watches[key] = watch }
+  private mutating func addWatch(_ key: TemplateWatch.Key, _ jobs: inout [JobKey: WatchUse], at now: Instant) {
+    guard let machine = keeper.machines[key.task.allocation] else { return }
+    guard jobs[machine.owner]?.watches ?? 0 < TemplateWatch.maximumCount else {
+      let text = "a job can watch at most \(TemplateWatch.maximumCount) variables, services and files on one node"
+      return failTemplates(of: key.task, text, at: now)
+    }
+    jobs[machine.owner, default: WatchUse()].watches += 1
+    let rules = keeper.host.rules.templates
+    var watch = TemplateWatch(
+      owner: machine.owner, nextAt: now, backoff: Backoff(minimum: rules.backoffMin, maximum: rules.backoffMax))
+    // A new token could restart the task, so one from before an agent restart is kept until its renewal is due.
+    if key.query.kind == .identity, let token = machine.token(for: key.query, of: key.task.task) {
+      watch.nextAt = NamedIdentity.timeToRenewal(of: token, at: moment(at: now).wall).map { now + $0 }
+    }
+    watches[key] = watch
+  }
+
+  private mutating func failTemplates(of task: TaskID, _ text: String, at now: Instant) {
+    keeper.change(task.allocation) { $0.templates[task.task]?.failure = text }
+    renderAt = now
+  }
+
+  private mutating func start(
+    _ watch: inout TemplateWatch, _ key: TemplateWatch.Key, at now: Instant, effects: inout Effects
+  ) {
+    let rules = keeper.host.rules.templates
     if key.query.isLocal {
-      watch.nextAt = now + (key.query.kind == .file ? .seconds(2) : TemplateWatch.wait)
-      return emit(.task(.chore(key.task, .answer(key.query))))
+      watch.nextAt = now + (key.query.kind == .file ? watch.pause : TemplateWatch.renewal)
+      let isOnHost = key.query.isHostFile && !rules.isSandboxed
+      return emit(.task(.chore(key.task, isOnHost ? .readHostFile(key.query) : .answer(key.query))))
     }
     watch.nextAt = now + .seconds(1)
     guard let address = servers.first else { return }
@@ -66,8 +138,8 @@ extension ClientMachine {
     var options = QueryOptions(region: query.region, allowStale: false)
     options.namespace = query.namespace
     options.authToken = keeper.machines[key.task.allocation]?.identity(of: key.task.task) ?? ""
-    options.minimumQueryIndex = watch.index
-    options.maximumQueryTime = TemplateWatch.wait
+    options.minimumQueryIndex = watch.isBlocking ? watch.index : 0
+    options.maximumQueryTime = rules.queryWait
     if query.kind == .identity { (options.region, options.authToken) = (keeper.host.region, token) }
     if query.kind == .variables { options.prefix = query.name }
     let (method, fields): (String, [(String, String)]) =
@@ -81,7 +153,7 @@ extension ClientMachine {
       }
     watch.nextAt = nil
     watch.address = address
-    let deadline = now + (watch.index == 0 ? .zero : TemplateWatch.wait) + .seconds(15)
+    let deadline = now + (watch.isBlocking ? rules.queryWait + rules.queryWait / 16 : .zero) + .seconds(15)
     watch.call = rpc.call(named: method, to: address, deadline: deadline, at: now, effects: &effects) { bytes in
       bytes.packMapHeader(options.fieldCount + fields.count + (query.kind == .identity ? 1 : 0))
       if query.kind == .identity { NamedIdentity.packRequest(for: query.name, of: key.task, into: &bytes) }
@@ -105,12 +177,17 @@ extension ClientMachine {
       } else {
         result = .success((reply.members["Data"] ?? reply["Services"]).json)
         watch.index = UInt64(max(1, reply["Index"].int64 ?? 1))
-        watch.nextAt = now + TemplateWatch.spacing
+        watch.nextAt = now + watch.pause
       }
       watch.backoff.reset()
+      watch.failures = 0
     } catch {
       result = .failure(error)
       watch.index = 0
+      watch.failures += 1
+      if watch.failures > keeper.host.rules.templates.attempts ?? .max {
+        failTemplates(of: key.task, "\(key.query): \(error.text)", at: now)
+      }
       watch.nextAt = now + watch.backoff.next(using: &effects.random)
       effects.log.logSparingly(
         .warn, Self.logModule, "error querying for a template", ["query": "\(key.query)", "error": error.text], at: now)

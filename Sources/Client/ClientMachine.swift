@@ -56,8 +56,9 @@ public struct ClientMachine: Sendable {
   var consulServices: [ConsulService] = []
   var catalogue = NameMap<CatalogueEntry>()
   var watches: [TemplateWatch.Key: TemplateWatch] = [:]
-  /// Set when templates have new answers to render.
+  /// Set when allocations have steps to take in the next turn.
   var renderAt: Instant?
+  var restarts: [PendingRestart] = []
   /// The last reading of both clocks.
   var clock = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
   var sessions: [(id: SessionID, peer: SocketAddress)] = []
@@ -144,6 +145,8 @@ public struct ClientMachine: Sendable {
   }
 
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
+    // The shell calls this once in a turn at most.
+    keeper.workLeft = WorkMeter.turnLimit
     rpc.handleTimeout(at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)
     guard !isStopped else { return }
@@ -269,7 +272,8 @@ public struct ClientMachine: Sendable {
       sessionEnded(session, at: now, effects: &effects)
     case .streamingRequest, .streamingAnswer, .streamBytes, .streamFinished, .streamDrained, .streamEnded:
       handleStream(event, batch, at: now, effects: &effects)
-    case .requestAbandoned, .raftConnection: break
+    case .requestAbandoned(let request): restarts.removeAll { $0.request == request }
+    case .raftConnection: break
     }
   }
 

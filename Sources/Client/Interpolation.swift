@@ -3,15 +3,23 @@ import Workload
 
 /// Replaces `${name}` in a job's strings: the client's part of interpolation.
 struct Interpolation {
-  let variables: NameMap<String>
+  let variables: [String: String]
   let host: TaskHost
+  /// Once it is exceeded, results are incomplete.
+  var meter = WorkMeter()
+
+  /// For each byte that is parsed as HCL, and for each step of its evaluation.
+  private static let parsingCost = 32
+  private static let stepCost = 256
 
   /// Nil: there is no such variable.
   func value(_ name: Substring) -> String? {
     let name = String(name)
     if let value = variables[name] { return value }
     // Jobs use labels and keys verbatim, as in `NOMAD_PORT_admin-ui`.
-    if name.hasPrefix("NOMAD_") { return variables[TaskPreparation.word(name)] }
+    if name.hasPrefix("NOMAD_") {
+      return meter.admits(32 * name.utf8.count) ? variables[TaskPreparation.word(name)] : nil
+    }
     switch name {
     case "node.unique.id": return host.nodeID
     case "node.unique.name": return host.nodeName
@@ -30,12 +38,14 @@ struct Interpolation {
 
   /// Replaces known variables and leaves everything else unchanged.
   func replacing(_ text: String) -> String {
-    guard text.contains("$") else { return text }
+    guard meter.admits(64 + text.utf8.count / 2), text.utf8.contains(UInt8(ascii: "$")) else { return text }
     var result = ""
     var rest = text[...]
     while let (before, name, after) = Self.next(in: rest) {
+      let replacement = value(name) ?? "${\(name)}"
+      guard meter.admits(128 + before.utf8.count + 4 * replacement.utf8.count) else { return "" }
       result += before
-      result += value(name) ?? "${\(name)}"
+      result += replacement
       rest = after
     }
     return result + rest
@@ -43,8 +53,16 @@ struct Interpolation {
 
   /// The strings of a driver's `config` are HCL templates: an unknown name is an error, and `$${` stands for `${`.
   func evaluating(_ text: String) throws(TaskFailure) -> String {
-    guard text.utf8.contains(UInt8(ascii: "{")) else { return text }
-    return try DriverText.evaluate(text) { value($0[...]) }.mapError { error in
+    let isTemplate = zip(text.utf8, text.utf8.dropFirst()).contains {
+      $1 == UInt8(ascii: "{") && ($0 == UInt8(ascii: "$") || $0 == UInt8(ascii: "%"))
+    }
+    if !meter.admits(64 + text.utf8.count * (isTemplate ? Self.parsingCost : 1)) { try meter.check() }
+    guard isTemplate else { return text }
+    let allowed = meter.left / Self.stepCost
+    var steps = allowed
+    let result = DriverText.evaluate(text, steps: &steps) { value($0[...]) }
+    if !meter.admits((allowed - steps) * Self.stepCost) { try meter.check() }
+    return try result.mapError { error in
       TaskFailure.config(error.diagnostics.first.map { "\($0.summary): \($0.detail)" } ?? error.text)
     }.get()
   }
@@ -65,17 +83,14 @@ struct Interpolation {
   }
 
   private static func next(in text: Substring) -> (before: Substring, name: Substring, after: Substring)? {
-    var start = text.startIndex
-    while let dollar = text[start...].firstIndex(of: "$") {
-      let brace = text.index(after: dollar)
-      guard brace < text.endIndex else { return nil }
-      guard text[brace] == "{" else {
-        start = brace
-        continue
-      }
-      let name = text.index(after: brace)
-      guard let end = text[name...].firstIndex(of: "}") else { return nil }
-      return (text[..<dollar], text[name..<end], text[text.index(after: end)...])
+    let bytes = text.utf8
+    var start = bytes.startIndex
+    while let dollar = bytes[start...].firstIndex(of: UInt8(ascii: "$")) {
+      start = bytes.index(after: dollar)
+      guard bytes[start...].first == UInt8(ascii: "{") else { continue }
+      let name = bytes.index(after: start)
+      guard let end = bytes[name...].firstIndex(of: UInt8(ascii: "}")) else { return nil }
+      return (Substring(bytes[..<dollar]), Substring(bytes[name..<end]), Substring(bytes[bytes.index(after: end)...]))
     }
     return nil
   }

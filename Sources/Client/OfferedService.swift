@@ -1,4 +1,5 @@
 import Base
+import JSON
 import Wire
 import Workload
 
@@ -19,10 +20,10 @@ struct OfferedService: Hashable, Sendable {
 
   /// `variables` are those of the prepared task, where script checks run even for a group service.
   init(
-    _ block: DriverValue, of task: String, _ preparation: TaskPreparation, variables: NameMap<String>
+    _ block: DriverValue, of task: String, _ preparation: TaskPreparation, variables: TaskPreparation.Variables
   ) throws(TaskFailure) {
-    let inTask = Interpolation(variables: variables, host: preparation.host)
-    let interpolation = task.isEmpty ? Interpolation(variables: preparation.groupVariables, host: inTask.host) : inTask
+    let inTask = preparation.interpolation(variables)
+    let interpolation = task.isEmpty ? preparation.interpolation(preparation.groupVariables) : inTask
     let text = { (value: DriverValue) in interpolation.replacing(value.string) }
     let label = text(block["PortLabel"])
     owner = TaskID(allocation: preparation.allocation.id, task: task)
@@ -60,7 +61,9 @@ struct OfferedService: Hashable, Sendable {
   private static func find(
     _ label: String, mode: String, _ preparation: TaskPreparation, for service: String
   ) throws(TaskFailure) -> (host: String, port: UInt16) {
-    let port = preparation.ports.last { $0.label == label }
+    let ports = preparation.ports
+    if !preparation.meter.admits(2048 + 16 * ports.count) { try preparation.meter.check() }
+    let port = ports.last { $0.label == label }
     guard let outer = port?.value ?? (label.isEmpty ? 0 : Int(label)) else {
       throw TaskFailure(.validation, "service \"\(service)\": invalid port \"\(label)\": port label not found")
     }
@@ -75,6 +78,15 @@ struct OfferedService: Hashable, Sendable {
     }
     if let inner { return (inner, UInt16(clamping: port.flatMap { $0.to > 0 ? $0.to : nil } ?? outer)) }
     return (port?.hostIP ?? "", UInt16(clamping: outer))
+  }
+
+  /// As `ServiceRegistration.GetService` would list it.
+  func record(on host: TaskHost) -> JSONValue {
+    [
+      "ID": .string(id), "ServiceName": .string(name), "NodeID": .string(host.nodeID),
+      "Datacenter": .string(host.datacenter), "JobID": .string(jobID), "AllocID": .string("\(owner.allocation)"),
+      "Address": .string(address), "Port": .integer(Int64(port)), "Tags": .array(tags.map(JSONValue.string)),
+    ]
   }
 
   func packRegistration(on host: TaskHost, into bytes: inout [UInt8]) {

@@ -21,6 +21,8 @@ struct RestartTracker: Hashable, Sendable {
   private var attempts = 0
 
   static let withinPolicy = "Restart within policy"
+  /// Whatever the policy says, so that a task that fails at once cannot keep the client busy.
+  static let minimumDelay = Interval.milliseconds(100)
 
   init(at now: Instant) { windowStart = now }
 
@@ -50,12 +52,14 @@ struct RestartTracker: Hashable, Sendable {
     if isDone { return .done }
     if attempts <= policy.attempts {
       // Up to 25% jitter, so that tasks that failed together do not restart together.
-      let delay = policy.delay + random.interval(.zero, policy.delay / 4)
+      let least = max(policy.delay, Self.minimumDelay)
+      let delay = least + random.interval(.zero, least / 4)
       return .restart(after: delay, reason: Self.withinPolicy)
     }
     if policy.mode == "delay" {
       return .restart(
-        after: windowStart + policy.interval - now, reason: "Exceeded allowed attempts, applying a delay")
+        after: max(windowStart + policy.interval - now, Self.minimumDelay),
+        reason: "Exceeded allowed attempts, applying a delay")
     }
     return .fail(
       reason: "Exceeded allowed attempts \(policy.attempts) in interval \(GoDuration.text(policy.interval)) and mode "

@@ -31,6 +31,23 @@ enum RestartTurn: Hashable, Sendable {
     }
   }
 
+  /// An allocation of the job, decoded once for all that are waiting on this node.
+  struct Sibling {
+    let allocation: Allocation
+    let markers: [Marker]
+    /// When the last of its running tasks started. One that has finished its turn was healthy, regardless of its node's
+    /// clock, and does not count.
+    let startedAt: WallTime?
+
+    init(_ allocation: Allocation) {
+      let states = allocation.isTerminal ? [] : allocation.taskStates().values
+      self.allocation = allocation
+      markers = states.map(Marker.init)
+      startedAt = states.filter { $0.state == .running && $0.decodedEvents().last?.details[Marker.detail] == nil }
+        .map(\.startedAt.wall).max()
+    }
+  }
+
   var isWaiting: Bool { if case .waiting = self { true } else { false } }
 
   var deadline: Instant? {
@@ -79,17 +96,19 @@ extension AllocationMachine {
   }
 
   /// Handles the leader's list of the job's allocations.
-  mutating func handle(siblings all: [Allocation], at now: Moment) {
+  mutating func handle(siblings all: [RestartTurn.Sibling], at now: Moment) {
     guard case .waiting(let task, let before, _) = turn, let pace else { return }
     // Later events have displaced the marker, or a manual restart looks like the turn.
     guard RestartTurn.Marker(tasks[task].state) == .waiting else { return announce(task, at: now) }
-    guard let own = all.first(where: { $0.id == id }), own.markers.contains(.waiting) else { return }
+    guard let own = all.first(where: { $0.allocation.id == id }), own.markers.contains(.waiting) else { return }
     var (ahead, unavailable) = (0, 0)
-    for other in all where other.id != id && other.groupName == group.name && other.desiredStatus == .run {
-      let markers = other.clientStatus == .running ? other.markers : []
+    for sibling in all {
+      let other = sibling.allocation
+      guard other.id != id, other.groupName == group.name, other.desiredStatus == .run else { continue }
+      let markers = other.clientStatus == .running ? sibling.markers : []
       if markers.contains(.waiting) {
-        if (other.modifyIndex, other.id) < (own.modifyIndex, id) { ahead += 1 }
-      } else if markers.contains(.taken) || isComingUp(other, pace, at: now.wall) {
+        if (other.modifyIndex, other.id) < (own.allocation.modifyIndex, id) { ahead += 1 }
+      } else if markers.contains(.taken) || isComingUp(sibling, pace, at: now.wall) {
         unavailable += 1
       }
     }
@@ -101,15 +120,12 @@ extension AllocationMachine {
   }
 
   /// A change that breaks the task must not spread while the first allocation is being restarted or replaced.
-  private func isComingUp(_ other: Allocation, _ pace: UpdateStrategy, at now: WallTime) -> Bool {
+  private func isComingUp(_ sibling: RestartTurn.Sibling, _ pace: UpdateStrategy, at now: WallTime) -> Bool {
+    let other = sibling.allocation
     if other.clientStatus == .failed { return other.nextAllocation == nil && other.followUpEvaluation != nil }
     guard other.clientStatus == .running else { return other.clientStatus == .pending }
     let settled = now + (.zero - max(.zero, min(pace.minHealthyTime, .hours(1))))
-    // An allocation that has finished its turn was healthy, regardless of its node's clock.
-    return other.taskStates().values.contains {
-      $0.state == .running && $0.startedAt.wall > settled
-        && $0.decodedEvents().last?.details[RestartTurn.Marker.detail] == nil
-    }
+    return sibling.startedAt.map { $0 > settled } ?? false
   }
 
   mutating func followTurn(at now: Moment) {
@@ -149,8 +165,4 @@ extension AllocationMachine {
     tasks[task].note("Template", text, [RestartTurn.Marker.detail: "done"], at: now)
     isChanged = true
   }
-}
-
-extension Allocation {
-  fileprivate var markers: [RestartTurn.Marker] { taskStates().values.map(RestartTurn.Marker.init) }
 }

@@ -14,6 +14,12 @@ public enum TaskChore: Hashable, Sendable {
   /// Answers a template's query about this machine: `.answered`. A Consul query gets `.readFromConsul` on every change,
   /// as long as it is repeated every minute.
   case answer(TemplateQuery)
+  /// The same for a file anywhere on the host, which the operator has allowed.
+  case readHostFile(TemplateQuery)
+  /// Evaluates a task's templates on another thread: `.rendered`. Jobs should take turns.
+  case render(TemplateWork)
+  /// Drops such work if it has not begun.
+  case cancelRendering
   /// Runs the `change_script` of a template in the task: `.scriptEnded`.
   case runScript(ChangeScript)
   /// Saves the tail of the task's logs before its directory is removed.
@@ -27,6 +33,7 @@ public enum ChoreOutcome: Hashable, Sendable {
   case diskFetched(failure: String?)
   case answered(TemplateQuery, Result<String, TaskFailure>)
   case readFromConsul(TemplateQuery, Result<JSONValue, TaskFailure>)
+  case rendered(TemplateWork.Outcome)
   /// The exit code, which is -1 after a timeout.
   case scriptEnded(ChangeScript, Result<Int, TaskFailure>)
   /// How full the allocations' file system is.

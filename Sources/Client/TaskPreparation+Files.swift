@@ -10,9 +10,10 @@ extension TaskPreparation {
 
   /// Sources and destinations are relative to the task's directory, wherever the task itself sees its directories.
   func place(_ path: String) -> String {
+    guard path.utf8.contains(UInt8(ascii: "$")), meter.admits(8 * self.variables.count) else { return path }
     var variables = variables
     for (name, place) in Self.directories { variables[name] = place }
-    return Interpolation(variables: variables, host: host).replacing(path)
+    return interpolation(variables).replacing(path)
   }
 
   /// Turns an absolute path, as the task or the host sees it, into one relative to the task's directory.
@@ -27,7 +28,7 @@ extension TaskPreparation {
   }
 
   func artifact(_ block: DriverValue) -> Artifact {
-    let replacing = Interpolation(variables: variables, host: host).replacing
+    let replacing = interpolation().replacing
     let destination = block["RelativeDest"].string
     var artifact = Artifact(
       source: replacing(block["GetterSource"].string), destination: destination.isEmpty ? "local" : place(destination))
@@ -56,7 +57,7 @@ extension TaskPreparation {
       throw TaskFailure(
         .setup, "volumes: task driver \"raw_exec\" for \(task.name.quoted) does not support host volumes")
     }
-    let replacing = Interpolation(variables: variables, host: host).replacing
+    let replacing = interpolation().replacing
     return try details.volumeMounts.map { mount throws(TaskFailure) in
       let name = replacing(mount.volume)
       guard let request = group.volumes.first(where: { $0.name == name }) else {

@@ -14,8 +14,19 @@ struct TaskPreparation {
   let resources: AllocatedResources
   /// The optional keys of a parameterized job are empty unless they were given.
   private let optionalMeta: NameMap<String>
+  /// Call its `check` before using anything that was interpolated.
+  let meter: WorkMeter
+  /// The variables of group-level blocks, without any task's `env` or `meta`.
+  private(set) var groupVariables: Variables = [:]
+  private(set) var variables: Variables = [:]
 
-  init(_ machine: AllocationMachine, _ task: JobTask, _ host: TaskHost) throws(TaskFailure) {
+  typealias Variables = [String: String]
+
+  init(
+    _ machine: AllocationMachine, _ task: JobTask, _ host: TaskHost, _ meter: WorkMeter = WorkMeter()
+  ) throws(TaskFailure) {
+    if !meter.admits(machine.job.specification.fields.bytes.count / 4) { try meter.check() }
+    self.meter = meter
     allocation = machine.allocation
     network = machine.network
     job = machine.job
@@ -33,6 +44,13 @@ struct TaskPreparation {
     var keys: [DriverValue] = []
     if let rules { keys = try job.blocks("MetaOptional", at: rules) }
     optionalMeta = NameMap(keys.map { (name: $0.string, value: "") })
+    groupVariables = nomadVariables()
+    variables = taskVariables()
+    try meter.check()
+  }
+
+  func interpolation(_ variables: Variables? = nil) -> Interpolation {
+    Interpolation(variables: variables ?? self.variables, host: host, meter: meter)
   }
 
   /// Files in the secrets directory count as memory.
@@ -59,20 +77,23 @@ struct TaskPreparation {
     result.keepsLogs = details.keepsLogs
     result.logFiles = max(1, details.logFiles)
     result.logFileMB = max(1, details.logFileMB)
-    result.environment = try variables(with: rendered)
+    result.environment = NameMap(
+      sorted: try variables(with: rendered).map { (name: $0.key, value: $0.value) }.sorted { $0.name < $1.name })
     try addIdentity(to: &result)
     if !details.payloadFile.isEmpty {
       result.files.append(
         TaskSpecification.File(path: "local/\(details.payloadFile)", bytes: job.specification.payload))
     }
     if let resolver = try resolver() { result.files.append(resolver) }
+    let rendersAtRestart = !written.isEmpty && job.rendersAtRestart(task)
     for (position, block) in try job.templates(of: task).enumerated() {
       guard var file = rendered[position].flatMap({ file(of: block, $0) }) else { continue }
       file.overwrites = !written.contains(position) || rendersAtRestart
       result.files.append(file)
     }
-    let interpolation = Interpolation(variables: result.environment, host: host)
-    result.config = try interpolation.evaluating(details.config)
+    let variables = Variables(uniqueKeysWithValues: result.environment.map { ($0.name, $0.value) })
+    result.config = try interpolation(variables).evaluating(details.config)
+    try meter.check()
     return result
   }
 
@@ -83,32 +104,36 @@ struct TaskPreparation {
   private var directory: String { "\(host.allocationsDirectory)/\(allocation.id)" }
 
   /// Includes the variables that the task's templates define.
-  func variables(with rendered: [Int: String]) throws(TaskFailure) -> NameMap<String> {
+  func variables(with rendered: [Int: String]) throws(TaskFailure) -> Variables {
+    guard !rendered.isEmpty else { return variables }
     var list = variables
     for (position, block) in try job.templates(of: task).enumerated() {
       guard let text = rendered[position] else { continue }
+      if block["Envvars"].isTrue, !meter.admits(8 * text.utf8.count) { try meter.check() }
       for (name, value) in try TaskTemplate.variables(of: block, in: text) { list[name] = value }
     }
     return list
   }
 
-  var variables: NameMap<String> {
-    var list = nomadVariables(taskMeta: details.meta)
+  private func taskVariables() -> Variables {
+    var list = groupVariables
+    add(meta: [details.meta], to: &list)
     if ["exec", "java", "raw_exec"].contains(task.driver) {
       for (name, value) in host.environment where list[name] == nil && !TaskHost.privateVariables.contains(name) {
         list[name] = value
       }
     }
-    let interpolation = Interpolation(variables: list, host: host)
-    for (name, value) in details.environment { list[name] = interpolation.replacing(value) }
+    let interpolation = interpolation(list)
+    for (name, value) in details.environment where meter.admits(Self.variableCost) {
+      list[name] = interpolation.replacing(value)
+    }
     return list
   }
 
-  /// The variables of group-level blocks, without any task's `env` or `meta`.
-  var groupVariables: NameMap<String> { nomadVariables(taskMeta: [:]) }
+  private static let variableCost = 256
 
-  private func nomadVariables(taskMeta: NameMap<String>) -> NameMap<String> {
-    var list = NameMap<String>()
+  private func nomadVariables() -> Variables {
+    var list = Variables(minimumCapacity: 64)
     let own = "\(directory)/\(task.name)"
     list["NOMAD_ALLOC_DIR"] = isIsolated ? "/alloc" : "\(directory)/alloc"
     list["NOMAD_TASK_DIR"] = isIsolated ? "/local" : "\(own)/local"
@@ -131,7 +156,7 @@ struct TaskPreparation {
     list["NOMAD_REGION"] = host.region
     list["NOMAD_NAMESPACE"] = job.specification.key.namespace
     addPorts(to: &list)
-    addMeta(taskMeta, to: &list)
+    add(meta: [optionalMeta, job.specification.meta(), job.specification.meta(of: group)], to: &list)
     return list
   }
 
@@ -143,11 +168,13 @@ struct TaskPreparation {
     return cores.isEmpty ? " " : ranges.map { $0 == $1 ? "\($0)" : "\($0)-\($1)" }.joined(separator: ",")
   }
 
-  private func addMeta(_ taskMeta: NameMap<String>, to list: inout NameMap<String>) {
-    let interpolation = Interpolation(variables: list, host: host)
+  private func add(meta levels: [NameMap<String>], to list: inout Variables) {
+    guard levels.contains(where: { !$0.isEmpty }) else { return }
+    // One key cannot refer to another.
+    let interpolation = interpolation(list.filter { !$0.key.hasPrefix("NOMAD_META_") })
     // The innermost value wins.
-    for level in [optionalMeta, job.specification.meta(), job.specification.meta(of: group), taskMeta] {
-      for (key, value) in level {
+    for level in levels {
+      for (key, value) in level where meter.admits(2 * Self.variableCost + 32 * key.utf8.count) {
         let text = interpolation.replacing(value)
         list["NOMAD_META_" + Self.word(key)] = text
         list["NOMAD_META_" + Self.word(key.uppercased())] = text
@@ -155,7 +182,9 @@ struct TaskPreparation {
     }
   }
 
-  private func addPorts(to list: inout NameMap<String>) {
+  private func addPorts(to list: inout Variables) {
+    let all = resources.ports + resources.tasks.flatMap { Self.ports(of: $0.value.networks) }
+    guard meter.admits(all.reduce(0) { $0 + 8 * (Self.variableCost + 8 * $1.label.utf8.count) }) else { return }
     for port in ports { Self.add(port, as: port.label, to: &list) }
     for port in Self.ports(of: given.networks) {
       list["NOMAD_IPv\(port.hostIP.contains(":") ? 6 : 4)_" + Self.word(port.label)] = port.hostIP
@@ -175,7 +204,7 @@ struct TaskPreparation {
   }
 
   /// `NOMAD_PORT` is what a program listens on, `NOMAD_ADDR` what others dial.
-  private static func add(_ port: AllocatedPort, as label: String, to list: inout NameMap<String>) {
+  private static func add(_ port: AllocatedPort, as label: String, to list: inout Variables) {
     let label = word(label)
     let inner = port.to > 0 ? port.to : port.value
     let address = port.hostIP.contains(":") ? "[\(port.hostIP)]:\(port.value)" : "\(port.hostIP):\(port.value)"
@@ -203,7 +232,7 @@ struct TaskPreparation {
   private func resolver() throws(TaskFailure) -> TaskSpecification.File? {
     guard group.networks.first?.dns != nil, let block = try job.blocks("Networks", at: group.place).first?["DNS"]
     else { return nil }
-    let interpolation = Interpolation(variables: variables, host: host)
+    let interpolation = interpolation()
     let list = { block[$0].elements.map { interpolation.replacing($0.string) } }
     var text = list("Servers").map { "nameserver \($0)\n" }.joined()
     for (word, values) in [("search", list("Searches")), ("options", list("Options"))] where !values.isEmpty {
@@ -214,11 +243,6 @@ struct TaskPreparation {
 
   // MARK: Templates
 
-  private var rendersAtRestart: Bool {
-    let bytes = job.specification.fields.bytes
-    return (try? DriverValue(member: "RestartPolicy", of: bytes.bytes(task.place)))?["RenderTemplates"].isTrue == true
-  }
-
   func file(of template: DriverValue, _ text: String) -> TaskSpecification.File? {
     guard template["Identity"] == .null || template["Identity"]["File"].isTrue else { return nil }
     var file = TaskSpecification.File(path: place(template["DestPath"].string), bytes: Array(text.utf8))
@@ -227,5 +251,13 @@ struct TaskPreparation {
     file.user = template["Uid"].int64.flatMap { UInt32(exactly: $0) }
     file.group = template["Gid"].int64.flatMap { UInt32(exactly: $0) }
     return file
+  }
+}
+
+extension Job {
+  /// `restart { render_templates = true }`
+  func rendersAtRestart(_ task: JobTask) -> Bool {
+    let bytes = specification.fields.bytes
+    return (try? DriverValue(member: "RestartPolicy", of: bytes.bytes(task.place)))?["RenderTemplates"].isTrue == true
   }
 }

@@ -51,6 +51,11 @@ struct TaskRun: Hashable, Sendable {
   var rendered: [Int: String] = [:]
   /// The positions whose output is on disk, though the task may have edited it.
   var written: Set<Int> = []
+  /// Events that are not in the agent's log yet.
+  var unlogged: [TaskEvent] = []
+
+  /// For each text of an event, which may quote the job or a driver. Every report repeats the last ten events.
+  private static let maximumEventBytes = 4096
 
   init(_ task: JobTask, at now: Instant) {
     self.task = task
@@ -75,15 +80,30 @@ struct TaskRun: Hashable, Sendable {
 
   var takesChanges: Bool { phase == .running && stop == nil }
 
-  var deadline: Instant? {
+  func deadline(mayStart: Bool) -> Instant? {
     if case .delayed(let until) = stop { return until }
-    if stop == nil, case .delayed(let until) = phase { return until }
+    if mayStart, stop == nil, case .delayed(let until) = phase { return until }
     return nil
   }
 
   mutating func note(_ type: String, _ message: String, _ details: NameMap<String> = [:], at now: Moment) {
     counts.note(type, details)
-    state.append(TaskEvent(type, message, details, at: now.wall))
+    // Tools use the time as an event's key, and the clock may have been set back.
+    let time = state.decodedEvents().last.map { max(now.wall, $0.time + .microseconds(1)) } ?? now.wall
+    let clipped = NameMap(sorted: details.map { (name: $0.name, value: Self.clipped($0.value)) })
+    let event = TaskEvent(type, Self.clipped(message), clipped, at: time)
+    state.append(event)
+    unlogged.append(event)
+  }
+
+  private static func clipped(_ text: String) -> String {
+    guard text.utf8.count > maximumEventBytes else { return text }
+    return String(decoding: text.utf8.prefix(maximumEventBytes), as: UTF8.self) + "..."
+  }
+
+  /// The servers may send an allocation again before they have this node's report.
+  func hasJustReconnected(at now: WallTime) -> Bool {
+    state.decodedEvents().last.map { $0.type == "Reconnected" && now < $0.time + .seconds(5) } ?? false
   }
 
   mutating func end(failed: Bool = false, at now: Moment) {

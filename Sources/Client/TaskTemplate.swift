@@ -11,95 +11,122 @@ struct TaskTemplate: Sendable {
     case script(ChangeScript)
   }
 
-  /// New output that is held back in case more changes follow.
+  /// New output that is held back in case more changes follow. The write waits as long as the action does, so that an
+  /// agent that exits in the meantime detects the change again and the action is never lost.
   struct Change {
     let text: String
-    let since: Instant
-    /// Keeps a job's allocations from restarting together. The write is delayed too, so that an agent that exits in the
-    /// meantime detects the change again and the action is never lost.
-    let splay: Interval
-    let dueAt: Instant
-    /// It is due, and the allocation is waiting for its turn to restart.
-    var isQueued = false
+    /// When `wait.min` has passed since the first of these changes. From then on it is written with any other file.
+    let ripeAt: Instant
+    let latestAt: Instant
+    /// Nil once it is due.
+    var dueAt: Instant?
+  }
+
+  /// The result of one evaluation.
+  struct Output: Hashable {
+    /// Nil while data is missing.
+    var text: String?
+    var source: String?
+    var queries: Set<TemplateQuery>
+    var missing: Set<TemplateQuery>
+    /// Those of the queries that another template of the task answers.
+    var ownFiles: Set<TemplateQuery> = []
   }
 
   let block: DriverValue
-  /// Nil until its `source` has been read.
-  private var template: Template?
+  /// Nil until its `source` has been read. It is parsed for each evaluation, because that takes far more memory.
+  private var source: String?
   let action: Action
   private(set) var queries: Set<TemplateQuery> = []
   private(set) var missing: Set<TemplateQuery> = []
+  /// The queries that the client must follow.
+  private(set) var watched: Set<TemplateQuery> = []
   var change: Change?
+
+  /// For each byte, in the units of `Template.maximumWork`.
+  private static let parsingCost = 8
 
   init(_ block: DriverValue) throws(TaskFailure) {
     self.block = block
     switch block["ChangeMode"].string {
     case "", "restart": action = .restart
     case "noop": action = .none
-    case "signal": action = .signal(block["ChangeSignal"].string)
+    case "signal": action = .signal(block["ChangeSignal"].string.uppercased())
     case "script": action = .script(ChangeScript(block["ChangeScript"]))
     case let mode: throw Self.failure(block, "this client does not support change_mode \"\(mode)\"")
     }
-    if block["SourcePath"].string.isEmpty { try parse(block["EmbeddedTmpl"].string) }
-  }
-
-  private mutating func parse(_ text: String) throws(TaskFailure) {
-    do throws(TemplateError) {
-      template = try Template(text, left: block["LeftDelim"].string, right: block["RightDelim"].string)
-    } catch {
-      throw Self.failure(block, "line \(error.line): \(error.text)")
-    }
+    if block["SourcePath"].string.isEmpty { source = block["EmbeddedTmpl"].string }
   }
 
   /// Set if the output is the token of a named identity.
   var identity: TemplateQuery? { block.members["Identity"].map { TemplateQuery(.identity, $0["Name"].string) } }
+  var isOnce: Bool { block["Once"].isTrue }
+  var splay: Interval { action == .none ? .zero : block["Splay"].interval ?? .zero }
 
-  /// Nil while data is missing. `written` is the task's current version.
-  mutating func render(_ inputs: TemplateInputs, _ task: TaskPreparation, written: String?) throws(TaskFailure)
-    -> String?
-  {
+  /// Slow. `written` is the task's current version.
+  func render(_ inputs: TemplateInputs, _ task: TaskPreparation, written: String?) throws(TaskFailure) -> Output {
     if let identity {
       let token = inputs.answer(identity)?.string ?? written
-      (queries, missing) = ([identity], token == nil ? [identity] : [])
-      return token
+      return Output(text: token, queries: [identity], missing: token == nil ? [identity] : [])
     }
-    if template == nil {
-      let source = TemplateQuery(.file, task.place(block["SourcePath"].string))
-      guard !source.name.hasPrefix("/") else {
+    let text: String
+    if let source {
+      text = source
+    } else {
+      let file = TemplateQuery(.file, task.place(block["SourcePath"].string))
+      guard !file.isHostFile || !task.host.rules.templates.isSandboxed else {
         throw Self.failure(block, "template source path escapes alloc directory")
       }
-      (queries, missing) = ([source], [source])
-      if let answer = inputs.answer(source) {
-        guard let text = answer.string else {
-          throw Self.failure(block, "failed to read template: \(answer["Error"]?.string ?? "")")
-        }
-        try parse(text)
+      guard let answer = inputs.answer(file) else { return Output(queries: [file], missing: [file]) }
+      guard let read = answer.string else {
+        throw Self.failure(block, "failed to read template: \(answer["Error"]?.string ?? "")")
       }
+      text = read
     }
-    guard let template else { return nil }
     var inputs = inputs
     inputs.failsOnMissingKey = block["ErrMissingKey"].isTrue
-    let rendering = template.render(inputs)
-    (queries, missing) = (rendering.queries, rendering.missing)
-    guard missing.isEmpty else { return nil }
-    if block["Once"].isTrue { queries = [] }
-    switch rendering.result {
-    case .success(let text):
-      _ = try Self.variables(of: block, in: text)
-      return text
-    case .failure(let error): throw Self.failure(block, "line \(error.line): \(error.text)")
+    try charge(Self.parsingCost * text.utf8.count, to: task.meter)
+    let rendering = try Result { () throws(TemplateError) in
+      try Template(text, left: block["LeftDelim"].string, right: block["RightDelim"].string).render(inputs)
+    }.mapError(failure).get()
+    try charge(rendering.work, to: task.meter)
+    var output = Output(source: text, queries: rendering.queries, missing: rendering.missing)
+    guard output.missing.isEmpty else { return output }
+    let result = try rendering.result.mapError(failure).get()
+    _ = try Self.variables(of: block, in: result)
+    output.text = result
+    return output
+  }
+
+  mutating func take(_ output: Output) {
+    (source, queries, missing) = (output.source, output.queries, output.missing)
+    watched = queries.subtracting(output.ownFiles)
+    if isOnce, output.text != nil { forgetQueries() }
+  }
+
+  mutating func forgetQueries() { (queries, missing, watched) = ([], [], []) }
+
+  /// A change is due after `wait.min` without further changes, and at most `wait.max` after the first.
+  mutating func schedule(_ text: String, _ rules: TemplateRules, at now: Instant) {
+    guard text != change?.text else { return }
+    let bounded = { (wait: Interval) in identity == nil ? max(rules.boundMin, min(wait, rules.boundMax)) : wait }
+    let least = block["Wait"]["Min"].interval.map(bounded) ?? rules.waitMin
+    let most = max(least, block["Wait"]["Max"].interval.map(bounded) ?? rules.waitMax)
+    let latest = change?.latestAt ?? now + most
+    let isDue = change != nil && change?.dueAt == nil
+    change = Change(
+      text: text, ripeAt: change?.ripeAt ?? now + least, latestAt: latest, dueAt: isDue ? nil : min(now + least, latest)
+    )
+  }
+
+  private func charge(_ cost: Int, to meter: WorkMeter) throws(TaskFailure) {
+    guard meter.admits(cost) else {
+      throw Self.failure(block, "the templates of the task together exceed their work limit")
     }
   }
 
-  /// A change is due after `wait.min` without further changes, and at most `wait.max` after the first.
-  mutating func schedule(_ text: String, at now: Instant, using random: inout RandomSource) {
-    guard text != change?.text else { return }
-    let since = change?.since ?? now
-    var splay = change?.splay ?? random.interval(.zero, block["Splay"].interval ?? .zero)
-    if case .none = action { splay = .zero }
-    let least = block["Wait"]["Min"].interval ?? .seconds(5)
-    let most = max(least, block["Wait"]["Max"].interval ?? .minutes(4))
-    change = Change(text: text, since: since, splay: splay, dueAt: min(now + least, since + most) + splay)
+  private func failure(_ error: TemplateError) -> TaskFailure {
+    Self.failure(block, "line \(error.line): \(error.text)\(error.pipeline.isEmpty ? "" : ", at <\(error.pipeline)>")")
   }
 
   static func variables(of block: DriverValue, in text: String) throws(TaskFailure) -> [(name: String, value: String)] {

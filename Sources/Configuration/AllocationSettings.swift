@@ -5,6 +5,7 @@ public struct AllocationSettings: Hashable, Sendable {
   public var directory: String?
   public var killTimeoutMax: Interval?
   public var allowsExec: Bool
+  public var templates: TemplateSettings
   /// Host paths visible to `exec` tasks, mapped to their paths in the chroot.
   public var execPaths: [String: String] = [:]
   public var gcInterval: Interval?
@@ -22,6 +23,7 @@ public struct AllocationSettings: Hashable, Sendable {
       settings.duration("client." + key).flatMap { $0 > .zero ? min($0, .hours(8760)) : nil }
     }
     directory = try settings.directory("client.alloc_dir")
+    templates = try TemplateSettings(settings)
     killTimeoutMax = time("max_kill_timeout")
     allowsExec = settings.boolean("client.disable_remote_exec") != true
     for pair in settings.pairs("client.chroot_env") {

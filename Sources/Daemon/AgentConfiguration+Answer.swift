@@ -79,6 +79,8 @@ extension AgentConfiguration {
     client?.apply(to: &rules)
     answer.allowsExec = rules.allowsExec
     answer.killTimeoutMax = rules.killTimeoutMax
+    answer.sandboxesTemplates = rules.templates.isSandboxed
+    answer.deniedFunctions = rules.templates.deniedFunctions
     answer.gcInterval = rules.gcInterval
     answer.gcCount = rules.gcCount
     answer.gcDiskPercent = rules.gcDiskPercent

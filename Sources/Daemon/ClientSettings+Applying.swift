@@ -89,6 +89,20 @@ extension ClientSettings {
     rules.gcCount = allocations.gcCount ?? rules.gcCount
     rules.gcDiskPercent = allocations.gcDiskPercent ?? rules.gcDiskPercent
     rules.gcInodePercent = allocations.gcInodePercent ?? rules.gcInodePercent
+    apply(allocations.templates, to: &rules.templates)
+  }
+
+  private func apply(_ given: TemplateSettings, to rules: inout TemplateRules) {
+    rules.isSandboxed = given.isSandboxed
+    rules.deniedFunctions = given.deniedFunctions
+    rules.waitMin = given.waitMin ?? rules.waitMin
+    rules.waitMax = given.waitMax ?? rules.waitMax
+    rules.boundMin = given.boundMin ?? rules.boundMin
+    rules.boundMax = given.boundMax ?? rules.boundMax
+    rules.queryWait = min(max(.seconds(1), given.queryWait ?? rules.queryWait), .minutes(5))
+    rules.attempts = given.attempts
+    rules.backoffMin = max(.milliseconds(10), given.backoffMin ?? rules.backoffMin)
+    rules.backoffMax = max(rules.backoffMin, given.backoffMax ?? rules.backoffMax)
   }
 
   func apply(to runner: inout RunnerSettings) {

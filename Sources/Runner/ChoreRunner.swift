@@ -9,6 +9,7 @@ final class ChoreRunner {
   private let loop: Loop
   private let settings: RunnerSettings
   private let report: (TaskID, ChoreOutcome) -> Void
+  private let renderer: TemplateRenderer
   private var fetches: [TaskID: ProgramRun] = [:]
   private var queue: [FetchRequest] = []
   private var scripts: [Int: ProgramRun] = [:]
@@ -21,6 +22,7 @@ final class ChoreRunner {
     self.loop = loop
     self.settings = settings
     self.report = report
+    renderer = TemplateRenderer(on: loop, report: report)
     // Chores that a killed agent left running are started over.
     for name in LogFile.names(in: settings.records) where name.hasSuffix(".chore") {
       ProgramRun.kill("\(settings.records)/\(name)")
@@ -44,6 +46,14 @@ final class ChoreRunner {
       } completion: { [weak self] in
         self?.report(id, .answered(query, $0))
       }
+    case .readHostFile(let query):
+      loop.submitWork {
+        Self.read(onHost: query.name)
+      } completion: { [weak self] in
+        self?.report(id, .answered(query, $0))
+      }
+    case .render(let work): renderer.render(work, for: id)
+    case .cancelRendering: renderer.cancel(id)
     case .runScript(let script): run(script, for: id, in: task)
     case .keepLogs: KeptLogs(settings).keep(id)
     case .measureDisk:
@@ -62,6 +72,7 @@ final class ChoreRunner {
   }
 
   func close() {
+    renderer.close()
     for run in Array(fetches.values) + scripts.values { run.cancel() }
     (fetches, scripts, queue) = ([:], [:], [])
   }
@@ -116,6 +127,20 @@ final class ChoreRunner {
     } catch {
       report(id, .scriptEnded(script, .failure(error)))
     }
+  }
+
+  /// Only regular files, because opening or reading anything else can block for good.
+  private static func read(onHost path: String) -> Result<String, TaskFailure> {
+    var status = stat()
+    guard !path.utf8.contains(0), unsafe stat(path, &status) == 0 else {
+      return .failure(TaskFailure(.setup, "open \(path): \(TaskDirectory.reason)"))
+    }
+    guard status.st_mode & S_IFMT == S_IFREG, let bytes = FileBytes.readAll(path, maximum: fileBytesMax),
+      let text = String(validating: bytes, as: UTF8.self)
+    else {
+      return .failure(TaskFailure(.setup, "\(path) is not a readable text file of at most \(fileBytesMax >> 20) MiB"))
+    }
+    return .success(text)
   }
 
   /// A template may read the files of its own task and the shared ones, wherever links lead.

@@ -139,8 +139,9 @@ extension ServerMachine {
     if let session = core.clients.session(of: id) {
       let body = request.body
       let call = core.rpc.call(
-        request.method.nameAtClient, overSession: session.id, deadline: core.now.instant + Self.clientCallTimeout,
-        at: core.now.instant, effects: &effects
+        request.method.nameAtClient, overSession: session.id,
+        deadline: core.now.instant + Self.clientCallTimeout + request.method.extraTime, at: core.now.instant,
+        effects: &effects
       ) { $0.append(contentsOf: body) }
       core.calls[call] = .relay(Relay(for: caller))
       return

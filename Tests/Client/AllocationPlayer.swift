@@ -14,7 +14,10 @@ struct AllocationPlayer {
     host: TaskHost(), hasServerAnswered: true, lastContact: .start, isUnblocked: true)
   private(set) var directives: [TaskDirective] = []
 
-  init(_ allocation: TestAllocation) throws {
+  init(_ allocation: TestAllocation, rules: AllocationRules = AllocationRules()) throws {
+    var host = TaskHost()
+    host.rules = rules
+    context = AllocationMachine.Context(host: host, hasServerAnswered: true, lastContact: .start, isUnblocked: true)
     machine = try AllocationMachine(Self.decode(allocation), at: now)
     advance()
   }
@@ -35,7 +38,14 @@ struct AllocationPlayer {
     return try Allocation(&reader)
   }
 
-  mutating func advance() { machine.advance(context, at: now, &effects, into: &directives) }
+  /// Templates are evaluated at once.
+  mutating func advance() {
+    machine.advance(context, at: now, &effects, into: &directives)
+    for case (let index, .chore(let id, .render(let work))) in directives.enumerated() {
+      directives.remove(at: index)
+      return report(id.task, .chore(.rendered(work.carryOut())))
+    }
+  }
 
   /// The machine's directives since the last call, abbreviated.
   mutating func take() -> [String] {

@@ -65,7 +65,7 @@ import Workload
     _ = Self.ask(world, server, .allocationsRestart, ["AllocID": .text(TestAllocation.id), "TaskName": "main"])
     #expect(world.events.contains(.task(.stop(task, signal: "", within: .seconds(5)))))
     _ = Self.ask(world, server, .allocationsRestart, ["AllocID": .text(TestAllocation.id), "TaskName": "nope"])
-    #expect(server.answers == ["", "", "RPC Error:: 500,Could not find task runner for task: nope"])
+    #expect(server.answers == ["", "RPC Error:: 500,Could not find task runner for task: nope"])
   }
 
   @Test func `a log is streamed in chunks until its reader disconnects`() throws {

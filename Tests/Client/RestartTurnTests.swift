@@ -47,7 +47,9 @@ import Workload
           (stored[number].clientStatus, stored[number].modifyIndex) = (report.status, index)
         }
         let now = players[number].now
-        if random.chance(0.6) { players[number].machine.handle(siblings: stored, at: now) }
+        if random.chance(0.6) {
+          players[number].machine.handle(siblings: stored.map(RestartTurn.Sibling.init), at: now)
+        }
         players[number].advance()
         guard players[number].take().contains("stop main 5s") else { continue }
         players[number].exit("main", 130)

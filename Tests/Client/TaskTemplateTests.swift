@@ -69,7 +69,11 @@ import Testing
     set("1", &player)
     player.report("main", .started)
     set("secret", &player)
-    #expect(player.lastMessage("main") == "Template failed: f: line 1: error calling parseInt: invalid syntax")
+    #expect(
+      player.lastMessage("main")
+        == "Template failed: f: line 1: error calling parseInt: invalid syntax, "
+        + "at <(nomadVar \"a\").x.Value | parseInt>"
+    )
     player.exit("main", 0)
     #expect(player.take() == ["start main", "stop main 5s"])
     #expect(player.status == "failed: Failed tasks")

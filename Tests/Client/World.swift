@@ -125,7 +125,12 @@ final class World {
     for server in servers.values.sorted(by: { $0.number < $1.number }) { server.answer(at: now) }
     takeClient()
     for server in servers.values.sorted(by: { $0.number < $1.number }) { take(server) }
-    events += client.takeEvents()
+    let raised = client.takeEvents()
+    events += raised
+    for case .task(.chore(let id, .render(let work))) in raised {
+      client.handleTask(id, .chore(.rendered(work.carryOut())), at: now, effects: &clientEffects)
+      drain()
+    }
   }
 
   private func after(_ interval: Interval, _ action: Action) {
@@ -342,7 +347,7 @@ final class FakeServer {
   /// Calls the client over its session.
   func call(_ method: RPCMethod, _ fields: Tree = [:], at now: Instant) {
     guard let session else { return }
-    _ = rpc.call(method, overSession: session, deadline: now + .seconds(5), at: now, effects: &effects) {
+    _ = rpc.call(method, overSession: session, deadline: now + .minutes(5), at: now, effects: &effects) {
       fields.pack(into: &$0)
     }
   }

@@ -22,7 +22,23 @@ import Testing
     #expect(settings.allocations.downloadBytesMax == 1536)
   }
 
+  @Test func `the settings of templates are read`() throws {
+    let lines = """
+      template {
+        disable_file_sandbox = true
+        function_denylist = ["env"]
+        max_stale = "10s"
+        wait { min = "1s" }
+        nomad_retry { attempts = 3 }
+      }
+      """
+    let settings = try #require(client(lines)).allocations.templates
+    #expect(!settings.isSandboxed && settings.deniedFunctions == ["env"])
+    #expect(settings.waitMin?.nanoseconds == 1_000_000_000 && settings.attempts == 3)
+  }
+
   @Test(arguments: [
+    "template {\n wait_bounds {\n min = \"9s\"\n max = \"1s\"\n}\n}",
     #"host_volume { path = "/a" }"#, #"host_volume "a" {}"#, #"host_network "a" { cidr = "10" }"#,
     #"reserved { reserved_ports = "9-1" }"#, "min_dynamic_port = 40000", #"artifact { http_max_size = "much" }"#,
   ])

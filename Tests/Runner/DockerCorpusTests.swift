@@ -122,7 +122,8 @@ import Workload
     host.datacenter = "dc1"
     host.attributes = ["kernel.name": "linux"]
     host.meta = ["owner": "ops"]
-    task.config = try Interpolation(variables: task.environment, host: host).evaluating(map(line["config"]))
+    let variables = Dictionary(uniqueKeysWithValues: task.environment.map { ($0.name, $0.value) })
+    task.config = try Interpolation(variables: variables, host: host).evaluating(map(line["config"]))
     task.environment = [:]
     return task
   }

@@ -10,6 +10,7 @@ extension Simulation {
     case .start(let task):
       if !agent.tasks.insert(task.id).inserted { checker.violation("\(agent.plan.name) starts \(task.id) twice") }
       (id, report) = (task.id, .started)
+    case .chore(let task, .render(let work)): (id, report) = (task, .chore(.rendered(work.carryOut())))
     case .chore: return
     case .recover(let task): (id, report) = (task.id, agent.tasks.contains(task.id) ? .recovered : .lost)
     case .stop(let task, _, _):

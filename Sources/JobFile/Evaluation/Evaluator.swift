@@ -17,7 +17,8 @@ struct Evaluator {
   var functions = Function.all
   var environment: FunctionEnvironment
   var diagnostics: [Diagnostic] = []
-  private var steps = 0
+  var stepLimit = Self.maximumSteps
+  private(set) var steps = 0
   /// The limit that stopped evaluation. Kept out of `diagnostics` so that `try` cannot suppress it.
   private(set) var limitError: Diagnostic?
 
@@ -35,8 +36,8 @@ struct Evaluator {
 
   mutating func note(_ summary: String, _ detail: String, _ range: Range<Int>) {
     // Counting columns takes time, and errors in a loop take memory.
-    steps += 100
-    guard steps <= Self.maximumSteps || diagnostics.isEmpty else { return }
+    steps += 100 + (clientVariable == nil ? 0 : range.upperBound / 8)
+    guard steps <= stepLimit || diagnostics.isEmpty else { return }
     diagnostics.append(Diagnostic(summary, detail, at: source.place(range)))
   }
 
@@ -49,7 +50,7 @@ struct Evaluator {
   /// Counts work; false once a limit is exceeded.
   mutating func mayContinue(_ range: Range<Int>, cost: Int = 1) -> Bool {
     steps += cost
-    if steps > Self.maximumSteps, limitError == nil {
+    if steps > stepLimit, limitError == nil {
       limitError = Diagnostic(
         "Too much to compute", "The expressions of a job file may take at most \(Self.maximumSteps) steps.",
         at: source.place(range))
@@ -59,7 +60,7 @@ struct Evaluator {
 
   /// Charges for a value's size on each use: values that share storage can be huge without taking memory.
   mutating func admit(_ value: Value, _ range: Range<Int>) -> Value {
-    guard let weight = value.weight(limit: Self.maximumSteps, depth: Self.maximumDepth) else {
+    guard let weight = value.weight(limit: stepLimit, depth: Self.maximumDepth) else {
       limitError = Diagnostic(
         "Nested too deeply", "Lists and maps may be nested \(Self.maximumDepth) levels deep.", at: source.place(range))
       return .unknown
@@ -68,6 +69,13 @@ struct Evaluator {
   }
 
   mutating func value(of expression: Expression, in scope: Scope) -> Value {
+    let value = compute(expression, in: scope)
+    guard clientVariable != nil else { return value }
+    // A client evaluates on its loop, so whatever may be done with a value is paid for in advance.
+    return mayContinue(expression.range, cost: expression.range.count / 64 + value.handlingSteps) ? value : .unknown
+  }
+
+  @inline(__always) private mutating func compute(_ expression: Expression, in scope: Scope) -> Value {
     let range = expression.range
     guard mayContinue(range) else { return .unknown }
     switch expression.kind {

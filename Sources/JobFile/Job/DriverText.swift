@@ -14,18 +14,38 @@ public enum DriverText {
     return .number(number.isInfinite ? number : number.rounded(number.isNegative ? .up : .down))
   }
 
-  /// `variable` receives full names, such as `attr.kernel.name`.
-  public static func evaluate(_ text: String, variable: @escaping (String) -> String?) -> Result<String, JobFileError> {
+  /// `variable` receives full names, such as `attr.kernel.name`. `steps` is how many may be taken, each about a
+  /// microsecond; those taken are subtracted, and it is negative if they were too few. Parsing is not counted.
+  public static func evaluate(
+    _ text: String, steps: inout Int, variable: @escaping (String) -> String?
+  ) -> Result<String, JobFileError> {
     let source = SourceText(name: "config", bytes: Array(text.utf8))
     let (expression, errors) = Parser.template(of: source)
     guard let expression, errors.isEmpty else { return .failure(JobFileError(errors)) }
     var evaluator = Evaluator(source: source, environment: FunctionEnvironment(random: RandomSource(seed: 0)))
-    (evaluator.functions, evaluator.clientVariable) = (functions, variable)
-    let value = evaluator.template([.value(expression)], in: Scope())
+    (evaluator.functions, evaluator.clientVariable, evaluator.stepLimit) = (functions, variable, steps)
+    let parts = if case .template(let parts) = expression.kind { parts } else { [TemplatePart.value(expression)] }
+    let value = evaluator.template(parts, in: Scope())
+    steps -= evaluator.steps
     guard case .string(let result) = value, evaluator.allDiagnostics.isEmpty else {
       return .failure(JobFileError(evaluator.allDiagnostics))
     }
     return .success(result)
+  }
+}
+
+extension Value {
+  /// What converting, comparing or printing it may take. Finding the shortest digits of a fraction is slow.
+  var handlingSteps: Int {
+    switch self {
+    case .unknown, .null, .bool: 0
+    case .number(let number): number.integer == nil ? 200 + abs(number.exponent) / 16 : 0
+    case .string(let text): text.utf8.count / 16
+    case .list(let elements, _), .set(let elements, _), .tuple(let elements):
+      elements.reduce(0) { $0 + 1 + $1.handlingSteps }
+    case .map(let members, _), .object(let members):
+      members.reduce(0) { $0 + 1 + $1.name.utf8.count / 16 + $1.value.handlingSteps }
+    }
   }
 }
 

@@ -58,6 +58,8 @@ struct Number: Sendable {
   }
 
   var isInfinite: Bool { abs(value.kind) == 1 }
+  /// The power of two.
+  var exponent: Int { Int(value.exponent) }
   var isZero: Bool { abs(value.kind) == 2 }
   var isNegative: Bool { value.kind < 0 }
   var double: Double { cjobfile_to_double(value) }

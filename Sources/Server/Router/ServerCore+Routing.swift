@@ -133,7 +133,7 @@ extension ServerCore {
     } catch {
       return fail(request.caller, "msgpack decode error: \(error)", &effects)
     }
-    var wait = Self.forwardTimeout
+    var wait = Self.forwardTimeout + request.method.extraTime
     if request.options.minimumQueryIndex > 0 {
       let longest = Self.blockingDefault
       let asked = request.options.maximumQueryTime > .zero ? min(request.options.maximumQueryTime, longest) : longest

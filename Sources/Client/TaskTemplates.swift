@@ -1,0 +1,108 @@
+import Base
+import JSON
+import Templates
+import Workload
+
+/// The templates of a task, from its setup until it is dead.
+struct TaskTemplates: Sendable {
+  var list: [TaskTemplate]
+  let rendersAtRestart: Bool
+  /// The task's restart count when they were last evaluated for a start.
+  var run: UInt64
+  private(set) var answers: [TemplateQuery: JSONValue] = [:]
+  private var answerBytes: [TemplateQuery: Int] = [:]
+  /// Why a query has no answer.
+  private var errors: [TemplateQuery: String] = [:]
+  /// Every query that the client must follow.
+  private(set) var queries: Set<TemplateQuery> = []
+  private var missing: [TemplateQuery] = []
+  /// Queries whose results changed since the last evaluation began; nil: evaluate all templates.
+  var changed: Set<TemplateQuery>?
+  /// The evaluation that is under way.
+  var work: UInt64?
+  /// The positions that must be evaluated anew before the task restarts, and how long it waits for that.
+  var stale: Set<Int> = []
+  var staleUntil = Instant.start
+  /// When the task is told of the changes that are due: the end of the one splay that they share.
+  var actsAt: Instant?
+  /// That time has passed, and the allocation is waiting for its turn to restart.
+  var isQueued = false
+  /// Fails the task at its next step.
+  var failure: String?
+  /// When the next event about missing data is due, and the text of the last one.
+  var noticeAt: Instant?
+  var notice = ""
+  var hasRunFirstScripts = false
+  /// Further changes wait for these to end.
+  var runningScripts = 0
+
+  static let noticeDelay = Interval.seconds(3)
+  /// Without servers, a task restarts with the files that it had.
+  static let refreshTimeout = Interval.seconds(10)
+  /// Changes that are this close together count as one.
+  static let closeness = Interval.seconds(1)
+  static let maximumCount = 256
+  static let maximumBytes = 16 << 20
+  static let maximumAnswerBytes = 32 << 20
+
+  init(_ run: TaskRun, of job: Job) throws(TaskFailure) {
+    let blocks = try job.templates(of: run.task)
+    guard blocks.count <= Self.maximumCount else {
+      throw TaskFailure(.setup, "a task can have at most \(Self.maximumCount) templates")
+    }
+    list = try blocks.map(TaskTemplate.init)
+    rendersAtRestart = !blocks.isEmpty && job.rendersAtRestart(run.task)
+    self.run = run.state.restarts
+    if blocks.isEmpty { changed = [] }
+  }
+
+  var missingText: String {
+    let names = missing.prefix(3).map { "\($0)" + (errors[$0].map { " (\($0))" } ?? "") }
+    return names.joined(separator: ", ") + (missing.count > 3 ? ", and \(missing.count - 3) more" : "")
+  }
+
+  func deadline(takesChanges: Bool) -> Instant? {
+    let due = earliest(noticeAt, stale.isEmpty ? nil : staleUntil)
+    guard takesChanges, runningScripts == 0 else { return due }
+    return list.reduce(earliest(due, isQueued ? nil : actsAt)) { earliest($0, $1.change?.dueAt) }
+  }
+
+  /// The last answer is kept while a query fails.
+  mutating func take(_ answer: Result<JSONValue, TaskFailure>, to query: TemplateQuery) {
+    guard queries.contains(query) else { return }
+    switch answer {
+    case .failure(let error): errors[query] = String(error.text.prefix(200))
+    case .success(let value):
+      errors[query] = nil
+      guard answers.updateValue(value, forKey: query) != .some(value) else { return }
+      changed?.insert(query)
+      answerBytes[query] = value.bytesInMemory
+      guard answerBytes.values.reduce(0, +) > Self.maximumAnswerBytes else { return }
+      failure = "the variables, services and files that the task reads exceed \(Self.maximumAnswerBytes >> 20) MiB"
+      answers = [:]
+    }
+  }
+
+  /// Call it when the queries of a template have changed.
+  mutating func collectQueries() {
+    let all = list.reduce(into: Set<TemplateQuery>()) { $0.formUnion($1.watched) }
+    guard all.count <= Self.maximumCount else {
+      failure = "a task can watch at most \(Self.maximumCount) variables and services"
+      return
+    }
+    queries = all
+    missing = list.reduce(into: Set<TemplateQuery>()) { $0.formUnion($1.missing) }.sorted()
+    answers = answers.filter { all.contains($0.key) }
+    answerBytes = answerBytes.filter { all.contains($0.key) }
+    errors = errors.filter { all.contains($0.key) }
+  }
+}
+
+extension JSONValue {
+  /// Roughly.
+  fileprivate var bytesInMemory: Int {
+    if let string { return 32 + string.utf8.count }
+    if let array { return array.reduce(32) { $0 + $1.bytesInMemory } }
+    return (object?.members ?? []).reduce(32) { $0 + 16 + $1.name.utf8.count + $1.value.bytesInMemory }
+  }
+}

@@ -1,0 +1,126 @@
+import Base
+import JSON
+import Templates
+import Testing
+import Wire
+import Workload
+
+@testable import Client
+
+/// Work and memory whose amount a job decides.
+@Suite struct FairnessTests {
+  private func failure(_ members: [(String, Tree)]) throws -> String {
+    var player = try AllocationPlayer(TestAllocation(tasks: [("main", members)]))
+    #expect(player.take() == [])
+    #expect(player.status == "failed: Failed tasks")
+    return player.messages("main").joined(separator: "\n")
+  }
+
+  private func allocation(_ number: Int, job: String, _ members: [(String, Tree)] = []) -> TestAllocation {
+    let id = "\(10_000_000 + number)-474b-6b28-1f65-17cab3dfe365"
+    return TestAllocation(id: id, tasks: [("main", members)], job: [("ID", .text(job))])
+  }
+
+  private func client(_ allocations: [TestAllocation]) -> (World, FakeServer) {
+    let world = World(World.configuration([1]))
+    let server = world.addServer(1, list: [1])
+    (server.allocations, server.allocationIndex) = (allocations, 10)
+    return (world, server)
+  }
+
+  @Test(arguments: ["fail", "delay"]) func `a task that fails at once is not restarted at once`(mode: String) throws {
+    var allocation = TestAllocation()
+    allocation.restart = ["Attempts": 1_000_000, "Interval": 0, "Delay": 0, "Mode": .text(mode)]
+    var player = try AllocationPlayer(allocation)
+    player.report("main", .failed(TaskFailure(.driver, "no", isFinal: false)))
+    #expect(player.take() == ["start main"])
+    player.wait(.milliseconds(200))
+    #expect(player.take() == ["start main"])
+  }
+
+  @Test func `all texts of a config share one limit`() throws {
+    let list = "[\(Array(repeating: "1", count: 50).joined(separator: ","))]"
+    let text = Tree.text("%{for a in \(list)}%{for b in \(list)}%{endfor}%{endfor}")
+    var one = try AllocationPlayer(TestAllocation(tasks: [("main", [("Config", ["args": [text]])])]))
+    #expect(one.take() == ["start main"])
+    #expect(try failure([("Config", ["args": .list(Array(repeating: text, count: 40))])]).contains("too much work"))
+  }
+
+  @Test(arguments: ["Env", "Services"]) func `replacing variables has a limit on its result`(place: String) throws {
+    let text = Tree.text(String(repeating: "${NOMAD_META_a}", count: 200))
+    let user: Tree = place == "Env" ? ["A": text] : [["Name": "s", "Provider": "nomad", "Tags": [text]]]
+    let meta: Tree = ["a": .text(String(repeating: "x", count: 100_000))]
+    #expect(try failure([("Meta", meta), (place, user)]).contains("too much work"))
+  }
+
+  @Test func `all templates of a task share one limit`() throws {
+    let text =
+      "{{$a := sprig_repeat 1000 `x`}}{{$b := sprig_repeat 4000 $a}}{{range loop 6}}{{if eq $b $b}}{{end}}{{end}}"
+    let blocks: [Tree] = (0..<8).map { ["DestPath": .text("f\($0)"), "EmbeddedTmpl": .text(text)] }
+    #expect(try failure([("Templates", .list(blocks))]).contains("together exceed their work limit"))
+  }
+
+  @Test func `what a task reads is bounded in memory`() throws {
+    let block: Tree = ["DestPath": "f", "EmbeddedTmpl": "{{range loop 20}}{{len (file (print `/local/` .))}}{{end}}"]
+    var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Templates", [block])])]))
+    let large = JSONValue.string(String(repeating: "x", count: 2 << 20))
+    for query in player.machine.templates["main"]?.queries ?? [] {
+      player.machine.handle(.success(large), to: query, of: "main")
+    }
+    player.advance()
+    #expect(player.messages("main").contains { $0.hasSuffix("that the task reads exceed 32 MiB") })
+  }
+
+  @Test func `starts that do not fit into a turn follow in later ones`() throws {
+    var keeper = AllocationKeeper()
+    var effects = Effects(seed: 1)
+    let now = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
+    for number in 0..<60 {
+      let machine = try AllocationMachine(AllocationPlayer.decode(allocation(number, job: "a")), at: now)
+      keeper.machines[machine.id] = machine
+    }
+    var counts: [Int] = []
+    repeat {
+      keeper.workLeft = WorkMeter.turnLimit
+      counts.append(keeper.settle(at: now, &effects).count { if case .task(.start) = $0 { true } else { false } })
+    } while keeper.isPostponed && counts.count < 60
+    #expect(counts.count > 1 && counts.reduce(0, +) == 60)
+  }
+
+  @Test func `the checks of one job cannot take all descriptors`() throws {
+    let checks: [Tree] = (0..<100).map { ["Name": .text("c\($0)"), "Type": "tcp", "Interval": 1] }
+    var many = (0..<3).map { allocation($0, job: "many") }
+    for index in many.indices {
+      many[index].group = [
+        ("Services", [["Name": "s", "Provider": "nomad", "PortLabel": "80", "Checks": .list(checks)]])
+      ]
+    }
+    let (world, _) = client(many)
+    world.run(.seconds(5))
+    let started = world.events.count { if case .task(.check) = $0 { true } else { false } }
+    #expect(started == AllocationServices.maximumRunningChecks)
+  }
+
+  @Test func `the watches of one job leave room for those of another`() throws {
+    let block = { (text: String) -> (String, Tree) in ("Templates", [["DestPath": "f", "EmbeddedTmpl": .text(text)]]) }
+    let many = (0..<5).map {
+      allocation($0, job: "many", [block("{{range loop 250}}{{nomadVarExists (print .)}}{{end}}")])
+    }
+    let (world, _) = client(many + [allocation(9, job: "one", [block("{{nomadVarExists `a`}}")])])
+    world.client.handleTimeout(at: world.now, effects: &world.clientEffects)
+    for _ in 0..<500 where world.client.watches.count < 1251 { world.run(.milliseconds(1)) }
+    let calling = world.client.watches.values.filter { $0.call != nil }.map(\.owner.id)
+    #expect(world.client.watches.count == 1251)
+    #expect(calling.count { $0 == "many" } == TemplateWatch.maximumBriefOfJob && calling.contains("one"))
+  }
+
+  @Test func `a task that waits to restart does not keep the loop busy while its group stops`() throws {
+    var allocation = TestAllocation(group: [("ShutdownDelay", .seconds(30))])
+    var player = try AllocationPlayer(allocation)
+    player.exit("main", 1)
+    allocation.desiredStatus = "stop"
+    try player.update(allocation)
+    player.wait(.seconds(30))
+    #expect(player.machine.hasEnded)
+  }
+}

@@ -1,0 +1,138 @@
+import Base
+import JSON
+import Templates
+import Testing
+import Workload
+
+@testable import Client
+
+/// Templates together with each other, with restarts, with services and with the operator's settings.
+@Suite struct TemplateChangeTests {
+  private static let variable = "{{(nomadVar `a`).x}}"
+
+  private func block(_ file: String, _ text: String = variable, _ members: [(String, Tree)] = []) -> Tree {
+    .map([("DestPath", .text(file)), ("EmbeddedTmpl", .text(text)), ("Splay", .seconds(5))] + members)
+  }
+
+  private let hangUp: [(String, Tree)] = [("ChangeMode", "signal"), ("ChangeSignal", "SIGHUP")]
+
+  private func running(
+    _ blocks: [Tree], _ allocation: TestAllocation = TestAllocation(), rules: AllocationRules = AllocationRules()
+  ) throws -> AllocationPlayer {
+    var allocation = allocation
+    allocation.tasks[0].1.append(("Templates", .list(blocks)))
+    var player = try AllocationPlayer(allocation, rules: rules)
+    set("1", &player)
+    player.report("main", .started)
+    return player
+  }
+
+  private func set(_ value: String, _ player: inout AllocationPlayer) {
+    for query in player.machine.templates["main"]?.queries ?? [] {
+      let answer: JSONValue = query.kind == .variable ? ["Items": ["x": .string(value)]] : .array([])
+      player.machine.handle(.success(answer), to: query, of: "main")
+    }
+    player.advance()
+  }
+
+  /// The files of the last start.
+  private func files(_ player: AllocationPlayer) -> [String] {
+    var texts: [String] = []
+    for case .start(let task) in player.directives {
+      texts = task.files.map { String(decoding: $0.bytes, as: UTF8.self) }
+    }
+    return texts
+  }
+
+  @Test func `all files of a change are written before one signal`() throws {
+    var player = try running([block("cert", Self.variable, hangUp), block("key", Self.variable, hangUp)])
+    set("2", &player)
+    player.wait(.seconds(11))
+    #expect(player.take() == ["start main", "write cert 2", "write key 2", "signal main SIGHUP"])
+  }
+
+  @Test func `a restart replaces the signal, and sees all files`() throws {
+    var player = try running([block("a"), block("b", Self.variable, hangUp), block("c")])
+    set("2", &player)
+    player.wait(.seconds(11))
+    #expect(player.take() == ["start main", "write a 2", "write b 2", "write c 2", "stop main 5s"])
+  }
+
+  @Test func `a change waits for the script of the one before`() throws {
+    var player = try running([block("f", Self.variable, [("ChangeMode", "script")])])
+    for value in ["2", "3"] {
+      set(value, &player)
+      player.wait(.seconds(11))
+    }
+    #expect(player.take() == ["start main", "write f 2", "runScript"])
+    player.report("main", .chore(.scriptEnded(ChangeScript(.null), .success(0))))
+    player.wait(.seconds(5))
+    #expect(player.take() == ["write f 3", "runScript"])
+  }
+
+  @Test func `a template that reads a later one changes with it`() throws {
+    var player = try running([
+      block("local/all", "<{{file `/local/key`}}>", hangUp), block("local/key", Self.variable, hangUp),
+    ])
+    set("2", &player)
+    player.wait(.seconds(11))
+    #expect(player.take() == ["start main", "write local/all <2>", "write local/key 2", "signal main SIGHUP"])
+  }
+
+  @Test(arguments: [true, false]) func `render_templates evaluates templates for each restart`(hasServer: Bool) throws {
+    var allocation = TestAllocation()
+    allocation.restart = ["Attempts": 2, "Interval": .seconds(60), "Delay": .seconds(2), "RenderTemplates": true]
+    var player = try running(
+      [block("t", "{{timestamp `unix`}}"), block("o", Self.variable, [("Once", true)])], allocation)
+    #expect(files(player) == ["1797492099", "1"])
+    player.exit("main", 1)
+    player.wait(.seconds(3))
+    if hasServer { set("2", &player) } else { player.wait(TaskTemplates.refreshTimeout) }
+    #expect(files(player) == ["1797492101", hasServer ? "2" : "1"])
+    #expect(player.machine.templates["main"]?.queries == [])
+  }
+
+  @Test func `a template always sees the services of its own allocation`() throws {
+    let allocation = TestAllocation(group: [("Services", [["Name": "db", "Provider": "nomad"]])])
+    #expect(files(try running([block("f", "{{len (nomadService `db`)}}")], allocation)) == ["1"])
+  }
+
+  @Test func `a list of variables keeps the slash of its prefix`() throws {
+    let player = try running([block("f", "{{nomadVarList `/app/`}}")])
+    #expect(player.machine.templates["main"]?.queries.map(\.name) == ["app/"])
+  }
+
+  @Test func `a missing environment variable is named`() throws {
+    let player = try running([block("f", "{{mustEnv `NOT_SET`}}")])
+    #expect(player.messages("main").contains { $0.contains("required environment variable NOT_SET is empty") })
+  }
+
+  @Test(arguments: [true, false]) func `the operator can open the sandbox`(isSandboxed: Bool) throws {
+    var rules = AllocationRules()
+    rules.templates.isSandboxed = isSandboxed
+    let blocks: Tree = [block("f", "{{file `/etc/a`}}"), ["DestPath": "g", "SourcePath": "/etc/b"]]
+    let player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Templates", blocks)])]), rules: rules)
+    #expect(player.machine.hasEnded == isSandboxed)
+    #expect(
+      player.machine.templates["main"]?.queries.map(\.name).sorted() == (isSandboxed ? nil : ["/etc/a", "/etc/b"]))
+  }
+
+  @Test func `the operator can deny functions`() throws {
+    var rules = AllocationRules()
+    rules.templates.deniedFunctions = ["sprig_*"]
+    let player = try running([block("f", "{{toUpper `a` | sprig_lower}}")], rules: rules)
+    #expect(player.messages("main").contains { $0.contains("sprig_lower: function is disabled") })
+  }
+
+  @Test(arguments: [false, true]) func `the operator sets and bounds the wait`(hasOwn: Bool) throws {
+    var rules = AllocationRules()
+    (rules.templates.waitMin, rules.templates.boundMin) = (.seconds(20), .seconds(20))
+    let own: [(String, Tree)] = hasOwn ? [("Wait", ["Min": 0, "Max": 0])] : []
+    var player = try running([block("f", Self.variable, [("ChangeMode", "noop")] + own)], rules: rules)
+    set("2", &player)
+    player.wait(.seconds(19))
+    #expect(player.take() == ["start main"])
+    player.wait(.seconds(1))
+    #expect(player.take() == ["write f 2"])
+  }
+}
