@@ -33,7 +33,7 @@ public enum APICall: Hashable, Sendable {
   case quorumReport
   /// `.json`, or `.text` for Prometheus.
   case metrics(prometheus: Bool)
-  /// The agent's host description (`Agent.Host` of this agent); `.json`.
+  /// A description of this agent's machine; `.reply` with a `HostData`.
   case host
   /// Resource statistics of a client node; an empty ID means this agent's own client. `.reply` with a
   /// `ClientStats.Stats` answer, or failure 404. `rpc` gets them from the servers.

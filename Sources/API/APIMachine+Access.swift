@@ -21,22 +21,32 @@ extension APIMachine {
   private func refusal(ofPage request: HTTPRequest) -> APIFailure? {
     let host = request.header("host") ?? ""
     if let origin = request.header("origin") {
-      let page = origin.split(separator: "/", omittingEmptySubsequences: true).dropFirst().first.map(String.init) ?? ""
-      guard page.equalsIgnoringCase(host) || isNamedHost(page) else { return Self.crossOrigin }
-    } else if let site = request.header("sec-fetch-site"), site != "same-origin", site != "none" {
-      return Self.crossOrigin
+      return isOwnPage(origin, at: host) ? nil : Self.crossOrigin
     }
-    return nil
+    if let site = request.header("sec-fetch-site") {
+      return site == "same-origin" || site == "none" ? nil : Self.crossOrigin
+    }
+    // Over plain HTTP, browsers send neither of those with a GET.
+    return request.header("referer").map { isOwnPage($0, at: host) } == false ? Self.crossOrigin : nil
+  }
+
+  private func isOwnPage(_ url: String, at host: String) -> Bool {
+    let page = url.split(separator: "/", omittingEmptySubsequences: true).dropFirst().first.map(String.init) ?? ""
+    return page.equalsIgnoringCase(host) || isNamedHost(page)
   }
 
   private static let crossOrigin = APIFailure(
-    "cross-origin requests cannot make changes; add the page's host to http_api_hosts to allow it",
+    "cross-origin requests cannot make changes or read secrets; add the page's host to http_api_hosts to allow it",
     status: 403)
 
   private func isFromBrowser(_ request: HTTPRequest) -> Bool {
-    request.headers.contains { header in
-      ["origin", "sec-fetch-site", "accept-language"].contains { header.name.equalsIgnoringCase($0) }
-    }
+    if request.header("sec-fetch-site") != nil { return true }
+    // Node's `fetch` sends this and `Accept-Language`. Browsers never send it without the header above.
+    if request.header("sec-fetch-mode") != nil { return false }
+    if request.header("accept-language") != nil { return true }
+    // WebSocket libraries send an origin too. A page cannot set any header of a handshake, and none named `Sec-...`.
+    guard request.header("sec-websocket-key") != nil else { return request.header("origin") != nil }
+    return request.header("user-agent")?.hasPrefix("Mozilla/") == true && request.header("origin") != nil
   }
 
   private func isOwnHost(_ host: String) -> Bool {
@@ -61,7 +71,7 @@ extension APIMachine {
   /// machine, on a server, or in `trusted_networks`.
   func isOperator(_ request: HTTPRequest, isServer: (IPAddress) -> Bool = { _ in false }) -> Bool {
     guard settings.operatorToken.isEmpty else {
-      return request.header("x-nomad-token").map { Self.areEqual($0, settings.operatorToken) } ?? false
+      return Self.areEqual(QueryParameters.token(of: request), settings.operatorToken)
     }
     let host = request.remote.host
     return host.isLoopback || settings.addresses.contains(host)
@@ -71,6 +81,13 @@ extension APIMachine {
   /// Anyone with a gossip key can join as a server, so without a token keys are only shown to callers on this machine.
   func mayShowKeys(_ request: HTTPRequest) -> Bool {
     settings.operatorToken.isEmpty ? request.remote.host.isLoopback : isOperator(request)
+  }
+
+  /// Throws unless the caller may make this call.
+  func check(_ call: APICall, of request: HTTPRequest, isServer: (IPAddress) -> Bool) throws(APIFailure) {
+    if call.needsOperator(isGet: request.method == .get) { return try checkOperator(request, isServer: isServer) }
+    // These answer any program, but a page must not read them through the browser of an operator.
+    if call == .keyring(.list) || call == .host, let refusal = refusal(ofPage: request) { throw refusal }
   }
 
   func checkOperator(_ request: HTTPRequest, isServer: (IPAddress) -> Bool) throws(APIFailure) {

@@ -31,7 +31,7 @@ public struct APIMachine: Sendable {
         host: request.remote.host)
       switch plan.action {
       case .call(let call):
-        if call.needsOperator(isGet: request.method == .get) { try checkOperator(request, isServer: isServer) }
+        try check(call, of: request, isServer: isServer)
         return .call(call, context)
       case .answer(let answer): return .respond(response(to: answer, for: context))
       case .response(let response): return .respond(complete(response))

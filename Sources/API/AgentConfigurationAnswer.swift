@@ -61,7 +61,7 @@ public struct AgentConfigurationAnswer: Hashable, Sendable {
   /// The configuration files that were read.
   public var files: [String] = []
   public var responseHeaders: [String: String] = [:]
-  public var httpMaxConnectionsPerClient = 100
+  public var httpMaxConnectionsPerClient = HTTPLimits().connectionsPerAddress
   public var rpcMaxConnectionsPerClient = 100
   public var ports = Endpoints(http: 4646, rpc: 4647, serf: 4648)
   /// Bind addresses without port.
@@ -127,7 +127,7 @@ public struct AgentConfigurationAnswer: Hashable, Sendable {
         "Serf": text(advertiseAddresses.serf),
       ],
       "Audit": ["Enabled": nil, "Filters": nil, "Sinks": nil], "Autopilot": autopilot, "BindAddr": text(bindAddress),
-      "Client": client, "Consul": Self.consul, "DataDir": text(dataDirectory), "Datacenter": text(datacenter),
+      "Client": client, "Consuls": [Self.consul], "DataDir": text(dataDirectory), "Datacenter": text(datacenter),
       "DevMode": .bool(isDevMode), "DisableAnonymousSignature": true, "DisableUpdateCheck": true,
       "EnableDebug": .bool(enablesDebug), "EnableSyslog": .bool(enablesSyslog), "Files": list(files),
       "HTTPAPIResponseHeaders": map(responseHeaders), "LeaveOnInt": .bool(leavesOnInterrupt),
@@ -141,7 +141,7 @@ public struct AgentConfigurationAnswer: Hashable, Sendable {
       "LogRotateMaxFiles": number(logRotateFilesMax), "NodeName": text(nodeName), "PluginDir": "", "Plugins": nil,
       "Ports": ["HTTP": number(ports.http), "RPC": number(ports.rpc), "Serf": number(ports.serf)],
       "Region": text(region), "Sentinel": ["Imports": nil], "Server": server, "SyslogFacility": "LOCAL0",
-      "TLSConfig": tlsConfiguration, "Telemetry": telemetry, "Vault": Self.vault,
+      "TLSConfig": tlsConfiguration, "Telemetry": telemetry, "Vaults": [Self.vault],
       "Version": [
         "Revision": text(revision), "Version": text(version), "VersionMetadata": "", "VersionPrerelease": "",
       ],
@@ -230,13 +230,14 @@ public struct AgentConfigurationAnswer: Hashable, Sendable {
   private static let consul: JSONValue = [
     "Addr": "", "AllowUnauthenticated": nil, "Auth": "", "AutoAdvertise": nil, "CAFile": "", "CertFile": "",
     "ChecksUseAdvertise": nil, "ClientAutoJoin": nil, "ClientHTTPCheckName": "", "ClientServiceName": "",
-    "EnableSSL": nil, "GRPCAddr": "", "KeyFile": "", "Namespace": "", "ServerAutoJoin": nil,
+    "EnableSSL": nil, "GRPCAddr": "", "KeyFile": "", "Name": "default", "Namespace": "", "ServerAutoJoin": nil,
     "ServerHTTPCheckName": "", "ServerRPCCheckName": "", "ServerSerfCheckName": "", "ServerServiceName": "",
     "ShareSSL": nil, "Tags": nil, "Timeout": 0, "Token": "", "VerifySSL": nil,
   ]
 
   private static let vault: JSONValue = [
-    "Addr": "", "AllowUnauthenticated": nil, "ConnectionRetryIntv": 0, "Enabled": nil, "Namespace": "", "Role": "",
+    "Addr": "", "AllowUnauthenticated": nil, "ConnectionRetryIntv": 0, "Enabled": nil, "Name": "default",
+    "Namespace": "", "Role": "",
     "TLSCaFile": "", "TLSCaPath": "", "TLSCertFile": "", "TLSKeyFile": "", "TLSServerName": "", "TLSSkipVerify": nil,
     "TaskTokenTTL": "", "Token": "",
   ]

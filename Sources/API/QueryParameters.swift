@@ -49,7 +49,8 @@ struct QueryParameters: Hashable {
     idempotencyToken = query.first("idempotency_token") ?? ""
   }
 
-  private static func token(of request: HTTPRequest) -> String {
+  /// From `X-Nomad-Token` or `Authorization: Bearer`; empty if there is none.
+  static func token(of request: HTTPRequest) -> String {
     if let token = request.header("x-nomad-token"), !token.isEmpty { return token }
     let words = (request.header("authorization") ?? "").split(separator: " ", omittingEmptySubsequences: true)
     return words.count == 2 && String(words[0]).equalsIgnoringCase("bearer") ? String(words[1]) : ""

@@ -42,28 +42,68 @@ struct RequestBody {
   }
 
   /// Adds the simple members that the caller does not know, so that settings of newer versions are not lost.
-  func addOthers(than known: [String], to map: inout RPCBody) {
+  /// Servers match names exactly, so those in `spellings` are sent as they are written there.
+  func addOthers(than known: [String], spellings: [String], to map: inout RPCBody) {
     for member in object.sorted.members where !known.contains(where: { $0.equalsIgnoringCase(member.name) }) {
+      let name = spellings.first { $0.equalsIgnoringCase(member.name) } ?? member.name
       switch member.value {
-      case .bool(let flag): map.add(named: member.name) { $0.pack(flag) }
-      case .string(let text): map.add(named: member.name) { $0.pack(text) }
-      case .integer(let number): map.add(named: member.name) { $0.pack(signed: number) }
+      case .bool(let flag): map.add(named: name) { $0.pack(flag) }
+      case .string(let text): map.add(named: name) { $0.pack(text) }
+      case .integer(let number): map.add(named: name) { $0.pack(signed: number) }
       case .null, .unsigned, .number, .array, .object: break
       }
     }
   }
 
-  /// Merges the body into `fields`: null fields take the body's value, and unknown fields are kept so that settings of
-  /// newer versions are not lost.
-  func completed(_ fields: JSONObject) -> JSONValue {
+  /// Adds the body's other members to `fields`, so that settings of newer versions are not lost. Those in `optional`
+  /// are checked and spelled as they are there.
+  func completed(_ fields: JSONObject, optional: Layout = [:]) throws(APIFailure) -> JSONValue {
     var result = fields
-    for (index, field) in fields.members.enumerated() where field.value.isNull && field.name != "Hash" {
-      result.members[index].value = any(field.name)
-    }
-    result.members += object.members.filter { member in
+    result.members += try members(optional).members.filter { member in
       !fields.members.contains { $0.name.equalsIgnoringCase(member.name) }
     }
     return .object(result)
+  }
+
+  /// The type of a field in a struct that is passed on whole.
+  enum FieldType {
+    case text, texts, map
+    /// A `*bool`.
+    case flag
+  }
+
+  typealias Layout = KeyValuePairs<String, FieldType>
+
+  /// A nested struct whose known fields are checked and spelled as in `layout`; null when it is missing.
+  func record(_ name: String, _ layout: Layout) throws(APIFailure) -> JSONValue {
+    guard let inner = try structure(name, type: "\(type).\(name)", goType: "struct") else { return nil }
+    return .object(try inner.members(layout))
+  }
+
+  /// A list of structs; empty when it is missing.
+  func structures(_ name: String, goType: String) throws(APIFailure) -> [RequestBody] {
+    guard let value = value(name) else { return [] }
+    guard let elements = value.array else { throw mismatch(value, name, "[]" + goType) }
+    return try elements.map { element throws(APIFailure) in
+      guard let object = element.isNull ? JSONObject() : element.object else { throw mismatch(element, name, goType) }
+      return RequestBody(object, type: "\(type).\(name)")
+    }
+  }
+
+  private func members(_ layout: Layout) throws(APIFailure) -> JSONObject {
+    var result = object
+    result.members.removeAll { member in layout.contains { $0.key.equalsIgnoringCase(member.name) } }
+    for (name, kind) in layout where object.member(ignoringCase: name) != nil {
+      let checked: JSONValue
+      switch kind {
+      case .text: checked = .string(try string(name))
+      case .texts: checked = JSONValue(try texts(name))
+      case .map: checked = JSONValue(map: try strings(name))
+      case .flag: checked = has(name) ? .bool(try bool(name)) : .null
+      }
+      result.members.append(.init(name: name, value: checked))
+    }
+    return result
   }
 
   func has(_ name: String) -> Bool { value(name) != nil }

@@ -120,7 +120,7 @@ extension Route {
     if !node.isEmpty, !server.isEmpty {
       throw APIFailure("Can only forward to either client node or server", status: 400)
     }
-    if node.isEmpty, server.isEmpty { return .call(.host) }
+    if node.isEmpty, server.isEmpty { return .call(.host, .whole(.any, .none)) }
     return try read("Agent.Host", .whole(.any, .none)) {
       $0.add("NodeID", node)
       $0.add("ServerID", server)

@@ -94,7 +94,7 @@ extension Route {
       .eventStream(
         APIEventStream(
           topics: topics, index: index, namespace: request.query.first("namespace") ?? "default",
-          region: region.isEmpty ? settings.region : region, token: request.header("x-nomad-token") ?? "")))
+          region: region.isEmpty ? settings.region : region, token: QueryParameters.token(of: request))))
   }
 
   // MARK: Nodes

@@ -106,14 +106,16 @@ extension Route {
     var jobs: JSONValue = nil
     var includesChildren = false
     if request.method == .post, !request.body.isEmpty {
-      let body: RequestBody
       do throws(APIFailure) {
-        body = try RequestBody(request.body, type: "JobStatusesRequest")
+        let body = try RequestBody(request.body, type: "JobStatusesRequest")
+        jobs = .array(
+          try body.structures("Jobs", goType: "api.NamespacedID").map { job throws(APIFailure) in
+            ["ID": .string(try job.string("ID")), "Namespace": .string(try job.string("Namespace"))]
+          })
         includesChildren = try body.bool("IncludeChildren")
       } catch {
         throw APIFailure("error decoding request: " + error.text, status: 400)
       }
-      jobs = body.any("Jobs")
       if jobs.array?.isEmpty != false { throw APIFailure("no jobs in request", status: 400) }
     } else {
       do throws(APIFailure) {

@@ -22,15 +22,27 @@ extension Route {
       if let name, !named.isEmpty, named != name {
         throw APIFailure("Namespace name does not match request path", status: 400)
       }
-      let namespace = body.completed([
-        "Capabilities": nil, "ConsulConfiguration": nil, "CreateIndex": 0,
-        "Description": .string(try body.string("Description")), "Hash": nil, "Meta": nil, "ModifyIndex": 0,
-        "Name": .string(name ?? named), "NodePoolConfiguration": nil, "Quota": .string(try body.string("Quota")),
-        "VaultConfiguration": nil,
-      ])
+      let namespace = try Self.namespace(name ?? named, body)
       return try write("Namespace.UpsertNamespaces", .nothing(.index)) { $0.add("Namespaces", [namespace]) }
     default: throw .invalidMethod
     }
+  }
+
+  private static func namespace(_ name: String, _ body: RequestBody) throws(APIFailure) -> JSONValue {
+    let choice: RequestBody.Layout = ["Allowed": .texts, "Default": .text, "Denied": .texts]
+    let capabilities: RequestBody.Layout = [
+      "DisabledNetworkModes": .texts, "DisabledTaskDrivers": .texts, "EnabledNetworkModes": .texts,
+      "EnabledTaskDrivers": .texts,
+    ]
+    return try body.completed(
+      [
+        "Capabilities": try body.record("Capabilities", capabilities),
+        "ConsulConfiguration": try body.record("ConsulConfiguration", choice), "CreateIndex": 0,
+        "Description": .string(try body.string("Description")), "Hash": nil,
+        "Meta": JSONValue(map: try body.strings("Meta")), "ModifyIndex": 0, "Name": .string(name),
+        "NodePoolConfiguration": try body.record("NodePoolConfiguration", choice),
+        "Quota": .string(try body.string("Quota")), "VaultConfiguration": try body.record("VaultConfiguration", choice),
+      ], optional: ["OptionalExtraClaims": .map, "RequiredExtraClaims": .map])
   }
 
   /// `/v1/node/pools` and `/v1/node/pool/:name`; `nil` for the ID of a node.
@@ -76,10 +88,12 @@ extension Route {
     // The CLI sends a duration string and responses use nanoseconds, so accept both.
     var lifetime = body.any("NodeIdentityTTL").integer
     if lifetime == nil { lifetime = try body.duration("NodeIdentityTTL").nanoseconds }
-    let pool = body.completed([
+    let scheduler = try body.record(
+      "SchedulerConfiguration", ["MemoryOversubscriptionEnabled": .flag, "SchedulerAlgorithm": .text])
+    let pool = try body.completed([
       "CreateIndex": 0, "Description": .string(try body.string("Description")), "Hash": nil,
       "Meta": JSONValue(map: try body.strings("Meta")), "ModifyIndex": 0, "Name": .string(named),
-      "NodeIdentityTTL": .integer(lifetime ?? 0), "SchedulerConfiguration": nil,
+      "NodeIdentityTTL": .integer(lifetime ?? 0), "SchedulerConfiguration": scheduler,
     ])
     return try write("NodePool.UpsertNodePools", .nothing(.index)) { $0.add("NodePools", [pool]) }
   }

@@ -191,13 +191,13 @@ extension Route {
         map.add("PreemptionConfig") {
           var inner = RPCBody()
           for (name, value) in flags { inner.add(name, value) }
-          preemption?.addOthers(than: flags.map(\.0.description), to: &inner)
+          preemption?.addOthers(than: flags.map(\.0.description), spellings: ["SysBatchSchedulerEnabled"], to: &inner)
           $0.append(contentsOf: inner.bytes)
         }
         body.addOthers(
           than: [
             "SchedulerAlgorithm", "MemoryOversubscriptionEnabled", "PreemptionConfig", "CreateIndex", "ModifyIndex",
-          ], to: &map)
+          ], spellings: ["NodeLimitForFeasibilityChecks", "PauseEvalBroker", "RejectJobRegistration"], to: &map)
         map.add("CreateIndex") { $0.pack(unsigned: 0) }
         map.add("ModifyIndex") { $0.pack(unsigned: check ?? 0) }
         bytes.append(contentsOf: map.bytes)

@@ -3,6 +3,7 @@ import Base
 import Client
 import HTTP
 import Membership
+import RPC
 import Region
 import Server
 import Wire
@@ -21,8 +22,11 @@ extension AgentMachine {
       case .request(let id, let request): queue(id, request)
       case .abandoned(let id):
         unlogged[id] = nil
+        acceptingGzip.remove(id)
         if let call = calls.removeValue(forKey: id) {
-          waiting[call] = nil
+          if let forward = waiting.removeValue(forKey: call)?.forward, forwards.removeValue(forKey: forward) != nil {
+            client?.cancel(forward, at: now.instant, effects: &effects)
+          }
           server?.cancel(call, effects: &effects)
         }
         abandonStreams(of: id)
@@ -52,6 +56,7 @@ extension AgentMachine {
 
   private mutating func serve(_ id: HTTPRequestID, _ request: HTTPRequest) {
     if effects.log.minimum <= .debug { unlogged[id] = (request, now.instant) }
+    if request.acceptsGzip { acceptingGzip.insert(id) }
     switch api.handle(request, isServer: { isServer($0) }) {
     case .respond(let response) where ExecSocket.isWanted(request, response): openSocket(id, request)
     case .respond(let response): send(id, response)
@@ -95,7 +100,8 @@ extension AgentMachine {
     case .health(let query): health(query, id, context)
     case .quorumReport: respond(id, context, quorumReport)
     case .metrics(let isPrometheus): askForMetrics(expect(id, context), isPrometheus: isPrometheus)
-    case .host: respond(id, context, .json(["Hostname": .string(settings.name)]))
+    case .host:
+      respond(id, context, settings.hostReport.map { .reply($0.data()) } ?? .failure(Self.failure(HostReport.refusal)))
     case .keyring(let operation): changeKeyring(operation, id, context)
     case .clientStats(let node, let rpc): clientStatistics(of: node, rpc, id, context)
     case .parseJob(let file):
@@ -122,13 +128,22 @@ extension AgentMachine {
   }
 
   private static let largeReplyBytes = 256 << 10
+  /// Compressing this much takes less than a millisecond.
+  private static let largeBodyBytes = 32 << 10
   private static let maximumRenderingBytes = 256 << 20
 
   mutating func send(_ id: HTTPRequestID, _ response: HTTPResponse) {
     if let (request, since) = unlogged.removeValue(forKey: id) {
       api.log(request, response, took: now.instant - since, into: &effects.log)
     }
-    http.respond(id, response, at: now.instant, effects: &effects)
+    guard acceptingGzip.remove(id) != nil, !response.body.isEmpty,
+      response.headers.first(named: "content-type") != "application/x-gzip", renderingBytes < Self.maximumRenderingBytes
+    else { return http.respond(id, response, at: now.instant, effects: &effects) }
+    guard response.body.count > Self.largeBodyBytes else {
+      return http.respond(id, response.compressed, at: now.instant, effects: &effects)
+    }
+    renderingBytes += response.body.count
+    events.append(.work(.compress(response, id)))
   }
 
   // MARK: Waiting
@@ -160,7 +175,14 @@ extension AgentMachine {
       method, body: body, deadline: now.instant + Self.apiCallTimeout, at: now.instant, effects: &effects)
     {
       forwards[id] = call
+      // A write runs its course. A blocking query would keep its place for minutes after its caller has gone.
+      if Self.isBlocking(body) { waiting[call]?.forward = id }
     }
+  }
+
+  private static func isBlocking(_ request: [UInt8]) -> Bool {
+    var reader = MessagePackReader(request.bytes)
+    do throws(WireError) { return try QueryOptions(&reader).minimumQueryIndex > 0 } catch { return false }
   }
 
   /// An RPC of this agent, to its own server or through its client, as the HTTP API makes them. Answered by

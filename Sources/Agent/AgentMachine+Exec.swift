@@ -33,7 +33,7 @@ extension AgentMachine {
     body.pack("Task" as StaticString)
     body.pack(request.query.first("task") ?? "")
     body.pack("Tty" as StaticString)
-    body.pack(request.query.first("tty") == "true")
+    body.pack(request.query.first("tty").flatMap(Bool.init(word:)) ?? false)
     options.encodeFields(into: &body)
 
     sockets[id.connection] = ExecSocket()

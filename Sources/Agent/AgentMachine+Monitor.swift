@@ -27,15 +27,10 @@ struct LogFollower {
 
 extension AgentMachine {
   static let monitorPeriod = Interval.seconds(1)
-  static let maximumFollowers = 128
-  static let maximumFollowersOfAddress = 4
   /// Maximum lines per subscriber per turn; the rest are dropped so that `trace` cannot overload a busy agent.
   static let followedLinesPerTurn = 256
 
   mutating func follow(_ target: LogFollower.Target, _ form: APIMonitor, from host: IPAddress? = nil) {
-    guard followers.count < Self.maximumFollowers,
-      host == nil || followers.count(where: { $0.host == host }) < Self.maximumFollowersOfAddress
-    else { return unfollow(target) }
     var follower = LogFollower(
       target: target, host: host, form: form, formatter: LogFormatter(form.isJSON ? .json : .text),
       dueAt: now.instant)
@@ -69,22 +64,24 @@ extension AgentMachine {
   /// Sends this turn's lines to subscribers, and keepalives to idle ones. True if there is anything to send.
   public mutating func feedFollowers(at now: Moment) -> Bool {
     self.now = now
-    guard !followers.isEmpty else { return false }
+    guard let due = followersDue, due <= now.instant || !effects.log.lines.isEmpty else { return false }
     let lines = effects.log.lines
     let wall = now.wall
     let now = now.instant
     var hasFed = false
     var all = followers
+    // Hundreds of followers have a few forms among them.
+    var frames: [APIMonitor: (bytes: [UInt8], count: Int)] = [:]
     for position in all.indices {
-      var text: [UInt8] = []
-      var count = 0
-      for line in lines where line.level >= all[position].form.level {
-        guard count < Self.followedLinesPerTurn else { break }
-        all[position].formatter.append(line, at: wall, to: &text)
-        count += 1
+      let form = all[position].form
+      if frames[form] == nil {
+        let wanted = lines.filter { $0.level >= form.level }.prefix(Self.followedLinesPerTurn)
+        var text: [UInt8] = []
+        for line in wanted { all[position].formatter.append(line, at: wall, to: &text) }
+        frames[form] = (APIMachine.frame(of: text, for: form), wanted.count)
       }
-      if count > 0 {
-        if give(&all[position], APIMachine.frame(of: text, for: all[position].form)) {
+      if let (frame, count) = frames[form], count > 0 {
+        if give(&all[position], frame) {
           all[position].lost = 0
         } else {
           all[position].lost += count
@@ -103,14 +100,16 @@ extension AgentMachine {
 
   public var hasFollowers: Bool { !followers.isEmpty || !httpAnswers.isEmpty }
 
-  /// Connections over which a log is followed: `noteBacklog` before each turn that has something for them.
-  public var followedConnections: [ConnectionID] {
-    followers.compactMap { if case .http(let id) = $0.target { id.connection } else { nil } }
-      + httpAnswers.values.map(\.request.connection).sorted()
+  /// Connections that streams have written to since the last call, or whose backlog may have shrunk: `noteBacklog` for
+  /// each of them. Idle streams cost nothing.
+  public mutating func takeFedConnections() -> [ConnectionID] {
+    defer { fedConnections = [] }
+    return fedConnections.union(backlogs.keys).sorted()
   }
 
   /// Records the connection's unsent bytes. A slow reader loses log lines; file transfers pause until `handleDrained`.
   public mutating func noteBacklog(of id: ConnectionID, _ bytes: Int) {
+    guard bytes != backlogs[id] ?? 0 else { return }
     backlogs[id] = bytes > 0 ? bytes : nil
     if bytes > Self.maximumMonitorBacklog { pauseFiles(of: id, true) }
   }
@@ -118,6 +117,7 @@ extension AgentMachine {
   /// The network has sent all that it held for the connection.
   public mutating func handleDrained(_ id: ConnectionID, at now: Moment) {
     self.now = now
+    backlogs[id] = nil
     pauseFiles(of: id, false)
   }
 
@@ -125,6 +125,7 @@ extension AgentMachine {
     switch follower.target {
     case .http(let id):
       guard backlogs[id.connection] ?? 0 < Self.maximumMonitorBacklog else { return false }
+      fedConnections.insert(id.connection)
       http.stream(id, payload, at: now.instant, effects: &effects)
       return true
     case .server(let id):

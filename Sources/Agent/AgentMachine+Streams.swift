@@ -30,11 +30,8 @@ struct HTTPStream {
   var kind: Kind
   /// The reader is slower than the file.
   var isPaused = false
-  /// Arrived and not used.
+  /// Arrived and not used. A snapshot is held whole, so that nothing unchecked is forwarded.
   var bytes: [UInt8] = []
-
-  /// A snapshot is held whole, so that nothing unchecked is forwarded.
-  static let maximumBytes = 300 << 20
 }
 
 /// Snapshots and logs over HTTP, by streaming RPCs to whoever answers them.
@@ -67,7 +64,11 @@ extension AgentMachine {
   mutating func monitor(_ monitor: APIMonitor, _ id: HTTPRequestID, _ context: APIContext) {
     let isOwnNode = !monitor.nodeID.isEmpty && monitor.nodeID == client?.persisted.nodeID
     if isOwnNode || (monitor.nodeID.isEmpty && monitor.serverID.isEmpty) {
-      http.beginStreaming(id, status: 200, headers: api.headers(for: monitor), at: now.instant, effects: &effects)
+      let ofAddress = followers.count { $0.host == context.host }
+      if let refusal = settings.streams.refusal(open: followers.count, ofAddress: ofAddress) {
+        return respond(id, context, .failure(APIFailure(refusal, status: 429)))
+      }
+      beginStreaming(id, api.headers(for: monitor))
       return follow(.http(id), monitor, from: context.host)
     }
     var request = MonitorRequest()
@@ -100,6 +101,12 @@ extension AgentMachine {
     {
       httpAnswers[.client(id)] = stream
     }
+  }
+
+  /// Streams are not compressed, so that each piece can be used when it arrives.
+  private mutating func beginStreaming(_ id: HTTPRequestID, _ headers: [HTTPHeader]) {
+    acceptingGzip.remove(id)
+    http.beginStreaming(id, status: 200, headers: headers, at: now.instant, effects: &effects)
   }
 
   /// The HTTP client has gone.
@@ -144,9 +151,11 @@ extension AgentMachine {
     case .exec: guard passOnToSocket(&stream) else { return close(source) }
     case .save, .restore: break
     }
-    guard stream.bytes.count <= HTTPStream.maximumBytes else {
+    fedConnections.insert(stream.request.connection)
+    // Only a snapshot piles up. The margin is for the reply before it, and for one piece of any other stream.
+    guard stream.bytes.count - StreamPiece.maximumBytes <= settings.streams.snapshotBytes else {
       close(source)
-      return respond(stream.request, stream.context, .failure(APIFailure("the answer is too large")))
+      return respond(stream.request, stream.context, .failure(APIFailure(settings.streams.snapshotRefusal)))
     }
     httpAnswers[source] = stream
   }
@@ -158,13 +167,12 @@ extension AgentMachine {
     case .monitor(_, hasBegun: true), .file(_, hasBegun: true):
       http.endStreaming(stream.request, at: now.instant, effects: &effects)
     case .file(let file, hasBegun: false):
-      if let text { return respond(stream.request, stream.context, .failure(APIFailure(text))) }
+      if let text { return respond(stream.request, stream.context, .failure(Self.failure(text))) }
       // An empty file.
-      http.beginStreaming(
-        stream.request, status: 200, headers: api.headers(for: file), at: now.instant, effects: &effects)
+      beginStreaming(stream.request, api.headers(for: file))
       http.endStreaming(stream.request, at: now.instant, effects: &effects)
     case .monitor(_, hasBegun: false), .save, .restore:
-      if let text { return respond(stream.request, stream.context, .failure(APIFailure(text))) }
+      if let text { return respond(stream.request, stream.context, .failure(Self.failure(text))) }
       respond(stream.request, stream.context, Self.answer(stream))
     }
   }
@@ -212,8 +220,7 @@ extension AgentMachine {
         return false
       }
       if !hasBegun {
-        http.beginStreaming(
-          stream.request, status: 200, headers: api.headers(for: file), at: now.instant, effects: &effects)
+        beginStreaming(stream.request, api.headers(for: file))
         stream.kind = .file(file, hasBegun: true)
       }
       http.stream(stream.request, piece.payload, at: now.instant, effects: &effects)
@@ -237,8 +244,7 @@ extension AgentMachine {
           respond(stream.request, stream.context, .failure(APIFailure(error.text, status: status)))
           return
         }
-        http.beginStreaming(
-          stream.request, status: 200, headers: api.headers(for: monitor), at: now.instant, effects: &effects)
+        beginStreaming(stream.request, api.headers(for: monitor))
         stream.kind = .monitor(monitor, hasBegun: true)
       }
       if backlogs[stream.request.connection] ?? 0 < Self.maximumMonitorBacklog {

@@ -37,6 +37,8 @@ public struct AgentMachine: ~Copyable {
   var calls: [HTTPRequestID: LocalCallID] = [:]
   /// Requests that get a line in the log when they are answered; only at level DEBUG.
   var unlogged: [HTTPRequestID: (request: HTTPRequest, since: Instant)] = [:]
+  /// Requests whose answer may be compressed.
+  var acceptingGzip: Set<HTTPRequestID> = []
   /// Calls of `call`.
   var ownCalls: Set<LocalCallID> = []
   var forwards: [ForwardID: LocalCallID] = [:]
@@ -48,8 +50,10 @@ public struct AgentMachine: ~Copyable {
     didSet { followersDue = followers.map(\.dueAt).min() }
   }
   /// When the next monitor keepalive is due.
-  private var followersDue: Instant?
-  /// Unsent bytes for each of `streamedConnections`.
+  private(set) var followersDue: Instant?
+  /// Connections that streams have written to in this turn.
+  var fedConnections: Set<ConnectionID> = []
+  /// Unsent bytes of connections that carry a stream.
   var backlogs: [ConnectionID: Int] = [:]
   /// The size of the replies that are being turned into JSON off the loop.
   var renderingBytes = 0
@@ -63,6 +67,8 @@ public struct AgentMachine: ~Copyable {
     var request: HTTPRequestID
     var context: APIContext
     var kind: Kind
+    /// The query that this agent's client has passed on, to be cancelled if the caller hangs up.
+    var forward: ForwardID?
 
     enum Kind {
       case reply
@@ -130,6 +136,7 @@ public struct AgentMachine: ~Copyable {
   public mutating func handleDisconnected(_ id: ConnectionID, _ end: StreamEnd, at now: Moment) {
     self.now = now
     backlogs[id] = nil
+    fedConnections.remove(id)
     sockets[id] = nil
     if http.isOpen(id) {
       http.handleDisconnected(id, end, at: now.instant, effects: &effects)

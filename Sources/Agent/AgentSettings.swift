@@ -1,6 +1,7 @@
 import API
 import Base
 import HTTP
+import RPC
 
 /// What an agent is told about itself: names, limits, and the texts of `/v1/agent/self` and the metrics.
 public struct AgentSettings: Sendable {
@@ -9,6 +10,9 @@ public struct AgentSettings: Sendable {
   public var datacenter: String
   public var api: APISettings
   public var http = HTTPLimits()
+  public var streams = StreamLimits()
+  /// Answers `/v1/agent/host`; nil refuses it.
+  public var hostReport: HostReport?
   /// Lines from this level on are printed; followers of the log may want more.
   public var logLevel = LogLevel.info
   /// `config` of `/v1/agent/self`.

@@ -18,15 +18,11 @@ struct ExecSocket {
   private var fragments: [UInt8] = []
 
   /// Whether the API left this request to us: it refuses a request without a WebSocket in this way after all its other
-  /// checks. Browsers let every page open a WebSocket to any host, and tell its origin.
+  /// checks, among them that of the page's origin.
   static func isWanted(_ request: HTTPRequest, _ response: HTTPResponse) -> Bool {
-    guard request.path.hasSuffix("/exec") || request.path.hasSuffix("/action"), request.method == .get,
-      response.status == 500, response.body == Array("websocket connection not found in context".utf8),
-      request.header("upgrade")?.lowercased() == "websocket", request.header("sec-websocket-key") != nil
-    else { return false }
-    guard let origin = request.header("origin") else { return true }
-    let page = origin.split(separator: "/").dropFirst().first.map(String.init) ?? ""
-    return page.lowercased() == request.header("host")?.lowercased()
+    (request.path.hasSuffix("/exec") || request.path.hasSuffix("/action")) && request.method == .get
+      && response.status == 500 && response.body == Array("websocket connection not found in context".utf8)
+      && request.header("upgrade")?.lowercased() == "websocket" && request.header("sec-websocket-key") != nil
   }
 
   mutating func append(_ bytes: RawSpan) { buffer += bytes.copy() }
@@ -78,8 +74,10 @@ struct ExecSocket {
 
   /// `{"stdin":{"data":"..."}}` and the like, as clients take it.
   static func translate(_ text: [UInt8], into out: inout [UInt8]) {
-    guard let message = try? JSONValue(parsing: text) else { return }
-    let (input, size) = (message["stdin"], message["tty_size"])
+    guard let message = (try? JSONValue(parsing: text))?.object else { return }
+    let (input, size) = (
+      message.member(ignoringCase: "stdin")?.object, message.member(ignoringCase: "tty_size")?.object
+    )
     // Other messages are keepalives or carry the token.
     guard input != nil || size != nil else { return }
     out.packMapHeader(3)
@@ -89,9 +87,9 @@ struct ExecSocket {
     if let input {
       out.packMapHeader(2)
       out.pack("Close" as StaticString)
-      out.pack(input["close"] == .bool(true))
+      out.pack(input.member(ignoringCase: "close") == .bool(true))
       out.pack("Data" as StaticString)
-      out.pack(raw: (try? Base64.decode(input["data"]?.string ?? "")) ?? [])
+      out.pack(raw: (try? Base64.decode(input.member(ignoringCase: "data")?.string ?? "")) ?? [])
     } else {
       out.packNil()
     }
@@ -99,9 +97,9 @@ struct ExecSocket {
     if let size {
       out.packMapHeader(2)
       out.pack("Height" as StaticString)
-      out.pack(signed: size["height"]?.integer ?? 0)
+      out.pack(signed: size.member(ignoringCase: "height")?.integer ?? 0)
       out.pack("Width" as StaticString)
-      out.pack(signed: size["width"]?.integer ?? 0)
+      out.pack(signed: size.member(ignoringCase: "width")?.integer ?? 0)
     } else {
       out.packNil()
     }

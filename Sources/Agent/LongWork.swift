@@ -20,6 +20,8 @@ public enum LongWork: Sendable {
   case list(LongList)
   /// Turns a large reply into JSON.
   case render([UInt8], HTTPRequestID, APIContext, APIMachine)
+  /// Compresses a large body.
+  case compress(HTTPResponse, HTTPRequestID)
   case keys(KeyWork)
   case events(EventWork)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
@@ -50,6 +52,7 @@ public enum LongWork: Sendable {
     case .list(let list): .listed(list.carryOut())
     case .render(let reply, let id, let context, let api):
       .rendered(id, api.response(to: .reply(reply), for: context), replyBytes: reply.count)
+    case .compress(let response, let id): .rendered(id, response.compressed, replyBytes: response.body.count)
     case .keys(let work): .keys(work.carryOut())
     case .events(let work): .events(work.carryOut(json: APIEventStream.json))
     case .parse(let call, let file, let seed): .parsed(call, Self.parse(file, seed: seed))
@@ -97,6 +100,14 @@ public enum LongWork: Sendable {
       return .failure(RPCErrorMessage("failed to read snapshot file: state.bin cannot be decoded (\(error))"))
     }
     return .success(UnpackedSnapshot(state: archive.state, index: archive.metadata.index))
+  }
+}
+
+extension HTTPResponse {
+  /// With `Content-Encoding: gzip`; unchanged if zlib is out of memory.
+  var compressed: HTTPResponse {
+    guard let body = Gzip.compress([body]) else { return self }
+    return HTTPResponse(status: status, headers: headers + [HTTPHeader("Content-Encoding", "gzip")], body: body)
   }
 }
 

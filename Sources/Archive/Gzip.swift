@@ -1,7 +1,7 @@
 import CZlib
 
 /// The gzip format, using zlib.
-enum Gzip {
+public enum Gzip {
   private static let chunkBytes = 256 << 10
 
   /// Why the bytes are not a valid gzip file. The messages match Go's decoder, because operators know them and scripts
@@ -26,12 +26,12 @@ enum Gzip {
   }
 
   /// Nil when zlib runs out of memory.
-  static func compress(_ parts: [[UInt8]]) -> [UInt8]? {
+  public static func compress(_ parts: [[UInt8]]) -> [UInt8]? {
     var stream = unsafe z_stream()
     guard unsafe czlib_deflate_gzip(&stream) == Z_OK else { return nil }
     defer { unsafe deflateEnd(&stream) }
     var result: [UInt8] = []
-    var chunk = [UInt8](repeating: 0, count: chunkBytes)
+    var chunk = [UInt8](repeating: 0, count: min(chunkBytes, parts.reduce(64) { $0 + $1.count }))
     for (position, part) in parts.enumerated() {
       let isLast = position == parts.count - 1
       var offset = 0
@@ -62,9 +62,9 @@ enum Gzip {
         return unsafe step(&stream, flush)
       }
       guard code == Z_OK || code == Z_STREAM_END || code == Z_BUF_ERROR else { return false }
-      let produced = unsafe chunkBytes - Int(stream.avail_out)
+      let produced = unsafe chunk.count - Int(stream.avail_out)
       result.append(contentsOf: chunk[..<produced])
-      if produced < chunkBytes { return true }
+      if produced < chunk.count { return true }
     }
   }
 

@@ -10,8 +10,8 @@ public struct SnapshotArchive: Hashable, Sendable {
   /// The state as stored in a snapshot: a header object, then records of one type byte and one object each.
   public var state: [UInt8]
 
-  /// The largest state that is read from an archive.
-  public static let maximumStateBytes = 1 << 30
+  /// The largest state that is read from an archive: as much as a leader can send to its followers.
+  public static let maximumStateBytes = 8 << 30
   /// A real snapshot never compresses better than this, because every record contains random IDs. A file that expands
   /// more is a zip bomb.
   public static let maximumExpansion = 400

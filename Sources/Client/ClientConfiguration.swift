@@ -26,6 +26,8 @@ public struct ClientConfiguration: Sendable {
   /// The agent's own environment, which tasks without an isolated file system inherit.
   public var environment: NameMap<String> = [:]
   public var rpc = ClientConfiguration.defaultRPC
+  /// Answers `Agent.Host`; nil refuses it.
+  public var hostReport: HostReport?
   public var stopwatch = Stopwatch()
 
   public init(node: NodeDescription) { self.node = node }
@@ -37,7 +39,7 @@ public struct ClientConfiguration: Sendable {
     rpc.idleTimeout = .minutes(5)
     rpc.idleStreams = 2
     rpc.maximumConnections = 256
-    rpc.maximumCalls = 1024
+    rpc.maximumCalls = 8192
     return rpc
   }
 }

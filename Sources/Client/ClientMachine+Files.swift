@@ -119,10 +119,12 @@ extension ClientMachine {
     _ handle: StreamHandle, _ method: RPCMethod, _ request: AllocationRequest
   ) throws(FileFailure) {
     if request.allocation.isEmpty { throw FileFailure(400, "must provide a valid alloc id") }
+    // For a log, Nomad takes an offset of 0 from the end to mean all of it, and `alloc logs -f` relies on that.
+    let isFromEnd = request.origin == "end" && (method != .fileSystemLogs || request.offset > 0)
     if method == .fileSystemLogs, let id = AllocationID(request.allocation), keeper.collected[id] != nil {
       var wanted = FileRequest(
         id, .log(task: request.task, stream: request.logType), offset: max(0, request.offset),
-        isFromEnd: request.origin == "end")
+        isFromEnd: isFromEnd)
       (wanted.isPlain, wanted.isCollected) = (request.isPlain, true)
       return emit(.files(.open(FileReaderID(handle: handle), wanted)))
     }
@@ -146,7 +148,7 @@ extension ClientMachine {
       if request.path.isEmpty { throw FileFailure(400, "must provide a file name") }
       content = .file(path: request.path)
     }
-    var wanted = FileRequest(id, content, offset: max(0, request.offset), isFromEnd: request.origin == "end")
+    var wanted = FileRequest(id, content, offset: max(0, request.offset), isFromEnd: isFromEnd)
     wanted.limit = max(0, request.limit)
     wanted.isPlain = request.isPlain
     wanted.follows = request.follows

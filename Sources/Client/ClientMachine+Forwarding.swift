@@ -16,7 +16,7 @@ struct Forward: Sendable {
 
 extension ClientMachine {
   /// Limit of forwards in flight; further ones get an error.
-  public static let maximumForwards = 512
+  public static let maximumForwards = 2048
 
   /// Forwards a request to a server; `body` is its encoded argument. If the server cannot be reached, so that nothing
   /// was sent, the next one is tried; any other result is reported. The answer arrives as `.answered`.
@@ -25,8 +25,13 @@ extension ClientMachine {
   ) -> ForwardID {
     let id = ForwardID(number: nextForward)
     nextForward += 1
-    guard !isStopped, forwards.count < Self.maximumForwards, !servers.isEmpty else {
+    guard !isStopped, !servers.isEmpty else {
       emit(.answered(id, .error("no servers")))
+      return id
+    }
+    guard forwards.count < Self.maximumForwards else {
+      let text = "this client agent is passing on \(Self.maximumForwards) requests, its limit; ask a server directly"
+      emit(.answered(id, .error(RPCErrorText.coded(429, text))))
       return id
     }
     var forward = Forward(id: id, method: method, body: body, deadline: deadline, queue: servers.addresses)

@@ -21,7 +21,8 @@ extension ClientMachine {
   /// Answers an HTTP API call locally, without a server. Nil if it is not about this node.
   public mutating func answerLocally(_ name: String, _ body: [UInt8], at now: Instant) -> ForwardAnswer? {
     guard let method = RPCMethod(rawValue: name), method.isAboutNode, !isStopped,
-      let node = try? DriverValue(member: "NodeID", of: body.bytes).string, node.isEmpty || node == persisted.nodeID
+      let node = try? DriverValue(member: "NodeID", of: body.bytes).string,
+      node == persisted.nodeID || (node.isEmpty && method != .agentHost)
     else { return nil }
     return serve(method, body.bytes, at: now)
   }
@@ -36,6 +37,9 @@ extension ClientMachine {
   }
 
   private mutating func serve(_ method: RPCMethod, _ body: RawSpan, at now: Instant) -> ForwardAnswer {
+    if method == .agentHost {
+      return configuration.hostReport.map { .reply($0.reply(agentID: persisted.nodeID)) } ?? .error(HostReport.refusal)
+    }
     var reply: [UInt8] = []
     // Nomad's servers sign identities only for clients that announce 1.11 or later.
     if method == .nodeIdentityGet || method == .nodeIdentityRenew {
@@ -95,7 +99,7 @@ extension RPCMethod {
   var isAboutNode: Bool {
     [
       .nodeMetaRead, .nodeMetaApply, .nodeIdentityGet, .nodeIdentityRenew, .allocationsCollectAll,
-      .clientAllocationsCollectAll,
+      .clientAllocationsCollectAll, .agentHost,
     ].contains(self)
   }
 }

@@ -30,7 +30,6 @@ struct ClientFollower: Sendable {
 
 /// Streaming RPCs of a client agent: those it opens at servers, and what it serves to servers.
 extension ClientMachine {
-  public static let maximumStreams = 64
   private static let maximumRequestBytes = 64 << 10
   private static let maximumBacklog = 256 << 10
   private static let pieceBytes = 64 << 10
@@ -41,14 +40,16 @@ extension ClientMachine {
   ) -> ForwardID {
     let id = ForwardID(number: nextForward)
     nextForward += 1
-    guard !isStopped, streams.count < Self.maximumStreams, !servers.isEmpty else {
-      emit(.streamEnded(id, "no servers"))
+    if let refusal = isStopped || servers.isEmpty ? "no servers" : streamRefusal.map({ RPCErrorText.coded(429, $0) }) {
+      emit(.streamEnded(id, refusal))
       return id
     }
     streams.append(ClientStream(id: id, method: method, request: request, input: input, queue: servers.addresses))
     openNext(streams.count - 1, at: now, effects: &effects)
     return id
   }
+
+  private var streamRefusal: String? { configuration.rpc.streams.refusal(open: streams.count + followers.count) }
 
   /// Closes a stream whose caller is gone; no event follows.
   public mutating func closeStream(_ id: ForwardID, at now: Instant, effects: inout Effects) {
@@ -174,8 +175,8 @@ extension ClientMachine {
     _ handle: StreamHandle, _ method: RPCMethod, _ name: String, at now: Instant, effects: inout Effects
   ) {
     let isServed = [.agentMonitor, .fileSystemLogs, .fileSystemStream, .allocationsExec].contains(method)
-    guard isServed, !isStopped, followers.count < Self.maximumStreams else {
-      return rpc.rejectStream(handle, error: "Unknown rpc method: \"\(name)\"", at: now, effects: &effects)
+    if let refusal = isServed && !isStopped ? streamRefusal : "Unknown rpc method: \"\(name)\"" {
+      return rpc.rejectStream(handle, error: refusal, at: now, effects: &effects)
     }
     followers.append(ClientFollower(handle: handle, method: method))
     rpc.acceptStream(handle, at: now, effects: &effects)

@@ -200,6 +200,23 @@ extension LimitSettings {
         "rpc_max_conns_per_client must be > 25; found: \(rpcConnectionsPerClientMax); raise it, or use 0 for no limit",
         "limits.rpc_max_conns_per_client")
     }
+    func checked(_ key: String, _ value: Int?, _ range: ClosedRange<Int>, _ words: String) throws(ConfigurationError)
+      -> Int?
+    {
+      guard let value, !range.contains(value) else { return value }
+      throw settings.refused("limits.\(key) must be \(words)", "limits." + key)
+    }
+    func count(_ key: String, from least: Int) throws(ConfigurationError) -> Int? {
+      try checked(key, settings.integer("limits." + key), least...50_000, "between \(least) and 50000")
+    }
+    func size(_ key: String, upTo most: Int, _ words: String) throws(ConfigurationError) -> Int? {
+      try checked(key, try settings.size("limits." + key).map { Int($0) }, 1024...most, "between 1KiB and " + words)
+    }
+    streamsMax = try count("max_streams", from: 1) ?? streamsMax
+    streamsPerClientMax = try count("max_streams_per_client", from: 0) ?? streamsPerClientMax
+    // A body must fit into an RPC, and a snapshot into Raft's.
+    httpBodyBytesMax = try size("http_max_body_size", upTo: 48 << 20, "48MiB") ?? httpBodyBytesMax
+    snapshotBytesMax = try size("max_snapshot_size", upTo: 8 << 30, "8GiB") ?? snapshotBytesMax
   }
 }
 

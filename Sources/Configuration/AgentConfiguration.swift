@@ -169,10 +169,15 @@ public struct AutopilotSettings: Hashable, Sendable {
 public struct LimitSettings: Hashable, Sendable {
   public var httpsHandshakeTimeout = Interval.seconds(5)
   /// 0: no limit.
-  public var httpConnectionsPerClientMax = 100
+  public var httpConnectionsPerClientMax = 2048
   public var rpcHandshakeTimeout = Interval.seconds(5)
   /// 0: no limit.
   public var rpcConnectionsPerClientMax = 100
+  public var streamsMax = 2048
+  /// 0: no limit.
+  public var streamsPerClientMax = 1024
+  public var httpBodyBytesMax = 16 << 20
+  public var snapshotBytesMax = 512 << 20
   public init() {}
 }
 

@@ -46,7 +46,7 @@ public struct AllocationSettings: Hashable, Sendable {
 
 extension Settings {
   /// A size such as `100GB`; 0 lifts the limit.
-  fileprivate func size(_ path: String) throws(ConfigurationError) -> Int64? {
+  func size(_ path: String) throws(ConfigurationError) -> Int64? {
     guard let text = text(path) else { return nil }
     let units: [String: Double] = [
       "": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12, "ki": 0x1p10, "mi": 0x1p20, "gi": 0x1p30, "ti": 0x1p40,

@@ -25,6 +25,8 @@ extension BlockSchema {
   static let limits = BlockSchema([
     "https_handshake_timeout": .duration, "http_max_conns_per_client": .explicitInteger,
     "rpc_handshake_timeout": .duration, "rpc_max_conns_per_client": .explicitInteger,
+    "max_streams": .explicitInteger, "max_streams_per_client": .explicitInteger, "http_max_body_size": .text,
+    "max_snapshot_size": .text,
   ])
 
   static let join = BlockSchema([

@@ -24,7 +24,7 @@ extension AgentConfiguration {
     case .address(let address): result.api.addresses = [address.host]
     case .name(let name, _): result.api.hosts.append(name)
     }
-    result.http.connectionsPerAddress = limits.httpConnectionsPerClientMax
+    (result.http, result.streams, result.hostReport) = (limits.http, limits.streams, hostReport)
     result.logLevel = log.level ?? .error
     result.description = answer
     result.runtime = [
@@ -65,6 +65,8 @@ extension AgentConfiguration {
     answer.leavesOnInterrupt = leaveOnInterrupt
     answer.leavesOnTerminate = leaveOnTerminate
     answer.files = loadedFiles
+    answer.httpMaxConnectionsPerClient = limits.httpConnectionsPerClientMax
+    answer.rpcMaxConnectionsPerClient = limits.rpcConnectionsPerClientMax
     let bind = bind
     let http = bind.http.first ?? bind.rpc
     answer.ports = Endpoints(http: Int(http.port), rpc: Int(bind.rpc.port), serf: Int(bind.serf.port))

@@ -169,7 +169,7 @@ final class AgentShell: LoopDelegate {
 
   private func feedFollowers() {
     guard agent.hasFollowers else { return }
-    for id in agent.followedConnections { agent.noteBacklog(of: id, network.queuedBytes(of: id)) }
+    for id in agent.takeFedConnections() { agent.noteBacklog(of: id, network.queuedBytes(of: id)) }
     if agent.feedFollowers(at: loop.moment) { network.perform(&agent.effects.outbox) }
   }
 

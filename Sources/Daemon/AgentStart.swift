@@ -92,6 +92,7 @@ private struct AgentStart {
 
   private func run(_ loop: Loop, _ network: NetworkShell, seed: UInt64) throws(StartFailure) -> Int32 {
     network.maximumStreams = HostSystem.raiseDescriptorLimit()
+    network.maximumTotalQueuedBytes += configuration.limits.snapshotBytesMax
     let resolved = try ResolvedAddresses(configuration)
     try listen(network, resolved)
     var effects = Effects(seed: seed, minimumLogLevel: configuration.log.level ?? .error)
@@ -242,8 +243,8 @@ private struct AgentStart {
 
     var result = ServerConfiguration(region: server)
     result.snapshotInterval = settings.raftSnapshotInterval
-    result.rpc.handshakeTimeout = configuration.limits.rpcHandshakeTimeout
-    result.rpc.connectionsPerAddress = configuration.limits.rpcConnectionsPerClientMax
+    configuration.limits.apply(to: &result.rpc)
+    result.hostReport = configuration.hostReport
     result.heartbeatGrace = settings.heartbeatGrace
     result.heartbeatMinimumTTL = settings.heartbeatTTLMin
     result.heartbeatsPerSecond = settings.heartbeatsPerSecondMax
@@ -305,6 +306,8 @@ private struct AgentStart {
     result.stopwatch = .real
     configuration.client?.apply(to: &result.rules)
     result.servesStatistics = true
+    result.rpc.streams = configuration.limits.streams
+    result.hostReport = configuration.hostReport
     if configuration.server != nil { result.servers = [resolved.advertiseRPC] }
     for endpoint in configuration.client?.servers ?? [] {
       switch endpoint {

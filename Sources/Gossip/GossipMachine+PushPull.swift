@@ -78,8 +78,9 @@ extension GossipMachine {
     do throws(WireError) {
       if let refusal = try verify(header, list, above: above, isOnlyUs: &isOnlyUs) {
         count(\.exchangesRefused)
-        effects.log.log(
-          .warn, Self.logModule, "memberlist: Failed push/pull merge: \(refusal)", ["from": peer.description])
+        effects.log.logSparingly(
+          .warn, Self.logModule, "memberlist: Failed push/pull merge", ["reason": refusal, "from": peer.description],
+          at: now)
         return .refused(refusal)
       }
       var offset = 0

@@ -111,9 +111,9 @@ extension GossipMachine {
     case (.inbound, .pushPull(let header, let nodes, let state)):
       if let reason = refusal(of: header, nodes: bytes.extracting(nodes), from: stream.peer, above: above) {
         count(\.exchangesRefused)
-        effects.log.log(
-          .warn, Self.logModule, "memberlist: rejected a push/pull exchange: \(reason)",
-          ["from": stream.peer.description])
+        effects.log.logSparingly(
+          .warn, Self.logModule, "memberlist: rejected a push/pull exchange",
+          ["reason": reason, "from": stream.peer.description], at: now)
         return sendError(reason, on: stream, effects: &effects)
       }
       // Answer before validating anything else, as memberlist's listeners do.

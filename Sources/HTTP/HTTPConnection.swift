@@ -180,7 +180,7 @@ struct HTTPConnection {
       case .complete: take(parser.takeMessage(), events: &events)
       case .failed(.malformed): refuse(status: 400, "400 Bad Request")
       case .failed(.headTooLarge): refuse(status: 431, "431 Request Header Fields Too Large")
-      case .failed(.bodyTooLarge): refuse(status: 413, "http: request body too large")
+      case .failed(.bodyTooLarge): refuse(status: 413, "http: request body too large: " + parser.message.bodyLimitText)
       }
     }
     return offset

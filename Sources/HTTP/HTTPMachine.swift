@@ -12,12 +12,13 @@ public enum HTTPEvent: Hashable, Sendable {
 public struct HTTPLimits: Hashable, Sendable {
   public var bodies = HTTPBodyLimits()
   /// `limits.http_max_conns_per_client`; 0 means no limit. A connection above it is answered with 429 and closed.
-  public var connectionsPerAddress = 100
+  /// Nomad allows 100, which a proxy or a few dozen followed logs use up.
+  public var connectionsPerAddress = 2048
   /// Maximum number of connections in total; further ones are closed immediately.
   public var connections = 8192
   /// Total size of bodies and queued answers on all connections. Above it, the address using the most loses its largest
-  /// connection. Twice the snapshot limit.
-  public var heldBytes = 512 << 20
+  /// connection. Room for one snapshot and all else.
+  public var heldBytes = 768 << 20
   /// Time for a complete request head after its first byte; for the first request, after the connection was accepted.
   /// Nomad has no such limit, so peers that send a byte now and then can keep its connections open forever.
   public var headerTimeout = Interval.seconds(60)
@@ -58,8 +59,11 @@ public struct HTTPMachine {
 
   public func isOpen(_ id: ConnectionID) -> Bool { connections.keys.contains(id) }
 
-  /// The body of the answer when an address has too many connections, worded as in newer versions of Nomad.
-  static let tooManyConnections = "Your IP is issuing too many concurrent connections, please rate limit your calls\n"
+  /// The body of the answer when an address has too many connections, beginning as in newer versions of Nomad.
+  private var tooManyConnections: String {
+    "Your IP is issuing too many concurrent connections, please rate limit your calls: "
+      + "limits.http_max_conns_per_client is \(limits.connectionsPerAddress)\n"
+  }
 
   /// Sent unencrypted by a TLS listener when a client speaks plain HTTP to it.
   public static let plainTextToTLS: StaticString =
@@ -78,6 +82,10 @@ public struct HTTPMachine {
     _ id: ConnectionID, from remote: SocketAddress, at now: Instant, effects: inout Effects
   ) {
     if connections.count >= limits.connections {
+      effects.log.logSparingly(
+        .warn, "http", "too many connections, closing one of the address that has most",
+        ["limit": "\(limits.connections)", "remedy": "raise limits.max_streams: the limit is four times as high"],
+        at: now)
       guard networks[remote.host] < networks.share(of: limits.connections, atLeast: 1) else {
         return effects.outbox.abort(id)
       }
@@ -90,12 +98,14 @@ public struct HTTPMachine {
     let open = perAddress[remote.host] ?? 0
     if limits.connectionsPerAddress > 0, open >= limits.connectionsPerAddress {
       effects.log.logSparingly(
-        .warn, "http", "too many connections from one address", ["address": "\(remote.host)"], at: now)
+        .warn, "http", "too many connections from one address",
+        ["address": "\(remote.host)", "limits.http_max_conns_per_client": "\(open)"], at: now)
+      let text = tooManyConnections
       effects.outbox.send(id) {
         $0.appendHead(
           status: 429, headers: [HTTPHeader("Content-Type", "text/plain")], minorVersion: 1,
-          length: .exactly(Self.tooManyConnections.utf8.count), keepAlive: false)
-        $0.append(contentsOf: Self.tooManyConnections.utf8)
+          length: .exactly(text.utf8.count), keepAlive: false)
+        $0.append(contentsOf: text.utf8)
       }
       return effects.outbox.close(id)
     }

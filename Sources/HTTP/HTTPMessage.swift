@@ -7,10 +7,10 @@ enum HTTPParseError: Error, Hashable {
 
 /// Maximum body sizes.
 public struct HTTPBodyLimits: Hashable, Sendable {
-  /// Every body except a snapshot. Nomad has no limit; ours is 16 MiB.
+  /// `limits.http_max_body_size`: every body except a snapshot. Nomad has no limit.
   public var ordinaryBytes = 16 << 20
-  /// `PUT /v1/operator/snapshot`. Kept in memory, so it needs a limit too.
-  public var snapshotBytes = 256 << 20
+  /// `limits.max_snapshot_size`: `PUT /v1/operator/snapshot`. Kept in memory, so it needs a limit too.
+  public var snapshotBytes = 512 << 20
 
   public init() {}
 }
@@ -35,7 +35,13 @@ struct HTTPMessage {
   private var name: [UInt8] = []
   private var value: [UInt8] = []
   private var isReadingValue = false
-  private var bodyLimit = 0
+  private var isSnapshot = false
+  private var bodyLimit: Int { isSnapshot ? limits.snapshotBytes : limits.ordinaryBytes }
+
+  /// Names the setting that limits this body, and its value.
+  var bodyLimitText: String {
+    "limits.\(isSnapshot ? "max_snapshot_size" : "http_max_body_size") is \(bodyLimit) bytes"
+  }
 
   static let snapshotPath = Array("/v1/operator/snapshot".utf8)
 
@@ -67,10 +73,9 @@ struct HTTPMessage {
   mutating func completeHead(contentLength: UInt64) {
     endHeader()
     isHeadComplete = true
-    let isSnapshot =
+    isSnapshot =
       (methodName == "PUT" || methodName == "POST")
       && url.prefix { $0 != UInt8(ascii: "?") }.elementsEqual(Self.snapshotPath)
-    bodyLimit = isSnapshot ? limits.snapshotBytes : limits.ordinaryBytes
     if contentLength > UInt64(bodyLimit) { error = .bodyTooLarge }
   }
 

@@ -79,4 +79,13 @@ public struct HTTPRequest: Hashable, Sendable {
 
   /// The value of the first header with this lower-case name.
   public func header(_ lowercaseName: String) -> String? { headers.first(named: lowercaseName) }
+
+  /// Whether `Accept-Encoding` names gzip with a weight above zero (RFC 9110, section 12.5.3).
+  public var acceptsGzip: Bool {
+    guard let offers = header("accept-encoding") else { return false }
+    return offers.utf8.split(separator: UInt8(ascii: ",")).contains { offer in
+      let text = String(decoding: offer.filter { $0 != 0x20 && $0 != 0x09 }, as: UTF8.self).lowercased()
+      return text == "gzip" || (text.hasPrefix("gzip;q=") && Double(text.dropFirst("gzip;q=".count)) ?? 0 > 0)
+    }
+  }
 }

@@ -27,7 +27,13 @@ public struct RPCConfiguration: Hashable, Sendable {
   /// Idle streams kept for later calls on a dialed connection: 64 on a server, 2 on a client.
   public var idleStreams = 64
   /// Streams that may exist at once in one session.
-  public var streamsPerSession = 4096
+  public var streamsPerSession = RPCConfiguration.callsPerSession + 2 * StreamLimits().total
+  /// Of these, the ones that streaming RPCs never take, so that heartbeats and reports always have room.
+  public static let callsPerSession = 4096
+  public var streams = StreamLimits() {
+    // Both ends of a session open them.
+    didSet { streamsPerSession = Self.callsPerSession + 2 * streams.total }
+  }
   /// Unanswered calls on all connections together.
   public var maximumCalls = 200_000
   /// Accept connections and streams that start a streaming RPC.

@@ -38,6 +38,7 @@ extension RPCMachine {
     }
     if connections.find(name) != nil {
       startWaiting(slot, at: now, effects: &effects)
+      startWaitingStreams(slot, at: now, effects: &effects)
       closeIfDrained(slot, at: now, effects: &effects)
     }
     flush(&effects)

@@ -20,17 +20,22 @@ extension RPCMachine {
       guard connections.count < configuration.maximumConnections else { return nil }
       slot = dial(address, at: now, effects: &effects)
     }
+    return queueStream(named: name, on: slot)
+  }
+
+  private mutating func queueStream(named name: String, on slot: Int) -> StreamHandle {
     let stream = streams.insert(RPCStream(.streamOpening, connection: slot, id: 0))
     streams[stream].methodName = Array(name.utf8)
     connections[slot].waitingStreams.append(Int32(stream))
     return StreamHandle(slot: streams.name(stream))
   }
 
-  /// The dial succeeded: starts the streaming RPCs that waited for it.
+  /// Starts the streaming RPCs that waited for the dial, or for the peer to acknowledge earlier ones.
   mutating func startWaitingStreams(_ slot: Int, at now: Instant, effects: inout Effects) {
-    let waiting = connections[slot].waitingStreams
-    connections[slot].waitingStreams = []
-    for stream in waiting.map({ Int($0) }) {
+    while let stream = connections[slot].waitingStreams.first.map({ Int($0) }),
+      connections[slot].stage == .multiplexed, connections[slot].session.canOpen || connections[slot].session.isDraining
+    {
+      connections[slot].waitingStreams.removeFirst()
       guard connections[slot].session.canOpen else {
         endStream(stream, failure: .noStream)
         continue
@@ -42,13 +47,14 @@ extension RPCMachine {
   }
 
   /// Opens a streaming RPC on a session. Answered by `.streamingAnswer`, or by `.streamEnded` if the stream ends first.
-  /// Nothing follows an answer with an error text. Returns nil if no stream is available.
+  /// Nothing follows an answer with an error text. Returns nil if the session has ended or accepts no more streams.
   public mutating func openStream(
     named name: String, overSession session: SessionID, at now: Instant, effects: inout Effects
   ) -> StreamHandle? {
     guard let slot = connections.find(session.slot), connections[slot].stage == .multiplexed,
-      connections[slot].hasModes, connections[slot].session.canOpen
+      connections[slot].hasModes, !connections[slot].session.isDraining
     else { return nil }
+    guard connections[slot].session.canOpen else { return queueStream(named: name, on: slot) }
     let stream = streams.insert(RPCStream(.streamOpening, connection: slot, id: 0))
     beginStream(stream, named: name, on: slot, at: now, effects: &effects)
     return StreamHandle(slot: streams.name(stream))
@@ -139,7 +145,7 @@ extension RPCMachine {
     // The owner asked for this, so no `.streamEnded` follows.
     let slot = Int(streams[stream].connection)
     streams[stream].phase = .finishing
-    if connections[slot].stage == .dialing {
+    if connections[slot].waitingStreams.contains(Int32(stream)) {
       connections[slot].waitingStreams.removeAll { $0 == Int32(stream) }
       endStream(stream, failure: .ended)
     } else {

@@ -75,7 +75,8 @@ extension RPCMachine {
       return true
     } catch {
       let peer = connections[slot].peer
-      effects.log.log(.warn, Self.logModule, "keepalive failed", ["peer": "\(peer)", "error": "\(error)"])
+      effects.log.logSparingly(
+        .warn, Self.logModule, "keepalive failed", ["peer": "\(peer)", "error": "\(error)"], at: now)
       close(slot, .timedOut, effects: &effects)
       return false
     }

@@ -69,7 +69,8 @@ public struct RPCMachine: Sendable {
     let count = accepted[peer.host, default: AddressCount()].connections
     guard connections.count < configuration.maximumConnections, limit == 0 || count < limit else {
       effects.log.logSparingly(
-        .warn, Self.logModule, "rejecting client: too many concurrent connections", ["from": "\(peer)"], at: now)
+        .warn, Self.logModule, "rejecting client: too many concurrent connections",
+        ["from": "\(peer)", "limits.rpc_max_conns_per_client": "\(limit)"], at: now)
       return effects.outbox.abort(id)
     }
     accepted[peer.host, default: AddressCount()].connections += 1
@@ -153,6 +154,9 @@ public struct RPCMachine: Sendable {
       guard configuration.servesStreaming,
         configuration.connectionsPerAddress == 0 || accepted[peer.host, default: AddressCount()].streaming < limit
       else {
+        effects.log.logSparingly(
+          .warn, Self.logModule, "rejecting a streaming connection",
+          ["from": "\(peer)", "limits.rpc_max_conns_per_client": "\(configuration.connectionsPerAddress)"], at: now)
         close(slot, .ended, effects: &effects)
         return false
       }

@@ -65,10 +65,10 @@ extension RaftTransport {
         accepted[id]?.slots.append(nil)
         arrivals.append(.request(request, ReplyToken(connection: id, sequence: sequence)))
       } catch {
-        effects.log.log(
+        guard let connection = accepted.removeValue(forKey: id) else { return }
+        effects.log.logSparingly(
           .error, "nomad.raft", "failed to decode incoming command",
-          ["from": accepted[id]?.peer.description ?? "", "error": "\(error)"])
-        accepted.removeValue(forKey: id)
+          ["from": connection.peer.description, "error": "\(error)"], at: connection.lastReceived)
         return effects.outbox.abort(id)
       }
     }

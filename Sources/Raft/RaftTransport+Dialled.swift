@@ -122,7 +122,7 @@ extension RaftTransport {
         if first.kind == .appendEntries { channels[position].appendTimes.record(now - first.sentAt, at: now) }
         arrivals.append(.reply(reply, from: id, first.exchange))
       } catch {
-        effects.log.log(.warn, "nomad.raft", "undecodable reply", ["id": id, "error": "\(error)"])
+        effects.log.logSparingly(.warn, "nomad.raft", "undecodable reply", ["id": id, "error": "\(error)"], at: now)
         return fail(position, closed: false, effects: &effects)
       }
       if first.kind == .installSnapshot {

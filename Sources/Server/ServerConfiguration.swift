@@ -8,6 +8,8 @@ import State
 public struct ServerConfiguration: Sendable {
   public var region: RegionConfiguration
   public var rpc = RPCConfiguration()
+  /// Answers `Agent.Host`; nil refuses it.
+  public var hostReport: HostReport?
   /// Callers in these networks may do what servers may.
   public var trustedNetworks: [IPNetwork] = []
   /// Minimum time between two snapshots of this server, unless the log grows to four times the threshold.

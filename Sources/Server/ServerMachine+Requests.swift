@@ -42,6 +42,7 @@ extension ServerMachine {
     case .anyReplica(let endpoint): read(endpoint, request, &effects)
     case .leader(let endpoint):
       if let request = routeToLeader(request, &effects) { write(endpoint, request, &effects) }
+    case .agent: describeHost(request, &effects)
     case .client: callClient(of: request.text("NodeID"), request, &effects)
     case .clientOfAllocation: callClientOfAllocation(request, &effects)
     case .nomad, .stream, .nobody: refuseUnlessLed(request, &effects)
@@ -113,6 +114,25 @@ extension ServerMachine {
     core.fail(
       request.caller,
       RPCErrorText.coded(501, "\(request.name) is not supported by nomadd, which leads this region"), &effects)
+  }
+
+  /// `Agent.Host`, for a node, a server or `leader`.
+  private mutating func describeHost(_ request: borrowing Request, _ effects: inout Effects) {
+    let (node, name) = (request.text("NodeID"), request.text("ServerID"))
+    if !node.isEmpty { return callClient(of: node, request, &effects) }
+    let own = core.configuration.region.gossipName
+    if name == "leader" {
+      guard case .some = routeToLeader(copy request, &effects) else { return }
+    } else if !name.isEmpty {
+      guard let server = core.server(named: name) else {
+        return core.fail(request.caller, "unknown Nomad server \(name)", &effects)
+      }
+      if server.gossipName != own { return core.forward(request, to: server.address, &effects) }
+    }
+    guard let reply = core.configuration.hostReport?.reply(agentID: own) else {
+      return core.fail(request.caller, HostReport.refusal, &effects)
+    }
+    core.respond(request.caller, &effects) { $0.append(contentsOf: reply) }
   }
 
   // MARK: Requests that a client agent answers
@@ -258,9 +278,9 @@ extension ServerMachine {
     if core.requests.held.contains(where: { $0.until <= instant }) {
       let expired = core.requests.takeHeld { $0.until <= instant }
       let report = core.region.quorumReport
-      effects.log.log(
+      effects.log.logSparingly(
         .error, "nomad.rpc", "No cluster leader",
-        ["requests": "\(expired.count)", "why": report.summary, "remedy": report.remedy])
+        ["requests": "\(expired.count)", "why": report.summary, "remedy": report.remedy], at: instant)
       for kept in expired { core.fail(kept.caller, core.noLeaderText, &effects) }
     }
     for (waiter, kept) in core.requests.takeExpiredBlocked(at: instant) {

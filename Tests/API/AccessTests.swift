@@ -110,6 +110,31 @@ import Testing
     #expect(try ask(line, headers)?.status != 403)
   }
 
+  @Test func `a foreign page cannot list the gossip keys`() throws {
+    let line = "GET /v1/agent/keyring/list"
+    for header in [("Origin", "https://a.example"), ("Sec-Fetch-Site", "cross-site"), ("Referer", "http://a.example/")]
+    {
+      #expect(try ask(line, [("Host", "127.0.0.1:4646"), header])?.status == 403, "\(header)")
+    }
+    #expect(try ask(line, [("Host", "127.0.0.1:4646"), ("Referer", "http://127.0.0.1:4646/ui/")]) == nil)
+  }
+
+  @Test func `the operator token may be a bearer token`() throws {
+    #expect(try ask("PUT /v1/system/gc", [("Authorization", "Bearer secret")], token: "secret") == nil)
+    #expect(try ask("PUT /v1/system/gc", [("Authorization", "Bearer other")], token: "secret")?.status == 403)
+  }
+
+  @Test func `libraries that send some of a browser's headers may use any host name`() throws {
+    let line = "GET /v1/client/allocation/11111111-2222-4333-8444-555555555555/exec"
+    let socket = [("Host", "corp.test:4646"), ("Origin", "http://corp.test:4646"), ("Sec-WebSocket-Key", "AAAA")]
+    #expect(try ask(line, socket)?.status != 403)
+    #expect(try ask(line, socket + [("User-Agent", "Mozilla/5.0")])?.status == 403)
+    #expect(try ask(line, socket + [("Accept-Language", "en")])?.status == 403)
+    let fetch = [("Host", "corp.test:4646"), ("Accept-Language", "*"), ("Sec-Fetch-Mode", "cors")]
+    #expect(try ask("GET /v1/nodes", fetch) == nil)
+    #expect(try ask("GET /v1/nodes", fetch + [("Sec-Fetch-Site", "same-origin")])?.status == 403)
+  }
+
   @Test func `gossip keys are shown only to the local machine`() throws {
     func maySee(_ host: IPAddress, token: String = "", _ headers: [HTTPHeader] = []) throws -> Bool? {
       var settings = serverSettings

@@ -68,6 +68,20 @@ import Workload
     #expect(server.answers == ["", "", "RPC Error:: 500,Could not find task runner for task: nope"])
   }
 
+  @Test(arguments: [(RPCMethod.fileSystemLogs, false), (.fileSystemStream, true)])
+  func `no offset from the end means all of a log, but nothing of a file`(method: RPCMethod, isFromEnd: Bool) throws {
+    let (world, server, _) = try Self.world()
+    let handle = try #require(server.openStream(method, at: world.now))
+    world.run(.seconds(1))
+    let request: Tree = [
+      "AllocID": .text(TestAllocation.id), "Task": "main", "LogType": "stdout", "Path": "a", "Origin": "end",
+    ]
+    server.send(handle, request, at: world.now)
+    world.run(.seconds(1))
+    let opened = Self.directives(world).compactMap { if case .open(_, let file) = $0 { file.isFromEnd } else { nil } }
+    #expect(opened == [isFromEnd])
+  }
+
   @Test func `a log is streamed in chunks until its reader disconnects`() throws {
     let (world, server, id) = try Self.world()
     let request: Tree = [

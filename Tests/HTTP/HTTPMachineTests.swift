@@ -186,7 +186,7 @@ struct HTTPBench {
     ),
     (
       "PUT / HTTP/1.1\r\nHost: h\r\nContent-Length: 99999999999\r\n\r\n", "413 Request Entity Too Large",
-      "http: request body too large"
+      "http: request body too large: limits.http_max_body_size is 16777216 bytes"
     ),
     (
       "GET / HTTP/1.1\r\nHost: h\r\nX: " + String(repeating: "a", count: 1 << 20) + String(repeating: "b", count: 5000),
@@ -250,9 +250,10 @@ struct HTTPBench {
     _ = bench.accept()
     let third = bench.accept()
     #expect(
-      bench.sent(third) == "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: 81\r\n"
+      bench.sent(third) == "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: 120\r\n"
         + "Connection: close\r\n\r\n"
-        + "Your IP is issuing too many concurrent connections, please rate limit your calls\n")
+        + "Your IP is issuing too many concurrent connections, please rate limit your calls: "
+        + "limits.http_max_conns_per_client is 2\n")
     #expect(bench.closed == [third])
     let other = bench.accept(from: SocketAddress(.v4(0x7F00_0009), port: 1))
     #expect(bench.sent(other) == "")

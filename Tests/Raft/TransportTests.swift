@@ -68,6 +68,17 @@ import Wire
     #expect(transport.arrivals.count == 1 && !transport.owns(id))
   }
 
+  @Test func `undecodable requests are logged once`() {
+    var (transport, effects) = makeTransport()
+    let unknownType: [UInt8] = [99]
+    for id in (1...20).map({ ConnectionID(number: $0) }) {
+      transport.handleAccepted(id, from: SocketAddress(.loopback, port: 1), at: now, effects: &effects)
+      transport.handleReceived(id, unknownType.bytes, at: now, effects: &effects)
+      #expect(!transport.owns(id))
+    }
+    #expect(effects.log.lines.map(\.message) == ["failed to decode incoming command"])
+  }
+
   @Test func `replies are sent in request order`() {
     var (transport, effects) = makeTransport()
     let id = ConnectionID(number: 77)

@@ -1,6 +1,7 @@
 import Base
 import RPC
 import Testing
+import Wire
 
 @testable import Region
 @testable import Server
@@ -64,11 +65,18 @@ import Testing
 
   @Test func `streams from one address leave room for others`() {
     var table = StreamService()
-    func open(_ number: UInt64, from host: IPAddress) -> Bool {
-      let caller = StreamTask.Caller.local(LocalStreamID(number: number, host: host))
-      return table.insert(StreamTask(caller, .operatorSnapshotSave, from: host)) != nil
+    var number: UInt64 = 0
+    func open(_ method: RPCMethod, from host: IPAddress) -> String? {
+      number += 1
+      let task = StreamTask(.local(LocalStreamID(number: number, host: host)), method, from: host)
+      let refusal = table.refusal(of: task, StreamLimits())
+      if refusal == nil { table.insert(task) }
+      return refusal
     }
-    #expect((0..<300).count { open($0, from: Self.greedy) } == StreamService.maximumOfAddress)
-    #expect(open(300, from: Self.honest))
+    #expect((0..<1024).allSatisfy { _ in open(.eventStream, from: Self.greedy) == nil })
+    #expect(open(.eventStream, from: Self.greedy)?.contains("limits.max_streams_per_client is 1024") == true)
+    #expect((0..<100).count { _ in open(.operatorSnapshotSave, from: Self.honest) == nil } == 16)
+    #expect((0..<2000).count { _ in open(.eventStream, from: Self.honest) == nil } == 1008)
+    #expect(open(.eventStream, from: .loopback) == "too many streams: limits.max_streams is 2048")
   }
 }

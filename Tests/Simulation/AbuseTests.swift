@@ -86,13 +86,13 @@ import Wire
     #expect(try story.ask(follower, .nodeRegister, ("Padding", padding)).errorText?.contains("missing node") == true)
   }
 
-  @Test func `one address can have at most four log streams`() throws {
+  @Test func `one address can have only so many log streams`() throws {
     let story = Story(servers: 1)
     try story.form()
     let server = story.servers[0]
-    let requests = (0..<6).compactMap { _ in story.simulation.request(server, "GET", "/v1/agent/monitor") }
+    let requests = (0..<1026).compactMap { _ in story.simulation.request(server, "GET", "/v1/agent/monitor") }
     story.run(.seconds(1))
-    #expect(requests.map { server.responses[$0] != nil } == [false, false, false, false, true, true])
+    #expect(requests.compactMap { server.responses[$0]?.status } == [429, 429])
   }
 
   @Test func `a flood of blocking queries is answered over several turns`() throws {

@@ -48,9 +48,9 @@ public final class HTTPCaller {
   }
 
   /// Starts a request. Precondition: there is no other one.
-  public func send(_ method: String = "GET", _ target: String, body: [UInt8] = []) {
+  public func send(_ method: String = "GET", _ target: String, headers: [HTTPHeader] = [], body: [UInt8] = []) {
     precondition(awaitedEvents == 0)
-    request = HTTPClient.request(method, target, host: "\(address)", body: body)
+    request = HTTPClient.request(method, target, host: "\(address)", headers: headers, body: body)
     reader = HTTPClient()
     reachedEnd = false
     if case .idle = state {

@@ -86,7 +86,11 @@ autopilot {
 }
 
 limits {
-  http_max_conns_per_client = 100
+  http_max_conns_per_client = 2048
+  http_max_body_size        = "16MiB"
+  max_streams               = 2048
+  max_streams_per_client    = 1024
+  max_snapshot_size         = "512MiB"
   rpc_max_conns_per_client  = 100
   rpc_handshake_timeout     = "5s"
 }

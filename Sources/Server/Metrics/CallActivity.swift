@@ -100,7 +100,7 @@ extension RPCMethod {
   /// `job.get_job`; nil for methods that are not timed.
   fileprivate var timerName: String? {
     switch row.answerer {
-    case .everyServer, .nomad, .stream, .nobody: return nil
+    case .everyServer, .agent, .nomad, .stream, .nobody: return nil
     case .anyReplica, .leader, .client, .clientOfAllocation: break
     }
     return switch self {
@@ -118,7 +118,7 @@ extension RPCMethod {
     if name.contains(".List") || service == "search" { return service + ".list" }
     switch row.answerer {
     case .everyServer, .anyReplica: return service + ".read"
-    case .leader, .client, .clientOfAllocation, .nomad, .stream, .nobody:
+    case .leader, .agent, .client, .clientOfAllocation, .nomad, .stream, .nobody:
       return service + (row.permission.rawValue.hasSuffix(":read") ? ".read" : ".write")
     }
   }

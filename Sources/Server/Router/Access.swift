@@ -65,7 +65,7 @@ extension MethodRow {
     switch answerer {
     // A Nomad leader applies its own access control.
     case .nomad, .anyReplica: if permission != .variablesRead, permission != .keysRead { return .anyone }
-    case .everyServer, .leader, .client, .clientOfAllocation, .stream, .nobody: break
+    case .everyServer, .leader, .agent, .client, .clientOfAllocation, .stream, .nobody: break
     }
     switch permission {
     case .operatorWrite, .management, .keysRead: return .servers

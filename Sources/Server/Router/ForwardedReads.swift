@@ -4,7 +4,7 @@ import RPC
 /// Reads that wait for another server. Each takes a stream of the one session to that server, perhaps for minutes, so
 /// they must leave some for heartbeats and for other callers.
 struct ForwardedReads {
-  private static let streams = RPCConfiguration().streamsPerSession
+  private static let streams = RPCConfiguration.callsPerSession
   private static let leastShare = 64
 
   private var calls: [CallActivity.Key: CallID] = [:]

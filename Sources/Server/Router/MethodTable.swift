@@ -15,6 +15,8 @@ struct MethodRow {
     case client
     /// The client agent that runs the allocation that the request names.
     case clientOfAllocation
+    /// The server or client agent that the request names.
+    case agent
     /// A streaming RPC, which does its own routing.
     case stream
     /// Nomad servers only. If one of them leads, the request is forwarded to it.
@@ -181,6 +183,7 @@ extension RPCMethod {
     case .systemReconcileJobSummaries: MethodRow(.leader(.operators(.reconcileSummaries)), .management)
     case .operatorSnapshotSave, .operatorSnapshotRestore: MethodRow(.stream, .management)
     case .agentMonitor: MethodRow(.stream, .agentRead)
+    case .agentHost: MethodRow(.agent, .agentRead)
 
     case .namespaceListNamespaces: MethodRow(.anyReplica(.catalog(.namespaces)), .anyone)
     case .namespaceGetNamespace: MethodRow(.anyReplica(.catalog(.namespace)), .namespaceRead)
@@ -271,7 +274,7 @@ extension RPCMethod {
       MethodRow(.nomad, .server)
     case .keyringGet: MethodRow(.anyReplica(.catalog(.rootKey)), .keysRead)
     case .jobBatchDeregister: MethodRow(.nomad, .namespaceWrite)
-    case .namespaceGetNamespaces, .agentHost, .agentProfile, .unrecognized:
+    case .namespaceGetNamespaces, .agentProfile, .unrecognized:
       MethodRow(.nomad, .management)
 
     case .nomaddBootstrap: MethodRow(.everyServer(.bootstrap), .server)
@@ -338,6 +341,7 @@ extension MethodRow.Answerer {
     case .anyReplica(.empty): "any server, while there is nothing to show"
     case .anyReplica: "any server"
     case .leader: "the leader"
+    case .agent: "the agent that it names"
     case .client: "the client agent"
     case .clientOfAllocation: "the client agent of the allocation"
     case .stream: "depends on the request (streaming)"

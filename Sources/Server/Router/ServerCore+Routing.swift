@@ -101,9 +101,9 @@ extension ServerCore {
   mutating func forward(_ request: borrowing Request, toRegion name: String, _ effects: inout Effects) {
     let servers = region.directory.alive(inRegion: name)
     guard !servers.isEmpty else {
-      effects.log.log(
+      effects.log.logSparingly(
         .warn, "nomad.rpc", "no path found to region",
-        ["region": name, "known": region.directory.regions.joined(separator: ",")])
+        ["region": String(name.prefix(128)), "known": region.directory.regions.joined(separator: ",")], at: now.instant)
       return fail(request.caller, noPathText(to: name), &effects)
     }
     forward(request, to: servers[effects.random.below(servers.count)].address, region: name, &effects)

@@ -71,13 +71,14 @@ final class AgentProcess {
   /// Makes one HTTP request on a new connection.
   /// - Throws: `HarnessError.agentEnded` when the process is not running, since waiting would not help.
   func request(
-    _ method: String = "GET", _ target: String, body: [UInt8] = [], within limit: Interval = .seconds(15)
+    _ method: String = "GET", _ target: String, headers: [HTTPHeader] = [], body: [UInt8] = [],
+    within limit: Interval = .seconds(15)
   ) async throws -> HTTPResponse {
     if let end = process?.result {
       throw HarnessError.agentEnded(name, "\(end)", output: errorText + FileText.tail(standardOutputPath, lines: 5))
     }
     let connection = HTTPCaller(to: settings.httpAddress)
-    connection.send(method, target, body: body)
+    connection.send(method, target, headers: headers, body: body)
     let deadline = MonotonicClock.now() + limit
     while true {
       switch connection.advance() {

@@ -1,5 +1,6 @@
 import Base
 import RPC
+import Region
 import State
 import Wire
 import Workload
@@ -19,11 +20,9 @@ extension StreamService {
     }
     guard !request.serverID.isEmpty else { return monitorHere(id, request, &core, &effects) }
     let name = request.serverID
-    guard
-      let entry = core.region.directory.local.first(where: { entry in
-        entry.gossipName == name || entry.id == name || entry.gossipName == "\(name).\(entry.region)"
-      })
-    else { return failStream(id, 400, "unknown Nomad server \(name)", &core, &effects) }
+    guard let entry = core.server(named: name) else {
+      return failStream(id, 400, "unknown Nomad server \(name)", &core, &effects)
+    }
     if entry.gossipName == core.configuration.region.gossipName { return monitorHere(id, request, &core, &effects) }
     relayMonitor(id, to: entry.address, &core, &effects)
   }
@@ -136,6 +135,11 @@ extension RPCMethod {
 }
 
 extension ServerCore {
+  /// The server of this region with this ID or name.
+  func server(named name: String) -> ServerEntry? {
+    region.directory.local.first { $0.gossipName == name || $0.id == name || $0.gossipName == "\(name).\($0.region)" }
+  }
+
   /// The node that runs an allocation, from our own state.
   func node(ofAllocation text: String) -> Result<NodeID, RPCErrorMessage> {
     guard let id = AllocationID(text), let node = replica.state.allocation(id)?.nodeID else {

@@ -12,10 +12,11 @@ extension StreamService {
     _ id: LocalStreamID, _ method: RPCMethod, request: [UInt8], input: [UInt8] = [], _ core: inout ServerCore,
     _ effects: inout Effects
   ) {
-    guard let task = insert(StreamTask(.local(id), method, from: id.host)) else {
-      core.events.append(.streamEnded(id, "rpc error: too many streams"))
-      return
+    let stream = StreamTask(.local(id), method, from: id.host)
+    if let refusal = refusal(of: stream, core.configuration.rpc.streams) {
+      return core.events.append(.streamEnded(id, RPCErrorText.coded(429, refusal)))
     }
+    let task = insert(stream)
     tasks[task]?.request = request
     tasks[task]?.input = input
     tasks[task]?.hasCallerEnded = true
@@ -98,8 +99,10 @@ extension StreamService {
     if case .stream = method.row.answerer { refusal = core.refusal(of: method, from: host) }
     var task = StreamTask(.remote(handle), method, from: host)
     task.closeBy = core.now.instant + StreamService.requestTimeout
-    if refusal == nil, insert(task) == nil { refusal = "too many streams" }
-    if let refusal { return core.rpc.rejectStream(handle, error: refusal, at: core.now.instant, effects: &effects) }
+    if let refusal = refusal ?? self.refusal(of: task, core.configuration.rpc.streams) {
+      return core.rpc.rejectStream(handle, error: refusal, at: core.now.instant, effects: &effects)
+    }
+    insert(task)
     core.rpc.acceptStream(handle, at: core.now.instant, effects: &effects)
   }
 
@@ -204,6 +207,7 @@ extension StreamService {
     let until = until ?? core.now.instant + ServerCore.leaderHold
     guard until > core.now.instant else { return failStream(id, 500, core.noLeaderText, &core, &effects) }
     tasks[id]?.stage = .held(until: until)
+    deadline = earliest(deadline, until)
   }
 
   /// Retries the streams that were waiting for a leader.
@@ -224,6 +228,7 @@ extension StreamService {
       }
       if let end = task.closeBy, end <= core.now.instant { drop(id, &core, &effects) }
     }
+    deadline = tasks.values.reduce(nil) { earliest($0, $1.deadline) }
   }
 
   // MARK: Forwarding
@@ -326,6 +331,7 @@ extension StreamService {
       }
       tasks[id]?.stage = .ending
       tasks[id]?.closeBy = core.now.instant + StreamService.closeTimeout
+      deadline = earliest(deadline, tasks[id]?.closeBy)
       core.rpc.finishStream(handle, at: core.now.instant, effects: &effects)
     }
   }

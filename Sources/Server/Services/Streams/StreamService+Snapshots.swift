@@ -47,6 +47,9 @@ extension StreamService {
   /// Extracts archive chunks from the received bytes.
   mutating func collect(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard var task = tasks[id], task.stage == .collecting else { return }
+    // Moved out, so that appending to the archive does not copy it.
+    tasks[id] = nil
+    let limits = core.configuration.rpc.streams
     var input: [UInt8] = []
     swap(&input, &task.input)
     var offset = 0
@@ -59,8 +62,8 @@ extension StreamService {
         offset = reader.offset
         if let error = piece.error {
           if error.text == StreamPiece.endText { isComplete = true } else { failure = error.text }
-        } else if task.archive.count + piece.payload.count > StreamService.maximumArchiveBytes {
-          failure = "the archive is larger than \(StreamService.maximumArchiveBytes) bytes"
+        } else if task.archive.count + piece.payload.count > limits.snapshotBytes {
+          failure = limits.snapshotRefusal
         } else {
           task.archive.append(contentsOf: piece.payload)
         }

@@ -112,6 +112,8 @@ struct StreamTask: Sendable {
   /// When to disconnect a peer that sends no request or does not close its side.
   var closeBy: Instant?
 
+  var deadline: Instant? { if case .held(let until) = stage { earliest(until, closeBy) } else { closeBy } }
+
   init(_ caller: Caller, _ method: RPCMethod, from host: IPAddress) {
     self.caller = caller
     self.host = host
@@ -121,16 +123,12 @@ struct StreamTask: Sendable {
 
 /// All streaming RPCs, and what they wait for.
 struct StreamService: Sendable {
-  /// Concurrency limit; more are refused.
-  static let maximumTasks = 256
-  /// The limit per address.
-  static let maximumOfAddress = 16
+  /// Snapshots that are saved or restored at once. Each holds a copy of the state in memory.
+  static let maximumSnapshots = 16
   /// A request must be complete within this time.
   static let requestTimeout = Interval.seconds(10)
   /// A request object is small.
   static let maximumRequestBytes = 64 << 10
-  /// The same limit as for the HTTP body that carries it.
-  static let maximumArchiveBytes = 256 << 20
   /// How long a peer may leave its side of a finished stream open.
   static let closeTimeout = Interval.seconds(30)
 
@@ -143,6 +141,8 @@ struct StreamService: Sendable {
   var subscribers = EventSubscribers()
   /// Restores that wait for a log entry to be applied.
   var restores: [LogIndex: PendingRestore] = [:]
+  /// May be earlier than anything is due, never later.
+  var deadline: Instant?
   private var nextNumber: UInt64 = 1
 
   /// A restore waiting on Raft.
@@ -159,9 +159,20 @@ struct StreamService: Sendable {
     return nextNumber
   }
 
-  /// Nil when there are too many.
-  mutating func insert(_ task: StreamTask) -> StreamTaskID? {
-    guard tasks.count < Self.maximumTasks, tally[task.host] < Self.maximumOfAddress else { return nil }
+  /// Why there is no room for the stream; nil if there is.
+  func refusal(of task: StreamTask, _ limits: StreamLimits) -> String? {
+    if !task.method.repliesWithPieces,
+      tasks.values.count(where: { !$0.method.repliesWithPieces }) >= Self.maximumSnapshots
+    {
+      return "\(Self.maximumSnapshots) snapshots are being saved or restored; try again"
+    }
+    return limits.refusal(open: tasks.count, ofAddress: tally[task.host])
+  }
+
+  /// Precondition: there is no `refusal`.
+  @discardableResult
+  mutating func insert(_ task: StreamTask) -> StreamTaskID {
+    deadline = earliest(deadline, task.closeBy)
     tally.add(1, to: task.host)
     let id = StreamTaskID(number: makeNumber())
     tasks[id] = task
@@ -194,14 +205,5 @@ struct StreamService: Sendable {
     let ended = monitors.filter { $0.value == id }.keys
     for monitor in ended { monitors[monitor] = nil }
     return Array(ended)
-  }
-
-  var deadline: Instant? {
-    var first: Instant?
-    for task in tasks.values {
-      if case .held(let until) = task.stage { first = earliest(first, until) }
-      first = earliest(first, task.closeBy)
-    }
-    return first
   }
 }

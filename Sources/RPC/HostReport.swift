@@ -1,0 +1,22 @@
+import Wire
+
+/// The answer to `Agent.Host`, with which `nomad operator debug` describes a machine.
+public struct HostReport: Sendable {
+  /// Encodes a `HostData`. Given by the shell, and only with `enable_debug`.
+  public let data: @Sendable () -> [UInt8]
+
+  public init(data: @escaping @Sendable () -> [UInt8]) { self.data = data }
+
+  /// `{AgentID, HostData}`
+  public func reply(agentID: String) -> [UInt8] {
+    var bytes: [UInt8] = []
+    bytes.packMapHeader(2)
+    bytes.pack("AgentID" as StaticString)
+    bytes.pack(agentID)
+    bytes.pack("HostData" as StaticString)
+    return bytes + data()
+  }
+
+  /// The error of an agent that has no report.
+  public static let refusal = RPCErrorText.coded(403, "the agent does not have enable_debug: Permission denied")
+}
