@@ -111,6 +111,7 @@ public struct AgentPlan: Sendable {
     node.attributes = [
       NodeAttribute("kernel.name", "linux"), NodeAttribute("nomad.version", "1.6.0"), ServersChanged.attribute,
     ]
+    node.attributes.append(NodeAttribute("nomad.service_discovery", "true"))
     (node.cpuShares, node.cores, node.memoryMB, node.diskMB) = (4000, 4, 4096, 100_000)
     var result = ClientConfiguration(node: node)
     result.region = region

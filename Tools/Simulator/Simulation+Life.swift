@@ -76,6 +76,7 @@ extension Simulation {
     statistics.writesLost += agent.disk.crash(power: death == .power, random: &random)
     agent.isWithoutPower = death == .power
     if death == .power { agent.tasks = [] }
+    agent.runner?.agentDied(power: death == .power)
     end(agent, endOf: death == .kill ? (random.chance(0.5) ? .finished : .reset) : nil)
   }
 

@@ -29,11 +29,17 @@ extension Simulation {
 
   func endTurn(_ agent: VirtualAgent) {
     guard let process = agent.process else { return }
+    var count = 0
     while true {
       process.machine.endTurn(at: moment(agent))
       let events = process.machine.takeEvents()
       if events.isEmpty { break }
-      for event in events { carryOut(event, agent, process) }
+      count += events.count
+      if count > Self.eventsPerTurnMax { return checker.violation("a turn of \(agent.plan.name) does not end") }
+      for event in events {
+        if event.isAboutTasks, diesBeforeEffect?(agent) == true { return }
+        carryOut(event, agent, process)
+      }
     }
     beforeSending?(agent)
     startDiskWork(agent, process)
@@ -74,9 +80,10 @@ extension Simulation {
       if agent.disk.appendGossip(lines) { agent.disk.compactGossip(process.machine.gossipSnapshot) }
     case .storeKeyring: process.machine.keyringStored(failure: nil, at: moment(agent))
     case .storeClient(let state): agent.disk.client = state
-    case .storeAllocation(let id, let record): agent.disk.allocations[id] = record
+    case .storeAllocation(let id, let record):
+      if let runner = agent.runner { runner.store(id, record) } else { agent.disk.allocations[id] = record }
     case .files: break
-    case .task(let directive): carryOut(directive, agent, life)
+    case .task(let directive): if agent.runner?.perform(directive) != true { carryOut(directive, agent, life) }
     case .work(let work):
       // The thread pool takes a while, and the agent continues meanwhile.
       after(random.interval(.zero, .milliseconds(50))) { [self] in
@@ -154,5 +161,14 @@ extension Simulation {
     let time = random.interval(agent.diskLatency.0, agent.diskLatency.1)
     noteWrite(agent, time)
     return time
+  }
+}
+
+extension AgentEvent {
+  fileprivate var isAboutTasks: Bool {
+    switch self {
+    case .storeAllocation, .task: true
+    default: false
+    }
   }
 }

@@ -35,7 +35,11 @@ public final class Simulation {
   var faults: FaultPlan?
   /// Called in every turn of an agent before its output is sent, for faults at an exact moment.
   var beforeSending: ((VirtualAgent) -> Void)?
+  /// Called before each write and directive of a client. True: it has killed the agent.
+  var diesBeforeEffect: ((VirtualAgent) -> Bool)?
 
+  /// More events than this in one turn stand for a loop that serves nobody else.
+  static let eventsPerTurnMax = 20_000
   /// Maximum timer delay.
   static let timerSlack = Interval.microseconds(300)
   /// More wakes than this at one instant mean that a machine asks for a deadline that it does not clear.

@@ -17,6 +17,7 @@ public struct SimulationStatistics: Sendable {
   public var writesLost = 0
   /// Acknowledged changes only.
   public var jobChanges = 0
+  public var taskStarts = 0
   /// From the last start to a leader that all servers know.
   public var slowestFormation = Interval.zero
 
@@ -42,17 +43,20 @@ public struct SimulationStatistics: Sendable {
     a.powerCuts += b.powerCuts
     a.writesLost += b.writesLost
     a.jobChanges += b.jobChanges
+    a.taskStarts += b.taskStarts
     a.slowestFormation = max(a.slowestFormation, b.slowestFormation)
   }
 }
 
 extension SimulationStatistics: CustomStringConvertible {
   public var description: String {
-    "\(runs) runs, \(faults) faults (\(partitions) partitions, \(kills) kills, \(powerCuts) power cuts, "
+    let totals =
+      "\(runs) runs, \(faults) faults (\(partitions) partitions, \(kills) kills, \(powerCuts) power cuts, "
       + "\(writesLost) unsynced writes lost, \(datagramsLost) datagrams lost, \(datagramsDuplicated) duplicated, "
       + "\(segmentsDelayed) segments delayed, \(streamsReset) streams reset), "
       + "\(Int(virtualTime.seconds)) s of virtual time, \(events) events"
-      + (jobChanges > 0 ? ", \(jobChanges) job changes" : "")
+    return totals + (jobChanges > 0 ? ", \(jobChanges) job changes" : "")
+      + (taskStarts > 0 ? ", \(taskStarts) task starts" : "")
       + (slowestFormation > .zero ? ", slowest formation \(slowestFormation.milliseconds) ms" : "")
   }
 }

@@ -39,6 +39,8 @@ public final class VirtualAgent {
   let disk = VirtualDisk()
   /// The tasks that run on its machine. They outlive the agent, but not a power cut.
   var tasks: Set<TaskID> = []
+  /// Carries out starts and stops, with faults; nil: they always succeed.
+  var runner: VirtualRunner?
   var streams: [ConnectionID: VirtualStream.Handle] = [:]
   /// Stopped, as by SIGSTOP or a CPU-starved host.
   var frozenUntil: Instant?

@@ -17,8 +17,9 @@ struct Stage: Sendable {
   let play: @Sendable (_ seed: UInt64, _ flaw: PlantedFlaw?, _ trace: ((String) -> Void)?) -> Played
 
   static let operation = Stage("operation") { OperationScenario(seed: $0, flaw: $1) }
+  static let tasks = Stage("tasks") { TaskScenario(seed: $0, flaw: $1) }
   static let all = [
-    operation, Stage("chaos") { seed, _ in ChaosScenario(seed: seed) },
+    operation, tasks, Stage("chaos") { seed, _ in ChaosScenario(seed: seed) },
     Stage("bootstrap") { seed, _ in BootstrapScenario(seed: seed) },
     Stage("formation") { seed, _ in FormationScenario(seed: seed) },
     Stage("clients") { seed, _ in ClientScenario(seed: seed) },

@@ -1,0 +1,211 @@
+import Base
+import Client
+import Workload
+
+/// What goes wrong with the tasks of a run. Each is a chance.
+struct TaskFaults: Hashable, CustomStringConvertible {
+  /// A start fails, in the same turn or later.
+  var failedStarts = 0.0
+  /// The engine takes up to half a minute for a start.
+  var slowStarts = 0.0
+  /// A task exits by itself within seconds, with any code.
+  var crashes = 0.0
+  /// A task that should finish does not, and no task reacts to its stop signal.
+  var hangs = 0.0
+  /// The agent is killed before it carries out a write or a directive.
+  var deaths = 0.0
+
+  static func drawn(from random: inout RandomSource) -> TaskFaults {
+    func chance(upTo most: Double) -> Double { random.chance(0.7) ? random.fraction() * most : 0 }
+    return TaskFaults(
+      failedStarts: chance(upTo: 0.4), slowStarts: chance(upTo: 0.2), crashes: chance(upTo: 0.5),
+      hangs: chance(upTo: 0.3), deaths: chance(upTo: 0.04))
+  }
+
+  var description: String {
+    [
+      ("failed starts", failedStarts), ("slow starts", slowStarts), ("crashes", crashes), ("hangs", hangs),
+      ("deaths", deaths),
+    ]
+    .map { "\($0.0) \(Int($0.1 * 1000))/1000" }.joined(separator: ", ")
+  }
+}
+
+/// What a task is for. Jobs name their tasks after it, so the runner knows how each should behave.
+enum TaskRole: String, CaseIterable {
+  /// Runs until it is stopped.
+  case main, sidecar
+  /// Finishes by itself.
+  case batch, prestart, poststart, poststop
+  /// Runs until it is stopped, and no fault touches it.
+  case bystander
+  /// Its program does not exist: every start fails in the same turn.
+  case broken
+
+  var finishes: Bool { [.batch, .prestart, .poststart, .poststop].contains(self) }
+}
+
+/// The processes of one machine and its records of their exits, kept as `TaskRunner` keeps them: they outlive the
+/// agent.
+final class VirtualRunner {
+  private final class Process {
+    let id: TaskID
+    /// Tells the runs of a task apart.
+    let run: UInt64
+    var isSpawned = false
+    var ignoresSignals = false
+    var isStopping = false
+    var exit: TaskExit?
+    /// The life of the agent that waits for its exit.
+    var watcher: Int?
+
+    init(_ task: TaskSpecification) { (id, run) = (task.id, task.run) }
+  }
+
+  var faults = TaskFaults()
+  /// No record can be written.
+  var isDiskFull = false
+  /// A planted flaw: the record of an exit is removed before the agent has stored it.
+  var forgetsExits = false
+  private unowned let simulation: Simulation
+  private unowned let agent: VirtualAgent
+  private let ledger: TaskLedger
+  /// The last run of each task.
+  private var processes: [TaskID: Process] = [:]
+  /// Allocations whose last record could not be written.
+  private var unrecorded: Set<AllocationID> = []
+
+  init(_ agent: VirtualAgent, _ ledger: TaskLedger, in simulation: Simulation) {
+    (self.agent, self.ledger, self.simulation) = (agent, ledger, simulation)
+  }
+
+  /// False for a directive that no fault touches.
+  func perform(_ directive: TaskDirective) -> Bool {
+    switch directive {
+    case .start(let task): start(task)
+    case .recover(let task): recover(task)
+    case .stop(let id, _, let limit): stop(id, within: limit)
+    case .removeDirectory(let allocation):
+      if let id = agent.tasks.filter({ $0.allocation == allocation }).min() {
+        simulation.checker.violation("\(agent.plan.name) removes the directory of \(id), which runs")
+      }
+      processes = processes.filter { $0.key.allocation != allocation }
+    default: return false
+    }
+    return true
+  }
+
+  func store(_ id: AllocationID, _ record: [UInt8]?) {
+    guard isDiskFull, record != nil else {
+      unrecorded.remove(id)
+      return agent.disk.allocations[id] = record
+    }
+    unrecorded.insert(id)
+  }
+
+  /// Starts that had not spawned anything are gone with the agent, and all processes with the power.
+  func agentDied(power: Bool) {
+    unrecorded = []
+    processes = processes.filter { $0.value.isSpawned && ($0.value.exit != nil || !power) }
+  }
+
+  /// The faults are over, and what hung finishes.
+  func heal() {
+    (faults, isDiskFull) = (TaskFaults(), false)
+    for (id, process) in processes.sorted(by: { $0.key < $1.key }) where process.isSpawned {
+      if TaskRole(rawValue: id.task)?.finishes == true { end(process, TaskExit(code: 0), after: .seconds(1)) }
+    }
+  }
+
+  // MARK: Directives
+
+  private func start(_ task: TaskSpecification) {
+    ledger.starts(task.id, on: agent, isUnderWay: processes[task.id].map { $0.exit == nil } ?? false)
+    let role = TaskRole(rawValue: task.id.task) ?? .main
+    let faults = role == .bystander ? TaskFaults() : faults
+    let fails = chance(faults.failedStarts)
+    if role == .broken || unrecorded.contains(task.id.allocation) || (fails && chance(0.5)) {
+      let failure = TaskFailure(.driver, "cannot start", isFinal: role != .broken && chance(0.3))
+      // As in the daemon, this answer comes within the turn.
+      agent.process?.machine.handleTask(task.id, .failed(failure), at: simulation.moment(agent))
+      return
+    }
+    let process = Process(task)
+    processes[task.id] = process
+    let delay = pause(upTo: chance(faults.slowStarts) ? .seconds(30) : .milliseconds(100))
+    simulation.after(delay) { [self] in
+      guard processes[task.id] === process else { return }
+      guard !fails else {
+        processes[task.id] = nil
+        return report(task.id, .failed(TaskFailure(.driver, "the engine does not answer", isFinal: false)))
+      }
+      spawn(process, role, faults)
+    }
+  }
+
+  private func spawn(_ process: Process, _ role: TaskRole, _ faults: TaskFaults) {
+    process.isSpawned = true
+    process.ignoresSignals = chance(faults.hangs)
+    agent.tasks.insert(process.id)
+    simulation.statistics.taskStarts += 1
+    if chance(faults.crashes) {
+      end(process, TaskExit(code: simulation.random.below(3)), after: pause(upTo: .seconds(chance(0.5) ? 1 : 20)))
+    } else if role.finishes, !process.ignoresSignals || self.faults.hangs == 0 {
+      end(process, TaskExit(code: 0), after: pause(upTo: .seconds(3)))
+    }
+    watch(process, .started)
+  }
+
+  private func recover(_ task: TaskSpecification) {
+    guard let process = processes[task.id], process.run == task.run else { return report(task.id, .lost) }
+    if let exit = process.exit { report(task.id, .exited(exit)) } else { watch(process, .recovered) }
+  }
+
+  private func stop(_ id: TaskID, within limit: Interval) {
+    ledger.stops(id)
+    guard let process = processes[id], process.exit == nil else { return report(id, .lost) }
+    guard process.isSpawned else {
+      processes[id] = nil
+      return report(id, .lost)
+    }
+    guard process.watcher == agent.life else { return report(id, .lost) }
+    process.isStopping = true
+    guard process.ignoresSignals else {
+      return end(process, TaskExit(code: 143, signal: 15), after: pause(upTo: min(limit, .milliseconds(300))))
+    }
+    // It is the agent that kills a task when its time is up.
+    simulation.after(limit) { [self, life = agent.life] in
+      if agent.isRunning, agent.life == life { end(process, TaskExit(code: 137, signal: 9), after: .zero) }
+    }
+  }
+
+  // MARK: Reports
+
+  private func watch(_ process: Process, _ first: TaskReport) {
+    process.watcher = agent.life
+    report(process.id, first)
+  }
+
+  private func end(_ process: Process, _ exit: TaskExit, after delay: Interval) {
+    simulation.after(delay) { [self] in
+      guard processes[process.id] === process, process.exit == nil else { return }
+      process.exit = exit
+      agent.tasks.remove(process.id)
+      simulation.note("\(process.id) exits with \(exit.code)")
+      if exit.code == 0, !process.isStopping { ledger.succeeded(process.id) }
+      guard agent.isRunning, process.watcher == agent.life else { return }
+      if forgetsExits { processes[process.id] = nil }
+      report(process.id, .exited(exit))
+    }
+  }
+
+  private func report(_ id: TaskID, _ report: TaskReport) {
+    // A fixed delay keeps the reports of a task in order.
+    simulation.after(.milliseconds(2)) { [simulation, agent, life = agent.life] in
+      simulation.turn(agent, life: life) { $0.handleTask(id, report, at: $1) }
+    }
+  }
+
+  private func chance(_ probability: Double) -> Bool { simulation.random.chance(probability) }
+  private func pause(upTo most: Interval) -> Interval { simulation.random.interval(.zero, most) }
+}
