@@ -58,7 +58,7 @@ bench-gossip: release ## Measure gossip pings per second, compared with a bare e
 
 fuzz: deps ## Send almost valid gossip packets and streams to members for MINUTES=10, from SEED=...
 	$(SWIFT) build $(RELEASE) --product nomad-fuzz
-	$(SCRATCH)/release/nomad-fuzz --minutes $(MINUTES) --seed $(SEED) --corpus Tests/Gossip/Corpus
+	$(SCRATCH)/release/nomad-fuzz --minutes $(MINUTES) --seed $(SEED)
 
 sim: deps ## Simulate whole agents under load with RUNS=200 seeds from SEED=1; SCENARIO=raft and others
 	$(SWIFT) build $(RELEASE) --product nomad-simulate

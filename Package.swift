@@ -101,7 +101,7 @@ let package = Package(
     tests("Flags", ["Flags"]),
     tests("Workload", ["Workload"], excluding: ["Corpus"]),
     tests("Scheduler", ["JSON", "JobRules", "Scheduler"], excluding: ["Corpus"]),
-    tests("Gossip", ["Gossip"], excluding: ["Corpus"]),
+    tests("Gossip", ["Gossip"]),
     tests("Membership", ["Membership"]),
     tests("Raft", ["Raft", "RaftSimulator"]),
     tests("RPC", ["RPC"]),

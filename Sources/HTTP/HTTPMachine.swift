@@ -20,7 +20,6 @@ public struct HTTPLimits: Hashable, Sendable {
   /// connection. Room for one snapshot and all else.
   public var heldBytes = 768 << 20
   /// Time for a complete request head after its first byte; for the first request, after the connection was accepted.
-  /// Nomad has no such limit, so peers that send a byte now and then can keep its connections open forever.
   public var headerTimeout = Interval.seconds(60)
   /// Time between requests. Go's client keeps connections for 90 seconds, and retries if one has been closed.
   public var idleTimeout = Interval.minutes(2)

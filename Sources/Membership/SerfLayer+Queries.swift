@@ -39,7 +39,7 @@ extension SerfLayer {
     let clock = queryClock.time
     guard clock <= queryRing.capacity || time >= clock - queryRing.capacity else { return }
     guard queryRing.insert(query.id, at: time) else { return }
-    // An empty filter crashes peers, so do not pass it on.
+    // A query with malformed filters is not passed on.
     var isForUs = true
     let ownName = localName
     var isWellFormed = true

@@ -4,7 +4,7 @@ import CSystem
 import Glibc
 
 /// A bound UDP socket. libuv only reports when it is ready. We read and write with `recvmmsg` and `sendmmsg` ourselves,
-/// because one bad destination fails libuv's whole batch, and its batched receive can spin (libuv 1.44).
+/// because one bad destination fails libuv's whole batch.
 @safe final class DatagramEndpoint {
   /// Batches to read per readiness event, before other sockets get their turn.
   static let batchesPerTurn = 4

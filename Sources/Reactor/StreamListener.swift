@@ -3,9 +3,8 @@ import CLibUV
 import CSystem
 import Glibc
 
-/// A listening TCP socket. libuv only reports when it is ready. We accept connections ourselves, because libuv's
-/// listener can spin when the process runs out of descriptors, and because a burst of dials must not starve existing
-/// streams.
+/// A listening TCP socket. libuv only reports when it is ready. We accept connections ourselves, to decide
+/// what happens when descriptors run short, and because a burst of dials must not starve existing streams.
 @safe final class StreamListener {
   static let acceptsPerTurn = 64
   static let backlog: Int32 = 1024

@@ -48,7 +48,7 @@ extension StateStore {
   }
 
   /// Index of an allocation query: of the node's allocations, or of the last deletion of any, which the client must
-  /// also see. At least 1, or clients spin.
+  /// also see. At least 1, as every index of a reply.
   public func index(ofAllocationsOf id: NodeID) -> UInt64 {
     let newest = work.allocationsOnNode[id].compactMap { work.allocations.read($0) { $0.modifyIndex } }.max() ?? 0
     return max(1, newest, indexes[TableIndexes.deletedAllocations])

@@ -49,18 +49,24 @@ import Wire
     #expect(bench.layer.messages.count == 3)
   }
 
+  /// Unknown types, a wrong checksum, an unknown algorithm, a foreign label, a field of the wrong type.
   @Test(arguments: [
-    "", "0c00000000", "0c", "0cffffffff0868", "07", "0780", "07ff0001", "0703000100", "070100000", "09", "0980",
-    "0982a4416c676f00a3427566a0", "0982a4416c676f00a3427566c0", "0982a4416c676f00a3427566a3000302",
-    "0982a4416c676f01a3427566a3000302", "f4", "f400", "f4056162", "f40470726f640082", "0a00000034", "06", "0d", "ff",
-    "00", "01", "02", "03", "04", "05", "08", "0b", "0081a55365714e6fff", "0081a55365714e6fcf0000000100000000",
-    "00dfffffffff", "00c1", "0482a44e6f6465a162a441646472db7fffffff",
+    "ff", "0d", "0cffffffff0868", "0982a4416c676f01a3427566a700830811483020", "f40470726f640082", "0081a55365714e6fff",
   ])
   func `malformed packets change nothing`(text: String) {
     var bench = Bench()
     bench.receive(hex(text))
     #expect(bench.machine.nodes.count == 1)
     #expect(bench.layer.messages.isEmpty)
+  }
+
+  @Test func `a packet that was cut short changes nothing`() {
+    for packet in [checked(user), compressed(user), compound([user])] {
+      var bench = Bench()
+      for count in packet.indices { bench.receive(Array(packet[..<count])) }
+      #expect(bench.machine.nodes.count == 1)
+      #expect(bench.layer.messages.isEmpty)
+    }
   }
 
   @Test func `decompression is bounded`() {

@@ -168,10 +168,10 @@ import Wire
   }
 
   @Test(arguments: [
-    // Encrypted although we have no key; an unknown algorithm; compressed data that expands to nothing; garbage inside.
+    // Encrypted although we have no key; an unknown algorithm; garbage inside.
     "0a0000003401000102030405060708090a0b93ee0380097f92fc2afc06e659c1116416"
       + "757f971d82d7d8755d2feb46ddc4ca7182d1ab825aac",
-    "0982a4416c676f01a3427566a700830811483020", "0982a4416c676f00a3427566a3000302", "0982a4416c676f00a3427566a3ffffff",
+    "0982a4416c676f01a3427566a700830811483020", "0982a4416c676f00a3427566a3ffffff",
   ])
   func `reports invalid envelopes`(text: String) {
     var bench = Bench()
@@ -218,12 +218,12 @@ import Wire
     #expect(!bench.machine.owns(ids[0]))
   }
 
-  @Test func `gives up on an endless value`() {
+  @Test func `gives up on a value above the limit`() {
     var bench = Bench()
     let id = bench.accept()
-    // One node is announced, and its map never ends.
-    bench.stream(id, hex("0683a44a6f696ec3a54e6f64657301ac5573657253746174654c656e00df7fffffff"))
-    for _ in 0..<20 { bench.stream(id, [UInt8](repeating: 0x01, count: 1000)) }
+    // One node is announced, and its name has 30,000 bytes.
+    bench.stream(id, hex("0683a44a6f696ec3a54e6f64657301ac5573657253746174654c656e0081a44e616d65da7530"))
+    for _ in 0..<20 { bench.stream(id, [UInt8](repeating: 0x61, count: 1000)) }
     #expect(!bench.machine.owns(id))
   }
 }

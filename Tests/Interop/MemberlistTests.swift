@@ -41,9 +41,7 @@ struct MemberlistTests {
     }
   }
 
-  /// Returns packets that are not valid messages. Leaves out those that this version of the library cannot handle:
-  /// empty compounds, checksums and compression, which crash it, and containers with 16 or 32 bit lengths, which can
-  /// make its decoder spin forever.
+  /// Returns packets that are not valid messages.
   private func noise(_ seed: UInt64) -> [[UInt8]] {
     var random = RandomSource(seed: seed)
     let kinds: [UInt8] = [0, 1, 2, 3, 5, 6, 8, 10, 11, 13, 99, 244, 255]

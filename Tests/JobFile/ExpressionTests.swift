@@ -7,7 +7,7 @@ import Testing
 @Suite struct ExpressionTests {
   /// Where we differ on purpose. This list only shrinks.
   static let different = [
-    "log(-1, 2)": "Nomad crashes within the function and shows where",
+    "log(-1, 2)": "Nomad's error message quotes its own source lines",
     #"indent(-1, "a\nb")"#: "the same",
   ]
 

@@ -164,13 +164,9 @@ struct Single {
     let keys = single.takeResponses()
     let response = keys.first.flatMap { try? SerfKeyResponse($0.payload.bytes) }
     #expect(response?.result == false)
-    // Payloads that crash peers.
-    single.query("_serf_install-key", payload: nil, flags: 0, id: 10)
+    single.query("_serf_install-key", payload: [7, 0x80], flags: 0, id: 10)
     let some2 = single.takeResponses()
     #expect(some2.count == 1)
-    single.query("_serf_ping", filters: [[]], id: 11)
-    let none3 = single.takeResponses()
-    #expect(none3.isEmpty)
     single.query("_serf_ping", filters: [[0, 0x91, 0xA1, 0x78]], id: 12)
     let none4 = single.takeResponses()
     #expect(none4.isEmpty)

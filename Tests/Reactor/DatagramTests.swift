@@ -4,8 +4,7 @@ import Testing
 @testable import Reactor
 
 @Suite struct DatagramTests {
-  /// libuv's batched receive spins with small allocations, and its batched send is all or nothing. Ours must handle a
-  /// burst larger than one system call.
+  /// A burst is larger than one system call.
   @Test func `a burst of 64 datagrams arrives in order`() throws {
     try Station.with { station in
       let address = try station.listen(.gossip)

@@ -25,8 +25,7 @@ import Testing
     }
   }
 
-  /// Swift Testing waits for an exit test forever if another test has left a child unreaped, as those of killed agents
-  /// do.
+  /// Exit tests do not go with suites that start and kill processes of their own.
   @Test func `there are no exit tests`() {
     let found = SourceTree.offences(SourceTree.tests) { $0.contains("processExits" + "With") }
     #expect(found.isEmpty, "\(found.joined(separator: "\n"))")

@@ -129,7 +129,7 @@ struct RequestTable: Sendable {
     blockedDeadline = earliest(blockedDeadline, request.until)
   }
 
-  /// Delays an over-budget query by a second or two so that its caller does not spin. False if too many are delayed.
+  /// Delays an over-budget query by a second or two to slow its caller down. False if too many are delayed.
   mutating func delay(_ request: Kept, until: Instant) -> Bool {
     guard delayed < Self.maximumDelayed, request.weight < 4 else { return false }
     var request = request

@@ -3,8 +3,8 @@ import RPC
 import Region
 import Wire
 
-/// Evaluations for schedulers. There are none yet, but the workers of Nomad followers ask for them without end; if they
-/// were answered immediately, they would spin.
+/// Evaluations for schedulers. There are none yet, but the workers of Nomad followers ask with a blocking call, which
+/// is answered when its time is up.
 struct EvaluationService {
   private var waiting: [(caller: Caller, until: Instant)] = []
 

@@ -112,7 +112,7 @@ extension StateStore {
 
   // MARK: Queries. Lists are ordered by key.
 
-  /// At least 1, or blocking queries spin.
+  /// At least 1, as every index of a reply.
   public func index(ofCatalog table: CatalogTable) -> UInt64 { max(1, indexes[table.rawValue]) }
 
   public var namespaces: [NamedRecord] { catalog.namespaces.all }

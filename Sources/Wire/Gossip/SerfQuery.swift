@@ -69,8 +69,8 @@ public struct SerfQuery: ~Escapable {
     self.payload = payload
   }
 
-  /// Calls `body` with each filter until it returns false. Throws for an empty filter (which crashes peers), for too
-  /// many filters, and for a value that is not an array.
+  /// Calls `body` with each filter until it returns false. Throws for a malformed filter, for too many filters,
+  /// and for a value that is not an array.
   public func forEachFilter(_ body: (RawSpan) -> Bool) throws(WireError) {
     if filters.byteCount == 0 { return }
     var reader = MessagePackReader(filters)

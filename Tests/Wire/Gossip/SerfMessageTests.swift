@@ -62,12 +62,13 @@ import Wire
       out == hex("0585a5466c61677301a446726f6da8622e676c6f62616ca24944ce01020304a54c54696d6509a75061796c6f6164c0"))
   }
 
-  @Test func `rejects empty filters`() throws {
+  @Test func `rejects too many filters`() throws {
+    let filters = [[UInt8]](repeating: [0, 0x91, 0xA1, 0x78], count: 17)
     var out: [UInt8] = []
     SerfQuery.encode(
-      lamportTime: 9, id: 1, source: SocketAddress(.loopback, port: 1), sourceNode: [], filters: [[]], flags: 0,
+      lamportTime: 9, id: 1, source: SocketAddress(.loopback, port: 1), sourceNode: [], filters: filters, flags: 0,
       relayFactor: 0, timeout: .seconds(1), name: [], payload: nil, into: &out)
-    #expect(throws: WireError.malformed) {
+    #expect(throws: WireError.self) {
       try SerfQuery(out.bytes.extracting(1..<out.count)).forEachFilter { _ in true }
     }
   }

@@ -74,7 +74,7 @@ struct NamespaceService {
 
 extension FieldMap {
   /// The fields that namespaces and node pools share. Any other setting is refused: it would be a restriction that
-  /// nothing enforces, and a value of the wrong type would crash a Nomad server that applies the entry.
+  /// nothing enforces. Only values of the right type enter the log.
   init(describing posted: FieldMap, noun: String, alsoKnown: String...) throws {
     let known = ["Name", "Description", "Meta", "Hash", "CreateIndex", "ModifyIndex"] + alsoKnown
     if let other = posted.names.first(where: { posted.has($0) && !known.contains($0) }) {

@@ -141,7 +141,7 @@ extension ServerCore {
     }
   }
 
-  /// Builds a log entry, unless a server in the region is too old for it: Nomad crashes on unknown entry types.
+  /// Builds a log entry, unless a server in the region is too old to know its type.
   func entry(_ type: MessageType, _ message: FieldMap, since first: String? = nil) throws(RequestError) -> [UInt8] {
     if let release = first ?? Self.firstReleases[type], let needed = BuildNumber(release) {
       for server in region.directory.local where server.nomaddVersion == 0 && server.status != .left {

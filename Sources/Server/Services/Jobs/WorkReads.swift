@@ -108,7 +108,7 @@ struct WorkReads {
 
   private var nodeID: NodeID? { try? NodeID(id) }
 
-  /// The index at which the answer last changed; at least 1, or callers spin.
+  /// The index at which the answer last changed; at least 1, as every index of a reply.
   var index: UInt64 {
     let newest: UInt64? =
       switch endpoint {
@@ -178,7 +178,7 @@ struct WorkReads {
       }
     case .allocation: pack("Alloc", try allocation().map(encoded), into: &out) { $0 += $1 }
     case .allocationsByID:
-      // An allocation without its job would crash the client.
+      // A client is only sent allocations that have their job.
       pack("Allocs", ids.compactMap { state.allocation($0) }.filter { $0.job != nil }, into: &out) {
         $1.pack(forClientIn: state, into: &$0)
       }
