@@ -18,8 +18,9 @@ struct Stage: Sendable {
 
   static let operation = Stage("operation") { OperationScenario(seed: $0, flaw: $1) }
   static let setup = Stage("setup") { SetupScenario(seed: $0, flaw: $1) }
+  static let tasks = Stage("tasks") { TaskScenario(seed: $0, flaw: $1) }
   static let all = [
-    operation, Stage("chaos") { seed, _ in ChaosScenario(seed: seed) },
+    operation, tasks, Stage("chaos") { seed, _ in ChaosScenario(seed: seed) },
     Stage("bootstrap") { seed, _ in BootstrapScenario(seed: seed) },
     Stage("formation") { seed, _ in FormationScenario(seed: seed) },
     Stage("clients") { seed, _ in ClientScenario(seed: seed) },
