@@ -10,10 +10,26 @@ struct ReplyConverter {
 
   consuming func finish() -> [UInt8] { json.finish() }
 
-  /// Writes the value at `offset` and returns the offset after it.
+  /// Writes the value at `offset` and returns the offset after it. A nested value of the wrong type is written as if it
+  /// were missing, so that one bad record neither fails a list nor the typed decoder of whoever reads it.
   @discardableResult
   mutating func convert(
     _ bytes: RawSpan, at offset: Int, as shape: ReplyShape, depth: Int = 0
+  ) throws(WireError) -> Int {
+    do throws(WireError) {
+      return try write(bytes, at: offset, as: shape, depth: depth)
+    } catch {
+      // Types are checked before anything is written, and a container does not pass on the mismatches in it.
+      guard depth > 0, error == .typeMismatch || error == .outOfRange else { throw error }
+      var reader = MessagePackReader(bytes, at: offset)
+      try reader.skip()
+      writeZero(shape)
+      return reader.offset
+    }
+  }
+
+  private mutating func write(
+    _ bytes: RawSpan, at offset: Int, as shape: ReplyShape, depth: Int
   ) throws(WireError) -> Int {
     guard depth < MessagePack.maximumDepth else { throw .tooDeep }
     var reader = MessagePackReader(bytes, at: offset)
@@ -92,6 +108,11 @@ struct ReplyConverter {
     var unknown: [(name: String, offset: Int)] = []
     var expected = 0
     for _ in 0..<count {
+      guard try reader.peekKind() == .raw else {
+        try reader.skip()
+        try reader.skip()
+        continue
+      }
       let name = try reader.readRaw()
       if let index = index(of: name, in: fields.sorted, startingAt: expected) {
         offsets[index] = reader.offset
@@ -160,7 +181,7 @@ struct ReplyConverter {
           }
         }
         json.name(name.text())
-      case .integer: json.name(String(try reader.readInt64()))
+      case .integer: json.name(try integerKey(&reader))
       default:
         // A struct as key has no JSON form.
         try reader.skip()
@@ -184,7 +205,7 @@ struct ReplyConverter {
     for _ in 0..<count {
       switch try reader.peekKind() {
       case .raw: entries.append((try reader.readString(), reader.offset))
-      case .integer: entries.append((String(try reader.readInt64()), reader.offset))
+      case .integer: entries.append((try integerKey(&reader), reader.offset))
       default: try reader.skip()  // A struct as key has no JSON form.
       }
       try reader.skip()
@@ -235,6 +256,10 @@ struct ReplyConverter {
   private mutating func write(_ time: GoTime?) {
     if let text = time?.text { json.write(text) } else { json.null() }
   }
+}
+
+private func integerKey(_ reader: inout MessagePackReader) throws(WireError) -> String {
+  do throws(WireError) { return String(try reader.readInt64()) } catch { return String(try reader.readUInt64()) }
 }
 
 private func isNil(_ bytes: RawSpan, at offset: Int) throws(WireError) -> Bool {

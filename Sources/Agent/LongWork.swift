@@ -26,6 +26,7 @@ public enum LongWork: Sendable {
 
   public enum Outcome: Sendable {
     case encoded([UInt8], at: LogIndex)
+    case notEncoded(SnapshotError)
     case decoded(Result<StateStore, SnapshotError>)
     case digested(UInt64?, at: LogIndex)
     case packed(SnapshotJob, Result<PackedSnapshot, RPCErrorMessage>)
@@ -40,7 +41,7 @@ public enum LongWork: Sendable {
 
   public func carryOut() -> Outcome {
     switch self {
-    case .encode(let state, let index): .encoded(state.encodedSnapshot(), at: index)
+    case .encode(let state, let index): Self.encode(state, at: index)
     case .decode(let bytes, let index):
       .decoded(Result { () throws(SnapshotError) in try StateStore(snapshot: bytes.bytes, index: index.value) })
     case .digest(let state, let index): .digested(state.digest(), at: index)
@@ -68,10 +69,19 @@ public enum LongWork: Sendable {
     }
   }
 
+  private static func encode(_ state: StateStore, at index: LogIndex) -> Outcome {
+    do throws(SnapshotError) { return .encoded(try state.verifiedSnapshot(), at: index) } catch {
+      return .notEncoded(error)
+    }
+  }
+
   private static func pack(
     _ metadata: SnapshotMetadata, _ state: StateStore, at wall: WallTime
   ) -> Result<PackedSnapshot, RPCErrorMessage> {
-    let bytes = state.encodedSnapshot()
+    let bytes: [UInt8]
+    do throws(SnapshotError) { bytes = try state.verifiedSnapshot() } catch {
+      return .failure(RPCErrorMessage("a snapshot of this state could not be restored (\(error)); please report this"))
+    }
     let nanoseconds = wall.unixNanoseconds
     let description = SnapshotArchiveMetadata(
       index: metadata.index, term: metadata.term, configuration: metadata.configuration,
@@ -106,6 +116,7 @@ extension AgentMachine {
     self.now = now
     switch outcome {
     case .encoded(let bytes, let index): server?.stateEncoded(bytes, at: index, now: now, effects: &effects)
+    case .notEncoded(let error): server?.stateNotEncoded(error, at: now, effects: &effects)
     case .decoded(let result): server?.stateDecoded(result, at: now, effects: &effects)
     case .digested(let digest, let index): server?.stateDigested(digest, at: index, now: now, effects: &effects)
     case .packed(let job, let result): server?.snapshotPacked(job, result, at: now, effects: &effects)

@@ -6,6 +6,7 @@ public struct JobSettings: Hashable, Sendable {
   public var priorityMax: Int
   public var defaultPriority: Int
   public var sourceBytesMax: Int?
+  public var totalBytesMax: Int?
   public var trackedVersions: Int?
   public var allowsFuzzySearch: Bool
   public var searchResultsMax: Int?
@@ -27,13 +28,17 @@ public struct JobSettings: Hashable, Sendable {
     allowsFuzzySearch = settings.boolean("server.search.fuzzy_enabled") ?? true
     searchResultsMax = settings.integer("server.search.limit_results")
     searchLengthMin = settings.integer("server.search.min_term_length")
-    guard let size = settings.text("server.job_max_source_size") else { return }
-    sourceBytesMax = Self.bytes(size)
-    guard sourceBytesMax != nil else {
+    sourceBytesMax = try Self.size("job_max_source_size", zero: "to store no job sources", settings)
+    totalBytesMax = try Self.size("job_max_total_size", zero: "for no limit", settings)
+  }
+
+  private static func size(_ name: String, zero: String, _ settings: Settings) throws(ConfigurationError) -> Int? {
+    guard let text = settings.text("server." + name) else { return nil }
+    guard let size = bytes(text) else {
       throw settings.refused(
-        "job_max_source_size is \(size.quoted); use a size such as \"1MB\", or \"0\" to store no job sources",
-        "server.job_max_source_size")
+        "\(name) is \(text.quoted); use a size such as \"1MB\", or \"0\" \(zero)", "server." + name)
     }
+    return size
   }
 
   private static func bytes(_ text: String) -> Int? {

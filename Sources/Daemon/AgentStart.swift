@@ -259,6 +259,7 @@ private struct AgentStart {
     result.trustedNetworks = configuration.trustedNetworks
     result.nodesMax = settings.nodesMax
     if let limit = settings.jobs.countMax { result.admission.countMax = Int64(limit) }
+    if let limit = settings.jobs.totalBytesMax { result.admission.totalBytesMax = Int64(limit) }
     result.admission.priorityMax = Int64(settings.jobs.priorityMax)
     result.admission.defaultPriority = Int64(settings.jobs.defaultPriority)
     if let limit = settings.jobs.sourceBytesMax { result.retention.sourceBytesMax = limit }

@@ -85,7 +85,7 @@ extension Admission {
   /// Sets the default destination of a file artifact.
   private static func completeArtifact(_ artifact: inout JSONObject) {
     guard artifact.text("GetterMode") == "file", !artifact.has("RelativeDest") else { return }
-    let file = artifact.text("GetterSource").split(separator: "/").last ?? ""
+    let file = artifact.text("GetterSource").utf8.split(separator: 0x2F).last.flatMap { String($0) } ?? ""
     artifact.put("RelativeDest", .string("local/" + file))
   }
 

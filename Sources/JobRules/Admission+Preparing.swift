@@ -86,7 +86,8 @@ struct NameParts {
     guard name.utf8.contains(0x24) else { return name }
     var rest = Substring(name)
     var result = ""
-    while let start = rest.firstRange(of: "${") {
+    // A name that grows beyond this is refused anyway.
+    while result.utf8.count < 4096, let start = rest.firstRange(of: "${") {
       result += rest[..<start.lowerBound]
       rest = rest[start.lowerBound...]
       guard let end = rest.firstIndex(of: "}") else { break }

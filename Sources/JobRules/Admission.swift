@@ -11,7 +11,7 @@ public struct Admission: Sendable {
   /// A posted job with the API's defaults applied and outer blocks merged into inner ones, still in API form: what
   /// `/v1/jobs/parse` returns with `Canonicalize`.
   public func canonical(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
-    var job = Schema.job.posted(merged(try Schema.job.read(posted)))
+    var job = Schema.job.posted(merged(try Self.read(posted)))
     // Nomad's API no longer has the tokens, and omits an unset CSI plugin.
     job.members.removeAll { $0.value.isNull && ["ConsulToken", "VaultToken"].contains($0.name) }
     job.changeEach("TaskGroups") { group in
@@ -25,7 +25,7 @@ public struct Admission: Sendable {
   ///
   /// Idempotent, so it may also be used for jobs that other servers have already prepared.
   public func canonicalize(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
-    var job = Schema.job.stored(prepared(merged(try Schema.job.read(posted))))
+    var job = Schema.job.stored(prepared(merged(try Self.read(posted))))
     addConnectSidecars(&job)
     exposeChecks(&job)
     addImpliedConstraints(&job)
@@ -36,6 +36,6 @@ public struct Admission: Sendable {
   /// The job as the receiving server forwards it to the leader, which may run HashiCorp Nomad: complete, but without
   /// what the leader adds.
   public func submitted(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
-    Schema.job.stored(prepared(merged(try Schema.job.read(posted)), isDraft: true), isDraft: true)
+    Schema.job.stored(prepared(merged(try Self.read(posted)), isDraft: true), isDraft: true)
   }
 }

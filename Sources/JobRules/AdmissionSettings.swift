@@ -21,6 +21,8 @@ public struct AdmissionSettings: Sendable {
   public var priorityMax: Int64 = 100
   /// `job_max_count`; 0 = no limit
   public var countMax: Int64 = 50_000
+  /// `job_max_total_size`: the size of a job times the number of its allocations; 0 = no limit
+  public var totalBytesMax: Int64 = 1 << 30
   /// Whether a `vault` block can work.
   public var isVaultEnabled = false
   public var vaultIdentity: DefaultIdentity?

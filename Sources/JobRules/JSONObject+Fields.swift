@@ -53,3 +53,8 @@ extension JSONObject {
     put(name, .array((self[name]?.array ?? []) + [.object(object)]))
   }
 }
+
+extension [JSONObject] {
+  /// The first object of each `Name`.
+  var byName: [String: JSONObject] { Dictionary(map { ($0.text("Name"), $0) }) { first, _ in first } }
+}

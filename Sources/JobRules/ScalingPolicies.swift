@@ -5,10 +5,10 @@ import JSON
 public enum ScalingPolicies {
   /// Gives every policy of a job that is about to be stored its ID and indexes from the stored job, or else a new ID.
   public static func identify(in job: inout JSONObject, like stored: JSONObject?, using random: inout RandomSource) {
-    let known = stored.map(policies) ?? []
+    func subject(_ policy: JSONObject) -> [JSONValue?] { [policy["Target"], policy["Type"]] }
+    let known = Dictionary((stored.map(policies) ?? []).map { (subject($0), $0) }) { first, _ in first }
     func identify(_ policy: inout JSONObject) {
-      let target = policy["Target"]
-      let same = known.first { $0["Target"] == target && $0["Type"] == policy["Type"] }
+      let same = known[subject(policy)]
       policy.put("ID", .string(same?.text("ID") ?? random.uuid()))
       for name in ["CreateIndex", "ModifyIndex"] { policy.put(name, same?[name] ?? 0) }
     }

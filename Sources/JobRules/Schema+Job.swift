@@ -41,7 +41,7 @@ extension Schema {
       .part("Update", update, .late),
       .text("VaultNamespace"),
       .text("VaultToken", nil, .posted),
-      .integer("Version"),
+      .integer("Version", 0, .managed),
       .any("VersionTag"),
     ])
 

@@ -26,6 +26,8 @@ extension Schema {
       }
       let field = fields[index]
       if member.value.isNull || isExact[index] && member.name != field.name { continue }
+      // Earlier releases stored any version that was posted, and such a job must still be accepted when it comes back.
+      if field.stage == .managed, case .unsigned = member.value { continue }
       let place = Place(schema: name, path: "\(path).\(field.name)")
       let value = try field.kind.read(member.value, at: place)
       if let known = places[index] {
@@ -117,7 +119,6 @@ extension Field.Kind {
     return result
   }
 
-  /// Nomad drops the connection on a null element; we return an ordinary error.
   private static func object(
     _ value: JSONValue, _ schema: Schema, at place: Place
   ) throws(JobShapeError) -> JSONObject {

@@ -15,6 +15,7 @@ public struct DispatchRequest: Sendable {
 
   /// Before it is compressed.
   static let payloadBytesMax = 16_384
+  static let nameBytesMax = 1024
 
   public init() {}
 
@@ -65,7 +66,8 @@ extension StoredJob {
     }
     if request.priority != 0 { child.put("Priority", .integer(request.priority)) }
     var meta = child.object("Meta") ?? JSONObject()
-    for (key, value) in request.meta.sorted(by: { $0.key < $1.key }) { meta.put(key, .string(value)) }
+    meta.members.removeAll { request.meta[$0.name] != nil }
+    meta.members += request.meta.map { JSONObject.Member(name: $0.key, value: .string($0.value)) }
     child.put("Meta", meta.members.isEmpty ? nil : .object(meta.sorted))
     return child
   }
@@ -81,6 +83,11 @@ extension StoredJob {
     let size = request.payloadBytes
     let largest = DispatchRequest.payloadBytesMax
     if size > largest { throw JobRejection("Payload exceeds maximum size; \(size) > \(largest)") }
+    for (name, text) in [("IdPrefixTemplate", request.prefix), ("idempotency token", request.idempotencyToken)]
+    where text.utf8.count > DispatchRequest.nameBytesMax {
+      throw JobRejection("The \(name) is longer than \(DispatchRequest.nameBytesMax) bytes", status: 400)
+    }
+    if request.prefix.utf8.contains(0) { throw JobRejection("IdPrefixTemplate contains a null character", status: 400) }
     let required = Set(rules.texts("MetaRequired"))
     let given = Set(request.meta.keys)
     let unpermitted = given.subtracting(required).subtracting(rules.texts("MetaOptional")).sorted()

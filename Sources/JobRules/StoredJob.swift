@@ -30,6 +30,13 @@ public struct StoredJob: Sendable {
     return wanted == stored ? nil : start + "exists with conflicting job modify index: \(stored)"
   }
 
+  /// Replaces what a caller has posted in the fields that only servers set, and that `Admission.canonicalize` cannot
+  /// know. A tag may come back unchanged, so that posting a job as it was read changes nothing.
+  public static func setServerFields(of job: inout JSONObject, like stored: JSONObject?) {
+    for name in ["DispatchIdempotencyToken", "ParentID"] { job.put(name, .string(stored?.text(name) ?? "")) }
+    if job["VersionTag"]?.sorted != stored?["VersionTag"]?.sorted { job.put("VersionTag", nil) }
+  }
+
   /// Whether two jobs are equivalent, so that registering the second one creates no new version.
   public func hasSameSpecification(as other: JSONObject) -> Bool {
     Self.specification(job) == Self.specification(other)
@@ -45,13 +52,15 @@ public struct StoredJob: Sendable {
 
   /// `PreserveCounts` and `PreserveResources`: existing groups and tasks keep their current values.
   public func preserve(counts: Bool, resources: Bool, in new: inout JSONObject) {
+    guard counts || resources else { return }
+    let groups = job.objects("TaskGroups").byName
     new.changeEach("TaskGroups") { group in
-      guard let old = job.objects("TaskGroups").first(where: { $0.text("Name") == group.text("Name") }) else { return }
+      guard let old = groups[group.text("Name")] else { return }
       if counts, let count = old["Count"] { group.put("Count", count) }
       guard resources else { return }
+      let tasks = old.objects("Tasks").byName
       group.changeEach("Tasks") { task in
-        let same = old.objects("Tasks").first { $0.text("Name") == task.text("Name") }
-        if let resources = same?["Resources"] { task.put("Resources", resources) }
+        if let resources = tasks[task.text("Name")]?["Resources"] { task.put("Resources", resources) }
       }
     }
   }

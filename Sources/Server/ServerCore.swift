@@ -15,6 +15,7 @@ struct ServerCore: ~Copyable {
 
   var rpc: RPCMachine
   var requests = RequestTable()
+  var pending = PendingWrites()
   var forwardedReads = ForwardedReads()
   /// Outstanding calls to other agents and their purposes. Replies to any other call are ignored.
   var calls: [CallID: CallPurpose] = [:]
@@ -131,10 +132,12 @@ struct ServerCore: ~Copyable {
     let waiting = postponed
     postponed = []
     for data in waiting { proposeOwn(data, &effects) }
+    if !waiting.isEmpty { noteChange(to: [.anything]) }
   }
 
   mutating func leadershipLost() {
     barrier = nil
     postponed = []
+    pending.release(through: nil)
   }
 }

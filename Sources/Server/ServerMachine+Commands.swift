@@ -59,6 +59,12 @@ extension ServerMachine {
     settle(&effects)
   }
 
+  /// The answer to `.encodeState` if the snapshot cannot be read back. The log is kept.
+  public mutating func stateNotEncoded(_ error: SnapshotError, at now: Moment, effects: inout Effects) {
+    core.advance(to: now)
+    core.stateNotEncoded(error, &effects)
+  }
+
   /// The answer to `.list`.
   public mutating func listed(_ result: Result<[UInt8], RequestError>, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
@@ -175,7 +181,7 @@ extension ServerMachine {
     [
       ("requests held", core.requests.held.count), ("blocking queries", core.requests.blocked.count),
       ("proposals", core.requests.proposals.count), ("calls", core.calls.count), ("surveys", core.surveys.count),
-      ("waiting workers", evaluations.waitingCount),
+      ("waiting workers", evaluations.waitingCount), ("pending writes", core.pending.count),
       ("dry runs", planning.dryRunCount), ("watches", core.replica.watches.count),
       ("heartbeat timers", nodes.watch.timers.entryCount), ("registrations", nodes.clones.registering.count),
       ("streams", streams.tasks.count), ("clients", core.clients.sessions.count),

@@ -34,6 +34,7 @@ extension ServerMachine {
       }
     }
     core.warnAboutForeignTables(&effects)
+    core.warnAboutUnreadableRecords(&effects)
     core.region.follow(RegionFacts(core.replica.state), &effects)
     core.region.updateBootstrapView(&effects)
     return true
@@ -61,6 +62,7 @@ extension ServerMachine {
       core.warnAboutForeignEntries("from now on this server takes no snapshots and keeps its whole log", &effects)
     }
     guard let last = entries.last else { return }
+    core.pending.release(through: last.index)
     streams.applied(through: last.index, &core, &effects)
     for kept in core.followKeyring() { serve(kept, &effects) }
     if core.region.isEstablished { planning.follow(through: last.index, &core, &effects) }

@@ -83,6 +83,10 @@ extension ServerMachine {
     {
       return core.fail(request.caller, RequestError.unsupported.text, &effects)
     }
+    guard MessagePackReader(request.body).isShallow else {
+      let text = "the request is nested more than \(MessagePack.maximumWrittenDepth) levels deep; flatten it"
+      return core.fail(request.caller, RPCErrorText.coded(400, text), &effects)
+    }
     switch endpoint {
     case .node(let endpoint): nodes.answer(endpoint, request, &core, &effects)
     case .operators(let endpoint):
@@ -243,6 +247,14 @@ extension ServerMachine {
     var request = Request(kept.caller, kept.method, kept.name, kept.body.bytes, until: stage == .new ? nil : kept.until)
     request.wasBlocked = stage == .woken
     if stage == .timedOut { core.answerNow(kept, &effects) } else { serve(request, &effects) }
+    return true
+  }
+
+  /// Serves a write that waited for an earlier one. False if there is none, or no time for one.
+  mutating func serveDeferred(_ effects: inout Effects) -> Bool {
+    guard core.pending.hasReleased, backlog.budget.admits(), var kept = core.pending.next() else { return false }
+    kept.until = core.now.instant + ServerCore.leaderHold
+    serve(kept, &effects)
     return true
   }
 

@@ -120,7 +120,7 @@ public struct ServerMachine: ~Copyable {
     case .legacyKeys: core.legacyKeysDeadline
     case .locks: core.region.isEstablished ? core.lockTimers.next : nil
     case .subscribers: streams.subscribers.heartbeatAt
-    case .backlog: backlog.isEmpty ? nil : core.now.instant
+    case .backlog: backlog.isEmpty && !core.pending.hasReleased ? nil : core.now.instant
     }
   }
 
@@ -197,7 +197,8 @@ public struct ServerMachine: ~Copyable {
   mutating func settle(_ effects: inout Effects) {
     while true {
       let worked =
-        core.region.settle(&effects) || drainRegion(&effects) || drainRaft(&effects) || drainRPC(&effects)
+        core.region.settle(&effects) || drainRegion(&effects) || drainRaft(&effects) || serveDeferred(&effects)
+        || drainRPC(&effects)
         || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked { continue }
       // All requests of this turn are proposed: they travel together.

@@ -54,6 +54,12 @@ public enum RequestError: Error, Hashable, Sendable {
     }
   }
 
+  /// Refuses a part of a record that is so large that a few of its kind would fill a reply.
+  public static func checkSize(_ bytes: Int, of what: String, limit: Int = 64 << 10) throws(RequestError) {
+    guard bytes > limit else { return }
+    throw .refused("RPC Error:: 400,\(what) has \(bytes) bytes, the limit is \(limit): make it shorter")
+  }
+
   static func decoding<T>(_ body: () throws(WireError) -> T) throws(RequestError) -> T {
     do throws(WireError) { return try body() } catch { throw .undecodable(error) }
   }

@@ -6,9 +6,6 @@ import Wire
 /// Calling order: `feed` until the source is exhausted, then `finish` once. After an error the decoder is discarded;
 /// the state in use is untouched until the owner replaces it.
 public struct SnapshotDecoder: Sendable {
-  /// Largest single record; a node has a few kilobytes, a job may have megabytes.
-  public static let maximumRecordBytes = 64 << 20
-
   private var state = StateStore()
   private var pending: [UInt8] = []
   private var sawHeader = false
@@ -26,13 +23,19 @@ public struct SnapshotDecoder: Sendable {
       start = end
     }
     pending.removeSubrange(0..<start)
-    guard pending.count <= Self.maximumRecordBytes else { throw .recordTooLarge }
+
   }
 
   public consuming func finish() throws(SnapshotError) -> StateStore {
     guard sawHeader, pending.isEmpty else { throw .truncated }
     state.lastIndex = index
     return state
+  }
+
+  /// Forgets the records so far, and returns how many of them were unreadable.
+  fileprivate mutating func discardRecords() -> Int {
+    defer { state = StateStore() }
+    return state.unreadableCount
   }
 
   /// The end of the record that starts at `start`; nil when it has not arrived completely.
@@ -50,7 +53,11 @@ public struct SnapshotDecoder: Sendable {
     let end = reader.offset
     let value = pending.bytes.copy(valueStart..<end)
     if hasType {
-      try store(SnapshotRecord(type: pending[start], encoded: value))
+      let record = SnapshotRecord(type: pending[start], encoded: value)
+      do throws(SnapshotError) { try store(record) } catch {
+        guard record.mayBeSetAside else { throw error }
+        state.unreadableRecords.append(record)
+      }
     } else {
       try SnapshotError.decoding { () throws(WireError) in try readHeader(value) }
       sawHeader = true
@@ -122,8 +129,10 @@ public enum SnapshotError: Error, Hashable, Sendable {
   case malformed(WireError)
   /// The bytes end inside a record, or before the header.
   case truncated
-  case recordTooLarge
+
   case invalidNode(String)
+  /// This many records of a state would not come back from its snapshot.
+  case unreadableRecords(Int)
 
   static func decoding<T>(_ body: () throws(WireError) -> T) throws(SnapshotError) -> T {
     do throws(WireError) { return try body() } catch { throw .malformed(error) }
@@ -139,6 +148,21 @@ extension StateStore {
       try decoder.feed(bytes.extracting(start..<min(bytes.byteCount, start + 1 << 20)))
     }
     self = try decoder.finish()
+  }
+
+  /// The whole snapshot, after it has been read back: the log is dropped for it, or it is somebody's only backup. Needs
+  /// no memory for a second state. Precondition: `canSnapshot`.
+  public func verifiedSnapshot() throws(SnapshotError) -> [UInt8] {
+    let bytes = encodedSnapshot()
+    var decoder = SnapshotDecoder(index: lastIndex)
+    var unreadable = 0
+    for start in stride(from: 0, to: bytes.count, by: 1 << 20) {
+      try decoder.feed(bytes.bytes(start..<min(bytes.count, start + 1 << 20)))
+      unreadable += decoder.discardRecords()
+    }
+    _ = try decoder.finish()
+    guard unreadable <= unreadableCount else { throw .unreadableRecords(unreadable - unreadableCount) }
+    return bytes
   }
 }
 

@@ -52,6 +52,8 @@ public struct SnapshotEncoder: Sendable {
       stage = .indexes
     case .indexes:
       for row in state.indexes.rows { packIndex(row, &out) }
+      // First, so that newer records replace them in a version that can read them.
+      for record in state.unreadableRecords { out += [record.type] + record.encoded }
       stage = .nodes(0)
     case .nodes(let position):
       guard position < state.nodes.count else { return stage = .work(.job, 0) }

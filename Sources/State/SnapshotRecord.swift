@@ -21,6 +21,14 @@ public struct SnapshotRecord: Hashable, Sendable {
   static let scalingPolicy: UInt8 = 16
   static let legacyKey: UInt8 = 24
 
+  /// Whether the rest of a state is usable when this record cannot be decoded. One without any field is not a bad
+  /// record, but a sign of a damaged file.
+  var mayBeSetAside: Bool {
+    let essential = [Self.index, Self.scheduler, Self.cluster, Self.legacyKey, CatalogTable.rootKeys.snapshotType]
+    guard !essential.contains(type), let lead = encoded.first else { return false }
+    return (0x81...0x8F).contains(lead) || lead == 0xDE || lead == 0xDF
+  }
+
   /// The unmodelled tables that this record implies. Precondition: its type is not modelled.
   var foreignTables: ForeignTables {
     switch type {

@@ -233,7 +233,9 @@ extension StateStore {
   mutating func applyPlan(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
     var plan = try ApplyError.decoding { () throws(WireError) in try PlanResult(body) }
     if let key = plan.job?.key { plan.job?.shareSpecification(with: work.jobs[key]) }
-    if var deployment = plan.deployment, work.jobs[deployment.jobKey] != nil {
+    if var deployment = plan.deployment, work.jobs[deployment.jobKey] != nil,
+      work.deployments[deployment.id]?.status.isFinal != true
+    {
       deployment.createIndex = work.deployments[deployment.id]?.createIndex ?? change.index
       deployment.modifyIndex = change.index
       store(deployment, &change)
@@ -274,7 +276,8 @@ extension StateStore {
   }
 
   private mutating func apply(_ update: DeploymentUpdate, at time: WallTime, _ change: inout Change) {
-    guard var deployment = work.deployments[update.id] else { return }
+    // A plan is made from a copy of the state, and the deployment may have been failed since.
+    guard var deployment = work.deployments[update.id], !deployment.status.isFinal else { return }
     deployment.status = update.status
     deployment.statusDescription = update.description
     deployment.modifyIndex = change.index
@@ -288,6 +291,10 @@ extension StateStore {
   /// `promotes`: the entry is of type 15.
   mutating func changeDeployment(_ body: RawSpan, promotes: Bool, _ change: inout Change) throws(ApplyError) {
     let order = try ApplyError.decoding { () throws(WireError) in try DeploymentChange(body, promotes: promotes) }
+    // A plan may have ended it while this entry was on its way, and a revert would then undo a success.
+    if let id = order.id ?? order.update?.id, let deployment = work.deployments[id], deployment.status.isFinal {
+      throw .refused("deployment \"\(id)\" has terminal status \"\(deployment.status.rawValue)\"")
+    }
     if let groups = order.promotedGroups, let id = order.id, var deployment = work.deployments[id] {
       let names = groups.isEmpty ? nil : groups
       deployment.promote(names, at: order.time.wall, index: change.index)

@@ -7,6 +7,8 @@ extension StateStore {
     guard let encoded = try Self.mapField("Node", of: body) else { throw .missing(.node) }
     let fields = try RequestError.decoding { () throws(WireError) in try RegistrationFields(decoding: encoded.bytes) }
     try fields.check()
+    try FieldType.node.check(encoded.bytes, named: "Node")
+    if let event = try Self.mapField("NodeEvent", of: body) { try Self.check(event: event.bytes) }
     let id = try Self.nodeID(fields.id)
     if let stored = nodes[id], !stored.secretID.isEmpty, stored.secretID != fields.secretID {
       throw .secretMismatchOnRegistration
@@ -31,7 +33,7 @@ extension StateStore {
     let registrant = Registrant(name: fields.name, httpAddress: fields.httpAddress, bootID: fields.bootID)
     let stored = nodes[id].map { Registrant($0) }
     return PreparedChange(
-      data: data, nodeID: id, status: status, registrant: registrant,
+      data: data, nodeID: id, status: status, nodePool: fields.nodePool, registrant: registrant,
       rival: stored.flatMap { $0.isSame(as: registrant) ? nil : $0 })
   }
 

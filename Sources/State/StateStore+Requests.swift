@@ -10,6 +10,8 @@ public struct PreparedChange: Hashable, Sendable {
   /// For `Node.Register` and `Node.UpdateStatus`: the status that the node will have. The heartbeat timer is reset
   /// unless it is `down`.
   public var status = ""
+  /// For `Node.Register`: the pool that the node joins.
+  public var nodePool = ""
   /// For `Node.Register`: the agent that asks.
   public var registrant: Registrant?
   /// The agent that the stored record is of, when it is another one.
@@ -28,6 +30,7 @@ extension StateStore {
     guard let status = status(ofNode: id) else { throw .nodeNotFound }
     var prepared = PreparedChange(data: nil, nodeID: id, status: request.status)
     if status == request.status, request.event == nil { return prepared }
+    try Self.check(change: body)
     prepared.data = try RequestError.decoding { () throws(WireError) in
       try Self.entry(.nodeUpdateStatus, body) { patch in
         patch.set("UpdatedAt", signed: now.unixSeconds)
@@ -69,6 +72,7 @@ extension StateStore {
     guard !request.nodeIDText.isEmpty else { throw .missing(.drainID) }
     guard request.event == nil else { throw .eventSet }
     let node = try knownNode(request.nodeIDText)
+    try Self.check(change: body)
     let data = try RequestError.decoding { () throws(WireError) in
       let strategy = try Self.strategy(request.drainStrategy, changing: node.drainStrategy, at: now)
       return try Self.entry(.nodeUpdateDrain, body) { patch in
@@ -123,6 +127,7 @@ extension StateStore {
   /// `Node.EmitEvents`.
   public func prepareEvents(_ body: RawSpan) throws(RequestError) -> [UInt8] {
     var empty: String?
+    var all: [[UInt8]] = []
     var count = 0
     let data = try RequestError.decoding { () throws(WireError) in
       var reader = MessagePackReader(body)
@@ -132,7 +137,7 @@ extension StateStore {
           let id = try values.readString()
           let events = try values.readArrayHeader()
           if events == 0, empty == nil { empty = id }
-          for _ in 0..<events { try values.skip() }
+          for _ in 0..<events { all.append(try values.skip().copy()) }
           count += 1
         }
       }
@@ -140,6 +145,7 @@ extension StateStore {
     }
     guard count > 0 else { throw .noEvents }
     if let empty { throw .noEventsForNode(empty) }
+    for event in all { try Self.check(event: event.bytes) }
     return data
   }
 
@@ -163,10 +169,22 @@ extension StateStore {
       return (try Self.entry(.schedulerConfiguration, body) { _ in }, algorithm)
     }
     guard ["", "binpack", "spread"].contains(algorithm) else { throw .invalidAlgorithm(algorithm) }
+    try RequestError.checkSize(body.byteCount, of: "the scheduler configuration")
+    try FieldType.record(["Config": .schedulerConfiguration]).check(body, named: "request")
     return data
   }
 
   // MARK: Helpers
+
+  static func check(event: RawSpan) throws(RequestError) {
+    try RequestError.checkSize(event.byteCount, of: "a node event")
+    try FieldType.nodeEvent.check(event, named: "NodeEvent")
+  }
+
+  private static func check(change body: RawSpan) throws(RequestError) {
+    try RequestError.checkSize(body.byteCount, of: "the change to the node")
+    try FieldType.nodeChange.check(body, named: "request")
+  }
 
   /// The statuses that a request may name; `disconnected` is for a leader alone.
   static func isValid(status: String) -> Bool {

@@ -23,6 +23,8 @@ public struct StateStore: Hashable, Sendable {
   public internal(set) var cluster: ClusterMetadata?
   /// Records of a restored snapshot that this store does not model, in their order, given back in the next snapshot.
   var foreignRecords: [SnapshotRecord] = []
+  /// Records of a restored snapshot that could not be decoded. They have no effect, and are given back likewise.
+  var unreadableRecords: [SnapshotRecord] = []
   /// What the region holds and this store does not model, as the log or a restored snapshot has shown; never forgotten.
   public internal(set) var foreignTables: ForeignTables = []
   /// Log entries whose effect this store could not model. While it is 0 a snapshot of this state is complete.
@@ -35,6 +37,8 @@ public struct StateStore: Hashable, Sendable {
   /// leader). Nothing about them may then be answered from this state.
   public var hasForeignData: Bool { !foreignTables.isEmpty }
 
+  /// How many records of a restored snapshot were set aside because they could not be decoded.
+  public var unreadableCount: Int { unreadableRecords.count }
   /// False when a snapshot of this state would lack data; the log must then not be compacted.
   public var canSnapshot: Bool { foreignEntries == 0 }
 

@@ -64,7 +64,7 @@ public struct Allocation: Hashable, Sendable {
     }
   }
 
-  /// Plans omit the resource total, and every server adds it. HashiCorp's `nomad node status` crashes without it.
+  /// Plans omit the resource total, and every server adds it. `nomad node status` needs it.
   mutating func addResourceSum() {
     guard fields.range(of: "Resources") == nil else { return }
     fields.append("Resources") { [claim] in

@@ -42,27 +42,31 @@ struct EncodedComparison {
   }
 
   private func compareMaps(_ a: RawSpan, _ b: RawSpan, depth: Int) throws(WireError) -> Bool {
+    // A job decides how many keys a map has, so none is searched for.
+    var others: [[UInt8]: Range<Int>] = [:]
+    var second = MessagePackReader(b)
+    let otherCount = try second.readMapHeader()
+    for _ in 0..<otherCount {
+      let key = try second.readByteArray()
+      let start = second.offset
+      try second.skip()
+      others[key] = start..<second.offset
+    }
     var first = MessagePackReader(a)
     let count = try first.readMapHeader()
     for _ in 0..<count {
-      let key = try first.readRaw()
+      let key = try first.readByteArray()
       let value = try first.skip()
       let isSame =
-        if let range = try Self.find(in: b, where: { $0.equals(key) }) {
+        if let range = others.removeValue(forKey: key) {
           try compare(value, b.extracting(range), depth: depth + 1)
         } else {
           try isLikeAbsent(value)
         }
       if !isSame { return false }
     }
-    var second = MessagePackReader(b)
-    let others = try second.readMapHeader()
-    if style == .tree { return others == count }
-    for _ in 0..<others {
-      let key = try second.readRaw()
-      let value = try second.skip()
-      if try Self.find(in: a, where: { $0.equals(key) }) == nil, try !isLikeAbsent(value) { return false }
-    }
+    if style == .tree { return otherCount == count }
+    for range in others.values where try !isLikeAbsent(b.extracting(range)) { return false }
     return true
   }
 

@@ -4,6 +4,9 @@ extension Job {
   /// The same job with `Stop` set; nil only if its encoded form is corrupt.
   public var stopped: Job? { changed { $0.set("Stop") { $0.pack(true) } } }
 
+  /// The same job without its tag, which names one version and must not pass to a copy.
+  public var untagged: Job { self.tagName == nil ? self : changed { $0.set("VersionTag") { $0.packNil() } } ?? self }
+
   /// With some fields of the encoded form replaced.
   public func changed(_ set: (inout MessagePackPatch) -> Void) -> Job? {
     var old: [UInt8] = []

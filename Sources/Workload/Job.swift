@@ -29,6 +29,9 @@ public struct Job: Sendable {
 
   public subscript<T>(dynamicMember path: KeyPath<JobSpecification, T>) -> T { body.specification[keyPath: path] }
 
+  /// The size of the encoded specification.
+  public var byteCount: Int { body.specification.fields.bytes.count }
+
   public init(_ specification: JobSpecification) { body = Body(specification) }
 
   /// Shares the other job's specification if it is identical. Returns whether it did.

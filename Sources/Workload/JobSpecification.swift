@@ -24,6 +24,8 @@ public struct JobSpecification: Hashable, Sendable {
   public var isPeriodic = false
   public var isParameterized = false
   public var isDispatched = false
+  /// Of the dispatch that created it; empty if there was none.
+  public var idempotencyToken = ""
   /// Glob patterns: `*` matches any string.
   public var datacenters: [String] = []
   public var nodePool = ""
@@ -61,6 +63,7 @@ public struct JobSpecification: Hashable, Sendable {
     case "Periodic": isPeriodic = try !value.skip().equals([0xC0])
     case "ParameterizedJob": isParameterized = try !value.skip().equals([0xC0])
     case "Dispatched": isDispatched = try value.readBool()
+    case "DispatchIdempotencyToken": idempotencyToken = try value.readString()
     case "Datacenters": datacenters = try value.readTexts()
     case "NodePool": nodePool = try value.readString()
     case "Constraints": constraints = try value.readRecords()

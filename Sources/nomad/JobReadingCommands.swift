@@ -30,6 +30,7 @@ enum JobValidateCommand {
     var admission = Admission()
     // Only the servers know their limits; assume the most permissive ones.
     (admission.settings.priorityMax, admission.settings.countMax) = (32_766, 0)
+    admission.settings.totalBytesMax = 0
     do {
       let verdict = admission.verdict(
         on: try admission.canonicalize(posted),

@@ -75,7 +75,15 @@ final class LoneServer {
   }
 
   /// The answer to an RPC whose request has these fields.
-  func call(_ method: RPCMethod, _ fields: JSONObject) throws -> JSONObject {
+  func call(_ method: RPCMethod, _ fields: JSONObject) throws -> JSONObject { try answer(to: send(method, fields)) }
+
+  /// The answers to RPCs that all arrive before the disk has finished a write.
+  func together(_ calls: [(RPCMethod, JSONObject)]) -> [Result<JSONObject, any Error>] {
+    calls.map { send($0.0, $0.1) }.map { id in Result { try answer(to: id) } }
+  }
+
+  /// Makes a call, and leaves the disk and the planner where they are.
+  func send(_ method: RPCMethod, _ fields: JSONObject) -> UInt64 {
     var fields = fields
     fields.members += [
       .init(name: "Region", value: "global"), .init(name: "Namespace", value: "default"),
@@ -85,6 +93,10 @@ final class LoneServer {
     let id = nextCall
     nextCall += 1
     machine.call(LocalCallID(number: id), method.name, body, at: now, effects: &effects)
+    return id
+  }
+
+  func answer(to id: UInt64) throws -> JSONObject {
     settle()
     for _ in 0..<100 where answers[id] == nil { pass(.milliseconds(10)) }
     let answer = answers.removeValue(forKey: id)

@@ -17,7 +17,8 @@ extension JobDiff {
   /// Objects of the same name, sorted by name.
   fileprivate static func pairs(_ old: [JSONObject], _ new: [JSONObject]) -> [(old: JSONObject?, new: JSONObject?)] {
     let names = Set((old + new).map { $0.text("Name") }).sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
-    return names.map { name in (old.first { $0.text("Name") == name }, new.first { $0.text("Name") == name }) }
+    let (before, after) = (old.byName, new.byName)
+    return names.map { (before[$0], after[$0]) }
   }
 }
 

@@ -29,20 +29,20 @@ struct CronDays: Sendable {
         guard element.last == "W" || element.last == "w", let day = CronField.Kind.day.number(element.dropLast()) else {
           return false
         }
-        workdays.append(day)
+        if !workdays.contains(day) { workdays.append(day) }
       }
       return true
     }
     weekdays = try CronField(.weekday, weekday) { element in
       if element.last == "L" || element.last == "l", let day = CronField.Kind.weekday.number(element.dropLast()) {
-        lastWeekdays.append(day % 7)
+        if !lastWeekdays.contains(day % 7) { lastWeekdays.append(day % 7) }
         return true
       }
       let parts = element.split(separator: "#", omittingEmptySubsequences: false)
       guard parts.count == 2, let day = CronField.Kind.weekday.number(parts[0]), let count = Int(parts[1]),
         (1...5).contains(count)
       else { return false }
-      countedWeekdays.append((day % 7, count))
+      if !countedWeekdays.contains(where: { $0 == (day % 7, count) }) { countedWeekdays.append((day % 7, count)) }
       return true
     }
     includesLast = isLast

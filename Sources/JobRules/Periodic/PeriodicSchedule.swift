@@ -10,7 +10,9 @@ public struct TimeZones: Sendable {
   /// `nil` when there is no such zone. Names cannot escape the zone directory.
   func rules(_ name: String) -> ZoneRules? {
     if ["", "UTC"].contains(name) { return .utc }
-    let isPath = name.hasPrefix("/") || name.hasPrefix("\\") || name.split(separator: "/").contains("..")
+    let isPath =
+      [0x2F, 0x5C].contains(name.utf8.first) || name.utf8.contains(0)
+      || name.utf8.split(separator: 0x2F).contains { $0.elementsEqual("..".utf8) }
     guard !isPath, let file = read(name) else { return name == "Local" ? .utc : nil }
     return ZoneRules(file: file)
   }
@@ -34,6 +36,10 @@ public struct PeriodicSchedule: Sendable {
         + "T\(two(time.hour)):\(two(time.minute)):\(two(time.second))\(zone)"
     }
   }
+
+  /// The leader searches every expression for each launch.
+  private static let specsMax = 100
+  private static let specBytesMax = 1024
 
   private let expressions: [CronExpression]
   private let zone: ZoneRules
@@ -85,6 +91,9 @@ public struct PeriodicSchedule: Sendable {
     }
     let texts = texts(periodic)
     if texts.isEmpty { errors.append("Must specify a spec") }
+    guard texts.count <= specsMax, texts.allSatisfy({ $0.utf8.count <= specBytesMax }) else {
+      return errors + ["A job is limited to \(specsMax) cron specs of \(specBytesMax) bytes each"]
+    }
     for text in texts {
       do throws(CronError) {
         _ = try CronExpression(text)

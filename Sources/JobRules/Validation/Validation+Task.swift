@@ -2,17 +2,24 @@ import Base
 import JSON
 
 extension Validation {
+  /// What clients decode.
+  private static let configDepthMax = 16
+
   /// `disk` is the group's ephemeral disk size in MB.
   func errors(inTask task: JSONObject, of group: JSONObject, disk: Int64) -> ErrorList {
     var list = ErrorList()
     let name = task.text("Name")
     list.add("Missing task name", if: name.isEmpty)
-    list.add("Task name cannot include slashes", if: name.contains { $0 == "/" || $0 == "\\" })
+    list.add("Task name cannot include slashes", if: name.utf8.contains { $0 == 0x2F || $0 == 0x5C })
+    list.add("Task cannot be named \(name.quoted)", if: name == "." || name == "..")
     list.add("Task name cannot include null characters", if: name.utf8.contains(0))
     list.add("Task cannot be named \"alloc\"", if: name == "alloc")
     list.add("Missing task driver", if: task.text("Driver").isEmpty)
     list.add("KillTimeout must be a positive value", if: task.integer("KillTimeout") < 0)
     list.add("ShutdownDelay must be a positive value", if: task.integer("ShutdownDelay") < 0)
+    list.add(
+      "Task config is nested more than \(Self.configDepthMax) levels deep",
+      if: task["Config"]?.depth ?? 0 > Self.configDepthMax)
     if let resources = task.object("Resources") { list.nest(Self.errors(inResources: resources)) }
     if let logs = task.object("LogConfig") { list.nest(Self.errors(inLogs: logs, disk: disk)) }
     for (number, constraint) in task.objects("Constraints").enumerated() {
@@ -79,6 +86,11 @@ extension Validation {
     list.add(
       "MemoryMaxMB value (\(memoryMax)) should be larger than MemoryMB value (\(memory))",
       if: memoryMax != 0 && memoryMax != -1 && memoryMax < memory)
+    let secrets = resources.integer("SecretsMB")
+    list.add(
+      "SecretsMB value (\(secrets)) cannot be larger than MemoryMB value (\(memory))", if: secrets > max(0, memory))
+    list.add("SecretsMB value (\(secrets)) cannot be negative", if: secrets < 0)
+    list.add("Cores value (\(cores)) cannot be negative", if: cores < 0)
     if let affinity = resources.object("NUMA")?.text("Affinity") {
       list.add(
         "numa affinity must be one of none, prefer, or require",
@@ -196,8 +208,9 @@ extension Validation {
   /// too.
   static func escapes(_ path: String, depth: Int) -> Bool {
     var depth = depth
-    for part in path.split(separator: "/") where part != "." {
-      depth += part == ".." ? -1 : 1
+    // As bytes, like the kernel: a slash next to a combining mark is not the character "/".
+    for part in path.utf8.split(separator: 0x2F) where !part.elementsEqual(".".utf8) {
+      depth += part.elementsEqual("..".utf8) ? -1 : 1
       if depth < 0 { return true }
     }
     return false
@@ -206,4 +219,12 @@ extension Validation {
 
 extension UInt8 {
   var isLetterOrDigit: Bool { (0x30...0x39).contains(self) || (0x61...0x7A).contains(self | 0x20) }
+}
+
+extension JSONValue {
+  /// How many lists and objects are inside each other.
+  fileprivate var depth: Int {
+    guard let values = array ?? object?.members.map(\.value) else { return 0 }
+    return 1 + values.reduce(0) { max($0, $1.depth) }
+  }
 }

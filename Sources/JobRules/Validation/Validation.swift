@@ -34,6 +34,9 @@ struct Validation {
     list.add("Job datacenter must be non-empty string", if: datacenters.contains(""))
     let groups = job.objects("TaskGroups")
     list.add("Missing job task groups", if: groups.isEmpty)
+    // Every list of jobs repeats them.
+    list.add(
+      "Job datacenters are limited to 65536 bytes in total", if: datacenters.reduce(0) { $0 + $1.utf8.count } > 65_536)
     list.add(placement(of: job).texts)
     list.add(names(of: groups).texts)
     for group in groups { list.add("Task group \(group.text("Name")) validation failed", errors(inGroup: group)) }
@@ -48,7 +51,7 @@ struct Validation {
     _ name: String, called missing: String, _ subject: String, rejectsSpaces: Bool = false
   ) -> [String] {
     if name.isEmpty { return ["Missing \(missing)"] }
-    if rejectsSpaces, name.contains(" ") { return ["\(subject) contains a space"] }
+    if rejectsSpaces, name.utf8.contains(0x20) { return ["\(subject) contains a space"] }
     return name.utf8.contains(0) ? ["\(subject) contains a null character"] : []
   }
 
@@ -136,13 +139,7 @@ struct Validation {
       "job \(id) is in nonexistent namespace \(namespace.quoted)", if: !context.hasNamespace(namespace))
     let pool = job.text("NodePool")
     list.add("job \(id) is in nonexistent node pool \(pool.quoted)", if: !context.hasNodePool(pool))
-    let count = groups.reduce(Int64(0)) { sum, group in
-      let (next, overflow) = sum.addingReportingOverflow(max(0, group.integer("Count")))
-      return overflow ? .max : next
-    }
-    list.add(
-      "total count was greater than configured job_max_count: \(count) > \(settings.countMax)",
-      if: settings.countMax > 0 && count > settings.countMax)
+    list.add(Admission(settings: settings).exceededLimits(of: job))
     if !settings.isVaultEnabled {
       let clusters = Set(tasks.compactMap { $0.object("Vault")?.text("Cluster") }).sorted()
       for cluster in clusters { list.add("Vault \(cluster.quoted) not enabled but used in the job") }

@@ -11,6 +11,7 @@ struct Replica: Sendable {
   var snapshots = Snapshots()
   /// What the operator has been warned about.
   var reportedTables = ForeignTables.none
+  var reportedUnreadable = 0
 
   struct Snapshots: Sendable {
     /// An `.encodeState` is in progress; everything else that wants a snapshot gets the same one.
@@ -18,6 +19,8 @@ struct Replica: Sendable {
     /// The state that is being encoded has been replaced meanwhile.
     var isNoOp = false
     var begunAt: Instant?
+    /// The last one could not be read back.
+    var wasUnreadable = false
     /// The state of a leader's snapshot that was checked and is on its way to the disk.
     var checked: StateStore?
   }

@@ -24,7 +24,8 @@ extension ServerCore {
 
   private var isSnapshotDue: Bool {
     guard let begun = replica.snapshots.begunAt else { return true }
-    if region.raft.hasFailedSnapshot, now.instant - begun < Self.snapshotRetryInterval { return false }
+    let hasFailed = region.raft.hasFailedSnapshot || replica.snapshots.wasUnreadable
+    if hasFailed, now.instant - begun < Self.snapshotRetryInterval { return false }
     guard now.instant - begun < configuration.snapshotInterval else { return true }
     let bound = configuration.region.raftLimits.snapshotThreshold * Self.snapshotThresholdsMax
     return region.raft.isSnapshotAwaited || replica.appliedIndex - region.raft.snapshotIndex >= bound
@@ -32,9 +33,29 @@ extension ServerCore {
 
   mutating func stateEncoded(_ bytes: [UInt8], at index: LogIndex, _ effects: inout Effects) {
     let isNoOp = replica.snapshots.isNoOp
+    replica.snapshots.wasUnreadable = false
     replica.snapshots.isEncoding = false
     replica.snapshots.isNoOp = false
     if !isNoOp { region.raft.provideSnapshot(bytes, at: index, now: now.instant, effects: &effects) }
+  }
+
+  mutating func stateNotEncoded(_ error: SnapshotError, _ effects: inout Effects) {
+    replica.snapshots.isEncoding = false
+    replica.snapshots.isNoOp = false
+    replica.snapshots.wasUnreadable = true
+    effects.log.log(
+      .error, "nomad.fsm",
+      "a snapshot of this state could not be restored, so the whole log is kept; please report this",
+      ["error": "\(error)"])
+  }
+
+  mutating func warnAboutUnreadableRecords(_ effects: inout Effects) {
+    guard replica.state.unreadableCount != replica.reportedUnreadable else { return }
+    replica.reportedUnreadable = replica.state.unreadableCount
+    guard replica.reportedUnreadable > 0 else { return }
+    effects.log.log(
+      .warn, "nomad.fsm", "the snapshot has records that this version cannot read: they are kept, but not used",
+      ["records": "\(replica.reportedUnreadable)"])
   }
 
   /// A server of another version or implementation shares the region, and what it writes is not in our state. It stays
@@ -83,6 +104,7 @@ extension ServerCore {
       return false
     }
     stateReplaced(&effects)
+    pending.release(through: replica.appliedIndex)
     replica.watches.wakeAll()
     replica.watches.journal.restart()
     return true

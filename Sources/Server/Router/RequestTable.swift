@@ -67,11 +67,6 @@ struct RequestTable: Sendable {
     return batch.compactMap { unblock($0) }
   }
 
-  /// Jobs with a change that is in the log but not in the state yet. O(proposals).
-  var changingJobs: Set<JobKey> {
-    Set(proposals.values.compactMap { if case .job(let answer) = $0.answer { answer.job } else { nil } })
-  }
-
   mutating func makeWaiter() -> WaiterID {
     defer { nextWaiter += 1 }
     return WaiterID(number: nextWaiter)

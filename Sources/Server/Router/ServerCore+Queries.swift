@@ -23,12 +23,7 @@ extension ServerCore {
   private mutating func sendReply(
     to endpoint: ReadEndpoint, _ request: borrowing Request, _ effects: inout Effects
   ) throws(RequestError) {
-    if case .work(let kind) = endpoint, replica.state.foreignTables.isDisjoint(with: endpoint.foreignTables),
-      WorkReads.isLong(kind, request, replica.state)
-    {
-      let reads = try WorkReads(kind, request, replica.state)
-      return begin(LongList(caller: request.caller, reads: reads, meta: queryMeta), &effects)
-    }
+    if let list = try longList(for: endpoint, request) { return begin(list, &effects) }
     let reply = try reply(to: endpoint, request)
     respond(request.caller, &effects) { $0.append(contentsOf: reply) }
   }

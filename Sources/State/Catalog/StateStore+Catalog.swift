@@ -86,6 +86,8 @@ extension StateStore {
   private mutating func upsertServices(_ message: FieldMap, _ change: inout Change) throws(WireError) {
     let registrations = try message.maps("Services").map { fields throws(WireError) in try ServiceRegistration(fields) }
     for var new in registrations {
+      // The allocation may have ended while the entry was on its way, and nothing would remove the service then.
+      if new.allocation.flatMap(allocation)?.clientStatus.hasEnded == true { continue }
       let old = service(new.key)?.fields
       // A restarted client registers everything again, which must not wake every template.
       new.fields.adopt("CreateIndex", "ModifyIndex", from: old)

@@ -44,13 +44,15 @@ extension MessagePackReader {
     }
   }
 
-  mutating func skipValue() throws(WireError) {
-    // Values still to skip in the current container, and in those around it.
-    var pending = 1
-    var outer = InlineArray<32, Int>(repeating: 0)
-    var depth = 0
+  /// Precondition: `depthMax` is at most `MessagePack.maximumDepth`.
+  mutating func skipValue(depthMax: Int) throws(WireError) {
     let bytes = input.bytes
     var offset = input.offset
+    // Values still to skip in the current container, and in those around it.
+    var pending = try stepOver(bytes, at: &offset)
+    if pending == 0 { return try skipBytes(offset - input.offset) }
+    var outer = InlineArray<64, Int>(repeating: 0)
+    var depth = 1
     while true {
       while pending == 0 {
         if depth == 0 { return try skipBytes(offset - input.offset) }
@@ -60,7 +62,7 @@ extension MessagePackReader {
       pending -= 1
       let children = try stepOver(bytes, at: &offset)
       if children > 0 {
-        guard depth + 1 < MessagePack.maximumDepth else { throw .tooDeep }
+        guard depth + 1 < depthMax else { throw .tooDeep }
         outer[depth] = pending
         depth += 1
         pending = children

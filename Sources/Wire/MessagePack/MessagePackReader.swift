@@ -3,7 +3,10 @@ import Base
 /// Limits on the MessagePack we accept.
 public enum MessagePack {
   /// Maximum nesting in a value that is skipped or decoded generically.
-  public static let maximumDepth = 32
+  public static let maximumDepth = 64
+  /// Maximum nesting of a request that may enter the log. Snapshots, lists and events put layers around what is stored,
+  /// so readers must accept much more than writers.
+  public static let maximumWrittenDepth = 24
 }
 
 /// Pull decoder over borrowed bytes that is as tolerant as Go's codec: any integer width, str8 and bin for strings, nil
@@ -55,10 +58,12 @@ public struct MessagePackReader: ~Escapable {
 
   /// Any integer encoding whose value fits; nil counts as 0.
   public mutating func readInt64() throws(WireError) -> Int64 {
+    let start = input
     switch try readInteger() {
     case .unsigned(let value):
-      guard let signed = Int64(exactly: value) else { throw .outOfRange }
-      return signed
+      if let signed = Int64(exactly: value) { return signed }
+      input = start
+      throw .outOfRange
     case .negative(let value): return value
     }
   }
@@ -171,7 +176,7 @@ public struct MessagePackReader: ~Escapable {
   public mutating func skip() throws(WireError) -> RawSpan {
     let start = input
     do throws(WireError) {
-      try skipValue()
+      try skipValue(depthMax: MessagePack.maximumDepth)
     } catch {
       input = start
       throw error
@@ -179,6 +184,12 @@ public struct MessagePackReader: ~Escapable {
     let count = input.offset - start.offset
     input = start
     return try span(count)
+  }
+
+  /// Whether the next value is complete and has at most `MessagePack.maximumWrittenDepth` levels. Consumes nothing.
+  public var isShallow: Bool {
+    var reader = self
+    return (try? reader.skipValue(depthMax: MessagePack.maximumWrittenDepth + 1)) != nil
   }
 
   /// The kind of the next value, without consuming it.

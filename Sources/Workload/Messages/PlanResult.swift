@@ -33,8 +33,12 @@ public struct PlanResult: Sendable {
   /// it.
   public func split<Part>(allocationsEach limit: Int, _ convert: (PlanResult) -> Part) -> [Part] {
     var (stopped, preempted, updated) = (stopped[...], preempted[...], updated[...])
-    // Each allocation of an older version carries a whole job.
-    let limit = updated.contains { $0.job != nil && $0.job?.version != job?.version } ? min(limit, 8) : limit
+    // A job decides how large its allocations are, and each one of an older version carries a whole job.
+    let largest = updated.reduce(1) { largest, one in
+      let carried = one.job?.version == job?.version ? nil : one.job?.byteCount
+      return max(largest, one.fields.bytes.count + (one.encodedTaskStates?.count ?? 0) + (carried ?? 0))
+    }
+    let limit = max(1, min(limit, (4 << 20) / largest))
     var part = self
     var parts: [Part] = []
     repeat {

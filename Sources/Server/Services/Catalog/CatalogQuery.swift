@@ -30,6 +30,15 @@ struct CatalogQuery {
 }
 
 extension FieldMap {
+  /// As the reply to a query.
+  func encoded(with meta: QueryMeta) -> [UInt8] {
+    var out: [UInt8] = []
+    out.packMapHeader(names.count + meta.fieldCount)
+    packFields(into: &out)
+    meta.encodeFields(into: &out)
+    return out
+  }
+
   init(_ name: String, map: FieldMap?) {
     self.init()
     set(name, map: map)

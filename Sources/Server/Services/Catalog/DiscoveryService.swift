@@ -82,6 +82,7 @@ struct DiscoveryService {
     for var fields in try query.fields.maps("Services") {
       for name in ["CreateIndex", "ModifyIndex"] { fields.set(name, unsigned: 0) }
       let new = try ServiceRegistration(fields)
+      try RequestError.checkSize(fields.encoded.count, of: "the registration of a service", limit: 256 << 10)
       if new.key.name.isEmpty || new.service.name.isEmpty {
         throw RequestError.invalid("a service registration needs an ID and a service name")
       }

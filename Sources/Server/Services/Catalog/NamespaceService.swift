@@ -74,7 +74,7 @@ struct NamespaceService {
 
 extension FieldMap {
   /// The fields that namespaces and node pools share. Any other setting is refused: it would be a restriction that
-  /// nothing enforces, and a value of the wrong type would crash a Nomad server that applies the entry.
+  /// nothing enforces.
   init(describing posted: FieldMap, noun: String, alsoKnown: String...) throws {
     let known = ["Name", "Description", "Meta", "Hash", "CreateIndex", "ModifyIndex"] + alsoKnown
     if let other = posted.names.first(where: { posted.has($0) && !known.contains($0) }) {
@@ -83,6 +83,7 @@ extension FieldMap {
     self.init(texts: ["Name": try posted.text("Name"), "Description": try posted.text("Description")])
     set("Meta", map: posted.has("Meta") ? FieldMap(texts: try posted.textMap("Meta")) : nil)
     for name in alsoKnown { adopt(name, from: posted) }
+    try RequestError.checkSize(encoded.count, of: "the \(noun)", limit: 256 << 10)
     // Nomad compares hashes to see what it must replicate to other regions.
     guard let hash = SHA256.digest(encoded) else { throw RequestError.refused("SHA-256 is not available") }
     set("Hash", bytes: hash)

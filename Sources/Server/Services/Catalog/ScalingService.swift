@@ -57,7 +57,7 @@ struct ScalingService {
     var jobs: [Job] = []
     query.state.forEachJob { if isWanted($0.key) { jobs.append($0) } }
     return try jobs.flatMap { job in
-      try ScalingPolicies.policies(of: try job.decoded()).map { object in
+      try ScalingPolicies.policies(of: job.json ?? JSONObject()).map { object in
         var policy = try FieldMap(json: object)
         policy.set("CreateIndex", unsigned: job.createIndex)
         policy.set("ModifyIndex", unsigned: job.jobModifyIndex)

@@ -95,7 +95,7 @@ struct SearchService {
           consider(kind, id, [])
         }
       }
-      if context == .jobs { try forEachJobComponent(consider) }
+      if context == .jobs { forEachJobComponent(consider) }
     }
     for (kind, all) in found {
       let best = all.sorted { ($0.position, $0.name) < ($1.position, $1.name) }.prefix(settings.resultsMax)
@@ -145,7 +145,7 @@ struct SearchService {
     }
   }
 
-  private func forEachJobComponent(_ body: (_ kind: String, _ name: String, _ scope: [String]) -> Void) throws {
+  private func forEachJobComponent(_ body: (_ kind: String, _ name: String, _ scope: [String]) -> Void) {
     /// Reports a group or task and its services, and returns the scope of what is inside it.
     func visit(_ kind: String, _ part: JSONValue, _ scope: [String]) -> [String] {
       let name = part["Name"]?.string ?? ""
@@ -156,7 +156,7 @@ struct SearchService {
     var jobs: [Job] = []
     query.state.forEachJob { if query.covers($0.key.namespace) { jobs.append($0) } }
     for job in jobs {
-      for group in try job.decoded()["TaskGroups"]?.array ?? [] {
+      for group in job.json?["TaskGroups"]?.array ?? [] {
         let groupScope = visit("groups", group, [job.key.namespace, job.key.id])
         for task in group["Tasks"]?.array ?? [] {
           let scope = visit("tasks", task, groupScope)

@@ -12,6 +12,8 @@ enum CatalogRead {
   case scaleStatus, scalingPolicies, scalingPolicy
   case prefixSearch, fuzzySearch
 
+  var readsAllWork: Bool { [.prefixSearch, .fuzzySearch, .scalingPolicies, .scalingPolicy].contains(self) }
+
   var foreignTables: ForeignTables {
     switch self {
     case .namespaces, .namespace, .nodePools, .nodePool: []
@@ -73,16 +75,26 @@ extension ServerCore {
   }
 
   func pack(catalog endpoint: CatalogRead, _ request: borrowing Request, into out: inout [UInt8]) throws(RequestError) {
-    let reply: FieldMap
-    do { reply = try read(endpoint, try CatalogQuery(request, replica.state)) } catch { throw RequestError(error) }
-    var meta = queryMeta
-    meta.index = watch(catalog: endpoint, request).index
-    out.packMapHeader(reply.names.count + meta.fieldCount)
-    reply.packFields(into: &out)
-    meta.encodeFields(into: &out)
+    out += try reader(catalog: endpoint, request)()
   }
 
-  private func read(_ endpoint: CatalogRead, _ query: CatalogQuery) throws -> FieldMap {
+  /// Makes the reply from a copy of the state, on any thread.
+  func reader(catalog endpoint: CatalogRead, _ request: borrowing Request) throws(RequestError) -> LongList.Reader {
+    let query: CatalogQuery
+    do throws(WireError) { query = try CatalogQuery(request, replica.state) } catch { throw .undecodable(error) }
+    var meta = queryMeta
+    meta.index = watch(catalog: endpoint, request).index
+    let (issuer, search) = (configuration.identityIssuer, configuration.search)
+    return { [meta] () throws(RequestError) -> [UInt8] in
+      let reply: FieldMap
+      do { reply = try Self.read(endpoint, query, issuer: issuer, search: search) } catch { throw RequestError(error) }
+      return reply.encoded(with: meta)
+    }
+  }
+
+  private static func read(_ endpoint: CatalogRead, _ query: CatalogQuery, issuer: String, search: FuzzySearchSettings)
+    throws -> FieldMap
+  {
     switch endpoint {
     case .namespaces: try NamespaceService(query: query).list()
     case .namespace: FieldMap("Namespace", map: query.state.namespace(try query.fields.text("Name"))?.fields)
@@ -97,14 +109,14 @@ extension ServerCore {
     case .rootKeys: KeyringService(query: query).list()
     case .rootKey: try KeyringService(query: query).export()
     case .publicKeys: try KeyringService(query: query).publicKeys()
-    case .issuer: KeyringService.discovery(issuer: configuration.identityIssuer)
+    case .issuer: KeyringService.discovery(issuer: issuer)
     case .submission: try VersionService(query: query).submission()
     case .identity: FieldMap("Identity", map: FieldMap("ACLToken", map: Self.tokenWithoutACLs))
     case .scaleStatus: try ScalingService(query: query).status()
     case .scalingPolicies: try ScalingService(query: query).list()
     case .scalingPolicy: try ScalingService(query: query).policy()
     case .prefixSearch: try SearchService(query: query).byPrefix()
-    case .fuzzySearch: try SearchService(query: query).fuzzy(configuration.search)
+    case .fuzzySearch: try SearchService(query: query).fuzzy(search)
     }
   }
 
@@ -116,6 +128,10 @@ extension ServerCore {
   mutating func write(catalog endpoint: CatalogWrite, _ request: borrowing Request, _ effects: inout Effects) {
     do {
       let query = try CatalogQuery(request, replica.state)
+      let (needed, changed) = try Self.subjects(of: query, endpoint)
+      if defers(request, until: needed, &effects) { return }
+      let before = region.raft.lastLogIndex
+      defer { if region.raft.lastLogIndex > before { noteChange(to: changed) } }
       let data: [UInt8]
       switch endpoint {
       case .upsertNamespaces: data = try entry(.namespaceUpsert, NamespaceService(query: query).upsert())
@@ -141,7 +157,36 @@ extension ServerCore {
     }
   }
 
-  /// Builds a log entry, unless a server in the region is too old for it: Nomad crashes on unknown entry types.
+  /// What the decision about a write depends on, and what its entry changes. Variables are decided in `apply`.
+  private static func subjects(
+    of query: CatalogQuery, _ endpoint: CatalogWrite
+  ) throws -> (needed: [PendingWrites.Subject], changed: [PendingWrites.Subject]) {
+    typealias Subject = PendingWrites.Subject
+    let fields = query.fields
+    switch endpoint {
+    case .upsertNamespaces: return ([], try fields.maps("Namespaces").map { Subject.namespace(try $0.text("Name")) })
+    case .upsertNodePools: return ([], try fields.maps("NodePools").map { Subject.nodePool(try $0.text("Name")) })
+    case .deleteNamespaces:
+      let names = try fields.texts("Namespaces")
+      return (names.map(Subject.namespace) + names.map(Subject.namespaceUse), names.map(Subject.namespace))
+    case .deleteNodePools:
+      let names = try fields.texts("Names")
+      return (names.map(Subject.nodePool) + names.map(Subject.nodePoolUse), names.map(Subject.nodePool))
+    case .upsertServices:
+      // The allocation may be about to be purged with its job.
+      let jobs = try fields.maps("Services").map {
+        JobKey(namespace: try $0.text("Namespace"), id: try $0.text("JobID"))
+      }
+      return (jobs.map(Subject.job), [])
+    case .tagVersion:
+      let job = Subject.job(try query.jobKey())
+      return ([job], [job])
+    case .deleteKey: return ([.rootKeyUse(try fields.text("KeyID"))], [])
+    case .deleteService, .variable, .renewLock, .rotateKey, .signIdentities: return ([], [])
+    }
+  }
+
+  /// Builds a log entry, unless a server in the region is too old for it.
   func entry(_ type: MessageType, _ message: FieldMap, since first: String? = nil) throws(RequestError) -> [UInt8] {
     if let release = first ?? Self.firstReleases[type], let needed = BuildNumber(release) {
       for server in region.directory.local where server.nomaddVersion == 0 && server.status != .left {

@@ -51,6 +51,7 @@ struct VariableService {
     }
     let answer = VariableAnswer(operation: operation, key: key, expectedIndex: expected)
     core.propose(try core.entry(operation, of: variable), .variable(answer), caller, &effects)
+    core.noteChange(to: [.namespaceUse(key.namespace), .rootKeyUse(try variable.text("KeyID"))])
   }
 
   private static func encode(_ items: [String: String]) throws(RequestError) -> [UInt8] {

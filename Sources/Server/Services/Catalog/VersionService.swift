@@ -16,8 +16,7 @@ struct VersionService {
     return FieldMap("Submission", map: query.state.submission(of: try query.jobKey(), version: version))
   }
 
-  /// The encoded file of a registration. Only known fields with the right types get into the log, because a Nomad
-  /// server crashes on an entry that it cannot decode.
+  /// The encoded file of a registration. Only known fields with the right types get into the log.
   static func submission(_ posted: JSONObject?, limit: Int, warnings: inout String) -> [UInt8]? {
     guard let posted, limit > 0 else { return nil }
     var file = FieldMap()

@@ -17,6 +17,30 @@ extension Allocation {
     out += (try? ConsulSubstitute.rewriting(bytes)) ?? bytes
   }
 
+  /// Refuses a report that later readers could not decode. What a task can make too long is cut instead, because a
+  /// client repeats a refused report for ever, together with those of other jobs.
+  mutating func checkReport() throws(RequestError) {
+    let (statesBytesMax, descriptionBytesMax) = (1 << 20, 16 << 10)
+    if let states = encodedTaskStates {
+      try FieldType.taskStates.check(states.bytes, named: "TaskStates")
+      if states.count > statesBytesMax {
+        var tasks = taskStates()
+        for name in tasks.names { tasks[name]?.events = nil }
+        var shorter: [UInt8] = []
+        tasks.pack(into: &shorter)
+        try RequestError.checkSize(shorter.count, of: "TaskStates", limit: 8 * statesBytesMax)
+        encodedTaskStates = shorter
+      }
+    }
+    if let network = encodedNetworkStatus {
+      try FieldType.networkStatus.check(network.bytes, named: "NetworkStatus")
+      if network.count > statesBytesMax { encodedNetworkStatus = nil }
+    }
+    if clientDescription.utf8.count > descriptionBytesMax {
+      clientDescription = String(decoding: clientDescription.utf8.prefix(descriptionBytesMax), as: UTF8.self)
+    }
+  }
+
   /// Whether this report would undo a later one, as when a stalled server forwards it after the client has switched
   /// servers. Nothing would correct the status afterward. Uses the order of task events, not clocks.
   func isSuperseded(by stored: Allocation) -> Bool {

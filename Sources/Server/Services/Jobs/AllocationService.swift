@@ -19,6 +19,8 @@ struct AllocationService {
     guard !message.allocations.isEmpty else {
       return core.fail(caller, "must update at least one allocation", &effects)
     }
+    let subjects = message.allocations.map { PendingWrites.Subject.report($0.id) }
+    if core.defers(request, until: subjects, &effects) { return }
     let now = core.now.wall
     let state = core.replica.state
     var reports: [Allocation] = []
@@ -32,6 +34,7 @@ struct AllocationService {
         return core.fail(
           caller, "node \(node.id) is not allowed to update allocs while in status disconnected", &effects)
       }
+      do throws(RequestError) { try report.checkReport() } catch { return core.fail(caller, error.text, &effects) }
       report.modifyTime = now
       reports.append(report)
       var new = old
@@ -50,6 +53,7 @@ struct AllocationService {
     ClientReport(reports, evaluations.sorted { $0.key < $1.key }.map(\.value)).pack(
       WriteRequest(region: core.configuration.region.name), into: &data)
     core.propose(data, .writeMeta, caller, &effects)
+    core.noteChange(to: subjects)
   }
 
   /// Clients before 1.10 ask for Vault and Consul tokens. They would retry a failed call forever; this reply fails the

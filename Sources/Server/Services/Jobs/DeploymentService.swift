@@ -20,6 +20,7 @@ struct DeploymentService {
       guard let id = DeploymentID(body.fields["DeploymentID"]?.string ?? ""),
         let deployment = core.replica.state.deployment(id)
       else { throw JobRejection("deployment not found") }
+      if core.defers(request, until: [.job(deployment.jobKey)], &effects) { return }
       let verb = endpoint == .pause && !body.flag("Pause") ? "resume" : endpoint.rawValue
       if deployment.status.isFinal { throw JobRejection("can't \(verb) terminal deployment") }
       let order = try order(endpoint, body, deployment, core, &effects)
@@ -29,6 +30,7 @@ struct DeploymentService {
       answer.isForDeployment = true
       answer.revertedVersion = order.job?.version
       core.write(type, answer, caller, &effects) { order.pack($0, into: &$1) }
+      core.noteChange(to: [.job(deployment.jobKey)])
     } catch {
       core.fail(caller, error.status == 500 ? error.text : RPCErrorText.coded(error.status, error.text), &effects)
     }
@@ -61,11 +63,11 @@ struct DeploymentService {
         isPaused ? "Deployment is paused" : deployment.runningDescription)
       if isPaused { order.evaluation = nil }
     case .fail:
-      let versions = state.versions(of: deployment.jobKey)
+      let versions = state.revertibleVersions(of: deployment)
       guard case .fail(let text, let number) = DeploymentWatch.fail("Deployment marked as failed", deployment, versions)
       else { break }
       order.update = DeploymentUpdate(deployment.id, .failed, text)
-      order.job = number.flatMap { number in versions.first { $0.version == number } }
+      order.job = number.flatMap { number in versions.first { $0.version == number }?.untagged }
       order.job?.submitTime = now
     case .setHealth:
       func ids(_ name: String) -> [AllocationID] {
@@ -84,5 +86,13 @@ struct DeploymentService {
       }
     }
     return order
+  }
+}
+
+extension StateStore {
+  /// The versions that a failed deployment may go back to. None if the job has been changed or stopped since it began:
+  /// a revert would undo that.
+  func revertibleVersions(of deployment: Deployment) -> [Job] {
+    job(deployment.jobKey)?.version == deployment.jobVersion ? versions(of: deployment.jobKey) : []
   }
 }

@@ -14,7 +14,7 @@ struct JobDryRuns {
   private struct DryRun {
     var nextLaunch: GoTime?
     var caller: Caller
-    var diff: JobDiff?
+
     var warnings: String
     /// The stored job's index; 0 for a new job.
     var jobModifyIndex: UInt64
@@ -22,6 +22,8 @@ struct JobDryRuns {
 
   private var dryRuns: [UInt64: DryRun] = [:]
   private var next: UInt64 = 1
+  /// They share their threads with real plans.
+  private static let countMax = 256
 
   var count: Int { dryRuns.count }
   var callers: [Caller] { dryRuns.sorted { $0.key < $1.key }.map(\.value.caller) }
@@ -31,11 +33,14 @@ struct JobDryRuns {
   ) {
     let caller = request.caller
     do throws(JobRejection) {
+      guard count < Self.countMax else {
+        throw JobRejection("\(count) job plans are in progress, which is the limit; try again", status: 429)
+      }
       let body = try JobRequest(request.body)
       guard let posted = body.job else { throw JobRejection("Job required for plan") }
       let (admitted, warnings) = try JobService().admit(posted, core)
       let object = JobService().assigningPolicyIDs(admitted, core.replica.state, &effects.random)
-      guard var job = Job(object) else { throw JobRejection("the job cannot be encoded") }
+      var job = try JobService().record(of: object, core.replica.state)
       let stored = core.replica.state.job(job.key)
       if let stored, stored.specification.isSame(as: job.specification) {
         job = stored
@@ -45,14 +50,15 @@ struct JobDryRuns {
       }
       dryRuns[next] = DryRun(
         nextLaunch: Self.nextLaunch(of: object, core), caller: caller,
-        diff: body.flag("Diff") ? JobDiff(from: stored?.json, to: object) : nil, warnings: warnings,
+        warnings: warnings,
         jobModifyIndex: stored?.jobModifyIndex ?? 0)
       let evaluation = EvaluationCauses.evaluation(
         of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
       core.events.append(
         .plan(
           PlanningWork(
-            task: .dryRun(next, evaluation, job), snapshot: PlannerSnapshot(core.replica.state, fleet),
+            task: .dryRun(next, evaluation, job, wantsDiff: body.flag("Diff")),
+            snapshot: PlannerSnapshot(core.replica.state, fleet),
             now: core.now.wall, seed: effects.random.next())))
       next += 1
     } catch {
@@ -60,8 +66,11 @@ struct JobDryRuns {
     }
   }
 
-  mutating func finish(_ number: UInt64, _ plan: Plan, _ core: inout ServerCore, _ effects: inout Effects) {
-    guard var dryRun = dryRuns.removeValue(forKey: number) else { return }
+  mutating func finish(
+    _ number: UInt64, _ plan: Plan, _ diff: JobDiff?, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    guard let dryRun = dryRuns.removeValue(forKey: number) else { return }
+    var diff = diff
     var bytes: [UInt8] = []
     plan.evaluation.pack(into: &bytes)
     var reader = MessagePackReader(bytes.bytes)
@@ -69,7 +78,7 @@ struct JobDryRuns {
       return core.fail(dryRun.caller, "the plan cannot be encoded", &effects)
     }
     let updates = evaluation["PlanAnnotations"]?["DesiredTGUpdates"]?.object
-    if let updates { dryRun.diff?.annotate(with: updates) }
+    if let updates { diff?.annotate(with: updates) }
     var created: [JSONValue] = []
     for var next in plan.followUps {
       (next.jobModifyIndex, next.snapshotIndex) = (0, 0)
@@ -81,7 +90,7 @@ struct JobDryRuns {
     let answer: JSONObject = [
       "Annotations": ["DesiredTGUpdates": updates.map { .object($0) } ?? nil, "PreemptedAllocs": nil],
       "CreatedEvals": created.isEmpty ? nil : .array(created),
-      "Diff": dryRun.diff.map { .object($0.json) } ?? nil,
+      "Diff": diff.map { .object($0.json) } ?? nil,
       "FailedTGAllocs": evaluation["FailedTGAllocs"] ?? .null,
       "Index": .unsigned(dryRun.jobModifyIndex), "JobModifyIndex": .unsigned(dryRun.jobModifyIndex),
       "Warnings": .string(dryRun.warnings),
@@ -107,13 +116,24 @@ struct JobDryRuns {
 }
 
 extension Pattern {
-  /// Why a string is not a valid regular expression; nil if it is valid.
-  static func syntaxError(in text: String) -> String? {
-    do throws(PatternError) {
-      _ = try Pattern(text)
-      return nil
-    } catch {
-      return "\(error)"
+  /// In `size`, which is what compiling costs. An ordinary expression has a few dozen.
+  private static let sizePerJobMax = 500_000
+
+  /// Why the regular expressions of one job are invalid; the valid ones are left out.
+  static func errors(in texts: [String]) -> [String: String] {
+    var errors: [String: String] = [:]
+    var room = sizePerJobMax
+    for text in texts {
+      if room >= 0 {
+        do throws(PatternError) { room -= try Pattern(text).size } catch {
+          // It may have failed for its size, after much work.
+          room -= sizePerJobMax / 8
+          errors[text] = "\(error)"
+          continue
+        }
+      }
+      if room < 0 { errors[text] = "the regular expressions of a job are limited to \(sizePerJobMax) instructions" }
     }
+    return errors
   }
 }

@@ -29,7 +29,9 @@ struct JobRemoval: Hashable, Sendable {
     }
     let limit = core.configuration.allocationsPerWrite
     let isLast = !purges || !core.replica.state.hasMoreAllocations(than: limit, of: key)
-    if !isLast, job.isStopped, !core.requests.changingJobs.contains(key) {
+    // Other changes to the job wait until the last entry is applied.
+    defer { core.noteChange(to: [.job(key)]) }
+    if !isLast, job.isStopped {
       let deletion = WorkDeletion(evaluations: [], allocations: core.replica.state.allocationIDs(of: key, limit: limit))
       let data = core.workEntry(.evaluationDelete, deletion.pack)
       return core.propose(data, .removal(self), caller, &effects)

@@ -26,6 +26,7 @@ extension JobService {
     message.set("JobVersion", unsigned: version)
     message.set("Stable", flag: request.flag("Stable"))
     core.propose([MessageType.jobStability.rawValue] + message.encoded, .writeMeta, caller, &effects)
+    core.noteChange(to: [.job(key)])
   }
 
   func forceLaunch(
@@ -40,6 +41,7 @@ extension JobService {
     }
     let child = StoredJob(object).launched(at: core.now.wall.unixSeconds, now: core.now.wall)
     try store(child, Trigger.periodicJob, for: caller, &core, &effects)
+    core.noteChange(to: [.job(job.key)])
   }
 
   /// Records a scaling request. `caller` is nil if the job registration sends the reply.

@@ -13,10 +13,14 @@ import Workload
 /// Job operations: register, stop, scale, revert, dispatch. Each change is one entry holding the job and its
 /// evaluation.
 struct JobService {
+  /// Twenty are kept for each group.
+  private static let scalingEventBytesMax = 64 << 10
+
   func answer(_ endpoint: JobWrite, _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
     let caller = request.caller
     do throws(JobRejection) {
       let body = try JobRequest(request.body)
+      if core.defers(request, until: subjects(of: body, endpoint, core.replica.state), &effects) { return }
       switch endpoint {
       case .register: try register(body, caller, &core, &effects)
       case .validate: try validate(body, caller, &core, &effects)
@@ -30,6 +34,25 @@ struct JobService {
       }
     } catch {
       core.fail(caller, error.status == 500 ? error.text : RPCErrorText.coded(error.status, error.text), &effects)
+    }
+  }
+
+  /// What the decision about a request depends on.
+  private func subjects(of request: JobRequest, _ endpoint: JobWrite, _ state: StateStore) -> [PendingWrites.Subject] {
+    let key = request.key
+    switch endpoint {
+    case .validate: return []
+    case .register:
+      func name(_ field: String) -> String {
+        let text = request.object("Job")?.member(ignoringCase: field)?.string ?? ""
+        return text.isEmpty ? "default" : text
+      }
+      let namespace = name("Namespace")
+      return [.job(JobKey(namespace: namespace, id: name("ID"))), .namespace(namespace), .nodePool(name("NodePool"))]
+    case .revert:
+      return [.job(key), .namespace(key.namespace)] + state.versions(of: key).map { .nodePool($0.nodePool) }
+    case .dispatch: return [.job(key), .dispatch(key, token: request.idempotencyToken)]
+    case .deregister, .evaluate, .scale, .markStable, .forceLaunch: return [.job(key)]
     }
   }
 
@@ -47,13 +70,11 @@ struct JobService {
     {
       throw JobRejection(text)
     }
-    if request.flag("EnforceIndex"), core.requests.changingJobs.contains(key) {
-      throw JobRejection("Enforcing job modify index \(request.unsigned("JobModifyIndex")): the job is being changed")
-    }
     if let stored = stored?.json.map(StoredJob.init) {
       if let text = stored.refusal(of: job) { throw JobRejection(text) }
       stored.preserve(
         counts: request.flag("PreserveCounts"), resources: request.flag("PreserveResources"), in: &job)
+      if request.flag("PreserveCounts") { try checkLimits(of: job, core) }
     }
     let file = VersionService.submission(
       request.object("Submission"), limit: core.configuration.retention.sourceBytesMax, warnings: &warnings)
@@ -65,9 +86,18 @@ struct JobService {
 
   /// The job with defaults applied, and its warnings.
   func admit(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRejection) -> (job: JSONObject, String) {
-    let (job, errors, warnings) = try runAdmission(posted, core)
+    var (job, errors, warnings) = try runAdmission(posted, core)
     if !errors.isEmpty { throw JobRejection(RequestError.list(errors)) }
+    let key = JobKey(namespace: job["Namespace"]?.string ?? "default", id: job["ID"]?.string ?? "")
+    StoredJob.setServerFields(of: &job, like: core.replica.state.job(key)?.json)
     return (job, warnings)
+  }
+
+  /// For a job that has changed since its admission.
+  private func checkLimits(of job: JSONObject, _ core: borrowing ServerCore) throws(JobRejection) {
+    if let text = Admission(settings: core.configuration.admission).exceededLimits(of: job).first {
+      throw JobRejection(text, status: 400)
+    }
   }
 
   private func runAdmission(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRejection) -> (
@@ -82,9 +112,10 @@ struct JobService {
       throw JobRejection(error.text, status: 400)
     }
     let state = core.replica.state
+    let patternErrors = Pattern.errors(in: Admission.regularExpressions(in: job))
     let surroundings = ValidationContext(
       hasNamespace: { state.hasNamespace($0) }, hasNodePool: { $0.isEmpty || state.nodePool($0) != nil },
-      zones: core.configuration.timeZones, regularExpressionError: { Pattern.syntaxError(in: $0) })
+      zones: core.configuration.timeZones, regularExpressionError: { patternErrors[$0] })
     let verdict = admission.verdict(on: job, in: surroundings)
     var errors = verdict.errors
     if let namespace = state.namespace(job["Namespace"]?.string ?? "default") {
@@ -97,21 +128,30 @@ struct JobService {
     return (job, errors, verdict.warningText)
   }
 
+  /// The job as the state would keep it.
+  func record(of object: JSONObject, _ state: StateStore) throws(JobRejection) -> Job {
+    guard let job = Job(object) else { throw JobRejection("the job cannot be encoded") }
+    guard job.tagName != nil, state.job(job.key)?.specification.isSame(as: job.specification) != true else {
+      return job
+    }
+    return job.untagged
+  }
+
   /// Writes a job and its evaluation. An unchanged job is not rewritten.
   @discardableResult
   func store(
     _ object: JSONObject, _ trigger: String, for caller: Caller?, priority: Int64 = 0, warnings: String = "",
-    file: [UInt8]? = nil, _ core: inout ServerCore, _ effects: inout Effects
+    file: [UInt8]? = nil, isCopy: Bool = false, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) -> EvaluationID? {
-    guard var job = Job(assigningPolicyIDs(object, core.replica.state, &effects.random)) else {
-      throw JobRejection("the job cannot be encoded")
-    }
+    var job = try record(of: assigningPolicyIDs(object, core.replica.state, &effects.random), core.replica.state)
     job.submitTime = core.now.wall
     core.prepareIdentities(for: job, &effects)
     // A scaled or reverted job is copied from a version that may be stable, and Nomad servers would keep the mark.
     job.isStable = false
     let stored = core.replica.state.job(job.key)
     let isUnchanged = stored.map { $0.specification.isSame(as: job.specification) } ?? false
+    // A copy keeps the number of its original, whose job file it gets. Servers count on from the stored version.
+    if !isCopy { job.version = stored.map { $0.version &+ 1 } ?? 0 }
     var evaluation: Evaluation?
     if !job.isParent {
       var created = EvaluationCauses.evaluation(of: job, trigger, at: core.now.wall, using: &effects.random)
@@ -120,7 +160,7 @@ struct JobService {
       evaluation = created
     }
     var answer = JobReply(evaluation: evaluation?.id, warnings: warnings)
-    answer.job = job.key
+
     answer.dispatchedID = job.isDispatched ? job.key.id : ""
     if isUnchanged {
       answer.jobModifyIndex = stored?.jobModifyIndex
@@ -134,6 +174,7 @@ struct JobService {
         JobRegistration(job, evaluation, submission: file).pack($0, into: &$1)
       }
     }
+    core.noteChange(to: [.job(job.key), .namespaceUse(job.key.namespace), .nodePoolUse(job.nodePool)])
     return evaluation?.id
   }
 
@@ -194,6 +235,7 @@ struct JobService {
     core.write(.allocationTransition, answer, caller, &effects) {
       TransitionUpdate(transitions, [created]).pack($0, into: &$1)
     }
+    core.noteChange(to: [.job(job.key)])
   }
 
   private func revert(
@@ -207,8 +249,10 @@ struct JobService {
       to: number, version, enforcing: request.fields["EnforcePriorVersion"]?.unsigned)
     // The new version gets the job file of this one.
     reverted["Version"] = .unsigned(number)
-    let warnings = try runAdmission(reverted, core).warnings
-    try store(reverted, Trigger.jobRegister, for: caller, warnings: warnings, &core, &effects)
+    // Its namespace or pool may be gone, or a limit lower. A dispatched job could never be submitted as it is.
+    let (_, errors, warnings) = try runAdmission(reverted, core)
+    if !errors.isEmpty, !job.isDispatched { throw JobRejection(RequestError.list(errors)) }
+    try store(reverted, Trigger.jobRegister, for: caller, warnings: warnings, isCopy: true, &core, &effects)
   }
 
   private func scale(
@@ -219,18 +263,21 @@ struct JobService {
     if let meta = request.fields["Meta"], !meta.isNull, meta.object == nil {
       throw JobRejection("the Meta of a scaling action must be an object", status: 400)
     }
+    var event: [UInt8] = []
+    wanted.event(previousCount: 0, evaluation: nil, now: core.now.wall).packJob(into: &event)
+    guard event.count <= Self.scalingEventBytesMax else {
+      throw JobRejection(
+        "the Message and Meta of a scaling action have \(event.count) bytes, the limit is \(Self.scalingEventBytesMax)",
+        status: 400)
+    }
     guard let count = wanted.count else {
       return try record(wanted, of: job, evaluation: nil, for: caller, &core, &effects)
     }
-    // Without this limit, the planner would fill the leader's memory. Scaling down is always allowed.
-    let limit = core.configuration.admission.countMax
-    let total = job.groups.reduce(Int128(count)) { $0 + ($1.name == wanted.group ? 0 : Int128($1.count)) }
-    if limit > 0, total > Int128(limit), count > Int64(job.specification.group(wanted.group)?.count ?? .max) {
-      throw JobRejection("total count was greater than configured job_max_count: \(total) > \(limit)", status: 400)
-    }
     let isDeploying = core.replica.state.latestDeployment(of: job.key).map { !$0.status.isFinal } ?? false
     let scaled = try stored.scaled(group: wanted.group, to: count, hasActiveDeployment: isDeploying)
-    let evaluation = try store(scaled, Trigger.jobScaling, for: caller, &core, &effects)
+    // Scaling down is always allowed.
+    if count > Int64(job.specification.group(wanted.group)?.count ?? .max) { try checkLimits(of: scaled, core) }
+    let evaluation = try store(scaled, Trigger.jobScaling, for: caller, isCopy: true, &core, &effects)
     try record(wanted, of: job, evaluation: evaluation, for: nil, &core, &effects)
   }
 
@@ -239,10 +286,10 @@ struct JobService {
   ) throws(JobRejection) {
     if core.replica.state.job(request.key) == nil { throw JobRejection("parameterized job not found") }
     let stored = try stored(request, core).1
-    let token = request.fields["IdempotencyToken"]?.string ?? ""
+    let token = request.idempotencyToken
     if !token.isEmpty {
       let children = core.replica.state.children(of: request.key)
-      if let child = children.first(where: { $0.json?["DispatchIdempotencyToken"]?.string == token }) {
+      if let child = children.first(where: { $0.idempotencyToken == token }) {
         var answer = JobReply(evaluation: nil)
         answer.dispatchedID = child.key.id
         return core.respond(answer, index: child.createIndex, to: caller, &effects)
@@ -254,7 +301,9 @@ struct JobService {
     }
     let wanted = DispatchRequest(request.fields, idempotencyToken: token)
     let child = try stored.dispatched(wanted, now: core.now.wall, using: &effects.random)
+    try checkLimits(of: child, core)
     try store(child, Trigger.jobRegister, for: caller, &core, &effects)
+    if !token.isEmpty { core.noteChange(to: [.dispatch(request.key, token: token)]) }
   }
 }
 
@@ -280,6 +329,8 @@ struct JobRequest {
     let namespace = fields["Namespace"]?.string ?? ""
     return JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: fields["JobID"]?.string ?? "")
   }
+
+  var idempotencyToken: String { fields["IdempotencyToken"]?.string ?? "" }
 
   func object(_ name: String) -> JSONObject? { fields[name]?.object }
   func flag(_ name: String) -> Bool { fields[name]?.bool ?? false }
@@ -312,8 +363,6 @@ struct JobReply: Hashable, Sendable {
   var jobModifyIndex: UInt64?
   /// The ID of a newly dispatched child job.
   var dispatchedID = ""
-  /// The job that gets a new version.
-  var job: JobKey?
   var isForDeployment = false
   /// The version that a failed deployment rolls back to.
   var revertedVersion: UInt64?

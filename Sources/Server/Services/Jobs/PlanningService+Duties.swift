@@ -18,10 +18,13 @@ extension PlanningService {
       awaitWrites(core)
       return true
     }
-    guard let (deployment, actions) = rollouts.review(core.replica.state, at: core.now.wall) else { return false }
+    let reviewed = rollouts.review(core.replica.state, at: core.now.wall) { core.isChanging($0) }
+    guard let (deployment, actions) = reviewed else { return false }
     let versions = core.replica.state.versions(of: deployment.jobKey)
     for action in actions { carryOut(action, deployment, versions, &core, &effects) }
-    if !actions.isEmpty { awaitWrites(core) }
+    if actions.isEmpty { return true }
+    core.noteChange(to: [.job(deployment.jobKey)])
+    awaitWrites(core)
     return true
   }
 
@@ -53,7 +56,7 @@ extension PlanningService {
       var order = DeploymentChange(deployment.id)
       order.update = DeploymentUpdate(deployment.id, .failed, description)
       order.time = GoTime(now)
-      order.job = version.flatMap { number in versions.first { $0.version == number } }
+      order.job = version.flatMap { number in versions.first { $0.version == number }?.untagged }
       order.job?.submitTime = now
       order.evaluation = evaluation
       core.writeOwn(.deploymentStatus, &effects) { order.pack($0, into: &$1) }
@@ -95,41 +98,48 @@ extension PlanningService {
 
   // MARK: Periodic jobs
 
-  /// Schedules the first launch after `last`, which defaults to the previous launch.
-  mutating func scheduleLaunch(of job: Job, after last: WallTime? = nil, _ core: borrowing ServerCore) {
+  /// Schedules the first launch after the previous one.
+  mutating func scheduleLaunch(of job: Job, _ core: borrowing ServerCore) {
     launches[job.key] = nil
-    guard job.isPeriodic, !job.isStopped, let periodic = job.json?["Periodic"]?.object,
-      periodic["Enabled"]?.bool ?? true, let schedule = PeriodicSchedule(periodic, zones: core.configuration.timeZones)
+    // Of a job that is parameterized too, only the dispatched children are launched.
+    guard job.isPeriodic, !job.isStopped, !job.isParameterized || job.isDispatched,
+      let periodic = job.json?["Periodic"]?.object, periodic["Enabled"]?.bool ?? true,
+      let schedule = PeriodicSchedule(periodic, zones: core.configuration.timeZones)
     else { return }
     // A launch that was missed while there was no leader is run late, once.
     let recorded = core.replica.state.lastLaunch(of: job.key)?.wall
-    let last = last ?? max(recorded ?? job.submitTime, job.submitTime)
-    launches[job.key] = schedule.next(after: last).map { WallTime(unixNanoseconds: $0.unixSeconds &* 1_000_000_000) }
+    launches[job.key] = NextLaunch(schedule, after: max(recorded ?? job.submitTime, job.submitTime))
+  }
+
+  /// A forced launch stands for the scheduled one of the same second, and for any that is overdue.
+  mutating func noteLaunch(of parent: JobKey, _ state: StateStore) {
+    guard let next = launches[parent], let last = state.lastLaunch(of: parent)?.wall, next.time <= last else { return }
+    launches[parent] = NextLaunch(next.schedule, after: last)
   }
 
   mutating func launch(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
     let now = core.now.wall
-    guard let (key, due) = launches.min(by: { ($0.value, $0.key) < ($1.value, $1.key) }), due <= now,
-      let job = core.replica.state.job(key), let object = job.json
-    else { return false }
-    launches[key] = nil
-    let prohibitsOverlap = object["Periodic"]?["ProhibitOverlap"]?.bool ?? false
-    if prohibitsOverlap, let children = core.replica.state.summary(of: key)?.children,
-      children.running > 0 || children.pending > 0
+    let due = launches.filter { $0.value.time <= now && !core.isChanging($0.key) }
+    guard let (key, next) = due.min(by: { ($0.value.time, $0.key) < ($1.value.time, $1.key) }) else { return false }
+    // A late launch counts as now, so that it covers all missed launches.
+    let time = now - next.time > .seconds(1) ? now : next.time
+    launches[key] = NextLaunch(next.schedule, after: time)
+    guard let object = core.replica.state.job(key)?.json else { return true }
+    if object["Periodic"]?["ProhibitOverlap"]?.bool == true,
+      core.replica.state.children(of: key).contains(where: { $0.status != JobStatus.dead.rawValue })
     {
       effects.log.log(.info, "nomad.periodic", "not launching, the last child is still running", ["job": key.id])
-      scheduleLaunch(of: job, after: now, core)
-      return false
+      return true
     }
-    // A late launch counts as now, so that it covers all missed launches.
-    let time = now - due > .seconds(1) ? now : due
     let child = StoredJob(object).launched(at: time.unixSeconds, now: now)
     do throws(JobRejection) {
       try JobService().store(child, Trigger.periodicJob, for: nil, &core, &effects)
     } catch {
       effects.log.log(.error, "nomad.periodic", "cannot launch a periodic job", ["job": key.id, "error": error.text])
-      return false
+      return true
     }
+    core.noteChange(to: [.job(key)])
+    hasJustLaunched = true
     awaitWrites(core)
     return true
   }
@@ -163,9 +173,9 @@ extension PlanningService {
       }
     }
     // Skip jobs that were registered again in the meantime, or are about to be.
-    let changing = core.requests.changingJobs
+
     for (job, purges) in garbage.jobs
-    where core.replica.state.job(job.key)?.modifyIndex == job.modifyIndex && !changing.contains(job.key)
+    where core.replica.state.job(job.key)?.modifyIndex == job.modifyIndex && !core.isChanging(job.key)
       && core.replica.state.versions(of: job.key).allSatisfy({ $0.tagName == nil })
     {
       // Nomad's entry for collected jobs, which determines the event type.
@@ -177,6 +187,7 @@ extension PlanningService {
         out.packMapHeader(1)
         out += FieldMap(texts: ["ID": job.key.id, "Namespace": job.key.namespace]).encoded + options.encoded
       }
+      core.noteChange(to: [.job(job.key)])
     }
     awaitWrites(core)
   }
@@ -185,5 +196,18 @@ extension PlanningService {
   mutating func forceCollection(_ core: inout ServerCore, _ effects: inout Effects) {
     (collectAt, isCollectionForced) = (core.now.instant, true)
     step(&core, &effects)
+  }
+}
+
+/// When a periodic job is launched next. The schedule is kept, because reading it means decoding the whole job.
+struct NextLaunch {
+  let schedule: PeriodicSchedule
+  let time: WallTime
+
+  /// Nil if there is none.
+  init?(_ schedule: PeriodicSchedule, after last: WallTime) {
+    guard let launch = schedule.next(after: last) else { return nil }
+    self.schedule = schedule
+    time = WallTime(unixNanoseconds: launch.unixSeconds &* 1_000_000_000)
   }
 }

@@ -39,7 +39,9 @@ struct PlanningService {
   var rollouts = Rollouts()
   var draining: Set<NodeID> = []
   var isDrainDue = false
-  var launches: [JobKey: WallTime] = [:]
+  var launches: [JobKey: NextLaunch] = [:]
+  /// Other duties go first then, so that launches that are always due do not starve them.
+  var hasJustLaunched = false
   private var dryRuns = JobDryRuns()
   var drainedAt = WallTime(unixNanoseconds: 0)
   var collectAt: Instant?
@@ -128,12 +130,11 @@ struct PlanningService {
       case .node(let id): nodes.append(id)
       case .job(let key):
         launches[key] = nil
-        // Launching a child advances its parent's next launch.
+
         let job = core.replica.state.job(key)
         if job?.type == .system, job?.isStopped == false { systemJobs.insert(key) } else { systemJobs.remove(key) }
-        for one in [job, job?.parentKey.flatMap { core.replica.state.job($0) }] {
-          if let one { scheduleLaunch(of: one, core) }
-        }
+        if let job { scheduleLaunch(of: job, core) }
+        if let parent = job?.parentKey { noteLaunch(of: parent, core.replica.state) }
       case .evaluation(let evaluation): toWrite += note(evaluation)
       case .evaluationDeleted(let evaluation): queue.remove(evaluation.id, of: evaluation.jobKey)
       case .allocation(let old, let new):
@@ -259,12 +260,10 @@ struct PlanningService {
     }
     while case .idle = stage {
       core.activity.plannerIdle()
-      if plan(&core, &effects) || reviewDeployment(&core, &effects) || launch(&core, &effects)
-        || collectWhenDue(&core, &effects) || drain(&core, &effects)
-      {
-        continue
-      }
-      break
+      if plan(&core, &effects) || reviewDeployment(&core, &effects) { continue }
+      if !hasJustLaunched, launch(&core, &effects) { continue }
+      hasJustLaunched = false
+      guard collectWhenDue(&core, &effects) || drain(&core, &effects) || launch(&core, &effects) else { break }
     }
     updateDeadline(core)
   }
@@ -280,7 +279,7 @@ struct PlanningService {
     for id in draining {
       if let force = profiles[id]?.drain?.forceDeadline, force.wall > drainedAt { consider(force.wall) }
     }
-    consider(launches.values.min())
+    consider(launches.values.lazy.map(\.time).min())
     let now = core.now
     deadline = earliest(collectAt, first.map { now.instant + max(.milliseconds(1), $0 - now.wall) })
   }
@@ -341,7 +340,7 @@ struct PlanningService {
   /// Handles the result of `.plan`.
   mutating func planned(_ outcome: PlanningWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
     switch outcome {
-    case .dryRun(let number, let plan): dryRuns.finish(number, plan, &core, &effects)
+    case .dryRun(let number, let plan, let diff): dryRuns.finish(number, plan, diff, &core, &effects)
     case .chore(let result, let seed):
       guard case .planning(seed) = stage else { return }
       conclude(result, &core, &effects)

@@ -1,4 +1,5 @@
 import Base
+import JobRules
 import Scheduler
 import State
 import Wire
@@ -10,7 +11,7 @@ public struct PlanningWork: Sendable {
     /// For different jobs, highest priority first.
     case evaluations([Evaluation], allocationsPerWrite: Int, region: String)
     /// For a job that is not stored.
-    case dryRun(UInt64, Evaluation, Job)
+    case dryRun(UInt64, Evaluation, Job, wantsDiff: Bool)
     case chore(Chore)
   }
 
@@ -22,7 +23,7 @@ public struct PlanningWork: Sendable {
 
   public enum Outcome: Sendable {
     case batch(PlanBatch, seed: UInt64)
-    case dryRun(UInt64, Plan)
+    case dryRun(UInt64, Plan, JobDiff?)
     case chore(ChoreResult, seed: UInt64)
   }
 
@@ -30,10 +31,10 @@ public struct PlanningWork: Sendable {
     var random = RandomSource(seed: seed)
     switch task {
     case .chore(let chore): return .chore(chore.carryOut(on: snapshot.state, at: now), seed: seed)
-    case .dryRun(let number, let evaluation, let job):
-      let state = DryRunSnapshot(base: snapshot, job: job)
-      return .dryRun(
-        number, snapshot.addingClassEligibility(Scheduler.plan(evaluation, on: state, at: now, using: &random)))
+    case .dryRun(let number, let evaluation, let job, let wantsDiff):
+      let plan = Scheduler.plan(evaluation, on: DryRunSnapshot(base: snapshot, job: job), at: now, using: &random)
+      let diff = wantsDiff ? job.json.map { JobDiff(from: snapshot.state.job(job.key)?.json, to: $0) } : nil
+      return .dryRun(number, snapshot.addingClassEligibility(plan), diff)
     case .evaluations(let evaluations, let limit, let region):
       var batch = PlanBatch(unplanned: evaluations[...], limit: limit, request: WriteRequest(region: region))
       fill(&batch, &random)

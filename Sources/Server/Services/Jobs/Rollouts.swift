@@ -74,14 +74,22 @@ struct Rollouts {
     due.append(id)
   }
 
-  /// Reviews the deployment that has waited longest; nil if none is due.
-  mutating func review(_ state: StateStore, at now: WallTime) -> (Deployment, [DeploymentWatch.Action])? {
+  /// Reviews the deployment that has waited longest, of those whose job is not being changed; nil if none is due.
+  mutating func review(
+    _ state: StateStore, at now: WallTime, isChanging: (JobKey) -> Bool
+  ) -> (Deployment, [DeploymentWatch.Action])? {
+    var deferred: [DeploymentID] = []
+    defer { due += deferred }
     while let id = due.popFirst() {
       guard var rollout = rollouts[id], let deployment = state.deployment(id) else { continue }
+      guard !isChanging(deployment.jobKey) else {
+        deferred.append(id)
+        continue
+      }
       let withHealth = rollout.withHealth.sorted().compactMap { state.allocation($0) }.filter { $0.deploymentID == id }
       let before = rollout.watch
       var actions = rollout.watch.review(
-        deployment, allocations: withHealth, versions: state.versions(of: deployment.jobKey), at: now)
+        deployment, allocations: withHealth, versions: state.revertibleVersions(of: deployment), at: now)
       let end = collecting.removeValue(forKey: id) ?? now + Self.collectingTime
       if actions == [.evaluate], now < end, deployment.onlyAwaitsHealth {
         (rollout.watch, actions, collecting[id]) = (before, [], end)

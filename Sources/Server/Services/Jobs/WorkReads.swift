@@ -17,7 +17,8 @@ struct WorkReads {
   private let evaluationStatus: String
   /// The optional fields that the caller requested.
   private var extras = (meta: false, resources: false, taskStates: true, related: false)
-  private var diffs: [FieldMap]?
+  /// For the versions of a job: which differences are wanted.
+  private var query: CatalogQuery?
 
   init(_ endpoint: WorkRead, _ request: borrowing Request, _ state: StateStore) throws(RequestError) {
     self.endpoint = endpoint
@@ -48,7 +49,7 @@ struct WorkReads {
     }
     if endpoint == .jobVersions { try options.refuseFilter() }
     guard endpoint == .jobVersions else { return }
-    do { diffs = try JobService.differences(try CatalogQuery(request, state)) } catch { throw RequestError(error) }
+    do throws(WireError) { query = try CatalogQuery(request, state) } catch { throw .undecodable(error) }
   }
 
   private static func ids(_ body: RawSpan) throws(RequestError) -> [AllocationID] {
@@ -71,15 +72,19 @@ struct WorkReads {
 
   static func isLong(_ endpoint: WorkRead, _ request: borrowing Request, _ state: StateStore) -> Bool {
     let counts = state.workCounts
+    let (namespace, isFiltered) = (request.options.namespace, !request.options.filter.isEmpty)
+    let named = JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: request.text("JobID"))
     let job: JobKey?
     switch endpoint {
-    case .jobs: return counts.jobs > LongList.length
+    case .jobs: return counts.jobs > LongList.length || isFiltered && state.hasMuchWork
     case .evaluations, .evaluationCount: return counts.evaluations > LongList.length
     case .deployments: return counts.deployments > LongList.length
-    case .allocations: return counts.allocations > LongList.length
-    case .jobAllocations:
-      let namespace = request.options.namespace
-      job = JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: request.text("JobID"))
+    case .allocations: return counts.allocations > LongList.length || isFiltered && state.hasMuchWork
+    case .jobVersions: return state.versions(of: named).reduce(0) { $0 + $1.byteCount } > LongList.jobBytes / 8
+    case .nodeAllocations:
+      let all = (try? NodeID(request.text("NodeID"))).map { state.allocations(on: $0) } ?? []
+      return all.reduce(0) { $0 + ($1.job?.byteCount ?? 0) } > LongList.jobBytes
+    case .jobAllocations: job = named
     case .evaluationAllocations: job = EvaluationID(request.text("EvalID")).flatMap { state.evaluation($0)?.jobKey }
     case .deploymentAllocations:
       job = DeploymentID(request.text("DeploymentID")).flatMap { state.deployment($0)?.jobKey }
@@ -159,6 +164,8 @@ struct WorkReads {
       }
     case .job: pack("Job", state.job(key), into: &out) { $1.pack(into: &$0) }
     case .jobVersions:
+      let diffs: [FieldMap]?
+      do { diffs = try query.flatMap(JobService.differences) } catch { throw RequestError(error) }
       FieldMap("Diffs", maps: diffs).packFields(into: &out)
       pack("Versions", state.versions(of: key), into: &out) { $1.pack(into: &$0) }
     case .jobSummary: pack("JobSummary", state.summary(of: key), into: &out) { $1.pack(into: &$0) }
@@ -178,7 +185,7 @@ struct WorkReads {
       }
     case .allocation: pack("Alloc", try allocation().map(encoded), into: &out) { $0 += $1 }
     case .allocationsByID:
-      // An allocation without its job would crash the client.
+      // A client can do nothing with an allocation that lacks its job.
       pack("Allocs", ids.compactMap { state.allocation($0) }.filter { $0.job != nil }, into: &out) {
         $1.pack(forClientIn: state, into: &$0)
       }

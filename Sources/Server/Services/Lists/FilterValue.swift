@@ -33,7 +33,8 @@ enum FilterValue {
     var reader = MessagePackReader(bytes, at: offset)
     switch try reader.peekKind() {
     case .bool: self = .flag(try reader.readBool())
-    case .integer: self = .integer(try reader.readInt64())
+    case .integer:
+      do throws(WireError) { self = .integer(try reader.readInt64()) } catch { self = .float(try reader.readDouble()) }
     case .float: self = .float(try reader.readDouble())
     case .raw: self = .text(try reader.readString())
     case .array: self = .list(at: offset)

@@ -33,7 +33,8 @@ struct ListFilter {
     pack(&record)
     listBytes += record.count
     budget += record.count * (listBytes > Self.longListBytes ? Self.longListPasses : Self.passes)
-    return try holds(expression, record.bytes)
+    // A record that cannot be read matches nothing; it must not fail the list of all others.
+    do { return try holds(expression, record.bytes) } catch is WireError { return false }
   }
 
   private mutating func holds(_ expression: FilterExpression, _ record: RawSpan) throws -> Bool {

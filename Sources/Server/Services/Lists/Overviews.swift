@@ -23,23 +23,32 @@ struct Overviews {
     _ endpoint: OverviewRead, _ request: borrowing Request, _ state: StateStore, _ meta: QueryMeta,
     into out: inout [UInt8]
   ) throws(RequestError) {
-    let reply: FieldMap
-    do {
-      let lists = Overviews(query: try CatalogQuery(request, state))
-      switch endpoint {
-      case .poolNodes: reply = try lists.nodes(StateStore.stubFields(of: request.body))
-      case .poolJobs: reply = try lists.jobs()
-      case .jobStatuses: reply = try lists.statuses()
-      case .jobActions: reply = try lists.actions()
-      }
-    } catch {
-      throw RequestError(error)
+    out += try reader(endpoint, request, state, meta)()
+  }
+
+  /// Makes the reply from a copy of the state, on any thread.
+  static func reader(
+    _ endpoint: OverviewRead, _ request: borrowing Request, _ state: StateStore, _ meta: QueryMeta
+  ) throws(RequestError) -> LongList.Reader {
+    let lists: Overviews
+    do throws(WireError) { lists = Overviews(query: try CatalogQuery(request, state)) } catch {
+      throw .undecodable(error)
     }
+    let fields: NodeStubFields = endpoint == .poolNodes ? try StateStore.stubFields(of: request.body) : []
     var meta = meta
     meta.index = endpoint.watch(state).index
-    out.packMapHeader(reply.names.count + meta.fieldCount)
-    reply.packFields(into: &out)
-    meta.encodeFields(into: &out)
+    return { [meta] () throws(RequestError) -> [UInt8] in
+      do { return try lists.reply(to: endpoint, fields).encoded(with: meta) } catch { throw RequestError(error) }
+    }
+  }
+
+  private func reply(to endpoint: OverviewRead, _ fields: NodeStubFields) throws -> FieldMap {
+    switch endpoint {
+    case .poolNodes: try nodes(fields)
+    case .poolJobs: try jobs()
+    case .jobStatuses: try statuses()
+    case .jobActions: try actions()
+    }
   }
 
   /// Also serves `Node.List`, which names no pool.

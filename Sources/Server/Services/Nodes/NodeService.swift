@@ -33,6 +33,7 @@ struct NodeService {
         if let refusal = Self.refusal(of: change, bytes: request.body.byteCount, core) {
           return core.fail(caller, refusal, &effects)
         }
+        if core.defers(request, until: [.nodePool(change.nodePool)], &effects) { return }
         checkIdentity(of: change.nodeID, request, core)
         if change.rival != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
           return checkForClone(change, request, &core, &effects)
@@ -87,6 +88,7 @@ struct NodeService {
   ) {
     if let id = change.nodeID { clones.registering[id] = change.registrant }
     propose(change, .update(change.nodeID, status: change.status), caller, &core, &effects)
+    core.noteChange(to: [.nodePoolUse(change.nodePool)])
   }
 
   /// Proposes a checked change, or answers at once if nothing has to be written.

@@ -1,0 +1,117 @@
+import JSON
+
+/// Limits on what a job can make servers and clients hold or compute.
+extension Admission {
+  /// A log entry has room for a job, an older version and an allocation, and a reply for all versions.
+  static let jobBytesMax = 8 << 20
+  /// What a port or a task adds to each allocation, about.
+  private static let partBytes = 256
+
+  /// The limits that a stored job exceeds. For whoever changes its counts or its size after `verdict(on:)`.
+  public func exceededLimits(of job: JSONObject) -> [String] {
+    let bytes = JSONValue.object(job).byteCount
+    var (count, canaries, total): (Int128, Int128, Int128) = (0, 0, 0)
+    for group in job.objects("TaskGroups") {
+      let wanted = Int128(max(0, group.integer("Count")))
+      // For a system job, this is a percentage.
+      let extra = job.text("Type") == "system" ? 0 : Int128(max(0, group.object("Update")?.integer("Canary") ?? 0))
+      let ports = group.objects("Networks").flatMap { $0.objects("DynamicPorts") + $0.objects("ReservedPorts") }
+      count += wanted
+      canaries += extra
+      // Snapshots and clients get the whole job with each allocation.
+      total += (wanted + extra) * Int128(bytes + Self.partBytes * (ports.count + group.objects("Tasks").count))
+    }
+    var errors: [String] = []
+    if bytes > Self.jobBytesMax {
+      errors.append("the job has \(bytes) bytes, the limit is \(Self.jobBytesMax): fetch large files as artifacts")
+    }
+    for (noun, number) in [("count", count), ("canary count", canaries)]
+    where settings.countMax > 0 && number > Int128(settings.countMax) {
+      errors.append("total \(noun) was greater than configured job_max_count: \(number) > \(settings.countMax)")
+    }
+    if errors.isEmpty, settings.totalBytesMax > 0, total > Int128(settings.totalBytesMax) {
+      errors.append(
+        "the job's \(count + canaries) allocations would take \(total) bytes, more than job_max_total_size "
+          + "(\(settings.totalBytesMax)): lower the count, make the job smaller, or raise that setting on the servers")
+    }
+    return errors
+  }
+
+  /// The different regular expressions in the constraints and affinities of a stored job, in their order.
+  public static func regularExpressions(in job: JSONObject) -> [String] {
+    let groups = job.objects("TaskGroups")
+    let owners: [JSONObject] = [job] + groups + groups.flatMap(tasks)
+    var seen: Set<String> = []
+    return owners.flatMap { $0.objects("Constraints") + $0.objects("Affinities") }
+      .filter { $0.text("Operand") == "regexp" }.map { $0.text("RTarget") }.filter { seen.insert($0).inserted }
+  }
+
+  /// `Schema.read`, and the limits that must hold before names and outer blocks are copied into inner ones.
+  static func read(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
+    let job = try Schema.job.read(posted)
+    var shape = ShapeLimits()
+    try shape.check(job, .job, at: "Job")
+    return job
+  }
+}
+
+private struct ShapeLimits {
+  private static let nameBytesMax = 1024
+  private static let names: Set<String> = ["ID", "Label", "Name", "Namespace", "NodePool", "OnUpdate", "TaskName"]
+  private static let inheritedBytesMax = 2048
+  private static let inherited: Set<String> = ["CheckRestart", "Migrate", "Reschedule", "RestartPolicy", "Update"]
+  private static let fieldsMax = 256
+  private static let blocksMax = 20_000
+
+  /// Groups, tasks, ports, services and everything else that may be repeated.
+  private var blocks = 0
+
+  mutating func check(_ object: JSONObject, _ schema: Schema, at path: String) throws(JobShapeError) {
+    for member in object.members {
+      guard let field = schema.field(member.name) else { continue }
+      var inner: (schema: Schema, values: [JSONValue])?
+      switch field.kind {
+      case .text where Self.names.contains(field.name):
+        let bytes = member.value.string?.utf8.count ?? 0
+        try Self.limit(bytes, "bytes", to: Self.nameBytesMax, in: "\(path).\(field.name)")
+      case .object(let schema), .part(let schema):
+        inner = (schema, [member.value])
+        guard Self.inherited.contains(field.name) else { break }
+        try Self.limit(member.value.byteCount, "bytes", to: Self.inheritedBytesMax, in: "\(path).\(field.name)")
+      case .list(let schema):
+        inner = (schema, member.value.array ?? [])
+        blocks += inner?.values.count ?? 0
+      case .table(let schema):
+        inner = (schema, member.value.object?.members.map(\.value) ?? [])
+        blocks += inner?.values.count ?? 0
+      default: break
+      }
+      guard let inner else { continue }
+      try Self.limit(blocks, "or more blocks, such as tasks and ports", to: Self.blocksMax, in: "the job")
+      let place = "\(path).\(field.name)"
+      for case .object(let block) in inner.values {
+        try Self.limit(block.members.count, "fields", to: Self.fieldsMax, in: place)
+        try check(block, inner.schema, at: place)
+      }
+    }
+  }
+
+  private static func limit(
+    _ amount: Int, _ unit: String, to limit: Int, in place: @autoclosure () -> String
+  ) throws(JobShapeError) {
+    if amount > limit { throw JobShapeError(text: "\(place()) has \(amount) \(unit); the limit is \(limit)") }
+  }
+}
+
+extension JSONValue {
+  /// About the size of its encoded form.
+  fileprivate var byteCount: Int {
+    switch self {
+    case .null, .bool: 1
+    case .integer, .unsigned, .number: 9
+    case .string(let text): 3 + text.utf8.count
+    case .array(let elements): elements.reduce(3) { $0 + $1.byteCount }
+    case .object(let object): object.members.reduce(3) { $0 + 1 + $1.name.utf8.count + $1.value.byteCount }
+    }
+  }
+}

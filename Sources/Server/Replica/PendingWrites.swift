@@ -1,0 +1,124 @@
+import Base
+import RPC
+import Raft
+import State
+import Wire
+import Workload
+
+/// What the leader has written to the log and not applied yet, and the requests that wait for it.
+///
+/// A request is decided from the applied state. If an entry on its way changes what the decision depends on, the
+/// request waits for that entry and is then served anew. So two writes at the same moment give the result of one after
+/// the other, and writes that have nothing in common still share a trip to the disk.
+struct PendingWrites {
+  /// Something that an entry changes and a decision depends on.
+  enum Subject: Hashable {
+    /// A job with its versions and deployments.
+    case job(JobKey)
+    /// The child of a job that has this idempotency token.
+    case dispatch(JobKey, token: String)
+    /// What a client has reported about an allocation.
+    case report(AllocationID)
+    case namespace(String)
+    case nodePool(String)
+    /// What would keep a namespace, a node pool or a root key from being deleted.
+    case namespaceUse(String)
+    case nodePoolUse(String)
+    case rootKeyUse(String)
+    /// Entries whose subjects are not known.
+    case anything
+  }
+
+  private struct Line {
+    var requests: ArraySlice<RequestTable.Kept> = []
+    var weight = 0
+  }
+
+  /// In `RequestTable.Kept.weight`, about KiB. One subject cannot take the room of all others.
+  private static let lineWeightMax = 32 << 10
+  private static let weightMax = 128 << 10
+
+  private var lastEntries: [Subject: LogIndex] = [:]
+  /// In the order of the log.
+  private var entries: ArraySlice<(index: LogIndex, subject: Subject)> = []
+  private var lines: [Subject: Line] = [:]
+  private var weight = 0
+  /// Subjects that requests wait for, and whose entries have been applied.
+  private var released: ArraySlice<Subject> = []
+
+  var count: Int { entries.count + lines.count }
+  var hasReleased: Bool { !released.isEmpty }
+
+  func contains(_ subject: Subject) -> Bool { lastEntries[subject] != nil }
+
+  /// The first of them that an entry on its way may change.
+  func first(of subjects: [Subject]) -> Subject? {
+    if entries.isEmpty { return nil }
+    return contains(.anything) ? .anything : subjects.first(where: contains)
+  }
+
+  /// Precondition: `index` is not below that of an earlier call.
+  mutating func add(_ subject: Subject, at index: LogIndex) {
+    if lastEntries.updateValue(index, forKey: subject) != index { entries.append((index, subject)) }
+  }
+
+  /// False if there is no room. Precondition: `contains(subject)`.
+  mutating func wait(for subject: Subject, _ request: RequestTable.Kept) -> Bool {
+    guard lines[subject]?.weight ?? 0 < Self.lineWeightMax, weight < Self.weightMax else { return false }
+    lines[subject, default: Line()].requests.append(request)
+    lines[subject]?.weight += request.weight
+    weight += request.weight
+    return true
+  }
+
+  /// The entries up to `index` are applied; nil: this server no longer leads, and none of them matters.
+  mutating func release(through index: LogIndex?) {
+    while let first = entries.first, first.index <= index ?? first.index {
+      entries.removeFirst()
+      guard lastEntries[first.subject] == first.index else { continue }
+      lastEntries[first.subject] = nil
+      if lines[first.subject] != nil { released.append(first.subject) }
+    }
+    if entries.isEmpty { entries = [] }
+  }
+
+  /// The next request that may be served. Those behind it stay in line if it writes to the same subject.
+  mutating func next() -> RequestTable.Kept? {
+    while let subject = released.first {
+      if !contains(subject), let request = lines[subject]?.requests.popFirst() {
+        lines[subject]?.weight -= request.weight
+        weight -= request.weight
+        if lines[subject]?.requests.isEmpty == true { lines[subject] = nil }
+        return request
+      }
+      released.removeFirst()
+    }
+    released = []
+    return nil
+  }
+}
+
+extension ServerCore {
+  /// True if the request cannot be decided yet. It is then served again later, or has been refused.
+  mutating func defers(
+    _ request: borrowing Request, until subjects: [PendingWrites.Subject], _ effects: inout Effects
+  ) -> Bool {
+    guard let subject = pending.first(of: subjects) else { return false }
+    let kept = keep(request, until: now.instant)
+    if !pending.wait(for: subject, kept) {
+      let text = "too many changes are waiting for an earlier change to the same object; try again"
+      fail(request.caller, RPCErrorText.coded(429, text), &effects)
+    }
+    return true
+  }
+
+  /// Call right after proposing the entries that change these subjects.
+  mutating func noteChange(to subjects: [PendingWrites.Subject]) {
+    let index = region.raft.lastLogIndex
+    guard index > replica.appliedIndex, region.raft.role == .leader else { return }
+    for subject in subjects { pending.add(subject, at: index) }
+  }
+
+  /// Whether the state lacks a change to this job that is in the log.
+  func isChanging(_ job: JobKey) -> Bool { pending.first(of: [.job(job)]) != nil }
+}

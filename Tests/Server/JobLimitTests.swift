@@ -1,0 +1,69 @@
+import Base
+import JSON
+import State
+import Testing
+import Wire
+import Workload
+
+@Suite struct JobLimitTests {
+  private let server: LoneServer
+  private let large: JSONObject = ["Meta": ["text": .string(String(repeating: "x", count: 900_000))]]
+
+  init() throws { server = try LoneServer() }
+
+  private func refusal(_ job: JSONObject = [:], group: JSONObject = [:], task: JSONObject = [:]) throws -> String {
+    try server.refusal(.jobRegister, registration("web", job, group: group, task: task))
+  }
+
+  @Test func `count times size is limited, however the count is raised`() throws {
+    #expect(try refusal(large, group: ["Count": 2000]).contains("job_max_total_size"))
+    _ = try server.call(.jobRegister, registration("web", large, group: ["Count": 80]))
+    let scale: JSONObject = ["JobID": "web", "Target": ["Group": "g"], "Count": 2000]
+    #expect(try server.refusal(.jobScale, scale).contains("job_max_total_size"))
+    _ = try server.call(.jobRegister, registration("api", group: ["Count": 2000]))
+    var preserving = registration("api", large)
+    preserving["PreserveCounts"] = true
+    #expect(try server.refusal(.jobRegister, preserving).contains("job_max_total_size"))
+  }
+
+  @Test func `canaries and ports count`() throws {
+    #expect(try refusal(["Type": "service"], group: ["Update": ["Canary": 60_000]]).contains("job_max_count"))
+    let ports: [JSONValue] = (0..<200).map { ["Label": .string("p\($0)")] }
+    let group: JSONObject = ["Count": 50_000, "Networks": [["DynamicPorts": .array(ports)]]]
+    #expect(try refusal(group: group).contains("job_max_total_size"))
+  }
+
+  @Test func `limits on the shape of a job name themselves`() throws {
+    let name = JSONValue.string(String(repeating: "x", count: 1025))
+    #expect(try refusal(group: ["Name": name]).contains("Job.TaskGroups.Name has 1025 bytes; the limit is 1024"))
+    #expect(try refusal(["Constraints": .array(Array(repeating: [:], count: 20_001))]).contains("the limit is 20000"))
+    #expect(try refusal(group: ["RestartPolicy": .object(large)]).contains("the limit is 2048"))
+    #expect(try refusal(task: ["Config": nested(17)]).contains("more than 16 levels"))
+    let specs = JSONValue.array(Array(repeating: "@daily", count: 101))
+    #expect(try refusal(["Periodic": ["Specs": specs]]).contains("100 cron specs"))
+    let patterns: [JSONValue] = (0..<600).map {
+      ["LTarget": "a", "Operand": "regexp", "RTarget": .string("\($0)a{999}")]
+    }
+    #expect(try refusal(["Constraints": .array(patterns)]).contains("regular expressions of a job are limited"))
+  }
+
+  @Test func `secrets must fit into the memory`() throws {
+    let text = try refusal(task: ["Resources": ["MemoryMB": 32, "SecretsMB": 33]])
+    #expect(text.contains("SecretsMB value (33) cannot be larger than MemoryMB value (32)"))
+  }
+
+  @Test func `paths and task names are checked as bytes`() throws {
+    let template: JSONValue = ["EmbeddedTmpl": "x", "DestPath": "../../\u{301}x"]
+    #expect(try refusal(task: ["Templates": [template]]).contains("destination escapes"))
+    #expect(try refusal(task: ["Name": "a/\u{301}b"]).contains("cannot include slashes"))
+    #expect(try refusal(task: ["Name": ".."]).contains("cannot be named"))
+  }
+
+  @Test func `a job is not reverted into a pool that is gone`() throws {
+    _ = try server.call(.nodePoolUpsertNodePools, ["NodePools": [["Name": "ops"]]])
+    _ = try server.call(.jobRegister, registration("web", ["NodePool": "ops"]))
+    _ = try server.call(.jobRegister, registration())
+    _ = try server.call(.nodePoolDeleteNodePools, ["Names": ["ops"]])
+    #expect(try server.refusal(.jobRevert, ["JobID": "web", "JobVersion": 0]).contains("nonexistent node pool"))
+  }
+}

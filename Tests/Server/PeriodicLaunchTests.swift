@@ -1,0 +1,46 @@
+import Base
+import JSON
+import State
+import Testing
+import Wire
+import Workload
+
+@Suite struct PeriodicLaunchTests {
+  private let server: LoneServer
+  private let web = JobKey(id: "web")
+
+  init() throws { server = try LoneServer() }
+
+  @Test func `only the dispatched child of a parameterized job is periodic, until it is stopped`() throws {
+    let job: JSONObject = ["ParameterizedJob": [:], "Periodic": ["Specs": ["*/2 * * * * * *"]]]
+    _ = try server.call(.jobRegister, registration("web", job))
+    server.pass(.seconds(6))
+    #expect(server.state.children(of: web).isEmpty)
+    let id = try #require(try server.call(.jobDispatch, ["JobID": "web"])["DispatchedJobID"]?.string)
+    server.pass(.seconds(6))
+    #expect(server.state.children(of: JobKey(id: id)).count == 3)
+    _ = try server.call(.jobDeregister, ["JobID": .string(id)])
+    server.pass(.seconds(6))
+    #expect(server.state.children(of: JobKey(id: id)).count == 3)
+    _ = try server.call(.systemGarbageCollect, [:])
+    #expect(server.state.children(of: web).isEmpty)
+  }
+
+  @Test func `an overlap is seen after the parent was purged and run again`() throws {
+    let job: JSONObject = ["Periodic": ["Specs": ["* * * * *"], "ProhibitOverlap": true]]
+    _ = try server.call(.jobRegister, registration("web", job))
+    server.pass(.minutes(1))
+    _ = try server.call(.jobDeregister, ["JobID": "web", "Purge": true])
+    _ = try server.call(.jobRegister, registration("web", job))
+    server.pass(.minutes(2))
+    #expect(server.state.children(of: web).count == 1)
+  }
+
+  @Test func `a posted job cannot pose as a launch`() throws {
+    _ = try server.call(.jobRegister, registration("web", ["Periodic": ["Specs": ["* * * * *"]]]))
+    _ = try server.call(.jobRegister, registration("web/periodic-4000000000", ["ParentID": "web"]))
+    #expect(server.state.children(of: web).isEmpty)
+    server.pass(.minutes(2))
+    #expect(server.state.children(of: web).count == 2)
+  }
+}
