@@ -54,9 +54,14 @@ public final class ChildProcess {
   }
 
   /// Resident memory in bytes (`VmRSS` of /proc), or `nil` once the process has exited.
-  public var residentBytes: Int? {
+  public var residentBytes: Int? { memory("VmRSS:") }
+
+  /// The part of that which no file backs (`RssAnon`), so that the kernel can neither share nor drop it.
+  public var anonymousBytes: Int? { memory("RssAnon:") }
+
+  private func memory(_ field: String) -> Int? {
     guard result == nil, let status = try? FileText.read("/proc/\(pid)/status") else { return nil }
-    for line in status.split(separator: "\n") where line.hasPrefix("VmRSS:") {
+    for line in status.split(separator: "\n") where line.hasPrefix(field) {
       return line.split(separator: " ").dropFirst().first.flatMap { Int($0) }.map { $0 * 1024 }
     }
     return nil

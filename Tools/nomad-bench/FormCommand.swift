@@ -46,6 +46,9 @@ struct FormCommand {
       Option(
         "resident-budget", .decimal, "<megabytes>",
         "Fail if an idle server's resident memory exceeds this many megabytes (10^6 bytes)."),
+      Option(
+        "anonymous-budget", .decimal, "<megabytes>",
+        "The same for its anonymous memory, which leaves out the pages of the program and other files."),
     ])
 
   let flags: Flags
@@ -93,6 +96,9 @@ struct FormCommand {
     check(
       "longest time to agreement", summary.agreedMillis?.max,
       flags.ifGiven("worst-budget", flags.duration)?.milliseconds, "ms")
+    check(
+      "anonymous memory", summary.anonymousBytes.map { $0.max / 1e6 }, flags.ifGiven("anonymous-budget", flags.decimal),
+      "MB")
     check(
       "resident memory", summary.residentBytes.map { $0.max / 1e6 }, flags.ifGiven("resident-budget", flags.decimal),
       "MB")

@@ -27,6 +27,7 @@ struct FormReport: Encodable {
     var allRegisteredMillis: Double?
     var failoverMillis: Double?
     var residentBytes: [Int]
+    var anonymousBytes: [Int]
   }
 
   struct Summary: Encodable {
@@ -36,6 +37,7 @@ struct FormReport: Encodable {
     var allRegisteredMillis: Distribution?
     var failoverMillis: Distribution?
     var residentBytes: Distribution?
+    var anonymousBytes: Distribution?
   }
 
   var agent: String
@@ -64,7 +66,7 @@ struct FormReport: Encodable {
         leaderKnownMillis: result.leaderKnown.milliseconds, agreedMillis: result.agreed.milliseconds,
         firstRegistrationMillis: result.firstRegistration?.milliseconds,
         allRegisteredMillis: result.allRegistered?.milliseconds,
-        failoverMillis: result.failover?.milliseconds, residentBytes: result.resident)
+        failoverMillis: result.failover?.milliseconds, residentBytes: result.resident, anonymousBytes: result.anonymous)
     }
     summary = Summary(
       leaderKnownMillis: Distribution(rounds.map(\.leaderKnownMillis)),
@@ -72,7 +74,8 @@ struct FormReport: Encodable {
       firstRegistrationMillis: Distribution(rounds.compactMap(\.firstRegistrationMillis)),
       allRegisteredMillis: Distribution(rounds.compactMap(\.allRegisteredMillis)),
       failoverMillis: Distribution(rounds.compactMap(\.failoverMillis)),
-      residentBytes: Distribution(rounds.flatMap(\.residentBytes).map(Double.init)))
+      residentBytes: Distribution(rounds.flatMap(\.residentBytes).map(Double.init)),
+      anonymousBytes: Distribution(rounds.flatMap(\.anonymousBytes).map(Double.init)))
   }
 
   var json: String {
@@ -97,6 +100,7 @@ struct FormReport: Encodable {
     add("first client ready", summary.firstRegistrationMillis)
     if clients > 1 { add("all clients ready", summary.allRegisteredMillis) }
     add("new leader after a kill", summary.failoverMillis)
+    add("anonymous memory of an idle server, MB", summary.anonymousBytes, scale: 1e-6)
     add("resident memory of an idle server, MB", summary.residentBytes, scale: 1e-6)
     let widths = (0..<4).map { column in rows.map { $0[column].count }.max() ?? 0 }
     var lines = [headline, ""]

@@ -16,6 +16,8 @@ struct FormResult {
   var failover: Interval?
   /// Resident bytes of each server after the idle time.
   var resident: [Int] = []
+  /// The anonymous part of each.
+  var anonymous: [Int] = []
 }
 
 /// Starts the agents of one round, measures them, and stops them.
@@ -49,7 +51,7 @@ final class FormRound {
     try start()
     (result.leaderKnown, result.agreed) = try awaitLeader()
     if plan.clients > 0 { (result.firstRegistration, result.allRegistered) = try awaitClients() }
-    result.resident = try measureResident()
+    (result.resident, result.anonymous) = try measureMemory()
     if plan.failover { result.failover = try measureFailover() }
     return result
   }
@@ -111,10 +113,11 @@ final class FormRound {
   }
 
   /// Measures without polling, so that the agents are idle.
-  private func measureResident() throws -> [Int] {
+  private func measureMemory() throws -> (resident: [Int], anonymous: [Int]) {
     for server in servers { prober.ask(agents[server].number, nil) }
     try pause(plan.settle)
-    return servers.compactMap { agents[$0].process.residentBytes }
+    let processes = servers.map { agents[$0].process }
+    return (processes.compactMap(\.residentBytes), processes.compactMap(\.anonymousBytes))
   }
 
   private func measureFailover() throws -> Interval {

@@ -92,8 +92,10 @@ def run(machine, count, drivers):
         wait("their reports", lambda: len(server.running(driver)) == count)
         time.sleep(3)
         others = helpers(client, server)
-        print(f"{driver}: {count} tasks run after {seconds:.2f} s; agent {megabytes([client.process.pid], 'Rss'):.1f} "
-              f"MB resident; {len(others)} helper processes with {megabytes(others, 'Pss'):.1f} MB (PSS)", flush=True)
+        agent = [client.process.pid]
+        print(f"{driver}: {count} tasks run after {seconds:.2f} s; agent {megabytes(agent, 'Anonymous'):.1f} MB "
+              f"anonymous, {megabytes(agent, 'Rss'):.1f} MB resident; {len(others)} helper processes with "
+              f"{megabytes(others, 'Anonymous'):.1f} MB anonymous, {megabytes(others, 'Pss'):.1f} MB PSS", flush=True)
         server.ask("jobs", job(server, driver, driver, count // 2))
         wait("half of them", lambda: len(server.running(driver)) == count // 2, 300)
         time.sleep(12)
