@@ -7,16 +7,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "CSystemTasks.h"
 #include "Launch.h"
+#include "LogCopies.h"
 
 /// Freed when it has neither a process nor a descriptor. Closed descriptors are -1.
 struct task {
@@ -51,15 +50,28 @@ static char *read_line(const char *path, char *text, size_t size) {
 }
 
 /// Replaces the record atomically.
-static int keep(const char *path, const char *text) {
+static int replace(const char *path, const char *text) {
   char temporary[4096];
   if (snprintf(temporary, sizeof temporary, "%s.new", path) >= (int)sizeof temporary) return ENAMETOOLONG;
   int file = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
   if (file < 0) return errno;
   size_t length = strlen(text);
-  int error = write(file, text, length) == (ssize_t)length ? 0 : EIO;
+  int error = write(file, text, length) == (ssize_t)length ? 0 : ENOSPC;
   close(file);
   if (!error && rename(temporary, path) != 0) error = errno;
+  if (error) unlink(temporary);
+  return error;
+}
+
+/// On a full disk it overwrites the record, whose block is there already. Padding keeps it valid at every moment.
+static int keep(const char *path, const char *text) {
+  int error = replace(path, text);
+  int file = error ? open(path, O_WRONLY | O_CLOEXEC) : -1;
+  if (file < 0) return error;
+  char padded[sizeof tasks->line + 1];
+  snprintf(padded, sizeof padded, "%-*s", (int)sizeof tasks->line, text);
+  if (write(file, padded, strlen(padded)) > 0 && ftruncate(file, (off_t)strlen(text)) == 0) error = 0;
+  close(file);
   return error;
 }
 
@@ -124,7 +136,12 @@ static void take_request(struct task *task) {
     error = csystem_launch_read(files[0], &task->launch);
     close(files[0]);
   }
-  if (!error) error = start(task);
+  if (!error && *task->launch.program == 0) {
+    error = csystem_copies_add(task->agent, task->logs[0], task->logs[1], task->launch.arguments);
+    if (!error) task->agent = -1;
+  } else if (!error) {
+    error = start(task);
+  }
   if (error) answer(task, strerror(error));
 }
 
@@ -176,21 +193,9 @@ static void reap(int signals) {
   }
 }
 
-/// A named pipe discards unread data when its last descriptor is closed, and the agent may be down.
-static bool awaits_reader(int log) {
-  struct stat facts;
-  int count = 0;
-  return fstat(log, &facts) == 0 && S_ISFIFO(facts.st_mode) && facts.st_nlink > 0 &&
-         (fcntl(log, F_GETFL) & O_ACCMODE) == O_RDWR && ioctl(log, FIONREAD, &count) == 0 && count > 0;
-}
-
-/// Returns whether an exited task still has unread output.
-static bool free_finished(void) {
-  bool is_unread = false;
+static void free_finished(void) {
   for (struct task **link = &tasks, *task; (task = *link) != NULL;) {
-    bool has_ended = task->process == 0 && task->agent < 0;
-    if (!has_ended || awaits_reader(task->logs[0]) || awaits_reader(task->logs[1])) {
-      is_unread |= has_ended;
+    if (task->process != 0 || task->agent >= 0) {
       link = &task->next;
       continue;
     }
@@ -201,7 +206,6 @@ static bool free_finished(void) {
     free(task->launch.strings);
     free(task);
   }
-  return is_unread;
 }
 
 /// Returns false if connections have to wait, for lack of descriptors.
@@ -218,22 +222,26 @@ static bool accept_all(void) {
   return errno == EAGAIN;
 }
 
-static void serve(int signals, int listener, int milliseconds) {
-  enum { watched_max = 256 };
-  struct pollfd files[watched_max] = {{.fd = signals, .events = POLLIN}, {.fd = listener, .events = POLLIN}};
+static void serve(int signals, int copies, int listener, int milliseconds) {
+  enum { fixed = 3, watched_max = 256 };
+  struct pollfd files[watched_max] = {
+      {.fd = signals, .events = POLLIN}, {.fd = copies, .events = POLLIN}, {.fd = listener, .events = POLLIN}};
   struct task *owners[watched_max];
-  nfds_t count = 2;
+  nfds_t count = fixed;
   for (struct task *task = tasks; task != NULL && count < watched_max; task = task->next) {
     files[count] = (struct pollfd){.fd = task->process ? task->gate : task->agent, .events = POLLIN};
     if (files[count].fd >= 0) owners[count++] = task;
   }
-  if (poll(files, count, milliseconds) <= 0) return;
+  if (poll(files, count, milliseconds) < 0) return;
+  csystem_copies_serve();
   // The oldest is last.
-  while (count-- > 2) {
+  while (count-- > fixed) {
     if (files[count].revents) (owners[count]->process ? read_gate : take_request)(owners[count]);
   }
   if (files[0].revents) reap(signals);
 }
+
+static bool is_idle(void) { return tasks == NULL && !csystem_copies_exist(); }
 
 int csystem_supervise(const char *path) {
   // Signals stop only tasks; this process exits after them.
@@ -241,25 +249,28 @@ int csystem_supervise(const char *path) {
   signal(SIGTERM, SIG_IGN);
   signal(SIGHUP, SIG_IGN);
   signal(SIGPIPE, SIG_IGN);
+  signal(SIGXFSZ, SIG_IGN);
   sigset_t children;
   sigemptyset(&children);
   sigaddset(&children, SIGCHLD);
   sigprocmask(SIG_BLOCK, &children, NULL);
-  int signals = signalfd(-1, &children, SFD_CLOEXEC | SFD_NONBLOCK), is_listening = 0;
+  int signals = signalfd(-1, &children, SFD_CLOEXEC | SFD_NONBLOCK), copies = csystem_copies_begin(), is_listening = 0;
   getsockopt(STDIN_FILENO, SOL_SOCKET, SO_ACCEPTCONN, &is_listening, &(socklen_t){sizeof is_listening});
-  if (signals < 0 || !is_listening || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0) return 1;
+  if (signals < 0 || copies < 0 || !is_listening || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0) return 1;
   prctl(PR_SET_NAME, "task-supervisor");
   fcntl(STDIN_FILENO, F_SETFL, O_NONBLOCK);
   for (;;) {
-    bool is_unread = free_finished(), is_full = is_listening && !accept_all();
-    if (tasks == NULL && is_listening) {
+    free_finished();
+    bool is_full = is_listening && !accept_all();
+    if (is_idle() && is_listening) {
       // From here on the agent starts another supervisor. Pending connections are still served.
       unlink(path);
       shutdown(STDIN_FILENO, SHUT_RD);
       accept_all();
       is_listening = 0;
     }
-    if (tasks == NULL) return 0;
-    serve(signals, is_listening && !is_full ? STDIN_FILENO : -1, is_unread || is_full ? 250 : -1);
+    if (is_idle()) return 0;
+    int milliseconds = is_full ? 250 : csystem_copies_wait() ? 1000 : -1;
+    serve(signals, copies, is_listening && !is_full ? STDIN_FILENO : -1, milliseconds);
   }
 }

@@ -1,16 +1,19 @@
 #define _GNU_SOURCE
 #include "CSystemTasks.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <fts.h>
 #include <limits.h>
+#include <sched.h>
 #include <signal.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -57,18 +60,51 @@ int csystem_open_process(int process) {
 #endif
 }
 
-void csystem_remove_tree(const char *path) {
-  char *paths[] = {(char *)path, NULL};
-  FTS *walk = fts_open(paths, FTS_PHYSICAL | FTS_XDEV | FTS_NOCHDIR, NULL);
-  if (walk == NULL) return;
-  for (FTSENT *entry; (entry = fts_read(walk)) != NULL;) {
-    if (entry->fts_info == FTS_DP) {
-      rmdir(entry->fts_accpath);
-    } else if (entry->fts_info != FTS_D) {
-      unlink(entry->fts_accpath);
-    }
+struct removal {
+  /// Trees that are too deep for one descriptor per level are moved here, and deleted in a later round.
+  int top;
+  unsigned long moved_count;
+};
+
+static void remove_entry(struct removal *removal, int parent, const char *name, int depth) {
+  enum { depth_max = 32 };
+  // A mount point fails with EBUSY, so it is never entered.
+  if (unlinkat(parent, name, 0) == 0 || errno != EISDIR) return;
+  if (unlinkat(parent, name, AT_REMOVEDIR) == 0 || (errno != ENOTEMPTY && errno != EEXIST)) return;
+  // Without root, a read-only directory cannot be emptied.
+  if (geteuid() != 0) fchmodat(parent, name, 0700, AT_SYMLINK_NOFOLLOW);
+  if (depth == depth_max) {
+    char moved[64];
+    snprintf(moved, sizeof moved, ".deep.%d.%lu", getpid(), removal->moved_count);
+    if (renameat(parent, name, removal->top, moved) == 0) removal->moved_count++;
+    return;
   }
-  fts_close(walk);
+  int directory = openat(parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+  DIR *listing = directory < 0 ? NULL : fdopendir(directory);
+  if (listing == NULL) {
+    if (directory >= 0) close(directory);
+    return;
+  }
+  if (depth == 0) removal->top = directory;
+  for (bool is_due = true; is_due; rewinddir(listing)) {
+    unsigned long before = removal->moved_count;
+    for (struct dirent *entry; (entry = readdir(listing)) != NULL;) {
+      if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0) continue;
+      remove_entry(removal, directory, entry->d_name, depth + 1);
+    }
+    is_due = depth == 0 && removal->moved_count != before;
+  }
+  closedir(listing);
+  unlinkat(parent, name, AT_REMOVEDIR);
+}
+
+void csystem_remove_tree(const char *path) { remove_entry(&(struct removal){.top = -1}, AT_FDCWD, path, 0); }
+
+int csystem_set_affinity(int thread, const uint16_t *cores, size_t count) {
+  cpu_set_t set;
+  CPU_ZERO(&set);
+  for (size_t i = 0; i < count; i++) CPU_SET(cores[i], &set);
+  return sched_setaffinity(thread, sizeof set, &set) == 0 ? 0 : -errno;
 }
 
 void csystem_kill_group(const char *group) {

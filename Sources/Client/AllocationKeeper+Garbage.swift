@@ -21,7 +21,8 @@ extension AllocationKeeper {
   /// Allocations eligible for garbage collection, oldest first.
   var garbage: [(end: WallTime, id: AllocationID)] {
     let awaited = Set(
-      machines.values.filter { $0.disk != .done && !$0.hasEnded }.compactMap(\.allocation.previousAllocation))
+      machines.values.filter { $0.disk != .done && !$0.hasEnded }.compactMap(\.allocation.previousAllocation)
+    ).union(restored.unconfirmed)
     return machines.values.filter { $0.hasEnded && !unreported.contains($0.id) && !awaited.contains($0.id) }
       .map { (end: $0.tasks.map(\.state.finishedAt.wall).max() ?? $0.allocation.createTime, id: $0.id) }
       .sorted { ($0.end, $0.id) < ($1.end, $1.id) }

@@ -35,6 +35,7 @@ struct AllocationKeeper: Sendable {
   /// The next garbage collection; nil while no allocation is terminal.
   var collectsAt: Instant?
   var isDiskFull = false
+  var restored = RestoredAllocations()
 
   static let maximumCount = 10_000
   static let restoreTime = Interval.minutes(10)
@@ -45,6 +46,7 @@ struct AllocationKeeper: Sendable {
   func isContradicted(by list: [AllocationID: UInt64], index: UInt64) -> Bool {
     index < highestIndex || list.contains { $0.value < knownIndex(of: $0.key) }
       || machines.contains { list[$0.key] == nil && !$0.value.isForgotten }
+      || restored.unclaimed.contains { list[$0] == nil }
   }
 
   /// Whether the leader's list shows that the servers have lost their data, and the operator still has time to restore
@@ -68,6 +70,7 @@ struct AllocationKeeper: Sendable {
     highestIndex = index
     hasServerAnswered = true
     listed = list
+    restored.take(list: list)
     for id in machines.keys where list[id] == nil { machines[id]?.isForgotten = true }
     for id in refused.keys where list[id] == nil { refused[id] = nil }
     for id in collected.keys where list[id] == nil { collected[id] = nil }
@@ -79,7 +82,7 @@ struct AllocationKeeper: Sendable {
   var missing: (ids: [AllocationID], index: UInt64) {
     var ids: [AllocationID] = []
     var highest: UInt64 = 0
-    for (id, index) in listed where index > knownIndex(of: id) {
+    for (id, index) in listed where index > knownIndex(of: id) || restored.unconfirmed.contains(id) {
       ids.append(id)
       highest = max(highest, index)
     }
@@ -91,7 +94,9 @@ struct AllocationKeeper: Sendable {
   }
 
   mutating func take(_ fresh: Allocation, at now: Moment, _ effects: inout Effects) {
+    confirm(fresh, at: now)
     guard let index = listed[fresh.id], fresh.allocModifyIndex > knownIndex(of: fresh.id) else { return }
+    defer { claim(fresh, at: now) }
     if let isStopping = machines[fresh.id]?.mustStop {
       revived[fresh.id] = isStopping && !fresh.isTerminal ? fresh : nil
       guard revived[fresh.id] == nil else { return }
@@ -134,13 +139,14 @@ struct AllocationKeeper: Sendable {
 
   /// Advances every allocation. Disk writes come before the actions that depend on them.
   mutating func settle(at now: Moment, _ effects: inout Effects) -> [Output] {
-    var outputs: [Output] = []
+    var outputs = restored.settle(at: now.instant)
     for id in machines.keys.sorted() {
       guard var machine = machines[id] else { continue }
       // Moved out, so that changing it copies nothing.
       machines[id] = nil
       var directives: [TaskDirective] = []
-      machine.advance(context(of: machine), at: now, &effects, into: &directives)
+      if machine.isAdopted { machine.recover(context(of: machine), at: now, into: &directives) }
+      if !restored.holdsBack(machine) { machine.advance(context(of: machine), at: now, &effects, into: &directives) }
       if machine.hasEnded, let fresh = revived.removeValue(forKey: id),
         let next = try? AllocationMachine(fresh, at: now)
       {
@@ -154,7 +160,9 @@ struct AllocationKeeper: Sendable {
       }
       if machine.isChanged {
         machine.isChanged = false
-        unreported.insert(id)
+        if !restored.unconfirmed.contains(id) { unreported.insert(id) }
+        // The record says that the data has moved, and moving it twice does no harm.
+        if case .moveData? = directives.first { outputs.append(.task(directives.removeFirst())) }
         outputs.append(.store(id, machine.encoded()))
       }
       outputs += directives.map { .task($0) }
@@ -166,7 +174,8 @@ struct AllocationKeeper: Sendable {
   private func context(of machine: AllocationMachine) -> AllocationMachine.Context {
     let former = [machine.allocation.previousAllocation].compactMap(\.self) + machine.allocation.preemptedAllocations
     // A change that is listed but not yet fetched may be a stop, so a lost task must wait for it before restarting.
-    let isCurrent = listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex
+    let isCurrent =
+      listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex && !restored.unconfirmed.contains(machine.id)
     return AllocationMachine.Context(
       host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
       isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine),
@@ -187,12 +196,14 @@ struct AllocationKeeper: Sendable {
     }
   }
 
-  var deadline: Instant? { machines.values.reduce(collectsAt) { earliest($0, $1.deadline) } }
+  var deadline: Instant? {
+    machines.values.reduce(collectsAt) { earliest($0, restored.holdsBack($1) ? restored.waitsUntil : $1.deadline) }
+  }
 
   // MARK: Reports
 
   /// Reports all allocations again: after a registration, servers may have marked them as lost.
-  mutating func reportAll() { unreported = Set(machines.keys) }
+  mutating func reportAll() { unreported = Set(machines.keys).subtracting(restored.unconfirmed) }
 
   mutating func applyReports(maximum: Int) -> [AllocationReport] {
     let ids = unreported.sorted().prefix(maximum)
@@ -214,6 +225,9 @@ struct AllocationKeeper: Sendable {
     var directives: [TaskDirective] = []
     machine.recover(context(of: machine), at: now, into: &directives)
     machines[machine.id] = machine
+    restored.unclaimed.remove(machine.id)
+    if !machine.hasEnded { restored.unconfirmed.insert(machine.id) }
+    restored.waitsUntil = now.instant + AllocationMachine.resumeDelay
     return directives.map { .task($0) }
   }
 }

@@ -13,6 +13,45 @@ extension AllocationMachine {
     return exit.code != 0 || (run.kind == .main ? !job.type.ends : run.isSidecar)
   }
 
+  /// A short task can start and exit while the agent is down. Its logs are served only if it has a start.
+  mutating func noteUnseenStart(of index: Int, before report: TaskReport, at now: Moment) {
+    guard case .exited = report, tasks[index].phase == .recovering, tasks[index].state.startedAt.isZero else { return }
+    tasks[index].state.startedAt = GoTime(now.wall)
+    tasks[index].note("Started", "Task started by client", at: now)
+  }
+
+  /// Continues from the states that the servers have, because the record is gone. Any task that they do not know to be
+  /// dead may be running, so `recover` must follow.
+  mutating func adopt(_ states: NameMap<TaskState>, at now: Moment) {
+    (isAdopted, ending) = (true, nil)
+    for index in tasks.indices {
+      tasks[index].state =
+        states[tasks[index].task.name] ?? (tasks[index].isDead ? TaskState(.pending) : tasks[index].state)
+      tasks[index].phase = tasks[index].state.state == .dead ? .dead : .recovering
+      if !tasks[index].state.startedAt.isZero { tasks[index].artifacts = [] }
+    }
+  }
+
+  /// The servers' copy of a restored allocation has arrived. If they know that it has ended, the record is out of date.
+  mutating func confirm(_ fresh: Allocation, at now: Moment) {
+    isChanged = true
+    guard fresh.clientStatus == .complete || fresh.clientStatus == .failed else { return }
+    let states = fresh.taskStates()
+    for index in tasks.indices {
+      let known = states[tasks[index].task.name]
+      guard known.map({ $0.state == .dead }) ?? true else { continue }
+      let hasFailed = known?.hasFailed ?? (fresh.clientStatus == .failed)
+      if let known, !tasks[index].isHeld { tasks[index].state = known }
+      if tasks[index].isHeld {
+        tasks[index].state.hasFailed = hasFailed
+      } else {
+        tasks[index].end(failed: hasFailed, at: now)
+      }
+    }
+    health = nil
+    if ending == nil { ending = Ending(cause: .stopped, startsAt: now.instant) }
+  }
+
   mutating func noteLoss(of index: Int, at now: Moment) {
     tasks[index].phase = .lost
     tasks[index].state.state = .pending
@@ -23,9 +62,9 @@ extension AllocationMachine {
 
   private var needsServers: Bool { group.disconnect?.stopOnClientAfter != nil }
 
-  /// The tasks of system jobs belong on every node, so they need not wait.
+  /// The tasks of system jobs belong on every node, so they need not wait, unless they may have completed.
   func mayResume(_ context: Context) -> Bool {
-    context.hasServerAnswered || (!needsServers && (job.type.runsEverywhere || resumesAt == nil))
+    context.hasServerAnswered || (!needsServers && ((job.type.runsEverywhere && !job.type.ends) || resumesAt == nil))
   }
 
   /// `alloc restart -all-tasks`

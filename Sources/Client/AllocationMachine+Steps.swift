@@ -180,6 +180,7 @@ extension AllocationMachine {
 
   /// After an agent restart: recovers every task that a driver may still be running.
   mutating func recover(_ context: Context, at now: Moment, into out: inout [TaskDirective]) {
+    if isAdopted { (isAdopted, bootID) = (false, context.host.bootID) }
     hasRebooted = !bootID.isEmpty && bootID != context.host.bootID
     var host = context.host
     host.isFingerprinted = false

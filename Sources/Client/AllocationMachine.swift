@@ -64,6 +64,8 @@ struct AllocationMachine: Sendable {
   /// The boot during which its tasks were started or recovered.
   var bootID = ""
   var hasRebooted = false
+  /// Its record was gone, and the drivers have not been asked for its tasks yet.
+  var isAdopted = false
   /// When lost tasks restart even if no server has answered.
   var resumesAt: Instant?
   /// All tasks stop, then restart in lifecycle order.
@@ -180,6 +182,7 @@ struct AllocationMachine: Sendable {
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), !tasks[index].isDead else { return }
     if case .chore(let outcome) = report { return finishChore(outcome, of: index, at: now, &effects) }
     isChanged = true
+    noteUnseenStart(of: index, before: report, at: now)
     switch wasKilledByReboot(report, tasks[index]) ? .lost : report {
     case .chore: break
     case .message(let text, let details): tasks[index].note("Driver", text, details, at: now)

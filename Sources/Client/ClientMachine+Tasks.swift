@@ -13,15 +13,30 @@ extension ClientMachine {
   }
 
   /// Restores what `.storeAllocation` wrote in the agent's previous run. Call it once, right after `init`.
-  public mutating func restore(allocations records: [[UInt8]], at now: Moment, effects: inout Effects) {
+  ///
+  /// `traces` are all allocations that have left something on this machine. For those without a readable record, the
+  /// servers decide: their tasks are either recovered or removed.
+  public mutating func restore(
+    allocations records: [[UInt8]], traces: Set<AllocationID> = [], at now: Moment, effects: inout Effects
+  ) {
     clock = now
+    keeper.restored.unclaimed = traces
     for record in records {
       do throws(WireError) { emit(try keeper.restore(record, at: now)) } catch {
         effects.log.log(.error, Self.logModule, "cannot read a stored allocation", ["error": "\(error)"])
       }
     }
+    for id in unclaimedAllocations.sorted() {
+      effects.log.log(
+        .warn, Self.logModule,
+        "an allocation has no readable record; it will be recovered if the servers still want it",
+        ["alloc_id": "\(id)"])
+    }
     settle(at: now.instant, effects: &effects)
   }
+
+  /// The traces given to `restore` that have no record, and that the servers have not decided about yet.
+  public var unclaimedAllocations: Set<AllocationID> { keeper.restored.unclaimed }
 
   /// Handles the outcome of a `.task` directive, or a report about a running task.
   public mutating func handleTask(_ id: TaskID, _ report: TaskReport, at now: Instant, effects: inout Effects) {

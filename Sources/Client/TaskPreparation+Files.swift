@@ -22,8 +22,8 @@ extension TaskPreparation {
       (root + task.name + "/", ""), (root + "alloc/", "../alloc/"), ("/alloc/", "../alloc/"), ("/local/", "local/"),
       ("/secrets/", "secrets/"),
     ]
-    guard !path.split(separator: "/").contains("..") else { return nil }
-    return prefixes.first { path.hasPrefix($0.0) }.map { $0.1 + path.dropFirst($0.0.count) }
+    guard !path.pathParts.contains("..") else { return nil }
+    return prefixes.compactMap { outer, inner in path.path(below: outer).map { inner + $0 } }.first
   }
 
   func artifact(_ block: DriverValue) -> Artifact {
@@ -71,7 +71,7 @@ extension TaskPreparation {
       }
       let destination = replacing(mount.destination)
       return TaskMount(
-        source: volume.path, destination: destination.hasPrefix("/") ? destination : "/" + destination,
+        source: volume.path, destination: destination.isAbsolutePath ? destination : "/" + destination,
         isReadOnly: volume.isReadOnly || request.isReadOnly || mount.isReadOnly,
         propagation: ["host-to-task": "rslave", "bidirectional": "rshared"][replacing(mount.propagation)] ?? "rprivate")
     }

@@ -65,7 +65,7 @@ struct TaskTemplate: Sendable {
     }
     if template == nil {
       let source = TemplateQuery(.file, task.place(block["SourcePath"].string))
-      guard !source.name.hasPrefix("/") else {
+      guard !source.name.isAbsolutePath else {
         throw Self.failure(block, "template source path escapes alloc directory")
       }
       (queries, missing) = ([source], [source])

@@ -10,12 +10,17 @@ import Workload
 /// The agent starts itself with this command as the parent of all plain processes, so that exit codes outlive it.
 public func runTaskSupervisor() -> Int32 { runSupervisor() }
 
+/// The agent starts itself with this command to copy the logs of containers while it is down.
+public func runStandbyLogger(arguments: ArraySlice<String>) -> Int32 { StandbyLogger.run(Array(arguments)) }
+
 /// Tasks of the client: the machine decides, `TaskRunner` executes.
 extension AgentShell {
   /// Makes the runner. What the machine has restored is looked for in the first turn.
   func runTasks(_ storage: ClientStorage) throws(StartFailure) {
     var settings = RunnerSettings(
-      allocations: configuration.allocationsDirectory(storage), records: storage.taskDirectory + "/tasks")
+      allocations: configuration.allocationsDirectory(storage), records: storage.taskRecords)
+    settings.allocationRecords = storage.allocationRecords
+    settings.reservedCores = configuration.client?.node.reservedCores ?? []
     configuration.client?.apply(to: &settings)
     if let directory = configuration.dataDirectory { letTasksPass(through: directory) }
     let options = configuration.client?.options ?? []
@@ -35,18 +40,11 @@ extension AgentShell {
         agent.handleTask(id, report, at: loop.moment)
       }
       self.runner = runner
+      runner.unclaimed = agent.client?.unclaimedAllocations ?? []
       files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
       runner.watchDrivers { [unowned self] in agent.setDrivers($0, at: loop.moment) }
     } catch {
       throw StartFailure(sentence: error.text)
-    }
-  }
-
-  func store(_ id: AllocationID, _ record: [UInt8]?) {
-    runner?.unrecorded[id] = nil
-    do throws(TaskFailure) { try clientStorage?.store(id, record) } catch {
-      if record != nil { runner?.unrecorded[id] = error }
-      agent.effects.log.log(.warn, "client", "cannot save an allocation", ["error": error.text])
     }
   }
 }
@@ -71,13 +69,20 @@ extension AgentConfiguration {
 }
 
 extension ClientStorage {
-  private var records: AllocationRecords {
-    get throws(TaskFailure) { try AllocationRecords(taskDirectory + "/allocations") }
-  }
+  var allocationRecords: String { taskDirectory + "/allocations" }
+  var taskRecords: String { taskDirectory + "/tasks" }
 
-  func loadAllocations() -> [[UInt8]] {
-    do throws(TaskFailure) { return try records.load() } catch { return [] }
+  /// Gives the client what the agent's last run has left.
+  func restore(
+    _ client: inout ClientMachine, _ configuration: AgentConfiguration, at now: Moment, _ effects: inout Effects
+  ) {
+    var places = [allocationRecords, taskRecords]
+    // A directory alone is proof only if nobody else can have made it: another agent, or Nomad before this one.
+    if configuration.client?.allocations.directory == nil, unsafe access(taskDirectory + "/state.db", F_OK) != 0 {
+      places.append(configuration.allocationsDirectory(self))
+    }
+    client.restore(
+      allocations: AllocationRecords.load(from: allocationRecords), traces: AllocationRecords.traces(in: places),
+      at: now, effects: &effects)
   }
-
-  func store(_ id: AllocationID, _ record: [UInt8]?) throws(TaskFailure) { try records.store(id, record) }
 }

@@ -44,8 +44,6 @@ final class AgentShell: LoopDelegate {
   var exitStatus: Int32?
   /// Printed to standard error when the loop has ended.
   var exitMessage: String?
-  /// When unused code pages are next unmapped.
-  var codeReleasedNext: Instant
   /// When the data directories are looked for again; nil while that is being done.
   var directoriesCheckedNext: Instant?
   /// A signal asked for a reload that waits for its time.
@@ -71,7 +69,6 @@ final class AgentShell: LoopDelegate {
     self.clientStorage = clientStorage
     self.printer = printer
     self.notifier = notifier
-    codeReleasedNext = loop.now + .milliseconds(500)
     directoriesCheckedNext = loop.now + Self.directoryCheckInterval
     reloadAllowedNext = loop.now
   }
@@ -108,10 +105,6 @@ final class AgentShell: LoopDelegate {
     notify { notifier throws(ServiceNotifier.Failure) in try notifier.handleTimeout(at: now.instant) }
     if directoriesCheckedNext.map({ $0 <= now.instant }) ?? false { checkDirectories() }
     if reloadDue.map({ $0 <= now.instant }) ?? false { reload() }
-    if codeReleasedNext <= now.instant {
-      HostSystem.releaseCode()
-      codeReleasedNext = now.instant + .seconds(60)
-    }
   }
 
   func signal(_ signal: LoopSignal) {
@@ -140,7 +133,7 @@ final class AgentShell: LoopDelegate {
     agent.outputSent(at: Loop.monotonicNow())
     feedFollowers()
     var deadline = earliest(agent.deadline, notifier?.deadline)
-    deadline = earliest(earliest(deadline, codeReleasedNext), earliest(directoriesCheckedNext, reloadDue))
+    deadline = earliest(deadline, earliest(directoriesCheckedNext, reloadDue))
     loop.setDeadline(deadline)
     agent.beginTurn()
     printer.print(&agent.effects.log, at: loop.wall, from: agent.settings.logLevel)
@@ -184,7 +177,7 @@ final class AgentShell: LoopDelegate {
       gossipWrites.record(Stopwatch.real.stop(start))
     case .storeKeyring(let keys): store(keys)
     case .storeClient(let state): store(state)
-    case .storeAllocation(let id, let record): store(id, record)
+    case .storeAllocation(let id, let record): runner?.records.store(id, record)
     case .task(let directive): runner?.perform(directive)
     case .files(let directive): files?.perform(directive)
     case .configurationCommitted(let configuration):

@@ -324,7 +324,7 @@ private struct AgentStart {
     result.allocationsDirectory = configuration.allocationsDirectory(storage)
     result.environment = ProcessEnvironment.all
     var client = ClientMachine(configuration: result, restoring: persisted, at: now.instant, effects: &effects)
-    client.restore(allocations: storage.loadAllocations(), at: now, effects: &effects)
+    storage.restore(&client, configuration, at: now, &effects)
     return client
   }
 

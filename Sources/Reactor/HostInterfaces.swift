@@ -98,10 +98,6 @@ public enum HostSystem {
     return found
   }
 
-  /// Releases code pages that only the start needed, which are most of an idle agent's resident memory. Pages still in
-  /// use are loaded again one by one.
-  public static func releaseCode() { csystem_release_code() }
-
   /// Physical memory in bytes, and logical processors.
   public static var memoryBytes: UInt64 { uv_get_total_memory() }
   public static var processorCount: Int { Int(uv_available_parallelism()) }

@@ -10,6 +10,8 @@ import Glibc
   /// Called once, when the peer has finished or the stream has failed; not after `close`.
   private let ended: (String?) -> Void
   private var whenConnected: (() -> Void)?
+  /// Called once, when all that was given to `write` has been sent; not after `close`.
+  public var whenSent: (() -> Void)?
   private var isClosed = false
   private var isConnected = false
   private var isFinished = false
@@ -96,10 +98,14 @@ import Glibc
     unsafe request.pointee.data = UnsafeMutableRawPointer(copy.baseAddress)
     var buffer = unsafe uv_buf_init(
       UnsafeMutableRawPointer(copy.baseAddress!).assumingMemoryBound(to: CChar.self), UInt32(bytes.count))
-    let code = unsafe uv_write(request, stream, &buffer, 1) { request, _ in
-      // A failure also ends the reading side, which reports it.
+    let code = unsafe uv_write(request, stream, &buffer, 1) { request, status in
+      let stream = unsafe request!.pointee.handle!
       unsafe request!.pointee.data.deallocate()
       unsafe request!.deallocate()
+      // A failure also ends the reading side, which reports it.
+      guard status == 0, unsafe uv_stream_get_write_queue_size(stream) == 0 else { return }
+      let whenSent = unsafe PipeEndpoint.of(stream).whenSent.take()
+      whenSent?()
     }
     guard code != 0 else { return }
     unsafe copy.deallocate()
@@ -125,6 +131,7 @@ import Glibc
     guard !isClosed else { return }
     isClosed = true
     waiting = []
+    whenSent = nil
     unsafe closeHandle(handle)
   }
 

@@ -67,15 +67,7 @@ extension Loop {
       Glibc.close(request.output)
       Glibc.close(request.errors)
     }
-    var texts = [request.record, request.user, request.directory, request.program, request.network, request.pidFile]
-    texts += [request.groups.memory, request.groups.cpu, "\(request.arguments.count)"]
-    texts += request.arguments + request.environment
-    let bytes = texts.flatMap { Array($0.utf8.filter { $0 != 0 }) + [0] }
-    let input = unsafe bytes.withUnsafeBytes { unsafe csystem_memory_file($0.baseAddress, $0.count) }
-    guard input >= 0 else { throw LoopError(input, "cannot hand over the task") }
-    defer { Glibc.close(input) }
-    let directory = String(request.record.dropLast(request.record.reversed().prefix { $0 != "/" }.count))
-    let connection = try send([input, request.output, request.errors], to: supervisor, in: directory)
+    let connection = try send(request, to: supervisor)
     var answer: [UInt8] = []
     var endpoint: PipeEndpoint?
     endpoint = PipeEndpoint(on: self) {
@@ -93,8 +85,29 @@ extension Loop {
     }
   }
 
+  /// Has the supervisor copy the named pipe at `path` to a log in `directory`, also after this process has ended. Both
+  /// descriptors stay the caller's. Returns a connection: a byte sent on it says that the task has ended, `done` comes
+  /// back when the log is complete, and it closes without that if the supervisor is killed.
+  public func copy(
+    pipe: Int32, at path: String, to directory: Int32, _ log: TaskLog.Layout, supervisor: [String]
+  ) throws(LoopError) -> Int32 {
+    let arguments = [log.name, "\(log.filesMax)", "\(log.bytesMax)"]
+    return try send(
+      ProcessRequest(record: path, program: "", arguments: arguments, output: pipe, errors: directory), to: supervisor)
+  }
+
   /// Returns the connection that the answer comes on.
-  private func send(_ files: [Int32], to supervisor: [String], in directory: String) throws(LoopError) -> Int32 {
+  private func send(_ request: ProcessRequest, to supervisor: [String]) throws(LoopError) -> Int32 {
+    var texts = [request.record, request.user, request.directory, request.program, request.network, request.pidFile]
+    texts += [request.groups.memory, request.groups.cpu, "\(request.arguments.count)"]
+    texts += request.arguments + request.environment
+    let bytes = texts.flatMap { Array($0.utf8.filter { $0 != 0 }) + [0] }
+    let input = unsafe bytes.withUnsafeBytes { unsafe csystem_memory_file($0.baseAddress, $0.count) }
+    guard input >= 0 else { throw LoopError(input, "cannot hand over the task") }
+    defer { Glibc.close(input) }
+    let nameBytes = request.record.utf8.reversed().prefix { $0 != UInt8(ascii: "/") }.count
+    let directory = String(decoding: request.record.utf8.dropLast(nameBytes), as: UTF8.self)
+    let files = [input, request.output, request.errors]
     // After an upgrade or a change of the unit, new tasks must not inherit from the old supervisor.
     let name = "supervisor.\(String(csystem_inheritance(), radix: 16))"
     var listener: Int32 = -1
@@ -190,6 +203,11 @@ extension HostSystem {
   public static func signal(_ process: Int32, start: UInt64, _ number: Int32, wholeGroup: Bool = false) -> Bool {
     guard process > 1, csystem_process_start(process) == start else { return false }
     return kill(wholeGroup ? -process : process, number) == 0
+  }
+
+  /// Lets a thread run on these cores only. Returns 0 or an errno.
+  public static func setAffinity(of thread: Int32, to cores: [UInt16]) -> Int32 {
+    unsafe -csystem_set_affinity(thread, cores, cores.count)
   }
 
   /// Kills the processes of the control group with this directory.

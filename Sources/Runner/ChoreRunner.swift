@@ -8,6 +8,7 @@ import Workload
 final class ChoreRunner {
   private let loop: Loop
   private let settings: RunnerSettings
+  private let removal: AllocationRemoval
   private let report: (TaskID, ChoreOutcome) -> Void
   private var fetches: [TaskID: ProgramRun] = [:]
   private var queue: [FetchRequest] = []
@@ -17,12 +18,18 @@ final class ChoreRunner {
   private static let fetchesMax = 16
   private static let fileBytesMax = 2 << 20
 
-  init(on loop: Loop, settings: RunnerSettings, report: @escaping (TaskID, ChoreOutcome) -> Void) {
+  init(
+    on loop: Loop, settings: RunnerSettings, removal: AllocationRemoval,
+    report: @escaping (TaskID, ChoreOutcome) -> Void
+  ) {
+    self.removal = removal
     self.loop = loop
     self.settings = settings
     self.report = report
-    // Chores that a killed agent left running are started over.
-    for name in LogFile.names(in: settings.records) where name.hasSuffix(".chore") {
+    // Chores and checks that a killed agent left running are started over, and its `alloc exec` sessions are over.
+    for name in FileTree.names(in: settings.records) {
+      let fields = name.fields(separatedBy: ".")
+      guard fields[0] == "exec" || fields.last == "chore" || fields.last?.hasPrefix("check") == true else { continue }
       ProgramRun.kill("\(settings.records)/\(name)")
     }
   }
@@ -45,7 +52,7 @@ final class ChoreRunner {
         self?.report(id, .answered(query, $0))
       }
     case .runScript(let script): run(script, for: id, in: task)
-    case .keepLogs: KeptLogs(settings).keep(id)
+    case .keepLogs: removal.keepLogs(of: id)
     case .measureDisk:
       var facts = statvfs()
       guard unsafe statvfs(settings.allocations, &facts) == 0 else { return }
@@ -123,14 +130,14 @@ final class ChoreRunner {
     do throws(FileFailure) {
       let tree = AllocationTree(allocations, id.allocation)
       let file = try tree.find("\(id.task)/\(path)", for: "open")
-      let (root, place) = (try tree.find("", for: "open").place ?? "", file.place ?? "")
-      guard [id.task, "alloc"].contains(where: { place.hasPrefix("\(root)/\($0)/") }) else {
-        throw FileFailure(403, "\(path) belongs to another task")
+      guard
+        [AllocationPath(task: id.task), AllocationPath.root.child("alloc")].contains(where: {
+          $0.map(file.path.isWithin) == true
+        })
+      else { throw FileFailure(403, "\(path) belongs to another task") }
+      guard let text = file.text(maximum: fileBytesMax) else {
+        throw FileFailure(400, "\(path) is not a text file of at most \(fileBytesMax >> 20) MiB")
       }
-      guard file.status.map({ $0.st_mode & S_IFMT }) == S_IFREG,
-        let bytes = FileBytes.readAll(file.link, maximum: fileBytesMax),
-        let text = String(validating: bytes, as: UTF8.self)
-      else { throw FileFailure(400, "\(path) is not a text file of at most \(fileBytesMax >> 20) MiB") }
       return .success(text)
     } catch {
       return .failure(TaskFailure(.setup, error.text))

@@ -2,6 +2,8 @@
 enum GroupUsage {
   /// Keyed by Nomad's metric names; counters that this kernel lacks are omitted. `groups` is `/proc/PID/cgroup` of one
   /// of the task's processes. Only a cgroup with `mark` in its path belongs to the task.
+  ///
+  /// `cpu.user_time` and `cpu.system_time` are no metrics. They count hundredths of a second.
   static func figures(groups: String, mark: String, read: (String) -> String?) -> [(name: String, value: Double)] {
     func file(_ controller: Substring, _ name: String) -> [Substring] {
       let lines = groups.split(separator: "\n").filter { $0.contains(mark) }
@@ -9,7 +11,10 @@ enum GroupUsage {
       let line = lines.first { $0[1].split(separator: ",").contains(controller) } ?? lines.first { $0[1].isEmpty }
       guard let line else { return [] }
       let root = line[1].isEmpty ? "/sys/fs/cgroup" : "/sys/fs/cgroup/\(controller)"
-      return read("\(root)\(line[2])/\(controller).\(name)")?.split(whereSeparator: \.isWhitespace) ?? []
+      // A task may have groups of its own below.
+      let parts = String(line[2]).pathParts
+      let path = parts.prefix((parts.firstIndex { $0.contains(mark) } ?? 0) + 1).joined(separator: "/")
+      return read("\(root)/\(path)/\(controller).\(name)")?.split(whereSeparator: \.isWhitespace) ?? []
     }
     func bytes(_ name: String) -> Double? { file("memory", name).first.flatMap { Double($0) } }
     func value(_ name: Substring, _ words: [Substring]) -> Double? {
@@ -17,7 +22,11 @@ enum GroupUsage {
     }
     let (memory, cpu) = (file("memory", "stat"), file("cpu", "stat"))
     let throttled: Double? = value("throttled_usec", cpu).map { $0 * 1000 }
+    let ticks = file("cpuacct", "stat")
     let figures: [(String, Double?)] = [
+      ("cpu.user_time", value("user_usec", cpu).map { $0 / 10_000 } ?? value("user", ticks)),
+      ("cpu.system_time", value("system_usec", cpu).map { $0 / 10_000 } ?? value("system", ticks)),
+      ("memory.rss", value("anon", memory) ?? value("total_rss", memory)),
       ("memory.usage", bytes("current") ?? bytes("usage_in_bytes")),
       ("memory.max_usage", bytes("peak") ?? bytes("max_usage_in_bytes")),
       ("memory.cache", value("file", memory) ?? value("total_cache", memory)),
@@ -29,8 +38,8 @@ enum GroupUsage {
   }
 
   /// Empty for a task without its own cgroup. The first process may be a launcher that stays outside.
-  static func figures(of usage: TaskUsage, mark: String) -> [(name: String, value: Double)] {
-    for process in usage.processes {
+  static func figures(of processes: [TaskUsage.Process], mark: String) -> [(name: String, value: Double)] {
+    for process in processes {
       guard let groups = FileBytes.read("/proc/\(process.id)/cgroup"), groups.contains(mark) else { continue }
       return figures(groups: groups, mark: mark) { FileBytes.read($0) }
     }

@@ -24,11 +24,10 @@ public final class TaskMeter {
     waiting.append(completion)
     guard waiting.count == 1 else { return }
     let tasks = ids.map { (name: $0.task, where: runner.processes(of: $0)) }
-    let marks = zip(ids, tasks).map { id, task -> String in
-      if case .inGroup(let name, _)? = task.where { name } else { id.allocation.description }
-    }
     loop.submitWork {
-      zip(TaskUsage.measure(tasks), marks).map { ($0, GroupUsage.figures(of: $0, mark: $1)) }
+      zip(TaskUsage.measure(tasks), ids).map { usage, id in
+        (usage, usage.container ?? GroupUsage.figures(of: usage.processes, mark: id.allocation.description))
+      }
     } completion: { [weak self] usages in
       self?.finish(ids, usages)
     }
@@ -40,8 +39,8 @@ public final class TaskMeter {
     var readings: [TaskID: Reading] = [:]
     for (id, (usage, figures)) in zip(ids, usages) {
       let share = usage.share(of: nil, since: before[id])
-      let memory = usage.processes.reduce(0) { $0 &+ $1.memory }
-      readings[id] = Reading(user: share.user, system: share.system, residentBytes: memory, figures: figures)
+      let others = figures.filter { !["memory.rss", "cpu.user_time", "cpu.system_time"].contains($0.name) }
+      readings[id] = Reading(user: share.user, system: share.system, residentBytes: usage.memory, figures: others)
       last[id] = usage
     }
     for caller in callers { caller(readings) }

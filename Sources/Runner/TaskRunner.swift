@@ -11,6 +11,10 @@ public struct RunnerSettings: Sendable {
   public var allocations: String
   /// Records of running tasks; accessible only to the agent.
   public var records: String
+  /// The directory of `AllocationRecords`.
+  public var allocationRecords: String
+  /// The operator keeps these cores free of tasks.
+  public var reservedCores: [UInt16] = []
   /// The command that becomes the parent of all plain processes; it must call `runSupervisor`.
   public var supervisor = ["/proc/self/exe", "task-supervisor"]
   public var network = NetworkSettings()
@@ -33,6 +37,7 @@ public struct RunnerSettings: Sendable {
   public init(allocations: String, records: String) {
     self.allocations = allocations
     self.records = records
+    allocationRecords = records + "/allocations"
   }
 
   /// Only root can use it.
@@ -69,14 +74,24 @@ public final class TaskRunner {
   private let settings: RunnerSettings
   private let report: (TaskID, TaskReport) -> Void
   private let chores: ChoreRunner
-  /// Why the record of an allocation could not be written. The next agent would start its tasks a second time.
-  public var unrecorded: [AllocationID: TaskFailure] = [:]
+  /// A task starts only if the record of its allocation could be written.
+  public let records: AllocationRecords
+  /// Allocations that had no readable record when the agent started. Their tasks are looked for by all means.
+  public var unclaimed: Set<AllocationID> {
+    get { images.sweeper.spared }
+    set { images.sweeper.spared = newValue }
+  }
+  private let removal: AllocationRemoval
+  /// Allocations that are being removed, and what waits for that: a restored backup can bring one back.
+  private var removing: [AllocationID: [TaskDirective]] = [:]
+  private let cores: SharedCores
   private var tasks: [TaskID: any DriverTask] = [:]
   private var probe: DriverProbe?
   private var checks: [Int: CheckProbe] = [:]
   private var checkCount = 0
   private let networks: GroupNetworks
   private let images: ImageStore
+  private let standby: StandbyLogger
   public var consul: ConsulAgent?
 
   /// `report` must not call back into the runner synchronously; it may do so later in the same turn.
@@ -86,7 +101,11 @@ public final class TaskRunner {
     self.loop = loop
     self.settings = settings
     self.report = report
-    chores = ChoreRunner(on: loop, settings: settings) { report($0, .chore($1)) }
+    records = AllocationRecords(settings.allocationRecords, on: loop)
+    removal = AllocationRemoval(settings, on: loop)
+    cores = SharedCores(settings, on: loop)
+    standby = StandbyLogger(settings, on: loop)
+    chores = ChoreRunner(on: loop, settings: settings, removal: removal) { report($0, .chore($1)) }
     // Task users can traverse it but not list it.
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
       if unsafe mkdir(path, mode) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
@@ -94,22 +113,24 @@ public final class TaskRunner {
     networks = GroupNetworks(settings, on: loop)
     images = ImageStore(settings, on: loop)
     images.sweeper.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
+    cores.processes = { [weak self] in self?.processes(of: $0) }
   }
 
   /// `warn` receives failures that do not belong to a task.
   public func watchFailures(_ warn: @escaping (String) -> Void) {
-    networks.warn = warn
+    (networks.warn, records.warn, removal.warn, cores.warn) = (warn, warn, warn, warn)
     if settings.confinesTasks, settings.runsProcesses || settings.runtime != nil, !ControlGroup.enable("memory") {
       warn("plain processes have no memory limits: the agent cannot use the memory controller in /sys/fs/cgroup")
     }
   }
 
   public func perform(_ directive: TaskDirective) {
-    if case .start(let task) = directive, let failure = unrecorded[task.id.allocation] {
-      return report(task.id, .failed(failure))
-    }
+    if let id = directive.allocation, removing[id]?.append(directive) != nil { return }
     switch directive {
     case .start(var specification):
+      if let failure = records.failure(of: specification.id.allocation) {
+        return report(specification.id, .failed(failure))
+      }
       if specification.hasResolver {
         specification.completeResolver(from: FileBytes.read("/etc/resolv.conf", maximum: 64 << 10) ?? "")
       }
@@ -119,8 +140,13 @@ public final class TaskRunner {
       } catch {
         return report(specification.id, .failed(error))
       }
-      begin(specification) { $0.start() }
-    case .recover(let specification): begin(specification) { $0.recover() }
+      begin(specification, isRecovered: false)
+    case .recover(var specification):
+      // The servers may not have heard of its last restarts.
+      if unclaimed.contains(specification.id.allocation), let run = TaskRecords(settings, specification.id).newestRun {
+        specification.run = max(specification.run, run)
+      }
+      begin(specification, isRecovered: true)
     case .stop(let id, let signal, let limit):
       guard let task = tasks[id] else { return report(id, .lost) }
       task.stop(signal: signal, within: limit)
@@ -150,21 +176,9 @@ public final class TaskRunner {
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
     case .removeDirectory(let id):
       networks.disconnect(id)
-      let path = "\(settings.allocations)/\(id)"
-      let bundles = "\(settings.records)/runc/bundles"
-      loop.submitWork { [root = settings.allocations] in
-        TaskDirectory.remove(allocation: path)
-        for name in FileTree.names(in: root) where name.utf8.starts(with: "\(id)\(Fetcher.stageMark)".utf8) {
-          HostSystem.removeTree("\(root)/\(name)")
-        }
-        for name in FileTree.names(in: bundles) where name.hasPrefix("\(id).") {
-          HostSystem.removeTree("\(bundles)/\(name)")
-        }
-      } completion: { [warn = networks.warn] _ in
-        if FileTree.isDirectory(path) { warn("cannot remove all files in \(path)") }
-      }
-      for name in LogFile.names(in: settings.records) where name.hasPrefix("\(id).") {
-        unsafe unlink("\(settings.records)/\(name)")
+      removing[id] = []
+      removal.remove(id, isUnclaimed: unclaimed.remove(id) != nil) { [unowned self] in
+        for directive in removing.removeValue(forKey: id) ?? [] { perform(directive) }
       }
     }
   }
@@ -185,6 +199,9 @@ public final class TaskRunner {
   /// The agent is shutting down. Tasks keep running, unless they could not be recovered later.
   public func close(killingTasks: Bool = false) {
     chores.close()
+    records.close()
+    removal.close()
+    cores.close()
     probe?.close()
     for check in checks.values { check.cancel() }
     checks = [:]
@@ -198,33 +215,63 @@ public final class TaskRunner {
     }
     consul?.close()
     images.close()
+    standby.close(isNeeded: !killingTasks)
     networks.close(removingAll: killingTasks)
   }
 
-  private func begin(_ specification: TaskSpecification, _ body: (any DriverTask) -> Void) {
+  private func begin(_ given: TaskSpecification, isRecovered: Bool) {
+    var specification = given
     let id = specification.id
+    // The name becomes a part of the paths of records and control groups.
+    do throws(TaskFailure) { _ = try TaskDirectory(settings.allocations, id).path("") } catch {
+      return report(id, .failed(error))
+    }
     let finish = { [unowned self] (outcome: TaskReport) in
       switch outcome {
-      case .network: break
-      case .exited, .failed, .lost: tasks[id] = nil
-      case .message, .chore, .started, .recovered, .checked, .notWritten: break
+      case .exited, .failed, .lost:
+        tasks[id] = nil
+        cores.remove(id)
+      case .started, .recovered: cores.update()
+      case .network, .message, .chore, .checked, .notWritten: break
       }
       report(id, outcome)
     }
+    // A rootless engine may have no cpusets.
+    if ["raw_exec", "exec"].contains(given.driver) || !given.cores.isEmpty || getuid() == 0 {
+      specification.cores = cores.add(given, isRecovered: isRecovered)
+    }
     let task: any DriverTask
+    // A driver that has been turned off since still has to look after its tasks.
     switch specification.driver {
-    case "raw_exec" where settings.runsProcesses:
+    case "raw_exec" where settings.runsProcesses || isRecovered:
       task = ProcessTask(specification, RawExecRecipe(), settings, on: loop, report: finish)
-    case "exec" where settings.runtime != nil:
+    case "exec" where settings.runtime != nil || isRecovered:
+      let pins = PinnedMounts(settings.allocations, id, pins: settings.confinesTasks && specification.hasExposedPaths)
       let recipe = ExecRecipe(
-        runtime: settings.runtime ?? "", state: "\(settings.records)/runc", hostPaths: settings.execPaths)
+        runtime: settings.runtime ?? "runc", state: "\(settings.records)/runc", hostPaths: settings.execPaths,
+        pins: pins)
       task = ProcessTask(specification, recipe, settings, on: loop, report: finish)
     case "docker" where !settings.docker.socket.isEmpty, "podman":
-      task = DockerTask(specification, settings, images: images, on: loop, report: finish)
+      task = DockerTask(specification, settings, images: images, standby: standby, on: loop, report: finish)
     default:
-      return report(id, .failed(TaskFailure(.driver, "driver \"\(specification.driver)\" not found")))
+      return finish(.failed(TaskFailure(.driver, "driver \"\(specification.driver)\" not found")))
     }
     tasks[id] = task
-    body(task)
+    if isRecovered { return task.recover() }
+    TaskRecords(settings, id).clear(for: specification.run)
+    task.start()
+  }
+}
+
+extension TaskDirective {
+  /// The allocation whose directory or network it needs or changes.
+  fileprivate var allocation: AllocationID? {
+    switch self {
+    case .start(let task): task.id.allocation
+    case .stop(let id, _, _), .chore(let id, _): id.allocation
+    case .connect(let request): request.allocation
+    case .disconnect(let id), .moveData(_, let id, _), .removeDirectory(let id): id
+    default: nil
+    }
   }
 }

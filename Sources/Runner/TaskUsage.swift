@@ -29,25 +29,41 @@ struct TaskUsage: Sendable {
   let processes: [Process]
   /// Hundredths of a second since boot.
   let time: UInt64
+  /// The counters of a container's cgroup, which are what its engine reports. Nil for plain processes.
+  var container: [(name: String, value: Double)]?
+
+  func figure(_ name: String) -> Double? { container?.first { $0.name == name }?.value }
+
+  /// Resident bytes. Adding up a container's processes would count shared pages many times.
+  var memory: UInt64 { figure("memory.rss").flatMap { UInt64(exactly: $0) } ?? processes.reduce(0) { $0 &+ $1.memory } }
 
   /// Scans all processes on the machine once.
   static func measure(_ tasks: [(name: String, where: TaskProcesses?)]) -> [TaskUsage] {
     var all: [Process] = []
-    for name in LogFile.names(in: "/proc") {
+    for name in FileTree.names(in: "/proc") {
       if let id = Int32(name), let process = Process(id) { all.append(process) }
     }
     var clock = timespec()
     unsafe clock_gettime(CLOCK_BOOTTIME, &clock)
     let time = UInt64(max(0, clock.tv_sec)) &* 100 &+ UInt64(max(0, clock.tv_nsec)) / 10_000_000
-    return tasks.map { TaskUsage(task: $0.name, processes: select($0.where, from: all), time: time) }
+    var groups: [Int32: String] = [:]
+    return tasks.map { task in
+      var usage = TaskUsage(task: task.name, processes: select(task.where, from: all, groups: &groups), time: time)
+      guard case .inGroup(let name, _)? = task.where else { return usage }
+      let figures = GroupUsage.figures(of: usage.processes, mark: name)
+      if !figures.isEmpty { usage.container = figures }
+      return usage
+    }
   }
 
-  private static func select(_ place: TaskProcesses?, from all: [Process]) -> [Process] {
+  private static func select(_ place: TaskProcesses?, from all: [Process], groups: inout [Int32: String]) -> [Process] {
     switch place {
     case nil: return []
     case .inGroup(let name, let first):
-      let found = all.filter { FileBytes.read("/proc/\($0.id)/cgroup")?.contains(name) ?? false }
-      return found.isEmpty ? select(first.map { .below($0) }, from: all) : found
+      if groups.isEmpty { for process in all { groups[process.id] = FileBytes.read("/proc/\(process.id)/cgroup") } }
+      // Podman's monitor has a group with the same name in it.
+      let found = all.filter { groups[$0.id].map { $0.contains(name) && !$0.contains("conmon-") } ?? false }
+      return found.isEmpty ? select(first.map { .below($0) }, from: all, groups: &groups) : found
     case .below(let first):
       var ids: Set<Int32> = [first]
       var count = 0
@@ -63,6 +79,16 @@ struct TaskUsage: Sendable {
   func share(of process: Process?, since last: TaskUsage?) -> (user: Double, system: Double) {
     let now = process.map { [$0] } ?? processes
     guard let first = now.map(\.start).min() else { return (0, 0) }
+    // The group also counts processes that have exited.
+    if process == nil, let user = figure("cpu.user_time"), let system = figure("cpu.system_time") {
+      let last = last.flatMap { $0.time >= first ? $0 : nil }
+      let elapsed = Double(time) - Double(last?.time ?? first)
+      guard elapsed > 0 else { return (0, 0) }
+      return (
+        max(0, user - (last?.figure("cpu.user_time") ?? 0)) * 100 / elapsed,
+        max(0, system - (last?.figure("cpu.system_time") ?? 0)) * 100 / elapsed
+      )
+    }
     let before = last?.processes.filter { old in now.contains { $0.id == old.id && $0.start == old.start } } ?? []
     let elapsed = Double(time &- (before.isEmpty ? min(first, time) : last?.time ?? 0))
     guard elapsed > 0 else { return (0, 0) }
@@ -98,7 +124,18 @@ struct UsageReply {
     var user = 0.0
     var system = 0.0
     var memory: UInt64 = 0
+    /// What only containers have, by the name of its metric.
+    var figures: [String: Double] = [:]
   }
+
+  private static let memoryFigures: [(field: String, label: String, name: String)] = [
+    ("Cache", "Cache", "memory.cache"), ("Swap", "Swap", "memory.swap"),
+    ("Usage", "Usage", "memory.usage"), ("MaxUsage", "Max Usage", "memory.max_usage"),
+  ]
+  private static let throttlingFigures: [(field: String, label: String, name: String)] = [
+    ("ThrottledPeriods", "Throttled Periods", "cpu.throttled_periods"),
+    ("ThrottledTime", "Throttled Time", "cpu.throttled_time"),
+  ]
 
   init(_ usages: [TaskUsage], since last: [String: TaskUsage], megahertz: Int64, at now: WallTime) {
     self.megahertz = Double(megahertz)
@@ -109,6 +146,7 @@ struct UsageReply {
       total.user += amount.user
       total.system += amount.system
       total.memory &+= amount.memory
+      total.figures.merge(amount.figures) { $0 + $1 }
     }
     bytes.packMapHeader(1)
     bytes.pack("Stats" as StaticString)
@@ -121,8 +159,8 @@ struct UsageReply {
       bytes.pack(usage.task)
       bytes.packMapHeader(3)
       bytes.pack("Pids" as StaticString)
-      bytes.packMapHeader(usage.processes.count)
-      for process in usage.processes {
+      if usage.container == nil { bytes.packMapHeader(usage.processes.count) } else { bytes.packNil() }
+      for process in usage.processes where usage.container == nil {
         bytes.pack("\(process.id)")
         pack(Self.amount(usage, process, last))
       }
@@ -139,8 +177,8 @@ struct UsageReply {
     _ usage: TaskUsage, _ process: TaskUsage.Process?, _ last: [String: TaskUsage]
   ) -> Amount {
     let share = usage.share(of: process, since: last[usage.task])
-    let memory = process?.memory ?? usage.processes.reduce(0) { $0 &+ $1.memory }
-    return Amount(user: share.user, system: share.system, memory: memory)
+    let figures = Dictionary((usage.container ?? []).map { ($0.name, $0.value) }) { $1 }
+    return Amount(user: share.user, system: share.system, memory: process?.memory ?? usage.memory, figures: figures)
   }
 
   private mutating func pack(_ amount: Amount, isTotal: Bool = false, isMeasured: Bool = true) {
@@ -148,7 +186,8 @@ struct UsageReply {
     bytes.pack("CpuStats" as StaticString)
     bytes.packMapHeader(7)
     bytes.pack("Measured" as StaticString)
-    if isMeasured { bytes.pack(["System Mode", "User Mode", "Percent"]) } else { bytes.packNil() }
+    let throttling = Self.throttlingFigures.filter { amount.figures[$0.name] != nil }.map(\.label)
+    if isMeasured { bytes.pack(throttling + ["System Mode", "User Mode", "Percent"]) } else { bytes.packNil() }
     let percent = amount.user + amount.system
     for (name, value) in [
       ("Percent", percent), ("SystemMode", amount.system), ("TotalTicks", percent * megahertz / 100),
@@ -157,19 +196,24 @@ struct UsageReply {
       bytes.pack(name)
       bytes.pack(value)
     }
-    for name in ["ThrottledPeriods", "ThrottledTime"] {
-      bytes.pack(name)
-      bytes.pack(unsigned: 0)
+    for (field, _, name) in Self.throttlingFigures {
+      bytes.pack(field)
+      bytes.pack(unsigned: UInt64(exactly: amount.figures[name] ?? 0) ?? 0)
     }
     bytes.pack("DeviceStats" as StaticString)
     if isTotal { bytes.packArrayHeader(0) } else { bytes.packNil() }
     bytes.pack("MemoryStats" as StaticString)
     bytes.packMapHeader(9)
     bytes.pack("Measured" as StaticString)
-    if isMeasured { bytes.pack(["RSS"]) } else { bytes.packNil() }
+    let measured = Self.memoryFigures.filter { amount.figures[$0.name] != nil }.map(\.label)
+    if isMeasured { bytes.pack(["RSS"] + measured) } else { bytes.packNil() }
     bytes.pack("RSS" as StaticString)
     bytes.pack(unsigned: amount.memory)
-    for name in ["Cache", "KernelMaxUsage", "KernelUsage", "MappedFile", "MaxUsage", "Swap", "Usage"] {
+    for (field, _, name) in Self.memoryFigures {
+      bytes.pack(field)
+      bytes.pack(unsigned: UInt64(exactly: amount.figures[name] ?? 0) ?? 0)
+    }
+    for name in ["KernelMaxUsage", "KernelUsage", "MappedFile"] {
       bytes.pack(name)
       bytes.pack(unsigned: 0)
     }

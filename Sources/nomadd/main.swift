@@ -6,6 +6,7 @@ if words.first == "container-exec" { exit(runContainerRelay(arguments: words.dro
 if words.starts(with: ["operator", "raft", "recover"]) { exit(runRecover(arguments: words.dropFirst(3))) }
 if words.starts(with: ["operator", "discover"]) { exit(runDiscover(arguments: words.dropFirst(2))) }
 if words.first == "task-supervisor" { exit(runTaskSupervisor()) }
+if words.first == "container-logs" { exit(runStandbyLogger(arguments: words.dropFirst())) }
 if words.first == "task-fetcher" { exit(runTaskFetcher()) }
 // `exit` would tear OpenSSL down under a thread that has outlasted the shutdown. The agent buffers no output.
 _exit(runAgent(arguments: Array(words)))

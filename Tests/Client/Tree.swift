@@ -45,6 +45,7 @@ struct TestAllocation {
   var type = "service"
   var index: Int64 = 10
   var desiredStatus = "run"
+  var clientStatus = "pending"
   var previous = ""
   var deployment = ""
   /// Each task's members besides its name.
@@ -67,7 +68,7 @@ struct TestAllocation {
     let value: Tree = [
       "ID": .text(id), "Name": "job.g[0]", "TaskGroup": "g", "DesiredStatus": .text(desiredStatus),
       "AllocModifyIndex": .number(index), "ModifyIndex": .number(index), "CreateIndex": 10,
-      "PreviousAllocation": .text(previous), "DeploymentID": .text(deployment),
+      "ClientStatus": .text(clientStatus), "PreviousAllocation": .text(previous), "DeploymentID": .text(deployment),
       "AllocatedResources": ["Shared": ["Ports": .list(ports)], "Tasks": .map(resources)],
       "Job": .map([("ID", "job"), ("Name", "job"), ("Type", .text(type)), ("TaskGroups", [group])] + job),
     ]

@@ -52,9 +52,6 @@ import Testing
     try directory("t").build([])
     try FileManager.default.removeItem(atPath: directory("t").task + "/local")
     try FileManager.default.createSymbolicLink(atPath: directory("t").task + "/local", withDestinationPath: "/etc")
-    for (path, isOutside) in [("/local", true), ("/local/new", true), ("/tmp/new", false)] {
-      #expect(AllocationTree.isOutside(directory("t").task + path, of: directory("t").allocation) == isOutside)
-    }
     for name in ["t", "..", "alloc", "../\u{301}"] {
       #expect(throws: TaskFailure.self) { try directory(name).build([]) }
     }

@@ -11,7 +11,7 @@ import Testing
     defer { host.end() }
     let id = RunnerHost.task("web", "").id
     let directory = TaskDirectory(host.directory + "/alloc", id)
-    let pins = PinnedMounts(host.directory + "/alloc", id)
+    let pins = PinnedMounts(host.directory + "/alloc", id, pins: true)
     defer { pins.release() }
     try directory.build([.init(path: "../alloc/data/inside", bytes: [])])
     let source = directory.allocation + "/alloc/data"

@@ -1,5 +1,6 @@
 import Client
 import Foundation
+import Reactor
 import Testing
 import Workload
 
@@ -39,8 +40,9 @@ import Workload
     FileBytes.replace(outside, with: [])
     try FileManager.default.createSymbolicLink(atPath: host.directory + "/link.0", withDestinationPath: outside)
     try #require(unsafe mkfifo(host.directory + "/pipe.0", 0o600) == 0)
+    let directory = try #require(FoundFile(onHost: host.directory))
     for name in ["link", "pipe", "file"] {
-      var log = LogFile(directory: host.directory, name: name, filesMax: 2, megabytesMax: 1)
+      let log = TaskLog(.init(name: name, filesMax: 2, megabytesMax: 1), in: directory.descriptor)
       log.append(Array("line\n".utf8))
     }
     #expect(FileBytes.read(outside) == "")
@@ -146,7 +148,7 @@ import Workload
     Thread.sleep(forTimeInterval: 0.6)
     try host.begin()
     host.perform(.recover(task))
-    #expect(host.exit == TaskExit(code: 5))
+    #expect(host.wait { host.exit == TaskExit(code: 5) })
     #expect(host.text("alloc/logs/web.stdout.0") == "last\n")
   }
 

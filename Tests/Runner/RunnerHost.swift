@@ -13,6 +13,7 @@ final class RunnerHost: LoopDelegate {
   let directory: String
   private(set) var runner: TaskRunner?
   private(set) var reports: [TaskReport] = []
+  var atEndOfTurn: () -> Void = {}
   static let allocation = AllocationID(high: 0x48f3_7e7b_474b_4b28, low: 0x9f65_17ca_b3df_e365)
 
   init(docker: String = "") throws {
@@ -23,7 +24,8 @@ final class RunnerHost: LoopDelegate {
   }
 
   /// The runner of a new agent on the same directories.
-  func begin(docker: String = "", confinesTasks: Bool = false) throws {
+  func begin(docker: String = "", confinesTasks: Bool = false, change: (inout RunnerSettings) -> Void = { _ in }) throws
+  {
     runner?.close()
     reports = []
     var settings = RunnerSettings(allocations: directory + "/alloc", records: directory + "/tasks")
@@ -33,6 +35,7 @@ final class RunnerHost: LoopDelegate {
     settings.fetching.environment = ["PATH": "\(directory):\(FetchSettings.path)"]
     settings.fetching.unpackedBytesMax = 1 << 20
     settings.docker.socket = docker
+    change(&settings)
     runner = try TaskRunner(on: loop, settings: settings) { [unowned self] _, report in reports.append(report) }
   }
 
@@ -44,7 +47,7 @@ final class RunnerHost: LoopDelegate {
   }
 
   /// `nomadd`, which is built with the tests and is located next to them.
-  private static var program: String {
+  static var program: String {
     get throws {
       let built =
         Bundle.allBundles.map(\.bundleURL).filter { $0.pathExtension == "xctest" }
@@ -67,8 +70,11 @@ final class RunnerHost: LoopDelegate {
 
   func perform(_ directive: TaskDirective) { runner?.perform(directive) }
 
-  /// Runs the loop until the condition holds; false after ten seconds.
-  func wait(_ condition: () -> Bool) -> Bool { loop.run(self, within: .seconds(10), until: condition) }
+  /// Runs the loop until the condition holds; false after ten seconds. Other processes write the logs, so it polls.
+  func wait(_ condition: () -> Bool) -> Bool {
+    for _ in 0..<1000 where loop.run(self, within: .milliseconds(10), until: condition) { return true }
+    return false
+  }
 
   var exit: TaskExit? {
     for case .exited(let exit) in reports { return exit }
@@ -80,9 +86,9 @@ final class RunnerHost: LoopDelegate {
     return nil
   }
 
-  func text(_ path: String) -> String {
-    (try? String(contentsOfFile: "\(directory)/alloc/\(Self.allocation)/\(path)", encoding: .utf8)) ?? ""
-  }
+  func path(_ inside: String) -> String { "\(directory)/alloc/\(Self.allocation)/\(inside)" }
+
+  func text(_ inside: String) -> String { (try? String(contentsOfFile: path(inside), encoding: .utf8)) ?? "" }
 
   // MARK: Events that do not occur here
 
@@ -97,5 +103,5 @@ final class RunnerHost: LoopDelegate {
   func disconnected(_ id: ConnectionID, _ end: StreamEnd) {}
   func deadlineReached() {}
   func signal(_ signal: LoopSignal) {}
-  func turnEnded() {}
+  func turnEnded() { atEndOfTurn() }
 }

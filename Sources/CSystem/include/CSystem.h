@@ -89,8 +89,4 @@ void csystem_ignore_broken_pipes(void);
 /// negative errno.
 int csystem_send_to_unix(const char *name, size_t name_bytes, const void *bytes, size_t count);
 
-/// Unmaps the code and constants of the program and its libraries. Pages still in use are mapped again from the page
-/// cache when next used. A debugger loses breakpoints that were already set.
-void csystem_release_code(void);
-
 #endif

@@ -7,12 +7,16 @@
 /// Creates an in-memory file with these bytes, positioned at the start. Returns the descriptor or a negative errno.
 int csystem_memory_file(const void *bytes, size_t count);
 
-/// Acts as the parent of a client's tasks, so that exit codes survive while the agent is down. Descriptor 0 listens at
-/// `path`. Returns an exit status when no task is left and all output has been read.
+/// Acts as the parent of a client's tasks, so that their exit codes and output need no agent. Descriptor 0 listens at
+/// `path`. Returns an exit status when no task is left and all output has been copied.
 ///
 /// Each connection passes three descriptors: a request, and the task's stdout and stderr. The request consists of
 /// NUL-terminated strings: those of `struct launch` in order, with the argument count before the arguments. The answer
 /// is one line: the record, or `failed ` and the reason.
+///
+/// A request without a program passes a named pipe and a directory instead, and has the arguments of
+/// `csystem_log_open`. The pipe is copied to that log until its writers have gone, or until the agent sends a byte and
+/// the pipe is empty. Then the answer is `done`. Asking again for the same pipe only replaces the connection.
 ///
 /// The record file contains `running PID START PARENT START` before the task runs, and `exited CODE SIGNAL` before it
 /// is reaped. START is the start time from /proc/PID/stat, which guards against PID reuse.
@@ -48,5 +52,19 @@ int csystem_open_process(int process);
 
 /// Deletes a directory recursively, without following links or leaving its file system. Skips what cannot be deleted.
 void csystem_remove_tree(const char *path);
+
+/// Lets a thread run on these cores only. Returns 0 or a negative errno.
+int csystem_set_affinity(int thread, const uint16_t *cores, size_t count);
+
+/// The output of a task in numbered files, `<name>.0` and so on: numbers only grow, and the oldest files are deleted.
+struct csystem_log;
+
+/// Continues in the newest file. The directory's descriptor stays the caller's. NULL without memory.
+struct csystem_log *csystem_log_open(int directory, const char *name, uint64_t files_max, uint64_t bytes_max);
+
+/// Never blocks a task: what cannot be written is dropped, and a line says so once writing works again.
+void csystem_log_append(struct csystem_log *log, const void *output, size_t count);
+
+void csystem_log_close(struct csystem_log *log);
 
 #endif

@@ -7,7 +7,7 @@ extension Validation {
     var list = ErrorList()
     let name = task.text("Name")
     list.add("Missing task name", if: name.isEmpty)
-    list.add("Task name cannot include slashes", if: name.contains { $0 == "/" || $0 == "\\" })
+    list.add("Task name cannot include slashes", if: name.unicodeScalars.contains { $0 == "/" || $0 == "\\" })
     list.add("Task name cannot include null characters", if: name.utf8.contains(0))
     list.add("Task cannot be named \"alloc\"", if: name == "alloc")
     list.add("Missing task driver", if: task.text("Driver").isEmpty)
@@ -196,7 +196,8 @@ extension Validation {
   /// too.
   static func escapes(_ path: String, depth: Int) -> Bool {
     var depth = depth
-    for part in path.split(separator: "/") where part != "." {
+    // To `Character`, a slash beside a combining mark is not a slash.
+    for part in path.unicodeScalars.split(separator: "/").map({ String($0) }) where part != "." {
       depth += part == ".." ? -1 : 1
       if depth < 0 { return true }
     }

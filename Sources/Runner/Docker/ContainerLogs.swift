@@ -10,29 +10,27 @@ final class ContainerLogs {
   private let sink: Sink
   private let mark: String
   private var request: EngineRequest?
-  private var hasEnded = false
+  private(set) var hasEnded = false
   private var waiter: (() -> Void)?
   private var timer: DelayedCall?
 
   /// Parses the engine's frames: one byte for the stream, three unused, four for the length, then a timestamp, a space
   /// and the output. Terminal output has no frames or timestamps.
   private final class Sink {
-    var output: LogFile
-    var errors: LogFile
+    let output: TaskLog
+    let errors: TaskLog
     let hasTerminal: Bool
     var buffer: [UInt8] = []
     private(set) var time = ""
     private(set) var byteCount = 0
     private var repeats = (output: RepeatedFrames(), errors: RepeatedFrames())
 
-    init(_ specification: TaskSpecification, in directory: String, hasTerminal: Bool) {
-      let task = specification.id.task
-      output = LogFile(
-        directory: directory, name: "\(task).stdout", filesMax: specification.logFiles,
-        megabytesMax: specification.logFileMB)
-      errors = LogFile(
-        directory: directory, name: "\(task).stderr", filesMax: specification.logFiles,
-        megabytesMax: specification.logFileMB)
+    init(_ specification: TaskSpecification, in directory: TaskDirectory, hasTerminal: Bool) {
+      // Without its directory the output is dropped.
+      let logs = try? directory.open(TaskDirectory.logs)
+      defer { withExtendedLifetime(logs) {} }
+      output = TaskLog(specification.logLayout("stdout"), in: logs?.descriptor ?? -1)
+      errors = TaskLog(specification.logLayout("stderr"), in: logs?.descriptor ?? -1)
       self.hasTerminal = hasTerminal
     }
 
@@ -41,6 +39,8 @@ final class ContainerLogs {
       buffer += bytes
       byteCount += bytes.count
       var offset = 0
+      // Written at once and just before the mark, so that a killed agent hardly ever repeats a line.
+      var lines = (output: [UInt8](), errors: [UInt8]())
       while buffer.count - offset >= 8 {
         let length = Int(buffer.bytes.uint32(at: offset + 4))
         guard buffer.count - offset - 8 >= length else { break }
@@ -53,14 +53,16 @@ final class ContainerLogs {
           time = String(decoding: stamp, as: UTF8.self)
           part = part[(space + 1)...]
         }
-        if isError { errors.append(Array(part)) } else { output.append(Array(part)) }
+        if isError { lines.errors += part } else { lines.output += part }
       }
       buffer.removeFirst(offset)
+      output.append(lines.output)
+      errors.append(lines.errors)
     }
   }
 
   /// `mark` is the file that stores the timestamp of the last line.
-  init(_ specification: TaskSpecification, in directory: String, mark: String, hasTerminal: Bool) {
+  init(_ specification: TaskSpecification, in directory: TaskDirectory, mark: String, hasTerminal: Bool) {
     sink = Sink(specification, in: directory, hasTerminal: hasTerminal)
     self.mark = mark
   }
@@ -77,7 +79,8 @@ final class ContainerLogs {
       "GET", path, within: nil,
       stream: { [sink, mark] in
         sink.take($0)
-        FileBytes.replace(mark, with: Array(sink.time.utf8))
+        // Timestamps have one length, so the mark is whole at every moment, also on a full disk.
+        FileBytes.overwrite(mark, with: Array(sink.time.utf8))
       }
     ) { [weak self] _ in self?.ended() }
   }
@@ -112,9 +115,6 @@ final class ContainerLogs {
     timer?.cancel()
     waiter = nil
   }
-
-  /// The container is gone.
-  func forget() { unsafe unlink(mark) }
 }
 
 /// When Docker 20.10 rotates a log, it can send the beginning of the new file twice.

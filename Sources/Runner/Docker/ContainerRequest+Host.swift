@@ -7,7 +7,7 @@ extension ContainerRequest {
   func addFiles(to host: inout Members) throws(TaskFailure) {
     var binds = [
       "\(directory.allocation)/alloc:/alloc", "\(directory.task)/local:/local", "\(directory.task)/secrets:/secrets",
-      "\(directory.logs):/alloc/logs:ro",
+      "\(directory.allocation)/alloc/logs:/alloc/logs:ro",
     ]
     if !config.volumeDriver.isEmpty {
       guard settings.allowsVolumes else {
@@ -18,7 +18,7 @@ extension ContainerRequest {
     for volume in config.volumes { binds.append(try bind(volume)) }
     if let hosts = try hostsFile() { binds.append("\(directory.task)/\(hosts.path):/etc/hosts") }
     if !settings.selinuxLabel.isEmpty {
-      binds = binds.map { "\($0)\($0.split(separator: ":").count > 2 ? "," : ":")\(settings.selinuxLabel)" }
+      binds = binds.map { "\($0)\($0.fields(separatedBy: ":").count > 2 ? "," : ":")\(settings.selinuxLabel)" }
     }
     host.add("Binds", binds)
     var mounts: [JSONValue] = []
@@ -46,34 +46,24 @@ extension ContainerRequest {
   }
 
   private func bind(_ volume: String) throws(TaskFailure) -> String {
-    let parts = volume.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
+    let parts = volume.fields(separatedBy: ":")
     guard parts.count > 1 else {
       throw TaskFailure(.driver, "invalid docker volume \"\(volume)\": not <src>:<destination> format")
     }
     let options = parts.count > 2 ? ":\(parts[2])" : ""
     // With a volume driver, the source is a volume name.
-    if !config.volumeDriver.isEmpty { return "\(Self.clean(parts[0])):\(parts[1])\(options)" }
+    if !config.volumeDriver.isEmpty { return "\(parts[0].canonicalPath):\(parts[1])\(options)" }
     guard let path = path(parts[0]) else {
       throw TaskFailure(.driver, "volumes are not enabled; cannot mount host path: \"\(volume)\"")
     }
     return "\(path):\(parts[1])\(options)"
   }
 
-  /// Relative to the task's directory; nil when it lies outside the allocation and that is not allowed.
+  /// Relative to the task's directory; nil when it lies outside the allocation and that is not allowed. Links are
+  /// left to `PinnedMounts`.
   private func path(_ source: String) -> String? {
-    let path = Self.clean(source.hasPrefix("/") ? source : "\(directory.task)/\(source)")
-    let isInside = path == directory.allocation || path.hasPrefix(directory.allocation + "/")
-    guard !settings.allowsVolumes else { return path }
-    return isInside && !AllocationTree.isOutside(path, of: directory.allocation) ? path : nil
-  }
-
-  /// Without `.`, `..` and doubled slashes.
-  static func clean(_ path: String) -> String {
-    var parts: [Substring] = []
-    for part in path.split(separator: "/") where part != "." {
-      if part == ".." { _ = parts.popLast() } else { parts.append(part) }
-    }
-    return (path.hasPrefix("/") ? "/" : "") + parts.joined(separator: "/")
+    let path = (source.isAbsolutePath ? source : "\(directory.task)/\(source)").canonicalPath
+    return settings.allowsVolumes || AllocationPath(host: path, allocation: directory.allocation) != nil ? path : nil
   }
 
   private func mount(_ mount: DockerConfig.Mount) throws(TaskFailure) -> JSONValue {
@@ -192,8 +182,7 @@ extension ContainerRequest {
     guard option.contains("=") || option.contains(":") || option == "no-new-privileges" else {
       throw TaskFailure(.driver, "\(prefix)invalid security_opt: \"\(option)\"")
     }
-    guard option.hasPrefix("seccomp="), option != "seccomp=unconfined" else { return option }
-    let path = String(option.dropFirst(8))
+    guard let path = DockerConfig.profilePath(option) else { return option }
     guard let profile = readFile(path) else {
       throw TaskFailure(
         .driver, "\(prefix)opening seccomp profile (\(path)) failed: open \(path): no such file or directory")

@@ -16,7 +16,7 @@ struct ContainerRequest {
 
   /// Scripts and users rely on this format.
   static func name(_ id: TaskID) -> String {
-    "\(String(id.task.map { $0 == "/" ? "_" : $0 }))-\(id.allocation)"
+    "\(id.task.fields(separatedBy: "/").joined(separator: "_"))-\(id.allocation)"
   }
 
   /// Empty fields are omitted, which the engine treats the same way.
@@ -127,7 +127,7 @@ struct ContainerRequest {
 
   private func addLimits(to host: inout Members) throws(TaskFailure) {
     host.add("CpuShares", max(2, specification.cpu))
-    host.add("CpusetCpus", specification.cores.map { "\($0)" }.joined(separator: ","))
+    host.add("CpusetCpus", specification.cores.coreList)
     let reserved = specification.memoryMB << 20
     var limit = specification.memoryMaxMB << 20
     if let hard = config.numbers["memory_hard_limit"], hard > 0 {
@@ -145,6 +145,10 @@ struct ContainerRequest {
       if limit > reserved { host.add("MemoryReservation", reserved) }
     }
     if settings.hasSwappiness { host.object["MemorySwappiness"] = 0 }
+    // Only Podman's jobs have these.
+    host.add("MemoryReservation", config.numbers["memory_reservation"] ?? 0)
+    host.add("MemorySwap", config.numbers["memory_swap"] ?? 0)
+    host.add("MemorySwappiness", config.numbers["memory_swappiness"] ?? 0)
     let processes = config.numbers["pids_limit"] ?? 0
     if settings.processLimit > 0, processes > settings.processLimit {
       throw TaskFailure(

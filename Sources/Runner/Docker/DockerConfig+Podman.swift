@@ -1,3 +1,4 @@
+import Base
 import Client
 import Workload
 
@@ -9,9 +10,14 @@ extension DockerConfig {
       return
     }
     var config = NameMap<DriverValue>()
+    var (archive, security, sizes) = ("", [String](), NameMap<Int64>())
     for (name, value) in task.config {
       switch (name, value) {
-      case ("image", .text(let image)): config[name] = .text(String(image.trimmingPrefix("docker://")))
+      case ("image", .text(let image)):
+        let isArchive = ["docker-archive:", "oci-archive:"].contains { image.utf8.starts(with: $0.utf8) }
+        // A name may follow the path, but the archive knows its own.
+        if isArchive { archive = image.fields(separatedBy: ":")[1] }
+        config[name] = .text(archive.isEmpty ? String(image.trimmingPrefix("docker://")) : "archive")
       case ("entrypoint", .text): config[name] = .list([value])
       case ("working_dir", _): config["work_dir"] = value
       case ("userns", _): config["userns_mode"] = value
@@ -21,12 +27,50 @@ extension DockerConfig {
         let keys = ["host_path", "container_path", "cgroup_permissions"]
         config[name] = .list(
           try value.texts(name).map { device in
-            .map(
-              NameMap(zip(keys, device.split(separator: ":")).map { (name: $0, value: DriverValue.text(String($1))) }))
+            .map(NameMap(zip(keys, device.fields(separatedBy: ":")).map { (name: $0, value: DriverValue.text($1)) }))
+          })
+      case ("selinux_opts", _): security += try value.texts(name).map { "label=" + $0 }
+      case ("apparmor_profile", _): security += try [value.text(name)].filter { !$0.isEmpty }.map { "apparmor=" + $0 }
+      case ("memory_reservation", _), ("memory_swap", _), ("shm_size", _): sizes[name] = try Self.bytes(name, value)
+      case ("memory_swappiness", _): sizes[name] = try value.integer(name)
+      case ("logging", _): config[name] = .list(try Self.logging(value))
+      case ("auth", _):
+        config[name] = .list(
+          try value.blocks(name).map { block in
+            // The engine's `registries.conf` decides about certificates.
+            var block = block
+            block["tls_verify"] = nil
+            return .map(block)
           })
       default: config[name] = value
       }
     }
     try self.init(config)
+    hostArchive = archive
+    securityOptions += security
+    for (name, size) in sizes { numbers[name] = size }
+  }
+
+  /// The driver `nomad` means the task's log files, which every container has.
+  private static func logging(_ value: DriverValue) throws(TaskFailure) -> [DriverValue] {
+    var result: [DriverValue] = []
+    for var block in try value.blocks("logging") where block["driver"] != .text("nomad") {
+      block["config"] = block["options"] ?? block["config"]
+      block["options"] = nil
+      result.append(.map(block))
+    }
+    return result
+  }
+
+  /// A number with `b`, `k`, `m` or `g`; without, bytes.
+  private static func bytes(_ name: String, _ value: DriverValue) throws(TaskFailure) -> Int64 {
+    let text = try value.text(name).lowercased()
+    guard !text.isEmpty else { return 0 }
+    let digits = text.prefix { $0.isNumber || $0 == "-" }
+    let shifts: [Substring: Int64] = ["": 0, "b": 0, "k": 10, "kb": 10, "m": 20, "mb": 20, "g": 30, "gb": 30]
+    guard let number = Int64(digits), let shift = shifts[text[digits.endIndex...]], number >= -1,
+      number <= Int64.max >> shift
+    else { throw TaskFailure(.driver, "\(name) is \(text.quoted), which is not a size; write it like \"64m\"") }
+    return number < 0 ? number : number << shift
   }
 }

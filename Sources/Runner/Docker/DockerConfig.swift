@@ -59,6 +59,8 @@ struct DockerConfig {
   var server = ""
   var hasNoHealthCheck = false
   var pullTimeout: Interval?
+  /// Podman's `docker-archive:PATH`: the file that has the image, which is named only once it is loaded.
+  var hostArchive = ""
 
   private static let textKeys: Set<String> = [
     "cgroupns", "cpuset_cpus", "hostname", "image_pull_timeout", "ipc_mode", "ipv4_address", "ipv6_address",
@@ -89,6 +91,13 @@ struct DockerConfig {
       }
       pullTimeout = max(.zero, min(limit, .hours(24)))
     }
+  }
+
+  /// The file that a `security_opt` names, if any.
+  static func profilePath(_ option: String) -> String? {
+    let key = "seccomp=".utf8
+    guard option.utf8.starts(with: key), option != "seccomp=unconfined" else { return nil }
+    return String(decoding: option.utf8.dropFirst(key.count), as: UTF8.self)
   }
 
   private mutating func read(_ name: String, _ value: DriverValue) throws(TaskFailure) {

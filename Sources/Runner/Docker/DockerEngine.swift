@@ -46,6 +46,17 @@ final class DockerEngine {
       socket, HTTPClient.request(method, path, host: "docker", headers: headers, body: content), within: limit)
     return request
   }
+
+  /// Posts a tar file of any size, which is read piece by piece on another thread.
+  func upload(_ file: FoundFile, to path: String, completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void) {
+    let size = file.size
+    let headers = ["Host: docker", "Connection: close", "Content-Type: application/x-tar", "Content-Length: \(size)"]
+    let head = (["POST \(path) HTTP/1.1"] + headers + ["", ""]).joined(separator: "\r\n")
+    let request = EngineRequest(on: loop, stream: nil, completion: completion)
+    // A second for each megabyte is enough for a memory card.
+    request.begin(socket, Array(head.utf8), within: Self.limit + .seconds(min(size >> 20, 86_400)))
+    request.send(file, 0..<size)
+  }
 }
 
 /// One request to the engine. Kept alive by its connection until it ends.
@@ -84,6 +95,18 @@ final class EngineRequest {
       }
     }
     if let address { connection.connect(to: address) {} } else { connection.connect(to: socket) }
+  }
+
+  /// Continues the request with a part of a file, as fast as the engine takes it.
+  func send(_ file: FoundFile, _ range: Range<Int64>) {
+    guard !range.isEmpty, connection != nil else { return }
+    loop.submitWork {
+      file.read(at: range.lowerBound, Int(min(range.upperBound - range.lowerBound, 1 << 20)))
+    } completion: { [self] piece in
+      guard !piece.isEmpty else { return finish(.failure(EngineFailure(status: 0, text: "the file was cut short"))) }
+      connection?.whenSent = { [self] in send(file, (range.lowerBound + Int64(piece.count))..<range.upperBound) }
+      connection?.write(piece)
+    }
   }
 
   /// No callbacks follow.

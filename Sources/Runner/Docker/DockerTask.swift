@@ -10,14 +10,18 @@ final class DockerTask: DriverTask {
   private let specification: TaskSpecification
   private let settings: DockerSettings
   private let directory: TaskDirectory
-  private let pins: PinnedMounts?
+  private let pins: PinnedMounts
+  private let record: ContainerRecord
   private let mark: String
   private let loop: Loop
   private let engine: DockerEngine
   private let images: ImageStore
+  private let standby: StandbyLogger
   private let report: (TaskReport) -> Void
 
   private var config: DockerConfig?
+  /// The contents of the seccomp profiles that it names, by path.
+  private var profiles: [String: String] = [:]
   private var container = ""
   private var process: Int32?
   private var wait: EngineRequest?
@@ -31,17 +35,22 @@ final class DockerTask: DriverTask {
   private var creations = 0
 
   init(
-    _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, on loop: Loop,
-    report: @escaping (TaskReport) -> Void
+    _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, standby: StandbyLogger,
+    on loop: Loop, report: @escaping (TaskReport) -> Void
   ) {
     self.specification = specification
     self.settings = settings.docker
-    mark = "\(settings.records)/\(specification.id.allocation).\(specification.id.task).log"
+    let records = TaskRecords(settings, specification.id)
+    mark = records.logMark
+    record = ContainerRecord(path: records.path(specification.run))
     self.images = images
+    self.standby = standby
     self.loop = loop
     self.report = report
     directory = TaskDirectory(settings.allocations, specification.id)
-    pins = settings.confinesTasks ? PinnedMounts(settings.allocations, specification.id) : nil
+    // With volumes, a job can name any directory anyway.
+    let isExposed = settings.confinesTasks && specification.hasExposedPaths && !settings.docker.allowsVolumes
+    pins = PinnedMounts(settings.allocations, specification.id, pins: isExposed)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
   }
 
@@ -53,10 +62,26 @@ final class DockerTask: DriverTask {
     do throws(TaskFailure) {
       try directory.build(specification.files)
       let config = try DockerConfig(of: specification)
+      guard !directory.task.unicodeScalars.contains(":") else {
+        throw TaskFailure(.driver, "the engine cannot mount \(directory.task), which has a colon; rename the task")
+      }
+      try record.reserve()
       self.config = config
-      findImage(config)
+      readProfiles(config)
     } catch {
       end(.failed(error))
+    }
+  }
+
+  private func readProfiles(_ config: DockerConfig) {
+    let paths = config.securityOptions.compactMap(DockerConfig.profilePath)
+    guard !paths.isEmpty else { return findImage(config) }
+    guard paths.count == 1 else { return fail("security_opt names \(paths.count) seccomp profiles; keep one") }
+    loop.submitWork {
+      FoundFile(onHost: paths[0])?.text(maximum: 1 << 20)
+    } completion: { [self] profile in
+      profiles[paths[0]] = profile
+      if !hasEnded { findImage(config) }
     }
   }
 
@@ -65,26 +90,29 @@ final class DockerTask: DriverTask {
       if !hasEnded { report(.message(text, details: ["image": config.image])) }
     } completion: { [self] result in
       switch result {
-      case .success(let id): create(image: id)
+      case .success(let id):
+        if !config.hostArchive.isEmpty { self.config?.image = id }
+        create(image: id)
       case .failure(let failure): end(.failed(failure))
       }
     }
   }
 
   private func create(image: String) {
-    guard let config, !isStopped else { return end(.lost) }
+    guard let config, !isStopped, !hasEnded else { return end(.lost) }
     let request = ContainerRequest(
       specification: specification, config: config, settings: settings, directory: directory,
-      readFile: { FileBytes.read($0, maximum: 1 << 20) })
+      readFile: { [profiles] in profiles[$0] })
     var body: JSONValue
     do throws(TaskFailure) {
       body = try request.body()
       if let hosts = try request.hostsFile() { try directory.write(hosts) }
-      if specification.hasExposedPaths, !settings.allowsVolumes, let pins { body = try pins.pinSources(in: body) }
+      body = try pins.pinSources(in: body, allowsVolumes: settings.allowsVolumes)
     } catch {
       guard error.step == .driver else { return end(.failed(error)) }
       return fail(
-        "Failed to create container configuration for image \"\(config.image)\" (\"\(image)\"): \(error.text)")
+        "Failed to create container configuration for image \"\(config.image)\" (\"\(image)\"): \(error.text)",
+        isFinal: error.isFinal)
     }
     creations += 1
     engine.ask("POST", "/containers/create?name=\(name.percentEncoded())", body) { [self] result in
@@ -111,7 +139,7 @@ final class DockerTask: DriverTask {
     engine.ask("POST", "/containers/\(container)/start") { [self] result in
       if case .failure(let failure) = result, failure.status != 409 {
         if failure.isTransient, attempt < 6 {
-          return later(.milliseconds(50) * (1 << attempt)) { $0.startContainer(attempt: attempt + 1) }
+          return later(.milliseconds(50) * (1 << attempt)) { $0.startAgain(attempt: attempt + 1) }
         }
         let text = "Failed to start container \(container): \(failure.text)"
         return remove(.failed(TaskFailure(.driver, text, isFinal: !failure.isTransient)))
@@ -121,6 +149,19 @@ final class DockerTask: DriverTask {
         describe(result.json)
         started()
       }
+    }
+  }
+
+  /// The engine may have started it without answering, and would run it a second time if it has exited since.
+  private func startAgain(attempt: Int) {
+    engine.ask("GET", "/containers/\(container)/json") { [self] result in
+      if result.failure?.isUnanswered == true { return later(.seconds(1)) { $0.startAgain(attempt: attempt) } }
+      let state = result.json
+      guard let status = state?["State"]?["Status"]?.string, status != "created" else {
+        return startContainer(attempt: attempt)
+      }
+      describe(state)
+      started()
     }
   }
 
@@ -145,6 +186,10 @@ final class DockerTask: DriverTask {
   // MARK: Running
 
   func recover() {
+    if let exit = record.exit {
+      container = name.percentEncoded()
+      return remove(.exited(exit))
+    }
     engine.ask("GET", "/containers/\(name.percentEncoded())/json") { [self] result in
       switch result {
       case .success(let response):
@@ -165,8 +210,9 @@ final class DockerTask: DriverTask {
     isRunning = true
     if specification.keepsLogs {
       let hasTerminal = config?.flags.contains("tty") ?? (specification.config["tty"] == .bool(true))
-      logs = ContainerLogs(specification, in: directory.logs, mark: mark, hasTerminal: hasTerminal)
+      logs = ContainerLogs(specification, in: directory, mark: mark, hasTerminal: hasTerminal)
       logs?.follow(container, resuming: resuming, engine)
+      if !hasTerminal, !hasEnded { standby.add(specification, container: container) }
     }
     awaitExit()
     if isStopped, let stop = pendingStop { sendStop(stop.signal, stop.limit) }
@@ -214,8 +260,13 @@ final class DockerTask: DriverTask {
   }
 
   private func remove(_ outcome: TaskReport) {
+    // Once the container is gone, only the record keeps the next agent from running the task again.
+    if case .exited(let exit) = outcome, !record.store(exit) {
+      // Then the allocation's record has to, and the container is left to the sweeper or to the next run.
+      return end(outcome)
+    }
     engine.ask("DELETE", "/containers/\(container)?force=1") { [self] _ in
-      logs?.forget()
+      unsafe unlink(mark)
       end(outcome)
     }
   }
@@ -223,7 +274,8 @@ final class DockerTask: DriverTask {
   private func end(_ outcome: TaskReport) {
     guard !hasEnded else { return }
     leave()
-    pins?.release()
+    standby.remove(specification.id)
+    pins.release()
     report(outcome)
   }
 
@@ -281,7 +333,7 @@ final class DockerTask: DriverTask {
 
   /// The engine completes the removal even after the agent has exited.
   func kill() {
-    pins?.release()
+    pins.release()
     engine.ask("DELETE", "/containers/\(name.percentEncoded())?force=1") { _ in }
   }
 

@@ -10,6 +10,8 @@ import Workload
 final class EngineSweeper {
   /// The container names of current tasks.
   var expected: () -> Set<String> = { [] }
+  /// Allocations whose containers may still be claimed.
+  var spared: Set<AllocationID> = []
   private let loop: Loop
   private let settings: RunnerSettings
   private let engine: DockerEngine
@@ -64,7 +66,9 @@ final class EngineSweeper {
         let allocation = container["Labels"]?[ContainerRequest.label]?.string,
         let name = container["Names"]?.array?.first?.string, name.hasSuffix("-" + allocation),
         !expected.contains(String(name.dropFirst())), let mounts = container["Mounts"]?.array,
-        mounts.contains(where: { $0["Source"]?.string == "\(settings.allocations)/\(allocation)/alloc" })
+        mounts.contains(where: { $0["Source"]?.string?.path(below: settings.allocations)?.contains(allocation) == true }
+        ),
+        AllocationID(allocation).map(spared.contains) != true
       else { continue }
       engine.ask("DELETE", "/containers/\(id)?force=1") { _ in }
     }

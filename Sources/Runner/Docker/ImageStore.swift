@@ -13,16 +13,15 @@ final class ImageStore {
   let sweeper: EngineSweeper
   private let loop: Loop
   private let settings: DockerSettings
+  private let allocations: String
   private let engine: DockerEngine
   private var pulls: [ImagePull.Key: ImagePull] = [:]
   private var isClosed = false
 
-  /// The archive is read into memory.
-  private static let maximumArchiveBytes = 512 << 20
-
   init(_ settings: RunnerSettings, on loop: Loop) {
     self.loop = loop
     self.settings = settings.docker
+    allocations = settings.allocations
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     sweeper = EngineSweeper(settings, on: loop)
   }
@@ -32,6 +31,7 @@ final class ImageStore {
     _ config: DockerConfig, in directory: TaskDirectory, note: @escaping (String) -> Void,
     completion: @escaping Completion
   ) {
+    guard config.hostArchive.isEmpty else { return provide(archive: config.hostArchive, directory, completion) }
     let image = DockerImage(config.image)
     let archive = config.texts["load"] ?? ""
     identify(image) { [self] id, failure in
@@ -53,7 +53,8 @@ final class ImageStore {
         }
       }
       let fail = { (text: String) in completion(.failure(TaskFailure(.driver, text))) }
-      if archive.isEmpty { pull(image, config, note, fail, finish) } else { load(archive, directory, fail, finish) }
+      if archive.isEmpty { return pull(image, config, note, fail, finish) }
+      load("local/\(archive)", directory, fail) { finish($0.failure?.text) }
     }
   }
 
@@ -98,40 +99,57 @@ final class ImageStore {
     }
   }
 
-  private func load(
-    _ name: String, _ directory: TaskDirectory, _ fail: @escaping (String) -> Void,
-    _ finish: @escaping (String?) -> Void
-  ) {
-    let path = "\(directory.task)/local/\(name)"
-    loop.submitWork { () -> Result<[UInt8], TaskFailure> in
-      Result { () throws(TaskFailure) in try Self.read(path, below: directory.allocation) }
-    } completion: { [self] result in
-      guard !isClosed else { return }
-      switch result {
-      case .success(let bytes): engine.ask("POST", "/images/load?quiet=1", archive: bytes) { finish($0.failure?.text) }
-      case .failure(let failure): fail("unable to open image archive: open \(path): \(failure.text)")
+  /// The image is whichever the engine finds in the archive.
+  private func provide(archive path: String, _ directory: TaskDirectory, _ completion: @escaping Completion) {
+    let fail = { (text: String) in completion(.failure(TaskFailure(.driver, text))) }
+    load(path, directory, fail) { [self] result in
+      if let failure = result.failure { return fail("cannot load the image archive \(path): \(failure.text)") }
+      let lines = ((try? result.get())?.body ?? []).split(separator: 0x0A).compactMap { EngineRequest.json(Array($0)) }
+      let line = lines.compactMap { $0["stream"]?.string }.first { $0.hasPrefix("Loaded image") } ?? ""
+      let image = DockerImage(String(line.split(whereSeparator: \.isWhitespace).last?.prefix { $0 != "," } ?? ""))
+      guard image.isValid else { return fail("the engine found no image in the archive \(path)") }
+      identify(image) { id, _ in
+        if let id { completion(.success(id)) } else { fail("the engine has lost the image of the archive \(path)") }
       }
     }
   }
 
-  private static func read(_ path: String, below root: String) throws(TaskFailure) -> [UInt8] {
-    // Merely opening a device, such as the watchdog, could do harm.
-    let descriptor = unsafe open(path, FoundFile.pathOnly | O_CLOEXEC)
-    guard descriptor >= 0 else { throw TaskFailure(.driver, TaskDirectory.reason.lowercased()) }
-    defer { Glibc.close(descriptor) }
-    // Another task can create links at any moment, so check the open file, not the path.
-    let opened = "/proc/self/fd/\(descriptor)"
-    var status = stat()
-    guard unsafe fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG, let root = resolved(root),
-      resolved(opened)?.hasPrefix(root + "/") == true, status.st_size <= maximumArchiveBytes,
-      let bytes = FileBytes.readAll(opened, maximum: maximumArchiveBytes)
-    else { throw TaskFailure(.driver, "not an allocation file of at most \(maximumArchiveBytes >> 20) MB") }
-    return bytes
+  /// `path` is relative to the task's directory, or a file of the host.
+  private func load(
+    _ path: String, _ directory: TaskDirectory, _ fail: @escaping (String) -> Void,
+    _ finish: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
+  ) {
+    let full = path.isAbsolutePath ? path : "\(directory.task)/\(path)"
+    loop.submitWork { [allocations] () -> Result<FoundFile, TaskFailure> in
+      Result { () throws(TaskFailure) in
+        try Self.open(full, mayLeave: path.isAbsolutePath, directory, allocations: allocations)
+      }
+    } completion: { [self] result in
+      guard !isClosed else { return }
+      switch result {
+      case .success(let file): engine.upload(file, to: "/images/load?quiet=1", completion: finish)
+      case .failure(let failure): fail("unable to open image archive: open \(full): \(failure.text)")
+      }
+    }
   }
 
-  private static func resolved(_ path: String) -> String? {
-    guard let text = unsafe realpath(path, nil) else { return nil }
-    defer { unsafe free(text) }
-    return unsafe String(cString: text)
+  private static func open(_ path: String, mayLeave: Bool, _ directory: TaskDirectory, allocations: String)
+    throws(TaskFailure) -> FoundFile
+  {
+    let found: FoundFile
+    do throws(AllocationTree.Failure) {
+      if let inside = AllocationPath(host: path, allocation: directory.allocation) {
+        found = try directory.tree.resolve(inside, links: .followed)
+      } else {
+        guard mayLeave, let others = FoundFile(onHost: allocations)?.place else { throw .escapes }
+        guard let file = FoundFile(onHost: path) else { throw .system(errno) }
+        guard let place = file.place, place.path(below: others) == nil else { throw .escapes }
+        found = file
+      }
+    } catch {
+      throw TaskFailure(.driver, error.reason.lowercased())
+    }
+    guard let file = found.readable() else { throw TaskFailure(.driver, "not a regular file that the agent may read") }
+    return file
   }
 }

@@ -2,66 +2,75 @@ import Client
 import Glibc
 import HTTP
 import Reactor
+import Workload
 
-/// The engine resolves a mount's source long after the agent has checked it. By then another task may have put a link
-/// there. So the agent opens the source, checks the open file, and mounts that where no task can reach it.
-struct PinnedMounts {
-  private let allocations: String
-  private let id: TaskID
+/// The sources of a container's mounts. Each one in the allocation is opened part by part, at every start.
+///
+/// The engine resolves a source by its path, and later. Where another task could put a link there meanwhile, the open
+/// file is mounted where no task can reach it, and the engine gets that place.
+final class PinnedMounts {
+  private let parent: String
   private let directory: TaskDirectory
+  private let pins: Bool
+  private var count = 0
 
-  init(_ allocations: String, _ id: TaskID) {
-    self.allocations = allocations
-    self.id = id
+  private static let prefix = ".mounts."
+  /// Each one is opened on the loop.
+  private static let sourcesMax = 256
+
+  /// Without `pins`, sources are only checked.
+  init(_ allocations: String, _ id: TaskID, pins: Bool) {
+    // It keeps local users out, because a mount shows the permissions of its source.
+    parent = "\(allocations)/\(Self.prefix)\(ContainerRequest.name(id))"
     directory = TaskDirectory(allocations, id)
+    self.pins = pins
   }
 
-  /// Keeps local users out, because a mount shows the permissions of its source.
-  private var parent: String { "\(allocations)/.mounts.\(ContainerRequest.name(id))" }
-  private func place(_ number: Int) -> String { "\(parent)/\(number)" }
-
-  /// Takes and returns the body of `POST /containers/create`.
-  func pinSources(in body: JSONValue) throws(TaskFailure) -> JSONValue {
+  /// Takes and returns the body of `POST /containers/create`. With `allowsVolumes`, the job's own mounts may lead
+  /// anywhere.
+  func pinSources(in body: JSONValue, allowsVolumes: Bool = false) throws(TaskFailure) -> JSONValue {
     release()
     guard var result = body.object, var host = body["HostConfig"]?.object else { return body }
-    var count = 0
-    var binds: [JSONValue] = []
-    for bind in (host["Binds"]?.array ?? []).compactMap(\.string) {
-      let source = bind.unicodeScalars.prefix { $0 != ":" }
-      let rest = String(bind.unicodeScalars[source.endIndex...])
-      binds.append(.string(try pin(String(source), createsMissing: true, &count) + rest))
-    }
+    var binds = (host["Binds"]?.array ?? []).compactMap { $0.string?.fields(separatedBy: ":") }
     var mounts = (host["Mounts"]?.array ?? []).compactMap(\.object)
+    guard binds.count + mounts.count <= Self.sourcesMax else {
+      throw TaskFailure(.driver, "a container can have \(Self.sourcesMax) mounts; mount a directory in place of many")
+    }
+    for index in binds.indices {
+      binds[index][0] = try pin(binds[index][0], creates: true, allowsVolumes: allowsVolumes)
+    }
     for index in mounts.indices {
       guard let source = mounts[index]["Source"]?.string else { continue }
-      mounts[index]["Source"] = .string(try pin(source, createsMissing: false, &count))
+      mounts[index]["Source"] = .string(try pin(source, allowsVolumes: allowsVolumes))
     }
-    host["Binds"] = .array(binds)
+    host["Binds"] = .array(binds.map { .string($0.joined(separator: ":")) })
     host["Mounts"] = .array(mounts.map { .object($0) })
     result["HostConfig"] = .object(host)
     return .object(result)
   }
 
-  func release() {
-    for number in 0... {
-      HostSystem.unmount(place(number))
-      guard unsafe remove(place(number)) == 0 else { break }
+  /// Returns the path to mount in place of `source`. With `creates`, a missing source becomes a directory.
+  func pin(_ source: String, creates: Bool = false, allowsVolumes: Bool = false) throws(TaskFailure) -> String {
+    guard let path = AllocationPath(host: source, allocation: directory.allocation), !path.parts.isEmpty else {
+      return source
     }
-    unsafe rmdir(parent)
-  }
-
-  private func pin(_ source: String, createsMissing: Bool, _ count: inout Int) throws(TaskFailure) -> String {
-    guard source.utf8.starts(with: (directory.allocation + "/").utf8) else { return source }
-    let path = String(decoding: source.utf8.dropFirst(directory.allocation.utf8.count), as: UTF8.self)
-    if createsMissing, FileTree.status(source) == nil { try directory.withParent(of: "..\(path)/file") { _, _ in } }
-    let file = try open(path)
-    let place = place(count)
-    let isDirectory = file.status.map { $0.st_mode & S_IFMT } == S_IFDIR
+    let isStandard = directory.isStandard(path)
+    guard isStandard || !allowsVolumes else { return source }
+    let file: FoundFile
+    do throws(AllocationTree.Failure) {
+      file = try directory.tree.resolve(path, links: isStandard ? .refused : .followed, creates: creates && !isStandard)
+    } catch {
+      // The engine has its own words for that.
+      if error == .system(ENOENT), !pins, !creates, !isStandard { return source }
+      throw TaskFailure(.driver, "cannot mount \(source): \(error.reason)", isFinal: error == .escapes)
+    }
+    guard pins else { return source }
+    let place = "\(parent)/\(count)"
     unsafe mkdir(parent, 0o700)
-    if isDirectory { unsafe mkdir(place, 0o700) } else { FileBytes.replace(place, with: []) }
+    if file.kind == S_IFDIR { unsafe mkdir(place, 0o700) } else { FileBytes.replace(place, with: []) }
     count += 1
     // Private, or releasing it would also unmount a `secrets/` below the source.
-    guard unsafe mount(file.link, place, nil, UInt(MS_BIND | MS_REC), nil) == 0,
+    guard file.withLink({ unsafe mount($0, place, nil, UInt(MS_BIND | MS_REC), nil) }) == 0,
       unsafe mount(nil, place, nil, UInt(MS_PRIVATE | MS_REC), nil) == 0
     else {
       // If the agent may not mount, as in many containers, the check has to suffice.
@@ -71,9 +80,22 @@ struct PinnedMounts {
     return place
   }
 
-  private func open(_ path: String) throws(TaskFailure) -> FoundFile {
-    do throws(FileFailure) { return try AllocationTree(allocations, id.allocation).find(path, for: "open") } catch {
-      throw TaskFailure(.driver, "cannot mount \(directory.allocation)\(path): \(error.text)")
+  func release() {
+    count = 0
+    Self.release(parent)
+  }
+
+  static func releaseAll(of id: AllocationID, in allocations: String) {
+    for name in FileTree.names(in: allocations, startingWith: prefix) where name.hasSuffix("\(id)") {
+      release("\(allocations)/\(name)")
     }
+  }
+
+  private static func release(_ parent: String) {
+    for name in FileTree.names(in: parent) {
+      HostSystem.unmount("\(parent)/\(name)")
+      unsafe remove("\(parent)/\(name)")
+    }
+    unsafe rmdir(parent)
   }
 }

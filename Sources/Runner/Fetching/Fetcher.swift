@@ -62,7 +62,7 @@ struct Fetcher {
 
   /// The engine mounts files from the top of a task's directory, and would follow a link created just before.
   private func checkLinks(in result: String) throws(TaskFailure) {
-    guard let parts = try? AllocationTree.parts("\(request.task.task)/\(request.artifact.destination)"),
+    guard let parts = try? directory.path(request.artifact.destination).parts,
       parts.count == 1, parts[0] != "alloc", !parts[0].utf8.elementsEqual(request.task.task.utf8)
     else { return }
     for name in FileTree.names(in: result)
@@ -114,8 +114,8 @@ struct Fetcher {
         FileTree.isDirectory(path) ? FileTree.names(in: path).filter { unsafe fnmatch(pattern, $0, 0) == 0 } : []
       return names.count == 1 ? "\(path)/\(names[0])" : nil
     }
-    for part in source.subdirectory.split(separator: "/") where part != "." {
-      guard let next = only(String(part)) else {
+    for part in source.subdirectory.pathParts {
+      guard let next = only(part) else {
         throw TaskFailure(.setup, "\(source.subdirectory.quoted) does not name exactly one path of the source")
       }
       path = next
@@ -152,13 +152,15 @@ struct Fetcher {
     for task in request.diskTasks {
       try TaskDirectory(request.allocations, TaskID(allocation: request.task.allocation, task: task)).build([])
     }
-    for path in DiskSnapshot.paths(request.diskTasks) {
-      let (fetched, target) = ("\(Self.tree)/\(path)", "\(directory.allocation)/\(path)")
-      guard FileTree.isDirectory("\(Self.tree)/\(path.prefix { $0 != "/" })"), FileTree.isDirectory(fetched) else {
-        continue
+    for (owner, name) in DiskSnapshot.places(request.diskTasks) {
+      let fetched = "\(Self.tree)/\(owner)/\(name)"
+      guard FileTree.isDirectory("\(Self.tree)/\(owner)"), FileTree.isDirectory(fetched) else { continue }
+      try directory.withParent(of: "../\(owner)/\(name)") { parent, name throws(TaskFailure) in
+        HostSystem.removeTree("/proc/self/fd/\(parent)/\(name)")
+        guard unsafe renameat(AT_FDCWD, fetched, parent, name) == 0 else {
+          throw TaskDirectory.failure("write \(directory.allocation)/\(owner)/\(name)")
+        }
       }
-      HostSystem.removeTree(target)
-      guard unsafe rename(fetched, target) == 0 else { throw TaskDirectory.failure("write \(target)") }
     }
   }
 }

@@ -4,7 +4,30 @@ import Glibc
 
 /// File trees that only the agent can reach, so that their paths can be trusted.
 enum FileTree {
-  static func names(in path: String) -> [String] { LogFile.names(in: path).filter { $0 != "." && $0 != ".." }.sorted() }
+  /// Sorted, without `.` and `..`. Looks at `maximum` entries at most, for directories that a task can fill.
+  static func names(in path: String, startingWith prefix: String = "", maximum: Int = .max) -> [String] {
+    guard let listing = unsafe opendir(path) else { return [] }
+    defer { unsafe closedir(listing) }
+    var names: [String] = []
+    for _ in 0..<maximum {
+      guard let entry = unsafe readdir(listing) else { break }
+      let name = unsafe withUnsafePointer(to: &entry.pointee.d_name) {
+        unsafe $0.withMemoryRebound(to: CChar.self, capacity: 256) { unsafe String(cString: $0) }
+      }
+      if name != ".", name != "..", name.utf8.starts(with: prefix.utf8) { names.append(name) }
+    }
+    return names.sorted()
+  }
+
+  /// For directories that a task can fill.
+  static let listedMax = 100_000
+
+  /// The numbers of the entries that are called `<prefix><number>`, sorted.
+  static func numbers(in path: String, after prefix: String) -> [Int] {
+    names(in: path, startingWith: prefix, maximum: listedMax).compactMap { name in
+      UInt32(String(decoding: name.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)).map { Int($0) }
+    }.sorted()
+  }
 
   static func status(_ path: String) -> stat? {
     var status = stat()

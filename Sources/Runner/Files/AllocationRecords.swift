@@ -1,38 +1,125 @@
+import Base
 import Client
 import Glibc
+import Reactor
+import Wire
 import Workload
 
 /// Allocation state saved for the next run of the agent: one small file each.
 ///
-/// Replaced atomically, but not synced: when the machine goes down, its tasks are gone too, and the loop should not
-/// wait for the disk on every task event.
-public struct AllocationRecords {
+/// A file has the record, zeros, and then `mark`, the record's length and its CRC-32. The zeros are room for a full
+/// disk, where the file is overwritten instead of replaced. Files of earlier versions have only the record.
+///
+/// The loop does not wait for the disk: files are synchronised within a second, on another thread.
+public final class AllocationRecords {
+  /// Receives a sentence when an allocation cannot be saved.
+  var warn: (String) -> Void = { _ in }
   private let directory: String
+  private let loop: Loop
+  /// What is tried again every second.
+  private var unwritten: [AllocationID: (record: [UInt8], failure: TaskFailure)] = [:]
+  private var unsynchronised: Set<AllocationID> = []
+  private var timer: DelayedCall?
+  private var isSynchronising = false
 
-  public init(_ directory: String) throws(TaskFailure) {
+  private static let mark = Array("nomadd:1".utf8)
+  private static let trailerBytes = 16
+  private static let spareBytes = 16 << 10
+
+  init(_ directory: String, on loop: Loop) {
     self.directory = directory
-    if unsafe mkdir(directory, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(directory)") }
+    self.loop = loop
   }
 
-  /// Sorted by ID.
-  public func load() -> [[UInt8]] {
-    LogFile.names(in: directory).sorted().compactMap { name in
-      AllocationID(name) == nil ? nil : FileBytes.readAll("\(directory)/\(name)")
+  /// The records that can be read, sorted by ID.
+  public static func load(from directory: String) -> [[UInt8]] {
+    FileTree.names(in: directory).compactMap { name in
+      AllocationID(name) == nil ? nil : FileBytes.readAll("\(directory)/\(name)", maximum: 1 << 30).flatMap(unwrap)
     }
+  }
+
+  /// The allocations that have a file in one of these directories, readable or not.
+  public static func traces(in directories: [String]) -> Set<AllocationID> {
+    let names = directories.flatMap { FileTree.names(in: $0) }
+    return Set(names.compactMap { $0.fields(separatedBy: ".").prefix(2).compactMap { AllocationID($0) }.first })
   }
 
   /// Nil removes the record.
-  public func store(_ id: AllocationID, _ record: [UInt8]?) throws(TaskFailure) {
-    let path = "\(directory)/\(id)"
+  public func store(_ id: AllocationID, _ record: [UInt8]?) {
+    let hadFailed = unwritten.removeValue(forKey: id) != nil
     guard let record else {
-      unsafe unlink(path)
+      for suffix in ["", ".new"] { unsafe unlink("\(directory)/\(id)\(suffix)") }
       return
     }
-    let temporary = path + ".new"
-    let descriptor = unsafe open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-    guard descriptor >= 0 else { throw TaskDirectory.failure("write \(temporary)") }
-    let isWritten = FileBytes.write(record, to: descriptor)
-    close(descriptor)
-    guard isWritten, unsafe rename(temporary, path) == 0 else { throw TaskDirectory.failure("write \(path)") }
+    do throws(TaskFailure) {
+      try write(record, to: "\(directory)/\(id)")
+      unsynchronised.insert(id)
+    } catch {
+      unwritten[id] = (record, error)
+      if !hadFailed { warn("cannot save allocation \(id), and will keep trying: \(error.text)") }
+    }
+    guard timer == nil else { return }
+    timer = DelayedCall(on: loop, after: .seconds(1)) { [weak self] in self?.catchUp() }
+  }
+
+  /// Why the allocation's record is out of date. The next agent would start its tasks a second time.
+  func failure(of id: AllocationID) -> TaskFailure? {
+    if let record = unwritten[id]?.record { store(id, record) }
+    return unwritten[id]?.failure
+  }
+
+  func close() {
+    for (id, entry) in unwritten { store(id, entry.record) }
+    timer?.cancel()
+    (timer, unwritten, unsynchronised) = (nil, [:], [])
+  }
+
+  private func catchUp() {
+    timer = nil
+    for (id, entry) in unwritten { store(id, entry.record) }
+    guard !isSynchronising, !unsynchronised.isEmpty else { return }
+    let paths = unsynchronised.map { "\(directory)/\($0)" } + [directory]
+    (isSynchronising, unsynchronised) = (true, [])
+    loop.submitWork {
+      for path in paths {
+        let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { continue }
+        fsync(descriptor)
+        Glibc.close(descriptor)
+      }
+    } completion: { [weak self] _ in
+      self?.isSynchronising = false
+      if self?.timer == nil { self?.catchUp() }
+    }
+  }
+
+  private func write(_ record: [UInt8], to path: String) throws(TaskFailure) {
+    let draft = path + ".new"
+    unsafe unlink(draft)
+    let bytes = Self.wrap(record, size: record.count + Self.spareBytes)
+    var isWritten = FileBytes.overwrite(draft, with: bytes)
+    if !isWritten, errno == ENOENT, unsafe mkdir(directory, 0o700) == 0 {
+      isWritten = FileBytes.overwrite(draft, with: bytes)
+    }
+    if isWritten, unsafe rename(draft, path) == 0 { return }
+    let failure = TaskDirectory.failure("write \(path)")
+    unsafe unlink(draft)
+    guard let size = FileTree.status(path)?.st_size, size >= record.count + Self.trailerBytes,
+      FileBytes.overwrite(path, with: Self.wrap(record, size: Int(size)))
+    else { throw failure }
+  }
+
+  private static func wrap(_ record: [UInt8], size: Int) -> [UInt8] {
+    var bytes = record + [UInt8](repeating: 0, count: size - record.count - trailerBytes) + mark
+    bytes.append(bigEndian: UInt32(clamping: record.count))
+    bytes.append(bigEndian: CRC32.checksum(record.bytes))
+    return bytes
+  }
+
+  /// Nil if it is damaged. A file that was cut short has no trailer, and is left to the decoder.
+  private static func unwrap(_ bytes: [UInt8]) -> [UInt8]? {
+    guard bytes.count >= trailerBytes, bytes.suffix(trailerBytes).starts(with: mark) else { return bytes }
+    let record = Array(bytes.prefix(Int(bytes.bytes.uint32(at: bytes.count - 8))))
+    return CRC32.checksum(record.bytes) == bytes.bytes.uint32(at: bytes.count - 4) ? record : nil
   }
 }

@@ -2,110 +2,89 @@ import Client
 import Glibc
 import Workload
 
-/// The user-visible view of an allocation directory: nothing outside it, and no secrets.
+/// Opens the files of an allocation. Its tasks can put a link anywhere at any moment, so every part of a path is opened
+/// from the part before it, and the kernel never follows a link.
 struct AllocationTree: Sendable {
+  enum Links {
+    case refused
+    /// Those that stay inside the allocation are resolved here.
+    case followed
+  }
+
+  enum Failure: Error, Hashable {
+    case escapes
+    case system(Int32)
+
+    var reason: String {
+      guard case .system(let code) = self else { return "it escapes the allocation directory" }
+      return unsafe String(cString: strerror(code))
+    }
+  }
+
   let root: String
+
+  /// Parts that are opened for one path, those of links included.
+  private static let stepsMax = 255
 
   init(_ allocations: String, _ id: AllocationID) { root = "\(allocations)/\(id)" }
 
-  /// The components of a path below the root, without `.` and `..`.
-  static func parts(_ path: String) throws(FileFailure) -> [Substring] {
-    var parts: [Substring] = []
-    for part in path.split(separator: "/") where part != "." {
-      if part != ".." {
-        parts.append(part)
-      } else if parts.popLast() == nil {
-        throw escape
+  /// Opens a file or directory without reading it. With `creates`, missing parts become directories.
+  func resolve(_ path: AllocationPath, links: Links, creates: Bool = false) throws(Failure) -> FoundFile {
+    guard let top = FoundFile(root, in: AT_FDCWD) else { throw .system(errno) }
+    var (current, rest) = (top, path.parts[...])
+    for _ in 0...Self.stepsMax {
+      guard let part = rest.popFirst() else { return current }
+      guard let place = current.path.appending(part) else { throw .escapes }
+      // Only a link has this part. The kernel's `..` is wherever a task has moved the directory by now.
+      if part == ".." {
+        (current, rest) = (top, (place.parts + Array(rest))[...])
+        continue
       }
+      let isNew = unsafe creates && mkdirat(current.descriptor, part, 0o755) == 0
+      if creates, !isNew, errno != EEXIST { throw .system(errno) }
+      guard let next = FoundFile(part, in: current.descriptor, path: place) else { throw .system(errno) }
+      guard next.kind == S_IFLNK else {
+        // Restore the bits that the umask cleared.
+        if isNew, next.kind == S_IFDIR, unsafe chmod(next.link, 0o755) != 0 { throw .system(errno) }
+        current = next
+        continue
+      }
+      guard links == .followed, var target = next.target else { throw .escapes }
+      if target.isAbsolutePath {
+        guard let inside = target.path(below: root) ?? top.place.flatMap({ target.path(below: $0) }),
+          !target.pathParts.contains("..")
+        else { throw .escapes }
+        (current, target) = (top, inside)
+      }
+      rest = (target.pathParts + Array(rest))[...]
     }
-    return parts
+    throw .system(ELOOP)
   }
+
+  // MARK: What users see: nothing outside, and no secrets
 
   private static let escape = FileFailure(500, "Path escapes the alloc directory")
 
-  /// Opens a file or directory for its metadata. Tasks can create symlinks anywhere, so the resolved path is checked.
-  func find(_ path: String, for purpose: String) throws(FileFailure) -> FoundFile {
-    let full = ([root[...]] + (try Self.parts(path))).joined(separator: "/")
-    let descriptor = unsafe Glibc.open(full, FoundFile.pathOnly | O_CLOEXEC)
-    guard descriptor >= 0 else {
-      let reason = unsafe String(cString: strerror(errno)).lowercased()
-      throw FileFailure(errno == ENOENT ? 404 : 500, "\(purpose) \(full): \(reason)")
+  /// Opens a file or directory for its metadata.
+  func find(_ text: String, for purpose: String) throws(FileFailure) -> FoundFile {
+    guard let path = AllocationPath.root.appending(text) else { throw Self.escape }
+    do throws(Failure) { return try resolve(path, links: .followed) } catch {
+      guard case .system(let code) = error else { throw Self.escape }
+      let full = ([root] + path.parts).joined(separator: "/")
+      throw FileFailure(code == ENOENT ? 404 : 500, "\(purpose) \(full): \(error.reason.lowercased())")
     }
-    let file = FoundFile(descriptor: descriptor)
-    guard let base = Self.realPath(root), let place = file.place, place == base || place.hasPrefix(base + "/") else {
-      throw Self.escape
-    }
-    return file
   }
 
   /// Opens a file for reading.
   func open(_ path: String) throws(FileFailure) -> FoundFile {
     let found = try find(path, for: "stat")
-    guard let status = found.status else { throw FileFailure(500, "stat \(path): \(TaskDirectory.reason)") }
-    let kind = status.st_mode & S_IFMT
-    if kind == S_IFDIR { throw FileFailure(400, "file \"\(path)\" is a directory") }
-    guard kind == S_IFREG else { throw FileFailure(400, "file \"\(path)\" is not a regular file") }
-    let parts = (found.place ?? "").dropFirst((Self.realPath(root) ?? "").count).split(separator: "/")
+    if found.kind == S_IFDIR { throw FileFailure(400, "file \"\(path)\" is a directory") }
+    guard found.kind == S_IFREG else { throw FileFailure(400, "file \"\(path)\" is not a regular file") }
+    let parts = found.path.parts
     if parts.count > 1, parts[1] == "secrets" || parts[1] == "private" {
       throw FileFailure(500, "Reading \(parts[1] == "secrets" ? "secret" : "private") file prohibited: \(path)")
     }
-    let descriptor = unsafe Glibc.open(found.link, O_RDONLY | O_CLOEXEC)
-    guard descriptor >= 0 else { throw FileFailure(500, "open \(path): \(TaskDirectory.reason)") }
-    return FoundFile(descriptor: descriptor)
-  }
-
-  /// Whether the existing part of a path resolves to outside the root. A dangling link counts as outside.
-  static func isOutside(_ path: String, of root: String) -> Bool {
-    guard path.utf8.count < Int(PATH_MAX) else { return true }
-    guard let base = realPath(root) else { return false }
-    var path = path
-    while FileTree.status(path) == nil, let slash = path.utf8.lastIndex(of: 0x2F) {
-      path = String(decoding: path.utf8[..<slash], as: UTF8.self)
-    }
-    return realPath(path).map { !($0 + "/").utf8.starts(with: (base + "/").utf8) } ?? true
-  }
-
-  private static func realPath(_ path: String) -> String? {
-    let descriptor = unsafe Glibc.open(path, FoundFile.pathOnly | O_CLOEXEC)
-    guard descriptor >= 0 else { return nil }
-    return FoundFile(descriptor: descriptor).place
-  }
-}
-
-/// An open file, closed when this value is destroyed.
-struct FoundFile: ~Copyable {
-  let descriptor: Int32
-
-  /// `O_PATH`: opens even unreadable files, without side effects.
-  static let pathOnly: Int32 = 0o10_000_000
-
-  deinit { close(descriptor) }
-
-  var link: String { "/proc/self/fd/\(descriptor)" }
-
-  /// The resolved path.
-  var place: String? {
-    var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
-    let count = unsafe buffer.withUnsafeMutableBytes { bytes in
-      guard let start = bytes.baseAddress else { return 0 }
-      return unsafe readlink(link, start.assumingMemoryBound(to: CChar.self), bytes.count)
-    }
-    return count > 0 ? String(decoding: buffer[..<count], as: UTF8.self) : nil
-  }
-
-  var status: stat? {
-    var status = stat()
-    return unsafe fstat(descriptor, &status) == 0 ? status : nil
-  }
-
-  var size: Int64 { status.map { Int64($0.st_size) } ?? 0 }
-
-  /// Empty at EOF.
-  func read(at offset: Int64, _ count: Int) -> [UInt8] {
-    var buffer = [UInt8](repeating: 0, count: count)
-    let read = unsafe buffer.withUnsafeMutableBytes {
-      unsafe pread(descriptor, $0.baseAddress, $0.count, off_t(offset))
-    }
-    return read > 0 ? Array(buffer[..<read]) : []
+    guard let file = found.readable() else { throw FileFailure(500, "open \(path): \(TaskDirectory.reason)") }
+    return file
   }
 }

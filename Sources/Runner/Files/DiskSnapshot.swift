@@ -13,6 +13,7 @@ final class DiskSnapshot {
   private var run: ProgramRun?
   private var failure: String?
   private var timer: DelayedCall?
+  private var directories: [FoundFile] = []
 
   init(
     of id: AllocationID, tasks: [String], number: Int, _ settings: RunnerSettings, on loop: Loop,
@@ -23,11 +24,21 @@ final class DiskSnapshot {
     self.ended = ended
     guard let pipe = ProgramRun.makePipe() else { throw TaskDirectory.failure("create a pipe") }
     reader = pipe.reader
-    let root = "\(settings.allocations)/\(id)"
-    let paths = Self.paths(tasks).filter { FileTree.isDirectory("\(root)/\($0)") }.map { "./" + $0 }
+    // Tasks may still be running, so the archiver gets the open directories, and their names are put in afterwards.
+    let tree = AllocationTree(settings.allocations, id)
+    var (renamings, paths) = ([String](), [String]())
+    for (owner, name) in Self.places(tasks) {
+      guard let directory = try? tree.resolve(owner, links: .refused),
+        FoundFile(name, in: directory.descriptor)?.kind == S_IFDIR
+      else { continue }
+      directories.append(directory)
+      let escaped = "\(owner)".unicodeScalars.map { $0 == "\\" || $0 == "~" ? "\\\($0)" : "\($0)" }.joined()
+      renamings += ["-s", #"/^\#(directory.descriptor)\([^0-9]\)/\#(escaped)\1/S"#]
+      paths.append("\(directory.descriptor)/\(name)")
+    }
     let command = ProcessCommand(
-      program: "bsdtar", arguments: ["-cf", "-", "--no-xattrs", "--no-read-sparse", "-s", #",^\./,,S"#] + paths,
-      directory: root, environment: ["LC_ALL": "C.UTF-8", "PATH": FetchSettings.path])
+      program: "bsdtar", arguments: ["-cf", "-", "--no-xattrs", "--no-read-sparse"] + renamings + paths,
+      directory: "/proc/\(getpid())/fd", environment: ["LC_ALL": "C.UTF-8", "PATH": FetchSettings.path])
     do throws(TaskFailure) {
       run = try ProgramRun(
         command, output: pipe.writer, within: settings.fetching.httpTimeout,
@@ -43,7 +54,11 @@ final class DiskSnapshot {
     resume()
   }
 
-  static func paths(_ tasks: [String]) -> [String] { ["alloc/data"] + tasks.map { "\($0)/local" } }
+  /// The directories that make up the disk: `alloc/data`, and `local` of each task.
+  static func places(_ tasks: [String]) -> [(owner: AllocationPath, name: String)] {
+    let owners = [(AllocationPath.root.child("alloc"), "data")] + tasks.map { (AllocationPath(task: $0), "local") }
+    return owners.compactMap { owner, name in owner.map { ($0, name) } }
+  }
 
   func resume() {
     timer?.cancel()
@@ -68,6 +83,6 @@ final class DiskSnapshot {
     timer?.cancel()
     run?.cancel()
     if reader >= 0 { Glibc.close(reader) }
-    reader = -1
+    (reader, directories) = (-1, [])
   }
 }

@@ -14,11 +14,14 @@ struct FileListing {
       guard directory.status.map({ $0.st_mode & S_IFMT == S_IFDIR }) ?? false else {
         throw FileFailure(500, "open \(tree.root)/\(path.drop { $0 == "/" }): not a directory")
       }
-      let names = LogFile.names(in: directory.link).filter { $0 != "." && $0 != ".." }.sorted()
+      let names = FileTree.names(in: directory.link, maximum: FileTree.listedMax)
+      defer { withExtendedLifetime(directory) {} }
       var files: [(name: String, status: stat)] = []
       for name in names.prefix(maximumCount) {
         var status = stat()
-        if unsafe lstat("\(directory.link)/\(name)", &status) == 0 { files.append((name, status)) }
+        if unsafe fstatat(directory.descriptor, name, &status, AT_SYMLINK_NOFOLLOW) == 0 {
+          files.append((name, status))
+        }
       }
       var listing = FileListing()
       listing.bytes.packMapHeader(1)
@@ -41,7 +44,7 @@ struct FileListing {
       var listing = FileListing()
       listing.bytes.packMapHeader(1)
       listing.bytes.pack("Info" as StaticString)
-      let name = try AllocationTree.parts(path).last.map(String.init) ?? "/"
+      let name = AllocationPath.root.appending(path)?.parts.last ?? "/"
       listing.pack(name, status, contentType: contentType(path, status, in: tree))
       return .success(listing.bytes)
     } catch {

@@ -111,7 +111,7 @@ struct FileReader: Sendable {
     }
   }
 
-  private mutating func take(_ file: borrowing FoundFile, _ path: String) -> Step? {
+  private mutating func take(_ file: FoundFile, _ path: String) -> Step? {
     let bytes = file.read(at: offset, Int(min(Int64(Self.pieceBytes), remaining)))
     guard !bytes.isEmpty else { return nil }
     offset += Int64(bytes.count)
@@ -124,9 +124,8 @@ struct FileReader: Sendable {
   }
 
   private func numbers(_ task: String, _ stream: String) -> [Int] {
-    let prefix = "\(task).\(stream)."
-    return LogFile.names(in: tree.root + "/alloc/logs")
-      .compactMap { $0.hasPrefix(prefix) ? Int($0.dropFirst(prefix.count)) : nil }.sorted()
+    let logs = try? tree.find("alloc/logs", for: "open")
+    return logs?.withLink { FileTree.numbers(in: $0, after: "\(task).\(stream).") } ?? []
   }
 
   /// What a stream's caller receives: the raw bytes, or a JSON frame around them.

@@ -16,10 +16,11 @@ struct KeptLogs {
     allocations = settings.allocations
   }
 
-  /// On a full disk nothing is kept: freeing space comes first.
+  /// On a full disk nothing is kept: freeing space comes first. Blocks.
   func keep(_ id: TaskID) {
-    let kept = TaskDirectory(directory, id)
-    for path in [directory, kept.allocation, kept.allocation + "/alloc", kept.logs] { unsafe mkdir(path, 0o700) }
+    guard AllocationPath(task: id.task) != nil else { return }
+    let root = "\(directory)/\(id.allocation)"
+    for path in [directory, root, root + "/alloc", root + "/alloc/logs"] { unsafe mkdir(path, 0o700) }
     for stream in ["stdout", "stderr"] {
       var request = FileRequest(
         id.allocation, .log(task: id.task, stream: stream), offset: Self.bytesMax, isFromEnd: true)
@@ -27,7 +28,7 @@ struct KeptLogs {
       var reader = FileReader(request, in: allocations)
       var bytes: [UInt8] = []
       while case .content(let piece) = reader.next() { bytes += piece }
-      FileBytes.replace("\(kept.logs)/\(id.task).\(stream).0", with: bytes)
+      FileBytes.replace("\(root)/alloc/logs/\(id.task).\(stream).0", with: bytes)
     }
     let all = FileTree.names(in: directory).map { "\(directory)/\($0)" }.map {
       (FileTree.status($0)?.st_mtim.tv_sec ?? 0, $0)

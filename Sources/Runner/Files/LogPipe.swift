@@ -3,58 +3,106 @@ import Client
 import Glibc
 import Reactor
 
-/// Carries one output stream of a process to its log files.
+/// Carries one output stream of a process to its log files. The supervisor copies it, so the agent may be down.
 ///
-/// It is a named pipe that the process also holds open for reading, so it stays open while the agent is down and the
-/// next agent can resume. The kernel buffers 64 KiB; then the writer blocks.
+/// It is a named pipe that the process also holds open for reading. So if the supervisor is killed, the process gets no
+/// error, and the agent hands the pipe to the next one. The kernel buffers 64 KiB meanwhile; then the writer blocks.
 final class LogPipe {
   private let path: String
+  private let directory: TaskDirectory
+  private let layout: TaskLog.Layout
+  private let supervisor: [String]
   private let loop: Loop
-  private let makeFile: () -> LogFile
-  private var endpoint: PipeEndpoint?
+  /// Never read. It keeps what is in the pipe when neither the process nor a supervisor is left. -1: nothing to copy.
+  private var reader: Int32 = -1
+  private var connection: PipeEndpoint?
+  private var retry: DelayedCall?
+  private var delay = Interval.milliseconds(10)
+  private var limit: DelayedCall?
+  private var finished: (() -> Void)?
 
-  private final class Sink {
-    var file: LogFile
-    init(_ file: consuming LogFile) { self.file = file }
-  }
-
-  init(path: String, on loop: Loop, _ makeFile: @escaping () -> LogFile) {
-    self.path = path
+  /// `stream` is `stdout` or `stderr`.
+  init(_ stream: String, of task: TaskSpecification, _ settings: RunnerSettings, on loop: Loop) {
+    path = "\(TaskRecords(settings, task.id).prefix).\(stream)"
+    directory = TaskDirectory(settings.allocations, task.id)
+    layout = task.logLayout(stream)
+    supervisor = settings.supervisor
     self.loop = loop
-    self.makeFile = makeFile
   }
 
-  /// Starts reading, and returns the write end for the process.
+  /// Starts the copying, and returns the write end for the process.
   func open() throws(TaskFailure) -> Int32 {
-    if unsafe mkfifo(path, 0o600) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
+    // A process that an earlier run has left behind keeps the old pipe.
+    unsafe unlink(path)
+    guard unsafe mkfifo(path, 0o600) == 0 else { throw TaskDirectory.failure("create \(path)") }
     let writer = unsafe Glibc.open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC)
     guard writer >= 0 else { throw TaskDirectory.failure("open \(path)") }
     resume()
-    return writer
+    guard reader < 0 else { return writer }
+    defer { Glibc.close(writer) }
+    throw TaskDirectory.failure("open \(path)")
   }
 
-  /// Resumes reading; without a writer there is nothing to read.
+  /// Makes sure that a supervisor copies the pipe, if there is one. Those of earlier versions did not.
   func resume() {
-    let sink = Sink(makeFile())
-    let reader = unsafe Glibc.open(path, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC)
-    guard reader >= 0 else { return }
-    let endpoint = PipeEndpoint(on: loop) {
-      sink.file.append($0)
-    } ended: { _ in
-    }
-    if endpoint.adopt(reader) { self.endpoint = endpoint } else { endpoint.close() }
+    reader = unsafe Glibc.open(path, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC)
+    if reader >= 0 { handOver() }
   }
 
-  /// The process has exited: drains the pipe.
-  func finish() {
-    endpoint?.readRest()
+  /// The process has exited. Calls back, possibly at once, when its output is in the log.
+  func finish(then next: @escaping () -> Void) {
+    finished = next
+    guard reader >= 0 else { return end() }
+    connection?.write([0])
+    limit = DelayedCall(on: loop, after: .seconds(5)) { [weak self] in self?.end() }
+  }
+
+  /// The copying goes on without the agent.
+  func close() {
+    connection?.close()
+    retry?.cancel()
+    limit?.cancel()
+    if reader >= 0 { Glibc.close(reader) }
+    (reader, connection, finished) = (-1, nil, nil)
+  }
+
+  private func handOver() {
+    // Without its directory the output is dropped, since the task must not block.
+    let logs = try? directory.open(TaskDirectory.logs)
+    defer { withExtendedLifetime(logs) {} }
+    let socket: Int32
+    do throws(LoopError) {
+      socket = try loop.copy(pipe: reader, at: path, to: logs?.descriptor ?? reader, layout, supervisor: supervisor)
+    } catch {
+      return handOverLater()
+    }
+    var answer: [UInt8] = []
+    connection = PipeEndpoint(on: loop) {
+      answer += $0
+    } ended: { [weak self] _ in
+      if answer.starts(with: "done".utf8) { self?.end() } else { self?.handOverLater() }
+    }
+    guard connection?.adopt(socket) == true else { return handOverLater() }
+    if finished != nil { connection?.write([0]) }
+  }
+
+  private func handOverLater() {
+    connection?.close()
+    connection = nil
+    retry = DelayedCall(on: loop, after: delay) { [weak self] in self?.handOver() }
+    delay = min(delay + delay, .seconds(1))
+  }
+
+  private func end() {
+    let next = finished
     close()
     unsafe unlink(path)
+    next?()
   }
+}
 
-  /// The process continues without a reader.
-  func close() {
-    endpoint?.close()
-    endpoint = nil
+extension TaskSpecification {
+  func logLayout(_ stream: String) -> TaskLog.Layout {
+    TaskLog.Layout(name: "\(id.task).\(stream)", filesMax: logFiles, megabytesMax: logFileMB)
   }
 }

@@ -9,9 +9,11 @@ extension TaskDirectory {
   /// Makes `secrets/` a tmpfs. Where mounting is not permitted, as in many containers, it stays a directory.
   func mountSecrets(megabytes: Int?) throws(TaskFailure) {
     try build([])
-    let path = "\(task)/secrets"
+    let own = try open("")
+    defer { withExtendedLifetime(own) {} }
+    let path = "\(own.link)/secrets"
     let size = max(1, megabytes ?? Self.provisionalSecretsMB)
-    if FileTree.status(path)?.st_dev != FileTree.status(task)?.st_dev {
+    if FileTree.status(path)?.st_dev != own.status?.st_dev {
       guard HostSystem.mountMemory(at: path, options: "size=\(size)m", isMounted: true) == EINVAL else { return }
       throw TaskFailure(.setup, "the files in secrets/ need more than \(size) MB; raise resources.secrets")
     }
@@ -20,12 +22,13 @@ extension TaskDirectory {
       errno = HostSystem.mountMemory(at: path, options: "size=\(size)m,mode=777\(extra)", isMounted: false)
       if [0, EPERM, EACCES, ENOSYS].contains(errno) { return }
     }
-    throw Self.failure("mount \(path)")
+    throw Self.failure("mount \(task)/secrets")
   }
 
   static func unmountSecrets(in allocation: String) {
-    for name in FileTree.names(in: allocation) where FileTree.isDirectory("\(allocation)/\(name)") {
-      HostSystem.unmount("\(allocation)/\(name)/secrets")
+    for name in FileTree.names(in: allocation, maximum: FileTree.listedMax) {
+      guard let task = FoundFile("\(allocation)/\(name)", in: AT_FDCWD), task.kind == S_IFDIR else { continue }
+      task.withLink { HostSystem.unmount("\($0)/secrets") }
     }
   }
 }

@@ -8,31 +8,59 @@ import Workload
 ///
 ///     <allocation>/alloc/{data,logs,tmp}      shared by its tasks
 ///     <allocation>/<task>/{local,secrets,tmp} of each task
-struct TaskDirectory {
-  let allocation: String
-  let task: String
+struct TaskDirectory: Sendable {
+  let tree: AllocationTree
+  private let name: String
+
+  /// Relative to a task's directory, like all paths that a job names.
+  static let logs = "../alloc/logs"
 
   init(_ root: String, _ id: TaskID) {
-    allocation = "\(root)/\(id.allocation)"
-    task = "\(allocation)/\(id.task)"
+    tree = AllocationTree(root, id.allocation)
+    name = id.task
   }
 
-  var logs: String { "\(allocation)/alloc/logs" }
+  /// Host paths, for programs and messages. The agent itself uses `open`.
+  var allocation: String { tree.root }
+  var task: String { "\(allocation)/\(name)" }
+
+  /// The place of a path that is relative to the task's directory.
+  func path(_ relative: String) throws(TaskFailure) -> AllocationPath {
+    guard let own = AllocationPath(task: name) else {
+      throw TaskFailure(.setup, "\(name.quoted) cannot be the name of a task's directory")
+    }
+    guard let path = own.appending(relative) else { throw Self.escape(relative) }
+    return path
+  }
+
+  /// Follows no link.
+  func open(_ relative: String) throws(TaskFailure) -> FoundFile {
+    let path = try path(relative)
+    do throws(AllocationTree.Failure) { return try tree.resolve(path, links: .refused) } catch {
+      throw TaskFailure(.setup, "cannot open \(allocation)/\(path): \(error.reason)", isFinal: error == .escapes)
+    }
+  }
+
+  /// Whether containers get it without asking, so that it must never be a link.
+  func isStandard(_ place: AllocationPath) -> Bool {
+    ["../alloc", Self.logs, "", "local", "secrets"].contains {
+      (try? path($0))?.description == place.description
+    }
+  }
 
   /// Creates missing directories and writes the task's files.
   func build(_ files: [TaskSpecification.File]) throws(TaskFailure) {
-    let name = String(decoding: task.utf8.dropFirst(allocation.utf8.count + 1), as: UTF8.self)
-    guard !["", ".", "..", "alloc"].contains(name), !name.utf8.contains(0x2F), !name.utf8.contains(0) else {
-      throw TaskFailure(.setup, "\(name.quoted) cannot be the name of a task's directory")
-    }
-    try Self.make(allocation, mode: 0o700, isShared: false)
-    for path in ["alloc", "alloc/data", "alloc/logs", "alloc/tmp"] { try Self.make("\(allocation)/\(path)") }
-    try Self.make(task, isShared: false)
-    for path in ["local", "secrets"] { try Self.make("\(task)/\(path)") }
-    try Self.make("\(task)/tmp", mode: 0o1777)
-    // These are mounted into containers or written by the agent, so a link would expose its target.
-    for path in [task, task + "/local", task + "/secrets", logs] where !FileTree.isDirectory(path) {
-      throw TaskFailure(.setup, "\(path) is no longer a directory")
+    _ = try path("")
+    guard unsafe mkdir(allocation, 0o700) == 0 || errno == EEXIST else { throw Self.failure("create \(allocation)") }
+    let top = try open("..")
+    let shared = try make("alloc", in: top)
+    _ = try make("logs", in: shared)
+    let own = try make(name, in: top, isShared: false)
+    for name in ["local", "secrets"] { _ = try make(name, in: own) }
+    // The agent never writes to these, so a task may replace them.
+    for (name, parent, mode) in [("data", shared, 0o777 as mode_t), ("tmp", shared, 0o777), ("tmp", own, 0o1777)]
+    where FoundFile(name, in: parent.descriptor) == nil {
+      _ = try make(name, in: parent, mode: mode)
     }
     for file in files { try write(file) }
   }
@@ -52,50 +80,47 @@ struct TaskDirectory {
   }
 
   /// The task may run as any user; the allocation's directory restricts access.
-  private static func make(_ path: String, mode: mode_t = 0o777, isShared: Bool = true) throws(TaskFailure) {
-    if unsafe mkdir(path, mode) != 0 {
-      guard errno == EEXIST else { throw failure("create \(path)") }
-      return
+  private func make(_ name: String, in parent: FoundFile, mode: mode_t = 0o777, isShared: Bool = true)
+    throws(TaskFailure) -> FoundFile
+  {
+    let place = parent.path.child(name) ?? parent.path
+    let operation = "create \(allocation)/\(place)"
+    let isNew = unsafe mkdirat(parent.descriptor, name, mode) == 0
+    guard isNew || errno == EEXIST, let made = FoundFile(name, in: parent.descriptor, path: place) else {
+      throw Self.failure(operation)
     }
-    // A running task may already have replaced it with a link.
-    let descriptor = unsafe open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-    guard descriptor >= 0 else { throw failure("create \(path)") }
-    defer { close(descriptor) }
+    guard made.kind == S_IFDIR else { throw TaskFailure(.setup, "\(allocation)/\(place) is no longer a directory") }
+    guard isNew else { return made }
     // Restore the bits that the umask cleared.
-    guard fchmod(descriptor, mode) == 0 else { throw failure("create \(path)") }
-    if isShared, getuid() == 0 { _ = fchown(descriptor, nobody, nobody) }
+    guard unsafe chmod(made.link, mode) == 0 else { throw Self.failure(operation) }
+    if isShared, getuid() == 0 { unsafe chown(made.link, Self.nobody, Self.nobody) }
+    return made
   }
 
   private static let nobody: uid_t = 65534
 
-  /// Calls `body` with a path's parent directory and name, always inside the allocation's directory. A task can create
-  /// a link at any moment, so each directory is opened from its parent, and no link is followed.
-  func withParent(of path: String, _ body: (Int32, String) throws(TaskFailure) -> Void) throws(TaskFailure) {
-    let escape = TaskFailure(.setup, "file \"\(path)\" escapes the allocation directory")
-    let parts: [String]
-    do throws(FileFailure) {
-      parts = try AllocationTree.parts("\(task.dropFirst(allocation.count))/\(path)").map(String.init)
-    } catch {
-      throw escape
+  private static func escape(_ path: String) -> TaskFailure {
+    TaskFailure(.setup, "file \"\(path)\" escapes the allocation directory")
+  }
+
+  /// Calls `body` with a path's parent directory, which is created if necessary, and its name. Follows no link.
+  func withParent(of relative: String, _ body: (Int32, String) throws(TaskFailure) -> Void) throws(TaskFailure) {
+    let path = try path(relative)
+    guard let parent = path.parent, let name = path.parts.last else { throw Self.escape(relative) }
+    let directory: FoundFile
+    do throws(AllocationTree.Failure) { directory = try tree.resolve(parent, links: .refused, creates: true) } catch {
+      if error == .escapes { throw Self.escape(relative) }
+      throw TaskFailure(.setup, "cannot write \(task)/\(relative): \(error.reason)", isFinal: false)
     }
-    // The kernel truncates a name at a NUL byte, which could turn it into "..".
-    guard let name = parts.last, !path.utf8.contains(0), !parts.contains(where: { $0.utf8.contains(0x2F) })
-    else { throw escape }
-    let flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC
-    var directory = unsafe open(allocation, flags)
-    guard directory >= 0 else { throw Self.failure("open \(allocation)") }
-    defer { close(directory) }
-    let operation = "write \(task)/\(path)"
-    for part in parts.dropLast() {
-      let isNew = unsafe mkdirat(directory, part, 0o755) == 0
-      guard isNew || errno == EEXIST else { throw Self.failure(operation) }
-      let next = unsafe openat(directory, part, flags)
-      guard next >= 0 else { throw errno == ENOTDIR || errno == ELOOP ? escape : Self.failure(operation) }
-      close(directory)
-      directory = next
-      if isNew, fchmod(directory, 0o755) != 0 { throw Self.failure(operation) }
-    }
-    try body(directory, name)
+    defer { withExtendedLifetime(directory) {} }
+    try body(directory.descriptor, name)
+  }
+
+  /// Downloaded and written files need no `chmod` in the job. Follows no link, which could point to any file.
+  func makeExecutable(_ relative: String) {
+    guard let file = try? open(relative), let mode = file.status?.st_mode, file.kind == S_IFREG, mode & 0o111 == 0
+    else { return }
+    _ = file.withLink { unsafe chmod($0, mode & 0o777 | 0o555) }
   }
 
   /// Replaces a file atomically.
@@ -147,11 +172,12 @@ struct TaskDirectory {
       // Failures here surface when the task starts.
       do throws(TaskFailure) { try TaskDirectory(root, TaskID(allocation: to, task: task)).build([]) } catch { return }
     }
-    for path in ["alloc/data"] + tasks.map({ "\($0)/local" }) {
-      let old = "\(root)/\(from)/\(path)"
-      let new = "\(root)/\(to)/\(path)"
-      // Only an empty directory can be replaced, so nothing is lost.
-      if unsafe access(old, F_OK) == 0 { unsafe rename(old, new) }
+    for (owner, name) in DiskSnapshot.places(tasks) {
+      guard let old = try? AllocationTree(root, from).resolve(owner, links: .refused),
+        let new = try? AllocationTree(root, to).resolve(owner, links: .refused)
+      else { continue }
+      // Only an empty directory can be replaced, and only by a directory, so nothing is lost.
+      withExtendedLifetime((old, new)) { _ = unsafe renameat(old.descriptor, name, new.descriptor, name) }
     }
   }
 }
@@ -171,9 +197,9 @@ enum FileBytes {
     return true
   }
 
-  /// Nil if the file cannot be read or exceeds `maximum`.
+  /// Nil if the file cannot be read or exceeds `maximum`. Not for files that a job names: see `FoundFile`.
   static func readAll(_ path: String, maximum: Int = 64 << 20) -> [UInt8]? {
-    let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    let descriptor = unsafe open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
     guard descriptor >= 0 else { return nil }
     defer { close(descriptor) }
     var bytes: [UInt8] = []
@@ -194,6 +220,14 @@ enum FileBytes {
     guard descriptor >= 0 else { return }
     _ = write(bytes, to: descriptor)
     close(descriptor)
+  }
+
+  /// Writes over the beginning of a file, which needs no room if it is long enough. Sets `errno` on failure.
+  @discardableResult static func overwrite(_ path: String, with bytes: [UInt8]) -> Bool {
+    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0o600)
+    guard descriptor >= 0 else { return false }
+    defer { close(descriptor) }
+    return write(bytes, to: descriptor)
   }
 
   static func read(_ path: String, maximum: Int = 64 << 10) -> String? {

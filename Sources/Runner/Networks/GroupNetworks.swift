@@ -73,7 +73,7 @@ final class GroupNetworks {
   }
 
   private var recorded: [AllocationID] {
-    LogFile.names(in: settings.records).sorted().filter { $0.hasPrefix(NetworkAttachment.recordPrefix) }
+    FileTree.names(in: settings.records, startingWith: NetworkAttachment.recordPrefix)
       .compactMap { AllocationID(String($0.dropFirst(NetworkAttachment.recordPrefix.count))) }
   }
 

@@ -24,7 +24,8 @@ struct NetworkAttachment: Sendable {
   }
 
   var exists: Bool { unsafe access(file, F_OK) == 0 }
-  var hasContainer: Bool { record["hasContainer"]?.bool == true }
+  /// Also if the record is damaged.
+  var hasContainer: Bool { record["hasContainer"]?.bool ?? exists }
   private var path: String { "\(Self.namespaces)/\(allocation)" }
 
   mutating func begin(_ request: NetworkRequest) throws(TaskFailure) {

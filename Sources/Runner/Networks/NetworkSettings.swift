@@ -89,7 +89,7 @@ public struct NetworkSettings: Sendable {
 
   private var operatorLists: NameMap<JSONValue> {
     var lists = NameMap<JSONValue>()
-    for file in LogFile.names(in: configurationDirectory).sorted(by: >) {
+    for file in FileTree.names(in: configurationDirectory).reversed() {
       guard [".conflist", ".conf", ".json"].contains(where: { file.hasSuffix($0) }),
         let list = FileBytes.readAll("\(configurationDirectory)/\(file)").flatMap(EngineRequest.json),
         let name = list["name"]?.string

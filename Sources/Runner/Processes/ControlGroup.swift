@@ -8,6 +8,7 @@ struct ControlGroup: Sendable {
   /// With cgroups v2 these are the same directory.
   let memory: String
   let cpu: String
+  private let cpuset: String
 
   private static let root = "/sys/fs/cgroup"
   static let isUnified = FileTree.status("\(root)/cgroup.controllers") != nil
@@ -16,6 +17,15 @@ struct ControlGroup: Sendable {
   init(_ id: TaskID) {
     memory = "\(Self.parent("memory"))/\(id.allocation).\(id.task)"
     cpu = "\(Self.parent("cpu"))/\(id.allocation).\(id.task)"
+    cpuset = "\(Self.parent("cpuset"))/\(id.allocation).\(id.task)"
+  }
+
+  /// The groups that exist for the tasks of an allocation.
+  static func all(of id: AllocationID) -> [ControlGroup] {
+    let prefix = "\(id)."
+    return FileTree.names(in: parent("memory"), startingWith: prefix).map {
+      ControlGroup(TaskID(allocation: id, task: String(decoding: $0.utf8.dropFirst(prefix.utf8.count), as: UTF8.self)))
+    }
   }
 
   private static func parent(_ controller: String) -> String {
@@ -64,6 +74,17 @@ struct ControlGroup: Sendable {
     HostSystem.killGroup(memory)
     return [memory, cpu].allSatisfy { (path: String) in unsafe rmdir(path) == 0 || errno != EBUSY }
   }
+
+  /// Blocks. Gives up after two seconds on a process that is stuck in the kernel.
+  func removeAndWait() {
+    for _ in 0..<200 {
+      if remove() { return }
+      usleep(10_000)
+    }
+  }
+
+  /// Does nothing where the group has no cpuset.
+  func setCores(_ cores: [UInt16]) { Self.set("\(cpuset)/cpuset.cpus", cores.coreList) }
 
   private static func makeDirectory(_ path: String) -> Bool { unsafe mkdir(path, 0o755) == 0 || errno == EEXIST }
 

@@ -29,7 +29,7 @@ struct ExecConfig {
       throw TaskFailure.config(
         "Missing required argument: The argument \"command\" is required, but no definition was found.")
     }
-    guard workDirectory.isEmpty || workDirectory.hasPrefix("/") else {
+    guard workDirectory.isEmpty || workDirectory.isAbsolutePath else {
       throw TaskFailure(
         .driver,
         "failed driver config validation: work_dir must be absolute but got relative path \"\(workDirectory)\"")
@@ -69,28 +69,28 @@ struct ExecConfig {
 
   /// The path inside the container: in the task's directory, or else in a host directory.
   func program(in directory: TaskDirectory, onHost: (String) -> String? = { $0 }) throws(TaskFailure) -> String {
-    let inside = ["/local/\(command)", "/\(command)"].map { (ContainerRequest.clean($0), true) }
-    let places = ["/usr/local/bin", "/usr/bin", "/bin"].map { "\($0)/\(command)" }
-    let outside = (command.contains("/") ? [command] : places).map { (ContainerRequest.clean($0), false) }
-    for (path, isOwn) in command.contains("..") ? [] : inside + outside where path.hasPrefix("/") {
-      var status = stat()
-      guard let file = isOwn ? directory.task + path : onHost(path), unsafe stat(file, &status) == 0,
-        status.st_mode & S_IFMT == S_IFREG
-      else { continue }
-      if isOwn, status.st_mode & 0o111 == 0 { try Self.makeExecutable(path, in: directory) }
+    let isPath = command.unicodeScalars.contains("/")
+    let own = try directory.path("")
+    let isPlain = !command.pathParts.contains("..")
+    for path in ["/local/\(command)", "/\(command)"].map(\.canonicalPath) where isPlain {
+      let place = try directory.path(path)
+      do throws(AllocationTree.Failure) {
+        let file = try directory.tree.resolve(place, links: .followed)
+        guard file.kind == S_IFREG else { continue }
+        if file.path.isWithin(own) { directory.makeExecutable("../\(file.path)") }
+      } catch {
+        // The runtime resolves such a link inside the task's root.
+        guard error == .escapes else { continue }
+      }
       return path
+    }
+    let places = isPath ? [command] : ["/usr/local/bin", "/usr/bin", "/bin"].map { "\($0)/\(command)" }
+    for path in places.map(\.canonicalPath) where isPlain && path.isAbsolutePath {
+      if onHost(path).flatMap({ FoundFile(onHost: $0) })?.kind == S_IFREG { return path }
     }
     throw TaskFailure(
       .driver,
       "failed to launch command with executor: rpc error: code = Unknown desc = file \(command) not found under path"
-        + (command.contains("/") ? " \(directory.task)" : ""))
-  }
-
-  /// Does not follow links, which could point to any file on the host.
-  private static func makeExecutable(_ path: String, in directory: TaskDirectory) throws(TaskFailure) {
-    try directory.withParent(of: path) { parent, name in
-      let file = FoundFile(descriptor: unsafe openat(parent, name, FoundFile.pathOnly | O_NOFOLLOW | O_CLOEXEC))
-      if let mode = file.status?.st_mode, mode & S_IFMT == S_IFREG { unsafe chmod(file.link, mode & 0o777 | 0o555) }
-    }
+        + (isPath ? " \(directory.task)" : ""))
   }
 }

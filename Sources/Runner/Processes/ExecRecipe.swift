@@ -13,15 +13,16 @@ struct ExecRecipe: ProcessRecipe {
   let state: String
   /// Maps host paths to paths inside the task.
   let hostPaths: [String: String]
+  let pins: PinnedMounts
 
   /// Outer directories first.
   private var shown: [(source: String, target: String)] {
-    hostPaths.map { (ContainerRequest.clean($0.key), ContainerRequest.clean("/" + $0.value)) }
+    hostPaths.map { ($0.key.canonicalPath, ("/" + $0.value).canonicalPath) }
       .sorted { ($0.1, $0.0) < ($1.1, $1.0) }
   }
 
   private func hostPath(of path: String) -> String? {
-    shown.last { (path + "/").hasPrefix($0.target + "/") }.map { $0.source + path.dropFirst($0.target.count) }
+    shown.compactMap { source, target in path.path(below: target).map { "\(source)/\($0)".canonicalPath } }.last
   }
 
   private func name(_ task: TaskSpecification) -> String { "\(task.id.allocation).\(task.id.task)" }
@@ -52,6 +53,8 @@ struct ExecRecipe: ProcessRecipe {
     return FileBytes.read("/proc/\(id)/cgroup")?.contains("/\(ControlGroup.parentName)/\(name(task))\n") == true
       ? id : nil
   }
+
+  func release() { pins.release() }
 
   func removalCommand(_ task: TaskSpecification) -> [String]? {
     [runtime, "--root", state, "delete", "--force", container(task)]
@@ -133,6 +136,8 @@ struct ExecRecipe: ProcessRecipe {
       "terminal": false,
       "user": ["gid": 0, "uid": .integer(user.id), "umask": 18],
     ]
+    pins.release()
+    let (root, shared) = (try pins.pin(directory.task), try pins.pin("\(directory.allocation)/alloc"))
     var namespaces: [JSONValue] = [["type": "mount"]]
     if !config.sharesProcesses { namespaces.append(["type": "pid"]) }
     if !config.sharesMemory { namespaces.append(["type": "ipc"]) }
@@ -144,9 +149,9 @@ struct ExecRecipe: ProcessRecipe {
         "readonlyPaths": ["/proc/bus", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"],
         "resources": .object(limits(task)),
       ],
-      "mounts": .array(mounts(directory, volumes: task.mounts) + (try resolver(task))), "ociVersion": "1.0.2",
+      "mounts": .array(mounts(shared: shared, volumes: task.mounts) + (try resolver(task))), "ociVersion": "1.0.2",
       "process": process,
-      "root": ["path": .string(directory.task), "readonly": false],
+      "root": ["path": .string(root), "readonly": false],
     ]
   }
 
@@ -155,7 +160,7 @@ struct ExecRecipe: ProcessRecipe {
     let has = { !ControlGroup.isUnified || ControlGroup.enable($0) }
     var cpu = Members()
     if has("cpu") { cpu.add("shares", max(2, task.cpu)) }
-    if has("cpuset") { cpu.add("cpus", task.cores.map { "\($0)" }.joined(separator: ",")) }
+    if has("cpuset") { cpu.add("cpus", task.cores.coreList) }
     var limits: JSONObject = ["cpu": .object(cpu.object)]
     let bytes = max(task.memoryMB, task.memoryMaxMB) << 20
     guard task.memoryMaxMB >= 0, bytes > 0, has("memory") else { return limits }
@@ -167,7 +172,7 @@ struct ExecRecipe: ProcessRecipe {
     return limits
   }
 
-  private func mounts(_ directory: TaskDirectory, volumes: [TaskMount]) -> [JSONValue] {
+  private func mounts(shared: String, volumes: [TaskMount]) -> [JSONValue] {
     func mount(_ target: String, _ type: String, _ source: String, _ options: [String]) -> JSONValue {
       [
         "destination": .string(target), "options": .array(options.map { .string($0) }), "source": .string(source),
@@ -183,16 +188,17 @@ struct ExecRecipe: ProcessRecipe {
       mount("/dev/shm", "tmpfs", "shm", safe + ["mode=1777", "size=65536k"]),
       mount("/dev/mqueue", "mqueue", "mqueue", safe),
       mount("/sys", "sysfs", "sysfs", safe + ["ro"]),
-      mount("/alloc", "bind", "\(directory.allocation)/alloc", ["rbind", "rw"]),
+      mount("/alloc", "bind", shared, ["rbind", "rw"]),
     ]
     // `ro` does not apply to submounts, such as a separate /usr/local.
     let points = (FileBytes.read("/proc/self/mounts", maximum: 16 << 20) ?? "").utf8.split(separator: 0x0A)
       .compactMap { $0.split(separator: 0x20, maxSplits: 2).dropFirst().first }
       .map { String(decoding: $0, as: UTF8.self).replacing("\\040", with: " ") }
     for (source, target) in shown {
-      let below = Set(points.filter { $0.hasPrefix(source + "/") }).sorted()
+      let prefix = (source + "/").utf8
+      let below = Set(points.filter { $0.utf8.starts(with: prefix) }).sorted()
       for path in [source] + below where unsafe access(path, F_OK) == 0 {
-        list.append(mount(target + path.dropFirst(source.count), "bind", path, ["rbind", "ro"]))
+        list.append(mount("\(target)/\(path.path(below: source) ?? "")".canonicalPath, "bind", path, ["rbind", "ro"]))
       }
     }
     return list

@@ -30,6 +30,8 @@ final class ExecSession {
   private static let shortest = Interval.milliseconds(2)
   private static let longest = Interval.milliseconds(50)
   private static let pieceBytes = 32 << 10
+  /// For one turn of the loop: a program can write faster than it is read.
+  private static let piecesMax = 16
   /// Limit on input that the program has not read.
   private static let inputMax = 64 << 20
 
@@ -174,9 +176,11 @@ final class ExecSession {
   private func poll() {
     guard !isClosed else { return }
     var hasMoved = writeInput()
-    while !isPaused, !isClosed, readPiece() { hasMoved = true }
+    var pieces = 0
+    while !isPaused, !isClosed, pieces < Self.piecesMax, readPiece() { (hasMoved, pieces) = (true, pieces + 1) }
     guard !isClosed else { return }
     if isPaused { return }
+    if pieces == Self.piecesMax { return pollSoon() }
     if let exitCode { return exit(exitCode) }
     if hasExited { return finish(FileFailure(500, "exit code unknown")) }
     delay = hasMoved ? Self.shortest : min(delay + delay, Self.longest)

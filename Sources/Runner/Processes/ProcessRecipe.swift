@@ -13,6 +13,8 @@ protocol ProcessRecipe {
   func detachedProcess(_ task: TaskSpecification) -> Int32?
   /// Removes the runtime's state for the task.
   func removalCommand(_ task: TaskSpecification) -> [String]?
+  /// Undoes what `command` has set up for the run.
+  func release()
 }
 
 struct ProcessCommand {
@@ -40,8 +42,7 @@ struct RawExecRecipe: ProcessRecipe {
     }
     if !task.cores.isEmpty {
       // Unlike a cpuset, this needs neither root nor a controller.
-      let cores = task.cores.map { "\($0)" }.joined(separator: ",")
-      command.arguments = ["--cpu-list", cores, command.program] + command.arguments
+      command.arguments = ["--cpu-list", task.cores.coreList, command.program] + command.arguments
       command.program = "/usr/bin/taskset"
     }
     if config.outOfMemoryScore > 0 {
@@ -61,5 +62,6 @@ struct RawExecRecipe: ProcessRecipe {
   }
 
   func removalCommand(_ task: TaskSpecification) -> [String]? { nil }
+  func release() {}
   func detachedProcess(_ task: TaskSpecification) -> Int32? { nil }
 }

@@ -12,14 +12,16 @@ final class ProcessTask: DriverTask {
   private let loop: Loop
   private let report: (TaskReport) -> Void
   private let directory: TaskDirectory
-  private let output: LogPipe?
-  private let errors: LogPipe?
+  private let record: String
+  private let output: LogPipe
+  private let errors: LogPipe
 
   private let group: ControlGroup?
   private var process: RecordedProcess?
   private var killTimer: DelayedCall?
   private var hasStarted = false
   private var hasEnded = false
+  private var isUnrecorded = false
   private var checkCount = 0
 
   init(
@@ -32,23 +34,11 @@ final class ProcessTask: DriverTask {
     self.loop = loop
     self.report = report
     directory = TaskDirectory(settings.allocations, specification.id)
-    let record = "\(settings.records)/\(specification.id.allocation).\(specification.id.task)"
-    self.record = "\(record).\(specification.run)"
+    record = TaskRecords(settings, specification.id).path(specification.run)
     group = settings.confinesTasks ? ControlGroup(specification.id) : nil
-    let logs = directory.logs
-    let pipe = { (stream: String) in
-      LogPipe(path: "\(record).\(stream)", on: loop) {
-        LogFile(
-          directory: logs, name: "\(specification.id.task).\(stream)", filesMax: specification.logFiles,
-          megabytesMax: specification.logFileMB)
-      }
-    }
-    output = specification.keepsLogs ? pipe("stdout") : nil
-    errors = specification.keepsLogs ? pipe("stderr") : nil
+    output = LogPipe("stdout", of: specification, settings, on: loop)
+    errors = LogPipe("stderr", of: specification, settings, on: loop)
   }
-
-  /// One file per run, so that the previous run's exit is never mistaken for this one's.
-  private let record: String
 
   // MARK: Starting
 
@@ -60,14 +50,17 @@ final class ProcessTask: DriverTask {
       let groups = command.pidFile.isEmpty ? try group?.make(for: specification) : group.map { ($0.memory, $0.cpu) }
       var request = ProcessRequest(
         record: record, program: command.program, arguments: [command.program] + command.arguments,
-        output: try writer(output), errors: try writer(errors))
+        output: try writer(output), errors: -1)
+      do throws(TaskFailure) { request.errors = try writer(errors) } catch {
+        close(request.output)
+        throw error
+      }
       if let groups { request.groups = groups }
       request.pidFile = command.pidFile
       request.network = specification.network?.path ?? ""
       request.user = command.user
       request.directory = command.directory
       request.environment = command.environment.map { "\($0.name)=\($0.value)" }
-      unsafe unlink(record)
       do throws(LoopError) {
         try loop.start(request, supervisor: settings.supervisor) { [weak self] in self?.started($0) }
       } catch {
@@ -78,8 +71,8 @@ final class ProcessTask: DriverTask {
     }
   }
 
-  private func writer(_ pipe: LogPipe?) throws(TaskFailure) -> Int32 {
-    if let pipe { return try pipe.open() }
+  private func writer(_ pipe: LogPipe) throws(TaskFailure) -> Int32 {
+    if specification.keepsLogs { return try pipe.open() }
     let nothing = unsafe open("/dev/null", O_WRONLY | O_CLOEXEC)
     guard nothing >= 0 else { throw TaskDirectory.failure("open /dev/null") }
     return nothing
@@ -101,9 +94,14 @@ final class ProcessTask: DriverTask {
 
   func recover() {
     let line = FileBytes.read(record) ?? ""
-    guard let found = ProcessRecord(line) else { return end(.lost) }
-    output?.resume()
-    errors?.resume()
+    output.resume()
+    errors.resume()
+    guard let found = ProcessRecord(line) else {
+      // Whatever is running cannot be followed without the record, and must not run beside the next attempt.
+      isUnrecorded = FileTree.isDirectory(directory.task)
+      let unknown = TaskExit(code: -1, message: "exit code unknown: the task's record was damaged")
+      return end(FileTree.status(record) == nil ? .lost : .exited(unknown))
+    }
     if case .exited(let code, let signal) = found { return exited(TaskExit(code: code, signal: signal)) }
     process = RecordedProcess(line, record: record, on: loop)
     follow()
@@ -131,26 +129,27 @@ final class ProcessTask: DriverTask {
   private func end(_ outcome: TaskReport) {
     guard !hasEnded else { return }
     hasEnded = true
-    output?.finish()
-    errors?.finish()
     killTimer?.cancel()
     process?.close()
     let command = recipe.removalCommand(specification)
-    if command == nil, group?.remove() != false { return report(outcome) }
-    loop.submitWork { [group] in
+    if command == nil, !isUnrecorded, group?.remove() != false { return finishLogs(outcome) }
+    loop.submitWork { [group, isUnrecorded, directory] in
+      if isUnrecorded { RecordedProcess.killUnrecorded(below: directory.task) }
       Self.remove(group, with: command)
     } completion: { [weak self] _ in
-      self?.report(outcome)
+      self?.finishLogs(outcome)
     }
   }
 
-  /// Blocks. Gives up after two seconds on a process that is stuck in the kernel.
+  private func finishLogs(_ outcome: TaskReport) {
+    recipe.release()
+    output.finish { [self] in errors.finish { [self] in report(outcome) } }
+  }
+
+  /// Blocks.
   private static func remove(_ group: ControlGroup?, with command: [String]?) {
     if let command { HostSystem.run(command) }
-    for _ in 0..<200 {
-      guard group?.remove() == false else { return }
-      usleep(10_000)
-    }
+    group?.removeAndWait()
   }
 
   /// The stop arrived before the process started.
@@ -170,6 +169,7 @@ final class ProcessTask: DriverTask {
     // The exit code is not needed, and the directory is about to be deleted.
     unsafe unlink(record)
     Self.remove(group, with: recipe.removalCommand(specification))
+    recipe.release()
   }
 
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand {
@@ -197,7 +197,7 @@ final class ProcessTask: DriverTask {
     hasEnded = true
     process?.close()
     killTimer?.cancel()
-    output?.close()
-    errors?.close()
+    output.close()
+    errors.close()
   }
 }

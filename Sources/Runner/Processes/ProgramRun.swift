@@ -37,7 +37,7 @@ final class ProgramRun {
       record: record, program: "/bin/sh",
       arguments: ["sh", "-c", "exec \"$@\"", "sh", command.program] + command.arguments,
       output: output, errors: writer)
-    if command.program.hasPrefix("/") {
+    if command.program.isAbsolutePath {
       (request.program, request.arguments) = (command.program, [command.program] + command.arguments)
     }
     (request.user, request.directory, request.network) = (command.user, command.directory, command.network)

@@ -31,13 +31,16 @@ struct RawExecConfig {
       throw TaskFailure.config(
         "Missing required argument: The argument \"command\" is required, but no definition was found.")
     }
+    guard workDirectory.isEmpty || workDirectory.isAbsolutePath else {
+      throw TaskFailure(.driver, "work_dir must be an absolute path, but is \"\(workDirectory)\"")
+    }
   }
 
   /// The first match: in the task's directory, as an absolute path, or in `PATH`.
   func program(in directory: TaskDirectory, path: String?) throws(TaskFailure) -> String {
     var places = ["\(directory.task)/local/\(command)", "\(directory.task)/\(command)"]
-    if command.hasPrefix("/") { places.append(command) }
-    if !command.contains("/") {
+    if command.isAbsolutePath { places.append(command) }
+    if !command.unicodeScalars.contains("/") {
       // The agent's `PATH` comes first, because Nomad searches only that.
       let own = unsafe getenv("PATH").map { unsafe String(cString: $0) }
       let paths = [own ?? "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", path ?? ""]
@@ -46,8 +49,11 @@ struct RawExecConfig {
     for place in places {
       var status = stat()
       guard unsafe stat(place, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { continue }
-      // Downloaded and written files need no `chmod` in the job.
-      if status.st_mode & 0o111 == 0 { unsafe chmod(place, status.st_mode & 0o7777 | 0o555) }
+      if let own = AllocationPath(host: place, allocation: directory.allocation),
+        let file = try? directory.tree.resolve(own, links: .followed)
+      {
+        directory.makeExecutable("../\(file.path)")
+      }
       return place
     }
     throw TaskFailure(.driver, "binary \"\(command)\" could not be found")

@@ -31,6 +31,21 @@ final class RecordedProcess {
     line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "the task supervisor was killed"
   }
 
+  /// Kills the `raw_exec` tasks with a directory at or below this one, and their children, when no record names them.
+  /// They are known by their environment. Blocks.
+  static func killUnrecorded(below directory: String) {
+    let variable = Array("NOMAD_TASK_DIR=\(directory)/".utf8)
+    // Another round finds what was forked during the last.
+    for _ in 0..<10 {
+      let found = FileTree.numbers(in: "/proc", after: "").map { Int32(clamping: $0) }.filter { id in
+        let environment = FileBytes.readAll("/proc/\(id)/environ", maximum: 4 << 20) ?? []
+        return environment.split(separator: 0).contains { $0.starts(with: variable) }
+      }
+      if found.isEmpty { return }
+      for id in found { kill(id, SIGKILL) }
+    }
+  }
+
   /// `ended` may be called immediately. It receives nil if no exit code was recorded.
   func follow(_ ended: @escaping (TaskExit?) -> Void) {
     // The record is written before the process is reaped, so it is read second.

@@ -1,5 +1,6 @@
 import Client
 import Foundation
+import Reactor
 import Testing
 import Workload
 
@@ -59,7 +60,36 @@ import Workload
     try host.begin(docker: Self.socket)
     host.perform(.recover(task))
     #expect(host.wait { !host.reports.isEmpty })
-    #expect(host.reports == [.lost])
+    // The container is gone, and an agent that was killed before it stored the exit must not run the task again.
+    #expect(host.exit?.code == 4)
+  }
+
+  @Test func `a container's output is copied while the agent is down`() throws {
+    let host = try RunnerHost(docker: Self.socket)
+    defer { host.end() }
+    let task = Self.task("web", "echo 1; until [ -e /local/go ]; do sleep 0.05; done; echo 2")
+    host.perform(.start(task))
+    #expect(host.wait { host.text("alloc/logs/web.stdout.0") == "1\n" })
+    #expect(host.wait { FileTree.status(host.directory + "/tasks/container-logs") != nil })
+    host.runner?.close()
+    FileBytes.replace(host.path("web/local/go"), with: [])
+    #expect(host.wait { host.text("alloc/logs/web.stdout.0") == "1\n2\n" })
+    try host.begin(docker: Self.socket)
+    host.perform(.recover(task))
+    #expect(host.wait { host.exit != nil })
+    #expect(host.text("alloc/logs/web.stdout.0") == "1\n2\n")
+  }
+
+  @Test func `an image is loaded from an archive that names it`() throws {
+    let host = try RunnerHost(docker: Self.socket)
+    defer { host.end() }
+    let archive = host.directory + "/image.tar"
+    try #require(PluginCall(["docker", "-H", "unix://" + Self.socket, "save", "-o", archive, "busybox:1"]).isSuccess)
+    var task = Self.task("web", "exit 0")
+    task.driver = "podman"
+    task.config["image"] = .text("docker-archive:" + archive)
+    host.perform(.start(task))
+    #expect(host.wait { host.exit == TaskExit(code: 0) }, "\(host.reports)")
   }
 
   @Test func `a container that exceeds its memory is reported as such`() throws {

@@ -1,0 +1,107 @@
+import Base
+import Client
+import Glibc
+import HTTP
+import Reactor
+import Workload
+
+/// Removes whatever allocations have left on the machine, whether or not the agent knows of their tasks.
+///
+/// Tasks decide how many files there are, so it works on one other thread, one step at a time and in order.
+final class AllocationRemoval {
+  var warn: (String) -> Void = { _ in }
+  private let settings: RunnerSettings
+  private let loop: Loop
+  private var queue: [() -> Void] = []
+
+  init(_ settings: RunnerSettings, on loop: Loop) {
+    self.settings = settings
+    self.loop = loop
+  }
+
+  /// Saves the tail of the task's logs, before a removal that is asked for later.
+  func keepLogs(of id: TaskID) {
+    enqueue { [self] in
+      loop.submitWork { [settings] in
+        KeptLogs(settings).keep(id)
+      } completion: { [self] _ in
+        next()
+      }
+    }
+  }
+
+  /// With `isUnclaimed` its records cannot be trusted, so the engine and the machine's processes are searched too.
+  func remove(_ id: AllocationID, isUnclaimed: Bool, completion: @escaping () -> Void) {
+    // If the agent is killed meanwhile, this tells the next one.
+    let mark = "\(settings.records)/removing.\(id)"
+    FileBytes.replace(mark, with: [])
+    let finish = { [self] in
+      guard !queue.isEmpty else { return }
+      loop.submitWork { [settings] in
+        Self.removeProcesses(of: id, searches: isUnclaimed, settings)
+        Self.removeFiles(of: id, settings)
+        unsafe unlink(mark)
+      } completion: { [self] _ in
+        guard !queue.isEmpty else { return }
+        let path = "\(settings.allocations)/\(id)"
+        if FileTree.isDirectory(path) { warn("cannot remove all files in \(path)") }
+        completion()
+        next()
+      }
+    }
+    enqueue { [self] in
+      if isUnclaimed, !settings.docker.socket.isEmpty { removeContainers(of: id, then: finish) } else { finish() }
+    }
+  }
+
+  func close() { queue = [] }
+
+  /// What the engine does not remove now is left to `EngineSweeper`.
+  private func removeContainers(of id: AllocationID, then finish: @escaping () -> Void) {
+    let engine = DockerEngine(on: loop, socket: settings.docker.socket)
+    let filters = #"{"label":["\#(ContainerRequest.label)=\#(id)"]}"#
+    engine.ask("GET", "/containers/json?all=1&filters=\(filters.percentEncoded())", within: .seconds(10)) { result in
+      let containers = (result.json?.array ?? []).compactMap { $0["Id"]?.string }
+      var left = containers.count
+      if left == 0 { finish() }
+      for container in containers {
+        engine.ask("DELETE", "/containers/\(container)?force=1", within: .seconds(30)) { _ in
+          left -= 1
+          if left == 0 { finish() }
+        }
+      }
+    }
+  }
+
+  private static func removeProcesses(of id: AllocationID, searches: Bool, _ settings: RunnerSettings) {
+    for name in FileTree.names(in: settings.records, startingWith: "\(id).") {
+      ProgramRun.kill("\(settings.records)/\(name)")
+    }
+    let state = "\(settings.records)/runc"
+    for name in FileTree.names(in: state, startingWith: "\(id).") {
+      if let runtime = settings.runtime { HostSystem.run([runtime, "--root", state, "delete", "--force", name]) }
+    }
+    if searches { RecordedProcess.killUnrecorded(below: "\(settings.allocations)/\(id)") }
+    for group in settings.confinesTasks ? ControlGroup.all(of: id) : [] { group.removeAndWait() }
+  }
+
+  private static func removeFiles(of id: AllocationID, _ settings: RunnerSettings) {
+    PinnedMounts.releaseAll(of: id, in: settings.allocations)
+    TaskDirectory.remove(allocation: "\(settings.allocations)/\(id)")
+    for directory in [settings.allocations, "\(settings.records)/runc/bundles", settings.records] {
+      for name in FileTree.names(in: directory, startingWith: "\(id).") {
+        HostSystem.removeTree("\(directory)/\(name)")
+      }
+    }
+  }
+
+  private func enqueue(_ step: @escaping () -> Void) {
+    queue.append(step)
+    if queue.count == 1 { step() }
+  }
+
+  private func next() {
+    if !queue.isEmpty { queue.removeFirst() }
+    queue.first?()
+  }
+}

@@ -1,0 +1,89 @@
+import Client
+import Glibc
+
+/// An open file, closed when this value is destroyed.
+///
+/// It begins as a mere reference to the file, because opening a named pipe can block and opening a device can do harm.
+final class FoundFile: Sendable {
+  let descriptor: Int32
+  /// Where it is in its allocation, after links. The root for a file of the host.
+  let path: AllocationPath
+
+  /// `O_PATH`: opens even unreadable files, without side effects.
+  private static let pathOnly: Int32 = 0o10_000_000
+
+  private init?(descriptor: Int32, path: AllocationPath) {
+    guard descriptor >= 0 else { return nil }
+    self.descriptor = descriptor
+    self.path = path
+  }
+
+  /// A link is opened itself. Nil sets `errno`.
+  convenience init?(_ name: String, in directory: Int32, path: AllocationPath = .root) {
+    self.init(descriptor: unsafe openat(directory, name, Self.pathOnly | O_NOFOLLOW | O_CLOEXEC), path: path)
+  }
+
+  /// Follows links. Nil sets `errno`.
+  convenience init?(onHost name: String) {
+    self.init(descriptor: unsafe open(name, Self.pathOnly | O_CLOEXEC), path: .root)
+  }
+
+  deinit {
+    // It may go away between a failed call and the look at its reason.
+    let code = errno
+    close(descriptor)
+    errno = code
+  }
+
+  /// The same file, open for `read`. Nil unless it is a regular one.
+  func readable() -> FoundFile? {
+    guard kind == S_IFREG else { return nil }
+    return FoundFile(descriptor: unsafe open(link, O_RDONLY | O_NONBLOCK | O_CLOEXEC), path: path)
+  }
+
+  /// Calls `body` with a path that names exactly this file, for calls that take no descriptor.
+  func withLink<Value>(_ body: (String) -> Value) -> Value {
+    defer { withExtendedLifetime(self) {} }
+    return body(link)
+  }
+
+  /// Valid only while this value lives.
+  var link: String { "/proc/self/fd/\(descriptor)" }
+
+  /// The resolved path on the host.
+  var place: String? { withLink { Self.readLink($0, in: AT_FDCWD) } }
+
+  /// What a link points to.
+  var target: String? { withExtendedLifetime(self) { Self.readLink("", in: descriptor) } }
+
+  var status: stat? {
+    var status = stat()
+    return unsafe fstat(descriptor, &status) == 0 ? status : nil
+  }
+
+  /// `S_IFREG` and the like; 0 if unknown.
+  var kind: mode_t { (status?.st_mode ?? 0) & S_IFMT }
+  var size: Int64 { status.map { Int64($0.st_size) } ?? 0 }
+
+  /// Empty at EOF.
+  func read(at offset: Int64, _ count: Int) -> [UInt8] {
+    var buffer = [UInt8](repeating: 0, count: count)
+    let read = unsafe buffer.withUnsafeMutableBytes {
+      unsafe pread(descriptor, $0.baseAddress, $0.count, off_t(offset))
+    }
+    return read > 0 ? Array(buffer[..<read]) : []
+  }
+
+  /// Nil unless it is a regular file of UTF-8 with at most `maximum` bytes. Reads no more than its stated size.
+  func text(maximum: Int) -> String? {
+    let size = size
+    guard size <= maximum, let file = readable() else { return nil }
+    return String(validating: file.read(at: 0, Int(size)), as: UTF8.self)
+  }
+
+  private static func readLink(_ name: String, in directory: Int32) -> String? {
+    var buffer = [CChar](repeating: 0, count: Int(PATH_MAX))
+    let count = unsafe readlinkat(directory, name, &buffer, Int(PATH_MAX))
+    return count > 0 ? String(validating: buffer[..<count].map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self) : nil
+  }
+}

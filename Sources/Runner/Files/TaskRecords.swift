@@ -1,0 +1,58 @@
+import Client
+import Glibc
+import Workload
+
+/// The files that tell the next agent what has become of a task: `<allocation>.<task>.<run>`. There is one for each
+/// run, so that the exit of the previous one is never mistaken for this one's.
+struct TaskRecords {
+  private let directory: String
+  private let name: String
+
+  init(_ settings: RunnerSettings, _ id: TaskID) {
+    directory = settings.records
+    name = "\(id.allocation).\(id.task)"
+  }
+
+  /// Also that of the task's other files here.
+  var prefix: String { "\(directory)/\(name)" }
+
+  /// The file with the time of the last line that was copied from a container.
+  var logMark: String { prefix + ".log" }
+
+  func path(_ run: UInt64) -> String { "\(prefix).\(run)" }
+
+  /// Call it before a run starts. The allocation's record names that run by now, so the one before is not needed.
+  func clear(for run: UInt64) {
+    unsafe unlink(path(run))
+    if run > 0 { unsafe unlink(path(run - 1)) }
+  }
+
+  /// For a task whose allocation has lost its own record.
+  var newestRun: UInt64? { FileTree.numbers(in: directory, after: name + ".").last.map { UInt64($0) } }
+}
+
+/// The record of a container's run. It gets the exit before the engine is told to forget it.
+struct ContainerRecord {
+  let path: String
+
+  /// The room is taken at the start, and the exit overwrites it, which works on a full disk.
+  private static let size = 256
+
+  func reserve() throws(TaskFailure) {
+    guard write("container") else { throw TaskDirectory.failure("write \(path)") }
+  }
+
+  func store(_ exit: TaskExit) -> Bool { write("ended \(exit.code) \(exit.isOutOfMemory) \(exit.message)") }
+
+  var exit: TaskExit? {
+    let line = (FileBytes.read(path) ?? "").fields(separatedBy: "\n")[0]
+    let words = line.split(separator: " ", maxSplits: 3, omittingEmptySubsequences: false)
+    guard words.count == 4, words[0] == "ended", let code = Int(words[1]) else { return nil }
+    return TaskExit(code: code, isOutOfMemory: words[2] == "true", message: String(words[3]))
+  }
+
+  private func write(_ line: String) -> Bool {
+    let padding = [UInt8](repeating: UInt8(ascii: "\n"), count: Self.size)
+    return FileBytes.overwrite(path, with: Array((Array(line.utf8) + padding).prefix(Self.size)))
+  }
+}

@@ -1,0 +1,122 @@
+import Base
+import Client
+import Glibc
+import HTTP
+import Reactor
+import Workload
+
+/// Keeps tasks without `cores` off the cores that other tasks or the operator have reserved. Tasks that are running
+/// already are moved. If every core is reserved, they may use all that the operator has left.
+final class SharedCores {
+  /// Nil while the task is not running.
+  var processes: (TaskID) -> TaskProcesses? = { _ in nil }
+  var warn: (String) -> Void = { _ in }
+  private let loop: Loop
+  private let settings: RunnerSettings
+  private let all: [UInt16]
+  private var reserved: [TaskID: [UInt16]] = [:]
+  /// The cores that each of the other tasks has now; empty if unknown.
+  private var placed: [TaskID: [UInt16]] = [:]
+  private var hasSeenReservation = false
+  private var timer: DelayedCall?
+  /// Requests that are under way. A later one must not overtake them.
+  private var pendingCount = 0
+
+  init(_ settings: RunnerSettings, on loop: Loop) {
+    self.loop = loop
+    self.settings = settings
+    all = Array(0..<UInt16(clamping: settings.docker.coreCount))
+  }
+
+  private var shared: [UInt16] {
+    let (usable, taken) = (all.filter { !settings.reservedCores.contains($0) }, Set(reserved.values.joined()))
+    return [usable.filter { !taken.contains($0) }, usable].first { !$0.isEmpty } ?? all
+  }
+
+  /// Returns the cores to start the task on; empty for all.
+  func add(_ task: TaskSpecification, isRecovered: Bool) -> [UInt16] {
+    guard task.cores.isEmpty else {
+      reserved[task.id] = task.cores
+      hasSeenReservation = true
+      // An earlier agent may have moved them.
+      if isRecovered { placed = placed.mapValues { _ in [] } }
+      update()
+      return task.cores
+    }
+    let cores = shared
+    placed[task.id] = !isRecovered ? cores : hasSeenReservation ? [] : all
+    return cores == all ? [] : cores
+  }
+
+  func remove(_ id: TaskID) {
+    placed[id] = nil
+    if reserved.removeValue(forKey: id) != nil { update() }
+  }
+
+  /// Call it when a task has begun to run.
+  func update() {
+    guard timer == nil, hasSeenReservation || !settings.reservedCores.isEmpty else { return }
+    timer = DelayedCall(on: loop, after: .zero) { [weak self] in self?.move() }
+  }
+
+  func close() {
+    timer?.cancel()
+    (placed, reserved) = ([:], [:])
+  }
+
+  private func move() {
+    timer = nil
+    guard pendingCount == 0 else { return }
+    let cores = shared
+    var plain: [(id: TaskID, processes: TaskProcesses)] = []
+    for (id, present) in placed where present != cores {
+      guard let found = processes(id) else { continue }
+      placed[id] = cores
+      guard case .inGroup(let container, _) = found else {
+        plain.append((id, found))
+        continue
+      }
+      pendingCount += 1
+      let engine = DockerEngine(on: loop, socket: settings.docker.socket)
+      engine.ask("POST", "/containers/\(container)/update", ["CpusetCpus": .string(cores.coreList)]) { [weak self] in
+        self?.finish($0.failure.map { [id: $0.text] } ?? [:])
+      }
+    }
+    guard !plain.isEmpty else { return }
+    pendingCount += 1
+    loop.submitWork { [plain] in
+      Self.move(plain, to: cores)
+    } completion: { [weak self] in
+      self?.finish($0)
+    }
+  }
+
+  private func finish(_ failures: [TaskID: String]) {
+    pendingCount -= 1
+    for (id, reason) in failures where processes(id) != nil {
+      warn("cannot keep task \(id.task.quoted) of allocation \(id.allocation) off the reserved cores: \(reason)")
+    }
+    if pendingCount == 0, !placed.isEmpty { update() }
+  }
+
+  /// Blocks. Returns the tasks that could not be moved.
+  private static func move(_ tasks: [(id: TaskID, processes: TaskProcesses)], to cores: [UInt16]) -> [TaskID: String] {
+    for task in tasks { ControlGroup(task.id).setCores(cores) }
+    var failures: [TaskID: String] = [:]
+    // The second round finds what was forked during the first.
+    for _ in 0..<2 {
+      for (task, usage) in zip(tasks, TaskUsage.measure(tasks.map { (name: $0.id.task, where: $0.processes) })) {
+        for thread in usage.processes.flatMap({ FileTree.numbers(in: "/proc/\($0.id)/task", after: "") }) {
+          let code = HostSystem.setAffinity(of: Int32(clamping: thread), to: cores)
+          if code != 0, code != ESRCH { failures[task.id] = AllocationTree.Failure.system(code).reason }
+        }
+      }
+    }
+    return failures
+  }
+}
+
+extension [UInt16] {
+  /// As `taskset`, cgroups and the engine read it.
+  var coreList: String { map { "\($0)" }.joined(separator: ",") }
+}

@@ -1,0 +1,89 @@
+import Base
+import Testing
+import Wire
+import Workload
+
+@testable import Client
+
+/// An agent starts with records that are out of date, damaged or missing.
+@Suite struct RestoringTests {
+  private let world = World(World.configuration([1]))
+  private let server: FakeServer
+  private let main: TaskID
+
+  init() throws {
+    server = world.addServer(1, list: [1])
+    server.allocationIndex = 10
+    main = TaskID(allocation: try #require(AllocationID(TestAllocation.id)), task: "main")
+  }
+
+  private func restore(_ records: [[UInt8]]) {
+    world.client.restore(
+      allocations: records, traces: [main.allocation],
+      at: Moment(instant: world.now, wall: WallTime(unixNanoseconds: 1 << 60)), effects: &world.clientEffects)
+  }
+
+  private func report(_ report: TaskReport) {
+    world.client.handleTask(main, report, at: world.now, effects: &world.clientEffects)
+  }
+
+  private var directives: [String] {
+    world.events.compactMap { if case .task(let task) = $0 { String("\(task)".prefix { $0 != "(" }) } else { nil } }
+      .filter { ["start", "recover", "stop", "removeDirectory"].contains($0) }
+  }
+
+  private var status: ClientStatus? { world.client.keeper.machines[main.allocation]?.status.0 }
+
+  @Test(arguments: [false, true])
+  func `an allocation that the servers know to have ended never starts again`(wasRunning: Bool) throws {
+    var player = try AllocationPlayer(TestAllocation(type: "batch"))
+    player.report("main", .started)
+    if !wasRunning { player.exit("main", 1) }
+    server.allocations = [TestAllocation(type: "batch", clientStatus: "failed")]
+    restore([player.machine.encoded()])
+    if wasRunning { report(.lost) }
+    world.run(.minutes(1))
+    #expect(!directives.contains("start"))
+    #expect(status == .failed)
+  }
+
+  @Test func `without servers, a restart that was due happens after a short wait`() throws {
+    var player = try AllocationPlayer(TestAllocation())
+    player.report("main", .started)
+    player.exit("main", 1)
+    server.isUp = false
+    restore([player.machine.encoded()])
+    world.run(.seconds(10))
+    #expect(directives == ["start"])
+    #expect(world.turns < 100)
+  }
+
+  @Test func `the tasks of a damaged record are recovered, not started again`() {
+    server.allocations = [TestAllocation(type: "batch", clientStatus: "running")]
+    restore([[1, 2, 3]])
+    world.run(.seconds(2))
+    report(.exited(TaskExit(code: 0)))
+    world.run(.minutes(1))
+    #expect(directives == ["recover"])
+    #expect(status == .complete)
+  }
+
+  @Test func `a stopped allocation with a damaged record is complete only when its task has exited`() {
+    server.allocations = [TestAllocation(desiredStatus: "stop", clientStatus: "running")]
+    restore([[1, 2, 3]])
+    world.run(.seconds(2))
+    #expect(directives == ["recover", "stop"])
+    #expect(status?.hasEnded == false)
+    report(.exited(TaskExit(code: 130)))
+    #expect(status == .complete)
+  }
+
+  @Test(arguments: [true, false])
+  func `what has no record and must not run is removed, once a server says so`(isListed: Bool) {
+    server.allocations = isListed ? [TestAllocation(clientStatus: "complete")] : []
+    restore([])
+    #expect(directives.isEmpty)
+    world.run(.seconds(5))
+    #expect(directives == ["removeDirectory"])
+  }
+}
