@@ -10,7 +10,9 @@ public struct TimeZones: Sendable {
   /// `nil` when there is no such zone. Names cannot escape the zone directory.
   func rules(_ name: String) -> ZoneRules? {
     if ["", "UTC"].contains(name) { return .utc }
-    let isPath = name.hasPrefix("/") || name.hasPrefix("\\") || name.split(separator: "/").contains("..")
+    let isPath =
+      name.utf8.first == UInt8(ascii: "/") || name.hasPrefix("\\")
+      || name.utf8.split(separator: UInt8(ascii: "/")).contains { $0.elementsEqual("..".utf8) }
     guard !isPath, let file = read(name) else { return name == "Local" ? .utc : nil }
     return ZoneRules(file: file)
   }
