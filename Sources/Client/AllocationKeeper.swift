@@ -39,6 +39,8 @@ struct AllocationKeeper: Sendable {
   /// What is left of this turn's budget (`WorkMeter`), and the first allocation that it did not reach.
   var workLeft = WorkMeter.turnLimit
   private var postponed: AllocationID?
+  /// Some template needs other queries than the client follows.
+  var haveQueriesChanged = false
 
   static let maximumCount = 10_000
   static let restoreTime = Interval.minutes(10)
@@ -186,6 +188,7 @@ struct AllocationKeeper: Sendable {
     machine.advance(context(of: machine), at: now, &effects, into: &directives)
     workLeft = machine.workLeft - (machine.isChanged ? machine.storingCost : 0)
     if machine.services.checkRoom < room { checks[machine.owner, default: 0] += room - machine.services.checkRoom }
+    if machine.haveQueriesChanged { (haveQueriesChanged, machine.haveQueriesChanged) = (true, false) }
     if machine.isPostponed, !hasWork, postponed == nil { postponed = machine.id }
   }
 

@@ -31,8 +31,10 @@ extension AllocationMachine {
         guard var state = templates[name], !state.list.isEmpty else { continue }
         if let failure = state.failure { throw TaskFailure(.setup, failure) }
         refresh(&state, of: index, at: now.instant)
-        // Its own services may be among what it reads.
-        if state.work == nil, state.changed?.isEmpty != true, !services.isStale {
+        // Its own services may be among what it reads. A new task waits for every answer anyway.
+        if state.work == nil, state.changed?.isEmpty != true, !services.isStale,
+          tasks[index].state.restarts > 0 || tasks[index].phase != .rendering || !state.awaitsFirstAnswers
+        {
           let work = TemplateWork(
             number: effects.random.next(), machine: self, index: index, state: state, host: host, time: now.wall)
           (state.work, state.changed) = (work.number, [])
@@ -55,6 +57,7 @@ extension AllocationMachine {
   mutating func dropTemplates(of index: Int, into out: inout [TaskDirective]) {
     let name = tasks[index].task.name
     if templates[name]?.work != nil { out.append(chore(.cancelRendering, of: index)) }
+    if templates[name]?.queries.isEmpty == false { haveQueriesChanged = true }
     templates[name] = nil
   }
 
@@ -81,7 +84,7 @@ extension AllocationMachine {
           state.list[position].schedule(text, rules.templates, at: now.instant)
         }
       }
-      state.collectQueries()
+      if state.collectQueries() { haveQueriesChanged = true }
     }
   }
 
@@ -103,7 +106,7 @@ extension AllocationMachine {
   }
 
   /// `render_templates`: when the delay of a restart is over, every template is evaluated again, even with `once`.
-  private func refresh(_ state: inout TaskTemplates, of index: Int, at now: Instant) {
+  private mutating func refresh(_ state: inout TaskTemplates, of index: Int, at now: Instant) {
     let run = tasks[index]
     if state.rendersAtRestart, run.phase == .rendering, state.run != run.state.restarts {
       (state.run, state.work, state.changed) = (run.state.restarts, nil, nil)
@@ -114,7 +117,7 @@ extension AllocationMachine {
       state.list[position].forgetQueries()
     }
     state.stale = []
-    state.collectQueries()
+    if state.collectQueries() { haveQueriesChanged = true }
   }
 
   private mutating func noteMissing(_ state: inout TaskTemplates, of index: Int, at now: Moment) {

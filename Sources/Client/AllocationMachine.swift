@@ -55,6 +55,7 @@ struct AllocationMachine: Sendable {
   var network = AllocationNetwork()
   var services = AllocationServices()
   var templates = NameMap<TaskTemplates>()
+  var haveQueriesChanged = false
   /// The servers no longer list it: its directory and record are removed once its tasks have stopped.
   var isForgotten = false
   /// There are changes to report and to store.

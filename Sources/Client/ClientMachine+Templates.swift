@@ -15,6 +15,8 @@ struct TemplateWatch: Sendable {
   }
 
   let owner: JobKey
+  /// Among watches that became due together, the older goes first.
+  let number: UInt64
   var call: CallID?
   var address: SocketAddress?
   var index: UInt64 = 0
@@ -52,14 +54,52 @@ private struct WatchUse {
   var blocking = 0
   var brief = 0
 
-  mutating func addCall(of watch: TemplateWatch?) {
-    guard let watch, watch.call != nil else { return }
+  mutating func add(_ watch: TemplateWatch) {
+    watches += 1
+    addCall(of: watch)
+  }
+
+  mutating func addCall(of watch: TemplateWatch) {
+    guard watch.call != nil else { return }
     if watch.isBlocking { blocking += 1 } else { brief += 1 }
   }
 }
 
 extension ClientMachine {
   mutating func updateWatches(at now: Instant, effects: inout Effects) {
+    if keeper.haveQueriesChanged { matchWatchesToQueries(at: now, effects: &effects) }
+    var (jobs, total) = ([JobKey: WatchUse](), WatchUse())
+    var due: [(since: Instant, number: UInt64, key: TemplateWatch.Key)] = []
+    for (key, watch) in watches {
+      if let since = watch.nextAt, since <= now { due.append((since, watch.number, key)) }
+    }
+    guard !due.isEmpty else { return }
+    for watch in watches.values {
+      jobs[watch.owner, default: WatchUse()].add(watch)
+      total.add(watch)
+    }
+    let (share, registering) = (max(1, TemplateWatch.maximumBlocking / (jobs.count + 1)), registeringAllocations)
+    for (_, _, key) in due.sorted(by: { ($0.since, $0.number) < ($1.since, $1.number) }) {
+      guard var watch = watches[key], let own = jobs[watch.owner] else { continue }
+      let (isFirst, wasHeld) = (watch.index == 0, watch.isHeld)
+      watch.isBlocking = !isFirst && own.blocking < share && total.blocking < TemplateWatch.maximumBlocking
+      let hasRoom = own.brief < TemplateWatch.maximumBriefOfJob && total.brief < TemplateWatch.maximumBrief
+      // Of members that start together and look for each other, at least the later one then finds the earlier one.
+      let awaitsOwn =
+        isFirst && [.service, .services].contains(key.query.kind) && registering.contains(key.task.allocation)
+      watch.isHeld = !key.query.isLocal && (awaitsOwn || !(watch.isBlocking || hasRoom))
+      if watch.isHeld, wasHeld { continue }
+      let isPolling = key.query.isLocal || !(isFirst || watch.isBlocking)
+      watch.pause = isPolling ? TemplateWatch.pollInterval(watches: own.watches) : TemplateWatch.spacing
+      if !watch.isHeld { start(&watch, key, at: now, effects: &effects) }
+      watches[key] = watch
+      jobs[watch.owner]?.addCall(of: watch)
+      total.addCall(of: watch)
+    }
+  }
+
+  private mutating func matchWatchesToQueries(at now: Instant, effects: inout Effects) {
+    keeper.haveQueriesChanged = false
     var wanted: Set<TemplateWatch.Key> = []
     for machine in keeper.machines.values {
       for (name, templates) in machine.templates {
@@ -70,46 +110,22 @@ extension ClientMachine {
     for key in watches.keys.filter({ !wanted.contains($0) }).sorted() {
       if let call = watches.removeValue(forKey: key)?.call { rpc.cancel(call, at: now, effects: &effects) }
     }
-    var (jobs, total) = ([JobKey: WatchUse](), WatchUse())
-    for watch in watches.values {
-      jobs[watch.owner, default: WatchUse()].watches += 1
-      jobs[watch.owner]?.addCall(of: watch)
-      total.addCall(of: watch)
-    }
-    for key in wanted.count == watches.count ? [] : wanted.subtracting(watches.keys).sorted() {
-      addWatch(key, &jobs, at: now)
-    }
-    let due = watches.compactMap { key, watch in watch.nextAt.flatMap { $0 <= now ? (since: $0, key: key) : nil } }
-    guard !due.isEmpty else { return }
-    let (share, registering) = (max(1, TemplateWatch.maximumBlocking / (jobs.count + 1)), registeringAllocations)
-    for (_, key) in due.sorted(by: { $0 < $1 }) {
-      guard var watch = watches[key], let own = jobs[watch.owner] else { continue }
-      let isFirst = watch.index == 0
-      watch.isBlocking = !isFirst && own.blocking < share && total.blocking < TemplateWatch.maximumBlocking
-      let hasRoom = own.brief < TemplateWatch.maximumBriefOfJob && total.brief < TemplateWatch.maximumBrief
-      // Of members that start together and look for each other, at least the later one then finds the earlier one.
-      let awaitsOwn =
-        isFirst && [.service, .services].contains(key.query.kind) && registering.contains(key.task.allocation)
-      watch.isHeld = !key.query.isLocal && (awaitsOwn || !(watch.isBlocking || hasRoom))
-      let isPolling = key.query.isLocal || !(isFirst || watch.isBlocking)
-      watch.pause = isPolling ? TemplateWatch.pollInterval(watches: own.watches) : TemplateWatch.spacing
-      if !watch.isHeld { start(&watch, key, at: now, effects: &effects) }
-      watches[key] = watch
-      jobs[watch.owner]?.addCall(of: watch)
-      total.addCall(of: watch)
-    }
+    var counts = watches.values.reduce(into: [JobKey: Int]()) { $0[$1.owner, default: 0] += 1 }
+    for key in wanted.subtracting(watches.keys).sorted() { addWatch(key, &counts, at: now) }
   }
 
-  private mutating func addWatch(_ key: TemplateWatch.Key, _ jobs: inout [JobKey: WatchUse], at now: Instant) {
+  private mutating func addWatch(_ key: TemplateWatch.Key, _ counts: inout [JobKey: Int], at now: Instant) {
     guard let machine = keeper.machines[key.task.allocation] else { return }
-    guard jobs[machine.owner]?.watches ?? 0 < TemplateWatch.maximumCount else {
+    guard counts[machine.owner] ?? 0 < TemplateWatch.maximumCount else {
       let text = "a job can watch at most \(TemplateWatch.maximumCount) variables, services and files on one node"
       return failTemplates(of: key.task, text, at: now)
     }
-    jobs[machine.owner, default: WatchUse()].watches += 1
+    counts[machine.owner, default: 0] += 1
+    watchCount += 1
     let rules = keeper.host.rules.templates
     var watch = TemplateWatch(
-      owner: machine.owner, nextAt: now, backoff: Backoff(minimum: rules.backoffMin, maximum: rules.backoffMax))
+      owner: machine.owner, number: watchCount, nextAt: now,
+      backoff: Backoff(minimum: rules.backoffMin, maximum: rules.backoffMax))
     // A new token could restart the task, so one from before an agent restart is kept until its renewal is due.
     if key.query.kind == .identity, let token = machine.token(for: key.query, of: key.task.task) {
       watch.nextAt = NamedIdentity.timeToRenewal(of: token, at: moment(at: now).wall).map { now + $0 }

@@ -59,6 +59,8 @@ public struct ClientMachine: Sendable {
   /// Set when allocations have steps to take in the next turn.
   var renderAt: Instant?
   var restarts: [PendingRestart] = []
+  /// How many watches there have been.
+  var watchCount: UInt64 = 0
   /// The last reading of both clocks.
   var clock = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
   var sessions: [(id: SessionID, peer: SocketAddress)] = []

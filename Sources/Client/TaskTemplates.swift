@@ -61,6 +61,8 @@ struct TaskTemplates: Sendable {
     return names.joined(separator: ", ") + (missing.count > 3 ? ", and \(missing.count - 3) more" : "")
   }
 
+  var awaitsFirstAnswers: Bool { missing.contains { answers[$0] == nil && errors[$0] == nil } }
+
   func deadline(takesChanges: Bool) -> Instant? {
     let due = earliest(noticeAt, stale.isEmpty ? nil : staleUntil)
     guard takesChanges, runningScripts == 0 else { return due }
@@ -83,18 +85,19 @@ struct TaskTemplates: Sendable {
     }
   }
 
-  /// Call it when the queries of a template have changed.
-  mutating func collectQueries() {
+  /// Call it when a template has been evaluated. Returns whether `queries` changed.
+  mutating func collectQueries() -> Bool {
     let all = list.reduce(into: Set<TemplateQuery>()) { $0.formUnion($1.watched) }
     guard all.count <= Self.maximumCount else {
       failure = "a task can watch at most \(Self.maximumCount) variables and services"
-      return
+      return false
     }
-    queries = all
+    defer { queries = all }
     missing = list.reduce(into: Set<TemplateQuery>()) { $0.formUnion($1.missing) }.sorted()
     answers = answers.filter { all.contains($0.key) }
     answerBytes = answerBytes.filter { all.contains($0.key) }
     errors = errors.filter { all.contains($0.key) }
+    return all != queries
   }
 }
 
