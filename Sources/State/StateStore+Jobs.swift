@@ -72,8 +72,13 @@ extension StateStore {
     for (key, purges) in message.keys {
       guard let job = work.jobs[key] else { continue }
       if message.skipsShutdownDelay {
+        let index = change.index
         for one in work.allocations(of: key) {
-          changeAllocation(one.id, &change) { $0.transition.skipsShutdownDelay = true }
+          changeAllocation(one.id, &change) {
+            $0.transition.skipsShutdownDelay = true
+            // No plan follows for one that is already stopping, so its client must be told here.
+            if $0.desiredStatus != .run, !$0.clientStatus.hasEnded { $0.allocModifyIndex = index }
+          }
         }
       }
       if purges {

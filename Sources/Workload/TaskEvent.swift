@@ -37,7 +37,10 @@ public struct TaskEvent: Hashable, Sendable {
       fields.add("DisplayMessage", message)
       fields.add("Details", details) { $0.pack($1) }
       fields.add("FailsTask", details["fails_task"] == "true")
-      for (detail, member) in Self.legacyStrings { fields.add(member, details[detail] ?? "") }
+      var texts = details
+      if let exit = details["exit_message"] { texts["message"] = exit }
+      for (detail, member) in Self.legacyStrings { fields.add(member, texts[detail] ?? "") }
+      if type == "Driver" { fields.add("DriverMessage", message) }
       for (detail, member) in Self.legacyNumbers {
         fields.add(member, signed: details[detail].flatMap { Int64($0) } ?? 0)
       }
