@@ -35,6 +35,8 @@ public enum ServerEvent: Sendable {
   /// Call `monitored` with the log lines of at least this level, and with nothing about once a second.
   case monitorStarted(MonitorID, level: LogLevel, json: Bool, plain: Bool)
   case monitorEnded(MonitorID)
+  /// Keep this for `ServerRestoredState`. Nothing waits for the write, and losing it does no harm.
+  case storeCommitMark(CommitMark)
   case leadership(Bool)
   case leaderChanged(String?)
 }
@@ -50,6 +52,7 @@ public struct ServerRestoredState: Sendable {
   public var region = RegionRestoredState()
   /// Restored from the snapshot named in `region.raft`, else empty.
   public var state = StateStore()
+  public var commitMark: CommitMark?
 
   public init() {}
 }

@@ -19,6 +19,7 @@ extension ServerMachine {
       case .leaderChanged(let leader):
         core.parsedLeader = leader.map { ($0.address, SocketAddress($0.address)) }
         core.events.append(.leaderChanged(leader?.address))
+        if leader == nil { core.markCommit() }
         operators.leaderChanged(&core, &effects)
         retryHeld(&effects)
       case .proposalsFailed(let range): failProposals(range, &effects)
@@ -33,6 +34,7 @@ extension ServerMachine {
       case .configurationChanged, .storageFailed: break
       }
     }
+    if core.region.isEstablished || core.region.raft.hasCaughtUp { core.replica.caughtUp() }
     core.warnAboutForeignTables(&effects)
     core.region.follow(RegionFacts(core.replica.state), &effects)
     core.region.updateBootstrapView(&effects)

@@ -54,7 +54,8 @@ extension ServerMachine {
         request.caller, "the request has \(request.body.byteCount) bytes, the limit is \(Self.maximumReadBytes)",
         &effects)
     }
-    if request.options.allowStale, core.mayAnswerStale(endpoint), !core.leaderMayKnowDeployment(of: request) {
+    if request.options.allowStale, core.answerFromBeforeRestart(endpoint, request, &effects) { return }
+    if request.options.allowStale, core.mayAnswerStale(endpoint, request), !core.leaderMayKnowDeployment(of: request) {
       return core.answer(endpoint, request, &effects)
     }
     switch core.route {

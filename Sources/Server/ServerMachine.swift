@@ -36,6 +36,7 @@ public struct ServerMachine: ~Copyable {
       configuration: configuration.region, restoring: restored.region, facts: RegionFacts(restored.state),
       reader: reader, at: now, effects: &effects)
     core = ServerCore(configuration, region: region, state: restored.state, at: now)
+    core.replica.commitMark = restored.commitMark
     settle(&effects)
   }
 

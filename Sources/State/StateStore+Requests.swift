@@ -19,15 +19,18 @@ public struct PreparedChange: Hashable, Sendable {
 /// Validates write requests against the state, in Nomad's order and with its error messages, and builds their log
 /// entries. The body is one encoded map; unknown fields are preserved. `now` is the leader's wall-clock time.
 extension StateStore {
-  /// `Node.UpdateStatus`, the heartbeat.
-  public func prepareUpdateStatus(_ body: RawSpan, at now: WallTime) throws(RequestError) -> PreparedChange {
+  /// `Node.UpdateStatus`, the heartbeat. `proposed` gives a node's status that is in the log but not applied yet.
+  public func prepareUpdateStatus(
+    _ body: RawSpan, at now: WallTime, proposed: (NodeID) -> String? = { _ in nil }
+  ) throws(RequestError) -> PreparedChange {
     let request = try Self.change(body)
     guard !request.nodeIDText.isEmpty else { throw .missing(.statusID) }
     guard Self.isValid(status: request.status) else { throw .invalidStatus }
     let id = try Self.nodeID(request.nodeIDText)
-    guard let status = status(ofNode: id) else { throw .nodeNotFound }
+    guard let applied = status(ofNode: id) else { throw .nodeNotFound }
+    let status = proposed(id) ?? applied
     var prepared = PreparedChange(data: nil, nodeID: id, status: request.status)
-    if status == request.status, request.event == nil { return prepared }
+    if status == request.status, applied == status, request.event == nil { return prepared }
     prepared.data = try RequestError.decoding { () throws(WireError) in
       try Self.entry(.nodeUpdateStatus, body) { patch in
         patch.set("UpdatedAt", signed: now.unixSeconds)

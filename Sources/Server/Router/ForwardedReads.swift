@@ -10,10 +10,12 @@ struct ForwardedReads {
   private var calls: [CallActivity.Key: CallID] = [:]
   private var tally = AddressTally()
 
-  func hasRoom(for host: IPAddress) -> Bool {
+  func hasRoom(for relay: Relay) -> Bool {
     if tally.total < Self.streams / 2 { return true }
+    // A client's templates may have used up its share, and it must still get its allocations.
+    if relay.method.row.permission == .node { return tally.total < Self.streams / 32 * 31 }
     return tally.total < Self.streams / 16 * 15
-      && tally[host] < tally.share(of: Self.streams / 2, atLeast: Self.leastShare)
+      && tally[relay.host] < tally.share(of: Self.streams / 2, atLeast: Self.leastShare)
   }
 
   subscript(caller: CallActivity.Key) -> CallID? { calls[caller] }

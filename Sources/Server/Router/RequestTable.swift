@@ -72,6 +72,11 @@ struct RequestTable: Sendable {
     Set(proposals.values.compactMap { if case .job(let answer) = $0.answer { answer.job } else { nil } })
   }
 
+  /// Nodes with a change of drain or eligibility that is in the log but not in the state yet. O(proposals).
+  var changingNodes: Set<NodeID> {
+    Set(proposals.values.compactMap { if case .node(.change(let id, _)) = $0.answer { id } else { nil } })
+  }
+
   mutating func makeWaiter() -> WaiterID {
     defer { nextWaiter += 1 }
     return WaiterID(number: nextWaiter)

@@ -56,14 +56,32 @@ extension ServerCore {
 
   /// Whether any server may answer this stale read from its own state. An answer that says "there is none" also needs a
   /// state that is not behind: after a start the log is still being applied, and the first job may be in the rest.
-  func mayAnswerStale(_ endpoint: ReadEndpoint) -> Bool {
+  func mayAnswerStale(_ endpoint: ReadEndpoint, _ request: borrowing Request) -> Bool {
     if replica.checks.isDoubted { return false }
     guard endpoint.needsCurrentState else { return true }
     guard replica.state.foreignTables.isDisjoint(with: endpoint.foreignTables) else { return false }
-    if region.raft.role == .leader { return region.isEstablished }
-    // A Nomad leader knows best what its own entries mean, and may check tokens.
-    if case .leader(let address) = route, region.directory.server(address: address)?.isNomad == true { return false }
-    return region.raft.leader != nil && region.raft.hasCaughtUp && region.raft.events.isEmpty
+    switch route {
+    case .here: return true
+    case .leader(let address):
+      // A Nomad leader knows best what its own entries mean, and may check tokens.
+      return region.directory.server(address: address)?.isNomad != true && region.raft.hasCaughtUp
+        && region.raft.events.isEmpty
+    case .nobody, .notReady:
+      // This server may be cut off from a majority that has moved on. That is good enough for people who look into an
+      // outage, but not for what runs tasks, and not for a caller who has seen something newer.
+      return (replica.hasCaughtUp || region.raft.hasCaughtUp) && !steersTasks(endpoint, request)
+        && request.options.minimumQueryIndex <= replica.state.lastIndex
+    }
+  }
+
+  /// Whether a client stops tasks or renders templates by the answer. Templates ask with their task's identity.
+  func steersTasks(_ endpoint: ReadEndpoint, _ request: borrowing Request) -> Bool {
+    switch endpoint {
+    case .clientAllocations, .work(.allocationsByID): true
+    case .catalog(.variable), .catalog(.variables), .catalog(.service), .catalog(.services):
+      WebToken(request.options.authToken) != nil
+    default: false
+    }
   }
 
   /// `job run` learns of a deployment from the leader and at once asks for it with `stale`. A follower may not have
@@ -149,7 +167,7 @@ extension ServerCore {
 
   private mutating func send(_ relay: Relay, to address: SocketAddress, _ effects: inout Effects) {
     let isWrite = relay.method.row.isWrite
-    guard isWrite || forwardedReads.hasRoom(for: relay.host) else {
+    guard isWrite || forwardedReads.hasRoom(for: relay) else {
       return fail(relay.caller, "too many reads are being forwarded; try again, or allow stale answers", &effects)
     }
     guard requests.charge(relay) else {

@@ -75,6 +75,11 @@ extension PlanningService {
   mutating func write(_ step: DrainStep, _ core: inout ServerCore, _ effects: inout Effects) {
     // If a drain has changed in the meantime, run the step again.
     guard step.nodes.allSatisfy({ profiles[NodeID($0.id)]?.drain == $0.drain }) else { return isDrainDue = true }
+    // A new drain that is in the log already would be ended by the completion of the old one.
+    guard step.done.isEmpty || core.requests.changingNodes.isDisjoint(with: step.done) else {
+      isDrainDue = true
+      return awaitWrites(core)
+    }
     let (marks, done, now) = (step.marks, step.done, core.now.wall)
     guard !marks.isEmpty || !done.isEmpty else { return }
     if !marks.isEmpty {

@@ -13,6 +13,8 @@ struct WorkReads {
   private let jobID: String
   private let id: String
   private let ids: [AllocationID]
+  /// A nomadd client asks again for the allocations that did not fit into this size. Nomad's need them all at once.
+  private var maximumBytes = Int.max
   private let options: QueryOptions
   private let evaluationStatus: String
   /// The optional fields that the caller requested.
@@ -34,6 +36,9 @@ struct WorkReads {
     default: id = request.text("NodeID")
     }
     ids = endpoint == .allocationsByID ? try Self.ids(request.body) : []
+    if endpoint == .allocationsByID, let limit = try? FieldMap(request.body).signed("MaxBytes"), limit > 0 {
+      maximumBytes = Int(clamping: limit)
+    }
     if [.jobs, .allocations, .evaluation].contains(endpoint) {
       do throws(WireError) {
         let body = try FieldMap(request.body)
@@ -178,10 +183,16 @@ struct WorkReads {
       }
     case .allocation: pack("Alloc", try allocation().map(encoded), into: &out) { $0 += $1 }
     case .allocationsByID:
-      // An allocation without its job would crash the client.
-      pack("Allocs", ids.compactMap { state.allocation($0) }.filter { $0.job != nil }, into: &out) {
-        $1.pack(forClientIn: state, into: &$0)
+      var (count, packed) = (0, [UInt8]())
+      for id in ids where packed.count < maximumBytes {
+        // Clients need the job with each allocation.
+        guard let allocation = state.allocation(id), allocation.job != nil else { continue }
+        allocation.pack(forClientIn: state, into: &packed)
+        count += 1
       }
+      out.pack("Allocs")
+      out.packArrayHeader(count)
+      out += packed
     case .nodeAllocations:
       let all = nodeID.map { state.allocations(on: $0) } ?? []
       pack("Allocs", try Listing.allocations.filter(all, options).map(encoded), into: &out) { $0 += $1 }

@@ -97,10 +97,11 @@ extension NodeService {
       if core.replica.state.node(id)?.status == Node.disconnected { return }
     }
     effects.log.log(.warn, "nomad.heartbeat", "node TTL expired", ["node_id": "\(id)"])
+    let status = mayReturn ? Node.disconnected : Node.down
     core.proposeOwn(
       StateMessage.heartbeatMissed(
-        nodeID: id, status: mayReturn ? Node.disconnected : Node.down, at: wall,
-        write: WriteRequest(region: core.configuration.region.name)), &effects)
+        nodeID: id, status: status, at: wall, write: WriteRequest(region: core.configuration.region.name)), &effects)
+    watch.proposed(status, of: id, at: core.region.raft.lastLogIndex.value, applied: core.replica.state.lastIndex)
   }
 
   // MARK: Nodes that have been down for long

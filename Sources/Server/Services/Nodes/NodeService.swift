@@ -23,14 +23,16 @@ struct NodeService {
   mutating func answer(
     _ endpoint: NodeWrite, _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
   ) {
-    core.rememberClient(request)
     let caller = request.caller
+    let cluster = endpoint == .register || endpoint == .updateStatus ? request.text(ClusterMismatch.field) : ""
+    if let refusal = Self.refusal(ofNodeFrom: cluster, core) { return core.fail(caller, refusal, &effects) }
+    core.rememberClient(request)
     let wall = core.now.wall
     do throws(RequestError) {
       switch endpoint {
       case .register:
         let change = try core.replica.state.prepareRegister(request.body, at: wall)
-        if let refusal = Self.refusal(of: change, bytes: request.body.byteCount, core) {
+        if let refusal = refusal(of: change, bytes: request.body.byteCount, core) {
           return core.fail(caller, refusal, &effects)
         }
         checkIdentity(of: change.nodeID, request, core)
@@ -39,7 +41,9 @@ struct NodeService {
         }
         accept(caller, change, &core, &effects)
       case .updateStatus:
-        let change = try core.replica.state.prepareUpdateStatus(request.body, at: wall)
+        let change = try core.replica.state.prepareUpdateStatus(request.body, at: wall) { id in
+          watch.proposedStatus(of: id, applied: core.replica.state.lastIndex)
+        }
         guard change.data != nil else {
           return respondUpdate(
             caller, nodeID: change.nodeID, status: change.status, index: 0, token: request.options.authToken, &core,
@@ -65,28 +69,45 @@ struct NodeService {
         core.propose(try core.replica.state.prepareEvents(request.body), .writeMeta, caller, &effects)
       }
     } catch {
-      core.fail(caller, error.text, &effects)
+      // The client registers again only with a cluster that it knows as its own.
+      let place = cluster.isEmpty || error != .nodeNotFound ? "" : " in cluster \(cluster)"
+      core.fail(caller, error.text + place, &effects)
     }
   }
 
+  /// Why a node that belongs to this cluster is not served; nil if it is, or if it names none.
+  private static func refusal(ofNodeFrom cluster: String, _ core: borrowing ServerCore) -> String? {
+    guard !cluster.isEmpty else { return nil }
+    guard let own = core.replica.state.cluster?.clusterID else { return core.noLeaderText }
+    guard own != cluster else { return nil }
+    return ClusterMismatch(cluster: own, servers: core.region.serversForClients.compactMap(\.socketAddress)).text
+  }
+
   /// Why a node is not accepted; nil if it is.
-  private static func refusal(of change: PreparedChange, bytes: Int, _ core: borrowing ServerCore) -> String? {
-    if bytes > maximumRegistrationBytes {
-      return "the registration has \(bytes) bytes, the limit is \(maximumRegistrationBytes): "
+  private func refusal(of change: PreparedChange, bytes: Int, _ core: borrowing ServerCore) -> String? {
+    if bytes > Self.maximumRegistrationBytes {
+      return "the registration has \(bytes) bytes, the limit is \(Self.maximumRegistrationBytes): "
         + "shorten the node's meta and attributes"
     }
-    guard core.replica.state.nodeCount >= core.configuration.nodesMax, let id = change.nodeID,
-      core.replica.state.node(id) == nil
+    let (known, limit) = (core.replica.state.nodeCount, core.configuration.nodesMax)
+    guard known + clones.registering.count >= limit, let id = change.nodeID, core.replica.state.node(id) == nil
     else { return nil }
-    return "this region has \(core.replica.state.nodeCount) nodes, which is its limit; "
+    // New nodes that are in the log but not in the state yet count too.
+    var count = known
+    for other in clones.registering.keys where other != id && core.replica.state.status(ofNode: other) == nil {
+      count += 1
+    }
+    guard count >= limit else { return nil }
+    return "this region has \(count) nodes, which is its limit; "
       + "purge old ones, or raise max_nodes on its servers"
   }
 
   mutating func accept(
     _ caller: Caller, _ change: PreparedChange, _ core: inout ServerCore, _ effects: inout Effects
   ) {
-    if let id = change.nodeID { clones.registering[id] = change.registrant }
+    let before = core.region.raft.lastLogIndex
     propose(change, .update(change.nodeID, status: change.status), caller, &core, &effects)
+    if let id = change.nodeID, core.region.raft.lastLogIndex > before { clones.registering[id] = change.registrant }
   }
 
   /// Proposes a checked change, or answers at once if nothing has to be written.
@@ -95,7 +116,12 @@ struct NodeService {
     _ effects: inout Effects
   ) {
     if let data = change.data {
+      let before = core.region.raft.lastLogIndex
       core.propose(data, .node(answer), caller, &effects)
+      let index = core.region.raft.lastLogIndex
+      if let id = change.nodeID, !change.status.isEmpty, index > before {
+        watch.proposed(change.status, of: id, at: index.value, applied: core.replica.state.lastIndex)
+      }
     } else {
       respond(caller, answer, index: 0, &core, &effects)
     }
@@ -128,13 +154,13 @@ struct NodeService {
     response.leaderRPCAddress = core.region.raft.leader?.address ?? ""
     response.numNodes = Int32(clamping: core.replica.state.nodeCount)
     response.servers = core.region.serversForClients
+    if let nodeID, index > 0 { clones.registered(nodeID) }
     if let nodeID, status != Node.down {
       guard core.region.raft.role == .leader else {
         return core.fail(caller, "failed to reset heartbeat since server is not leader", &effects)
       }
       response.heartbeatTTL = renewTTL(nodeID, core, &effects.random)
       response.schedulingEligibility = core.replica.state.eligibility(ofNode: nodeID) ?? ""
-      clones.registered(nodeID)
       if case .remote(_, let session) = caller { core.clients.noted(session, .accepted) }
     }
     send(response, to: caller, node: nodeID, presenting: token, &core, &effects)
@@ -186,7 +212,16 @@ struct NodeService {
       // If too much is waiting to be signed, the next heartbeat tries again.
       if (try? core.order(.renew(token: token, node, reply: reply, caller), &effects)) != nil { return }
     }
-    core.respond(caller, &effects) { response.encode(into: &$0) }
+    let cluster = id == nil ? nil : core.replica.state.cluster?.clusterID
+    core.respond(caller, &effects) { bytes in
+      let start = bytes.count
+      response.encode(into: &bytes)
+      guard let cluster else { return }
+      // The reply has fewer than 15 fields, so its header is one byte that holds their number.
+      bytes[start] += 1
+      bytes.pack(ClusterMismatch.field)
+      bytes.pack(cluster)
+    }
   }
 
   // MARK: Leadership

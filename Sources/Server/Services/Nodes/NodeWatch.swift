@@ -40,6 +40,10 @@ struct NodeWatch: Sendable {
   /// Nodes that the last collection found old enough.
   var collectable: Set<NodeID> = []
   var collectAt: Instant?
+  /// Statuses that are in the log and perhaps not in the state yet, with the indexes of their entries.
+  private var statuses: [NodeID: (status: String, index: UInt64)] = [:]
+  /// When `statuses` has this many, those that are applied are dropped.
+  private var sweepCount = 64
 
   init() { timers = HeartbeatTimers() }
 
@@ -51,6 +55,19 @@ struct NodeWatch: Sendable {
   var deadline: Instant? {
     let expiry = timers.deadline.map { max($0, expiresAgainAt ?? $0) }
     return earliest(earliest(expiry, arming?.at), collectAt)
+  }
+
+  mutating func proposed(_ status: String, of id: NodeID, at index: UInt64, applied: UInt64) {
+    if statuses.count >= sweepCount {
+      statuses = statuses.filter { $0.value.index > applied }
+      sweepCount = max(64, statuses.count * 2)
+    }
+    statuses[id] = (status, index)
+  }
+
+  /// The status that the node is about to get; nil if none is under way.
+  func proposedStatus(of id: NodeID, applied: UInt64) -> String? {
+    statuses[id].flatMap { $0.index > applied ? $0.status : nil }
   }
 
   /// The node was heard from.
