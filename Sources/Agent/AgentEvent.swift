@@ -18,6 +18,8 @@ public enum AgentEvent: Sendable {
   /// `keyringStored`
   case storeKeyring([[UInt8]])
   case storeClient(ClientPersistedState)
+  /// No answer; `ServerRestoredState` takes it back.
+  case storeCommitMark(CommitMark)
   /// Before the events that follow it; nil: the record goes. `ClientMachine.restore` takes it back.
   case storeAllocation(AllocationID, [UInt8]?)
   /// The recovery file follows it.

@@ -23,6 +23,8 @@ extension AgentMachine {
     case .resolve(let names): events += names.map { .resolve(.clientServer($0)) }
     case .newIdentityNeeded: events.append(.newIdentityNeeded)
     case .identityChanged: storeClient()
+    case .gaveUp(let text): fail(text)
+    case .drained(let failure): drained(failure: failure)
     case .connectedTo: break
     case .statisticsRequested(let request):
       events.append(.statisticsWanted(StatisticsQuery(asker: .server(request))))
@@ -46,7 +48,10 @@ extension AgentMachine {
   private var clientStatus: String { "client registered, \(client?.status.servers.count ?? 0) servers known" }
 
   private mutating func storeClient() {
-    if let state = client?.persisted { events.append(.storeClient(state)) }
+    guard let state = client?.persisted else { return }
+    // One answer may change several things, and each write waits for the disk.
+    if case .storeClient(let last)? = events.last, last == state { return }
+    events.append(.storeClient(state))
   }
 
   /// What became of a `.task`, or of a task that runs.
@@ -76,6 +81,12 @@ extension AgentMachine {
   public mutating func setConsul(_ attributes: [NodeAttribute], at now: Moment) {
     self.now = now
     client?.setConsul(attributes, at: now.instant)
+  }
+
+  /// The shell has found that the machine's name or addresses have changed.
+  public mutating func setHost(_ node: NodeDescription, at now: Moment) {
+    self.now = now
+    client?.setHost(node, at: now.instant, effects: &effects)
   }
 
   /// The shell has looked at the drivers again.

@@ -19,11 +19,31 @@ extension AgentMachine {
     self.now = now
     let leaves = signal == .interrupt ? settings.leavesOnInterrupt : settings.leavesOnTerminate
     effects.log.log(.info, "agent", "caught signal", ["signal": signal == .interrupt ? "interrupt" : "terminated"])
-    if isLeaving || !leaves || server == nil {
+    let isRepeated = isLeaving || client?.isDraining == true
+    if leaves, !isRepeated, client?.beginDrain(at: now.instant, effects: &effects) == true {
+      return events.append(.stopping("draining the node"))
+    }
+    shutDown(leaves: leaves, isRepeated: isRepeated)
+  }
+
+  /// The node's own drain is over.
+  mutating func drained(failure: String?) {
+    if let failure {
+      effects.log.log(.error, "agent", failure)
+      if server == nil { return end(status: 1, words: failure) }
+    } else {
+      effects.log.log(
+        .info, "agent", "the node is drained, and stays ineligible until `nomad node eligibility -enable`")
+    }
+    shutDown(leaves: true, isRepeated: false)
+  }
+
+  private mutating func shutDown(leaves: Bool, isRepeated: Bool) {
+    if isRepeated || !leaves || server == nil {
       events.append(.stopping("stopping without leaving"))
       client?.stop(at: now.instant, effects: &effects)
       // To a service manager a stop that it asked for must not look like a failure.
-      return end(status: !isLeaving && (leaves || settings.isManaged) ? 0 : 1)
+      return end(status: !isRepeated && (leaves || settings.isManaged) ? 0 : 1)
     }
     if let obstacle = readServer({ $0.region.leaveObstacle }) ?? nil {
       // Whoever stops the process wants it stopped. Leaving as well would be for good, a mere stop is not.

@@ -36,6 +36,7 @@ extension AgentMachine {
     case .monitorStarted(let id, let level, let json, let plain):
       follow(.server(id), level: level, json: json, plain: plain)
     case .monitorEnded(let id): unfollow(.server(id))
+    case .storeCommitMark(let mark): events.append(.storeCommitMark(mark))
     case .leadership, .leaderChanged: break
     }
   }

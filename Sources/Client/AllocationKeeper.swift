@@ -108,13 +108,19 @@ struct AllocationKeeper: Sendable {
     }
     guard machines.count < Self.maximumCount else { return }
     do throws(TaskFailure) { machines[fresh.id] = try AllocationMachine(fresh, at: now) } catch {
-      var report = AllocationReport(id: fresh.id, nodeID: host.nodeID)
-      report.status = .failed
-      report.description = "Unable to add allocation due to error: \(error.text)"
-      refused[fresh.id] = (max(index, fresh.allocModifyIndex), report)
-      unreported.insert(fresh.id)
-      effects.log.log(.error, "client", "cannot run allocation", ["alloc_id": "\(fresh.id)", "error": error.text])
+      refuse(fresh.id, error.text, version: fresh.allocModifyIndex, &effects)
     }
+  }
+
+  /// Reports a listed allocation as failed without running it. One that runs, or has run, is left alone.
+  mutating func refuse(_ id: AllocationID, _ reason: String, version: UInt64 = 0, _ effects: inout Effects) {
+    guard let index = listed[id], machines[id] == nil, collected[id] == nil else { return }
+    var report = AllocationReport(id: id, nodeID: host.nodeID)
+    report.status = .failed
+    report.description = "Unable to add allocation due to error: \(reason)"
+    refused[id] = (max(index, version), report)
+    unreported.insert(id)
+    effects.log.log(.error, "client", "cannot run allocation", ["alloc_id": "\(id)", "error": reason])
   }
 
   // MARK: Tasks

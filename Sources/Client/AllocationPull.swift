@@ -12,58 +12,72 @@ struct AllocationPull: Sendable {
   /// When the next one starts, if anything is missing by then.
   var nextAt: Instant?
   var backoff = Backoff(minimum: .seconds(1), maximum: .seconds(30))
+  var batches = BatchSplitter(maximumCount: 256)
+  var failure: FetchFailure?
 
   static let timeout = Interval.seconds(60)
-  /// Each allocation carries its whole job. The rest follow in the next request.
-  static let maximumCount = 256
+  /// Each allocation carries its whole job. nomadd's servers end an answer after this much, and the rest follow in the
+  /// next request.
+  static let maximumBytes = 4 << 20
+  /// An allocation whose answer cannot be read this often fails.
+  static let attemptsMax = 3
 }
 
 extension ClientMachine {
   mutating func startPull(at now: Instant, effects: inout Effects) {
     pull.nextAt = nil
-    let missing = keeper.missing
-    guard pull.call == nil, !missing.ids.isEmpty, status.isRegistered, let address = poll.address ?? servers.first
-    else { return }
+    guard pull.call == nil, status.isRegistered, let address = servers.first else { return }
+    let ids = pull.batches.next(of: keeper.missing.ids)
+    guard let index = ids.compactMap({ keeper.listed[$0] }).max() else {
+      pull = AllocationPull()
+      return announceStatus(at: now)
+    }
     var query = QueryOptions(region: configuration.region, allowStale: true)
     query.authToken = token
     // A lagging server blocks until it has them.
-    query.minimumQueryIndex = missing.index - 1
+    query.minimumQueryIndex = index - 1
     query.maximumQueryTime = .seconds(30)
-    let ids = missing.ids.prefix(AllocationPull.maximumCount)
     pull.address = address
-    pull.ids = Array(ids)
+    pull.ids = ids
     pull.call = rpc.call(
       .allocationGetAllocations, to: address, deadline: now + AllocationPull.timeout, at: now, effects: &effects
     ) { bytes in
-      bytes.packMapHeader(1 + query.fieldCount)
+      bytes.packMapHeader(2 + query.fieldCount)
       bytes.pack("AllocIDs")
       bytes.pack(ids.map { "\($0)" })
+      bytes.pack("MaxBytes")
+      bytes.pack(signed: Int64(AllocationPull.maximumBytes))
       query.encodeFields(into: &bytes)
     }
   }
 
   mutating func finishPull(_ answer: Answer, at now: Instant, effects: inout Effects) {
     pull.call = nil
-    guard case .reply(let bytes) = answer else {
-      return failPull(answer.errorText, at: now, effects: &effects)
-    }
-    let before = keeper.missing.ids
-    do throws(WireError) { try take(allocations: bytes.bytes, at: now, effects: &effects) } catch {
-      failPull("cannot decode answer: \(error)", at: now, effects: &effects)
-    }
+    defer { announceStatus(at: now) }
+    guard case .reply(let bytes) = answer else { return failPull(answer, at: now, effects: &effects) }
+    let isIntact = (try? take(allocations: bytes.bytes, at: now, effects: &effects)) ?? false
     settle(at: now, effects: &effects)
-    let missing = keeper.missing.ids
-    guard !missing.isEmpty, pull.nextAt == nil else { return }
-    // Allocations that were deleted in the meantime drop off the list shortly.
-    if missing == before {
-      pull.nextAt = now + pull.backoff.next(using: &effects.random)
+    let missing = Set(keeper.missing.ids)
+    let fetched = pull.ids.filter { !missing.contains($0) }
+    if fetched.isEmpty, !isIntact { return failPull(.failure(.malformed, pull.address), at: now, effects: &effects) }
+    pull.failure = nil
+    if missing.isEmpty {
+      pull = AllocationPull()
+    } else if fetched.isEmpty {
+      // Allocations that were deleted in the meantime drop off the list shortly.
+      splitPull(at: now, effects: &effects)
     } else {
+      pull.batches.succeeded(fetched, fitting: AllocationPull.maximumBytes * fetched.count / bytes.count)
       pull.backoff.reset()
       pull.nextAt = now
     }
   }
 
-  private mutating func take(allocations reply: RawSpan, at now: Instant, effects: inout Effects) throws(WireError) {
+  /// False if an allocation in the reply cannot be decoded.
+  private mutating func take(
+    allocations reply: RawSpan, at now: Instant, effects: inout Effects
+  ) throws(WireError) -> Bool {
+    var isIntact = true
     var reader = MessagePackReader(reply)
     for _ in 0..<(try reader.readMapHeader()) {
       guard try reader.readRaw().equals("Allocs") else {
@@ -76,20 +90,48 @@ extension ClientMachine {
         do throws(WireError) {
           keeper.take(try Allocation(&one), at: moment(at: now), &effects)
         } catch {
+          isIntact = false
           effects.log.log(.error, Self.logModule, "cannot decode an allocation", ["error": "\(error)"])
         }
       }
     }
+    return isIntact
   }
 
-  private mutating func failPull(_ error: String, at now: Instant, effects: inout Effects) {
-    pull.nextAt = now + pull.backoff.next(using: &effects.random)
-    effects.log.log(.warn, Self.logModule, "error querying updated allocations", ["error": error])
+  private mutating func failPull(_ answer: Answer, at now: Instant, effects: inout Effects) {
+    effects.log.log(
+      .warn, Self.logModule, "error querying updated allocations",
+      ["error": answer.errorText, "server": pull.address?.description ?? "", "allocations": "\(pull.ids.count)"])
+    let isUnreadable = answer == .failure(.malformed, pull.address)
+    if !isUnreadable {
+      pull.failure = prolong(pull.failure, by: answer, from: pull.address, at: now, effects: &effects)
+    }
+    guard !answer.isOutage else { return pull.nextAt = now + pull.backoff.next(using: &effects.random) }
+    splitPull(at: now, effects: &effects)
+    guard isUnreadable, pull.ids.count == 1, pull.batches.failures(of: pull.ids[0]) >= AllocationPull.attemptsMax
+    else { return }
+    let limit = configuration.rpc.maximumMessageBytes >> 20
+    keeper.refuse(pull.ids[0], "the client cannot decode it, or it is larger than \(limit) MiB", &effects)
+    scheduleReport(at: now)
   }
 
-  mutating func endPull(at now: Instant, effects: inout Effects) {
+  /// Smaller requests follow at once; only one allocation that fails alone waits.
+  private mutating func splitPull(at now: Instant, effects: inout Effects) {
+    pull.batches.failed(pull.ids)
+    let hasOthers = keeper.missing.ids.contains { pull.batches.failures(of: $0) == 0 }
+    pull.nextAt = now + (hasOthers ? ClientTiming.retryMin : pull.backoff.next(using: &effects.random))
+  }
+
+  /// Heartbeats go to another server now.
+  mutating func resumePull(at now: Instant, effects: inout Effects) {
+    guard keeper.hasServerAnswered, !poll.asksLeader, pull.call == nil || pull.address != servers.first else { return }
+    cancelPull(at: now, effects: &effects)
+    pull.nextAt = now
+  }
+
+  mutating func cancelPull(at now: Instant, effects: inout Effects) {
     if let call = pull.call { rpc.cancel(call, at: now, effects: &effects) }
-    pull = AllocationPull()
+    (pull.call, pull.nextAt) = (nil, nil)
   }
 
   /// What tasks can see of this machine.

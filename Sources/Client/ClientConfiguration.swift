@@ -16,6 +16,9 @@ public struct ClientConfiguration: Sendable {
   public var servers: [SocketAddress] = []
   /// Servers given by name, as the operator wrote them; the shell resolves them when needed.
   public var serverNames: [String] = []
+  /// How long the client looks for its first server before it gives up; nil for ever.
+  public var joinTimeMax: Interval?
+  public var shutdownDrain: ShutdownDrain?
   /// Keep a blocking allocation query open, as every Nomad client does. This also keeps the session alive over which
   /// servers push their list.
   public var watchesAllocations = true
@@ -27,6 +30,8 @@ public struct ClientConfiguration: Sendable {
   public var environment: NameMap<String> = [:]
   public var rpc = ClientConfiguration.defaultRPC
   public var stopwatch = Stopwatch()
+  /// A deliberate bug that simulations must find: only heartbeats use an address that the servers do not list.
+  package var forgetsDetours = false
 
   public init(node: NodeDescription) { self.node = node }
 
@@ -37,7 +42,9 @@ public struct ClientConfiguration: Sendable {
     rpc.idleTimeout = .minutes(5)
     rpc.idleStreams = 2
     rpc.maximumConnections = 256
-    rpc.maximumCalls = 1024
+    // Watches, forwards, inquiries, services and streams each have a limit, and together they leave room for the
+    // client's own calls, both here and among the streams of a session.
+    rpc.maximumCalls = rpc.streamsPerSession
     return rpc
   }
 }
@@ -64,6 +71,8 @@ public enum ClientTiming {
   public static let pollSpacing = Interval.seconds(1)
   public static let pollSpacingAfterChange = Interval.milliseconds(20)
   public static let pollRetryMax = Interval.seconds(60)
+  /// How long fetching allocations may fail between answered heartbeats before the node stops being ready.
+  public static let fetchPatience = Interval.seconds(10)
   /// A server may hold the query for 300 s plus a sixteenth; the rest is for the network.
   public static let pollTimeout = Interval.seconds(335)
 }

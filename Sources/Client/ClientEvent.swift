@@ -13,6 +13,10 @@ public enum ClientEvent: Hashable, Sendable {
   case newIdentityNeeded
   /// The identity or the node's metadata changed: write `ClientMachine.persisted` to disk.
   case identityChanged
+  /// No server has answered within `joinTimeMax`: exit with this message.
+  case gaveUp(String)
+  /// What `beginDrain` began is over; with a message if tasks may be left.
+  case drained(failure: String?)
   /// Resolve these names and answer each with `handleResolved`.
   case resolve([String])
   /// There is a session with this server.

@@ -16,6 +16,9 @@ struct AllocationPoll: Sendable {
   var asksLeader = false
   /// By allocation: the token for fetching the previous allocation's disk.
   var migrateTokens = DriverValue.null
+  var failure: FetchFailure?
+  /// The last query failed for want of a server or a leader, which the next answered heartbeat ends.
+  var awaitsHeartbeat = false
   var backoff = Backoff(minimum: ClientTiming.pollSpacing, maximum: ClientTiming.pollRetryMax)
 }
 
@@ -30,6 +33,8 @@ extension ClientMachine {
       poll.nextAt = max(now, poll.startedAt + ClientTiming.pollSpacing)
     } else if poll.nextAt == nil {
       poll.nextAt = now
+    } else if poll.awaitsHeartbeat || poll.address != address {
+      poll.nextAt = earliest(poll.nextAt, max(now, poll.startedAt + ClientTiming.pollSpacing))
     }
   }
 
@@ -40,9 +45,10 @@ extension ClientMachine {
     query.authToken = token
     query.minimumQueryIndex = poll.index
     let persisted = persisted
-    poll.call = rpc.call(
-      .nodeGetClientAllocations, to: address, deadline: now + ClientTiming.pollTimeout, at: now, effects: &effects
-    ) { bytes in
+    // Without an index the query does not block.
+    let deadline = now + (poll.index == 0 ? ClientTiming.callTimeout : ClientTiming.pollTimeout)
+    poll.call = rpc.call(.nodeGetClientAllocations, to: address, deadline: deadline, at: now, effects: &effects) {
+      bytes in
       ClientRequest.encodeGetClientAllocations(
         nodeID: persisted.nodeID, secretID: persisted.secretID, query, into: &bytes)
     }
@@ -52,6 +58,7 @@ extension ClientMachine {
 
   mutating func finishPoll(_ answer: Answer, at now: Instant, effects: inout Effects) {
     poll.call = nil
+    defer { announceStatus(at: now) }
     switch answer {
     case .reply(let bytes):
       var reader = MessagePackReader(bytes.bytes)
@@ -62,17 +69,18 @@ extension ClientMachine {
         // A query with index 0 would never block.
         poll.index = max(1, list.meta.index)
         poll.backoff.reset()
+        (poll.failure, poll.awaitsHeartbeat) = (nil, false)
         poll.nextAt = max(
           now, poll.startedAt + (hasChanged ? ClientTiming.pollSpacingAfterChange : ClientTiming.pollSpacing))
         take(list, at: now, effects: &effects)
       } catch {
-        failPoll("cannot decode answer: \(error)", at: now, effects: &effects)
+        failPoll(.failure(.malformed, poll.address), at: now, effects: &effects)
       }
     case .remoteError(let text):
-      failPoll(text, at: now, effects: &effects)
+      failPoll(answer, at: now, effects: &effects)
       if text.contains(Self.secretMismatch), status.isRegistered { registerAgain(at: now, effects: &effects) }
     case .failure:
-      failPoll(answer.errorText, at: now, effects: &effects)
+      failPoll(answer, at: now, effects: &effects)
     }
   }
 
@@ -87,7 +95,7 @@ extension ClientMachine {
     if !poll.asksLeader, keeper.isContradicted(by: allocations, index: index) {
       (poll.asksLeader, poll.index, poll.nextAt) = (true, 0, now)
       // The pull's result could be newer than the leader's answer, which would then look like a restored backup.
-      return endPull(at: now, effects: &effects)
+      return cancelPull(at: now, effects: &effects)
     }
     poll.asksLeader = false
     poll.migrateTokens = list.migrateTokens
@@ -101,15 +109,19 @@ extension ClientMachine {
       registerServicesAgain(at: now)
     }
     // A server would block the request for a purged allocation, and all new ones would wait behind it.
-    if pull.call != nil, pull.ids.contains(where: { allocations[$0] == nil }) { endPull(at: now, effects: &effects) }
+    if pull.call != nil, pull.ids.contains(where: { allocations[$0] == nil }) {
+      cancelPull(at: now, effects: &effects)
+    }
     if pull.call == nil { pull.nextAt = now }
     settle(at: now, effects: &effects)
   }
 
-  private mutating func failPoll(_ error: String, at now: Instant, effects: inout Effects) {
+  private mutating func failPoll(_ answer: Answer, at now: Instant, effects: inout Effects) {
     // The next server may have a shorter history, and would never reach the index.
     poll.index = 0
     poll.nextAt = now + poll.backoff.next(using: &effects.random)
-    effects.log.log(.debug, Self.logModule, "error querying node allocations", ["error": error])
+    poll.awaitsHeartbeat = answer.isOutage || answer == .failure(.ended, poll.address)
+    poll.failure = prolong(poll.failure, by: answer, from: poll.address, at: now, effects: &effects)
+    effects.log.log(.debug, Self.logModule, "error querying node allocations", ["error": answer.errorText])
   }
 }

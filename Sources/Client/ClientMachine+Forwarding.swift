@@ -25,8 +25,13 @@ extension ClientMachine {
   ) -> ForwardID {
     let id = ForwardID(number: nextForward)
     nextForward += 1
-    guard !isStopped, forwards.count < Self.maximumForwards, !servers.isEmpty else {
-      emit(.answered(id, .error("no servers")))
+    guard !isStopped, !servers.isEmpty else {
+      emit(.answered(id, .error(lastFailure.isEmpty ? "no servers" : "no servers: \(lastFailure)")))
+      return id
+    }
+    guard forwards.count < Self.maximumForwards else {
+      let text = "this client is forwarding \(Self.maximumForwards) requests, which is its limit; ask a server instead"
+      emit(.answered(id, .error(RPCErrorText.coded(429, text))))
       return id
     }
     var forward = Forward(id: id, method: method, body: body, deadline: deadline, queue: servers.addresses)
@@ -58,7 +63,11 @@ extension ClientMachine {
       var forward = forwards[position]
       send(&forward, at: now, effects: &effects)
       forwards[position] = forward
-    case .failure: end(position, .error(answer.errorText))
+    case .failure:
+      // Go's texts name no address, and a wrong port is known only to the heartbeats.
+      let server = forwards[position].address?.description ?? ""
+      let detail = servers.first == nil && !lastFailure.isEmpty ? lastFailure : "server \(server)"
+      end(position, .error("\(answer.errorText) (\(detail))"))
     }
   }
 

@@ -21,6 +21,8 @@ struct Inquiry: Sendable {
   /// Short, because the meaning of an answer also depends on the current time.
   static let wait = Interval.seconds(5)
   static let spacing = Interval.milliseconds(250)
+  /// Calls in flight; further inquiries wait for their turn.
+  static let maximumCalls = 512
 }
 
 extension AllocationMachine {
@@ -46,7 +48,10 @@ extension ClientMachine {
 
   private mutating func startInquiry(for id: AllocationID, at now: Instant, effects: inout Effects) {
     inquiries[id]?.nextAt = now + .seconds(1)
-    guard var inquiry = inquiries[id], let address = servers.first else { return }
+    guard var inquiry = inquiries[id], let address = servers.first,
+      inquiries.count <= Inquiry.maximumCalls
+        || inquiries.values.count(where: { $0.call != nil }) < Inquiry.maximumCalls
+    else { return }
     var options = QueryOptions(region: configuration.region, allowStale: false)
     options.authToken = token
     options.minimumQueryIndex = inquiry.index

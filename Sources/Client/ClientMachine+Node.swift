@@ -18,6 +18,32 @@ extension ClientMachine {
     return meta
   }
 
+  /// The machine has another name or other addresses now: registers the node as `node` describes it.
+  public mutating func setHost(_ node: NodeDescription, at now: Instant, effects: inout Effects) {
+    let old = configuration.node
+    guard node != old, !isStopped else { return }
+    let addresses = node.network?.addresses ?? []
+    effects.log.log(
+      .info, Self.logModule, "this machine's name or addresses have changed",
+      ["name": node.name, "http": node.httpAddress, "addresses": addresses.map { "\($0)" }.joined(separator: ",")])
+    configuration.node = node
+    (keeper.host.nodeName, nodeRevision) = (node.name, nodeRevision + 1)
+    for attribute in node.attributes where !old.attributes.contains(attribute) {
+      keeper.host.attributes[attribute.name] = attribute.value
+    }
+    endRound(at: now, effects: &effects)
+    // Connections from a lost address are dead. And while one is alive, the servers take the new name for a clone's.
+    if node.name != old.name || node.httpAddress != old.httpAddress
+      || old.network?.addresses.allSatisfy(addresses.contains) == false
+    {
+      endSessions(at: now, effects: &effects)
+      takeRPCEvents(at: now, effects: &effects)
+    }
+    servers.forgetFailures()
+    backoff.reset()
+    nextRound = now
+  }
+
   /// Answers an HTTP API call locally, without a server. Nil if it is not about this node.
   public mutating func answerLocally(_ name: String, _ body: [UInt8], at now: Instant) -> ForwardAnswer? {
     guard let method = RPCMethod(rawValue: name), method.isAboutNode, !isStopped,
@@ -37,9 +63,12 @@ extension ClientMachine {
 
   private mutating func serve(_ method: RPCMethod, _ body: RawSpan, at now: Instant) -> ForwardAnswer {
     var reply: [UInt8] = []
-    // Nomad's servers sign identities only for clients that announce 1.11 or later.
     if method == .nodeIdentityGet || method == .nodeIdentityRenew {
-      return .error(RPCErrorText.coded(501, "nomadd clients have no node identity; they use their secret"))
+      let text =
+        persisted.signedIdentity.isEmpty
+        ? "nomadd clients have no node identity; they use their secret"
+        : "nomadd clients do not show their node identity; their heartbeats renew it"
+      return .error(RPCErrorText.coded(501, text))
     }
     guard method == .nodeMetaRead || method == .nodeMetaApply else {
       for id in keeper.garbage.map(\.id) { emit(keeper.collect(id)) }

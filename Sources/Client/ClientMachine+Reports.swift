@@ -10,39 +10,55 @@ struct AllocationReports: Sendable {
   /// The allocations in the pending request.
   var ids: [AllocationID] = []
   var nextAt: Instant?
+  var batches = BatchSplitter(maximumCount: 512)
+  /// Nothing is sent until then, because no server took the last request.
+  var heldUntil = Instant.start
+  /// Reports that have failed alone are not sent until then.
+  var retryAt = Instant.start
 
   static let delay = Interval.milliseconds(200)
   static let retryDelay = Interval.seconds(5)
   static let timeout = Interval.seconds(30)
-  /// The rest follow in the next request.
-  static let maximumCount = 512
+  /// A request ends with the report that passes this size. The rest follow in the next one.
+  static let maximumBytes = 1 << 20
 }
 
 extension ClientMachine {
   /// Nothing is reported before the first allocation list shows what the servers still want.
   mutating func scheduleReport(at now: Instant) {
-    guard reports.call == nil, reports.nextAt == nil, keeper.hasServerAnswered, !keeper.unreported.isEmpty else {
-      return
-    }
-    reports.nextAt = now + AllocationReports.delay
+    guard reports.call == nil, keeper.hasServerAnswered, !keeper.unreported.isEmpty else { return }
+    let hasSound = keeper.unreported.contains { reports.batches.failures(of: $0) == 0 }
+    let due = max(now + AllocationReports.delay, reports.heldUntil, hasSound ? now : reports.retryAt)
+    reports.nextAt = earliest(reports.nextAt, due)
   }
 
   mutating func sendReports(at now: Instant, effects: inout Effects) {
     reports.nextAt = nil
     guard reports.call == nil, status.isRegistered, let address = servers.first else { return }
-    let list = keeper.applyReports(maximum: AllocationReports.maximumCount)
-    guard !list.isEmpty else { return }
+    let all = keeper.applyReports(maximum: .max)
+    let chosen = Set(reports.batches.next(of: all.map(\.id)))
+    var (packed, later) = ([UInt8](), [AllocationID]())
+    for report in all {
+      if chosen.contains(report.id), packed.count < AllocationReports.maximumBytes {
+        report.pack(into: &packed)
+        reports.ids.append(report.id)
+      } else {
+        later.append(report.id)
+      }
+    }
+    keeper.returnReports(later)
+    let count = reports.ids.count
+    guard count > 0 else { return }
     var write = WriteRequest(region: configuration.region)
     write.authToken = token
-    reports.ids = list.map(\.id)
     reports.address = address
     reports.call = rpc.call(
       .nodeUpdateAllocation, to: address, deadline: now + AllocationReports.timeout, at: now, effects: &effects
     ) { bytes in
       bytes.packMapHeader(write.fieldCount + 2)
       bytes.pack("Alloc")
-      bytes.packArrayHeader(list.count)
-      for report in list { report.pack(into: &bytes) }
+      bytes.packArrayHeader(count)
+      bytes += packed
       bytes.pack("Evals")
       bytes.packNil()
       write.encodeFields(into: &bytes)
@@ -51,15 +67,28 @@ extension ClientMachine {
 
   mutating func finishReports(_ answer: Answer, at now: Instant, effects: inout Effects) {
     reports.call = nil
-    if case .reply = answer {
-      reports.ids = []
-      return scheduleReport(at: now)
-    }
-    keeper.returnReports(reports.ids)
+    let ids = reports.ids
     reports.ids = []
-    reports.nextAt =
-      now + effects.random.interval(AllocationReports.retryDelay, AllocationReports.retryDelay * 2)
-    effects.log.log(.warn, Self.logModule, "error updating allocations", ["error": answer.errorText])
+    defer { scheduleReport(at: now) }
+    if case .reply = answer {
+      return keeper.unreported.isEmpty ? reports.batches.reset() : reports.batches.succeeded(ids)
+    }
+    keeper.returnReports(ids)
+    reports.retryAt = now + effects.random.interval(AllocationReports.retryDelay, AllocationReports.retryDelay * 2)
+    if answer.isOutage { reports.heldUntil = reports.retryAt } else { reports.batches.failed(ids) }
+    effects.log.log(
+      .warn, Self.logModule, "error updating allocations",
+      [
+        "error": answer.errorText, "server": reports.address?.description ?? "",
+        "allocations": ids.count == 1 ? "\(ids[0])" : "\(ids.count)",
+      ])
+  }
+
+  /// Heartbeats go to another server now. A request that is under way is left to end, so that no later report can
+  /// overtake it.
+  mutating func resumeReports(at now: Instant) {
+    (reports.heldUntil, reports.retryAt) = (now, now)
+    scheduleReport(at: now)
   }
 
   /// The session or registration was lost: resend the updates that were in flight.

@@ -1,6 +1,7 @@
 import Base
 import RPC
 import Wire
+import Workload
 
 /// One attempt to register or to send a heartbeat, over all servers.
 struct Round: Sendable {
@@ -18,17 +19,20 @@ struct Round: Sendable {
   let startedAt: Instant
   /// The node revision that this round registers.
   let nodeRevision: Int
+  let nodeStatus: String
   /// Servers not asked yet, in order.
   var queue: [SocketAddress]
   /// Servers asked in this round, for the fallback.
   var asked: [SocketAddress] = []
-  /// Requests in flight, at most `ClientTiming.maximumParallel`.
+  /// Requests in flight. At most `ClientTiming.maximumParallel` are at servers; the others are still connecting.
   var attempts: [Attempt] = []
   /// When the next server is asked in parallel.
   var hedgeAt: Instant?
   /// True once the configured and resolved servers have been added.
   var hasFallenBack = false
-  var lastError = ""
+  var failures: [ServerFailure] = []
+  /// A server did not know the node, but not the one that knew it last, so the others are asked before registering.
+  var isUnknown = false
 }
 
 extension ClientMachine {
@@ -38,42 +42,49 @@ extension ClientMachine {
     precondition(round == nil)
     nextRound = nil
     let kind: Round.Kind = status.isRegistered && nodeRevision == registeredRevision ? .heartbeat : .registration
-    round = Round(kind: kind, startedAt: now, nodeRevision: nodeRevision, queue: servers.addresses)
+    round = Round(
+      kind: kind, startedAt: now, nodeRevision: nodeRevision, nodeStatus: nodeStatus, queue: servers.heartbeatOrder)
     askNext(at: now, effects: &effects)
   }
 
   /// Asks the next server; ends the round when none is left and no answer is pending.
-  private mutating func askNext(at now: Instant, effects: inout Effects) {
-    guard let kind = round?.kind, round?.attempts.count ?? 0 < ClientTiming.maximumParallel else { return }
-    if round?.queue.isEmpty == true { fallBack() }
+  mutating func askNext(at now: Instant, effects: inout Effects) {
+    guard let attempts = round?.attempts,
+      attempts.count(where: { isConnected(to: $0.address) }) < ClientTiming.maximumParallel
+    else { return }
+    if round?.queue.isEmpty == true { fallBack(at: now) }
     guard var current = round, let address = current.queue.first else {
       if round?.attempts.isEmpty == true { failRound(at: now, effects: &effects) }
       return
     }
     current.queue.removeFirst()
     current.asked.append(address)
-    let deadline = now + ClientTiming.callTimeout
-    var write = WriteRequest(region: configuration.region)
-    // A node that is unknown to the region must register without a token.
-    write.authToken = kind == .registration && !status.isRegistered ? persisted.signedIdentity : token
-    let node = node(status: Self.statusReady)
-    let call: CallID
-    switch kind {
-    case .registration:
-      call = rpc.call(.nodeRegister, to: address, deadline: deadline, at: now, effects: &effects) { bytes in
-        node.encodeRegister(write, into: &bytes)
-      }
-    case .heartbeat:
-      call = rpc.call(.nodeUpdateStatus, to: address, deadline: deadline, at: now, effects: &effects) { bytes in
-        ClientRequest.encodeUpdateStatus(nodeID: node.id, status: Self.statusReady, write, into: &bytes)
-      }
-    }
+    let body = request(of: current)
+    let call = rpc.call(
+      current.kind.method, to: address, deadline: now + ClientTiming.callTimeout, at: now, effects: &effects
+    ) { $0 += body }
     current.attempts.append(Round.Attempt(call: call, address: address))
     current.hedgeAt = now + ClientTiming.hedgeDelay
     round = current
   }
 
-  static let statusReady = "ready"
+  func isConnected(to address: SocketAddress) -> Bool { sessions.contains { $0.peer == address } }
+
+  private func request(of round: Round) -> [UInt8] {
+    var write = WriteRequest(region: configuration.region)
+    // A node that is unknown to the region must register without a token.
+    write.authToken = round.kind == .registration && !status.isRegistered ? persisted.signedIdentity : token
+    var plain: [UInt8] = []
+    switch round.kind {
+    case .registration: node(status: round.nodeStatus).encodeRegister(write, into: &plain)
+    case .heartbeat:
+      ClientRequest.encodeUpdateStatus(nodeID: persisted.nodeID, status: round.nodeStatus, write, into: &plain)
+    }
+    let cluster = wantedCluster
+    guard !cluster.isEmpty else { return plain }
+    // Our own encoding is always a map.
+    return (try? [UInt8].patched(plain.bytes) { $0.set(ClusterMismatch.field, text: cluster) }) ?? plain
+  }
 
   /// The token that servers from Nomad 1.6 on require: the signed identity, or else our secret. Older ones ignore it.
   var token: String { persisted.signedIdentity.isEmpty ? persisted.secretID : persisted.signedIdentity }
@@ -93,19 +104,19 @@ extension ClientMachine {
     return node
   }
 
-  /// Adds the configured, persisted and resolved servers that were not asked in this round.
-  private mutating func fallBack() {
+  /// Adds the configured, resolved and persisted servers that were not asked in this round. Names may lead elsewhere by
+  /// now, so they are looked up again.
+  private mutating func fallBack(at now: Instant) {
     guard var current = round, !current.hasFallenBack else { return }
     current.hasFallenBack = true
-    let all = configuration.servers + resolved.flatMap(\.addresses) + persisted.servers
-    current.queue = ServerList(all).addresses.filter { !current.asked.contains($0) }
+    let all = configuration.servers + resolved.flatMap(\.addresses) + servers.listed + persisted.servers
+    current.queue = ServerList.unique(all).filter { !current.asked.contains($0) }
     round = current
+    requestResolution(at: now)
   }
 
   mutating func hedge(at now: Instant, effects: inout Effects) {
     round?.hedgeAt = nil
-    // At the end of the list, wait for the slow server: the fallback applies only when all have failed.
-    guard let current = round, !current.queue.isEmpty else { return }
     askNext(at: now, effects: &effects)
   }
 
@@ -114,25 +125,40 @@ extension ClientMachine {
   mutating func finish(_ attempt: Round.Attempt, _ answer: Answer, at now: Instant, effects: inout Effects) {
     round?.attempts.removeAll { $0 == attempt }
     guard let kind = round?.kind else { return }
-    if case .reply(let bytes) = answer {
+    let address = attempt.address
+    let failure: ServerFailure
+    switch answer {
+    case .reply(let bytes):
       var reader = MessagePackReader(bytes.bytes)
       do throws(WireError) {
         let response = try NodeUpdateResponse(&reader)
-        return succeed(kind, attempt.address, response, at: now, effects: &effects)
+        noteCluster(try DriverValue(member: "ClusterID", of: bytes.bytes).string)
+        return succeed(kind, address, response, at: now, effects: &effects)
       } catch {
-        round?.lastError = "cannot decode answer: \(error)"
+        failure = ServerFailure(address: address, cause: .call(.malformed))
       }
-    } else {
-      round?.lastError = answer.errorText
+    case .remoteError(let text):
+      givesUpAt = nil
+      failure = self.failure(of: address, refusing: text)
+    case .failure(let reason, _): failure = diagnose(reason, of: address, at: now, effects: &effects)
     }
+    round?.failures.append(failure)
     effects.log.log(
-      .debug, "client.rpc", "error performing RPC to server",
-      ["error": round?.lastError ?? "", "rpc": kind.method.name, "server": "\(attempt.address)"])
-    if case .remoteError(let text) = answer, kind.isFinal(text) {
-      endRound(at: now, effects: &effects)
-      return refused(kind, text, at: now, effects: &effects)
+      .debug, "client.rpc", "error performing RPC to server", ["error": failure.text, "rpc": kind.method.name])
+    switch failure.cause {
+    case .refusal(let text) where kind.isFinal(text):
+      guard kind == .heartbeat, address != servers.first, !isFreeToMove else {
+        endRound(at: now, effects: &effects)
+        return refused(kind, failure, text, at: now, effects: &effects)
+      }
+      round?.isUnknown = true
+      servers.failed(at: address)
+    case .otherCluster:
+      servers.foundForeign(at: address)
+      // Nothing that it pushes, or answers to earlier calls, may count.
+      endSessions(with: address, at: now, effects: &effects)
+    case .refusal, .call, .port: servers.failed(at: address)
     }
-    servers.moveToEnd(attempt.address)
     askNext(at: now, effects: &effects)
   }
 
@@ -143,17 +169,27 @@ extension ClientMachine {
     if !response.schedulingEligibility.isEmpty { eligibility = response.schedulingEligibility }
     let latency = round.map { now - $0.startedAt } ?? .zero
     if kind == .registration, let round { registeredRevision = round.nodeRevision }
+    announcedStatus = round?.nodeStatus ?? announcedStatus
+    // Those that were asked earlier have had at least the delay between two attempts.
+    let earlier = round?.asked.prefix { $0 != address } ?? []
+    let silent = round?.attempts.map(\.address).filter { earlier.contains($0) && !isConnected(to: $0) } ?? []
+    let failures = (round?.failures ?? []) + silent.map { ServerFailure(address: $0, cause: .call(.dial(.timedOut))) }
+    let hasMoved = servers.first != address
     endRound(at: now, effects: &effects)
     // A registration does not count as success while the region keeps forgetting it.
     if kind == .heartbeat || losses == 0 { backoff.reset() }
-    // A configured server that is not in the list stays in use until the answer's list replaces it.
-    if servers.append([address]) { status.servers = servers.addresses }
-    servers.moveToFront(address)
+    givesUpAt = nil
     status.nodeCount = max(0, Int(response.numNodes))
     // The answer may be older than a push that overtook it.
     if lastPushAt.map({ $0 < now - latency }) ?? true {
       adopt(response.servers, leader: response.leaderRPCAddress, at: now, effects: &effects)
     }
+    servers.answered(at: address, failed: failures.map(\.address))
+    if configuration.forgetsDetours, let head = servers.listed.first { servers.answered(at: head, failed: []) }
+    logBypassed(failures, by: address, &effects)
+    warned.remove(address)
+    lastFailure = ""
+    probes.forget(address)
     // Without a leader the region may be only a fragment, so the other servers are looked up in advance.
     if response.leaderRPCAddress.isEmpty { requestResolution(at: now) }
     if !response.signedIdentity.isEmpty { keep(identity: response.signedIdentity) }
@@ -186,7 +222,7 @@ extension ClientMachine {
       losses = 0
       status.lastHeartbeat = now
       (keeper.lastContact, keeper.nextContact) = (now, now + period + ClientTiming.hedgeDelay * 3)
-      nextRound = nodeRevision == registeredRevision ? now + period : now
+      nextRound = nodeRevision == registeredRevision && nodeStatus == announcedStatus ? now + period : now
       if nodeRevision == registeredRevision, let stray = strayRevision, stray != nodeRevision {
         // The next round registers again. No server holds a request for that long.
         (registeredRevision, strayRevision) = (stray, nil)
@@ -195,6 +231,11 @@ extension ClientMachine {
     }
     status.heartbeatPeriod = period
     followPoll(to: address, at: now, effects: &effects)
+    guard hasMoved else { return }
+    // What waited for a server, or waits at the last one, goes to this one.
+    resumePull(at: now, effects: &effects)
+    resumeReports(at: now)
+    settle(at: now, effects: &effects)
   }
 
   /// Limits the period, so that neither a missing nor a hostile value makes the client spin or fall silent.
@@ -205,7 +246,7 @@ extension ClientMachine {
 
   /// Handles a refusal by the region itself, where every other server would answer the same.
   private mutating func refused(
-    _ kind: Round.Kind, _ text: String, at now: Instant, effects: inout Effects
+    _ kind: Round.Kind, _ failure: ServerFailure, _ text: String, at now: Instant, effects: inout Effects
   ) {
     switch kind {
     case .heartbeat where text.contains(Self.nodeNotFound): registerAgain(at: now, effects: &effects)
@@ -220,12 +261,12 @@ extension ClientMachine {
       if text.contains(NodeIDTaken.prefix), isCopy { emit(.newIdentityNeeded) }
       let wait = backoff.next(using: &effects.random)
       nextRound = now + wait
-      logFailure(kind, text, wait, &effects)
+      logFailure(kind, [failure], wait, &effects)
     }
   }
 
   /// Whether the identity was created on another machine. That alone proves nothing, since disks are moved.
-  private var isCopy: Bool { !configuration.machineID.isEmpty && persisted.machineID != configuration.machineID }
+  var isCopy: Bool { !configuration.machineID.isEmpty && persisted.machineID != configuration.machineID }
 
   private mutating func keep(identity: String) {
     guard identity != persisted.signedIdentity else { return }
@@ -250,31 +291,25 @@ extension ClientMachine {
   private mutating func failRound(at now: Instant, effects: inout Effects) {
     guard let failed = round else { return }
     endRound(at: now, effects: &effects)
+    if failed.isUnknown || followSuccessor(among: failed.failures, &effects) {
+      keep(identity: "")
+      return registerAgain(at: now, effects: &effects)
+    }
+    // Fetching cannot be blamed while heartbeats fail too.
+    if poll.failure?.isLasting == false { poll.failure = nil }
+    if pull.failure?.isLasting == false { pull.failure = nil }
     let wait = backoff.next(using: &effects.random)
     nextRound = now + wait
     if failed.asked.isEmpty {
-      effects.log.log(.warn, Self.serverLogModule, "no servers available")
+      let names = configuration.serverNames.joined(separator: ", ")
+      effects.log.log(
+        .warn, Self.serverLogModule, "no servers available",
+        ["why": names.isEmpty ? "none is configured; set servers, or pass --servers" : "no address yet for \(names)"])
       effects.log.log(.debug, Self.logModule, "registration waiting on servers")
     } else {
-      logFailure(failed.kind, failed.lastError, wait, &effects)
+      logFailure(failed.kind, failed.failures, wait, &effects)
     }
     requestResolution(at: now)
-  }
-
-  private mutating func logFailure(
-    _ kind: Round.Kind, _ error: String, _ wait: Interval, _ effects: inout Effects
-  ) {
-    // Only the operator can fix this, so it is logged once.
-    if error.contains(NodeIDTaken.prefix) {
-      guard !hasLoggedIDConflict else { return }
-      hasLoggedIDConflict = true
-    }
-    switch kind {
-    case .registration: effects.log.log(.error, Self.logModule, "error registering", ["error": error])
-    case .heartbeat:
-      effects.log.log(
-        .error, Self.logModule, "error heartbeating. retrying", ["error": error, "period": "\(wait.milliseconds)ms"])
-    }
   }
 
   /// Ends the round and cancels its requests.

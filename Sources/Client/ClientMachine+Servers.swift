@@ -15,14 +15,14 @@ extension ClientMachine {
       effects.log.log(.warn, Self.serverLogModule, "heartbeat response returned no valid servers")
       return
     }
-    let old = servers.addresses
+    let old = servers.listed
     guard servers.replace(with: fresh, using: &effects.random) else {
-      if persisted.servers.isEmpty { remember(servers: servers.addresses) }
+      if persisted.servers.isEmpty { remember(servers: servers.listed) }
       return
     }
     effects.log.log(
-      .debug, Self.serverLogModule, "new server list", ["new": Self.text(servers.addresses), "old": Self.text(old)])
-    remember(servers: servers.addresses)
+      .debug, Self.serverLogModule, "new server list", ["new": Self.text(servers.listed), "old": Self.text(old)])
+    remember(servers: servers.listed)
   }
 
   private static func text(_ list: [SocketAddress]) -> String { list.map(\.description).joined(separator: ",") }
@@ -53,17 +53,24 @@ extension ClientMachine {
     let peer = sessions[position].peer
     sessions.remove(at: position)
     if lastPush?.session == session { lastPush = nil }
-    guard !isStopped else { return }
-    if peer == servers.first, status.isRegistered, nextRound != nil { servers.moveToEnd(peer) }
+    guard !isStopped, peer == servers.first, !isConnected(to: peer) else { return }
+    servers.failed(at: peer)
     followHead(at: now, effects: &effects)
   }
 
-  /// Only a server with a session can push, so without a session to the first server, the next heartbeat is brought
-  /// forward to open one. The delay is spread over a time that grows with the region, because all clients of a server
-  /// move at once.
+  /// Closes the connections to one address, or all. Their calls fail.
+  mutating func endSessions(with address: SocketAddress? = nil, at now: Instant, effects: inout Effects) {
+    for session in sessions where address == nil || session.peer == address {
+      rpc.endSession(session.id, at: now, effects: &effects)
+    }
+  }
+
+  /// Calls need a server that has answered, and only a server with a session can push. So when the first server is not
+  /// the one in use, the next heartbeat is brought forward. The delay is spread over a time that grows with the region,
+  /// because all clients of a server move at once.
   private mutating func followHead(at now: Instant, effects: inout Effects) {
-    guard status.isRegistered, let due = nextRound, let head = servers.first,
-      !sessions.contains(where: { $0.peer == head })
+    guard status.isRegistered, let due = nextRound, let head = servers.heartbeatOrder.first,
+      servers.first == nil || head != servers.first
     else { return }
     let spread = max(Interval.milliseconds(500), Interval.milliseconds(Int64(min(status.nodeCount, 1_000_000))))
     nextRound = min(due, now + effects.random.interval(ClientTiming.retryMin, spread))
@@ -71,11 +78,13 @@ extension ClientMachine {
 
   /// Periodically moves some clients to other servers, so that a restarted server gets its share again.
   mutating func rebalance(at now: Instant, effects: inout Effects) {
+    probes.forgetAll()
     if status.isRegistered {
+      if servers.first != nil { servers.forgetFailures() }
       servers.shuffle(using: &effects.random)
       followHead(at: now, effects: &effects)
     }
-    let seconds = status.nodeCount / (64 * max(1, servers.count))
+    let seconds = status.nodeCount / (64 * max(1, servers.listed.count))
     let pause = max(ClientTiming.rebalanceMin, .seconds(Int64(seconds)))
     nextRebalance = now + pause + effects.random.interval(.zero, pause)
   }
@@ -93,30 +102,34 @@ extension ClientMachine {
     _ name: String, _ addresses: [SocketAddress], at now: Instant, effects: inout Effects
   ) {
     guard !isStopped, !addresses.isEmpty, configuration.serverNames.contains(name) else { return }
-    let known = servers.addresses + resolved.flatMap(\.addresses)
+    let known = servers.listed + resolved.flatMap(\.addresses)
     let fresh = addresses.filter { !known.contains($0) }
-    if let position = resolved.firstIndex(where: { $0.name == name }) {
-      resolved[position].addresses = addresses
-    } else {
-      resolved.append((name, addresses))
+    let old = resolved.first { $0.name == name }?.addresses ?? []
+    resolved.removeAll { $0.name == name }
+    let kept = configuration.servers + persisted.servers + resolved.flatMap(\.addresses)
+    resolved.append((name, addresses))
+    if !status.isRegistered, status.lastHeartbeat == nil {
+      servers.replace(old.filter { !kept.contains($0) }, with: addresses)
+      status.servers = servers.listed
     }
     // Only new addresses shorten a wait. Otherwise a name without a working server would make the client spin.
     guard !fresh.isEmpty else { return }
-    if !status.isRegistered, status.lastHeartbeat == nil {
-      _ = servers.append(fresh)
-      status.servers = servers.addresses
-      round?.queue.append(contentsOf: fresh)
+    if let asked = round?.asked {
+      round?.queue.insert(contentsOf: fresh.filter { !asked.contains($0) }, at: 0)
+      if round?.hedgeAt == nil { askNext(at: now, effects: &effects) }
+    } else if !status.isRegistered || !backoff.isFresh {
+      nextRound = now
     }
-    if status.isRegistered, backoff.isFresh { return }
-    if nextRound != nil { nextRound = now }
   }
 
   /// Replaces the list with an operator's until a server sends its own. The next round starts immediately.
   public mutating func setServers(_ list: [SocketAddress], at now: Instant, effects: inout Effects) {
     guard !list.isEmpty, !isStopped else { return }
-    servers = ServerList(list)
-    remember(servers: servers.addresses)
+    servers.replace(with: list)
+    remember(servers: servers.listed)
+    isRedirected = true
     backoff.reset()
-    if round == nil { nextRound = now }
+    endRound(at: now, effects: &effects)
+    nextRound = now
   }
 }

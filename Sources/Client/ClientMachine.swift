@@ -11,10 +11,10 @@ import Workload
 /// `deadline` has passed; after each call it takes `takeEvents()`. To start, call `handleTimeout` once after `init`.
 ///
 /// One *round* tries the listed servers in turn until one answers. The next server is tried immediately when one fails,
-/// and in parallel when one is silent for a second. Only when every listed server has failed are the configured ones
-/// and the resolved names tried, and the next round is delayed (100 ms, doubling to 15 s).
+/// and in parallel when one is silent for a second. After the listed ones come the configured ones and the resolved
+/// names. When all have failed, the next round is delayed (100 ms, doubling to 15 s).
 public struct ClientMachine: Sendable {
-  public let configuration: ClientConfiguration
+  public internal(set) var configuration: ClientConfiguration
   /// Identity and last server list, to be kept on disk.
   public internal(set) var persisted: ClientPersistedState
   public internal(set) var status: ClientStatistics
@@ -27,6 +27,18 @@ public struct ClientMachine: Sendable {
   /// The shell's answers to `.resolve`, one row per name.
   var resolved: [(name: String, addresses: [SocketAddress])] = []
   var nextResolve: Instant
+  var probes = PortProbes()
+  /// Addresses that the operator has been warned about.
+  var warned: Set<SocketAddress> = []
+  /// Why the last round failed.
+  var lastFailure = ""
+  /// When `retry_max` is exhausted; nil once a server has answered.
+  var givesUpAt: Instant?
+  /// The operator has named other servers since the client last reached its cluster.
+  var isRedirected = false
+  /// The status that the servers have.
+  var announcedStatus = "ready"
+  var drain: DrainProgress?
   var isStopped = false
   /// As last reported by the servers.
   var eligibility = "eligible"
@@ -88,12 +100,14 @@ public struct ClientMachine: Sendable {
     servers = ServerList(configuration.servers + persisted.servers)
     status = ClientStatistics(
       isRegistered: false, lastHeartbeat: nil, heartbeatPeriod: ClientTiming.heartbeatDefault,
-      servers: servers.addresses, nodeCount: 0, leaderAddress: "")
+      servers: servers.listed, nodeCount: 0, leaderAddress: "")
     nextResolve = now
     nextRound = now
     nextRebalance = now + ClientTiming.rebalanceMin + effects.random.interval(.zero, ClientTiming.rebalanceMin)
     keeper.host = taskHost
     keeper.lastContact = now
+    givesUpAt = configuration.joinTimeMax.map { now + $0 }
+    isRedirected = isReconfigured
     requestResolution(at: now)
   }
 
@@ -110,20 +124,26 @@ public struct ClientMachine: Sendable {
     due = earliest(due, earliest(nextRound, round?.hedgeAt))
     due = earliest(due, earliest(nextRebalance, poll.nextAt))
     due = earliest(due, earliest(pull.nextAt, reports.nextAt))
-    due = earliest(due, settlingDeadline)
+    due = earliest(due, earliest(probes.deadline, givesUpAt))
+    due = earliest(due, earliest(drain?.deadline, settlingDeadline))
     return due
   }
 
-  public func owns(_ id: ConnectionID) -> Bool { rpc.owns(id) }
+  public func owns(_ id: ConnectionID) -> Bool { rpc.owns(id) || probes.owns(id) }
 
   // MARK: Input
 
   public mutating func handleConnected(_ id: ConnectionID, at now: Instant, effects: inout Effects) {
+    if probes.owns(id) { return probes.handleConnected(id, effects: &effects) }
     rpc.handleConnected(id, at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
 
   public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {
+    if probes.owns(id) {
+      probes.handleReceived(id, bytes, at: now, effects: &effects)
+      return logFindings(&effects)
+    }
     rpc.handleReceived(id, bytes, at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
@@ -131,6 +151,10 @@ public struct ClientMachine: Sendable {
   public mutating func handleDisconnected(
     _ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects
   ) {
+    if probes.owns(id) {
+      probes.handleDisconnected(id, at: now, effects: &effects)
+      return logFindings(&effects)
+    }
     rpc.handleDisconnected(id, end, at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
@@ -147,6 +171,12 @@ public struct ClientMachine: Sendable {
     rpc.handleTimeout(at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)
     guard !isStopped else { return }
+    if let due = givesUpAt, now >= due { giveUp() }
+    if let due = probes.deadline, now >= due {
+      probes.handleTimeout(at: now, effects: &effects)
+      logFindings(&effects)
+    }
+    if let due = drain?.deadline, now >= due { advanceDrain(at: now, effects: &effects) }
     if now >= nextRebalance { rebalance(at: now, effects: &effects) }
     if let due = nextRound, now >= due { startRound(at: now, effects: &effects) }
     if let due = round?.hedgeAt, now >= due { hedge(at: now, effects: &effects) }
@@ -164,9 +194,11 @@ public struct ClientMachine: Sendable {
   public mutating func stop(at now: Instant, effects: inout Effects) {
     isStopped = true
     nextRound = nil
+    probes.stop(effects: &effects)
+    endDrain(failure: nil, at: now, effects: &effects)
     endRound(at: now, effects: &effects)
     endPoll(at: now, effects: &effects)
-    endPull(at: now, effects: &effects)
+    cancelPull(at: now, effects: &effects)
     endInquiries(at: now, effects: &effects)
     endReports(at: now, effects: &effects)
     for call in catalogue.compactMap(\.value.call) { rpc.cancel(call, at: now, effects: &effects) }
@@ -191,8 +223,10 @@ public struct ClientMachine: Sendable {
       .warn, Self.logModule,
       "node ID is in use by another machine (this disk looks like a copy); generating a new ID",
       ["old_id": persisted.nodeID, "new_id": nodeID])
+    let cluster = persisted.cluster
     persisted = ClientPersistedState(
       nodeID: nodeID, secretID: secretID, machineID: configuration.machineID, servers: persisted.servers)
+    persisted.cluster = cluster
     emit(.identityChanged)
     keeper.host = taskHost
     endPoll(at: now, effects: &effects)
@@ -239,6 +273,8 @@ public struct ClientMachine: Sendable {
         finish(attempt, Answer(outcome, batch, from: attempt.address), at: now, effects: &effects)
       } else if poll.call == call {
         finishPoll(Answer(outcome, batch, from: poll.address), at: now, effects: &effects)
+      } else if drain?.call == call {
+        finishDrainCall(Answer(outcome, batch, from: nil), at: now, effects: &effects)
       } else if pull.call == call {
         finishPull(Answer(outcome, batch, from: pull.address), at: now, effects: &effects)
       } else if let id = inquiries.first(where: { $0.value.call == call })?.key {
@@ -293,6 +329,16 @@ enum Answer: Hashable, Sendable {
     case .reply(let range): self = .reply(batch.bytes(range).copy())
     case .remoteError(let range): self = .remoteError(batch.bytes(range).text())
     case .failure(let failure): self = .failure(failure, address)
+    }
+  }
+
+  /// Whether the call failed for a reason that has nothing to do with its content.
+  var isOutage: Bool {
+    switch self {
+    case .reply: false
+    case .remoteError(let text): ServerFailure.isLeaderless(text)
+    case .failure(.dial, _), .failure(.noStream, _), .failure(.tooManyCalls, _): true
+    case .failure: false
     }
   }
 

@@ -13,6 +13,10 @@ public struct ClientPersistedState: Hashable, Sendable {
   public var signedIdentity = ""
   /// The last list from a server; tried in addition to the configured ones.
   public var servers: [SocketAddress] = []
+  /// The ID of the cluster that the node belongs to; empty if no server has named it.
+  public var cluster = ""
+  /// The configured servers when that cluster last answered, each as `region/entry`.
+  var joinedThrough: [String] = []
   /// From `node meta apply`: a string, or null for a configured key that was unset.
   var appliedMeta: NameMap<DriverValue> = [:]
 
@@ -36,6 +40,8 @@ public struct ClientPersistedState: Hashable, Sendable {
     var machine = ""
     var identity = ""
     var meta = DriverValue.null
+    var cluster = ""
+    var entries = DriverValue.null
     var list: [SocketAddress] = []
     for _ in 0..<(try reader.readMapHeader()) {
       switch try reader.readRaw() {
@@ -44,6 +50,8 @@ public struct ClientPersistedState: Hashable, Sendable {
       case "MachineID": machine = try reader.readString()
       case "SignedIdentity": identity = try reader.readString()
       case "Meta": meta = try DriverValue(&reader)
+      case "ClusterID": cluster = try reader.readString()
+      case "JoinedThrough": entries = try DriverValue(&reader)
       case "Servers":
         for _ in 0..<(try reader.readArrayHeader()) {
           let text = try reader.readString()
@@ -55,11 +63,13 @@ public struct ClientPersistedState: Hashable, Sendable {
     guard node.utf8.count == 36, secret.utf8.count == 36 else { throw .malformed }
     self.init(nodeID: node, secretID: secret, machineID: machine, signedIdentity: identity, servers: list)
     appliedMeta = meta.members
+    self.cluster = cluster
+    joinedThrough = entries.elements.map(\.string)
   }
 
   public func encoded() -> [UInt8] {
     var bytes: [UInt8] = []
-    bytes.packMapHeader(6)
+    bytes.packMapHeader(8)
     bytes.pack("NodeID")
     bytes.pack(nodeID)
     bytes.pack("SecretID")
@@ -70,6 +80,10 @@ public struct ClientPersistedState: Hashable, Sendable {
     bytes.pack(signedIdentity)
     bytes.pack("Servers")
     bytes.pack(servers.map(\.description))
+    bytes.pack("ClusterID")
+    bytes.pack(cluster)
+    bytes.pack("JoinedThrough")
+    bytes.pack(joinedThrough)
     bytes.pack("Meta")
     bytes.pack(meta: appliedMeta)
     return bytes

@@ -1,50 +1,104 @@
 import Base
 
-/// Servers in the order in which they are tried. Calls go to the first; a server that fails moves to the end.
+/// The addresses of a client's servers, and what it has learned about them.
+///
+/// Servers list the addresses that they advertise. Behind NAT or a tunnel those lead nowhere, or to somebody else, so
+/// an address is used for work only after a heartbeat has been answered there.
 struct ServerList: Hashable, Sendable {
-  private(set) var addresses: [SocketAddress] = []
+  /// As the servers list them, in the order in which they are tried; until one has answered, the configured ones.
+  private(set) var listed: [SocketAddress] = []
+  /// Where the client's own calls go: it answered the last heartbeat, and its connection has lasted since.
+  private(set) var first: SocketAddress?
+  /// The last address that answered, if the servers do not list it.
+  private(set) var detour: SocketAddress?
+  /// Listed addresses that failed while the detour worked. They are asked last.
+  private var unreachable: Set<SocketAddress> = []
+  /// Addresses at which another cluster answers. Only heartbeats go there, and last.
+  private(set) var foreign: Set<SocketAddress> = []
 
-  var first: SocketAddress? { addresses.first }
+  init(_ addresses: [SocketAddress]) { listed = Self.unique(addresses) }
+
   var isEmpty: Bool { addresses.isEmpty }
-  var count: Int { addresses.count }
 
-  init(_ addresses: [SocketAddress]) { self.addresses = Self.unique(addresses) }
+  /// For calls on behalf of others, which need no leader and cannot wait for one: the most promising first.
+  var addresses: [SocketAddress] {
+    Self.unique([first, detour].compactMap(\.self) + promising + listed).filter { !foreign.contains($0) }
+  }
+
+  /// The order of a heartbeat. It tries the head of the list, so that clients spread, and then what is known to work.
+  var heartbeatOrder: [SocketAddress] {
+    let promising = promising
+    return Self.unique([promising.first, first, detour].compactMap(\.self) + promising)
+  }
+
+  private var promising: [SocketAddress] { listed.filter { !unreachable.contains($0) && !foreign.contains($0) } }
+
+  // MARK: What heartbeats show
+
+  /// Call it after the answer's list is adopted. `failed`: the addresses that this heartbeat tried in vain.
+  mutating func answered(at address: SocketAddress, failed: [SocketAddress]) {
+    first = address
+    foreign.remove(address)
+    unreachable.remove(address)
+    detour = listed.contains(address) ? nil : address
+    moveToFront(address)
+    if detour != nil { unreachable.formUnion(failed.filter(listed.contains)) }
+  }
+
+  mutating func failed(at address: SocketAddress) {
+    if first == address { first = nil }
+    moveToEnd(address)
+  }
+
+  mutating func foundForeign(at address: SocketAddress) {
+    foreign.insert(address)
+    if detour == address { detour = nil }
+    failed(at: address)
+  }
+
+  /// Gives every address another chance.
+  mutating func forgetFailures() { (unreachable, foreign) = ([], []) }
+
+  // MARK: Order and members
 
   mutating func moveToEnd(_ address: SocketAddress) {
-    guard let position = addresses.firstIndex(of: address) else { return }
-    addresses.remove(at: position)
-    addresses.append(address)
+    guard let position = listed.firstIndex(of: address) else { return }
+    listed.append(listed.remove(at: position))
   }
 
-  mutating func moveToFront(_ address: SocketAddress) {
-    guard let position = addresses.firstIndex(of: address), position > 0 else { return }
-    addresses.remove(at: position)
-    addresses.insert(address, at: 0)
+  private mutating func moveToFront(_ address: SocketAddress) {
+    guard let position = listed.firstIndex(of: address), position > 0 else { return }
+    listed.insert(listed.remove(at: position), at: 0)
   }
 
-  /// Adds new addresses at the end; true if there were any.
-  mutating func append(_ more: [SocketAddress]) -> Bool {
-    let before = addresses.count
-    addresses = Self.unique(addresses + more)
-    return addresses.count > before
-  }
+  mutating func shuffle(using random: inout RandomSource) { listed.shuffle(using: &random) }
 
-  mutating func shuffle(using random: inout RandomSource) { addresses.shuffle(using: &random) }
+  /// Puts what a name resolves to now in the place of what it resolved to before.
+  mutating func replace(_ old: [SocketAddress], with new: [SocketAddress]) {
+    listed = Self.unique(listed.filter { !old.contains($0) } + new)
+  }
 
   /// Adopts a list from a server; true if it changed anything. A list with the same members keeps the current order.
   /// Otherwise the list is shuffled to spread clients, but the server in use stays first if it is included, because
   /// moving would break a working session.
   mutating func replace(with list: [SocketAddress], using random: inout RandomSource) -> Bool {
-    var fresh = Self.unique(list)
-    guard Set(fresh) != Set(addresses) else { return false }
-    let current = addresses.first
-    fresh.shuffle(using: &random)
-    addresses = fresh
+    let members = Set(list)
+    guard members != Set(listed) else { return false }
+    let current = listed.first
+    listed = Self.unique(list).shuffled(using: &random)
+    unreachable.formIntersection(members)
     if let current { moveToFront(current) }
     return true
   }
 
-  private static func unique(_ list: [SocketAddress]) -> [SocketAddress] {
+  /// Adopts an operator's list in its order.
+  mutating func replace(with list: [SocketAddress]) {
+    listed = Self.unique(list)
+    detour = nil
+    forgetFailures()
+  }
+
+  static func unique(_ list: [SocketAddress]) -> [SocketAddress] {
     var seen: Set<SocketAddress> = []
     return list.filter { seen.insert($0).inserted }
   }

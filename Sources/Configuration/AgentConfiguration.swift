@@ -145,6 +145,7 @@ public struct ClientSettings: Hashable, Sendable {
   public var node: NodeSettings
   public var allocations: AllocationSettings
   public var taskNetwork: TaskNetworkSettings
+  public var shutdownDrain: DrainSettings?
   public var nodeClass: String
   public var nodePool: String
   public var meta: [KeyValue]

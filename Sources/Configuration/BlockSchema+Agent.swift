@@ -86,13 +86,13 @@ extension BlockSchema {
       "gc_interval": .duration, "gc_max_allocs": .integer, "gc_disk_usage_threshold": .decimal,
       "gc_inode_usage_threshold": .decimal, "max_kill_timeout": .duration, "disable_remote_exec": .boolean,
       "alloc_dir": .text, "node_class": .text, "node_pool": .text, "meta": .map, "options": .map,
-      "network_interface": .text, "chroot_env": .map,
+      "network_interface": .text, "chroot_env": .map, "drain_on_shutdown": .block(drain),
     ],
     silent: ["stats", "no_host_uuid"],
     ignored: [
       "cpu_disable_dmidecode", "client_min_port", "client_max_port", "gc_parallel_destroys", "gc_volumes_on_node_gc",
       "template", "host_volumes_dir", "host_volume_plugin_dir", "bridge_network_subnet_ipv6",
-      "cgroup_parent", "alloc_mounts_dir", "bind_wildcard_default_host_network", "drain_on_shutdown", "users",
+      "cgroup_parent", "alloc_mounts_dir", "bind_wildcard_default_host_network", "users",
       "fingerprint", "nomad_service_discovery", "disable_allocation_hook_metrics",
       "intro_token", "common_plugin_dir", "log_file",
     ])

@@ -111,6 +111,7 @@ extension ClientSettings {
     }
     join = try JoinSettings(client: settings)
     taskNetwork = try TaskNetworkSettings(&settings)
+    shutdownDrain = try DrainSettings(&settings)
     servers = []
     for entry in settings.list("client.servers") {
       do {

@@ -6,6 +6,8 @@ struct Settings: Sendable {
   private var byPath: [String: Setting] = [:]
   /// The names of the labelled blocks at each path.
   private(set) var labels: [String: Set<String>] = [:]
+  /// Where each block was opened, for those that mean something even when empty.
+  private(set) var blocks: [String: ConfigurationLocation] = [:]
   private(set) var warnings: [String] = []
 
   /// Merges one document. Unknown keys, repeated keys and values of the wrong type are errors.
@@ -101,6 +103,7 @@ struct Settings: Sendable {
           throw ConfigurationError(
             "\(inner) is \(item.value.words), but must be a block; write \(key.name) { ... }", at: item.value.place)
         }
+        blocks[inner] = item.place
         try merge(block, schema: schema, path: inner)
       } else {
         apply(try Setting(item.value, kind: key.kind, path: inner), to: inner)

@@ -20,6 +20,7 @@ extension AgentShell {
             + "be lost, so it is shutting down. Restore the directory, or start it as a new server")
       }
       noteClientDirectory(gone.client)
+      checkHost()
     }
   }
 

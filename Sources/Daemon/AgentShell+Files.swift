@@ -61,6 +61,23 @@ extension AgentShell {
     }
   }
 
+  /// Not on Raft's thread, where it would delay the election that follows. One that is skipped is soon out of date.
+  func store(_ mark: CommitMark) {
+    guard !isWritingCommitMark, let file = serverStorage?.commitMarkFile else { return }
+    isWritingCommitMark = true
+    loop.submitWork { () -> DurableError? in
+      do throws(DurableError) {
+        try file.replace(Array(mark.text.utf8))
+        return nil
+      } catch {
+        return error
+      }
+    } completion: { [unowned self] error in
+      isWritingCommitMark = false
+      if let error { agent.effects.log.log(.warn, "nomad.raft", "cannot write the commit mark", ["error": "\(error)"]) }
+    }
+  }
+
   func appendGossip(_ lines: [String]) {
     guard let storage = serverStorage else { return }
     do throws(DurableError) {

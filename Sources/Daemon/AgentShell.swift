@@ -28,6 +28,8 @@ final class AgentShell: LoopDelegate {
   var runner: TaskRunner?
   var files: AllocationFiles?
   var names: NameServer?
+  /// The machine as the client's node last described it.
+  var describedHost: HostFacts?
   var printer: LogPrinter
   var notifier: ServiceNotifier?
   var isReady = false
@@ -37,6 +39,7 @@ final class AgentShell: LoopDelegate {
   /// Waits to be written as the recovery file.
   var committedConfiguration: RaftConfiguration?
   var isWritingPeers = false
+  var isWritingCommitMark = false
   var host = HostStatistics()
   let taskMeter = TaskMeter()
   var saturation = Saturation()
@@ -184,6 +187,7 @@ final class AgentShell: LoopDelegate {
       gossipWrites.record(Stopwatch.real.stop(start))
     case .storeKeyring(let keys): store(keys)
     case .storeClient(let state): store(state)
+    case .storeCommitMark(let mark): store(mark)
     case .storeAllocation(let id, let record): store(id, record)
     case .task(let directive): runner?.perform(directive)
     case .files(let directive): files?.perform(directive)
@@ -215,6 +219,10 @@ final class AgentShell: LoopDelegate {
       isReady = true
     case .stopping(let text):
       notify { notifier throws(ServiceNotifier.Failure) in try notifier.stopping(status: text) }
+      // A drain may take much longer than the unit's TimeoutStopSec, and so may what follows it.
+      if let time = agent.client?.drainTimeMax {
+        notify { notifier throws(ServiceNotifier.Failure) in try notifier.extendTimeout(time) }
+      }
     case .end(let status, let words):
       exitStatus = status
       exitMessage = words

@@ -20,7 +20,7 @@ import Wire
 /// Order: configuration, listening sockets, disk, machines. A failure is reported on standard error with status 1, and
 /// nothing is left half-started.
 public func runAgent(arguments: [String]) -> Int32 {
-  let host = HostFacts.forAgent(arguments)
+  var host: HostFacts { HostFacts.forAgent(arguments) }
   let resolve = { resolveCommandLine(arguments, host: host, version: NomadVersion.compatible) }
   switch resolve() {
   case .printAndExit(let text, let status):
@@ -305,6 +305,7 @@ private struct AgentStart {
     result.stopwatch = .real
     configuration.client?.apply(to: &result.rules)
     result.servesStatistics = true
+    configuration.client?.applyJoinAndDrain(to: &result)
     if configuration.server != nil { result.servers = [resolved.advertiseRPC] }
     for endpoint in configuration.client?.servers ?? [] {
       switch endpoint {

@@ -51,20 +51,23 @@ extension ClientSettings {
   }
 
   /// An interface without an address is no reason to stop: the tasks must also come back while the network is down.
-  private func applyNetworks(to description: inout NodeDescription, on host: HostFacts, _ effects: inout Effects)
+  func applyNetworks(to description: inout NodeDescription, on host: HostFacts, _ effects: inout Effects)
     throws(StartFailure)
   {
     let all = host.interfaces
     if let text = networkInterface {
       let name = try host.interface(text)
-      guard unsafe name != text || if_nametoindex(name) != 0 else {
-        throw StartFailure(sentence: "Failed to parse network-interface: invalid interface name \(name.quoted)")
+      if unsafe if_nametoindex(name) == 0 {
+        description.network = NodeNetwork(device: name)
+        return effects.log.log(
+          .warn, "client", "network_interface names no interface; jobs that need ports wait until it appears",
+          ["network_interface": text, "present": Set(all.map(\.name)).sorted().joined(separator: ",")])
       }
       let known = all.contains { $0.name == name } ? all : InterfaceAddress.assigned(to: name)
       description.network = HostDescription.network(device: name, among: known)
     }
     guard var network = description.network, !network.addresses.isEmpty else {
-      return effects.log.log(.warn, "client", "the network interface has no address; restart the agent when it has one")
+      return effects.log.log(.warn, "client", "the network interface has no address; jobs that need ports wait for one")
     }
     let isPreferred = { (address: IPAddress) in (address.networkBytes.count > 4) == node.prefersIPv6 }
     network.addresses = network.addresses.filter(isPreferred) + network.addresses.filter { !isPreferred($0) }
@@ -80,6 +83,15 @@ extension ClientSettings {
       network.named.append(named)
     }
     description.network = network
+  }
+
+  func applyJoinAndDrain(to client: inout ClientConfiguration) {
+    if !join.retry.isEmpty, join.retryMax > 0 {
+      client.joinTimeMax = min(join.retryInterval * join.retryMax, .hours(8760))
+    }
+    client.shutdownDrain = shutdownDrain.map {
+      ShutdownDrain(deadline: $0.deadline, isForced: $0.isForced, ignoresSystemJobs: $0.ignoresSystemJobs)
+    }
   }
 
   func apply(to rules: inout AllocationRules) {

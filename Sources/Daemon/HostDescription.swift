@@ -94,7 +94,7 @@ enum HostDescription {
   }
 
   /// The interface with the advertised address, else the one with the default route.
-  private static func network(of advertised: IPAddress, among all: [InterfaceAddress]) -> NodeNetwork? {
+  static func network(of advertised: IPAddress, among all: [InterfaceAddress]) -> NodeNetwork? {
     // The loopback interface lists only one of its many addresses, and tasks must not end up on a public one instead.
     if advertised.isLoopback {
       var network = NodeNetwork(device: "lo")

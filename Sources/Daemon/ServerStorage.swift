@@ -20,6 +20,7 @@ final class ServerStorage {
   let keyringFile: SmallFile
   /// A ready `peers.json` of the last committed configuration.
   let currentPeersFile: SmallFile
+  var commitMarkFile: SmallFile { SmallFile(directory + "/raft/commit-mark") }
   /// The gossip snapshot is rewritten when this much has been appended.
   static let gossipCompactionBytes = 128 << 10
   private var gossipBytes = 0
@@ -104,6 +105,7 @@ final class ServerStorage {
     }
     restored.region.raft = raft
     restored.state = state
+    restored.commitMark = try commitMarkFile.read().flatMap { CommitMark(text: String(decoding: $0, as: UTF8.self)) }
     if let bytes = try bootstrapFile.readChecked() {
       do throws(WireError) {
         var reader = MessagePackReader(bytes.bytes)

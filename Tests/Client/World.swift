@@ -169,7 +169,10 @@ final class World {
       switch directive {
       case .send(let id, let range):
         if let link = links.first(where: { $0.server == id && $0.address == server.address }) {
-          after(Self.latency, .toClient(link, Array(outbox.arena[range])))
+          // In pieces, as a socket delivers them.
+          for start in stride(from: range.lowerBound, to: range.upperBound, by: 16 << 10) {
+            after(Self.latency, .toClient(link, Array(outbox.arena[start..<min(start + 16 << 10, range.upperBound)])))
+          }
         }
       case .close(let id), .abort(let id):
         if let link = links.first(where: { $0.server == id && $0.address == server.address }) {
@@ -225,6 +228,10 @@ final class FakeServer {
   var allocationIndex: UInt64 = 1
   /// The node's allocations; nil omits them from responses.
   var allocations: [TestAllocation]?
+  /// Bytes that an allocation adds to an answer, by its ID.
+  var padding: (String) -> Int = { _ in 0 }
+  /// Reports that contain this allocation are refused.
+  var refusedReport: String?
   var answersPollsAtOnce = false
   var updateIndex: UInt64 = 0
   /// Sent in answers by servers from 1.11 on.
@@ -286,9 +293,12 @@ final class FakeServer {
       guard wanted < allocationIndex || answersPollsAtOnce else { return }
       respondWithList(id, at: now)
     case .allocationGetAllocations:
-      let list = allocations ?? []
+      let list = (allocations ?? []).filter { body.contains($0.id.utf8) }
+      let extra = list.reduce(0) { $0 + padding($1.id) }
       rpc.respond(to: id, at: now, effects: &effects) { bytes in
-        bytes.packMapHeader(2)
+        bytes.packMapHeader(3)
+        bytes.pack("Padding")
+        bytes.pack(raw: [UInt8](repeating: 0, count: extra))
         bytes.pack("Allocs")
         bytes.packArrayHeader(list.count)
         for allocation in list { allocation.pack(into: &bytes) }
@@ -296,6 +306,9 @@ final class FakeServer {
         bytes.pack(unsigned: allocationIndex)
       }
     case .nodeUpdateAllocation:
+      if let refusedReport, body.contains(refusedReport.utf8) {
+        return rpc.fail(id, error: "invalid report", at: now, effects: &effects)
+      }
       rpc.respond(to: id, at: now, effects: &effects) { WriteMeta(index: allocationIndex).encode(into: &$0) }
     default:
       rpc.reject(id, at: now, effects: &effects)

@@ -22,6 +22,14 @@ import Testing
     #expect(settings.allocations.downloadBytesMax == 1536)
   }
 
+  @Test func `an empty drain_on_shutdown block drains for an hour`() {
+    #expect(client("")?.shutdownDrain == nil)
+    #expect(client("drain_on_shutdown {}")?.shutdownDrain?.deadline.seconds == 3600)
+    let drain = client("drain_on_shutdown {\n deadline = \"20s\"\n force = true\n}")?.shutdownDrain
+    #expect(drain?.deadline.seconds == 20 && drain?.isForced == true && drain?.ignoresSystemJobs == false)
+    #expect(client(#"drain_on_shutdown { deadline = "-1s" }"#) == nil)
+  }
+
   @Test(arguments: [
     #"host_volume { path = "/a" }"#, #"host_volume "a" {}"#, #"host_network "a" { cidr = "10" }"#,
     #"reserved { reserved_ports = "9-1" }"#, "min_dynamic_port = 40000", #"artifact { http_max_size = "much" }"#,

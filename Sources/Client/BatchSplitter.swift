@@ -1,0 +1,40 @@
+import Workload
+
+/// Chooses the allocations of the next request. A request that fails is split, until the one that causes it is alone
+/// and holds up no other.
+struct BatchSplitter: Sendable {
+  private let maximumCount: Int
+  private var count: Int
+  /// How often an allocation has failed alone.
+  private var failures: [AllocationID: Int] = [:]
+
+  init(maximumCount: Int) { (self.maximumCount, count) = (maximumCount, maximumCount) }
+
+  func failures(of id: AllocationID) -> Int { failures[id] ?? 0 }
+
+  /// The first of `pending` that have not failed alone; without any, the one that has failed least.
+  mutating func next(of pending: [AllocationID]) -> [AllocationID] {
+    guard !failures.isEmpty else { return Array(pending.prefix(count)) }
+    let wanted = Set(pending)
+    failures = failures.filter { wanted.contains($0.key) }
+    let sound = pending.filter { failures[$0] == nil }
+    guard sound.isEmpty, let least = pending.min(by: { failures(of: $0) < failures(of: $1) }) else {
+      return Array(sound.prefix(count))
+    }
+    return [least]
+  }
+
+  /// `fitting`: how many of this size a request has room for.
+  mutating func succeeded(_ ids: [AllocationID], fitting: Int = .max) {
+    for id in ids where !failures.isEmpty { failures[id] = nil }
+    count = max(1, min(count * 2, fitting, maximumCount))
+  }
+
+  mutating func failed(_ ids: [AllocationID]) {
+    count = max(1, ids.count / 2)
+    if ids.count == 1 { failures[ids[0], default: 0] += 1 }
+  }
+
+  /// Nothing is pending any more.
+  mutating func reset() { self = BatchSplitter(maximumCount: maximumCount) }
+}

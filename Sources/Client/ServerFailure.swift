@@ -1,0 +1,78 @@
+import Base
+import RPC
+
+/// Why an address did not take a registration or a heartbeat, in words for the operator.
+struct ServerFailure: Hashable, Sendable {
+  enum Cause: Hashable, Sendable {
+    case call(RPCFailure)
+    /// The server's error text.
+    case refusal(String)
+    case port(PortProbes.Finding)
+    /// Nil if the other cluster does not say which it is.
+    case otherCluster(ClusterMismatch?)
+  }
+
+  let address: SocketAddress
+  var cause: Cause
+
+  /// Address and cause.
+  var text: String { "\(address): \(reason)" }
+
+  private var reason: String {
+    switch cause {
+    case .call(.dial(.refused)): "connection refused"
+    case .call(.dial(.timedOut)): "no answer to the attempt to connect"
+    case .call(.dial(.unreachable)): "no route to host"
+    case .call(.dial(.local)): "this machine cannot open a connection to it"
+    case .call(.dial), .call(.ended), .call(.noStream): "the connection was closed without an answer"
+    case .call(.timedOut): "connected, but no answer within \(Int(ClientTiming.callTimeout.seconds)) s"
+    case .call(.malformed): "the answer cannot be decoded"
+    case .call(.tooManyCalls): "too many outstanding calls"
+    case .refusal(let text): text
+    case .port(.gossip): "this is a gossip port, not an RPC port"
+    case .port(.http): "this is an HTTP port, not an RPC port"
+    case .port(.https): "this is an HTTPS port, not an RPC port"
+    case .port(.tls): "this server demands TLS, which nomadd does not speak"
+    case .port(.client): "the agent there is a client, not a server"
+    case .port(.otherProtocol), .port(.nothing): "this is not an RPC port"
+    case .otherCluster(let other?): "it is a server of another cluster (\(other.cluster))"
+    case .otherCluster(nil): "it does not know this node, and is not among the servers of its cluster"
+    }
+  }
+
+  /// Empty if the cause says it all.
+  func remedy(region: String) -> String {
+    let usual = SocketAddress(address.host, port: UsualPort.rpc)
+    let usePort =
+      address == usual
+      ? "name the port that the server has as ports.rpc" : "name the server's RPC port, usually \(usual)"
+    switch cause {
+    case .call(.dial(.refused)):
+      return "start the server there, or check its bind_addr" + (address == usual ? "" : "; " + usePort)
+    case .call(.dial(.timedOut)), .call(.dial(.unreachable)):
+      return "check the address, that its machine is up, and that firewalls let TCP port \(address.port) through"
+    case .call(.dial(.local)): return "check this machine's network, bind_addr and limit of open files"
+    case .call(.tooManyCalls): return ""
+    case .call:
+      return "see the log of the server, and of any proxy on the way" + (address == usual ? "" : "; " + usePort)
+    case .port(.tls): return "set rpc_upgrade_mode in the tls block of the servers, or run Nomad's client here"
+    case .port(.client): return "list only servers in servers and retry_join; clients do not relay for each other"
+    case .port: return usePort
+    case .otherCluster:
+      return "this client stays with its own cluster and keeps its tasks; correct the address, or, to move the client "
+        + "to that cluster, drain it and run `nomad node config -update-servers \(address)` on it"
+    case .refusal(let text) where text.contains("No path to region"):
+      return "this client has region = \"\(region)\"; set it to the region of its servers"
+    case .refusal(let text) where Self.isLeaderless(text):
+      return "the client keeps trying and its tasks keep running; `nomad operator quorum` on a server says why"
+    case .refusal(let text) where text.contains(ClientMachine.secretMismatch):
+      return "the servers know this node ID with another secret; `nomad node status` shows which machine has it"
+    case .refusal: return ""
+    }
+  }
+
+  /// Whether an error says only that the region has no working leader at the moment.
+  static func isLeaderless(_ error: String) -> Bool {
+    ["No cluster leader", "Not ready to serve", "leadership lost", "not the leader"].contains { error.contains($0) }
+  }
+}

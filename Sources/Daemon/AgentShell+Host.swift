@@ -1,0 +1,54 @@
+import Base
+import Client
+import Configuration
+import Wire
+
+/// Keeps the node's name and addresses true while interfaces come late and leases, tunnels and host names change.
+extension AgentShell {
+  func checkHost() {
+    guard let settings = configuration.client, var node = agent.client?.configuration.node else { return }
+    var present = HostFacts.current
+    // Containers bring interfaces with link-local addresses all the time.
+    present.interfaces.removeAll { !HostDescription.isLasting($0.address) }
+    guard present.hostName != describedHost?.hostName || present.interfaces != describedHost?.interfaces else { return }
+    describedHost = present
+    // What there is to say about the configuration was said at the start.
+    var quiet = Effects(seed: 0)
+    let host = HostFacts.forClient(in: settings.stateDirectory, &quiet)
+    let formerName = node.attributes.first { $0.name == "unique.hostname" }?.value
+    guard var advertised = SocketAddress(node.httpAddress) else { return }
+    let isRenamed = formerName != host.hostName && node.name == formerName
+    // Only the configuration knows whether name and address were derived from the machine, and how.
+    if isRenamed || !host.interfaces.contains(where: { $0.address == advertised.host }),
+      case .run(let fresh, _) = reread()
+    {
+      if isRenamed, fresh.name == host.hostName { node.name = fresh.name }
+      if case .address(let address) = fresh.advertise.http, !address.host.isLoopback, fresh.bind == configuration.bind {
+        advertised = address
+      }
+    }
+    let former = node.network
+    node.network = HostDescription.network(of: advertised.host, among: host.interfaces)
+    do throws(StartFailure) { try settings.applyNetworks(to: &node, on: host, &quiet) } catch {
+      return agent.effects.log.log(.warn, "client", "cannot describe the network", ["error": error.sentence])
+    }
+    node.network?.groupModes = former?.groupModes ?? configuration.groupNetworks.modes
+    // A link that is down usually comes back with the same addresses, and running tasks have ports on them.
+    if node.network?.addresses.isEmpty ?? true { node.network = former }
+    node.httpAddress = "\(advertised)"
+    node.setAttribute("unique.hostname", host.hostName)
+    node.setAttribute("nomad.advertise.address", node.httpAddress)
+    node.setAttribute("unique.advertise.address", node.httpAddress)
+    if let address = node.network?.addresses.first { node.setAttribute("unique.network.ip-address", "\(address)") }
+    agent.setHost(node, at: loop.moment)
+  }
+}
+
+extension NodeDescription {
+  fileprivate mutating func setAttribute(_ name: String, _ value: String) {
+    guard let position = attributes.firstIndex(where: { $0.name == name }) else {
+      return attributes.append(NodeAttribute(name, value))
+    }
+    attributes[position].value = value
+  }
+}
