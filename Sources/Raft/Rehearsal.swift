@@ -53,12 +53,14 @@ package enum PlantedFlaw: String, CaseIterable, Hashable, Sendable {
   case barrierRefused
   /// A machine replaced under its old address is added and removed again forever.
   case replacedServerFlaps
+  /// A client behind NAT sends only its heartbeats to the address that works, and stays ready.
+  case detourForgotten
   /// The heap of heartbeat timers grows with many of the heartbeats.
   case heartbeatTimersGrow
 
   /// Those found by the simulation of whole agents; the others are found with Raft alone.
   package static let ofAgents: [PlantedFlaw] = [
-    .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow,
+    .detourForgotten, .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow,
   ]
   package static let ofConsensus = allCases.filter { !ofAgents.contains($0) }
 }

@@ -46,6 +46,13 @@ public struct AgentPlan: Sendable {
 
   public struct ClientPlan: Sendable {
     public var servers: [SocketAddress]
+    /// Servers given by name, and what each name resolves to.
+    public var names: [String: [SocketAddress]] = [:]
+    /// Where connections from this machine really lead, as behind NAT or a tunnel.
+    public var routes: [SocketAddress: SocketAddress] = [:]
+    /// `drain_on_shutdown`, with `leave_on_terminate`.
+    public var shutdownDrain: ShutdownDrain?
+    var forgetsDetours = false
 
     public init(servers: [SocketAddress]) { self.servers = servers }
   }
@@ -116,6 +123,8 @@ public struct AgentPlan: Sendable {
     result.region = region
     result.machineID = machineID
     result.servesStatistics = true
+    result.serverNames = plan.names.keys.sorted()
+    (result.shutdownDrain, result.forgetsDetours) = (plan.shutdownDrain, plan.forgetsDetours)
     result.servers = (server == nil ? [] : [rpcAddress]) + plan.servers
     return result
   }

@@ -125,6 +125,15 @@ extension Simulation {
     turn(agent) { $0.leave(at: $1) }
   }
 
+  /// SIGTERM to an agent with `leave_on_terminate`.
+  public func terminate(_ agent: VirtualAgent) {
+    note("\(agent.plan.name) gets SIGTERM")
+    turn(agent) { machine, now in
+      machine.settings.leavesOnTerminate = true
+      machine.stop(.terminate, at: now)
+    }
+  }
+
   // MARK: Operator actions on machines
 
   /// The agent starts next time at another address. Precondition: it is not running, and the address is free.

@@ -73,6 +73,7 @@ extension Simulation {
     case .appendGossip(let lines):
       if agent.disk.appendGossip(lines) { agent.disk.compactGossip(process.machine.gossipSnapshot) }
     case .storeKeyring: process.machine.keyringStored(failure: nil, at: moment(agent))
+    case .storeCommitMark(let mark): agent.disk.commitMark = mark
     case .storeClient(let state): agent.disk.client = state
     case .storeAllocation(let id, let record): agent.disk.allocations[id] = record
     case .files: break
@@ -118,7 +119,7 @@ extension Simulation {
     switch query {
     case .joinEntries: agent.plan.server?.join ?? []
     case .join(_, let texts), .setServers(_, let texts): texts.compactMap { SocketAddress($0) }
-    case .clientServer(let name): agents.filter { $0.plan.name == name }.map(\.plan.rpcAddress)
+    case .clientServer(let name): agent.plan.client?.names[name] ?? []
     }
   }
 

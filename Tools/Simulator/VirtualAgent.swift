@@ -69,6 +69,9 @@ public final class VirtualAgent {
     return (Int(json["num_joined"]?.integer ?? 0), error.isEmpty ? [] : [error])
   }
 
+  /// How many tasks run on its machine.
+  public var taskCount: Int { tasks.count }
+
   /// Node ID of the client.
   public var nodeID: String { disk.client?.nodeID ?? "" }
 

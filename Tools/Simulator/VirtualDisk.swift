@@ -30,6 +30,7 @@ final class VirtualDisk: LogReader {
   static let gossipCompactionBytes = 128 << 10
   static let gossipLinesAtRisk = 4
 
+  var commitMark: CommitMark?
   var client: ClientPersistedState?
   var allocations: [AllocationID: [UInt8]] = [:]
 
@@ -39,6 +40,7 @@ final class VirtualDisk: LogReader {
     hardState = HardState()
     entries = []
     snapshot = nil
+    commitMark = nil
     raftInFlight = []
     bootstrap = nil
     bootstrapInFlight = []
@@ -182,6 +184,7 @@ final class VirtualDisk: LogReader {
       } catch { throw .bootstrap(error) }
     }
     result.region.gossipSnapshot = gossipLines
+    result.commitMark = commitMark
     return result
   }
 

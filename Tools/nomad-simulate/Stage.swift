@@ -17,13 +17,14 @@ struct Stage: Sendable {
   let play: @Sendable (_ seed: UInt64, _ flaw: PlantedFlaw?, _ trace: ((String) -> Void)?) -> Played
 
   static let operation = Stage("operation") { OperationScenario(seed: $0, flaw: $1) }
+  static let reach = Stage("reach") { ReachScenario(seed: $0, flaw: $1) }
   static let all = [
     operation, Stage("chaos") { seed, _ in ChaosScenario(seed: seed) },
     Stage("bootstrap") { seed, _ in BootstrapScenario(seed: seed) },
     Stage("formation") { seed, _ in FormationScenario(seed: seed) },
     Stage("clients") { seed, _ in ClientScenario(seed: seed) },
     Stage("regions") { seed, _ in RegionScenario(seed: seed) },
-    Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, raft,
+    Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, reach, raft,
   ]
 
   static let raft = Stage(name: "raft", emptyReport: .raft(SimulationReport())) { seed, flaw, trace in
@@ -36,7 +37,9 @@ struct Stage: Sendable {
   }
 
   /// The stage in which a planted flaw must be found.
-  static func finding(_ flaw: PlantedFlaw) -> Stage { PlantedFlaw.ofConsensus.contains(flaw) ? raft : operation }
+  static func finding(_ flaw: PlantedFlaw) -> Stage {
+    flaw == .detourForgotten ? reach : PlantedFlaw.ofConsensus.contains(flaw) ? raft : operation
+  }
 }
 
 extension Stage {
