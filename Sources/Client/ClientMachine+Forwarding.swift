@@ -26,7 +26,7 @@ extension ClientMachine {
     let id = ForwardID(number: nextForward)
     nextForward += 1
     guard !isStopped, !servers.isEmpty else {
-      emit(.answered(id, .error("no servers")))
+      emit(.answered(id, .error(lastFailure.isEmpty ? "no servers" : "no servers: \(lastFailure)")))
       return id
     }
     guard forwards.count < Self.maximumForwards else {
@@ -63,7 +63,11 @@ extension ClientMachine {
       var forward = forwards[position]
       send(&forward, at: now, effects: &effects)
       forwards[position] = forward
-    case .failure: end(position, .error(answer.errorText))
+    case .failure:
+      // Go's texts name no address, and a wrong port is known only to the heartbeats.
+      let server = forwards[position].address?.description ?? ""
+      let detail = servers.first == nil && !lastFailure.isEmpty ? lastFailure : "server \(server)"
+      end(position, .error("\(answer.errorText) (\(detail))"))
     }
   }
 

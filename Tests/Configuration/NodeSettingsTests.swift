@@ -37,6 +37,14 @@ import Testing
     #expect(settings.waitMin?.nanoseconds == 1_000_000_000 && settings.attempts == 3)
   }
 
+  @Test func `an empty drain_on_shutdown block drains for an hour`() {
+    #expect(client("")?.shutdownDrain == nil)
+    #expect(client("drain_on_shutdown {}")?.shutdownDrain?.deadline.seconds == 3600)
+    let drain = client("drain_on_shutdown {\n deadline = \"20s\"\n force = true\n}")?.shutdownDrain
+    #expect(drain?.deadline.seconds == 20 && drain?.isForced == true && drain?.ignoresSystemJobs == false)
+    #expect(client(#"drain_on_shutdown { deadline = "-1s" }"#) == nil)
+  }
+
   @Test(arguments: [
     "template {\n wait_bounds {\n min = \"9s\"\n max = \"1s\"\n}\n}",
     #"host_volume { path = "/a" }"#, #"host_volume "a" {}"#, #"host_network "a" { cidr = "10" }"#,
