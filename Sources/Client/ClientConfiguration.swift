@@ -44,9 +44,9 @@ public struct ClientConfiguration: Sendable {
     rpc.idleTimeout = .minutes(5)
     rpc.idleStreams = 2
     rpc.maximumConnections = 256
-    // Watches, forwards, inquiries, services and streams each have a limit, and together they leave room for the
-    // client's own calls, both here and among the streams of a session.
-    rpc.maximumCalls = rpc.streamsPerSession
+    // Watches, forwards, inquiries and services each have a limit, and together they leave room for the client's own
+    // calls.
+    rpc.maximumCalls = RPCConfiguration.callsPerSession
     return rpc
   }
 }

@@ -56,8 +56,8 @@ import Workload
   @Test func `all limited calls together leave room for the client's own`() {
     let rpc = ClientConfiguration.defaultRPC
     let others =
-      TemplateWatch.maximumCount + Inquiry.maximumCalls + CatalogueEntry.maximumCalls + ClientMachine.maximumForwards
-      + ClientMachine.maximumStreams
-    #expect(others + 256 <= min(rpc.maximumCalls, rpc.streamsPerSession))
+      TemplateWatch.maximumBlocking + TemplateWatch.maximumBrief + Inquiry.maximumCalls + CatalogueEntry.maximumCalls
+      + ClientMachine.maximumForwards
+    #expect(others + 256 <= min(rpc.maximumCalls, RPCConfiguration.callsPerSession))
   }
 }

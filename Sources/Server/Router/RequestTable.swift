@@ -67,11 +67,6 @@ struct RequestTable: Sendable {
     return batch.compactMap { unblock($0) }
   }
 
-  /// Jobs with a change that is in the log but not in the state yet. O(proposals).
-  var changingJobs: Set<JobKey> {
-    Set(proposals.values.compactMap { if case .job(let answer) = $0.answer { answer.job } else { nil } })
-  }
-
   /// Nodes with a change of drain or eligibility that is in the log but not in the state yet. O(proposals).
   var changingNodes: Set<NodeID> {
     Set(proposals.values.compactMap { if case .node(.change(let id, _)) = $0.answer { id } else { nil } })

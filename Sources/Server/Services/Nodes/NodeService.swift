@@ -35,6 +35,7 @@ struct NodeService {
         if let refusal = refusal(of: change, bytes: request.body.byteCount, core) {
           return core.fail(caller, refusal, &effects)
         }
+        if core.defers(request, until: [.nodePool(change.nodePool)], &effects) { return }
         checkIdentity(of: change.nodeID, request, core)
         if change.rival != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
           return checkForClone(change, request, &core, &effects)
@@ -108,6 +109,7 @@ struct NodeService {
     let before = core.region.raft.lastLogIndex
     propose(change, .update(change.nodeID, status: change.status), caller, &core, &effects)
     if let id = change.nodeID, core.region.raft.lastLogIndex > before { clones.registering[id] = change.registrant }
+    core.noteChange(to: [.nodePoolUse(change.nodePool)])
   }
 
   /// Proposes a checked change, or answers at once if nothing has to be written.
