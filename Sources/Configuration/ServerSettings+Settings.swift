@@ -105,6 +105,7 @@ extension ClientSettings {
     stateDirectory = try settings.directory("client.state_dir") ?? parent.map { $0 == "/" ? "/client" : $0 + "/client" }
     join = try JoinSettings(client: settings)
     taskNetwork = try TaskNetworkSettings(&settings)
+    shutdownDrain = try DrainSettings(&settings)
     servers = []
     for entry in settings.list("client.servers") {
       do {

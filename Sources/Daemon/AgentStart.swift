@@ -20,8 +20,7 @@ import Wire
 /// Order: configuration, data directory, listening sockets, disk, machines. A failure is reported on standard error
 /// with status 1, and nothing is left half-started.
 public func runAgent(arguments: [String]) -> Int32 {
-  let host = HostFacts.forAgent(arguments)
-  let resolve = { resolveCommandLine(arguments, host: host, version: ProgramVersion.text) }
+  let resolve = { resolveCommandLine(arguments, host: .forAgent(arguments), version: ProgramVersion.text) }
   switch resolve() {
   case .printAndExit(let text, let status):
     printText(text, to: status == 0 ? STDOUT_FILENO : STDERR_FILENO)
@@ -319,6 +318,7 @@ private struct AgentStart {
     result.servesStatistics = true
     result.rpc.streams = configuration.limits.streams
     result.hostReport = configuration.hostReport
+    configuration.client?.applyJoinAndDrain(to: &result)
     if configuration.server != nil { result.servers = [resolved.advertiseRPC] }
     for endpoint in configuration.client?.servers ?? [] {
       switch endpoint {
