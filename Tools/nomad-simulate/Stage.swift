@@ -19,13 +19,14 @@ struct Stage: Sendable {
   static let operation = Stage("operation") { OperationScenario(seed: $0, flaw: $1) }
   static let setup = Stage("setup") { SetupScenario(seed: $0, flaw: $1) }
   static let tasks = Stage("tasks") { TaskScenario(seed: $0, flaw: $1) }
+  static let reach = Stage("reach") { ReachScenario(seed: $0, flaw: $1) }
   static let all = [
     operation, tasks, Stage("chaos") { seed, _ in ChaosScenario(seed: seed) },
     Stage("bootstrap") { seed, _ in BootstrapScenario(seed: seed) },
     Stage("formation") { seed, _ in FormationScenario(seed: seed) },
     Stage("clients") { seed, _ in ClientScenario(seed: seed) },
     Stage("regions") { seed, _ in RegionScenario(seed: seed) },
-    Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, setup, raft,
+    Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, setup, reach, raft,
   ]
 
   static let raft = Stage(name: "raft", emptyReport: .raft(SimulationReport())) { seed, flaw, trace in
@@ -39,6 +40,7 @@ struct Stage: Sendable {
 
   /// The stage in which a planted flaw must be found.
   static func finding(_ flaw: PlantedFlaw) -> Stage {
+    if flaw == .detourForgotten { return reach }
     if flaw == .clustersMix || flaw == .addressesCountAsMachines { return setup }
     return PlantedFlaw.ofConsensus.contains(flaw) ? raft : operation
   }

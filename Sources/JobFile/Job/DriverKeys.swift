@@ -45,5 +45,12 @@ public struct DriverKeys: Sendable {
     arguments: ["propagation", "size", "mode", "no_copy", "labels", "driver_config"])
 
   private static let podman = DriverKeys(
-    arguments: docker.arguments + ["working_dir", "userns", "tmpfs"], blocks: docker.blocks, required: "image")
+    arguments: docker.arguments + [
+      "working_dir", "userns", "tmpfs", "selinux_opts", "apparmor_profile", "memory_reservation", "memory_swap",
+      "memory_swappiness",
+    ],
+    blocks: docker.blocks.merging([
+      "logging": DriverKeys(arguments: ["type", "driver", "config", "options"]),
+      "auth": DriverKeys(arguments: ["username", "password", "server_address", "email", "tls_verify"]),
+    ]) { $1 }, required: "image")
 }
