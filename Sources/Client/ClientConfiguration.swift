@@ -34,6 +34,9 @@ public struct ClientConfiguration: Sendable {
   public var stopwatch = Stopwatch()
   /// A deliberate bug that simulations must find: only heartbeats use an address that the servers do not list.
   package var forgetsDetours = false
+  /// Two more: a failed task starts again in the same turn, and a restart is answered before it has begun.
+  package var skipsRestartPauses = false
+  package var answersRestartsEarly = false
 
   public init(node: NodeDescription) { self.node = node }
 

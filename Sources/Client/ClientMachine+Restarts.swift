@@ -61,7 +61,7 @@ extension ClientMachine {
     let (waiting, registering) = (restarts, registeringAllocations)
     restarts = []
     for var restart in waiting {
-      if let machine = keeper.machines[restart.allocation], !machine.hasEnded {
+      if let machine = keeper.machines[restart.allocation], !machine.hasEnded, !configuration.answersRestartsEarly {
         let runs = restart.runs.filter { machine.tasks.indices.contains($0.index) && !machine.tasks[$0.index].isDead }
         if !machine.isStartingOver, runs.allSatisfy({ machine.tasks[$0.index].state.restarts != $0.restarts }) {
           restart.answerBy = restart.answerBy ?? now + PendingRestart.grace
@@ -98,5 +98,17 @@ extension ClientMachine {
     let failures = missed.map { "\t* Failed to signal task: \($0), err: Task not running\n" }
     throw FileFailure(
       500, "\(missed.count == 1 ? "1 error" : "\(missed.count) errors") occurred:\n\(failures.joined())\n")
+  }
+}
+
+extension AllocationKeeper {
+  /// A planted flaw: neither the least delay of a restart nor the budget of the turn holds a task back.
+  mutating func skipRestartPauses(at now: Instant) {
+    workLeft = WorkMeter.turnLimit
+    for id in machines.keys.sorted() {
+      for (index, run) in (machines[id]?.tasks ?? []).enumerated() {
+        if case .delayed = run.phase { machines[id]?.tasks[index].phase = .delayed(until: now) }
+      }
+    }
   }
 }

@@ -59,6 +59,7 @@ extension ClientMachine {
   }
 
   mutating func settle(at now: Instant, effects: inout Effects) {
+    if configuration.skipsRestartPauses { keeper.skipRestartPauses(at: now) }
     emit(keeper.settle(at: moment(at: now), &effects))
     renderAt = keeper.isPostponed ? now : nil
     updateInquiries(at: now, effects: &effects)

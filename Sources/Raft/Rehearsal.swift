@@ -62,10 +62,29 @@ package enum PlantedFlaw: String, CaseIterable, Hashable, Sendable {
   /// Each address of a name counts as a machine that might form another first quorum.
   case addressesCountAsMachines
 
+  // Bugs in running jobs, one of each kind.
+
+  /// A write is accepted although it is nested too deeply for a snapshot.
+  case nestingUnchecked
+  /// A write is decided from a state that lacks an earlier, proposed write to the same job.
+  case writesDoNotWait
+  /// A periodic job that is parameterized too is launched without a dispatch.
+  case parentsLaunch
+  /// A task that fails at once is started again in the same turn.
+  case restartsDoNotPause
+  /// A restart is answered before its `shutdown_delay` has passed.
+  case restartAnsweredEarly
+  /// The record of a task's exit is removed before the agent has stored it.
+  case exitForgotten
+
+  /// Those found by the simulation of failing tasks.
+  package static let ofTasks: [PlantedFlaw] = [
+    .nestingUnchecked, .writesDoNotWait, .parentsLaunch, .restartsDoNotPause, .restartAnsweredEarly, .exitForgotten,
+  ]
   /// Those found by the simulation of whole agents; the others are found with Raft alone.
   package static let ofAgents: [PlantedFlaw] = [
     .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow, .clustersMix,
     .addressesCountAsMachines, .detourForgotten,
   ]
-  package static let ofConsensus = allCases.filter { !ofAgents.contains($0) }
+  package static let ofConsensus = allCases.filter { !ofAgents.contains($0) && !ofTasks.contains($0) }
 }

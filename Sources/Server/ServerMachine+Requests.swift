@@ -85,7 +85,7 @@ extension ServerMachine {
     {
       return core.fail(request.caller, RequestError.unsupported.text, &effects)
     }
-    guard MessagePackReader(request.body).isShallow else {
+    if !MessagePackReader(request.body).isShallow, !core.rehearses(.nestingUnchecked) {
       let text = "the request is nested more than \(MessagePack.maximumWrittenDepth) levels deep; flatten it"
       return core.fail(request.caller, RPCErrorText.coded(400, text), &effects)
     }

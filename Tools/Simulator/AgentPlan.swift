@@ -55,6 +55,8 @@ public struct AgentPlan: Sendable {
     /// `drain_on_shutdown`, with `leave_on_terminate`.
     public var shutdownDrain: ShutdownDrain?
     var forgetsDetours = false
+    var skipsRestartPauses = false
+    var answersRestartsEarly = false
 
     public init(servers: [SocketAddress]) { self.servers = servers }
   }
@@ -128,6 +130,7 @@ public struct AgentPlan: Sendable {
     result.servesStatistics = true
     result.serverNames = plan.names.keys.sorted()
     (result.shutdownDrain, result.forgetsDetours) = (plan.shutdownDrain, plan.forgetsDetours)
+    (result.skipsRestartPauses, result.answersRestartsEarly) = (plan.skipsRestartPauses, plan.answersRestartsEarly)
     result.servers = (server == nil ? [] : [rpcAddress]) + plan.servers
     return result
   }

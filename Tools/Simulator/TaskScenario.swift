@@ -41,9 +41,12 @@ public final class TaskScenario: Scenario {
     let ledger = TaskLedger(simulation)
     self.ledger = ledger
     clients = (0..<(1 + simulation.random.below(3))).map { number in
-      let plan = AgentPlan.ClientPlan(servers: servers.map { SocketAddress($0, port: AgentPlan.rpcPort) })
+      var plan = AgentPlan.ClientPlan(servers: servers.map { SocketAddress($0, port: AgentPlan.rpcPort) })
+      plan.skipsRestartPauses = flaw == .restartsDoNotPause
+      plan.answersRestartsEarly = flaw == .restartAnsweredEarly
       let agent = simulation.add(AgentPlan(name: "client-\(number)", host: AgentPlan.host(20 + number), client: plan))
       agent.runner = VirtualRunner(agent, ledger, in: simulation)
+      agent.runner?.forgetsExits = flaw == .exitForgotten
       return agent
     }
     callers = JobCallers(ledger, in: simulation)

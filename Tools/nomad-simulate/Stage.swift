@@ -40,6 +40,7 @@ struct Stage: Sendable {
 
   /// The stage in which a planted flaw must be found.
   static func finding(_ flaw: PlantedFlaw) -> Stage {
+    if PlantedFlaw.ofTasks.contains(flaw) { return tasks }
     if flaw == .detourForgotten { return reach }
     if flaw == .clustersMix || flaw == .addressesCountAsMachines { return setup }
     return PlantedFlaw.ofConsensus.contains(flaw) ? raft : operation

@@ -107,7 +107,8 @@ extension PlanningService {
   mutating func scheduleLaunch(of job: Job, _ core: borrowing ServerCore) {
     launches[job.key] = nil
     // Of a job that is parameterized too, only the dispatched children are launched.
-    guard job.isPeriodic, !job.isStopped, !job.isParameterized || job.isDispatched,
+    let launchesParents = core.rehearses(.parentsLaunch)
+    guard job.isPeriodic, !job.isStopped, !job.isParameterized || job.isDispatched || launchesParents,
       let periodic = job.json?["Periodic"]?.object, periodic["Enabled"]?.bool ?? true,
       let schedule = PeriodicSchedule(periodic, zones: core.configuration.timeZones)
     else { return }
