@@ -38,7 +38,7 @@ public struct Plan: Hashable, Sendable {
   /// A newly created deployment.
   public var deployment: Deployment?
   public var deploymentUpdates: [DeploymentUpdate] = []
-  /// Follow-up evaluations, blocked or delayed.
+  /// Follow-up evaluations, blocked or delayed, and earlier ones that are canceled.
   public var followUps: [Evaluation] = []
   /// For the jobs of evicted allocations.
   public var evictionEvaluations: [Evaluation] = []

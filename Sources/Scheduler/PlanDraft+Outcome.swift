@@ -47,6 +47,7 @@ extension PlanDraft {
       let evaluation = EvaluationCauses.evaluation(of: job, Trigger.preemption, at: now, using: &random)
       plan.evictionEvaluations.append(evaluation)
     }
+    cancelNeedlessFollowUps()
     var failed = failedGroups(groups)
     let wasBlocked = plan.evaluation.status == .blocked
     plan.evaluation.deploymentID = plan.deployment?.id ?? snapshot.latestDeployment(of: plan.evaluation.jobKey)?.id
@@ -74,6 +75,23 @@ extension PlanDraft {
       blocked.failedGroups = failed
       if node == nil { plan.evaluation.blockedEvaluation = blocked.id }
       plan.followUps.append(blocked)
+    }
+  }
+
+  /// While one is pending, a job that has finished or was stopped is not `dead`, and is not collected.
+  private mutating func cancelNeedlessFollowUps() {
+    for id in awaited.filter(\.value.isEmpty).keys.sorted() {
+      guard var evaluation = snapshot.evaluation(id), evaluation.status == .pending, evaluation.waitUntil.wall > now
+      else { continue }
+      if plan.job?.isStopped == true, evaluation.triggeredBy != Trigger.allocationFailure {
+        evaluation.statusDescription = "canceled because job is stopped"
+      } else if evaluation.triggeredBy == Trigger.disconnectTimeout {
+        evaluation.statusDescription = "allocs reconnected"
+      } else {
+        continue
+      }
+      (evaluation.status, evaluation.modifyTime) = (.canceled, now)
+      plan.followUps.append(evaluation)
     }
   }
 

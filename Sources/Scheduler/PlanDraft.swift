@@ -22,6 +22,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   private(set) var evictedJobs: [JobKey: Job] = [:]
   private var evictedAllocations: Set<AllocationID> = []
   var failures: NameMap<PlacementMetric> = [:]
+  /// The follow-up evaluations that allocations name, each with those that stay `unknown` until it comes.
+  private(set) var awaited: [EvaluationID: Set<AllocationID>] = [:]
   private var budget = PlacementBudget()
   /// The current group's requests, until the budget is charged with the size of the first that is placed.
   private var uncharged = 0
@@ -52,6 +54,9 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     if let slot = slot(of: allocation), !allocation.clientStatus.hasEnded {
       presence.add(allocation.groupName, at: slot)
     }
+    guard let id = allocation.followUpEvaluation else { return }
+    awaited[id, default: []].formUnion(
+      allocation.clientStatus == .unknown && !allocation.isTerminal ? [allocation.id] : [])
   }
 
   func slot(of allocation: Allocation) -> Int? { allocation.nodeID.flatMap(fleet.fleet.slot(of:)) }
@@ -68,6 +73,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   private mutating func recordStop(
     _ allocation: Allocation, _ reason: String, clientStatus: ClientStatus? = nil, followUp: EvaluationID? = nil
   ) {
+    if let id = allocation.followUpEvaluation { awaited[id]?.remove(allocation.id) }
     // A stop overrides any other change.
     if revisions[allocation.id] != nil {
       plan.updated.removeAll { $0.id == allocation.id }

@@ -159,10 +159,14 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     return work
   }
 
-  /// A version of a sysbatch job runs once on each node, unless it is lost or evicted.
+  /// A sysbatch job runs once on each node, unless it is lost or evicted. It runs again when its tasks change, or if it
+  /// was stopped before its end and has a new version.
   private func hasHadItsRun(_ allocation: Allocation) -> Bool {
-    job.type == .sysbatch && classifier.runsCurrentVersion(allocation) && allocation.clientStatus != .lost
-      && allocation.desiredStatus != .evict
+    guard job.type == .sysbatch, allocation.clientStatus != .lost, allocation.desiredStatus != .evict else {
+      return false
+    }
+    return classifier.runsCurrentVersion(allocation)
+      || (allocation.desiredStatus == .run && classifier.changes.change(of: allocation) == .inPlace)
   }
 
   /// Of two allocations on one node, keeps the one of the newer version, or else the older one.

@@ -38,6 +38,13 @@ import Workload
     #expect(environment["VAULT_TOKEN"] == nil)
   }
 
+  /// The allocation has 32 MB. Only in the first case has the scheduler added the secrets directory.
+  @Test(arguments: [(22, 10, 32), (32, 10, 42), (32, 100_000, 64)] as [(Int64, Int64, Int64)])
+  func `the secrets directory counts once, and within bounds`(memory: Int64, secrets: Int64, limit: Int64) throws {
+    let task = try prepare([("Resources", ["MemoryMB": .number(memory), "SecretsMB": .number(secrets)])])
+    #expect(task.memoryMB == limit && task.environment["NOMAD_MEMORY_LIMIT"] == "\(limit)")
+  }
+
   @Test func `containers get their directories at fixed paths`() throws {
     let environment = try prepare([], driver: "docker").environment
     #expect(environment["NOMAD_TASK_DIR"] == "/local")

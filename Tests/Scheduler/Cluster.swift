@@ -55,7 +55,7 @@ final class Cluster: SchedulerSnapshot {
     switch evaluation.status {
     case .pending: queue.add(evaluation)
     case .blocked: if let older = blocked.add(evaluation) { store(older) }
-    default: break
+    default: queue.remove(evaluation.id, of: evaluation.jobKey)
     }
   }
 

@@ -210,7 +210,7 @@ private struct Trial {
     let spent = all.count {
       $0.isTerminal && $0.nextAllocation == nil
         && ($0.desiredStatus == .run || (type.ends && $0.transition.migrates == true))
-        && (type == .service || $0.job?.version == job.version)
+        && (type != .batch || $0.job?.version == job.version)
     }
     let wanted = job.groups[0].count * (type.runsEverywhere ? Self.nodes.count : 1)
     // After a failure, a group keeps the count of the version that it falls back on.

@@ -68,6 +68,15 @@ import Workload
     #expect(versions == ["A2", "B2"])
   }
 
+  @Test func `a finished sysbatch job runs again only when its tasks change`() throws {
+    try run("sysbatch")
+    try player.play(["of": "j", "status": "complete"])
+    try run("sysbatch", ["RestartPolicy": ["Attempts": 1]])
+    #expect(live.isEmpty)
+    try run("sysbatch", ["Meta": ["new": "yes"]])
+    #expect(versions == ["A2", "B2"])
+  }
+
   @Test func `the secrets directory takes memory`() throws {
     player.cluster.settings.allowsMemoryOversubscription = true
     try run("service", ["Count": 2], resources: ["CPU": 10, "MemoryMB": 1500, "MemoryMaxMB": 2000, "SecretsMB": 1000])
@@ -94,6 +103,15 @@ import Workload
     #expect(live.map(\.clientStatus) == [.unknown])
     try player.play(["stop_copy": "j.g[0]"])
     #expect(live.map(\.clientStatus) == [.pending])
+  }
+
+  @Test(arguments: [["node": "A", "status": "ready"], ["stop": "j"]] as [JSONValue])
+  func `nothing waits for lost_after once no allocation is unknown`(_ event: JSONValue) throws {
+    try run("system", ["Disconnect": ["LostAfter": Self.hour]])
+    try player.play(["node": "A", "status": "disconnected"])
+    #expect(player.cluster.evaluations.values.count { $0.status == .pending } == 1)
+    try player.play(event)
+    #expect(player.cluster.evaluations.values.allSatisfy { $0.status.isFinal })
   }
 
   // MARK: Limits

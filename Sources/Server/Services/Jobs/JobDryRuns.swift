@@ -71,7 +71,7 @@ struct JobDryRuns {
     let updates = evaluation["PlanAnnotations"]?["DesiredTGUpdates"]?.object
     if let updates { dryRun.diff?.annotate(with: updates) }
     var created: [JSONValue] = []
-    for var next in plan.followUps {
+    for var next in plan.followUps where next.status != .canceled {
       (next.jobModifyIndex, next.snapshotIndex) = (0, 0)
       var bytes: [UInt8] = []
       next.pack(into: &bytes)
