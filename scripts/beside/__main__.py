@@ -7,7 +7,6 @@ virtual host of its own, so that it is not trusted for being local. This needs r
 import argparse
 import os
 import shutil
-import subprocess
 import sys
 import tempfile
 
@@ -15,7 +14,7 @@ sys.dont_write_bytecode = True
 
 import change_over
 import clients
-from hosts import Site
+from hosts import Site, isolated
 
 PARTS = {
     "their-clients": clients.theirs, "our-clients": clients.ours,
@@ -50,12 +49,7 @@ def main():
     status = 0
     for part in wanted.part or PARTS:
         home = tempfile.mkdtemp(prefix="beside-")
-        # When this process exits for any reason, so does everything in the namespaces.
-        words = ["setpriv", "--pdeathsig", "KILL"]
-        words += ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-        # The shell stays as process 1, and reaps the orphans of killed agents.
-        words += ["bash", "-c", '"$@"; exit', "bash", sys.executable, "-u", *sys.argv, "--play", part, home]
-        has_failed = subprocess.call(words) != 0
+        has_failed = isolated("--play", part, home).wait() != 0
         status |= has_failed
         if has_failed or wanted.keep:
             print(f"{part}: the logs are in {home}", flush=True)

@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import subprocess
+import sys
 import time
 import urllib.error
 import urllib.request
@@ -45,6 +46,15 @@ def shell(command):
     subprocess.run(["sh", "-ec", command], check=True)
 
 
+def isolated(*arguments):
+    """Starts this program again with more arguments, in network, process and mount namespaces of its own."""
+    # When this process exits for any reason, so does everything in the namespaces.
+    words = ["setpriv", "--pdeathsig", "KILL"]
+    words += ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    # The shell stays as process 1, and reaps the orphans of killed agents.
+    return subprocess.Popen([*words, "bash", "-c", '"$@"; exit', "bash", sys.executable, "-u", *sys.argv, *arguments])
+
+
 class Site:
     def __init__(self, part, home, nomad, nomadd):
         self.part, self.home, self.nomad, self.nomadd = part, pathlib.Path(home), nomad, nomadd
@@ -71,7 +81,7 @@ class Site:
             self.results.append(False)
         return self.results[-1]
 
-    def server(self, number, is_nomad, known, count=3, region="global"):
+    def server(self, number, is_nomad, known, count=3, region="global", more=""):
         has_short_log = self.has_short_logs and (not is_nomad or self.version >= (1, 5))
         return Agent(self, number, is_nomad, f"""
             region = "{region}"
@@ -79,6 +89,7 @@ class Site:
             server {{
               enabled = true
               bootstrap_expect = {count}
+              {more}
               {SHORT_LOG if has_short_log else ""}
               server_join {{
                 retry_join = {json.dumps([f"10.0.0.{each}" for each in known])}
@@ -90,7 +101,7 @@ class Site:
         return Agent(self, number, is_nomad, client_role(number, servers))
 
 
-def client_role(number, servers):
+def client_role(number, servers, more=""):
     # The command would ask the client directly for logs and files. With a closed port it has to ask a server.
     # Nomad 1.11 measures its tasks only if it publishes their metrics.
     return f"""
@@ -101,6 +112,7 @@ def client_role(number, servers):
           servers = {json.dumps([each.address for each in servers])}
           network_interface = "eth0"
           gc_disk_usage_threshold = 100
+          {more}
           options {{
             "fingerprint.denylist" = "env_aws,env_gce,env_azure,env_digitalocean"
             "driver.allowlist" = "raw_exec"
