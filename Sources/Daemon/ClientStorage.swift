@@ -24,10 +24,13 @@ final class ClientStorage {
 
   /// The previous run's identity, or a new one from the system's random source, since it includes a secret.
   func load(machineID: String) throws(DurableError) -> ClientPersistedState {
-    if let bytes = try file?.readChecked() {
-      do throws(WireError) { return try ClientPersistedState(decoding: bytes.bytes) } catch {
-        throw .damaged(path: file?.path ?? "", what: "it cannot be decoded (\(error))")
-      }
+    do throws(DurableError) {
+      if let state = try stored() { return state }
+    } catch {
+      guard case .damaged(let path, let what) = error else { throw error }
+      throw .unusable(
+        path: path, what: what,
+        remedy: "restore it from a backup, or remove this one file, and the client joins as a new node")
     }
     guard let node = SecureRandom.uuid(), let secret = SecureRandom.uuid() else {
       throw .failed(
@@ -36,6 +39,13 @@ final class ClientStorage {
     let state = ClientPersistedState(nodeID: node, secretID: secret, machineID: machineID)
     try file?.replaceChecked(state.encoded())
     return state
+  }
+
+  private func stored() throws(DurableError) -> ClientPersistedState? {
+    guard let file, let bytes = try file.readChecked() else { return nil }
+    do throws(WireError) { return try ClientPersistedState(decoding: bytes.bytes) } catch {
+      throw .damaged(path: file.path, what: "it cannot be decoded (\(error))")
+    }
   }
 
   /// For the thread pool. Nil: nothing is missing.

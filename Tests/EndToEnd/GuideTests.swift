@@ -51,7 +51,7 @@ extension EndToEnd {
         """#)
     }
 
-    @Test func `missing directories are made, and Nomad's are left alone`() async throws {
+    @Test func `missing directories are made, and no advice destroys one`() async throws {
       try await follow(
         #"""
         machine 1
@@ -60,6 +60,8 @@ extension EndToEnd {
         user 1 test -d /var/lib/a/b/alloc
         mkdir -p /var/lib/nomad/server/raft && touch /var/lib/nomad/server/raft/raft.db
         refused "holds the state of HashiCorp Nomad" on 1 nomadd --server --data-dir /var/lib/nomad
+        mkdir -p /var/lib/hurt/client && echo damaged >/var/lib/hurt/client/client-state
+        refused "remove this one file" on 1 nomadd --client --data-dir /var/lib/hurt --http-port 5646
         [ "$(find /var/lib/nomad -type f | wc -l)" = 1 ]
         """#)
     }
