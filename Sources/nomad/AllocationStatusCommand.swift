@@ -234,7 +234,15 @@ private struct AllocationStatusOutput {
       memory = binarySize(used) + "/" + memory
     }
     let disk = size(allocation["AllocatedResources"]?["Shared"]?["DiskMB"])
-    let rows = [["CPU", "Memory", "Disk", "Addresses"], [cpu, memory, disk, ""]]
+    let limit = resources["Memory"]?["MemoryMaxMB"]
+    let memories = [memory] + ((limit?.integer ?? 0) > 0 ? ["Max: " + size(limit)] : [])
+    let addresses = resources.rows("Networks").flatMap { network in
+      (network.rows("DynamicPorts") + network.rows("ReservedPorts")).map {
+        "\($0.text("Label")): \(network.text("IP")):\($0.text("Value"))"
+      }
+    }
+    let columns = [["CPU", cpu], ["Memory"] + memories, ["Disk", disk], ["Addresses"] + addresses]
+    let rows = (0...max(memories.count, addresses.count)).map { row in columns.map { row < $0.count ? $0[row] : "" } }
     call.console.print("Task Resources:\n" + table(rows, emptyCell: ""))
     if call.flags.bool("stats"), !usage.isNull { statistics(usage) }
   }
@@ -248,13 +256,14 @@ private struct AllocationStatusOutput {
     }
     let cpu = usage["CpuStats"] ?? nil
     if cpu.isNull { return }
-    let percent = ((cpu["Percent"]?.number ?? 0) * 100).rounded() / 100
-    call.console.section(
-      "CPU Stats",
-      table([
-        ["Percent", "Throttled Periods", "Throttled Time"],
-        ["\(percent)%", "\(cpu.integer("ThrottledPeriods"))", "\(cpu.integer("ThrottledTime"))"],
-      ]))
+    let measured = cpu.texts("Measured")
+    let columns = measured.isEmpty ? ["Percent", "Throttled Periods", "Throttled Time"] : measured
+    let cells = columns.map { name in
+      let field = name.replacing(" ", with: "")
+      if name.hasPrefix("Throttled") { return "\(cpu.integer(field))" }
+      return cpu.percent(field)
+    }
+    call.console.section("CPU Stats", table([columns, cells]))
   }
 
   private func volumes(_ mounts: [JSONValue]) {

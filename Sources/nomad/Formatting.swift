@@ -51,6 +51,14 @@ extension JSONValue {
     return text.hasPrefix("0001-") ? nil : unixNanoseconds(text).map { Timestamp(nanoseconds: $0) }
   }
 
+  /// A member that is a percentage, with two decimals: `12.50%`.
+  func percent(_ name: String) -> String {
+    let hundredths = (self[name]?.number ?? 0) * 100
+    guard hundredths >= 0, hundredths < 1e12 else { return "0.00%" }
+    let whole = Int64(hundredths + 0.5)
+    return "\(whole / 100).\(whole % 100 < 10 ? "0" : "")\(whole % 100)%"
+  }
+
   /// The entries of a map of integers, sorted by name.
   func counts(_ name: String) -> [(name: String, count: Int64)] {
     members(name).map { ($0.name, $0.value.integer ?? 0) }

@@ -279,18 +279,12 @@ enum NodeStatusCommand {
   }
 
   private static func statistics(_ stats: JSONValue, _ call: Invocation) {
-    func percent(_ value: JSONValue, _ name: String) -> String {
-      let hundredths = (value[name]?.number ?? 0) * 100
-      guard hundredths >= 0, hundredths < 1e12 else { return "0.00%" }
-      let whole = Int64(hundredths + 0.5)
-      return "\(whole / 100).\(whole % 100 < 10 ? "0" : "")\(whole % 100)%"
-    }
     call.console.section("CPU Stats")
     for core in stats.rows("CPU") {
       call.console.print(
         keyValues([
-          ("CPU", core.text("CPU")), ("User", percent(core, "User")), ("System", percent(core, "System")),
-          ("Idle", percent(core, "Idle")),
+          ("CPU", core.text("CPU")), ("User", core.percent("User")), ("System", core.percent("System")),
+          ("Idle", core.percent("Idle")),
         ]))
     }
     call.console.section("Memory Stats")
@@ -302,7 +296,7 @@ enum NodeStatusCommand {
         keyValues([
           ("Device", disk.text("Device")), ("MountPoint", disk.text("Mountpoint")), ("Size", size(disk, "Size")),
           ("Used", size(disk, "Used")), ("Available", size(disk, "Available")),
-          ("Used Percent", percent(disk, "UsedPercent")), ("Inodes Percent", percent(disk, "InodesUsedPercent")),
+          ("Used Percent", disk.percent("UsedPercent")), ("Inodes Percent", disk.percent("InodesUsedPercent")),
         ]))
     }
   }

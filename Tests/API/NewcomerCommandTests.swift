@@ -201,6 +201,13 @@ import Testing
     #expect(try JSONValue(parsing: Array(sent.utf8))["Items"] == items)
   }
 
+  @Test func `a mistake in a variable's file is reported with its line`() {
+    var bench = CommandBench()
+    bench.jobFile = "path = \"k\"\nitems = \n"
+    #expect(bench.run("var put -") == 1)
+    #expect(bench.errors.hasPrefix("stdin:2,9-3,1: "), "\(bench.errors)")
+  }
+
   @Test func `an item may come from standard input`() {
     var bench = CommandBench(["PUT /v1/var/k": "{}"])
     bench.jobFile = "secret"
