@@ -17,6 +17,9 @@ class Case:
         before = [both(theirs, ours, job.name, each) for each in range(step)]
         self.chose_other_nodes = any(one != other for one, other in before)
 
+    def differs_only_in(self, pattern):
+        return all(re.search(pattern, row) for row in self.only_theirs + self.only_ours)
+
 
 def both(theirs, ours, name, step):
     # Nomad collects finished deployments early, which says nothing about the job.
@@ -63,7 +66,17 @@ DELIBERATE = {
         case.job.type == "system" and (case.has("canary") or having(case.ours, "^deployments: v[1-9].* failed "))
         and {"enable", "thaw", "stop-alloc", "reschedule-alloc"} & set(case.verbs),
     "a version that crashes is not healthy": lambda case:
-        case.has_crashed and having(case.only_theirs, "^deploy.* successful") and having(case.only_ours, "^deploy.* failed"),
+        case.has_crashed and having(case.only_theirs, "^deploy.* successful")
+        and having(case.only_ours, "^deploy.* failed"),
+    "a poststart task races with a main task that exits at once": lambda case:
+        case.has_crashed and case.has("lifecycle") == "poststart" and case.differs_only_in("^(runs|tasks): .* other "),
+    "a lost allocation runs its poststop task when its client returns": lambda case:
+        case.verbs[-1] == "thaw" and case.has("lifecycle") == "poststop" and case.differs_only_in("^runs: .* other "),
+    "a replacement that has failed does not displace the original": lambda case:
+        case.verbs[-1] == "thaw" and case.has("disconnect") == "keep-replacement" and case.has_crashed
+        and having(case.only_ours, "^alloc.* run running"),
+    "a restart keeps `shutdown_delay`": lambda case:
+        case.differs_only_in("^answer: accepted") and having(case.only_ours, "after the delay"),
     "a deployment does not wait for a disconnected node": lambda case:
         case.is_frozen and having(case.only_theirs, "^deploy.* running") and having(case.ours, "^alloc.* unknown"),
     "an allocation without `disconnect` is lost, whatever else runs on its node": lambda case:
@@ -71,8 +84,8 @@ DELIBERATE = {
     "an allocation is lost when `lost_after` passes": lambda case:
         case.has("disconnect") == "short" and having(case.only_theirs, "^alloc.* unknown"),
     "a stopped batch allocation without attempts does not run again": lambda case:
-        case.job.type == "batch" and "reschedule-alloc" in case.verbs[:-1] and not case.only_ours - having(
-            case.only_ours, "^jobs"),
+        case.job.type == "batch" and "reschedule-alloc" in case.verbs[:-1]
+        and not case.only_ours - having(case.only_ours, "^jobs"),
     "scaling to the present count makes no version": is_scaled_to_its_count,
 }
 

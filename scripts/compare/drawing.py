@@ -39,8 +39,8 @@ class Job:
         return dice.choice(["ends", "ends", "stays", "stays", "crashes"] if self.ends else ["stays"] * 5 + ["crashes"])
 
     def draw_action(self, dice):
-        verbs = ["run"] * 3 + ["touch", "scale", "stop", "restart", "signal", "stop-alloc", "reschedule-alloc", "revert"]
-        verbs += ["evaluate", "wait"]
+        verbs = ["run"] * 3 + ["touch", "scale", "stop", "restart", "signal", "stop-alloc", "reschedule-alloc"]
+        verbs += ["revert", "evaluate", "wait"]
         if self.features.get("canary") == "manual":
             verbs += ["run"] * 3 + ["promote", "fail"] * (8 if self.actions[-1][0] == "run" and self.actions[1:] else 1)
         verbs += ["launch"] * 8 * ("parent" in self.features) + ["variable"] * 3 * ("template" in self.features)
