@@ -20,12 +20,15 @@ public enum LongWork: Sendable {
   case list(LongList)
   /// Turns a large reply into JSON.
   case render([UInt8], HTTPRequestID, APIContext, APIMachine)
+  /// Compresses a large body.
+  case compress(HTTPResponse, HTTPRequestID)
   case keys(KeyWork)
   case events(EventWork)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
 
   public enum Outcome: Sendable {
     case encoded([UInt8], at: LogIndex)
+    case notEncoded(SnapshotError)
     case decoded(Result<StateStore, SnapshotError>)
     case digested(UInt64?, at: LogIndex)
     case packed(SnapshotJob, Result<PackedSnapshot, RPCErrorMessage>)
@@ -40,7 +43,7 @@ public enum LongWork: Sendable {
 
   public func carryOut() -> Outcome {
     switch self {
-    case .encode(let state, let index): .encoded(state.encodedSnapshot(), at: index)
+    case .encode(let state, let index): Self.encode(state, at: index)
     case .decode(let bytes, let index):
       .decoded(Result { () throws(SnapshotError) in try StateStore(snapshot: bytes.bytes, index: index.value) })
     case .digest(let state, let index): .digested(state.digest(), at: index)
@@ -50,6 +53,7 @@ public enum LongWork: Sendable {
     case .list(let list): .listed(list.carryOut())
     case .render(let reply, let id, let context, let api):
       .rendered(id, api.response(to: .reply(reply), for: context), replyBytes: reply.count)
+    case .compress(let response, let id): .rendered(id, response.compressed, replyBytes: response.body.count)
     case .keys(let work): .keys(work.carryOut())
     case .events(let work): .events(work.carryOut(json: APIEventStream.json))
     case .parse(let call, let file, let seed): .parsed(call, Self.parse(file, seed: seed))
@@ -68,10 +72,19 @@ public enum LongWork: Sendable {
     }
   }
 
+  private static func encode(_ state: StateStore, at index: LogIndex) -> Outcome {
+    do throws(SnapshotError) { return .encoded(try state.verifiedSnapshot(), at: index) } catch {
+      return .notEncoded(error)
+    }
+  }
+
   private static func pack(
     _ metadata: SnapshotMetadata, _ state: StateStore, at wall: WallTime
   ) -> Result<PackedSnapshot, RPCErrorMessage> {
-    let bytes = state.encodedSnapshot()
+    let bytes: [UInt8]
+    do throws(SnapshotError) { bytes = try state.verifiedSnapshot() } catch {
+      return .failure(RPCErrorMessage("a snapshot of this state could not be restored (\(error)); please report this"))
+    }
     let nanoseconds = wall.unixNanoseconds
     let description = SnapshotArchiveMetadata(
       index: metadata.index, term: metadata.term, configuration: metadata.configuration,
@@ -100,12 +113,21 @@ public enum LongWork: Sendable {
   }
 }
 
+extension HTTPResponse {
+  /// With `Content-Encoding: gzip`; unchanged if zlib is out of memory.
+  var compressed: HTTPResponse {
+    guard let body = Gzip.compress([body]) else { return self }
+    return HTTPResponse(status: status, headers: headers + [HTTPHeader("Content-Encoding", "gzip")], body: body)
+  }
+}
+
 extension AgentMachine {
   /// The answer to `.work`.
   public mutating func finished(_ outcome: LongWork.Outcome, at now: Moment) {
     self.now = now
     switch outcome {
     case .encoded(let bytes, let index): server?.stateEncoded(bytes, at: index, now: now, effects: &effects)
+    case .notEncoded(let error): server?.stateNotEncoded(error, at: now, effects: &effects)
     case .decoded(let result): server?.stateDecoded(result, at: now, effects: &effects)
     case .digested(let digest, let index): server?.stateDigested(digest, at: index, now: now, effects: &effects)
     case .packed(let job, let result): server?.snapshotPacked(job, result, at: now, effects: &effects)

@@ -5,6 +5,7 @@ import Workload
 public struct AllocationRules: Hashable, Sendable {
   public var killTimeoutMax = Interval.seconds(30)
   public var allowsExec = true
+  public var templates = TemplateRules()
   public var gcInterval = Interval.minutes(1)
   /// Above this many allocations, live ones included, the oldest terminal ones are collected.
   public var gcCount = 50
@@ -21,7 +22,8 @@ extension AllocationKeeper {
   /// Allocations eligible for garbage collection, oldest first.
   var garbage: [(end: WallTime, id: AllocationID)] {
     let awaited = Set(
-      machines.values.filter { $0.disk != .done && !$0.hasEnded }.compactMap(\.allocation.previousAllocation))
+      machines.values.filter { $0.disk != .done && !$0.hasEnded }.compactMap(\.allocation.previousAllocation)
+    ).union(restored.unconfirmed)
     return machines.values.filter { $0.hasEnded && !unreported.contains($0.id) && !awaited.contains($0.id) }
       .map { (end: $0.tasks.map(\.state.finishedAt.wall).max() ?? $0.allocation.createTime, id: $0.id) }
       .sorted { ($0.end, $0.id) < ($1.end, $1.id) }

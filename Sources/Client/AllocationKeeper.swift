@@ -35,6 +35,13 @@ struct AllocationKeeper: Sendable {
   /// The next garbage collection; nil while no allocation is terminal.
   var collectsAt: Instant?
   var isDiskFull = false
+  var restored = RestoredAllocations()
+
+  /// What is left of this turn's budget (`WorkMeter`), and the first allocation that it did not reach.
+  var workLeft = WorkMeter.turnLimit
+  private var postponed: AllocationID?
+  /// Some template needs other queries than the client follows.
+  var haveQueriesChanged = false
 
   static let maximumCount = 10_000
   static let restoreTime = Interval.minutes(10)
@@ -45,6 +52,7 @@ struct AllocationKeeper: Sendable {
   func isContradicted(by list: [AllocationID: UInt64], index: UInt64) -> Bool {
     index < highestIndex || list.contains { $0.value < knownIndex(of: $0.key) }
       || machines.contains { list[$0.key] == nil && !$0.value.isForgotten }
+      || restored.unclaimed.contains { list[$0] == nil }
   }
 
   /// Whether the leader's list shows that the servers have lost their data, and the operator still has time to restore
@@ -68,6 +76,7 @@ struct AllocationKeeper: Sendable {
     highestIndex = index
     hasServerAnswered = true
     listed = list
+    restored.take(list: list)
     for id in machines.keys where list[id] == nil { machines[id]?.isForgotten = true }
     for id in refused.keys where list[id] == nil { refused[id] = nil }
     for id in collected.keys where list[id] == nil { collected[id] = nil }
@@ -79,7 +88,7 @@ struct AllocationKeeper: Sendable {
   var missing: (ids: [AllocationID], index: UInt64) {
     var ids: [AllocationID] = []
     var highest: UInt64 = 0
-    for (id, index) in listed where index > knownIndex(of: id) {
+    for (id, index) in listed where index > knownIndex(of: id) || restored.unconfirmed.contains(id) {
       ids.append(id)
       highest = max(highest, index)
     }
@@ -91,7 +100,9 @@ struct AllocationKeeper: Sendable {
   }
 
   mutating func take(_ fresh: Allocation, at now: Moment, _ effects: inout Effects) {
+    confirm(fresh, at: now)
     guard let index = listed[fresh.id], fresh.allocModifyIndex > knownIndex(of: fresh.id) else { return }
+    defer { claim(fresh, at: now) }
     if let isStopping = machines[fresh.id]?.mustStop {
       revived[fresh.id] = isStopping && !fresh.isTerminal ? fresh : nil
       guard revived[fresh.id] == nil else { return }
@@ -108,13 +119,19 @@ struct AllocationKeeper: Sendable {
     }
     guard machines.count < Self.maximumCount else { return }
     do throws(TaskFailure) { machines[fresh.id] = try AllocationMachine(fresh, at: now) } catch {
-      var report = AllocationReport(id: fresh.id, nodeID: host.nodeID)
-      report.status = .failed
-      report.description = "Unable to add allocation due to error: \(error.text)"
-      refused[fresh.id] = (max(index, fresh.allocModifyIndex), report)
-      unreported.insert(fresh.id)
-      effects.log.log(.error, "client", "cannot run allocation", ["alloc_id": "\(fresh.id)", "error": error.text])
+      refuse(fresh.id, error.text, version: fresh.allocModifyIndex, &effects)
     }
+  }
+
+  /// Reports a listed allocation as failed without running it. One that runs, or has run, is left alone.
+  mutating func refuse(_ id: AllocationID, _ reason: String, version: UInt64 = 0, _ effects: inout Effects) {
+    guard let index = listed[id], machines[id] == nil, collected[id] == nil else { return }
+    var report = AllocationReport(id: id, nodeID: host.nodeID)
+    report.status = .failed
+    report.description = "Unable to add allocation due to error: \(reason)"
+    refused[id] = (max(index, version), report)
+    unreported.insert(id)
+    effects.log.log(.error, "client", "cannot run allocation", ["alloc_id": "\(id)", "error": reason])
   }
 
   // MARK: Tasks
@@ -134,18 +151,20 @@ struct AllocationKeeper: Sendable {
 
   /// Advances every allocation. Disk writes come before the actions that depend on them.
   mutating func settle(at now: Moment, _ effects: inout Effects) -> [Output] {
-    var outputs: [Output] = []
-    for id in machines.keys.sorted() {
+    var outputs = restored.settle(at: now.instant)
+    var checks = runningChecks
+    for id in takeOrder() {
       guard var machine = machines[id] else { continue }
       // Moved out, so that changing it copies nothing.
       machines[id] = nil
       var directives: [TaskDirective] = []
-      machine.advance(context(of: machine), at: now, &effects, into: &directives)
+      if machine.isAdopted { machine.recover(context(of: machine), at: now, into: &directives) }
+      if !restored.holdsBack(machine) { advance(&machine, &checks, at: now, &effects, into: &directives) }
       if machine.hasEnded, let fresh = revived.removeValue(forKey: id),
         let next = try? AllocationMachine(fresh, at: now)
       {
         machine = next
-        machine.advance(context(of: machine), at: now, &effects, into: &directives)
+        advance(&machine, &checks, at: now, &effects, into: &directives)
       }
       if machine.isForgotten, machine.hasEnded {
         unreported.remove(id)
@@ -154,7 +173,9 @@ struct AllocationKeeper: Sendable {
       }
       if machine.isChanged {
         machine.isChanged = false
-        unreported.insert(id)
+        if !restored.unconfirmed.contains(id) { unreported.insert(id) }
+        // The record says that the data has moved, and moving it twice does no harm.
+        if case .moveData? = directives.first { outputs.append(.task(directives.removeFirst())) }
         outputs.append(.store(id, machine.encoded()))
       }
       outputs += directives.map { .task($0) }
@@ -163,10 +184,42 @@ struct AllocationKeeper: Sendable {
     return outputs + collectGarbage(at: now)
   }
 
+  /// Begins with the first allocation that got nothing last time, so that none can keep the others waiting.
+  private mutating func takeOrder() -> [AllocationID] {
+    let ids = machines.keys.sorted()
+    guard let first = postponed.take() else { return ids }
+    return ids.filter { $0 >= first } + ids.filter { $0 < first }
+  }
+
+  private mutating func advance(
+    _ machine: inout AllocationMachine, _ checks: inout [JobKey: Int], at now: Moment, _ effects: inout Effects,
+    into directives: inout [TaskDirective]
+  ) {
+    let hasChecks = !machine.services.checks.isEmpty
+    let room = AllocationServices.maximumRunningChecks - (hasChecks ? checks[machine.owner] ?? 0 : 0)
+    let hasWork = workLeft > 0
+    (machine.workLeft, machine.services.checkRoom) = (workLeft, room)
+    machine.advance(context(of: machine), at: now, &effects, into: &directives)
+    workLeft = machine.workLeft - (machine.isChanged ? machine.storingCost : 0)
+    if machine.services.checkRoom < room { checks[machine.owner, default: 0] += room - machine.services.checkRoom }
+    if machine.haveQueriesChanged { (haveQueriesChanged, machine.haveQueriesChanged) = (true, false) }
+    if machine.isPostponed, !hasWork, postponed == nil { postponed = machine.id }
+  }
+
+  private var runningChecks: [JobKey: Int] {
+    machines.values.reduce(into: [:]) { counts, machine in
+      let count = machine.services.checks.count { $0.nextAt == nil }
+      if count > 0 { counts[machine.owner, default: 0] += count }
+    }
+  }
+
+  var isPostponed: Bool { machines.values.contains { $0.isPostponed && !restored.holdsBack($0) } }
+
   private func context(of machine: AllocationMachine) -> AllocationMachine.Context {
     let former = [machine.allocation.previousAllocation].compactMap(\.self) + machine.allocation.preemptedAllocations
     // A change that is listed but not yet fetched may be a stop, so a lost task must wait for it before restarting.
-    let isCurrent = listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex
+    let isCurrent =
+      listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex && !restored.unconfirmed.contains(machine.id)
     return AllocationMachine.Context(
       host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
       isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine),
@@ -187,12 +240,14 @@ struct AllocationKeeper: Sendable {
     }
   }
 
-  var deadline: Instant? { machines.values.reduce(collectsAt) { earliest($0, $1.deadline) } }
+  var deadline: Instant? {
+    machines.values.reduce(collectsAt) { earliest($0, restored.holdsBack($1) ? restored.waitsUntil : $1.deadline) }
+  }
 
   // MARK: Reports
 
   /// Reports all allocations again: after a registration, servers may have marked them as lost.
-  mutating func reportAll() { unreported = Set(machines.keys) }
+  mutating func reportAll() { unreported = Set(machines.keys).subtracting(restored.unconfirmed) }
 
   mutating func applyReports(maximum: Int) -> [AllocationReport] {
     let ids = unreported.sorted().prefix(maximum)
@@ -214,6 +269,9 @@ struct AllocationKeeper: Sendable {
     var directives: [TaskDirective] = []
     machine.recover(context(of: machine), at: now, into: &directives)
     machines[machine.id] = machine
+    restored.unclaimed.remove(machine.id)
+    if !machine.hasEnded { restored.unconfirmed.insert(machine.id) }
+    restored.waitsUntil = now.instant + AllocationMachine.resumeDelay
     return directives.map { .task($0) }
   }
 }

@@ -5,7 +5,7 @@ import Templates
 import Wire
 import Workload
 
-/// A blocking query for a task's templates. Not shared between tasks, because each uses its own identity.
+/// A repeated query for a task's templates. Not shared between tasks, because each uses its own identity.
 struct TemplateWatch: Sendable {
   struct Key: Hashable, Comparable {
     let task: TaskID
@@ -14,21 +14,92 @@ struct TemplateWatch: Sendable {
     static func < (a: Key, b: Key) -> Bool { (a.task, a.query) < (b.task, b.query) }
   }
 
+  let owner: JobKey
+  /// Among watches that became due together, the older goes first.
+  let number: UInt64
   var call: CallID?
   var address: SocketAddress?
   var index: UInt64 = 0
   /// Nil while a call is in flight, or if the answer never expires.
   var nextAt: Instant?
-  var backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(15))
+  /// It is due, and waits for another call to end.
+  var isHeld = false
+  /// The server may hold its call.
+  var isBlocking = false
+  /// The time between an answer and the next call.
+  var pause = Self.spacing
+  var backoff: Backoff
+  var failures = 0
 
-  static let wait = Interval.minutes(1)
+  var deadline: Instant? { isHeld ? nil : nextAt }
+
+  /// How often the shell must hear that a Consul query is still wanted.
+  static let renewal = Interval.minutes(1)
   static let spacing = Interval.milliseconds(100)
-  /// Half of a session's streams, so that heartbeats always get one. Further queries wait for a free slot.
-  static let maximumCount = 2048
+  /// For one job on this node.
+  static let maximumCount = 4096
+  /// Jobs get equal shares of the blocking calls. Their other watches poll, so that no watch is ever left out.
+  static let maximumBlocking = 384
+  /// Calls that are answered at once, of all jobs and of one.
+  static let maximumBrief = 96
+  static let maximumBriefOfJob = 16
+
+  /// A job polls at most a hundred times a second.
+  static func pollInterval(watches: Int) -> Interval { max(.seconds(2), .milliseconds(10) * watches) }
+}
+
+/// What watches use, for one job or for all.
+private struct WatchUse {
+  var watches = 0
+  var blocking = 0
+  var brief = 0
+
+  mutating func add(_ watch: TemplateWatch) {
+    watches += 1
+    addCall(of: watch)
+  }
+
+  mutating func addCall(of watch: TemplateWatch) {
+    guard watch.call != nil else { return }
+    if watch.isBlocking { blocking += 1 } else { brief += 1 }
+  }
 }
 
 extension ClientMachine {
   mutating func updateWatches(at now: Instant, effects: inout Effects) {
+    if keeper.haveQueriesChanged { matchWatchesToQueries(at: now, effects: &effects) }
+    var (jobs, total) = ([JobKey: WatchUse](), WatchUse())
+    var due: [(since: Instant, number: UInt64, key: TemplateWatch.Key)] = []
+    for (key, watch) in watches {
+      if let since = watch.nextAt, since <= now { due.append((since, watch.number, key)) }
+    }
+    guard !due.isEmpty else { return }
+    for watch in watches.values {
+      jobs[watch.owner, default: WatchUse()].add(watch)
+      total.add(watch)
+    }
+    let (share, registering) = (max(1, TemplateWatch.maximumBlocking / (jobs.count + 1)), registeringAllocations)
+    for (_, _, key) in due.sorted(by: { ($0.since, $0.number) < ($1.since, $1.number) }) {
+      guard var watch = watches[key], let own = jobs[watch.owner] else { continue }
+      let (isFirst, wasHeld) = (watch.index == 0, watch.isHeld)
+      watch.isBlocking = !isFirst && own.blocking < share && total.blocking < TemplateWatch.maximumBlocking
+      let hasRoom = own.brief < TemplateWatch.maximumBriefOfJob && total.brief < TemplateWatch.maximumBrief
+      // Of members that start together and look for each other, at least the later one then finds the earlier one.
+      let awaitsOwn =
+        isFirst && [.service, .services].contains(key.query.kind) && registering.contains(key.task.allocation)
+      watch.isHeld = !key.query.isLocal && (awaitsOwn || !(watch.isBlocking || hasRoom))
+      if watch.isHeld, wasHeld { continue }
+      let isPolling = key.query.isLocal || !(isFirst || watch.isBlocking)
+      watch.pause = isPolling ? TemplateWatch.pollInterval(watches: own.watches) : TemplateWatch.spacing
+      if !watch.isHeld { start(&watch, key, at: now, effects: &effects) }
+      watches[key] = watch
+      jobs[watch.owner]?.addCall(of: watch)
+      total.addCall(of: watch)
+    }
+  }
+
+  private mutating func matchWatchesToQueries(at now: Instant, effects: inout Effects) {
+    keeper.haveQueriesChanged = false
     var wanted: Set<TemplateWatch.Key> = []
     for machine in keeper.machines.values {
       for (name, templates) in machine.templates {
@@ -39,25 +110,42 @@ extension ClientMachine {
     for key in watches.keys.filter({ !wanted.contains($0) }).sorted() {
       if let call = watches.removeValue(forKey: key)?.call { rpc.cancel(call, at: now, effects: &effects) }
     }
-    for key in wanted.subtracting(watches.keys).sorted() where watches.count < TemplateWatch.maximumCount {
-      watches[key] = TemplateWatch(nextAt: now)
-      // A new token could restart the task, so one from before an agent restart is kept until its renewal is due.
-      if let token = keeper.machines[key.task.allocation]?.token(for: key.query, of: key.task.task) {
-        let time = NamedIdentity.timeToRenewal(of: token, at: moment(at: now).wall)
-        watches[key]?.nextAt = time.map { now + $0 }
-      }
-    }
-    for key in watches.filter({ $0.value.nextAt ?? .distantFuture <= now }).keys.sorted() {
-      startWatch(key, at: now, effects: &effects)
-    }
+    var counts = watches.values.reduce(into: [JobKey: Int]()) { $0[$1.owner, default: 0] += 1 }
+    for key in wanted.subtracting(watches.keys).sorted() { addWatch(key, &counts, at: now) }
   }
 
-  private mutating func startWatch(_ key: TemplateWatch.Key, at now: Instant, effects: inout Effects) {
-    guard var watch = watches[key] else { return }
-    defer { watches[key] = watch }
+  private mutating func addWatch(_ key: TemplateWatch.Key, _ counts: inout [JobKey: Int], at now: Instant) {
+    guard let machine = keeper.machines[key.task.allocation] else { return }
+    guard counts[machine.owner] ?? 0 < TemplateWatch.maximumCount else {
+      let text = "a job can watch at most \(TemplateWatch.maximumCount) variables, services and files on one node"
+      return failTemplates(of: key.task, text, at: now)
+    }
+    counts[machine.owner, default: 0] += 1
+    watchCount += 1
+    let rules = keeper.host.rules.templates
+    var watch = TemplateWatch(
+      owner: machine.owner, number: watchCount, nextAt: now,
+      backoff: Backoff(minimum: rules.backoffMin, maximum: rules.backoffMax))
+    // A new token could restart the task, so one from before an agent restart is kept until its renewal is due.
+    if key.query.kind == .identity, let token = machine.token(for: key.query, of: key.task.task) {
+      watch.nextAt = NamedIdentity.timeToRenewal(of: token, at: moment(at: now).wall).map { now + $0 }
+    }
+    watches[key] = watch
+  }
+
+  private mutating func failTemplates(of task: TaskID, _ text: String, at now: Instant) {
+    keeper.change(task.allocation) { $0.templates[task.task]?.failure = text }
+    renderAt = now
+  }
+
+  private mutating func start(
+    _ watch: inout TemplateWatch, _ key: TemplateWatch.Key, at now: Instant, effects: inout Effects
+  ) {
+    let rules = keeper.host.rules.templates
     if key.query.isLocal {
-      watch.nextAt = now + (key.query.kind == .file ? .seconds(2) : TemplateWatch.wait)
-      return emit(.task(.chore(key.task, .answer(key.query))))
+      watch.nextAt = now + (key.query.kind == .file ? watch.pause : TemplateWatch.renewal)
+      let isOnHost = key.query.isHostFile && !rules.isSandboxed
+      return emit(.task(.chore(key.task, isOnHost ? .readHostFile(key.query) : .answer(key.query))))
     }
     watch.nextAt = now + .seconds(1)
     guard let address = servers.first else { return }
@@ -66,8 +154,8 @@ extension ClientMachine {
     var options = QueryOptions(region: query.region, allowStale: false)
     options.namespace = query.namespace
     options.authToken = keeper.machines[key.task.allocation]?.identity(of: key.task.task) ?? ""
-    options.minimumQueryIndex = watch.index
-    options.maximumQueryTime = TemplateWatch.wait
+    options.minimumQueryIndex = watch.isBlocking ? watch.index : 0
+    options.maximumQueryTime = rules.queryWait
     if query.kind == .identity { (options.region, options.authToken) = (keeper.host.region, token) }
     if query.kind == .variables { options.prefix = query.name }
     let (method, fields): (String, [(String, String)]) =
@@ -81,7 +169,7 @@ extension ClientMachine {
       }
     watch.nextAt = nil
     watch.address = address
-    let deadline = now + (watch.index == 0 ? .zero : TemplateWatch.wait) + .seconds(15)
+    let deadline = now + (watch.isBlocking ? rules.queryWait + rules.queryWait / 16 : .zero) + .seconds(15)
     watch.call = rpc.call(named: method, to: address, deadline: deadline, at: now, effects: &effects) { bytes in
       bytes.packMapHeader(options.fieldCount + fields.count + (query.kind == .identity ? 1 : 0))
       if query.kind == .identity { NamedIdentity.packRequest(for: query.name, of: key.task, into: &bytes) }
@@ -105,12 +193,17 @@ extension ClientMachine {
       } else {
         result = .success((reply.members["Data"] ?? reply["Services"]).json)
         watch.index = UInt64(max(1, reply["Index"].int64 ?? 1))
-        watch.nextAt = now + TemplateWatch.spacing
+        watch.nextAt = now + watch.pause
       }
       watch.backoff.reset()
+      watch.failures = 0
     } catch {
       result = .failure(error)
       watch.index = 0
+      watch.failures += 1
+      if watch.failures > keeper.host.rules.templates.attempts ?? .max {
+        failTemplates(of: key.task, "\(key.query): \(error.text)", at: now)
+      }
       watch.nextAt = now + watch.backoff.next(using: &effects.random)
       effects.log.logSparingly(
         .warn, Self.logModule, "error querying for a template", ["query": "\(key.query)", "error": error.text], at: now)

@@ -23,14 +23,19 @@ extension AgentConfiguration {
 
     dataDirectory = try settings.directory("data_dir")
     for path in ["plugin_dir", "client.alloc_dir"] { _ = try settings.directory(path) }
-    if isServer, dataDirectory == nil, !developmentMode {
-      throw ConfigurationError(
-        "Must specify \"data_dir\" config option or \"data-dir\" CLI flag: a server needs an absolute path for its "
-          + "state, such as --data-dir /var/lib/nomad")
+    let hasOwnDirectories =
+      (!isServer || settings.text("server.data_dir") != nil) && (!isClient || settings.text("client.state_dir") != nil)
+    if dataDirectory == nil, !developmentMode, !hasOwnDirectories {
+      guard let directory = host.dataDirectory else {
+        throw ConfigurationError(
+          "this user has no home directory for the agent's state; set data_dir or --data-dir to an absolute path")
+      }
+      dataDirectory = directory
     }
 
-    (bind, advertise) = try AddressResolution(host: host, developmentMode: developmentMode, isServer: isServer)
-      .resolve(&settings)
+    var addresses = AddressResolution(host: host, developmentMode: developmentMode, isServer: isServer)
+    (bind, advertise) = try addresses.resolve(&settings)
+    awaitsAddress = addresses.awaitsAddress
     log = try LogSettings(settings)
     settings.warnAboutUnusedSettings()
     leaveOnInterrupt = settings.boolean("leave_on_interrupt") ?? false
@@ -59,8 +64,7 @@ extension AgentConfiguration {
       : nil
     client =
       isClient
-      ? try ClientSettings(
-        &settings, dataDirectory: dataDirectory, isServer: isServer, developmentMode: developmentMode)
+      ? try ClientSettings(&settings, dataDirectory: dataDirectory, isServer: isServer)
       : nil
   }
 
@@ -112,7 +116,7 @@ extension Settings {
     guard text.hasPrefix("/"), !text.contains("\0") else {
       let option = (path.split(separator: ".").last ?? "").map { $0 == "_" ? "-" : String($0) }.joined()
       throw refused(
-        "\(option) must be given as an absolute path: got \(text); start it with \"/\", such as /var/lib/nomad", path)
+        "\(option) must be given as an absolute path: got \(text); start it with \"/\"", path)
     }
     return text.count > 1 && text.hasSuffix("/") ? String(text.dropLast()) : text
   }
@@ -200,6 +204,23 @@ extension LimitSettings {
         "rpc_max_conns_per_client must be > 25; found: \(rpcConnectionsPerClientMax); raise it, or use 0 for no limit",
         "limits.rpc_max_conns_per_client")
     }
+    func checked(_ key: String, _ value: Int?, _ range: ClosedRange<Int>, _ words: String) throws(ConfigurationError)
+      -> Int?
+    {
+      guard let value, !range.contains(value) else { return value }
+      throw settings.refused("limits.\(key) must be \(words)", "limits." + key)
+    }
+    func count(_ key: String, from least: Int) throws(ConfigurationError) -> Int? {
+      try checked(key, settings.integer("limits." + key), least...50_000, "between \(least) and 50000")
+    }
+    func size(_ key: String, upTo most: Int, _ words: String) throws(ConfigurationError) -> Int? {
+      try checked(key, try settings.size("limits." + key).map { Int($0) }, 1024...most, "between 1KiB and " + words)
+    }
+    streamsMax = try count("max_streams", from: 1) ?? streamsMax
+    streamsPerClientMax = try count("max_streams_per_client", from: 0) ?? streamsPerClientMax
+    // A body must fit into an RPC, and a snapshot into Raft's.
+    httpBodyBytesMax = try size("http_max_body_size", upTo: 48 << 20, "48MiB") ?? httpBodyBytesMax
+    snapshotBytesMax = try size("max_snapshot_size", upTo: 8 << 30, "8GiB") ?? snapshotBytesMax
   }
 }
 

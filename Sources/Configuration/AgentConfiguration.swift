@@ -7,13 +7,15 @@ public struct AgentConfiguration: Hashable, Sendable {
   public var datacenter: String
   /// Gossip name of this agent without the region; the host name by default.
   public var name: String
-  /// Absolute. `nil` in development mode, which keeps everything in memory, and for a client with only a `state_dir`.
+  /// Absolute. `nil` in development mode, which keeps everything in memory, and when each role has its own.
   public var dataDirectory: String?
   /// `-dev`: server and client in one process, nothing on disk, unless files and options override it.
   public var developmentMode: Bool
 
   public var bind: BindAddresses
   public var advertise: AdvertisedAddresses
+  /// Loopback is advertised only because the machine has no other address yet.
+  public var awaitsAddress: Bool
 
   public var log: LogSettings
   public var leaveOnInterrupt: Bool
@@ -145,6 +147,7 @@ public struct ClientSettings: Hashable, Sendable {
   public var node: NodeSettings
   public var allocations: AllocationSettings
   public var taskNetwork: TaskNetworkSettings
+  public var shutdownDrain: DrainSettings?
   public var nodeClass: String
   public var nodePool: String
   public var meta: [KeyValue]
@@ -169,10 +172,15 @@ public struct AutopilotSettings: Hashable, Sendable {
 public struct LimitSettings: Hashable, Sendable {
   public var httpsHandshakeTimeout = Interval.seconds(5)
   /// 0: no limit.
-  public var httpConnectionsPerClientMax = 100
+  public var httpConnectionsPerClientMax = 2048
   public var rpcHandshakeTimeout = Interval.seconds(5)
   /// 0: no limit.
   public var rpcConnectionsPerClientMax = 100
+  public var streamsMax = 2048
+  /// 0: no limit.
+  public var streamsPerClientMax = 1024
+  public var httpBodyBytesMax = 16 << 20
+  public var snapshotBytesMax = 512 << 20
   public init() {}
 }
 

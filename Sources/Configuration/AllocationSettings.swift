@@ -5,6 +5,7 @@ public struct AllocationSettings: Hashable, Sendable {
   public var directory: String?
   public var killTimeoutMax: Interval?
   public var allowsExec: Bool
+  public var templates: TemplateSettings
   /// Host paths visible to `exec` tasks, mapped to their paths in the chroot.
   public var execPaths: [String: String] = [:]
   public var gcInterval: Interval?
@@ -22,6 +23,7 @@ public struct AllocationSettings: Hashable, Sendable {
       settings.duration("client." + key).flatMap { $0 > .zero ? min($0, .hours(8760)) : nil }
     }
     directory = try settings.directory("client.alloc_dir")
+    templates = try TemplateSettings(settings)
     killTimeoutMax = time("max_kill_timeout")
     allowsExec = settings.boolean("client.disable_remote_exec") != true
     for pair in settings.pairs("client.chroot_env") {
@@ -46,7 +48,7 @@ public struct AllocationSettings: Hashable, Sendable {
 
 extension Settings {
   /// A size such as `100GB`; 0 lifts the limit.
-  fileprivate func size(_ path: String) throws(ConfigurationError) -> Int64? {
+  func size(_ path: String) throws(ConfigurationError) -> Int64? {
     guard let text = text(path) else { return nil }
     let units: [String: Double] = [
       "": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12, "ki": 0x1p10, "mi": 0x1p20, "gi": 0x1p30, "ti": 0x1p40,

@@ -25,6 +25,8 @@ extension BlockSchema {
   static let limits = BlockSchema([
     "https_handshake_timeout": .duration, "http_max_conns_per_client": .explicitInteger,
     "rpc_handshake_timeout": .duration, "rpc_max_conns_per_client": .explicitInteger,
+    "max_streams": .explicitInteger, "max_streams_per_client": .explicitInteger, "http_max_body_size": .text,
+    "max_snapshot_size": .text,
   ])
 
   static let join = BlockSchema([
@@ -57,7 +59,8 @@ extension BlockSchema {
       "node_gc_threshold": .duration, "max_nodes": .integer, "job_gc_interval": .duration,
       "job_gc_threshold": .duration, "eval_gc_threshold": .duration, "batch_eval_gc_threshold": .duration,
       "deployment_gc_threshold": .duration, "job_max_priority": .integer, "job_max_count": .explicitInteger,
-      "job_default_priority": .integer, "job_max_source_size": .text, "job_tracked_versions": .integer,
+      "job_default_priority": .integer, "job_max_source_size": .text, "job_max_total_size": .text,
+      "job_tracked_versions": .integer,
       "default_scheduler_config": .block(scheduler), "search": .block(search),
       "oidc_issuer": .text, "enable_event_broker": .choice, "event_buffer_size": .explicitInteger,
       "authoritative_region": .text, "federates_with": .replacedList, "non_voting_server": .boolean,
@@ -86,13 +89,14 @@ extension BlockSchema {
       "gc_interval": .duration, "gc_max_allocs": .integer, "gc_disk_usage_threshold": .decimal,
       "gc_inode_usage_threshold": .decimal, "max_kill_timeout": .duration, "disable_remote_exec": .boolean,
       "alloc_dir": .text, "node_class": .text, "node_pool": .text, "meta": .map, "options": .map,
-      "network_interface": .text, "chroot_env": .map,
+      "network_interface": .text, "chroot_env": .map, "template": .block(template),
+      "drain_on_shutdown": .block(drain),
     ],
     silent: ["stats", "no_host_uuid"],
     ignored: [
       "cpu_disable_dmidecode", "client_min_port", "client_max_port", "gc_parallel_destroys", "gc_volumes_on_node_gc",
-      "template", "host_volumes_dir", "host_volume_plugin_dir", "bridge_network_subnet_ipv6",
-      "cgroup_parent", "alloc_mounts_dir", "bind_wildcard_default_host_network", "drain_on_shutdown", "users",
+      "host_volumes_dir", "host_volume_plugin_dir", "bridge_network_subnet_ipv6",
+      "cgroup_parent", "alloc_mounts_dir", "bind_wildcard_default_host_network", "users",
       "fingerprint", "nomad_service_discovery", "disable_allocation_hook_metrics",
       "intro_token", "common_plugin_dir", "log_file",
     ])

@@ -20,6 +20,7 @@ final class ServerStorage {
   let keyringFile: SmallFile
   /// A ready `peers.json` of the last committed configuration.
   let currentPeersFile: SmallFile
+  var commitMarkFile: SmallFile { SmallFile(directory + "/raft/commit-mark") }
   /// The gossip snapshot is rewritten when this much has been appended.
   static let gossipCompactionBytes = 128 << 10
   private var gossipBytes = 0
@@ -65,7 +66,9 @@ final class ServerStorage {
         _ = try NodeID(text)
         return text
       } catch {
-        throw .damaged(path: file.path, what: "it holds \"\(text)\", which is not a UUID")
+        throw .unusable(
+          path: file.path, what: "it holds \"\(text)\", which is not a UUID",
+          remedy: "write this server's ID into it, as 'nomad operator raft list-peers' or raft/peers.info shows it")
       }
     }
     guard let id = SecureRandom.uuid() else {
@@ -80,7 +83,9 @@ final class ServerStorage {
   func keyring(configured: [UInt8]?) throws(DurableError) -> (keyring: GossipKeyring?, warning: String?) {
     if let bytes = try keyringFile.read() {
       guard let keys = KeyringFile.decode(bytes), let keyring = GossipKeyring(keys: keys) else {
-        throw .damaged(path: keyringFile.path, what: "it is not a list of gossip keys in base64")
+        throw .unusable(
+          path: keyringFile.path, what: "it is not a list of gossip keys in base64",
+          remedy: "copy it from another server, or remove this one file and set encrypt")
       }
       let differs = configured.map { $0 != keys.first } ?? false
       return (keyring, differs ? "encrypt is ignored: \(keyringFile.path) has a different primary key" : nil)
@@ -104,6 +109,7 @@ final class ServerStorage {
     }
     restored.region.raft = raft
     restored.state = state
+    restored.commitMark = try commitMarkFile.read().flatMap { CommitMark(text: String(decoding: $0, as: UTF8.self)) }
     if let bytes = try bootstrapFile.readChecked() {
       do throws(WireError) {
         var reader = MessagePackReader(bytes.bytes)

@@ -26,6 +26,8 @@ extension Schema {
       }
       let field = fields[index]
       if member.value.isNull || isExact[index] && member.name != field.name { continue }
+      // Earlier releases stored any version that was posted, and such a job must still be accepted when it comes back.
+      if field.stage == .managed, case .unsigned = member.value { continue }
       let place = Place(schema: name, path: "\(path).\(field.name)")
       let value = try field.kind.read(member.value, at: place)
       if let known = places[index] {
@@ -84,7 +86,7 @@ extension Field.Kind {
           value.isNull ? .array([]) : .array(try Self.texts(value, at: place))
         })
     case .tree: return value.withFloats
-    case .any: return value
+    case .any: return place.path.hasSuffix(".ExtraClaims") ? value : OpaqueBlock.respelled(value)
     case .object(let schema), .part(let schema): return .object(try Self.object(value, schema, at: place))
     case .list(let schema):
       guard case .array(let elements) = value else { throw place.refusal(of: value, wanted: "[]*api.\(schema.name)") }
@@ -117,7 +119,6 @@ extension Field.Kind {
     return result
   }
 
-  /// Nomad drops the connection on a null element; we return an ordinary error.
   private static func object(
     _ value: JSONValue, _ schema: Schema, at place: Place
   ) throws(JobShapeError) -> JSONObject {

@@ -8,7 +8,9 @@ import Workload
 final class ChoreRunner {
   private let loop: Loop
   private let settings: RunnerSettings
+  private let removal: AllocationRemoval
   private let report: (TaskID, ChoreOutcome) -> Void
+  private let renderer: TemplateRenderer
   private var fetches: [TaskID: ProgramRun] = [:]
   private var queue: [FetchRequest] = []
   private var scripts: [Int: ProgramRun] = [:]
@@ -17,12 +19,19 @@ final class ChoreRunner {
   private static let fetchesMax = 16
   private static let fileBytesMax = 2 << 20
 
-  init(on loop: Loop, settings: RunnerSettings, report: @escaping (TaskID, ChoreOutcome) -> Void) {
+  init(
+    on loop: Loop, settings: RunnerSettings, removal: AllocationRemoval,
+    report: @escaping (TaskID, ChoreOutcome) -> Void
+  ) {
+    self.removal = removal
     self.loop = loop
     self.settings = settings
     self.report = report
-    // Chores that a killed agent left running are started over.
-    for name in LogFile.names(in: settings.records) where name.hasSuffix(".chore") {
+    renderer = TemplateRenderer(on: loop, report: report)
+    // Chores and checks that a killed agent left running are started over, and its `alloc exec` sessions are over.
+    for name in FileTree.names(in: settings.records) {
+      let fields = name.fields(separatedBy: ".")
+      guard fields[0] == "exec" || fields.last == "chore" || fields.last?.hasPrefix("check") == true else { continue }
       ProgramRun.kill("\(settings.records)/\(name)")
     }
   }
@@ -44,8 +53,16 @@ final class ChoreRunner {
       } completion: { [weak self] in
         self?.report(id, .answered(query, $0))
       }
+    case .readHostFile(let query):
+      loop.submitWork {
+        Self.read(onHost: query.name)
+      } completion: { [weak self] in
+        self?.report(id, .answered(query, $0))
+      }
+    case .render(let work): renderer.render(work, for: id)
+    case .cancelRendering: renderer.cancel(id)
     case .runScript(let script): run(script, for: id, in: task)
-    case .keepLogs: KeptLogs(settings).keep(id)
+    case .keepLogs: removal.keepLogs(of: id)
     case .measureDisk:
       var facts = statvfs()
       guard unsafe statvfs(settings.allocations, &facts) == 0 else { return }
@@ -62,6 +79,7 @@ final class ChoreRunner {
   }
 
   func close() {
+    renderer.close()
     for run in Array(fetches.values) + scripts.values { run.cancel() }
     (fetches, scripts, queue) = ([:], [:], [])
   }
@@ -118,19 +136,33 @@ final class ChoreRunner {
     }
   }
 
+  /// Only regular files, because opening or reading anything else can block for good.
+  private static func read(onHost path: String) -> Result<String, TaskFailure> {
+    var status = stat()
+    guard !path.utf8.contains(0), unsafe stat(path, &status) == 0 else {
+      return .failure(TaskFailure(.setup, "open \(path): \(TaskDirectory.reason)"))
+    }
+    guard status.st_mode & S_IFMT == S_IFREG, let bytes = FileBytes.readAll(path, maximum: fileBytesMax),
+      let text = String(validating: bytes, as: UTF8.self)
+    else {
+      return .failure(TaskFailure(.setup, "\(path) is not a readable text file of at most \(fileBytesMax >> 20) MiB"))
+    }
+    return .success(text)
+  }
+
   /// A template may read the files of its own task and the shared ones, wherever links lead.
   private static func read(_ path: String, of id: TaskID, in allocations: String) -> Result<String, TaskFailure> {
     do throws(FileFailure) {
       let tree = AllocationTree(allocations, id.allocation)
       let file = try tree.find("\(id.task)/\(path)", for: "open")
-      let (root, place) = (try tree.find("", for: "open").place ?? "", file.place ?? "")
-      guard [id.task, "alloc"].contains(where: { place.hasPrefix("\(root)/\($0)/") }) else {
-        throw FileFailure(403, "\(path) belongs to another task")
+      guard
+        [AllocationPath(task: id.task), AllocationPath.root.child("alloc")].contains(where: {
+          $0.map(file.path.isWithin) == true
+        })
+      else { throw FileFailure(403, "\(path) belongs to another task") }
+      guard let text = file.text(maximum: fileBytesMax) else {
+        throw FileFailure(400, "\(path) is not a text file of at most \(fileBytesMax >> 20) MiB")
       }
-      guard file.status.map({ $0.st_mode & S_IFMT }) == S_IFREG,
-        let bytes = FileBytes.readAll(file.link, maximum: fileBytesMax),
-        let text = String(validating: bytes, as: UTF8.self)
-      else { throw FileFailure(400, "\(path) is not a text file of at most \(fileBytesMax >> 20) MiB") }
       return .success(text)
     } catch {
       return .failure(TaskFailure(.setup, error.text))

@@ -19,6 +19,7 @@ extension ServerMachine {
       case .leaderChanged(let leader):
         core.parsedLeader = leader.map { ($0.address, SocketAddress($0.address)) }
         core.events.append(.leaderChanged(leader?.address))
+        if leader == nil { core.markCommit() }
         operators.leaderChanged(&core, &effects)
         retryHeld(&effects)
       case .proposalsFailed(let range): failProposals(range, &effects)
@@ -33,7 +34,9 @@ extension ServerMachine {
       case .configurationChanged, .storageFailed: break
       }
     }
+    if core.region.isEstablished || core.region.raft.hasCaughtUp { core.replica.caughtUp() }
     core.warnAboutForeignTables(&effects)
+    core.warnAboutUnreadableRecords(&effects)
     core.region.follow(RegionFacts(core.replica.state), &effects)
     core.region.updateBootstrapView(&effects)
     return true
@@ -61,6 +64,7 @@ extension ServerMachine {
       core.warnAboutForeignEntries("from now on this server takes no snapshots and keeps its whole log", &effects)
     }
     guard let last = entries.last else { return }
+    core.pending.release(through: last.index)
     streams.applied(through: last.index, &core, &effects)
     for kept in core.followKeyring() { serve(kept, &effects) }
     if core.region.isEstablished { planning.follow(through: last.index, &core, &effects) }
@@ -149,7 +153,8 @@ extension ServerMachine {
         StateMessage.scheduler(core.configuration.scheduler, checked: false, write: WriteRequest()), &effects)
     }
     if core.replica.state.cluster == nil {
-      let metadata = ClusterMetadata(clusterID: effects.random.uuid(), createTime: core.now.wall.unixNanoseconds)
+      let metadata = ClusterMetadata(
+        clusterID: core.region.raft.cluster ?? effects.random.uuid(), createTime: core.now.wall.unixNanoseconds)
       core.proposeOwn(StateMessage.clusterMetadata(metadata), &effects)
       effects.log.log(.info, "nomad.core", "established cluster id", ["cluster_id": metadata.clusterID])
     }

@@ -42,6 +42,7 @@ extension ServerMachine {
     case .anyReplica(let endpoint): read(endpoint, request, &effects)
     case .leader(let endpoint):
       if let request = routeToLeader(request, &effects) { write(endpoint, request, &effects) }
+    case .agent: describeHost(request, &effects)
     case .client: callClient(of: request.text("NodeID"), request, &effects)
     case .clientOfAllocation: callClientOfAllocation(request, &effects)
     case .nomad, .stream, .nobody: refuseUnlessLed(request, &effects)
@@ -54,7 +55,8 @@ extension ServerMachine {
         request.caller, "the request has \(request.body.byteCount) bytes, the limit is \(Self.maximumReadBytes)",
         &effects)
     }
-    if request.options.allowStale, core.mayAnswerStale(endpoint), !core.leaderMayKnowDeployment(of: request) {
+    if request.options.allowStale, core.answerFromBeforeRestart(endpoint, request, &effects) { return }
+    if request.options.allowStale, core.mayAnswerStale(endpoint, request), !core.leaderMayKnowDeployment(of: request) {
       return core.answer(endpoint, request, &effects)
     }
     switch core.route {
@@ -82,6 +84,10 @@ extension ServerMachine {
       core.leavesSchedulingToNomad
     {
       return core.fail(request.caller, RequestError.unsupported.text, &effects)
+    }
+    guard MessagePackReader(request.body).isShallow else {
+      let text = "the request is nested more than \(MessagePack.maximumWrittenDepth) levels deep; flatten it"
+      return core.fail(request.caller, RPCErrorText.coded(400, text), &effects)
     }
     switch endpoint {
     case .node(let endpoint): nodes.answer(endpoint, request, &core, &effects)
@@ -115,6 +121,25 @@ extension ServerMachine {
       RPCErrorText.coded(501, "\(request.name) is not supported by nomadd, which leads this region"), &effects)
   }
 
+  /// `Agent.Host`, for a node, a server or `leader`.
+  private mutating func describeHost(_ request: borrowing Request, _ effects: inout Effects) {
+    let (node, name) = (request.text("NodeID"), request.text("ServerID"))
+    if !node.isEmpty { return callClient(of: node, request, &effects) }
+    let own = core.configuration.region.gossipName
+    if name == "leader" {
+      guard case .some = routeToLeader(copy request, &effects) else { return }
+    } else if !name.isEmpty {
+      guard let server = core.server(named: name) else {
+        return core.fail(request.caller, "unknown Nomad server \(name)", &effects)
+      }
+      if server.gossipName != own { return core.forward(request, to: server.address, &effects) }
+    }
+    guard let reply = core.configuration.hostReport?.reply(agentID: own) else {
+      return core.fail(request.caller, HostReport.refusal, &effects)
+    }
+    core.respond(request.caller, &effects) { $0.append(contentsOf: reply) }
+  }
+
   // MARK: Requests that a client agent answers
 
   /// For the round trip to the client.
@@ -139,8 +164,9 @@ extension ServerMachine {
     if let session = core.clients.session(of: id) {
       let body = request.body
       let call = core.rpc.call(
-        request.method.nameAtClient, overSession: session.id, deadline: core.now.instant + Self.clientCallTimeout,
-        at: core.now.instant, effects: &effects
+        request.method.nameAtClient, overSession: session.id,
+        deadline: core.now.instant + Self.clientCallTimeout + request.method.extraTime, at: core.now.instant,
+        effects: &effects
       ) { $0.append(contentsOf: body) }
       core.calls[call] = .relay(Relay(for: caller))
       return
@@ -246,6 +272,14 @@ extension ServerMachine {
     return true
   }
 
+  /// Serves a write that waited for an earlier one. False if there is none, or no time for one.
+  mutating func serveDeferred(_ effects: inout Effects) -> Bool {
+    guard core.pending.hasReleased, backlog.budget.admits(), var kept = core.pending.next() else { return false }
+    kept.until = core.now.instant + ServerCore.leaderHold
+    serve(kept, &effects)
+    return true
+  }
+
   /// Serves what waited for a leader. Called when the leader, or our own readiness, has changed.
   mutating func retryHeld(_ effects: inout Effects) {
     guard core.route.isOpen else { return }
@@ -258,9 +292,9 @@ extension ServerMachine {
     if core.requests.held.contains(where: { $0.until <= instant }) {
       let expired = core.requests.takeHeld { $0.until <= instant }
       let report = core.region.quorumReport
-      effects.log.log(
+      effects.log.logSparingly(
         .error, "nomad.rpc", "No cluster leader",
-        ["requests": "\(expired.count)", "why": report.summary, "remedy": report.remedy])
+        ["requests": "\(expired.count)", "why": report.summary, "remedy": report.remedy], at: instant)
       for kept in expired { core.fail(kept.caller, core.noLeaderText, &effects) }
     }
     for (waiter, kept) in core.requests.takeExpiredBlocked(at: instant) {

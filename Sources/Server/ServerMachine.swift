@@ -36,6 +36,7 @@ public struct ServerMachine: ~Copyable {
       configuration: configuration.region, restoring: restored.region, facts: RegionFacts(restored.state),
       reader: reader, at: now, effects: &effects)
     core = ServerCore(configuration, region: region, state: restored.state, at: now)
+    core.replica.commitMark = restored.commitMark
     settle(&effects)
   }
 
@@ -120,7 +121,7 @@ public struct ServerMachine: ~Copyable {
     case .legacyKeys: core.legacyKeysDeadline
     case .locks: core.region.isEstablished ? core.lockTimers.next : nil
     case .subscribers: streams.subscribers.heartbeatAt
-    case .backlog: backlog.isEmpty ? nil : core.now.instant
+    case .backlog: backlog.isEmpty && !core.pending.hasReleased ? nil : core.now.instant
     }
   }
 
@@ -197,7 +198,8 @@ public struct ServerMachine: ~Copyable {
   mutating func settle(_ effects: inout Effects) {
     while true {
       let worked =
-        core.region.settle(&effects) || drainRegion(&effects) || drainRaft(&effects) || drainRPC(&effects)
+        core.region.settle(&effects) || drainRegion(&effects) || drainRaft(&effects) || serveDeferred(&effects)
+        || drainRPC(&effects)
         || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked { continue }
       // All requests of this turn are proposed: they travel together.

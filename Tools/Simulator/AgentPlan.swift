@@ -22,6 +22,8 @@ public struct AgentPlan: Sendable {
     public var bootstrapExpect: Int
     /// `retry_join`
     public var join: [SocketAddress]
+    /// The addresses in `join` that share a name.
+    public var names: [[SocketAddress]] = []
     public var isWitness = false
     /// Stands in for a Nomad server with this build, which models all of a region's data.
     public var nomadBuild: String?
@@ -46,6 +48,13 @@ public struct AgentPlan: Sendable {
 
   public struct ClientPlan: Sendable {
     public var servers: [SocketAddress]
+    /// Servers given by name, and what each name resolves to.
+    public var names: [String: [SocketAddress]] = [:]
+    /// Where connections from this machine really lead, as behind NAT or a tunnel.
+    public var routes: [SocketAddress: SocketAddress] = [:]
+    /// `drain_on_shutdown`, with `leave_on_terminate`.
+    public var shutdownDrain: ShutdownDrain?
+    var forgetsDetours = false
 
     public init(servers: [SocketAddress]) { self.servers = servers }
   }
@@ -111,11 +120,14 @@ public struct AgentPlan: Sendable {
     node.attributes = [
       NodeAttribute("kernel.name", "linux"), NodeAttribute("nomad.version", "1.6.0"), ServersChanged.attribute,
     ]
+    node.attributes.append(NodeAttribute("nomad.service_discovery", "true"))
     (node.cpuShares, node.cores, node.memoryMB, node.diskMB) = (4000, 4, 4096, 100_000)
     var result = ClientConfiguration(node: node)
     result.region = region
     result.machineID = machineID
     result.servesStatistics = true
+    result.serverNames = plan.names.keys.sorted()
+    (result.shutdownDrain, result.forgetsDetours) = (plan.shutdownDrain, plan.forgetsDetours)
     result.servers = (server == nil ? [] : [rpcAddress]) + plan.servers
     return result
   }

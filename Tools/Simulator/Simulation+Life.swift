@@ -76,6 +76,7 @@ extension Simulation {
     statistics.writesLost += agent.disk.crash(power: death == .power, random: &random)
     agent.isWithoutPower = death == .power
     if death == .power { agent.tasks = [] }
+    agent.runner?.agentDied(power: death == .power)
     end(agent, endOf: death == .kill ? (random.chance(0.5) ? .finished : .reset) : nil)
   }
 
@@ -125,6 +126,15 @@ extension Simulation {
     turn(agent) { $0.leave(at: $1) }
   }
 
+  /// SIGTERM to an agent with `leave_on_terminate`.
+  public func terminate(_ agent: VirtualAgent) {
+    note("\(agent.plan.name) gets SIGTERM")
+    turn(agent) { machine, now in
+      machine.settings.leavesOnTerminate = true
+      machine.stop(.terminate, at: now)
+    }
+  }
+
   // MARK: Operator actions on machines
 
   /// The agent starts next time at another address. Precondition: it is not running, and the address is free.
@@ -135,6 +145,12 @@ extension Simulation {
     agent.plan.host = host
     if let addresses { agent.plan.server?.join = addresses }
     agentsByHost[host] = agent
+  }
+
+  /// The machine has another host name at its next start.
+  public func rename(_ agent: VirtualAgent, to name: String) {
+    note("\(agent.plan.name) is renamed to \(name)")
+    agent.plan.name = name
   }
 
   /// Replaces its disk with an empty one. Precondition: it is not running.

@@ -29,11 +29,17 @@ extension Simulation {
 
   func endTurn(_ agent: VirtualAgent) {
     guard let process = agent.process else { return }
+    var count = 0
     while true {
       process.machine.endTurn(at: moment(agent))
       let events = process.machine.takeEvents()
       if events.isEmpty { break }
-      for event in events { carryOut(event, agent, process) }
+      count += events.count
+      if count > Self.eventsPerTurnMax { return checker.violation("a turn of \(agent.plan.name) does not end") }
+      for event in events {
+        if event.isAboutTasks, diesBeforeEffect?(agent) == true { return }
+        carryOut(event, agent, process)
+      }
     }
     beforeSending?(agent)
     startDiskWork(agent, process)
@@ -73,10 +79,12 @@ extension Simulation {
     case .appendGossip(let lines):
       if agent.disk.appendGossip(lines) { agent.disk.compactGossip(process.machine.gossipSnapshot) }
     case .storeKeyring: process.machine.keyringStored(failure: nil, at: moment(agent))
+    case .storeCommitMark(let mark): agent.disk.commitMark = mark
     case .storeClient(let state): agent.disk.client = state
-    case .storeAllocation(let id, let record): agent.disk.allocations[id] = record
+    case .storeAllocation(let id, let record):
+      if let runner = agent.runner { runner.store(id, record) } else { agent.disk.allocations[id] = record }
     case .files: break
-    case .task(let directive): carryOut(directive, agent, life)
+    case .task(let directive): if agent.runner?.perform(directive) != true { carryOut(directive, agent, life) }
     case .work(let work):
       // The thread pool takes a while, and the agent continues meanwhile.
       after(random.interval(.zero, .milliseconds(50))) { [self] in
@@ -85,7 +93,7 @@ extension Simulation {
     case .resolve(let query):
       after(random.interval(.zero, .milliseconds(3))) { [self] in
         let addresses = addresses(for: query, agent)
-        turn(agent, life: life) { $0.resolved(query, addresses, at: $1) }
+        turn(agent, life: life) { $0.resolved(query, addresses, names: agent.plan.server?.names ?? [], at: $1) }
       }
     case .metricsWanted(let query): process.machine.answerMetrics(query, at: moment(agent))
     case .statisticsWanted(let query):
@@ -118,7 +126,7 @@ extension Simulation {
     switch query {
     case .joinEntries: agent.plan.server?.join ?? []
     case .join(_, let texts), .setServers(_, let texts): texts.compactMap { SocketAddress($0) }
-    case .clientServer(let name): agents.filter { $0.plan.name == name }.map(\.plan.rpcAddress)
+    case .clientServer(let name): agent.plan.client?.names[name] ?? []
     }
   }
 
@@ -154,5 +162,14 @@ extension Simulation {
     let time = random.interval(agent.diskLatency.0, agent.diskLatency.1)
     noteWrite(agent, time)
     return time
+  }
+}
+
+extension AgentEvent {
+  fileprivate var isAboutTasks: Bool {
+    switch self {
+    case .storeAllocation, .task: true
+    default: false
+    }
   }
 }

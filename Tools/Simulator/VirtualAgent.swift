@@ -39,6 +39,8 @@ public final class VirtualAgent {
   let disk = VirtualDisk()
   /// The tasks that run on its machine. They outlive the agent, but not a power cut.
   var tasks: Set<TaskID> = []
+  /// Carries out starts and stops, with faults; nil: they always succeed.
+  var runner: VirtualRunner?
   var streams: [ConnectionID: VirtualStream.Handle] = [:]
   /// Stopped, as by SIGSTOP or a CPU-starved host.
   var frozenUntil: Instant?
@@ -68,6 +70,9 @@ public final class VirtualAgent {
     let error = json["error"]?.string ?? ""
     return (Int(json["num_joined"]?.integer ?? 0), error.isEmpty ? [] : [error])
   }
+
+  /// How many tasks run on its machine.
+  public var taskCount: Int { tasks.count }
 
   /// Node ID of the client.
   public var nodeID: String { disk.client?.nodeID ?? "" }

@@ -7,7 +7,7 @@ region     = "global"
 datacenter = "dc1"
 
 # Absolute path. Contains the Raft log, the identity of this agent and the gossip keyring.
-data_dir = "/var/lib/nomad"
+data_dir = "/var/lib/nomadd"
 
 # Address to listen on, or a template such as {{ GetInterfaceIP "eth0" }}.
 bind_addr = "10.0.0.1"
@@ -86,7 +86,11 @@ autopilot {
 }
 
 limits {
-  http_max_conns_per_client = 100
+  http_max_conns_per_client = 2048
+  http_max_body_size        = "16MiB"
+  max_streams               = 2048
+  max_streams_per_client    = 1024
+  max_snapshot_size         = "512MiB"
   rpc_max_conns_per_client  = 100
   rpc_handshake_timeout     = "5s"
 }

@@ -4,16 +4,18 @@ import RPC
 /// Reads that wait for another server. Each takes a stream of the one session to that server, perhaps for minutes, so
 /// they must leave some for heartbeats and for other callers.
 struct ForwardedReads {
-  private static let streams = RPCConfiguration().streamsPerSession
+  private static let streams = RPCConfiguration.callsPerSession
   private static let leastShare = 64
 
   private var calls: [CallActivity.Key: CallID] = [:]
   private var tally = AddressTally()
 
-  func hasRoom(for host: IPAddress) -> Bool {
+  func hasRoom(for relay: Relay) -> Bool {
     if tally.total < Self.streams / 2 { return true }
+    // A client's templates may have used up its share, and it must still get its allocations.
+    if relay.method.row.permission == .node { return tally.total < Self.streams / 32 * 31 }
     return tally.total < Self.streams / 16 * 15
-      && tally[host] < tally.share(of: Self.streams / 2, atLeast: Self.leastShare)
+      && tally[relay.host] < tally.share(of: Self.streams / 2, atLeast: Self.leastShare)
   }
 
   subscript(caller: CallActivity.Key) -> CallID? { calls[caller] }

@@ -67,9 +67,9 @@ struct RequestTable: Sendable {
     return batch.compactMap { unblock($0) }
   }
 
-  /// Jobs with a change that is in the log but not in the state yet. O(proposals).
-  var changingJobs: Set<JobKey> {
-    Set(proposals.values.compactMap { if case .job(let answer) = $0.answer { answer.job } else { nil } })
+  /// Nodes with a change of drain or eligibility that is in the log but not in the state yet. O(proposals).
+  var changingNodes: Set<NodeID> {
+    Set(proposals.values.compactMap { if case .node(.change(let id, _)) = $0.answer { id } else { nil } })
   }
 
   mutating func makeWaiter() -> WaiterID {
@@ -129,7 +129,7 @@ struct RequestTable: Sendable {
     blockedDeadline = earliest(blockedDeadline, request.until)
   }
 
-  /// Delays an over-budget query by a second or two so that its caller does not spin. False if too many are delayed.
+  /// Delays an over-budget query by a second or two to slow its caller down. False if too many are delayed.
   mutating func delay(_ request: Kept, until: Instant) -> Bool {
     guard delayed < Self.maximumDelayed, request.weight < 4 else { return false }
     var request = request

@@ -86,6 +86,8 @@ extension StateStore {
   private mutating func upsertServices(_ message: FieldMap, _ change: inout Change) throws(WireError) {
     let registrations = try message.maps("Services").map { fields throws(WireError) in try ServiceRegistration(fields) }
     for var new in registrations {
+      // The allocation may have ended while the entry was on its way, and nothing would remove the service then.
+      if new.allocation.flatMap(allocation)?.clientStatus.hasEnded == true { continue }
       let old = service(new.key)?.fields
       // A restarted client registers everything again, which must not wake every template.
       new.fields.adopt("CreateIndex", "ModifyIndex", from: old)
@@ -123,6 +125,8 @@ extension StateStore {
       released.remove("Lock")
       new = try ScopedRecord(released, by: "Path")
     }
+    // A lock without items leaves them alone, including those of a write that was still under way.
+    if try message.flag("KeepItems") { new.fields.adopt("KeyID", "Data", from: old) }
     if operation.isChecked, try new.fields.unsigned("ModifyIndex") != (old?.unsigned("ModifyIndex") ?? 0) {
       return .checked(false)
     }

@@ -13,11 +13,14 @@ struct WorkReads {
   private let jobID: String
   private let id: String
   private let ids: [AllocationID]
+  /// A nomadd client asks again for the allocations that did not fit into this size. Nomad's need them all at once.
+  private var maximumBytes = Int.max
   private let options: QueryOptions
   private let evaluationStatus: String
   /// The optional fields that the caller requested.
   private var extras = (meta: false, resources: false, taskStates: true, related: false)
-  private var diffs: [FieldMap]?
+  /// For the versions of a job: which differences are wanted.
+  private var query: CatalogQuery?
 
   init(_ endpoint: WorkRead, _ request: borrowing Request, _ state: StateStore) throws(RequestError) {
     self.endpoint = endpoint
@@ -34,6 +37,9 @@ struct WorkReads {
     default: id = request.text("NodeID")
     }
     ids = endpoint == .allocationsByID ? try Self.ids(request.body) : []
+    if endpoint == .allocationsByID, let limit = try? FieldMap(request.body).signed("MaxBytes"), limit > 0 {
+      maximumBytes = Int(clamping: limit)
+    }
     if [.jobs, .allocations, .evaluation].contains(endpoint) {
       do throws(WireError) {
         let body = try FieldMap(request.body)
@@ -48,7 +54,7 @@ struct WorkReads {
     }
     if endpoint == .jobVersions { try options.refuseFilter() }
     guard endpoint == .jobVersions else { return }
-    do { diffs = try JobService.differences(try CatalogQuery(request, state)) } catch { throw RequestError(error) }
+    do throws(WireError) { query = try CatalogQuery(request, state) } catch { throw .undecodable(error) }
   }
 
   private static func ids(_ body: RawSpan) throws(RequestError) -> [AllocationID] {
@@ -71,15 +77,19 @@ struct WorkReads {
 
   static func isLong(_ endpoint: WorkRead, _ request: borrowing Request, _ state: StateStore) -> Bool {
     let counts = state.workCounts
+    let (namespace, isFiltered) = (request.options.namespace, !request.options.filter.isEmpty)
+    let named = JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: request.text("JobID"))
     let job: JobKey?
     switch endpoint {
-    case .jobs: return counts.jobs > LongList.length
+    case .jobs: return counts.jobs > LongList.length || isFiltered && state.hasMuchWork
     case .evaluations, .evaluationCount: return counts.evaluations > LongList.length
     case .deployments: return counts.deployments > LongList.length
-    case .allocations: return counts.allocations > LongList.length
-    case .jobAllocations:
-      let namespace = request.options.namespace
-      job = JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: request.text("JobID"))
+    case .allocations: return counts.allocations > LongList.length || isFiltered && state.hasMuchWork
+    case .jobVersions: return state.versions(of: named).reduce(0) { $0 + $1.byteCount } > LongList.jobBytes / 8
+    case .nodeAllocations:
+      let all = (try? NodeID(request.text("NodeID"))).map { state.allocations(on: $0) } ?? []
+      return all.reduce(0) { $0 + ($1.job?.byteCount ?? 0) } > LongList.jobBytes
+    case .jobAllocations: job = named
     case .evaluationAllocations: job = EvaluationID(request.text("EvalID")).flatMap { state.evaluation($0)?.jobKey }
     case .deploymentAllocations:
       job = DeploymentID(request.text("DeploymentID")).flatMap { state.deployment($0)?.jobKey }
@@ -108,7 +118,7 @@ struct WorkReads {
 
   private var nodeID: NodeID? { try? NodeID(id) }
 
-  /// The index at which the answer last changed; at least 1, or callers spin.
+  /// The index at which the answer last changed; at least 1, as every index of a reply.
   var index: UInt64 {
     let newest: UInt64? =
       switch endpoint {
@@ -159,6 +169,8 @@ struct WorkReads {
       }
     case .job: pack("Job", state.job(key), into: &out) { $1.pack(into: &$0) }
     case .jobVersions:
+      let diffs: [FieldMap]?
+      do { diffs = try query.flatMap(JobService.differences) } catch { throw RequestError(error) }
       FieldMap("Diffs", maps: diffs).packFields(into: &out)
       pack("Versions", state.versions(of: key), into: &out) { $1.pack(into: &$0) }
     case .jobSummary: pack("JobSummary", state.summary(of: key), into: &out) { $1.pack(into: &$0) }
@@ -178,10 +190,16 @@ struct WorkReads {
       }
     case .allocation: pack("Alloc", try allocation().map(encoded), into: &out) { $0 += $1 }
     case .allocationsByID:
-      // An allocation without its job would crash the client.
-      pack("Allocs", ids.compactMap { state.allocation($0) }.filter { $0.job != nil }, into: &out) {
-        $1.pack(forClientIn: state, into: &$0)
+      var (count, packed) = (0, [UInt8]())
+      for id in ids where packed.count < maximumBytes {
+        // A client can do nothing with an allocation that lacks its job.
+        guard let allocation = state.allocation(id), allocation.job != nil else { continue }
+        allocation.pack(forClientIn: state, into: &packed)
+        count += 1
       }
+      out.pack("Allocs")
+      out.packArrayHeader(count)
+      out += packed
     case .nodeAllocations:
       let all = nodeID.map { state.allocations(on: $0) } ?? []
       pack("Allocs", try Listing.allocations.filter(all, options).map(encoded), into: &out) { $0 += $1 }

@@ -1,0 +1,59 @@
+import Base
+import Configuration
+import Glibc
+import Reactor
+
+/// For an agent that started before its machine had an address, and for a server whose address is replaced. Listeners,
+/// gossip tags and the node all derive from the address, so the program simply starts again. Tasks outlive that like
+/// any other restart.
+final class AddressWatch {
+  private let successor: () -> IPAddress?
+  private let found: (IPAddress) -> Void
+  private var timer: DelayedCall?
+
+  /// Nil if the agent's address cannot change. Calls `found` once, on the loop.
+  init?(
+    _ configuration: AgentConfiguration, rereading reread: @escaping () -> CommandLineOutcome, on loop: Loop,
+    found: @escaping (IPAddress) -> Void
+  ) {
+    if configuration.awaitsAddress {
+      successor = { HostFacts.current.defaultAddress }
+    } else if configuration.server != nil, !configuration.developmentMode,
+      case .address(let own) = configuration.advertise.serf, !own.host.isLoopback, Self.isAssigned(own.host)
+    {
+      // A link that is down usually comes back with the same address, so only another one counts.
+      successor = {
+        guard !Self.isAssigned(own.host), case .run(let fresh, _) = reread(),
+          case .address(let new) = fresh.advertise.serf, !new.host.isLoopback, Self.isAssigned(new.host)
+        else { return nil }
+        return new.host
+      }
+    } else {
+      return nil
+    }
+    self.found = found
+    look(on: loop)
+  }
+
+  private static func isAssigned(_ address: IPAddress) -> Bool {
+    HostFacts.current.interfaces.contains { $0.address == address }
+  }
+
+  private func look(on loop: Loop) {
+    timer = DelayedCall(on: loop, after: .seconds(2)) { [weak self] in
+      guard let self else { return }
+      guard let address = successor() else { return look(on: loop) }
+      found(address)
+    }
+  }
+
+  func cancel() { timer?.cancel() }
+
+  /// Replaces this process with the same command line; returns only when that fails.
+  static func startAgain() -> StartFailure {
+    // By its own name, which is what `ps` shows afterwards.
+    var path = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
+    if unsafe readlink("/proc/self/exe", &path, Int(PATH_MAX)) > 0 { unsafe execv(path, CommandLine.unsafeArgv) }
+    return StartFailure(sentence: "cannot start again with the new address: \(unsafe String(cString: strerror(errno)))")
+  }
+}
