@@ -53,8 +53,8 @@ struct TaskPreparation {
     Interpolation(variables: variables ?? self.variables, host: host, meter: meter)
   }
 
-  /// Includes the secrets directory, which the scheduler adds. Earlier servers of nomadd did not; their allocations keep
-  /// it, up to the size that a job may ask for.
+  /// Includes the secrets directory, which the scheduler adds. Earlier servers of nomadd did not; their allocations
+  /// keep it, up to the size that a job may ask for.
   private var memoryMB: Int64 {
     let wanted = task.resources
     guard given.memoryMB == Int64(wanted.memoryMB) else { return given.memoryMB }
