@@ -204,7 +204,8 @@ import Glibc
   // MARK: Deadlines
 
   private func expect(_ id: ConnectionID, within limit: Interval) {
-    deadlines.set(id, at: loop.now + limit)
+    // Not from the start of the turn: after a long one, the reply that it made would be reset before it is sent.
+    deadlines.set(id, at: Loop.monotonicNow() + limit)
     deadlineTimer?.arm(deadlines.next)
   }
 
