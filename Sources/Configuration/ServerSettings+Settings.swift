@@ -147,7 +147,7 @@ extension ClientSettings {
 }
 
 /// The default ports, which are easily mixed up.
-private enum UsualPort: UInt16 {
+private enum DefaultPort: UInt16 {
   case http = 4646
   case rpc, gossip
 
@@ -156,9 +156,9 @@ private enum UsualPort: UInt16 {
 
 extension Settings {
   /// Only a warning, because the other machine may have moved its ports.
-  fileprivate mutating func warnAboutPorts(of endpoints: [HostAndPort], wanted: UsualPort) {
+  fileprivate mutating func warnAboutPorts(of endpoints: [HostAndPort], wanted: DefaultPort) {
     for endpoint in endpoints {
-      guard let usual = UsualPort(rawValue: endpoint.port), usual != wanted else { continue }
+      guard let usual = DefaultPort(rawValue: endpoint.port), usual != wanted else { continue }
       warn(
         "\(endpoint) is usually a server's \(usual.name) port, but "
           + (wanted == .rpc ? "clients need" : "joining needs")

@@ -30,7 +30,7 @@ enum AllocationLogsCommand {
     }
     let tail = TailOptions(call.flags)
     if tail.follows { exitQuietlyOnInterrupt() }
-    let log = TaskLog(allocation: allocation, task: task, tail: tail, client: client, call: call)
+    let log = LogRequest(allocation: allocation, task: task, tail: tail, client: client, call: call)
     // When following, show both logs, each on the matching standard stream.
     guard tail.follows, !wanted.output, !wanted.errors else { return log.print(wanted.errors ? .errors : .output) }
     var code: Int32 = 0
@@ -46,7 +46,7 @@ enum AllocationLogsCommand {
   }
 }
 
-private struct TaskLog {
+private struct LogRequest {
   enum Stream: String {
     case output = "stdout"
     case errors = "stderr"

@@ -35,7 +35,7 @@ enum JobValidateCommand {
       let verdict = admission.verdict(
         on: try admission.canonicalize(posted),
         in: JobRules.ValidationContext(
-          hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: NextLaunch.timeZones,
+          hasNamespace: { _ in true }, hasNodePool: { _ in true }, zones: LaunchTime.timeZones,
           regularExpressionError: syntaxError(inPattern:)))
       return show(errors: verdict.errorText, warnings: ["Warnings": .string(verdict.warningText)], of: posted, call)
     } catch {

@@ -85,7 +85,7 @@ enum RegistrationOutput {
     }
     call.console.print("Job \(verb) successful")
     if !periodic.isNull, !isParameterized {
-      if let next = NextLaunch.next(periodic, at: call.system.now()) {
+      if let next = LaunchTime.next(periodic, at: call.system.now()) {
         call.console.print("Approximate next launch time: \(next)")
       }
     } else if !isParameterized {
@@ -96,7 +96,7 @@ enum RegistrationOutput {
 }
 
 /// The next launch time of a periodic job.
-enum NextLaunch {
+enum LaunchTime {
   /// `2026-12-18T03:15:00Z (18h37m45s from now)`, in the job's time zone; `nil` if there is no next launch.
   static func next(_ periodic: JSONValue, at now: Int64) -> String? {
     // A parsed job file omits default values.

@@ -90,7 +90,7 @@ private struct JobStatusReport {
       ("Parameterized", "\(isParameterized)"),
     ]
     if isPeriodic, !isParameterized, let periodic = job["Periodic"] {
-      let next = job.flag("Stop") ? "none (job stopped)" : NextLaunch.next(periodic, at: now)
+      let next = job.flag("Stop") ? "none (job stopped)" : LaunchTime.next(periodic, at: now)
       pairs.append(("Next Periodic Launch", next ?? "none"))
     }
     call.console.print(keyValues(pairs))
