@@ -125,6 +125,9 @@ struct AllocationKeeper: Sendable {
 
   /// Reports a listed allocation as failed without running it. One that runs, or has run, is left alone.
   mutating func refuse(_ id: AllocationID, _ reason: String, version: UInt64 = 0, _ effects: inout Effects) {
+    // Without the servers' copy, a record has to do, and what has no record cannot be recovered.
+    if restored.unconfirmed.remove(id) != nil { unreported.insert(id) }
+    if restored.unclaimed.remove(id) != nil { restored.abandoned.append(id) }
     guard let index = listed[id], machines[id] == nil, collected[id] == nil else { return }
     var report = AllocationReport(id: id, nodeID: host.nodeID)
     report.status = .failed

@@ -194,7 +194,11 @@ extension AllocationMachine {
 
   /// After an agent restart: recovers every task that a driver may still be running.
   mutating func recover(_ context: Context, at now: Moment, into out: inout [TaskDirective]) {
-    if isAdopted { (isAdopted, bootID) = (false, context.host.bootID) }
+    if isAdopted {
+      (isAdopted, bootID) = (false, context.host.bootID)
+      // Its address went with the record, and its services need it.
+      if !mustStop, !hasEnded { _ = prepareNetwork(context.host, into: &out) }
+    }
     hasRebooted = !bootID.isEmpty && bootID != context.host.bootID
     var host = context.host
     host.isFingerprinted = false

@@ -112,7 +112,7 @@ extension ClientMachine {
     else { return }
     let limit = configuration.rpc.maximumMessageBytes >> 20
     keeper.refuse(pull.ids[0], "the client cannot decode it, or it is larger than \(limit) MiB", &effects)
-    scheduleReport(at: now)
+    settle(at: now, effects: &effects)
   }
 
   /// Smaller requests follow at once; only one allocation that fails alone waits.

@@ -29,7 +29,7 @@ import Workload
 
   private var directives: [String] {
     world.events.compactMap { if case .task(let task) = $0 { String("\(task)".prefix { $0 != "(" }) } else { nil } }
-      .filter { ["start", "recover", "stop", "removeDirectory"].contains($0) }
+      .filter { ["start", "recover", "stop", "connect", "removeDirectory"].contains($0) }
   }
 
   private var status: ClientStatus? { world.client.keeper.machines[main.allocation]?.status.0 }
@@ -66,6 +66,23 @@ import Workload
     world.run(.minutes(1))
     #expect(directives == ["recover"])
     #expect(status == .complete)
+  }
+
+  @Test func `the address of a damaged record is asked for again`() {
+    server.allocations = [TestAllocation(clientStatus: "running", group: [("Networks", [["Mode": "bridge"]])])]
+    restore([[1, 2, 3]])
+    world.run(.seconds(2))
+    #expect(directives == ["connect", "recover"])
+  }
+
+  @Test func `a restored allocation that cannot be fetched is reported all the same`() throws {
+    var keeper = AllocationKeeper()
+    var player = try AllocationPlayer(TestAllocation())
+    _ = try keeper.restore(player.machine.encoded(), at: player.now)
+    _ = keeper.take(list: [main.allocation: 10], index: 10)
+    #expect(keeper.missing.ids == [main.allocation])
+    keeper.refuse(main.allocation, "too large", &player.effects)
+    #expect(keeper.missing.ids.isEmpty && keeper.unreported == [main.allocation])
   }
 
   @Test func `a stopped allocation with a damaged record is complete only when its task has exited`() {
