@@ -100,11 +100,14 @@ final class ContainerLogs {
     waiter.take()?()
   }
 
-  /// Calls back at the end of the log, or on timeout.
+  /// Calls back at the end of the log, or when nothing has come for this long.
   func whenRead(within limit: Interval, on loop: Loop, _ body: @escaping () -> Void) {
     guard !hasEnded else { return body() }
     waiter = body
-    timer = DelayedCall(on: loop, after: limit) { [weak self] in self?.ended() }
+    timer = DelayedCall(on: loop, after: limit) { [weak self, byteCount = sink.byteCount] in
+      guard let self else { return }
+      if sink.byteCount == byteCount { ended() } else { whenRead(within: limit, on: loop, body) }
+    }
   }
 
   /// If a container exits just after a log rotation, the engine may not send the last file.

@@ -84,7 +84,8 @@ final class ProcessTask: DriverTask {
     process = RecordedProcess(line.isEmpty ? FileBytes.read(record) ?? "" : line, record: record, on: loop)
     guard process != nil else {
       let text = "failed to launch command: \(RecordedProcess.reason(line))"
-      return end(.failed(TaskFailure(.driver, text, isFinal: !line.isEmpty)))
+      let mayPass = line.isEmpty || text.hasSuffix(AllocationTree.Failure.system(ENOSPC).reason)
+      return end(.failed(TaskFailure(.driver, text, isFinal: !mayPass)))
     }
     hasStarted = true
     report(.started)
