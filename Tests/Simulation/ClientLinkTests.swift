@@ -110,6 +110,8 @@ import Workload
     if isRestarted {
       story.simulation.crash(survivor)
       story.simulation.start(survivor)
+      // Until then the client may still use its connection to the old process.
+      story.run(.seconds(1))
     }
     for path in ["jobs", "job/web", "jobs/statuses", "allocations", "evaluations", "deployments"] {
       for agent in [survivor, client] {
