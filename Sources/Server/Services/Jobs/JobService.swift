@@ -273,10 +273,12 @@ struct JobService {
     guard let count = wanted.count else {
       return try record(wanted, of: job, evaluation: nil, for: caller, &core, &effects)
     }
+    // Scaling down is always allowed. A limit is reported first, because waiting for a deployment would not help.
+    if count > Int64(job.specification.group(wanted.group)?.count ?? .max) {
+      try checkLimits(of: stored.scaled(group: wanted.group, to: count, hasActiveDeployment: false), core)
+    }
     let isDeploying = core.replica.state.latestDeployment(of: job.key).map { !$0.status.isFinal } ?? false
     let scaled = try stored.scaled(group: wanted.group, to: count, hasActiveDeployment: isDeploying)
-    // Scaling down is always allowed.
-    if count > Int64(job.specification.group(wanted.group)?.count ?? .max) { try checkLimits(of: scaled, core) }
     let evaluation = try store(scaled, Trigger.jobScaling, for: caller, isCopy: true, &core, &effects)
     try record(wanted, of: job, evaluation: evaluation, for: nil, &core, &effects)
   }
