@@ -3,7 +3,7 @@ import RPC
 import State
 import Wire
 
-/// A reply that is made from thousands of records, or from large ones. It is built off the loop, from a copy of the state.
+/// A reply made from thousands of records, or from large ones. It is built off the loop, from a copy of the state.
 public struct LongList: Sendable {
   /// Shorter lists take a few milliseconds at most.
   static let length = 1000
