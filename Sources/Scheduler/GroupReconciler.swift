@@ -157,7 +157,12 @@ struct GroupReconciler {
     case .migrating, .stopping, .stoppingUntil:
       actions.append((allocation, .stop(Reason.migrating)))
       updates.migrate += 1
-    case .rescheduleNow: stop(allocation, "")
+    case .rescheduleNow(let delay):
+      // Its replacement inherits its attempts, or a canary that crashes would be replaced without end.
+      canaries.append(allocation)
+      retry(allocation, delay: delay)
+      requests[requests.count - 1].isCanary = true
+      updates.canary += 1
     case .gone, .done, .lostWhileStopping: break
     case .live, .failed, .rescheduleLater, .disconnected, .reconnected:
       canaries.append(allocation)

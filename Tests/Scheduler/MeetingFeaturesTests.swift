@@ -15,13 +15,14 @@ import Workload
   init() throws { player = try Player(["nodes": ["A": ["mem": 4000], "B": ["mem": 1000]]]) }
 
   private func run(
-    _ type: String, _ settings: JSONValue = [:], id: String = "j", resources: JSONValue = ["CPU": 10, "MemoryMB": 10]
+    _ type: String, _ settings: JSONValue = [:], id: String = "j", resources: JSONValue = ["CPU": 10, "MemoryMB": 10],
+    isHealthy: Bool? = true
   ) throws {
     var group = settings
     group[member: "Name"] = "g"
     group[member: "Tasks"] = [["Name": "t", "Driver": "exec", "Resources": resources]]
     try player.play(["run": ["ID": .string(id), "Type": .string(type), "TaskGroups": [group]]])
-    try player.play(["of": .string(id), "status": "running", "healthy": true])
+    try player.play(["of": .string(id), "status": "running", "healthy": isHealthy.map(JSONValue.bool) ?? .null])
   }
 
   @Test(arguments: ["system", "sysbatch"]) func `a node that reconnects keeps its one allocation`(_ type: String) throws
@@ -75,6 +76,19 @@ import Workload
     #expect(live.isEmpty)
     try run("sysbatch", ["Meta": ["new": "yes"]])
     #expect(versions == ["A2", "B2"])
+  }
+
+  @Test func `a canary that crashes uses up its attempts`() throws {
+    var group: JSONValue = [
+      "Update": ["Canary": 1], "ReschedulePolicy": ["Attempts": 1, "Interval": Self.hour, "Unlimited": false],
+    ]
+    try run("service", group)
+    group[member: "Meta"] = ["new": "yes"]
+    try run("service", group, isHealthy: nil)
+    for _ in 0..<4 { try player.play(["of": "j", "version": 1, "status": "failed", "wait": 40]) }
+    let canaries = player.cluster.allocations.values.filter { $0.job?.version == 1 }
+    #expect(canaries.map { $0.health?.isCanary } == [true, true] && live.map { $0.job?.version } == [0])
+    #expect(player.cluster.latestDeployment(of: JobKey(id: "j"))?.status == .failed)
   }
 
   @Test func `the secrets directory takes memory`() throws {
