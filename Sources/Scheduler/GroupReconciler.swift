@@ -365,18 +365,23 @@ struct GroupReconciler {
     request(after: allocation, hasStopped ? .follows : .replaces(""), tracker: tracker)
   }
 
+  /// Batch work is probably still being done, so it is replaced only once it is lost, as in Nomad.
+  private func isReplacedWhileDisconnected(_ allocation: Allocation) -> Bool {
+    !job.type.ends && allocation.group?.disconnect?.replaces == true
+  }
+
   private mutating func disconnect(_ allocation: Allocation) {
     updates.disconnect += 1
     updates.ignore += 1
     guard let strategy = allocation.group?.disconnect else { return }
-    let attempt = strategy.replaces ? allocation.nextAttempt(at: classifier.now) : nil
+    let attempt = isReplacedWhileDisconnected(allocation) ? allocation.nextAttempt(at: classifier.now) : nil
     if attempt != nil { updates.rescheduleLater += 1 }
     actions.append((allocation, .disconnect(until: classifier.now + strategy.lostAfter, replacement: attempt?.due)))
   }
 
   private mutating func reconcileDisconnected(_ allocation: Allocation, since: WallTime) {
     let policy = allocation.group?.reschedulePolicy.map(RescheduleRules.init)
-    guard allocation.group?.disconnect?.replaces == true, let attempt = policy?.next(after: allocation, at: since),
+    guard isReplacedWhileDisconnected(allocation), let attempt = policy?.next(after: allocation, at: since),
       attempt.due <= classifier.now + AllocationClassifier.rescheduleWindow
     else {
       updates.ignore += 1

@@ -91,6 +91,14 @@ import Workload
     #expect(player.cluster.latestDeployment(of: JobKey(id: "j"))?.status == .failed)
   }
 
+  @Test func `disconnected batch work is replaced only once it is lost`() throws {
+    try run("batch", ["Disconnect": ["LostAfter": Self.hour]])
+    try player.play(["node": .string(try #require(live.first).nodeName), "status": "disconnected", "wait": 60])
+    #expect(live.map(\.clientStatus) == [.unknown])
+    try player.play(["wait": 4000])
+    #expect(live.map(\.clientStatus) == [.pending])
+  }
+
   @Test func `the secrets directory takes memory`() throws {
     player.cluster.settings.allowsMemoryOversubscription = true
     try run("service", ["Count": 2], resources: ["CPU": 10, "MemoryMB": 1500, "MemoryMaxMB": 2000, "SecretsMB": 1000])

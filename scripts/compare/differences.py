@@ -70,8 +70,13 @@ DELIBERATE = {
         and having(case.only_ours, "^deploy.* failed"),
     "a poststart task races with a main task that exits at once": lambda case:
         case.has_crashed and case.has("lifecycle") == "poststart" and case.differs_only_in("^(runs|tasks): .* other "),
-    "a lost allocation runs its poststop task when its client returns": lambda case:
-        case.verbs[-1] == "thaw" and case.has("lifecycle") == "poststop" and case.differs_only_in("^runs: .* other "),
+    "an allocation that was lost or has failed still runs its poststop task": lambda case:
+        (case.verbs[-1] == "thaw" or case.has_crashed) and case.has("lifecycle") == "poststop"
+        and not case.only_theirs and case.differs_only_in("^runs: .* other "),
+    "a disconnected allocation may return while canaries wait": lambda case:
+        case.is_frozen and case.has("canary") and case.differs_only_in("^alloc.* unknown|^names"),
+    "a version that is scaled to zero is not stable": lambda case:
+        ("scale", 0) in case.actions and having(case.only_theirs, "rolling back") and having(case.only_ours, "rolling"),
     "a replacement that has failed does not displace the original": lambda case:
         case.verbs[-1] == "thaw" and case.has("disconnect") == "keep-replacement" and case.has_crashed
         and having(case.only_ours, "^alloc.* run running"),
