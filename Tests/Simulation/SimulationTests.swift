@@ -23,6 +23,10 @@ import Testing
     Seeds.play(ChaosScenario.self, runs: 6, test: "a cluster with clients survives chaos")
   }
 
+  @Test func `no work is repeated or left behind when tasks and clients fail`() {
+    Seeds.play(TaskScenario.self, runs: 3, test: "no work is repeated or left behind when tasks and clients fail")
+  }
+
   @Test func `the same seed produces the same run`() {
     let runs = (0..<2).map { _ in ScenarioResult.run(ChaosScenario.self, seed: 4711) }
     #expect(runs[0].statistics.events == runs[1].statistics.events)

@@ -63,8 +63,14 @@ final class VirtualRunner {
   }
 
   var faults = TaskFaults()
-  /// No record can be written.
-  var isDiskFull = false
+  /// No record can be written. The last ones are written when there is room again.
+  var isDiskFull = false {
+    didSet {
+      guard !isDiskFull else { return }
+      agent.disk.allocations.merge(unwritten) { $1 }
+      unwritten = [:]
+    }
+  }
   /// A planted flaw: the record of an exit is removed before the agent has stored it.
   var forgetsExits = false
   private unowned let simulation: Simulation
@@ -72,8 +78,7 @@ final class VirtualRunner {
   private let ledger: TaskLedger
   /// The last run of each task.
   private var processes: [TaskID: Process] = [:]
-  /// Allocations whose last record could not be written.
-  private var unrecorded: Set<AllocationID> = []
+  private var unwritten: [AllocationID: [UInt8]] = [:]
 
   init(_ agent: VirtualAgent, _ ledger: TaskLedger, in simulation: Simulation) {
     (self.agent, self.ledger, self.simulation) = (agent, ledger, simulation)
@@ -96,16 +101,13 @@ final class VirtualRunner {
   }
 
   func store(_ id: AllocationID, _ record: [UInt8]?) {
-    guard isDiskFull, record != nil else {
-      unrecorded.remove(id)
-      return agent.disk.allocations[id] = record
-    }
-    unrecorded.insert(id)
+    unwritten[id] = isDiskFull ? record : nil
+    if unwritten[id] == nil { agent.disk.allocations[id] = record }
   }
 
   /// Starts that had not spawned anything are gone with the agent, and all processes with the power.
   func agentDied(power: Bool) {
-    unrecorded = []
+    unwritten = [:]
     processes = processes.filter { $0.value.isSpawned && ($0.value.exit != nil || !power) }
   }
 
@@ -124,7 +126,7 @@ final class VirtualRunner {
     let role = TaskRole(rawValue: task.id.task) ?? .main
     let faults = role == .bystander ? TaskFaults() : faults
     let fails = chance(faults.failedStarts)
-    if role == .broken || unrecorded.contains(task.id.allocation) || (fails && chance(0.5)) {
+    if role == .broken || unwritten[task.id.allocation] != nil || (fails && chance(0.5)) {
       let failure = TaskFailure(.driver, "cannot start", isFinal: role != .broken && chance(0.3))
       // As in the daemon, this answer comes within the turn.
       agent.process?.machine.handleTask(task.id, .failed(failure), at: simulation.moment(agent))
