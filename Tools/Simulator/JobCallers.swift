@@ -71,7 +71,8 @@ final class JobCallers {
     switch simulation.random.below(12) {
     case 0: send("DELETE", "\(path)?purge=\(chance(0.5))")
     case 1 where !shape.type.runsEverywhere:
-      let depth = simulation.random.below(34)
+      // Often just below what JSON allows, which leaves no room for the layers of a snapshot.
+      let depth = chance(0.5) ? 58 + simulation.random.below(5) : simulation.random.below(24)
       let meta = String(repeating: #"{"a": "#, count: depth) + "{}" + String(repeating: "}", count: depth)
       send(
         "PUT", path + "/scale",

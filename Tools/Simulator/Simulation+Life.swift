@@ -39,7 +39,7 @@ extension Simulation {
       client = ClientMachine(
         configuration: agent.plan.clientConfiguration(plan, state), restoring: state, at: now, effects: &effects)
       let records = agent.disk.allocations.sorted { $0.key < $1.key }.map(\.value)
-      client?.restore(allocations: records, at: moment(agent), effects: &effects)
+      client?.restore(allocations: records, traces: agent.runner?.traces ?? [], at: moment(agent), effects: &effects)
       client?.setDrivers([NodeDriver("raw_exec")], at: now, effects: &effects)
     }
     agent.process = VirtualProcess(

@@ -19,6 +19,7 @@ public final class TaskScenario: Scenario {
   /// Machines are cut off or without power for longer than a heartbeat.
   private let hasOutages: Bool
   private let fillsDisks: Bool
+  private let damagesRecords: Bool
   private var isFaulty = false
 
   private static let bystander = JobKey(id: "bystander")
@@ -54,9 +55,11 @@ public final class TaskScenario: Scenario {
     duration = simulation.random.interval(.seconds(20), .seconds(70))
     hasOutages = simulation.random.chance(0.5)
     fillsDisks = simulation.random.chance(0.3)
+    damagesRecords = seed % 4 == 0
     configuration = """
       tasks: \(servers.count) servers, \(clients.count) clients, jobs \(callers.shapes.map(\.key.id))
-        for \(Int(duration.seconds)) s: \(faults)\(hasOutages ? ", outages" : "")\(fillsDisks ? ", full disks" : "")
+        for \(Int(duration.seconds)) s: \(faults)\(hasOutages ? ", outages" : "")\(fillsDisks ? ", full disks" : "")\
+      \(damagesRecords ? ", damaged records" : "")
       """
   }
 
@@ -150,7 +153,9 @@ public final class TaskScenario: Scenario {
           simulation.note("the disk of \(client.plan.name) has room")
           client.runner?.isDiskFull = false
         }
-      default: strike(client, .kill, for: .seconds(1))
+      default:
+        strike(client, .kill, for: .seconds(1))
+        if damagesRecords { client.runner?.damageRecord() }
       }
     }
   }

@@ -79,6 +79,10 @@ final class VirtualRunner {
   /// The last run of each task.
   private var processes: [TaskID: Process] = [:]
   private var unwritten: [AllocationID: [UInt8]] = [:]
+  private var damaged: Set<AllocationID> = []
+
+  /// The allocations that have left something on the machine.
+  var traces: Set<AllocationID> { Set(processes.keys.map(\.allocation)).union(agent.disk.allocations.keys) }
 
   init(_ agent: VirtualAgent, _ ledger: TaskLedger, in simulation: Simulation) {
     (self.agent, self.ledger, self.simulation) = (agent, ledger, simulation)
@@ -91,6 +95,8 @@ final class VirtualRunner {
     case .recover(let task): recover(task)
     case .stop(let id, _, let limit): stop(id, within: limit)
     case .removeDirectory(let allocation):
+      // The tasks of an allocation without a record are searched for and killed.
+      if damaged.contains(allocation) { agent.tasks = agent.tasks.filter { $0.allocation != allocation } }
       if let id = agent.tasks.filter({ $0.allocation == allocation }).min() {
         simulation.checker.violation("\(agent.plan.name) removes the directory of \(id), which runs")
       }
@@ -109,6 +115,14 @@ final class VirtualRunner {
   func agentDied(power: Bool) {
     unwritten = [:]
     processes = processes.filter { $0.value.isSpawned && ($0.value.exit != nil || !power) }
+  }
+
+  /// Cuts one record short. Precondition: the agent is not running.
+  func damageRecord() {
+    guard let id = agent.disk.allocations.keys.sorted().randomElement(using: &simulation.random) else { return }
+    simulation.note("the record of \(id) is damaged")
+    agent.disk.allocations[id] = agent.disk.allocations[id].map { Array($0.prefix(100)) }
+    damaged.insert(id)
   }
 
   /// The faults are over, and what hung finishes.
@@ -159,7 +173,10 @@ final class VirtualRunner {
   }
 
   private func recover(_ task: TaskSpecification) {
-    guard let process = processes[task.id], process.run == task.run else { return report(task.id, .lost) }
+    // Without a record, the number of the run comes from the servers and may be too low.
+    guard let process = processes[task.id],
+      process.run == task.run || (process.run > task.run && damaged.contains(task.id.allocation))
+    else { return report(task.id, .lost) }
     if let exit = process.exit { report(task.id, .exited(exit)) } else { watch(process, .recovered) }
   }
 
