@@ -147,16 +147,19 @@ struct AllocationClassifier {
     return strategy.replaces && now >= since + strategy.lostAfter ? .lost : .disconnected(since: since)
   }
 
+  /// Whether a failed allocation's deployment has yet to decide about it. A deployment only marks unhealthy ones, and
+  /// once it has all its healthy ones, no deadline ends it either.
+  func awaitsDeployment(_ allocation: Allocation) -> Bool {
+    guard let deployment = activeDeployment, allocation.deploymentID == deployment.id else { return false }
+    return allocation.health?.isHealthy != true || !deployment.isComplete
+  }
+
   private func state(ofFailed allocation: Allocation) -> AllocationState {
     if allocation.nextAllocation != nil || replacedIDs.contains(allocation.id) { return .gone }
     if !runsCurrentVersion(allocation), job.type.ends { return .gone }
     guard let policy = allocation.group?.reschedulePolicy else { return .failed }
     if allocation.transition.forcesReschedule == true { return .rescheduleNow(delay: .zero) }
-    if let deployment = activeDeployment, allocation.deploymentID == deployment.id,
-      allocation.transition.reschedules != true
-    {
-      return .failed
-    }
+    if awaitsDeployment(allocation), allocation.transition.reschedules != true { return .failed }
     // The deployment failed, so its unhealthy allocations are not rescheduled.
     if let deployment, deployment.status == .failed, deployment.id == allocation.deploymentID,
       allocation.health?.isHealthy == false

@@ -295,10 +295,7 @@ struct GroupReconciler {
         } else if allocation.desiredStatus == .run {
           updates.ignore += 1
           // Its deployment has not decided yet whether to reschedule it.
-          if let id = allocation.deploymentID, id == classifier.activeDeployment?.id, allocation.clientStatus == .failed
-          {
-            isDeferring = true
-          }
+          if allocation.clientStatus == .failed, classifier.awaitsDeployment(allocation) { isDeferring = true }
         }
       case .live, .reconnected:
         if classifier.runsCurrentVersion(allocation) {

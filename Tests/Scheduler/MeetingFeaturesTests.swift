@@ -36,6 +36,20 @@ import Workload
     #expect(Set(live.map(\.id)) == before && live.allSatisfy { $0.clientStatus == .running })
   }
 
+  @Test func `an allocation that fails after it was healthy does not hold up its deployment`() throws {
+    let group: JSONValue = [
+      "Name": "g", "Count": 2, "Constraints": [["Operand": "distinct_hosts"]], "Update": ["MaxParallel": 2],
+      "Tasks": [["Name": "t", "Driver": "exec", "Resources": ["CPU": 10, "MemoryMB": 10]]],
+    ]
+    try player.play(["run": ["ID": "j", "Type": "service", "TaskGroups": [group]]])
+    try player.play(["of": "j", "node": "A", "status": "running", "healthy": true])
+    try player.play(["of": "j", "node": "A", "status": "failed"])
+    try player.play(["of": "j", "node": "B", "status": "running", "healthy": true])
+    try player.play(["wait": 60])
+    #expect(versions == ["A0", "B0"])
+    #expect(player.cluster.latestDeployment(of: JobKey(id: "j"))?.status == .successful)
+  }
+
   @Test func `a second allocation of a system group on a node is stopped`() throws {
     try run("system")
     var twin = try #require(live.first)
