@@ -66,6 +66,8 @@ extension AllocationMachine {
     for index in tasks.indices {
       guard let state = states[tasks[index].task.name] else { continue }
       tasks[index].state = state
+      // Its events were logged when they happened.
+      tasks[index].unlogged = []
       if !state.startedAt.isZero || held.contains(tasks[index].task.name) { tasks[index].artifacts = [] }
       restoreTurn(of: index, at: now.instant)
       for (key, text) in rendered[tasks[index].task.name].members {

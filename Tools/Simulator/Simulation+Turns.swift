@@ -34,7 +34,7 @@ extension Simulation {
       process.machine.endTurn(at: moment(agent))
       let events = process.machine.takeEvents()
       if events.isEmpty { break }
-      count += events.count
+      count += events.count(where: \.isAboutTasks)
       if count > Self.eventsPerTurnMax { return checker.violation("a turn of \(agent.plan.name) does not end") }
       for event in events {
         if event.isAboutTasks, diesBeforeEffect?(agent) == true { return }

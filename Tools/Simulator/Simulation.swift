@@ -38,8 +38,8 @@ public final class Simulation {
   /// Called before each write and directive of a client. True: it has killed the agent.
   var diesBeforeEffect: ((VirtualAgent) -> Bool)?
 
-  /// More events than this in one turn stand for a loop that serves nobody else.
-  static let eventsPerTurnMax = 20_000
+  /// More writes and directives of a client than this in one turn stand for a loop that serves nobody else.
+  static let eventsPerTurnMax = 1000
   /// Maximum timer delay.
   static let timerSlack = Interval.microseconds(300)
   /// More wakes than this at one instant mean that a machine asks for a deadline that it does not clear.
