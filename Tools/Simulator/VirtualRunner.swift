@@ -63,8 +63,14 @@ final class VirtualRunner {
   }
 
   var faults = TaskFaults()
-  /// No record can be written.
-  var isDiskFull = false
+  /// No record can be written. The last ones are written when there is room again.
+  var isDiskFull = false {
+    didSet {
+      guard !isDiskFull else { return }
+      agent.disk.allocations.merge(unwritten) { $1 }
+      unwritten = [:]
+    }
+  }
   /// A planted flaw: the record of an exit is removed before the agent has stored it.
   var forgetsExits = false
   private unowned let simulation: Simulation
@@ -72,8 +78,11 @@ final class VirtualRunner {
   private let ledger: TaskLedger
   /// The last run of each task.
   private var processes: [TaskID: Process] = [:]
-  /// Allocations whose last record could not be written.
-  private var unrecorded: Set<AllocationID> = []
+  private var unwritten: [AllocationID: [UInt8]] = [:]
+  private var damaged: Set<AllocationID> = []
+
+  /// The allocations that have left something on the machine.
+  var traces: Set<AllocationID> { Set(processes.keys.map(\.allocation)).union(agent.disk.allocations.keys) }
 
   init(_ agent: VirtualAgent, _ ledger: TaskLedger, in simulation: Simulation) {
     (self.agent, self.ledger, self.simulation) = (agent, ledger, simulation)
@@ -86,6 +95,8 @@ final class VirtualRunner {
     case .recover(let task): recover(task)
     case .stop(let id, _, let limit): stop(id, within: limit)
     case .removeDirectory(let allocation):
+      // The tasks of an allocation without a record are searched for and killed.
+      if damaged.contains(allocation) { agent.tasks = agent.tasks.filter { $0.allocation != allocation } }
       if let id = agent.tasks.filter({ $0.allocation == allocation }).min() {
         simulation.checker.violation("\(agent.plan.name) removes the directory of \(id), which runs")
       }
@@ -96,17 +107,22 @@ final class VirtualRunner {
   }
 
   func store(_ id: AllocationID, _ record: [UInt8]?) {
-    guard isDiskFull, record != nil else {
-      unrecorded.remove(id)
-      return agent.disk.allocations[id] = record
-    }
-    unrecorded.insert(id)
+    unwritten[id] = isDiskFull ? record : nil
+    if unwritten[id] == nil { agent.disk.allocations[id] = record }
   }
 
   /// Starts that had not spawned anything are gone with the agent, and all processes with the power.
   func agentDied(power: Bool) {
-    unrecorded = []
+    unwritten = [:]
     processes = processes.filter { $0.value.isSpawned && ($0.value.exit != nil || !power) }
+  }
+
+  /// Cuts one record short. Precondition: the agent is not running.
+  func damageRecord() {
+    guard let id = agent.disk.allocations.keys.sorted().randomElement(using: &simulation.random) else { return }
+    simulation.note("the record of \(id) is damaged")
+    agent.disk.allocations[id] = agent.disk.allocations[id].map { Array($0.prefix(100)) }
+    damaged.insert(id)
   }
 
   /// The faults are over, and what hung finishes.
@@ -124,7 +140,7 @@ final class VirtualRunner {
     let role = TaskRole(rawValue: task.id.task) ?? .main
     let faults = role == .bystander ? TaskFaults() : faults
     let fails = chance(faults.failedStarts)
-    if role == .broken || unrecorded.contains(task.id.allocation) || (fails && chance(0.5)) {
+    if role == .broken || unwritten[task.id.allocation] != nil || (fails && chance(0.5)) {
       let failure = TaskFailure(.driver, "cannot start", isFinal: role != .broken && chance(0.3))
       // As in the daemon, this answer comes within the turn.
       agent.process?.machine.handleTask(task.id, .failed(failure), at: simulation.moment(agent))
@@ -157,7 +173,10 @@ final class VirtualRunner {
   }
 
   private func recover(_ task: TaskSpecification) {
-    guard let process = processes[task.id], process.run == task.run else { return report(task.id, .lost) }
+    // Without a record, the number of the run comes from the servers and may be too low.
+    guard let process = processes[task.id],
+      process.run == task.run || (process.run > task.run && damaged.contains(task.id.allocation))
+    else { return report(task.id, .lost) }
     if let exit = process.exit { report(task.id, .exited(exit)) } else { watch(process, .recovered) }
   }
 
