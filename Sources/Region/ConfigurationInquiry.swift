@@ -97,7 +97,7 @@ extension RegionMachine {
   private var nextConfigurationStep: ConfigurationPlan.Step? {
     var plan = ConfigurationPlan(
       configuration: raft.configuration, own: configuration.raftID,
-      members: directory.local.filter { !isBeingAsked($0) }, departed: departed.sorted { $0.key < $1.key }.map(\.value),
+      members: directory.local.filter { !mustWait($0) }, departed: departed.sorted { $0.key < $1.key }.map(\.value),
       foreign: directory.foreign)
     plan.refused = duties?.refusedSteps(at: now.instant) ?? []
     plan.trustsAddresses = configuration.rehearsal.flaw == .replacedServerFlaps

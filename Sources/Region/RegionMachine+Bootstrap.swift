@@ -13,7 +13,9 @@ extension RegionMachine {
         server: BootstrapServer(id: entry.raftID, address: "\(entry.address)"), name: entry.gossipName,
         expect: entry.expect, isAlive: entry.status == .alive, isVoter: entry.isVoter,
         bootstrapsAlone: entry.bootstrapsAlone, speaksBootstrap: entry.nomaddVersion >= 1)
-      peer.isEstablished = !entry.cluster.isEmpty || nomadVoters[entry.id].map { $0.addresses != [] } ?? false
+      // Only a single founder asks Nomad servers; the others leave the first quorum to them anyway.
+      let mayHaveCluster = entry.isNomad && configuration.bootstrapExpect == 1 && nomadVoters[entry.id]?.addresses != []
+      peer.isEstablished = !entry.cluster.isEmpty || mayHaveCluster
       return peer
     }
     var view = BootstrapView(

@@ -117,7 +117,15 @@ extension RegionMachine {
     var addresses: [String]?
   }
 
-  func isBeingAsked(_ entry: ServerEntry) -> Bool { nomadVoters[entry.id].map { $0.addresses == nil } ?? false }
+  /// Whether the leader must not add this server yet. A Nomad server takes entries from every leader that adds it, and a
+  /// Nomad leader of another cluster adds all that it sees.
+  func mustWait(_ entry: ServerEntry) -> Bool {
+    guard entry.isNomad, configured(entry) == nil else { return false }
+    return directory.localAlive.contains(where: isBeingAsked)
+      || directory.foreign.contains { $0.isNomad && $0.status == .alive }
+  }
+
+  private func isBeingAsked(_ entry: ServerEntry) -> Bool { nomadVoters[entry.id].map { $0.addresses == nil } ?? false }
 
   private mutating func askNomadServers() {
     guard !raft.isPristine || configuration.bootstrapExpect == 1 else { return }
