@@ -74,7 +74,16 @@ DELIBERATE = {
         (case.verbs[-1] == "thaw" or case.has_crashed) and case.has("lifecycle") == "poststop"
         and not case.only_theirs and case.differs_only_in("^runs: .* other "),
     "a disconnected allocation may return while canaries wait": lambda case:
-        case.is_frozen and case.has("canary") and case.differs_only_in("^alloc.* unknown|^names"),
+        case.has("canary") and case.differs_only_in("^alloc.* unknown|^names") if case.is_frozen
+        else case.verbs[-1] == "thaw" and case.has("disconnect") == "keep-replacement" and having(case.ours, "canary$"),
+    "a system job whose allocations have all failed gets a deployment": lambda case:
+        case.job.type == "system" and case.has_crashed and not case.only_theirs and case.differs_only_in("^deploy"),
+    "a forced reschedule applies after a failed deployment": lambda case:
+        case.verbs[-1] == "evaluate" and not case.only_theirs and having(case.ours, "^deploy.* failed"),
+    "an update of a system job reaches every node after `alloc stop`": lambda case:
+        case.job.type == "system" and case.verbs[-2:] in (["stop-alloc", "run"], ["reschedule-alloc", "run"])
+        and len({row.split()[3] for row in having(case.ours, "^alloc.* run running")}) == 1
+        and len({row.split()[3] for row in having(case.theirs, "^alloc.* run running")}) > 1,
     "a version that is scaled to zero is not stable": lambda case:
         ("scale", 0) in case.actions and having(case.only_theirs, "rolling back") and having(case.only_ours, "rolling"),
     "a replacement that has failed does not displace the original": lambda case:
