@@ -9,8 +9,11 @@ import Glibc
 @safe public final class NetworkShell {
   /// If more than this is queued for a stream, `LoopDelegate.drained` reports when its queue is empty again.
   public static let congestedBytes = 256 << 10
-  /// How long a closed stream may take to send its queue and to see the peer finish; then it is reset.
-  public static let closeWithin = Interval.seconds(5)
+  /// How long a closed stream with nothing left to send waits to see the peer finish.
+  var closeWithin = Interval.seconds(5)
+  /// How long a closed stream may be unable to send any of its queue; then it is reset. A slow reader frees the
+  /// kernel's buffer megabytes at a time.
+  var stallWithin = Interval.seconds(60)
 
   public let loop: Loop
   public internal(set) var counters = NetworkCounters()
@@ -184,7 +187,12 @@ import Glibc
     streams[stream.id] = nil
     closing[stream.id] = stream
     stream.drain()
-    if closing[stream.id] != nil { expect(stream.id, within: Self.closeWithin) }
+    if closing[stream.id] != nil { awaitEnd(of: stream) }
+  }
+
+  private func awaitEnd(of stream: StreamEndpoint) {
+    stream.hasSent = false
+    expect(stream.id, within: stream.heldBytes > 0 ? stallWithin : closeWithin)
   }
 
   /// A stream ended by itself: releases it, then reports that to the owner.
@@ -213,7 +221,8 @@ import Glibc
     let now = Loop.monotonicNow()
     while let id = deadlines.popDue(at: now) {
       if let stream = closing[id] {
-        stream.closeNow(reset: true)
+        // Without a reset, the kernel still delivers what it has.
+        if stream.hasSent { awaitEnd(of: stream) } else { stream.closeNow(reset: stream.heldBytes > 0) }
       } else if let stream = streams[id], case .connecting = stream.state {
         ended(stream, .timedOut)
       }

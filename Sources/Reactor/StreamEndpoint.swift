@@ -30,6 +30,8 @@ import CSystem
   private var first: SendBlock?
   private var last: SendBlock?
   private var isWriting = false
+  /// A write has completed since the shell last cleared this.
+  var hasSent = false
   private(set) var queuedBytes = 0 {
     didSet { shell.totalQueuedBytes += queuedBytes - oldValue }
   }
@@ -329,6 +331,7 @@ import CSystem
     guard let block = first else { return }
     let count = block.count
     if status == 0 {
+      hasSent = true
       shell.counters.bytesSent += count
       queuedBytes -= count
       block.advance(count)

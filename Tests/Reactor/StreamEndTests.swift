@@ -67,6 +67,28 @@ import Testing
     }
   }
 
+  @Test(arguments: [true, false]) func `a closed stream lasts as long as its peer keeps reading`(reads: Bool) throws {
+    try Station.with { station in
+      (station.network.closeWithin, station.network.stallWithin) = (.milliseconds(10), .seconds(reads ? 10 : 1))
+      let address = try station.listen()
+      let peer = RawSocket()
+      #expect(peer.connect(to: address.port) && peer.send("request"))
+      let size = 24 << 20
+      station.onReceived = { id in
+        station.outbox.send(id, bytes: [UInt8](repeating: 7, count: size))
+        station.outbox.close(id)
+      }
+      station.wait("close") { station.network.closingCount == 1 }
+      var count = 0
+      guard reads else { return station.wait("the reset") { station.network.closingCount == 0 } }
+      while count < size, let bytes = peer.receive(1 << 20), !bytes.isEmpty {
+        count += bytes.count
+        station.settle(.milliseconds(5))
+      }
+      #expect(count == size)
+    }
+  }
+
   @Test func `a reset is reported once`() throws {
     try Station.with { station in
       let address = try station.listen()
