@@ -173,11 +173,9 @@ struct AllocationMachine: Sendable {
   mutating func handleUpdate(_ fresh: Allocation, at now: Moment) {
     let deployment = allocation.deploymentID
     let knownHealth = allocation.health
-    // The servers send an allocation with this status when its node is back after a disconnect.
-    if fresh.clientStatus == .unknown, !hasEnded {
-      for index in tasks.indices where !tasks[index].hasJustReconnected(at: now.wall) {
-        tasks[index].note("Reconnected", "Client reconnected", at: now)
-      }
+    // Not by the status, which this node's own report may have replaced by now.
+    if !hasEnded, let disconnect = fresh.lastDisconnect, disconnect != allocation.lastDisconnect {
+      for index in tasks.indices { tasks[index].note("Reconnected", "Client reconnected", at: now) }
     }
     allocation = fresh
     services.isStale = true
@@ -335,4 +333,8 @@ struct AllocationMachine: Sendable {
   func killTimeout(of task: JobTask) -> Interval {
     task.killTimeout > .zero ? min(task.killTimeout, rules.killTimeoutMax) : .seconds(5)
   }
+}
+
+extension Allocation {
+  fileprivate var lastDisconnect: StatusChange? { statusChanges.last { $0.value == ClientStatus.unknown.rawValue } }
 }

@@ -101,11 +101,6 @@ struct TaskRun: Hashable, Sendable {
     return String(decoding: text.utf8.prefix(maximumEventBytes), as: UTF8.self) + "..."
   }
 
-  /// The servers may send an allocation again before they have this node's report.
-  func hasJustReconnected(at now: WallTime) -> Bool {
-    state.decodedEvents().last.map { $0.type == "Reconnected" && now < $0.time + .seconds(5) } ?? false
-  }
-
   mutating func end(failed: Bool = false, at now: Moment) {
     phase = .dead
     stop = nil

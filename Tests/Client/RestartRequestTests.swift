@@ -95,7 +95,7 @@ import Workload
     var player = try AllocationPlayer(TestAllocation())
     player.report("main", .started)
     var fresh = player.machine.allocation
-    fresh.clientStatus = .unknown
+    fresh.statusChanges = [StatusChange(.unknown, at: player.now.wall)]
     for _ in 0..<2 { player.machine.handleUpdate(fresh, at: player.now) }
     #expect(player.events("main").suffix(2) == ["Started", "Reconnected"])
   }
