@@ -13,11 +13,13 @@ struct RestoredAllocations: Sendable {
   var unclaimed: Set<AllocationID> = []
   /// Unclaimed ones that must not run. Their remains are removed by the next `settle`.
   var abandoned: [AllocationID] = []
-  /// Until then, an unconfirmed allocation with no task running takes no step. Later it works without servers.
+  /// Until then, an unconfirmed allocation that could start a task takes no step. Later it works without servers.
   var waitsUntil: Instant?
 
   func holdsBack(_ machine: AllocationMachine) -> Bool {
-    waitsUntil != nil && unconfirmed.contains(machine.id) && !machine.tasks.contains(where: \.isHeld)
+    guard waitsUntil != nil, unconfirmed.contains(machine.id) else { return false }
+    return !machine.tasks.contains(where: \.isHeld)
+      || machine.tasks.contains { !$0.isHeld && !$0.isDead && $0.kind != .poststop }
   }
 
   /// The servers know only these allocations.

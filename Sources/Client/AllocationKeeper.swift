@@ -168,6 +168,8 @@ struct AllocationKeeper: Sendable {
       }
       if machine.isForgotten, machine.hasEnded {
         unreported.remove(id)
+        // The removal takes the tasks' exits with it, and the agent may die before the record is gone.
+        if machine.isChanged { outputs.append(.store(id, machine.encoded())) }
         outputs += directives.map { .task($0) } + Self.removal(of: machine)
         continue
       }

@@ -27,6 +27,11 @@ import Testing
     Seeds.play(TaskScenario.self, runs: 3, test: "no work is repeated or left behind when tasks and clients fail")
   }
 
+  /// The agent dies with a record that a full disk has kept out of date.
+  @Test(arguments: [120, 122] as [UInt64]) func `a task that has ended does not start again`(seed: UInt64) {
+    #expect(ScenarioResult.run(TaskScenario.self, seed: seed).violations == [])
+  }
+
   @Test func `the same seed produces the same run`() {
     let runs = (0..<2).map { _ in ScenarioResult.run(ChaosScenario.self, seed: 4711) }
     #expect(runs[0].statistics.events == runs[1].statistics.events)
