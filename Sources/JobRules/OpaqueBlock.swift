@@ -40,3 +40,69 @@ enum OpaqueBlock {
     return .object(object)
   }
 }
+
+extension OpaqueBlock {
+  /// The types that readers of the stored job expect in the block at `path`. They are only checked: nothing is filled
+  /// in. Nil for blocks that are refused or dropped anyway.
+  static func kind(at path: String) -> Field.Kind? {
+    switch path.split(separator: ".").last ?? "" {
+    case "Consul": .object(consul)
+    case "ExtraClaims": .map
+    case "Gateway": .object(gateway)
+    case "NUMA": .object(numa)
+    // Its members become those of a task.
+    case "SidecarTask": .object(Schema.task)
+    case "TransparentProxy": .object(transparentProxy)
+    default: nil
+    }
+  }
+
+  private static let consul = Schema("Consul", [.text("Cluster"), .text("Namespace"), .text("Partition")])
+  private static let numa = Schema("NUMAResource", [.text("Affinity"), .texts("Devices")])
+
+  private static let transparentProxy = Schema(
+    "ConsulTransparentProxy",
+    [
+      .texts("ExcludeInboundPorts"), .texts("ExcludeOutboundCIDRs"), .texts("ExcludeUIDs"), .flag("NoDNS"),
+      .integer("OutboundPort"), .text("UID"),
+    ])
+
+  private static let gateway = Schema(
+    "ConsulGateway",
+    [
+      .object("Ingress", Schema("ConsulIngressConfigEntry", [.list("Listeners", listener), .object("TLS", tls)])),
+      .object("Mesh", Schema("ConsulMeshConfigEntry", [])),
+      .object("Proxy", gatewayProxy),
+      .object("Terminating", Schema("ConsulTerminatingConfigEntry", [.list("Services", linkedService)])),
+    ])
+
+  private static let gatewayProxy = Schema(
+    "ConsulGatewayProxy",
+    [
+      .duration("ConnectTimeout"), .text("EnvoyDNSDiscoveryType"), .flag("EnvoyGatewayBindTaggedAddresses"),
+      .flag("EnvoyGatewayNoDefaultBind"),
+      .table(table, Schema("ConsulGatewayBindAddress", [.text("Address"), .integer("Port")])),
+    ])
+
+  private static let tls = Schema(
+    "ConsulGatewayTLSConfig",
+    [
+      .texts("CipherSuites"), .flag("Enabled"), .text("TLSMaxVersion"), .text("TLSMinVersion"),
+      .object("SDS", Schema("ConsulGatewayTLSSDSConfig", [.text("CertResource"), .text("ClusterName")])),
+    ])
+
+  private static let listener = Schema(
+    "ConsulIngressListener", [.integer("Port"), .text("Protocol"), .list("Services", ingressService)])
+
+  private static let ingressService = Schema(
+    "ConsulIngressService",
+    [
+      .texts("Hosts"), .integer("MaxConcurrentRequests"), .integer("MaxConnections"), .integer("MaxPendingRequests"),
+      .text("Name"), .object("RequestHeaders", headers), .object("ResponseHeaders", headers), .object("TLS", tls),
+    ])
+
+  private static let headers = Schema("ConsulHTTPHeaderModifiers", [.map("Add"), .texts("Remove"), .map("Set")])
+
+  private static let linkedService = Schema(
+    "ConsulLinkedService", [.text("CAFile"), .text("CertFile"), .text("KeyFile"), .text("Name"), .text("SNI")])
+}

@@ -86,7 +86,9 @@ extension Field.Kind {
           value.isNull ? .array([]) : .array(try Self.texts(value, at: place))
         })
     case .tree: return value.withFloats
-    case .any: return place.path.hasSuffix(".ExtraClaims") ? value : OpaqueBlock.respelled(value)
+    case .any:
+      _ = try OpaqueBlock.kind(at: place.path)?.read(value, at: place)
+      return place.path.hasSuffix(".ExtraClaims") ? value : OpaqueBlock.respelled(value)
     case .object(let schema), .part(let schema): return .object(try Self.object(value, schema, at: place))
     case .list(let schema):
       guard case .array(let elements) = value else { throw place.refusal(of: value, wanted: "[]*api.\(schema.name)") }

@@ -18,6 +18,19 @@ import Testing
     #expect(throws: JobShapeError.self) { try Admission().canonicalize(["ID": "x", "TaskGroups": [nil]]) }
   }
 
+  @Test func `blocks that are only passed on have their types checked too`() {
+    let groups: [JSONValue] = [
+      ["Consul": "x"],
+      ["Consul": ["namespace": 1]],
+      ["Tasks": [["Resources": ["NUMA": ["Devices": true]]]]],
+      ["Services": [["Connect": ["SidecarTask": ["Env": 1]]]]],
+      ["Services": [["Connect": ["Gateway": ["Ingress": ["Listeners": [["Port": "x"]]]]]]]],
+    ]
+    for group in groups {
+      #expect(throws: JobShapeError.self) { try Admission().canonicalize(["ID": "x", "TaskGroups": [group]]) }
+    }
+  }
+
   @Test func `names match case-insensitively, and unknown fields survive`() throws {
     let job = try Admission().canonicalize(["id": "x", "taskGroups": [["NAME": "g", "Novelty": ["a": nil]]], "New": 1])
     #expect(job["ID"] == "x" && job["New"] == 1)
