@@ -43,13 +43,16 @@ public struct TemplateWork: Hashable, Sendable {
     var (list, answers, inputs) = (state.list, answers(task), inputs(task))
     // Files are read as they are about to be written, so that one change reaches all of them at once.
     for (query, text) in zip(destinations, texts) { if let text { answers[query] = .string(text) } }
+    // It is no error that a file does not exist while its template waits for data.
+    for query in destinations where answers[query]?.string == nil { answers[query] = nil }
     var due = Set(list.indices.filter { state.changed?.isDisjoint(with: list[$0].queries) != true })
     var outputs: [Int: TaskTemplate.Output] = [:]
     for _ in 0..<Self.maximumPasses {
       for position in list.indices where due.remove(position) != nil {
         let written = run.rendered[position]
         if written != nil, list[position].isOnce, !state.stale.contains(position) { continue }
-        inputs.answer = { [answers] in answers[$0] }
+        let own = destinations[position]
+        inputs.answer = { [answers, read = state.answers[own]] in answers[$0] ?? ($0 == own ? read : nil) }
         let output = try list[position].render(inputs, task, written: written)
         list[position].take(output)
         outputs[position] = output

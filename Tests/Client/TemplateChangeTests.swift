@@ -79,6 +79,19 @@ import Workload
     #expect(player.take() == ["start main", "write local/all <2>", "write local/key 2", "signal main SIGHUP"])
   }
 
+  @Test func `a template waits for the file of another that still lacks data`() throws {
+    let blocks: Tree = [block("local/all", "<{{file `/local/key`}}>"), block("local/key")]
+    var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Templates", blocks)])]))
+    let queries = player.machine.templates["main"]?.queries ?? []
+    let variable = try #require(queries.first { $0.kind == .variable })
+    let file = try #require(queries.first { $0.kind == .file })
+    player.machine.handle(.failure(TaskFailure(.setup, "no leader")), to: variable, of: "main")
+    player.report("main", .chore(.answered(file, .failure(TaskFailure(.setup, "no such file")))))
+    player.machine.handle(.success(["Items": ["x": "1"]]), to: variable, of: "main")
+    player.advance()
+    #expect(files(player) == ["<1>", "1"])
+  }
+
   @Test(arguments: [true, false]) func `render_templates evaluates templates for each restart`(hasServer: Bool) throws {
     var allocation = TestAllocation()
     allocation.restart = ["Attempts": 2, "Interval": .seconds(60), "Delay": .seconds(2), "RenderTemplates": true]
