@@ -13,6 +13,15 @@ import Testing
     #expect(repeats([1, 2, 3, 2, 3, 4]) == [false, false, false, true, true, false])
   }
 
+  @Test func `a new response may begin with the last line`() {
+    var frames = RepeatedFrames()
+    let stamps = [1, 1, 2].map { Array("2026-12-18T17:54:0\($0).727176745Z".utf8)[...] }
+    _ = frames.isRepeat(stamps[0])
+    frames.expectRepeats()
+    let repeats = stamps.dropFirst().map { frames.isRepeat($0) }
+    #expect(repeats == [true, false])
+  }
+
   @Test func `the parts of a long line are kept, as are lines after the clock was set back`() {
     #expect(!repeats([5, 5, 5, 6, 1, 2]).contains(true))
   }

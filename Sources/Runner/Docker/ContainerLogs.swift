@@ -34,6 +34,13 @@ final class ContainerLogs {
       self.hasTerminal = hasTerminal
     }
 
+    /// A new response begins, perhaps with lines of the last one.
+    func beginAgain() {
+      buffer = []
+      repeats.output.expectRepeats()
+      repeats.errors.expectRepeats()
+    }
+
     func take(_ bytes: [UInt8]) {
       if hasTerminal { return output.append(bytes) }
       buffer += bytes
@@ -90,7 +97,7 @@ final class ContainerLogs {
     guard hasEnded else { return }
     request?.cancel()
     hasEnded = false
-    sink.buffer = []
+    sink.beginAgain()
     follow(container, resuming: true, engine)
   }
 
@@ -110,8 +117,9 @@ final class ContainerLogs {
     }
   }
 
-  /// If a container exits just after a log rotation, the engine may not send the last file.
-  var mayBeIncomplete: Bool { sink.byteCount > 256 << 10 }
+  /// When a container exits, the engine may end the response without the last lines, or without the last file after a
+  /// rotation. They can be asked for wherever lines have timestamps.
+  var mayBeIncomplete: Bool { !sink.hasTerminal && (sink.byteCount == 0 || EngineTime(sink.time) != nil) }
 
   func close() {
     request?.cancel()
@@ -127,6 +135,9 @@ struct RepeatedFrames {
   private var isRepeating = false
 
   private static let memory = 4096
+
+  /// The next frame may be the last one again: the two streams are not in the order of their timestamps.
+  mutating func expectRepeats() { isRepeating = true }
 
   /// The parts of a long line are consecutive and have the same timestamp.
   mutating func isRepeat(_ stamp: ArraySlice<UInt8>) -> Bool {
