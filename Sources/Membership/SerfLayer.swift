@@ -147,7 +147,8 @@ extension SerfLayer: GossipLayer {
     if let other = foreignCluster(in: tags), !isMember(name, id: tags["id"]) {
       return "Member '\(name.text())' belongs to cluster \(other) of region \(tags["region"] ?? ""), but this server "
         + "to \(configuration.tags["cluster"] ?? ""): two established clusters of one region cannot be joined; both go "
-        + "on unchanged. Remove the address from retry_join, or give one of the clusters another region name"
+        + "on unchanged. Remove the address from retry_join. If one was founded by mistake and has no job that you "
+        + "need, start its servers with new data directories and the bootstrap_expect of the others"
     }
     if let region = foreignRegion(in: tags), detachments.contains(region) {
       return "Member '\(name.text())' is in region \(region), which was detached from this region; to allow it again, "

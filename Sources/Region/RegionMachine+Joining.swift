@@ -89,6 +89,7 @@ extension RegionMachine {
   }
 
   mutating func joinFinished(_ id: JoinID, _ outcomes: [JoinOutcome], _ effects: inout Effects) {
+    let outcomes = outcomes.map(recognisingNamesake)
     if let command = joins.commands.removeValue(forKey: id) {
       let joined = outcomes.filter(\.isSuccess)
       let failures = outcomes.compactMap { outcome in
@@ -100,6 +101,15 @@ extension RegionMachine {
       for outcome in outcomes { retryFinished(outcome, &effects) }
     }
     updateBootstrapView(&effects)
+  }
+
+  /// Gossip knows members by name, so it takes a lone server with our name for this one.
+  private func recognisingNamesake(_ outcome: JoinOutcome) -> JoinOutcome {
+    guard outcome.result == .ownAddress, rivals.contains(outcome.address),
+      outcome.address != configuration.gossipAdvertise
+    else { return outcome }
+    let text = "the server there has the same name as this one; give each its own host name, or set name or --node"
+    return JoinOutcome(address: outcome.address, result: .refused(text))
   }
 
   private mutating func retryFinished(_ outcome: JoinOutcome, _ effects: inout Effects) {
@@ -128,7 +138,9 @@ extension RegionMachine {
 
   /// A failure of the join loop that the operator should know about: a mistake, or with `orSilence` any.
   func joinFailure(orSilence: Bool) -> String? {
-    let failed = unreachedAddresses.compactMap { joins.failures[$0] }
+    var failed = unreachedAddresses.compactMap { joins.failures[$0] }
+    // An address that no longer counts as an outsider may still be why this server has not looked around.
+    if orSilence, failed.isEmpty { failed = joins.failures.values.sorted { "\($0.address)" < "\($1.address)" } }
     return failed.first(where: \.isMistake)?.failure ?? joins.nameFailure ?? (orSilence ? failed.first?.failure : nil)
   }
 }

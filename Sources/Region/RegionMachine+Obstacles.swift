@@ -9,7 +9,14 @@ extension RegionMachine {
 
   private var currentVerdict: NameVerdict? {
     guard let nameVerdict, now.instant - nameVerdict.at < Self.verdictMemory else { return nil }
-    return nameVerdict.verdict
+    let verdict = nameVerdict.verdict
+    return verdict.isDecided && !verdict.isOurs && hasMoved(from: verdict.claimant) ? nil : verdict
+  }
+
+  /// A server with a new address loses its name to the old one at first. That is over once Raft has the new one.
+  private func hasMoved(from claimant: SocketAddress) -> Bool {
+    raft.configuration.server(id: configuration.raftID)?.address == "\(configuration.raftAddress)"
+      && !raft.configuration.servers.contains { SocketAddress($0.address)?.host == claimant.host }
   }
 
   /// Servers of our region that answer over TCP only.
@@ -55,7 +62,10 @@ extension RegionMachine {
     switch (verdict.isDecided, verdict.isOurs) {
     case (false, _): remedy = "no members to query; give one of the two servers another name"
     case (true, true): remedy = "this server keeps it; give the other one another name"
-    case (true, false): remedy = "the other one keeps it; give this server a name of its own and start it again"
+    case (true, false):
+      remedy =
+        "the other one keeps it; give this server a name of its own and start it again, unless that is only its "
+        + "former address: then nothing needs to be done"
     }
     effects.log.log(
       .error, "nomad.serf", words, ["claimed_by": "\(verdict.claimant)", "remedy": remedy])

@@ -5,6 +5,13 @@ import HTTP
 struct ClientError: Error {
   /// `Unexpected response code: 500 (No cluster leader)` or `Get "http://...": dial tcp ...`
   var text: String
+
+  /// A client answers requests that are meant for servers with Nomad's words, which do not say what is wrong.
+  var textForServerCommand: String {
+    guard text.hasSuffix("501 (Invalid method)") else { return text }
+    return text + ": this agent is a client; run the command on a server. Clients find theirs through --servers, or "
+      + "'nomad node config -update-servers'"
+  }
 }
 
 /// One query parameter.

@@ -19,7 +19,7 @@ enum BootstrapCommand {
       call.console.print("The servers that answer are forming the cluster; 'nomad operator quorum' shows the result")
       return 0
     } catch {
-      return call.fail("Error bootstrapping: \(error.text)")
+      return call.fail("Error bootstrapping: \(error.textForServerCommand)")
     }
   }
 }

@@ -149,7 +149,7 @@ enum ServerCommands {
       call.console.print("Joined \(answer.text("num_joined")) servers successfully")
       return 0
     } catch {
-      return call.fail("Error joining: failed joining: \(error.text)")
+      return call.fail("Error joining: failed joining: \(error.textForServerCommand)")
     }
   }
 
