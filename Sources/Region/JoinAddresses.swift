@@ -55,6 +55,11 @@ struct JoinAddresses: Sendable {
       }
   }
 
+  /// Whether the address means this server, if with the wrong port.
+  func isOurs(_ address: SocketAddress) -> Bool {
+    own.contains(address) || (contacts[address] == .wrongPort && own.contains { $0.host == address.host })
+  }
+
   /// Whether the first answer of this address may still be on its way.
   func isAwaited(_ address: SocketAddress, at now: Instant) -> Bool {
     guard case .awaited(let since)? = contacts[address] else { return false }

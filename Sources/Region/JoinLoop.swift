@@ -92,7 +92,7 @@ public struct JoinLoop: Sendable {
     let open = unreached(known: known)
     if open.contains(where: { addresses.isAwaited($0, at: now) }) { return false }
     if hasMetEntry { return areAllResolved || !foundsAlone }
-    let others = entries.filter { !addresses.own.contains($0) }
+    let others = entries.filter { !addresses.isOurs($0) }
     return areAllResolved && open.isEmpty && (foundsAlone ? !entries.isEmpty : others.count < entries.count)
       && !others.contains { known.contains($0) || addresses.isAwaited($0, at: now) }
   }

@@ -100,15 +100,8 @@ extension RegionMachine {
     return "does not answer over Raft (the RPC port of its gossip address, usually 4647)"
   }
 
-  private var namesWithoutExpectation: [String] {
-    directory.localAlive.filter { $0.isVoter && $0.expect == 0 && !$0.bootstrapsAlone }.map(\.gossipName)
-  }
-
   private var firstRemedy: String {
     switch bootstrap.standing {
-    case .tooFew where !namesWithoutExpectation.isEmpty:
-      "Servers without bootstrap_expect do not count: set it on \(namesWithoutExpectation.joined(separator: ", ")) "
-        + "too and restart them, or start other servers."
     case .tooFew: "Start the other servers, and let one of them join one of these: retry_join or nomad server join."
     case .conflicting: "Give all servers of the region the same bootstrap_expect and restart those that differ."
     case .tooManyOutside, .notJoined:

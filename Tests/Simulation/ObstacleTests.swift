@@ -47,15 +47,6 @@ import Testing
     }
   }
 
-  @Test func `servers without bootstrap_expect are named while too few are present`() throws {
-    let story = Story()
-    let second = story.addServer("plain", join: [story.servers[0]])
-    for server in [story.servers[0], second] { story.simulation.start(server) }
-    try story.wait("the report tells", within: .seconds(30)) {
-      story.servers[0].server?.region.quorumReport.remedy.contains("set it on plain.global") ?? false
-    }
-  }
-
   @Test func `two servers with the same name are both warned, and the first stays`() throws {
     let story = Story()
     try story.form()

@@ -31,7 +31,7 @@ import Wire
     try story.wait("four voters") { isHealthy(story) }
   }
 
-  @Test(arguments: [[1, 1, 1], [1, 0, 0], [1, 3, 3], [1, 3, 3, 3], [1, 1, 3, 3, 3]])
+  @Test(arguments: [[1, 1, 1], [1, 0, 0], [3, 0, 0], [0, 3, 3], [1, 3, 3], [1, 3, 3, 3], [1, 1, 3, 3, 3]])
   func `servers that start together with a list of all make one cluster`(expected: [Int]) throws {
     var left = expected[...]
     let story = Story(servers: expected.count) {

@@ -69,7 +69,7 @@ extension BootstrapMachine {
       }
       return
     }
-    if let refusal = refusal(of: request) ?? refusal(ofServers: request.servers, isForced: request.isForced) {
+    if let refusal = refusal(of: request) ?? refusal(ofServersIn: request) {
       return reply(token, BootstrapReply(.no, reason: refusal))
     }
     record.promise = BootstrapRecord.Promise(
@@ -134,7 +134,10 @@ extension BootstrapMachine {
       return "\(configuration.name) has promised another first configuration (of \(promise.ballot.proposer))"
     }
     if case .persisting = phase { return "\(configuration.name) is busy" }
-    if configuration.expect != request.expect {
+    if let member = view.peers.first(where: { $0.isAlive && $0.isEstablished }) {
+      return "\(configuration.name) waits to be added to the cluster of \(member.name)"
+    }
+    if configuration.expect == 0 ? request.expect < 2 : configuration.expect != request.expect {
       return "\(configuration.name) has bootstrap_expect \(configuration.expect), not \(request.expect)"
     }
     if !configuration.isVoter { return "\(configuration.name) is not a voter" }
@@ -144,17 +147,18 @@ extension BootstrapMachine {
     return nil
   }
 
-  private func refusal(ofServers servers: [BootstrapServer], isForced: Bool) -> String? {
+  private func refusal(ofServersIn request: BootstrapRequest) -> String? {
+    let servers = request.servers
     guard servers.contains(configuration.own) else { return "\(configuration.name) is not in the proposed set" }
-    guard servers.count >= configuration.expect, servers.count <= Self.maximumServers,
+    guard servers.count >= request.expect, servers.count <= Self.maximumServers,
       Set(servers.map(\.id)).count == servers.count
     else { return "the proposed set is not valid" }
     // An unknown sender could list any servers, and a promise to those could never be released.
     if let unknown = servers.first(where: { $0 != configuration.own && !isPresent($0) }) {
       return "\(configuration.name) does not see server \(unknown.id) at \(unknown.address)"
     }
-    let outside = outsiders(of: servers, isForced: isForced || view.isForced)
-    if outside >= configuration.expect {
+    let outside = outsiders(of: servers, isForced: request.isForced || view.isForced)
+    if outside >= request.expect {
       return "\(configuration.name) knows \(outside) servers outside of the proposed set, enough for another quorum"
     }
     return nil

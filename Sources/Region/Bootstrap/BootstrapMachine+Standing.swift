@@ -57,12 +57,16 @@ extension BootstrapMachine {
 
   /// A single founder need not ask servers that only wait to be added.
   private func mayFormAnother(_ peer: BootstrapView.Peer) -> Bool {
-    peer.isVoter && (configuration.expect > 1 || peer.expect == 1 || peer.isEstablished)
+    peer.isVoter && (configuration.expect != 1 || peer.expect == 1 || peer.isEstablished)
   }
 
-  /// Alive voters with the same expectation that can be asked for a promise, without the local server.
+  /// Alive voters that can be asked for a promise, without the local server. Those that expect nothing count, as in
+  /// Nomad, although they never propose.
   var candidates: [BootstrapView.Peer] {
-    view.peers.filter { $0.isAlive && $0.isVoter && $0.speaksBootstrap && $0.expect == configuration.expect }
+    view.peers.filter {
+      $0.isAlive && $0.isVoter && $0.speaksBootstrap
+        && ($0.expect == configuration.expect || ($0.expect == 0 && configuration.expect > 1))
+    }
   }
 
   /// How many voters this server knows of that are not in `servers`; each might be part of another first quorum.
@@ -75,7 +79,7 @@ extension BootstrapMachine {
   /// The lowest ID goes first; each later one waits its turn, so that proposals seldom meet. Safety needs none of this.
   var proposalInstant: Instant? {
     guard phase == .idle, standing == .ready, let since = eligibleSince else { return nil }
-    let before = candidates.count { $0.server.id < configuration.own.id }
+    let before = candidates.count { $0.expect != 0 && $0.server.id < configuration.own.id }
     return max(nextAttempt, since + Self.turnLength * patience * before)
   }
 }
