@@ -117,8 +117,8 @@ extension RegionMachine {
     var addresses: [String]?
   }
 
-  /// Whether the leader must not add this server yet. A Nomad server takes entries from every leader that adds it, and a
-  /// Nomad leader of another cluster adds all that it sees.
+  /// Whether the leader must not add this server yet. A Nomad server takes entries from every leader that adds it, and
+  /// a Nomad leader of another cluster adds all that it sees.
   func mustWait(_ entry: ServerEntry) -> Bool {
     guard entry.isNomad, configured(entry) == nil else { return false }
     return directory.localAlive.contains(where: isBeingAsked)
