@@ -56,7 +56,10 @@ final class ContainerLogs {
         offset += 8 + length
         if let space = part.prefix(40).firstIndex(of: UInt8(ascii: " ")) {
           let stamp = part[..<space]
-          if isError ? repeats.errors.isRepeat(stamp) : repeats.output.isRepeat(stamp) { continue }
+          let line = part.last == UInt8(ascii: "\n") ? part.count : nil
+          let isRepeat =
+            isError ? repeats.errors.isRepeat(stamp, lineBytes: line) : repeats.output.isRepeat(stamp, lineBytes: line)
+          if isRepeat { continue }
           time = String(decoding: stamp, as: UTF8.self)
           part = part[(space + 1)...]
         }
@@ -133,16 +136,20 @@ struct RepeatedFrames {
   /// The times of day of the last frames.
   private var recent: [UInt64] = []
   private var isRepeating = false
+  private var lastLineBytes: Int?
 
   private static let memory = 4096
 
   /// The next frame may be the last one again: the two streams are not in the order of their timestamps.
   mutating func expectRepeats() { isRepeating = true }
 
-  /// The parts of a long line are consecutive and have the same timestamp.
-  mutating func isRepeat(_ stamp: ArraySlice<UInt8>) -> Bool {
+  /// The parts of a long line are consecutive and have the same timestamp; a whole line that has the time and the
+  /// size of the last one is that line again. `lineBytes` is nil for a frame that does not end its line.
+  mutating func isRepeat(_ stamp: ArraySlice<UInt8>, lineBytes: Int? = nil) -> Bool {
+    let mayRepeat = isRepeating || (lineBytes != nil && lineBytes == lastLineBytes)
+    lastLineBytes = lineBytes
     let time = stamp.suffix(19).reduce(0 as UInt64) { (0x30...0x39).contains($1) ? $0 &* 10 &+ UInt64($1 - 0x30) : $0 }
-    if let last = recent.last, time < last || (time == last && isRepeating), recent.contains(time) {
+    if let last = recent.last, time < last || (time == last && mayRepeat), recent.contains(time) {
       isRepeating = true
       return true
     }
