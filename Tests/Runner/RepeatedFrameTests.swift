@@ -13,6 +13,15 @@ import Testing
     #expect(repeats([1, 2, 3, 2, 3, 4]) == [false, false, false, true, true, false])
   }
 
+  @Test func `a single line that is sent again is dropped, but not the end of a long one`() {
+    var frames = RepeatedFrames()
+    let sent: [(second: Int, lineBytes: Int?)] = [(1, 6), (1, 6), (2, nil), (2, 6), (3, 6)]
+    let repeats = sent.map {
+      frames.isRepeat(Array("2026-12-18T17:54:0\($0.second).727176745Z".utf8)[...], lineBytes: $0.lineBytes)
+    }
+    #expect(repeats == [false, true, false, false, false])
+  }
+
   @Test func `a new response may begin with the last line`() {
     var frames = RepeatedFrames()
     let stamps = [1, 1, 2].map { Array("2026-12-18T17:54:0\($0).727176745Z".utf8)[...] }
