@@ -1,9 +1,8 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// Dependencies point one way (docs/ARCHITECTURE.md):
-// Base <- Wire <- protocol machines <- Server, Client <- Agent <- Daemon, Simulator <- executables.
-// Tests/Tidy reads the import statements and enforces it.
+// The groups below are the folders of Sources. Dependencies point one way, from the later to the earlier
+// (docs/ARCHITECTURE.md). Tests/Tidy reads the import statements and enforces it.
 
 let settings: [SwiftSetting] = [
   .swiftLanguageMode(.v6),
@@ -12,13 +11,28 @@ let settings: [SwiftSetting] = [
   .enableUpcomingFeature("ExistentialAny"),
 ]
 
-func module(_ name: String, _ dependencies: [Target.Dependency] = [], in folder: String = "Sources") -> Target {
-  .target(name: name, dependencies: dependencies, path: folder + "/" + name, swiftSettings: settings)
+func module(_ path: String, _ dependencies: [Target.Dependency] = [], in folder: String = "Sources") -> Target {
+  .target(name: name(at: path), dependencies: dependencies, path: folder + "/" + path, swiftSettings: settings)
 }
 
-func executable(_ name: String, _ dependencies: [Target.Dependency], in folder: String = "Sources") -> Target {
-  .executableTarget(name: name, dependencies: dependencies, path: folder + "/" + name, swiftSettings: settings)
+func executable(_ path: String, _ dependencies: [Target.Dependency], in folder: String = "Sources") -> Target {
+  .executableTarget(
+    name: name(at: path), dependencies: dependencies, path: folder + "/" + path, swiftSettings: settings)
 }
+
+/// Wraps a library of the distribution.
+func library(_ name: String, _ package: String) -> Target {
+  .systemLibrary(name: name, path: "Sources/Libraries/" + name, providers: [.apt([package])])
+}
+
+/// C of our own, for what Swift cannot express.
+func shim(_ name: String, _ dependencies: [Target.Dependency] = [], linking libraries: [String]) -> Target {
+  .target(
+    name: name, dependencies: dependencies, path: "Sources/Libraries/" + name,
+    linkerSettings: libraries.map { .linkedLibrary($0) })
+}
+
+func name(at path: String) -> String { String(path.reversed().prefix { $0 != "/" }.reversed()) }
 
 func tests(_ name: String, _ dependencies: [Target.Dependency], excluding excluded: [String] = []) -> Target {
   .testTarget(
@@ -32,57 +46,58 @@ let package = Package(
   name: "nomadd",
   targets: [
     .systemLibrary(name: "CLibUV", path: "CLibUV", providers: [.apt(["libuv1-dev"])]),
-    .systemLibrary(name: "CLMDB", providers: [.apt(["liblmdb-dev"])]),
-    .systemLibrary(name: "COpenSSL", providers: [.apt(["libssl-dev"])]),
-    .systemLibrary(name: "CHTTPParser", providers: [.apt(["libhttp-parser-dev"])]),
-    .systemLibrary(name: "CZlib", providers: [.apt(["zlib1g-dev"])]),
-    .systemLibrary(name: "CMPFR", providers: [.apt(["libmpfr-dev"])]),
-    .systemLibrary(name: "CRE2", providers: [.apt(["libre2-dev"])]),
-    .target(name: "CSystem", linkerSettings: [.linkedLibrary("resolv")]),
+    library("CLMDB", "liblmdb-dev"),
+    library("COpenSSL", "libssl-dev"),
+    library("CHTTPParser", "libhttp-parser-dev"),
+    library("CZlib", "zlib1g-dev"),
+    library("CMPFR", "libmpfr-dev"),
+    library("CRE2", "libre2-dev"),
+    shim("CSystem", linking: ["resolv"]),
     // RE2 is C++, and Swift sees a C header.
-    .target(name: "CPatterns", dependencies: ["CRE2"], linkerSettings: [.linkedLibrary("re2")]),
-    .target(
-      name: "CJobFile", dependencies: ["CMPFR", "COpenSSL"],
-      linkerSettings: ["mpfr", "gmp", "crypto", "crypt", "m"].map { .linkedLibrary($0) }),
+    shim("CPatterns", ["CRE2"], linking: ["re2"]),
+    shim("CJobFile", ["CMPFR", "COpenSSL"], linking: ["mpfr", "gmp", "crypto", "crypt", "m"]),
 
-    module("Base"),
-    module("Wire", ["Base"]),
-    module("Flags", ["Base"]),
-    module("Monitoring", ["Base"]),
-    module("Patterns", ["CPatterns"]),
-    module("Workload", ["Wire"]),
-    module("Scheduler", ["Patterns", "Workload"]),
+    module("Support/Base"),
+    module("Support/Flags", ["Base"]),
+    module("Support/Patterns", ["CPatterns"]),
+    module("Support/Crypto", ["Base", "COpenSSL"]),
+    module("Support/Logging", ["Base"]),
+    module("Support/Metrics", ["Base"]),
+    module("Support/MessagePack", ["Base"]),
+    module("Support/JSON", ["Base"]),
 
-    module("Gossip", ["Monitoring", "Wire"]),
-    module("Membership", ["Gossip"]),
-    module("Raft", ["Monitoring", "Wire"]),
-    module("RPC", ["Wire"]),
-    module("Security", ["Base", "COpenSSL"]),
-    module("JSON", ["Base"]),
-    module("HTTP", ["JSON", "Wire", "CHTTPParser"]),
-    module("JobFile", ["JSON", "Patterns", "CJobFile"]),
-    module("Templates", ["JSON", "JobFile", "Patterns", "Security", "Wire"]),
-    module("State", ["Workload"]),
-    module("JobRules", ["JSON", "Wire"]),
-    module("Archive", ["HTTP", "Security", "CZlib"]),
+    module("Model/Wire", ["MessagePack"]),
+    module("Model/Workload", ["Wire"]),
+    module("Model/JobRules", ["JSON", "MessagePack"]),
 
-    module("Region", ["Membership", "Raft", "Security"]),
-    module("Server", ["JobRules", "Monitoring", "RPC", "Region", "Scheduler", "Security", "State"]),
-    module("Client", ["JobFile", "Monitoring", "RPC", "Templates", "Workload"]),
-    module("Configuration", ["Flags"]),
-    module("API", ["HTTP", "JobRules"]),
+    module("Protocols/Gossip", ["MessagePack", "Metrics"]),
+    module("Protocols/Membership", ["Gossip"]),
+    module("Protocols/Raft", ["MessagePack", "Metrics"]),
+    module("Protocols/RPC", ["Wire"]),
+    module("Protocols/HTTP", ["JSON", "CHTTPParser"]),
 
-    module("Reactor", ["Base", "CLibUV", "CSystem"]),
-    module("Runner", ["Client", "HTTP", "Reactor"]),
-    module("Durable", ["Base", "CLMDB"]),
-    module("Telemetry", ["Base"]),
-    module("Agent", ["API", "Archive", "Client", "JobFile", "Region", "Security", "Server", "Telemetry"]),
-    module(
-      "Daemon",
-      ["Agent", "Configuration", "Durable", "Flags", "JobRules", "Reactor", "Region", "Runner", "Security"]),
+    module("Languages/JobFile", ["JSON", "Patterns", "CJobFile"]),
+    module("Languages/Templates", ["Crypto", "JobFile", "MessagePack"]),
 
-    executable("nomadd", ["Daemon"]),
-    executable("nomad", ["Archive", "Flags", "HTTP", "JobFile", "JobRules", "Patterns", "Templates"]),
+    module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
+    module("Server/State", ["Raft", "Workload"]),
+    module("Server/Scheduler", ["Patterns", "Workload"]),
+    module("Server/Server", ["JobRules", "RPC", "Region", "Scheduler", "State"]),
+
+    module("System/Reactor", ["Base", "CLibUV", "CSystem"]),
+    module("System/Durable", ["Base", "CLMDB"]),
+    module("System/Archive", ["Crypto", "JSON", "Raft", "CZlib"]),
+
+    module("Client/Client", ["Gossip", "JobFile", "RPC", "Templates", "Workload"]),
+    module("Client/Runner", ["Client", "HTTP", "Reactor"]),
+
+    module("Agent/Configuration", ["Flags"]),
+    module("Agent/API", ["HTTP", "JobRules", "Wire"]),
+    module("Agent/Agent", ["API", "Archive", "Client", "Logging", "Server"]),
+
+    module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
+    executable("Programs/nomadd", ["Daemon"]),
+    executable("Programs/nomad", ["Archive", "Flags", "HTTP", "JobRules", "Templates"]),
 
     // The baseline of the gossip bench.
     .target(name: "CBench", path: "Tools/CBench", linkerSettings: [.linkedLibrary("uv")]),
@@ -97,7 +112,7 @@ let package = Package(
     executable("nomad-simulate", ["Flags", "RaftSimulator", "Simulator"], in: "Tools"),
 
     tests("Base", ["Base"]),
-    tests("Wire", ["Wire"]),
+    tests("Wire", ["RPC"]),
     tests("Flags", ["Flags"]),
     tests("Workload", ["Workload"], excluding: ["Corpus"]),
     tests("Scheduler", ["JSON", "JobRules", "Scheduler"], excluding: ["Corpus"]),
@@ -105,7 +120,7 @@ let package = Package(
     tests("Membership", ["Membership"]),
     tests("Raft", ["Raft", "RaftSimulator"]),
     tests("RPC", ["RPC"]),
-    tests("Security", ["Region", "Security"]),
+    tests("Crypto", ["Crypto", "Region"]),
     tests("HTTP", ["HTTP"]),
     tests("Patterns", ["Patterns"]),
     tests("JobFile", ["JobFile", "JobRules"], excluding: ["Corpus"]),
@@ -122,7 +137,8 @@ let package = Package(
     tests("Reactor", ["Reactor"]),
     // The program becomes the parent of the processes that the tests start.
     tests("Runner", ["HTTP", "Runner", "nomadd"], excluding: ["Corpus"] + testsWithoutEngine),
-    tests("Telemetry", ["Monitoring", "Telemetry"]),
+    tests("Logging", ["Logging"]),
+    tests("Metrics", ["Metrics"]),
     tests("Durable", ["Durable"]),
     tests("Simulation", ["Simulator"]),
     tests("Bench", ["Base", "nomad-bench"]),

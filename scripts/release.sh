@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-version=$(sed -n 's/^  public static let own = "\(.*\)"$/\1/p' Sources/Flags/ProgramVersion.swift)
+version=$(sed -n 's/^  public static let own = "\(.*\)"$/\1/p' Sources/Support/Flags/ProgramVersion.swift)
 heading=$(grep -F "## [$version] - " CHANGELOG.md) || {
   echo "CHANGELOG.md has no section for version $version" >&2
   exit 1

@@ -1,6 +1,7 @@
 import Archive
 import Foundation
 import HTTP
+import Raft
 import Testing
 import Wire
 

@@ -1,7 +1,8 @@
 import Base
-import HTTP
+import JSON
+import MessagePack
+import Raft
 import Testing
-import Wire
 
 @testable import Archive
 

@@ -41,9 +41,9 @@ struct AllocationPlayer {
   /// Templates are evaluated at once.
   mutating func advance() {
     machine.advance(context, at: now, &effects, into: &directives)
-    for case (let index, .chore(let id, .render(let work))) in directives.enumerated() {
+    for case (let index, .hook(let id, .render(let work))) in directives.enumerated() {
       directives.remove(at: index)
-      return report(id.task, .chore(.rendered(work.carryOut())))
+      return report(id.task, .hook(.rendered(work.carryOut())))
     }
   }
 
@@ -61,7 +61,7 @@ struct AllocationPlayer {
       case .announce: "announce"
       case .check(_, let number, let request): "check \(number) \(request.address)"
       case .write(_, let file): "write \(file.path) \(String(decoding: file.bytes, as: UTF8.self))"
-      case .chore(_, let chore): String("\(chore)".prefix { $0 != "(" })
+      case .hook(_, let hook): String("\(hook)".prefix { $0 != "(" })
       case .moveData: "move"
       case .removeDirectory: "remove"
       }

@@ -56,7 +56,7 @@ import Workload
   @Test func `all limited calls together leave room for the client's own`() {
     let rpc = ClientConfiguration.defaultRPC
     let others =
-      TemplateWatch.maximumBlocking + TemplateWatch.maximumBrief + Inquiry.maximumCalls + CatalogueEntry.maximumCalls
+      TemplateWatch.maximumBlocking + TemplateWatch.maximumBrief + PeerQuery.maximumCalls + CatalogueEntry.maximumCalls
       + ClientMachine.maximumForwards
     #expect(others + 256 <= min(rpc.maximumCalls, RPCConfiguration.callsPerSession))
   }

@@ -72,18 +72,19 @@ import Workload
   }
 
   @Test func `starts that do not fit into a turn follow in later ones`() throws {
-    var keeper = AllocationKeeper()
+    var allocationTable = AllocationTable()
     var effects = Effects(seed: 1)
     let now = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
     for number in 0..<60 {
       let machine = try AllocationMachine(AllocationPlayer.decode(allocation(number, job: "a")), at: now)
-      keeper.machines[machine.id] = machine
+      allocationTable.machines[machine.id] = machine
     }
     var counts: [Int] = []
     repeat {
-      keeper.workLeft = WorkMeter.turnLimit
-      counts.append(keeper.settle(at: now, &effects).count { if case .task(.start) = $0 { true } else { false } })
-    } while keeper.isPostponed && counts.count < 60
+      allocationTable.workLeft = WorkMeter.turnLimit
+      counts.append(
+        allocationTable.settle(at: now, &effects).count { if case .task(.start) = $0 { true } else { false } })
+    } while allocationTable.isPostponed && counts.count < 60
     #expect(counts.count > 1 && counts.reduce(0, +) == 60)
   }
 

@@ -32,7 +32,7 @@ import Workload
       .filter { ["start", "recover", "stop", "connect", "removeDirectory"].contains($0) }
   }
 
-  private var status: ClientStatus? { world.client.keeper.machines[main.allocation]?.status.0 }
+  private var status: ClientStatus? { world.client.allocationTable.machines[main.allocation]?.status.0 }
 
   @Test(arguments: [false, true])
   func `an allocation that the servers know to have ended never starts again`(wasRunning: Bool) throws {
@@ -76,13 +76,13 @@ import Workload
   }
 
   @Test func `a restored allocation that cannot be fetched is reported all the same`() throws {
-    var keeper = AllocationKeeper()
+    var allocationTable = AllocationTable()
     var player = try AllocationPlayer(TestAllocation())
-    _ = try keeper.restore(player.machine.encoded(), at: player.now)
-    _ = keeper.take(list: [main.allocation: 10], index: 10)
-    #expect(keeper.missing.ids == [main.allocation])
-    keeper.refuse(main.allocation, "too large", &player.effects)
-    #expect(keeper.missing.ids.isEmpty && keeper.unreported == [main.allocation])
+    _ = try allocationTable.restore(player.machine.encoded(), at: player.now)
+    _ = allocationTable.take(list: [main.allocation: 10], index: 10)
+    #expect(allocationTable.missing.ids == [main.allocation])
+    allocationTable.refuse(main.allocation, "too large", &player.effects)
+    #expect(allocationTable.missing.ids.isEmpty && allocationTable.unreported == [main.allocation])
   }
 
   @Test func `a stopped allocation with a damaged record is complete only when its task has exited`() {

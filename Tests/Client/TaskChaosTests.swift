@@ -117,10 +117,10 @@ private final class ChaoticNode {
     case .task(.stop(let task, _, _)):
       #expect(!wanted.contains("\(task.allocation)"))
       reports.append((task, running.remove(task) == nil ? .lost : .exited(TaskExit(code: 130))))
-    case .task(.chore(let task, .download)):
-      reports.append((task, .chore(.downloaded(failure: faults.contains(.disk) ? "no space" : nil))))
-    case .task(.chore(let task, .measureDisk)):
-      reports.append((task, .chore(.diskMeasured(bytesPercent: faults.contains(.disk) ? 100 : 1, inodesPercent: 1))))
+    case .task(.hook(let task, .download)):
+      reports.append((task, .hook(.downloaded(failure: faults.contains(.disk) ? "no space" : nil))))
+    case .task(.hook(let task, .measureDisk)):
+      reports.append((task, .hook(.diskMeasured(bytesPercent: faults.contains(.disk) ? 100 : 1, inodesPercent: 1))))
     case .task(.removeDirectory(let id)): #expect(!running.contains { $0.allocation == id })
     default: break
     }

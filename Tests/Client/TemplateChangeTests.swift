@@ -65,7 +65,7 @@ import Workload
       player.wait(.seconds(11))
     }
     #expect(player.take() == ["start main", "write f 2", "runScript"])
-    player.report("main", .chore(.scriptEnded(ChangeScript(.null), .success(0))))
+    player.report("main", .hook(.scriptEnded(ChangeScript(.null), .success(0))))
     player.wait(.seconds(5))
     #expect(player.take() == ["write f 3", "runScript"])
   }
@@ -86,7 +86,7 @@ import Workload
     let variable = try #require(queries.first { $0.kind == .variable })
     let file = try #require(queries.first { $0.kind == .file })
     player.machine.handle(.failure(TaskFailure(.setup, "no leader")), to: variable, of: "main")
-    player.report("main", .chore(.answered(file, .failure(TaskFailure(.setup, "no such file")))))
+    player.report("main", .hook(.answered(file, .failure(TaskFailure(.setup, "no such file")))))
     player.machine.handle(.success(["Items": ["x": "1"]]), to: variable, of: "main")
     player.advance()
     #expect(files(player) == ["<1>", "1"])

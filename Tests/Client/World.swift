@@ -127,8 +127,8 @@ final class World {
     for server in servers.values.sorted(by: { $0.number < $1.number }) { take(server) }
     let raised = client.takeEvents()
     events += raised
-    for case .task(.chore(let id, .render(let work))) in raised {
-      client.handleTask(id, .chore(.rendered(work.carryOut())), at: now, effects: &clientEffects)
+    for case .task(.hook(let id, .render(let work))) in raised {
+      client.handleTask(id, .hook(.rendered(work.carryOut())), at: now, effects: &clientEffects)
       drain()
     }
   }

@@ -1,7 +1,7 @@
 import Base
 import Gossip
+import MessagePack
 import Testing
-import Wire
 
 /// How a large pool shields the layer above, and how stalled loops behave.
 @Suite struct CarefulPoolTests {

@@ -1,6 +1,6 @@
 import Base
 import Gossip
-import Wire
+import MessagePack
 
 func hex(_ text: String) -> [UInt8] {
   let digits = text.utf8.compactMap { byte -> UInt8? in

@@ -1,7 +1,7 @@
 import Base
 import Gossip
+import MessagePack
 import Testing
-import Wire
 
 @Suite struct HostileInputTests {
   func compressed(_ message: [UInt8]) -> [UInt8] {

@@ -1,7 +1,8 @@
 import Base
 import Gossip
+import Membership
+import MessagePack
 import Testing
-import Wire
 
 /// A peer forges a message with an incarnation so high that the member itself cannot exceed it.
 @Suite struct LastWordTests {

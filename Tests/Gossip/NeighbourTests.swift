@@ -1,7 +1,7 @@
 import Base
 import Gossip
+import MessagePack
 import Testing
-import Wire
 
 /// Failure detection among neighbours: fast, but only with witnesses.
 @Suite struct NeighbourTests {

@@ -1,7 +1,7 @@
 import Base
 import Gossip
+import MessagePack
 import Testing
-import Wire
 
 @Suite struct NodeTransitionTests {
   @Test func `an alive message adds a member`() {

@@ -1,7 +1,7 @@
 import Base
 import Gossip
+import MessagePack
 import Testing
-import Wire
 
 @Suite struct ProbeTests {
   func ping(_ node: String, sequence: UInt32 = 42, source: SocketAddress = Bench.peer) -> [UInt8] {

@@ -1,7 +1,7 @@
 import Base
 import Gossip
+import MessagePack
 import Testing
-import Wire
 
 /// Packets recorded from a real Nomad 1.1.2 server.
 @Suite struct RecordedPacketTests {

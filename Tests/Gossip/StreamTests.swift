@@ -1,7 +1,7 @@
 import Base
 import Gossip
+import MessagePack
 import Testing
-import Wire
 
 @Suite struct StreamTests {
   /// A peer's state: header, one alive node, user state.

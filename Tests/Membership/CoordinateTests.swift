@@ -1,7 +1,7 @@
 import Base
 import Gossip
+import MessagePack
 import Testing
-import Wire
 
 @testable import Membership
 

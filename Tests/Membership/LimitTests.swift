@@ -1,8 +1,8 @@
 import Base
 import Gossip
 import Membership
+import MessagePack
 import Testing
-import Wire
 
 /// Fills the tables that outsiders can fill.
 @Suite struct LimitTests {

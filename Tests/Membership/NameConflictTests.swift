@@ -1,8 +1,8 @@
 import Base
 import Gossip
 import Membership
+import MessagePack
 import Testing
-import Wire
 
 /// Two nodes with the same name: both ask the pool who owns it, and neither exits.
 @Suite struct NameConflictTests {

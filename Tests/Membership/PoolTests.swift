@@ -1,8 +1,8 @@
 import Base
 import Gossip
 import Membership
+import MessagePack
 import Testing
-import Wire
 
 @Suite struct PoolTests {
   static let names = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"]

@@ -1,8 +1,8 @@
 import Base
 import Gossip
 import Membership
+import MessagePack
 import Testing
-import Wire
 
 @Suite struct QueryTests {
   private func pool() -> TestNetwork {

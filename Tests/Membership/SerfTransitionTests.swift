@@ -1,8 +1,8 @@
 import Base
 import Gossip
 import Membership
+import MessagePack
 import Testing
-import Wire
 
 /// A single machine that receives hand-made packets.
 struct Single {

@@ -1,8 +1,8 @@
 import Base
 import Gossip
 import Membership
+import MessagePack
 import Testing
-import Wire
 
 /// What other programs send to the wrong port, as a packet and as a stream, plain and encrypted.
 @Suite struct StrayInputTests {

@@ -1,7 +1,7 @@
 import Base
 import Gossip
 import Membership
-import Wire
+import MessagePack
 
 /// Machines on a virtual network with a virtual clock. Everything depends on one seed.
 struct TestNetwork {

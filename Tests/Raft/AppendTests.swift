@@ -1,6 +1,6 @@
 import Base
+import MessagePack
 import Testing
-import Wire
 
 @testable import Raft
 

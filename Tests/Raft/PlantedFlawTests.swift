@@ -1,6 +1,6 @@
 import Base
+import MessagePack
 import Testing
-import Wire
 
 @testable import Raft
 @testable import RaftSimulator
@@ -75,6 +75,6 @@ import Wire
 
   /// A server's configuration never sets one.
   @Test func `real servers have no planted flaws`() {
-    #expect(RaftNodeConfiguration(id: "a", address: "127.0.0.1:4647").rehearsal == Rehearsal())
+    #expect(RaftNodeConfiguration(id: "a", address: "127.0.0.1:4647").deviations == Deviations())
   }
 }

@@ -1,7 +1,7 @@
 import Base
+import MessagePack
 import RaftSimulator
 import Testing
-import Wire
 
 @testable import Raft
 

@@ -1,4 +1,5 @@
 import Base
+import Membership
 import Raft
 import Testing
 import Wire

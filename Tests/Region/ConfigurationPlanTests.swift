@@ -1,4 +1,5 @@
 import Base
+import Membership
 import Testing
 import Wire
 

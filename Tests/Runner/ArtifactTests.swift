@@ -32,9 +32,9 @@ import Testing
     // A file that this process wrote cannot be run while the child of another test still holds it open.
     HostSystem.run(["/usr/bin/install", host.directory + "/script", host.directory + "/curl"])
     let artifact = Artifact(source: "http://h/a.tgz" + options, destination: destination)
-    host.perform(.chore(TaskID(allocation: RunnerHost.allocation, task: "t"), .download(artifact)))
+    host.perform(.hook(TaskID(allocation: RunnerHost.allocation, task: "t"), .download(artifact)))
     #expect(host.wait { !host.reports.isEmpty })
-    guard case .chore(.downloaded(let failure)) = host.reports.first else { return "no outcome" }
+    guard case .hook(.downloaded(let failure)) = host.reports.first else { return "no outcome" }
     return failure
   }
 

@@ -14,7 +14,7 @@ import Workload
   ])
   func `a driver accepts exactly the listed keys`(driver: String, files: [String]) throws {
     let keys = try #require(DriverKeys.all[driver])
-    let sources = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../../Sources/Runner")
+    let sources = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../../Sources/Client/Runner")
     var words = Set(keys.names)
     for file in files {
       let code = try String(contentsOf: sources.appending(path: file + ".swift"), encoding: .utf8)

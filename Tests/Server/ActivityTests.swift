@@ -1,5 +1,5 @@
 import Base
-import Monitoring
+import Metrics
 import Region
 import Testing
 import Wire

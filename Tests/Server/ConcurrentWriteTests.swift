@@ -1,5 +1,6 @@
 import Base
 import JSON
+import Raft
 import Server
 import State
 import Testing

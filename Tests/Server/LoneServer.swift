@@ -1,7 +1,7 @@
 import Base
 import JSON
 import JobRules
-import Monitoring
+import Metrics
 import Raft
 import Region
 import Server

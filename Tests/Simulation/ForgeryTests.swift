@@ -1,4 +1,7 @@
 import Base
+import Gossip
+import Membership
+import Raft
 import Server
 import Testing
 import Wire

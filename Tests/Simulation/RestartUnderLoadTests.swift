@@ -13,7 +13,7 @@ import Wire
       $0.limits.snapshotThreshold = 4
       $0.adjust = { configuration in
         configuration.region.raftLimits.entriesPerRequest = 1
-        configuration.region.rehearsal.flaw = flaw
+        configuration.region.deviations.flaw = flaw
       }
     }
     try story.form()
@@ -41,7 +41,7 @@ import Wire
     let story = Story {
       $0.adjust = { configuration in
         configuration.region.raftLimits.uncommittedEntries = 8
-        configuration.region.rehearsal.flaw = flaw
+        configuration.region.deviations.flaw = flaw
       }
     }
     try story.form()

@@ -1,8 +1,8 @@
 import Base
 import Configuration
+import Crypto
 import Foundation
 import JSON
-import Security
 import Templates
 import Testing
 

@@ -5,14 +5,12 @@ import Testing
   static let maximumLines = 600
   static let maximumColumns = 120
 
-  /// Folders and files that may contain unsafe code. The compiler checks everything else.
+  /// Modules and files that may contain unsafe code. The compiler checks everything else.
   static let unsafePlaces = [
-    "Sources/Base/RawBytes.swift", "Sources/Wire/MessagePack/MessagePackWriter.swift", "Sources/Reactor/",
-    "Sources/Durable/", "Sources/Runner/", "Sources/Security/", "Sources/Telemetry/",
-    "Sources/HTTP/", "Sources/nomad/", "Tools/nomad-bench/", "Sources/Daemon/",
-    "Tools/Harness/", "Sources/Flags/StandardError.swift", "Sources/Archive/Gzip.swift", "Sources/Patterns/",
-    "Sources/Configuration/DiskFiles.swift", "Sources/JobFile/Values/Number.swift",
-    "Sources/JobFile/Functions/Secrets.swift",
+    "/Reactor/", "/Durable/", "/Runner/", "/Crypto/", "/Logging/", "/HTTP/", "/Patterns/", "/Daemon/", "/nomad/",
+    "/nomad-bench/", "/Harness/", "Base/RawBytes.swift", "MessagePack/MessagePackWriter.swift",
+    "Flags/StandardError.swift", "Archive/Gzip.swift", "Configuration/DiskFiles.swift", "JobFile/Values/Number.swift",
+    "JobFile/Functions/Secrets.swift",
   ]
 
   @Test func `nothing in Sources traps on purpose`() {
@@ -32,7 +30,7 @@ import Testing
   }
 
   @Test func `unsafe code stays where it belongs`() {
-    let files = SourceTree.sources.filter { file in !Self.unsafePlaces.contains { file.path.hasPrefix($0) } }
+    let files = SourceTree.sources.filter { file in !Self.unsafePlaces.contains { file.path.contains($0) } }
     let found = SourceTree.offences(files) {
       $0.range(of: #"(^|[^\w."])unsafe\s+[\w(\[{!&]"#, options: .regularExpression) != nil || $0.contains("@unsafe")
         || $0.contains("@unchecked Sendable")
@@ -44,7 +42,7 @@ import Testing
   /// run.
   @Test func `machines are deterministic`() {
     let shells: Set<String> = [
-      "Reactor", "Durable", "Telemetry", "Daemon", "Configuration", "nomadd", "nomad", "nomad-bench", "nomad-simulate",
+      "Reactor", "Durable", "Logging", "Daemon", "Configuration", "nomadd", "nomad", "nomad-bench", "nomad-simulate",
       "Harness",
     ]
     let banned = [
@@ -72,7 +70,7 @@ import Testing
         places[String(name), default: []].append(file.path)
       }
     }
-    #expect(places["ServerMachine"] == ["Sources/Server/ServerMachine.swift"])
+    #expect(places["ServerMachine"] == ["Sources/Server/Server/ServerMachine.swift"])
     #expect(places.filter { $0.value.count > 1 } == [:])
   }
 

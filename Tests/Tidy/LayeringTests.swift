@@ -1,87 +1,49 @@
 import Testing
 
-/// Dependencies point in one direction: Base <- Wire <- protocol machines <- Server, Client <- Agent
-/// <- Daemon, Simulator <- executables.
+/// The folders of `Sources` are the layers of the architecture, and imports only point down.
 @Suite struct LayeringTests {
-  /// The modules of this package that each module may import. A module that is missing here has no place in the design
-  /// yet.
-  static let allowed: [String: Set<String>] = {
-    let machines: Set<String> = ["Gossip", "Membership", "Raft", "RPC", "HTTP", "State"]
-    let foundations: Set<String> = ["Base", "Monitoring", "Wire"]
-    let roles: Set<String> = ["Region", "Server", "Client"]
-    let shells: Set<String> = ["Configuration", "API", "Reactor", "Durable", "Telemetry"]
-    return [
-      "Base": [],
-      "Wire": ["Base"],
-      "Monitoring": ["Base"],
-      "Flags": ["Base"],
-      "Patterns": ["CPatterns"],
-      "Workload": foundations,
-      "Scheduler": foundations.union(["Patterns", "Workload"]),
-      "Gossip": foundations,
-      "Membership": foundations.union(["Gossip"]),
-      "Raft": foundations,
-      "RPC": foundations,
-      "JSON": ["Base"],
-      "HTTP": foundations.union(["JSON", "CHTTPParser"]),
-      // A job is a JSON tree.
-      "JobFile": ["Base", "JSON", "Patterns", "CJobFile"],
-      "JobRules": foundations.union(["JSON"]),
-      "Templates": foundations.union(["JSON", "JobFile", "Patterns", "Security"]),
-      "State": foundations.union(["Workload"]),
-      "Security": ["Base", "COpenSSL"],
-      // Its metadata is JSON, which the HTTP module reads and writes.
-      "Archive": foundations.union(["HTTP", "Security", "CZlib"]),
-      "Region": foundations.union(["Gossip", "Membership", "Raft", "Security"]),
-      "Server": foundations.union(machines).union([
-        "JSON", "JobRules", "Patterns", "Region", "Scheduler", "Security", "Workload",
-      ])
-      .subtracting(["HTTP"]),
-      "Client": foundations.union(["JSON", "JobFile", "RPC", "Security", "Templates", "Workload"]),
-      "Configuration": ["Base", "Flags"],
-      "API": foundations.union(machines).union(roles).union(["JobRules"]),
-      "Reactor": ["Base", "CLibUV", "CSystem"],
-      "Runner": foundations.union(["Client", "HTTP", "Reactor", "Workload"]),
-      "Durable": ["Base", "CLMDB"],
-      "Telemetry": ["Base"],
-      "RaftSimulator": foundations.union(["Raft"]),
-      "Agent": foundations.union(machines).union(roles).union([
-        "API", "Archive", "JobFile", "Security", "Telemetry", "Workload",
-      ]),
-      "Simulator": foundations.union(machines).union(roles).union(["API", "Agent", "Workload"]),
-      "Daemon": foundations.union(machines).union(roles).union(shells).union([
-        "Agent", "Flags", "JobRules", "Runner", "Security", "Workload",
-      ]),
-      "nomadd": ["Daemon"],
-      "nomad": ["Archive", "Base", "Flags", "HTTP", "JobFile", "JobRules", "Patterns", "Templates"],
-      "nomad-experiments": foundations.union(["Flags", "Gossip", "Raft"]),
-      "nomad-simulate": ["Flags", "Raft", "RaftSimulator", "Simulator"],
-      // Real processes for the end-to-end tests and the bench.
-      "Harness": ["Base", "HTTP"],
-      "nomad-bench": foundations.union([
-        "Flags", "Gossip", "HTTP", "RPC", "Reactor", "Harness", "Membership", "Raft", "Region", "Scheduler",
-        "Server", "State", "Workload",
-      ]),
-      "nomad-fuzz": foundations.union(["Flags", "Gossip", "Membership", "Region", "Security", "Server", "Harness"]),
-    ]
-  }()
+  /// The other groups that the modules of a group may import. `Tools` may import everything.
+  static let allowed: [String: Set<String>] = [
+    "Support": ["Libraries"],
+    "Model": ["Support"],
+    "Protocols": ["Libraries", "Support", "Model"],
+    "Languages": ["Libraries", "Support", "Model"],
+    "System": ["Libraries", "Support", "Protocols"],
+    "Server": ["Support", "Model", "Protocols", "Languages"],
+    "Client": ["Support", "Model", "Protocols", "Languages", "System"],
+    "Agent": ["Support", "Model", "Protocols", "Languages", "System", "Server", "Client"],
+    "Programs": ["Support", "Model", "Protocols", "Languages", "System", "Server", "Client", "Agent"],
+  ]
 
+  /// Modules that perform input and output. No machine imports them.
+  static let shells: Set<String> = ["Reactor", "Durable", "Runner", "Daemon"]
   static let platform: Set<String> = ["Foundation", "FoundationEssentials", "Dispatch", "Glibc", "Musl"]
-  static let ours = Set(allowed.keys).union([
-    "CLibUV", "CSystem", "CLMDB", "COpenSSL", "CHTTPParser", "CZlib", "CMPFR", "CRE2", "CPatterns", "CJobFile",
-  ])
 
-  @Test func `every module belongs to a layer`() {
-    for module in Set(SourceTree.sources.map(\.module)).sorted() {
-      #expect(Self.allowed[module] != nil, "\(module) is not in the table of layers")
+  static let groups = Dictionary(
+    SourceTree.files(in: "Sources").map { ($0.module, $0.group) } + [("CLibUV", "Libraries")]
+  ) { first, _ in first }
+  static let product = SourceTree.sources.filter { $0.group != "Tools" }
+
+  @Test func `imports follow the layers`() {
+    for file in Self.product {
+      #expect(Self.allowed[file.group] != nil, "\(file.group) is not in the table of layers")
+      for name in file.imports {
+        guard let group = Self.groups[name], group != file.group else { continue }
+        #expect(Self.allowed[file.group]?.contains(group) == true, "\(file.path) imports \(name)")
+      }
     }
   }
 
-  @Test func `imports follow the layers`() {
-    for file in SourceTree.sources {
-      for name in file.imports where Self.ours.contains(name) && name != file.module {
-        #expect(Self.allowed[file.module]?.contains(name) == true, "\(file.path) imports \(name)")
-      }
+  @Test func `only shells and programs import shells`() {
+    for file in Self.product where !Self.shells.contains(file.module) && file.group != "Programs" {
+      #expect(Self.shells.isDisjoint(with: file.imports), "\(file.path) imports a shell")
+    }
+  }
+
+  /// Otherwise a new RPC would rebuild them.
+  @Test func `gossip and Raft know nothing of the model`() {
+    for file in Self.product where ["Gossip", "Membership", "Raft"].contains(file.module) {
+      #expect(!file.imports.contains { Self.groups[$0] == "Model" }, "\(file.path) imports the model")
     }
   }
 
@@ -97,7 +59,7 @@ import Testing
       "Configuration", "API", "Daemon", "nomadd", "nomad", "nomad-bench", "nomad-fuzz", "Harness",
     ]
     let withLibrary: Set<String> = [
-      "Flags", "Reactor", "Runner", "Durable", "Telemetry", "nomad-experiments", "nomad-simulate",
+      "Flags", "Reactor", "Runner", "Durable", "Logging", "nomad-experiments", "nomad-simulate",
     ]
     for file in SourceTree.sources where !withFoundation.contains(file.module) {
       for name in file.imports where Self.platform.contains(name) {

@@ -7,8 +7,15 @@ struct SourceTree {
     let path: String
     let lines: [String]
 
-    /// The module of the file: the folder after `Sources`, `Tools` or `Tests`.
-    var module: String { path.split(separator: "/").dropFirst().first.map(String.init) ?? "" }
+    /// The layer of the file: the folder after `Sources`, or else `Tools` or `Tests`.
+    var group: String { folder(path.hasPrefix("Sources/") ? 1 : 0) }
+
+    /// The module of the file: the folder after its group.
+    var module: String { folder(path.hasPrefix("Sources/") ? 2 : 1) }
+
+    private func folder(_ depth: Int) -> String {
+      path.split(separator: "/").dropFirst(depth).first.map(String.init) ?? ""
+    }
 
     /// The lines as code only: string literals are emptied and comments removed.
     let code: [String]

@@ -1,6 +1,6 @@
 import Base
+import MessagePack
 import Raft
-import Wire
 
 /// Checks Raft's safety properties from outside. Sees everything: all disks, all logs, and every entry that a
 /// server ever reported as committed.

@@ -1,6 +1,6 @@
 import Base
+import MessagePack
 import Raft
-import Wire
 
 // An operator restores a snapshot during all other faults.
 

@@ -1,6 +1,6 @@
 import Base
+import MessagePack
 import Raft
-import Wire
 
 /// A cluster, a schedule of faults and client operations, all drawn from one seed. Safety is checked continuously.
 /// After the faults stop, the cluster must elect a leader, accept a command and bring every configured server up to
@@ -67,7 +67,7 @@ package final class ConsensusScenario {
       server.protocolVersion = 2
       guard draws.chance(0.7) else { return }
       old += 1
-      server.rehearsal.isOldGeneration = true
+      server.deviations.isOldGeneration = true
     }
     cluster.report.count(.clockSkew, skews)
     cluster.report.count(.oldServer, old)

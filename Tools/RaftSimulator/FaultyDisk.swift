@@ -1,6 +1,6 @@
 import Base
+import MessagePack
 import Raft
-import Wire
 
 /// A disk that keeps completed writes. In a crash it loses the others or keeps some of them, which must not matter to
 /// the server.

@@ -1,5 +1,6 @@
 import Base
-import Wire
+import MessagePack
+import Raft
 
 /// The replicated state of the simulation: a few registers, and a hash over all applied entries.
 struct RegisterState: Hashable {

@@ -1,6 +1,6 @@
 import Base
+import MessagePack
 import Raft
-import Wire
 
 /// A TCP connection. Bytes in one direction stay in order; separate connections may overtake each other.
 struct Connection {

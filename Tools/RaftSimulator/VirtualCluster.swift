@@ -1,6 +1,6 @@
 import Base
+import MessagePack
 import Raft
-import Wire
 
 /// A server of the virtual cluster: a node, its disk, its clock, and the replicated state.
 package struct VirtualServer {
@@ -10,7 +10,7 @@ package struct VirtualServer {
   var disk = FaultyDisk()
   var effects: Effects
   var protocolVersion: Int64 = 3
-  var rehearsal = Rehearsal()
+  var deviations = Deviations()
   package var isAdaptive = true
   /// Incremented at each crash, so that events of earlier runs are ignored.
   var life = 0
@@ -122,7 +122,7 @@ package final class VirtualCluster {
       let address = SocketAddress(.v4(0x7F00_0101 + UInt32(number)), port: 4647)
       var server = VirtualServer(
         id: "server-\(number)", address: address, effects: Effects(seed: random.next(), minimumLogLevel: .error))
-      server.rehearsal.flaw = flaw
+      server.deviations.flaw = flaw
       configure(number, &server)
       if server.protocolVersion < 3 { server.id = address.description }
       server.disk.stored = { [unowned self] entry, before in checker.stored(entry, after: before, by: number) }
@@ -145,7 +145,7 @@ package final class VirtualCluster {
     var configuration = RaftNodeConfiguration(
       id: servers[number].id, address: servers[number].address.description,
       protocolVersion: servers[number].protocolVersion, limits: limits)
-    configuration.rehearsal = servers[number].rehearsal
+    configuration.deviations = servers[number].deviations
     configuration.timings.isAdaptive = servers[number].isAdaptive
     let disk = servers[number].disk
     do throws(RaftError) {

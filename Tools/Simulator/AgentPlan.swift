@@ -99,7 +99,7 @@ public struct AgentPlan: Sendable {
     server.isWitness = plan.isWitness
     if let build = plan.nomadBuild {
       server.build = build
-      server.rehearsal.isNomad = true
+      server.deviations.isNomad = true
     }
     server.federation = plan.federation
     server.raftLimits = plan.limits

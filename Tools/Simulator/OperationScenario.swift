@@ -66,7 +66,7 @@ public final class OperationScenario: Scenario {
       // The writers' nodes are down and must stay, however far the clocks jump.
       $0.nodeGCThreshold = .hours(1_000_000)
       $0.retention.interval = collectionInterval
-      $0.region.rehearsal = Rehearsal(flaw: flaw)
+      $0.region.deviations = Deviations(flaw: flaw)
       $0.stateCheckInterval = stateCheckInterval
     }
     self.plan = plan

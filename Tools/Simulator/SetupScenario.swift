@@ -60,7 +60,7 @@ public final class SetupScenario: Scenario {
   private func addServer(_ name: String, host: Int, expect: Int) -> VirtualAgent {
     var plan = AgentPlan.ServerPlan(bootstrapExpect: expect, join: join)
     plan.names = names
-    plan.adjust = { [flaw] in $0.region.rehearsal.flaw = flaw }
+    plan.adjust = { [flaw] in $0.region.deviations.flaw = flaw }
     return simulation.add(AgentPlan(name: name, host: AgentPlan.host(host), server: plan))
   }
 

@@ -10,8 +10,8 @@ extension Simulation {
     case .start(let task):
       if !agent.tasks.insert(task.id).inserted { checker.violation("\(agent.plan.name) starts \(task.id) twice") }
       (id, report) = (task.id, .started)
-    case .chore(let task, .render(let work)): (id, report) = (task, .chore(.rendered(work.carryOut())))
-    case .chore: return
+    case .hook(let task, .render(let work)): (id, report) = (task, .hook(.rendered(work.carryOut())))
+    case .hook: return
     case .recover(let task): (id, report) = (task.id, agent.tasks.contains(task.id) ? .recovered : .lost)
     case .stop(let task, _, _):
       agent.tasks.remove(task)

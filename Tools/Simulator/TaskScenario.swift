@@ -36,7 +36,7 @@ public final class TaskScenario: Scenario {
         bootstrapExpect: servers.count, join: [SocketAddress(servers[0], port: AgentPlan.gossipPort)])
       // Servers restart from snapshots that hold jobs.
       (plan.limits.snapshotThreshold, plan.limits.trailingEntries) = (64, 16)
-      plan.adjust = { $0.region.rehearsal.flaw = flaw }
+      plan.adjust = { $0.region.deviations.flaw = flaw }
       simulation.add(AgentPlan(name: "server-\(number)", host: host, server: plan))
     }
     let ledger = TaskLedger(simulation)

@@ -2,6 +2,7 @@ import Agent
 import Base
 import Client
 import HTTP
+import Raft
 import Region
 import Server
 import State

@@ -1,6 +1,6 @@
 import Base
 import Gossip
-import Wire
+import MessagePack
 
 /// The layer above a gossip machine in the experiments: counts members as an application would, records deaths, and
 /// spreads events as Serf does.

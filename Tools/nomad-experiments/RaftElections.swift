@@ -1,6 +1,6 @@
 import Base
+import MessagePack
 import Raft
-import Wire
 
 /// S5: figure 16 of the Raft paper. The leader of five servers crashes; how long until there is a new one?
 enum RaftElections {

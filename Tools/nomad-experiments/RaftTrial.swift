@@ -1,6 +1,6 @@
 import Base
+import MessagePack
 import Raft
-import Wire
 
 /// Four servers that have just heard from their leader for the last time, and the network between them.
 struct RaftTrial {
@@ -72,8 +72,8 @@ struct RaftTrial {
       settings.timings.retryDelayMax = row.minimum / 2
       // Also long enough where an exchange takes longer than a timeout.
       settings.timings.votePatience = row.minimum + row.broadcast * 10
-      settings.rehearsal.isOldGeneration = rules == .paper
-      settings.rehearsal.keepsElectionTimer = rules == .paper
+      settings.deviations.isOldGeneration = rules == .paper
+      settings.deviations.keepsElectionTimer = rules == .paper
       let last = disk.entries[disk.entries.count - 1].index
       do throws(RaftError) {
         let node = try RaftNode(

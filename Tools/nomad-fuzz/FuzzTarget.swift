@@ -1,8 +1,8 @@
 import Base
+import Crypto
 import Gossip
 import Membership
 import Region
-import Security
 import Wire
 
 /// One pool member under test, with limits so low that they are reached, and the rules that must hold after every

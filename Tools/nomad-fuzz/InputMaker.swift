@@ -1,5 +1,7 @@
 import Base
-import Security
+import Crypto
+import Gossip
+import Membership
 import Wire
 
 /// The layers that one target expects around every message.

@@ -1,6 +1,9 @@
 import Base
 import Foundation
+import Gossip
 import Harness
+import RPC
+import Raft
 import Wire
 
 /// One attack as a value: each new finding adds another one.

@@ -1,4 +1,6 @@
 import Base
+import Gossip
+import Membership
 import Wire
 
 /// Messages of a pool as lines of text, so that those of two kinds of members can be compared.

@@ -1,5 +1,7 @@
 import Base
+import Gossip
 import Harness
+import Membership
 import Wire
 
 /// Lets two scripted members talk to one target, and records its answers.

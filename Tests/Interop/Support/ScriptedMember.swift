@@ -1,5 +1,7 @@
 import Base
+import Gossip
 import Harness
+import Membership
 import Reactor
 import Region
 import Wire

@@ -1,0 +1,111 @@
+import API
+import Base
+import Gossip
+import HTTP
+import Metrics
+import Region
+import Server
+
+/// Agent metrics and the quorum report.
+extension AgentMachine {
+  var quorumReport: APIAnswer {
+    guard let report = readServer({ $0.region.quorumReport }) else {
+      return .failure(APIFailure("server not enabled", status: 501))
+    }
+    return .json([
+      "Summary": .string(report.summary), "Explanation": .string(report.remedy), "Leader": .string(report.leader),
+      "Term": .integer(Int64(clamping: report.term)), "Expected": .integer(Int64(report.expected)),
+      "Present": .integer(Int64(report.present)), "Voters": .integer(Int64(report.voters)),
+      "Needed": .integer(Int64(report.needed)),
+      "Servers": .array(
+        report.servers.map {
+          [
+            "Name": .string($0.name), "ID": .string($0.id), "Address": .string($0.address),
+            "Status": .string($0.status),
+            "Voter": .bool($0.isVoter), "Expect": .integer(Int64($0.expect)), "Note": .string($0.note),
+          ]
+        }),
+    ])
+  }
+
+  /// Gauges by the names that Nomad gives them, where it has them.
+  private var gauges: [(name: String, value: Int)] {
+    var gauges = [("runtime.uptime_seconds", Int((now.instant - startedAt).seconds))]
+    readServer { server in
+      let members = server.region.membership.members
+      gauges += [
+        ("serf.members", members.count), ("serf.members_failed", members.count { $0.status == .failed }),
+        ("raft.commit_index", Int(clamping: server.region.raft.commitIndex.value)),
+        ("raft.appliedIndex", Int(clamping: server.appliedIndex.value)),
+        ("raft.lastIndex", Int(clamping: server.region.raft.lastLogIndex.value)),
+        ("raft.term", Int(clamping: server.region.raft.term.value)),
+        ("raft.leader", server.region.raft.role == .leader ? 1 : 0),
+        ("raft.leader_known", server.region.raft.leader == nil ? 0 : 1),
+        ("raft.voters", server.region.raft.configuration.voterCount), ("nodes", server.state.nodeCount),
+        ("nomad.heartbeat.active", server.watchedNodeCount), ("rpc.connections", server.connectionCount),
+      ]
+      gauges += Self.gossipNumbers(server.region.membership.gossip)
+      if server.region.raft.role == .leader {
+        let health = server.region.autopilotSummary
+        gauges += [
+          ("nomad.autopilot.healthy", health.isHealthy ? 1 : 0),
+          ("nomad.autopilot.failure_tolerance", health.failureTolerance),
+        ]
+      }
+    }
+    if let client {
+      gauges += [
+        ("client.registered", client.status.isRegistered ? 1 : 0),
+        ("client.known_servers", client.status.servers.count),
+      ]
+    }
+    gauges.append(("http.connections", http.connectionCount))
+    return gauges
+  }
+
+  /// The output of this turn has been sent, which ends the time of the calls that it answers.
+  public mutating func outputSent(at now: @autoclosure () -> Instant) { server?.outputSent(at: now()) }
+
+  mutating func askForMetrics(_ call: LocalCallID, isPrometheus: Bool) {
+    let query = MetricsQuery(
+      call: call, isPrometheus: isPrometheus, host: settings.metrics.publishesHost ? client?.nodeLabels : nil,
+      tasks: settings.metrics.publishesTasks ? client?.runningTasks ?? [] : [])
+    events.append(.metricsWanted(query))
+  }
+
+  /// The answer to `.metricsWanted`: what the shell has measured.
+  public mutating func answerMetrics(_ query: MetricsQuery, _ measured: Metrics? = nil, at now: Moment) {
+    self.now = now
+    guard waiting[query.call] != nil else { return }
+    let options = settings.metrics
+    var metrics = Metrics(at: now.instant)
+    metrics.entries = measured?.entries ?? []
+    for gauge in gauges { metrics.gauge("nomad." + gauge.name, gauge.value) }
+    server?.report(into: &metrics, withDispatchedJobs: options.publishesDispatchedJobs)
+    client?.report(into: &metrics, withTaskResources: options.publishesTasks)
+    metrics.filter(by: options.prefixFilter, keepingOthers: options.filterDefault)
+    for index in metrics.entries.indices where metrics.entries[index].name.hasPrefix("nomad.") {
+      metrics.entries[index].labels += options.labels
+    }
+    guard query.isPrometheus else { return answer(query.call, .json(metrics.json(at: now.wall))) }
+    let text = Array(metrics.prometheusText().utf8)
+    answer(query.call, .text(text, contentType: "text/plain; version=0.0.4; charset=utf-8"))
+  }
+
+  /// Gossip health. Counters are cumulative since agent startup.
+  private static func gossipNumbers(_ gossip: GossipMachine) -> [(name: String, value: Int)] {
+    let statistics = gossip.statistics
+    func count(_ value: UInt64) -> Int { Int(clamping: value) }
+    let numbers = [
+      ("queue_depth", gossip.queueDepth), ("health_score", gossip.awareness), ("suspects", gossip.suspectCount),
+      ("udp_blocked", gossip.datagramBlockedNames.count),
+      ("probe_rtt_us", Int(statistics.lastRoundTrip.nanoseconds / 1000)),
+      ("probe_rtt_mean_us", Int(statistics.roundTripSum.nanoseconds / 1000) / max(1, count(statistics.roundTrips))),
+      ("probes_succeeded", count(statistics.probesSucceeded)), ("probes_failed", count(statistics.probesFailed)),
+      ("suspicions", count(statistics.suspicions)), ("refutations", count(statistics.refutations)),
+      ("packets_received", count(statistics.packetsReceived)), ("packets_sent", count(statistics.packetsSent)),
+    ]
+    let drops = DropCause.allCases.map { ("dropped.\($0)", count(statistics[$0])) }
+    return (numbers + drops).map { (name: "memberlist.\($0.0)", value: $0.1) }
+  }
+}

@@ -1,0 +1,146 @@
+import API
+import Base
+import Crypto
+import HTTP
+import Membership
+import Raft
+import Region
+import Server
+import Wire
+
+/// Events from the server machine, and storage completions.
+extension AgentMachine {
+  /// False if there were no events.
+  mutating func drainServer() -> Bool {
+    guard let raised = server?.takeEvents(), !raised.isEmpty else { return false }
+    for event in raised { carryOut(event) }
+    return true
+  }
+
+  private mutating func carryOut(_ event: ServerEvent) {
+    switch event {
+    case .region(let event): carryOut(event)
+    case .answered(let id, let result): finish(id, result)
+    case .streamBytes(let id, let bytes): received(.server(id), bytes)
+    case .streamEnded(let id, let text): ended(.server(id), text)
+    case .encodeState(let state, let index): events.append(.work(.encode(state, at: index)))
+    case .decodeState(let bytes, let index): events.append(.work(.decode(bytes, at: index)))
+    case .digestState(let state, let index): events.append(.work(.digest(state, at: index)))
+    case .plan(let work): events.append(.work(.plan(work)))
+    case .list(let list): events.append(.work(.list(list)))
+    case .useKeys(let work): events.append(.work(.keys(work)))
+    case .encodeEvents(let work): events.append(.work(.events(work)))
+    case .packSnapshot(let job, let metadata, let state):
+      events.append(.work(.pack(job, metadata, state, at: now.wall)))
+    case .unpackSnapshot(let job, let archive): events.append(.work(.unpack(job, archive)))
+    case .monitorStarted(let id, let level, let json, let plain):
+      follow(.server(id), level: level, json: json, plain: plain)
+    case .monitorEnded(let id): unfollow(.server(id))
+    case .storeCommitMark(let mark): events.append(.storeCommitMark(mark))
+    case .leadership, .leaderChanged: break
+    }
+  }
+
+  private mutating func carryOut(_ event: RegionEvent) {
+    switch event {
+    case .persistBootstrap(let record): events.append(.persistBootstrap(record))
+    case .gossipSnapshotLine(let line): gossipLines.append(line)
+    case .resolveJoinEntries: events.append(.resolve(.joinEntries))
+    case .joinCommandFinished(let id, let joined, let failures):
+      answer(id, .join(JoinAnswer(joined: joined, errors: failures)))
+    case .keyringCommandFinished(let id, let result):
+      answer(id, Self.answer(result, showingKeys: waiting[id]?.context.mayShowKeys ?? false))
+    case .keyringChanged(let keys): events.append(.storeKeyring(keys))
+    case .configurationCommitted(let configuration): events.append(.configurationCommitted(configuration))
+    case .status(let text): say(text)
+    case .left(let clean): end(status: clean ? 0 : 1)
+    case .fatal(let text): fail(text)
+    // Handled inside the server.
+    case .serversChanged, .bootstrapReply: break
+    }
+  }
+
+  // MARK: Disk
+
+  /// Raft's disk directives, in order; to be taken when the disk is idle, so that later writes join earlier ones. Empty
+  /// when there is nothing to write.
+  public mutating func takeStorage() -> [StorageDirective] { server?.takeStorage() ?? [] }
+
+  /// The directives of one `takeStorage` are executed, with one result for each.
+  public mutating func storageCompleted(_ directives: [StorageDirective], _ results: [StorageResult], at now: Moment) {
+    self.now = now
+    for (directive, result) in zip(directives, results) {
+      server?.storageCompleted(directive.ticket, result, at: now, effects: &effects)
+    }
+  }
+
+  public mutating func bootstrapPersisted(at now: Moment) {
+    self.now = now
+    server?.withRegion(at: now, effects: &effects) { region, _ in region.bootstrapPersisted() }
+  }
+
+  /// `failure`: why the keys could not be stored.
+  public mutating func keyringStored(failure: String?, at now: Moment) {
+    self.now = now
+    server?.withRegion(at: now, effects: &effects) { $0.keyringStored(failure: failure, effects: &$1) }
+  }
+
+  /// What the file of gossip lines can be replaced by.
+  public var gossipSnapshot: [String] { readServer({ $0.region.membership.snapshotContent }) ?? [] }
+
+  // MARK: Names
+
+  /// The answer to `.resolve`; `names` groups the addresses that share a name, and `failures` describes the failed
+  /// lookups.
+  public mutating func resolved(
+    _ query: NameQuery, _ addresses: [SocketAddress], names: [[SocketAddress]] = [], failures: [String] = [],
+    at now: Moment
+  ) {
+    self.now = now
+    switch query {
+    case .joinEntries:
+      server?.withRegion(at: now, effects: &effects) {
+        $0.joinAddressesResolved(addresses, names: names, failures: failures, effects: &$1)
+      }
+    case .join(let call, _):
+      if addresses.isEmpty { return answer(call, .join(JoinAnswer(joined: 0, errors: failures))) }
+      for failure in failures {
+        effects.log.log(.warn, "agent.joiner", "failed to resolve a join entry", ["error": failure])
+      }
+      server?.withRegion(at: now, effects: &effects) { $0.join(call, addresses, effects: &$1) }
+    case .clientServer(let name):
+      for failure in failures {
+        effects.log.log(.warn, "client", "cannot resolve a server name", ["name": name, "error": failure])
+      }
+      client?.handleResolved(name, addresses, at: now.instant, effects: &effects)
+    case .setServers(let call, _):
+      if let failure = failures.first { return answer(call, .failure(APIFailure(failure, status: 400))) }
+      client?.setServers(addresses, at: now.instant, effects: &effects)
+      answer(call, .done)
+    }
+  }
+
+  /// Without the right to see keys their digests are shown: enough to tell which servers have which.
+  private static func answer(_ result: KeyringResult, showingKeys: Bool) -> APIAnswer {
+    let failed = result.errors.count + max(0, result.members - result.responses)
+    guard failed == 0 else {
+      let reasons = result.errors.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value)" }
+      let silent = max(0, result.members - result.responses)
+      return .failure(
+        APIFailure(
+          "\(failed)/\(result.members) nodes reported failure"
+            + (reasons.isEmpty ? "" : " (\(reasons.joined(separator: "; ")))")
+            + (silent == 0 ? "" : " (\(silent) did not answer)")))
+    }
+    var keys: [String: Int] = [:]
+    for tally in result.keys { keys[showingKeys ? tally.key : digest(of: tally.key)] = tally.members }
+    return .keyring(KeyringAnswer(keys: keys, messages: [:], nodes: result.members))
+  }
+
+  /// `sha256:` and eight hexadecimal digits.
+  private static func digest(of key: String) -> String {
+    let bytes = (try? Base64.decode(key)) ?? Array(key.utf8)
+    let digits = (SHA256.digest(bytes) ?? []).prefix(4).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
+    return "sha256:" + digits.joined()
+  }
+}

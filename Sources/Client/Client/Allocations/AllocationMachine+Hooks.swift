@@ -1,0 +1,138 @@
+import Base
+import JSON
+import Workload
+
+/// Migration of the previous allocation's ephemeral disk.
+enum DiskMove: Hashable, Sendable {
+  /// -> awaitingEnd, done
+  case undecided
+  /// It is on another node and may still be written to. -> locating, done
+  case awaitingEnd
+  /// -> located, done
+  case locating(node: String)
+  /// -> fetching
+  case located(url: String, token: String)
+  /// -> done
+  case fetching
+  case done
+}
+
+/// Downloads before tasks start, and the outcomes of all hooks.
+extension AllocationMachine {
+  /// False while tasks must wait for the disk.
+  mutating func prepareDisk(_ context: Context, at now: Moment, into out: inout [TaskDirective]) -> Bool {
+    switch disk {
+    case .undecided:
+      disk = .done
+      guard let previous = allocation.previousAllocation, group.disk.isSticky || group.disk.migrates,
+        tasks.allSatisfy({ $0.phase == .waiting })
+      else { break }
+      if context.isPreviousHere {
+        out.append(.moveData(from: previous, to: id, tasks: tasks.map(\.task.name)))
+      } else if group.disk.migrates {
+        disk = .awaitingEnd
+        noteDisk("Waiting for the ephemeral disk of allocation \(previous)", at: now)
+      }
+    case .located(let url, let token):
+      disk = .fetching
+      out.append(hook(.fetchDisk(url: url, token: token, tasks: tasks.map(\.task.name)), of: 0))
+    case .awaitingEnd, .locating, .fetching, .done: break
+    }
+    return disk == .done
+  }
+
+  mutating func finishDisk(failure: String?, at now: Moment) {
+    disk = .done
+    isChanged = true
+    if let failure { noteDisk("Starting with an empty ephemeral disk: \(failure)", at: now) }
+  }
+
+  private mutating func noteDisk(_ text: String, at now: Moment) {
+    isChanged = true
+    for index in tasks.indices { tasks[index].note("Task Setup", text, ["message": text], at: now) }
+  }
+
+  /// One at a time, so that a later artifact reliably overwrites an earlier one. False until all are downloaded.
+  mutating func download(for index: Int, _ host: TaskHost, at now: Moment, into out: inout [TaskDirective]) -> Bool {
+    guard let block = tasks[index].artifacts.first else { return true }
+    guard !tasks[index].isDownloading else { return false }
+    let artifact: Artifact
+    let meter = WorkMeter()
+    defer { workLeft -= meter.spent + WorkMeter.processCost }
+    do throws(TaskFailure) {
+      artifact = try TaskPreparation(self, tasks[index].task, host, meter).artifact(block)
+      try meter.check()
+    } catch {
+      tasks[index].fail(error.text, at: now)
+      isChanged = true
+      return false
+    }
+    if tasks[index].artifacts.startIndex == 0 || tasks[index].phase != .rendering {
+      tasks[index].note("Downloading Artifacts", "Client is downloading artifacts", at: now)
+      isChanged = true
+    }
+    tasks[index].isDownloading = true
+    out.append(hook(.download(artifact), of: index))
+    return false
+  }
+
+  mutating func cancelFetches(into out: inout [TaskDirective]) {
+    if ending != nil {
+      // Cancel first, because a poststop task may have just started a download.
+      if disk == .fetching { out.insert(hook(.cancelFetch, of: 0), at: 0) }
+      disk = .done
+    }
+    for index in tasks.indices where tasks[index].isDead && tasks[index].isDownloading {
+      tasks[index].isDownloading = false
+      out.append(hook(.cancelFetch, of: index))
+    }
+  }
+
+  func hook(_ hook: TaskHook, of index: Int) -> TaskDirective {
+    .hook(TaskID(allocation: id, task: tasks[index].task.name), hook)
+  }
+
+  mutating func finishHook(_ outcome: HookOutcome, of index: Int, at now: Moment, _ effects: inout Effects) {
+    switch outcome {
+    case .downloaded(let failure):
+      guard tasks[index].isDownloading, let block = tasks[index].artifacts.first else { return }
+      tasks[index].isDownloading = false
+      guard let failure else { return tasks[index].artifacts.removeFirst(1) }
+      let text = "failed to download artifact \(block["GetterSource"].string.quoted): \(failure)"
+      tasks[index].note("Failed Artifact Download", text, ["download_error": text], at: now)
+      isChanged = true
+      finishRun(index, .failure, at: now, &effects)
+    case .diskFetched(let failure): finishDisk(failure: failure, at: now)
+    case .answered(let query, .success(let text)):
+      handle(.success(.string(text)), to: query, of: tasks[index].task.name)
+    case .answered(let query, .failure(let error)):
+      // A deleted file is treated like a deleted variable: the task keeps the last value.
+      let hasRun = !tasks[index].state.startedAt.isZero
+      handle(hasRun ? .failure(error) : .success(["Error": .string(error.text)]), to: query, of: tasks[index].task.name)
+    case .readFromConsul(let query, let result): handle(result, to: query, of: tasks[index].task.name)
+    case .rendered(let outcome): finishRendering(outcome, of: index, at: now)
+    case .scriptEnded(let script, let result): finishScript(script, result, of: index, at: now)
+    case .diskMeasured: break
+    }
+  }
+
+  private mutating func finishScript(
+    _ script: ChangeScript, _ result: Result<Int, TaskFailure>, of index: Int, at now: Moment
+  ) {
+    let task = tasks[index].task.name
+    if let count = templates[task]?.runningScripts { templates[task]?.runningScripts = max(0, count - 1) }
+    let (name, list) = ("script \(script.command) with arguments", "[\(script.arguments.joined(separator: " "))]")
+    let text =
+      switch result {
+      case .success(0): "Template successfully ran \(name): \(list). Exit code: 0"
+      case .success(let code): "Template ran \(name) \(list) on change but it exited with code: \(code)"
+      case .failure(let error): "Template failed to run \(name) \(list) on change: \(error.text)"
+      }
+    isChanged = true
+    tasks[index].note(
+      result == .success(0) ? "Task hook message" : "Task hook failed", text, ["message": text], at: now)
+    if result != .success(0), script.failsTask, tasks[index].takesChanges {
+      tasks[index].fail("Template script failed, task is being killed", at: now)
+    }
+  }
+}

@@ -1,0 +1,340 @@
+import Base
+import Wire
+import Workload
+
+/// One allocation on this node: decides which of its tasks run, and what is reported to the servers.
+///
+/// Every `handle...` method only updates state; `advance` then takes whatever steps are due. So the order of events
+/// never matters, and a restored allocation continues like any other.
+struct AllocationMachine: Sendable {
+  /// What an allocation needs from the rest of the client.
+  struct Context {
+    let host: TaskHost
+    /// A server has answered since the agent started.
+    var hasServerAnswered: Bool
+    /// The last contact with a server, or the time the agent started.
+    var lastContact: Instant
+    /// The allocations whose resources and data this one needs have stopped.
+    var isUnblocked: Bool
+    /// The previous allocation ran on this node.
+    var isPreviousHere = true
+    /// Servers may still list one of its services.
+    var isInCatalogue = false
+    /// Until then, silence is only the pause between two heartbeats.
+    var nextContact = Instant.start
+  }
+
+  /// Why all tasks must stop.
+  enum Cause: Hashable {
+    /// The servers stopped the allocation, or no longer know it.
+    case stopped
+    case siblingFailed
+    case leaderDead
+    case mainTasksDead
+    case expired
+  }
+
+  struct Ending: Hashable {
+    let cause: Cause
+    /// When the group's `shutdown_delay` ends.
+    var startsAt: Instant
+    var hasBegun = false
+    /// Set while its services are being deregistered, which comes first.
+    var deregisteringSince: Instant?
+    var isDeregistered = false
+
+    var deadline: Instant { deregisteringSince.map { $0 + AllocationServices.deregistrationTimeout } ?? startsAt }
+  }
+
+  var allocation: Allocation
+  var job: Job
+  var group: JobGroup
+  var tasks: [TaskRun]
+  var ending: Ending?
+  var health: HealthWatch?
+  var network = AllocationNetwork()
+  var services = AllocationServices()
+  var templates = NameMap<TaskTemplates>()
+  var haveQueriesChanged = false
+  /// The servers no longer list it: its directory and record are removed once its tasks have stopped.
+  var isForgotten = false
+  /// There are changes to report and to store.
+  var isChanged = true
+  var disk = DiskMove.undecided
+  var turn = RestartTurn.none
+  /// The boot during which its tasks were started or recovered.
+  var bootID = ""
+  var hasRebooted = false
+  /// Its record was gone, and the drivers have not been asked for its tasks yet.
+  var isAdopted = false
+  /// When lost tasks restart even if no server has answered.
+  var resumesAt: Instant?
+  /// All tasks stop, then restart in lifecycle order.
+  var isStartingOver = false
+  /// The whole allocation is restarting, so the group's services are deregistered first.
+  var isRestartingAll = false
+  var rules = AllocationRules()
+  /// What it may spend in this turn (`WorkMeter`), and whether a step is waiting for the next.
+  var workLeft = Int.max
+  var isPostponed = false
+  /// When `max_run_duration` expires.
+  var expiresAt: Instant?
+  /// When the group stops because no server is reachable (`stop_on_client_after`).
+  var abandonedAt: Instant?
+
+  /// Many steps compare every task with every other.
+  static let maximumTasks = 256
+
+  /// Throws when the allocation cannot run at all.
+  init(_ allocation: Allocation, at now: Moment) throws(TaskFailure) {
+    guard let job = allocation.job, let group = job.specification.group(allocation.groupName) else {
+      throw TaskFailure(.setup, "failed to lookup task group \"\(allocation.groupName)\"")
+    }
+    guard group.tasks.count <= Self.maximumTasks else {
+      throw TaskFailure(.setup, "a group can have at most \(Self.maximumTasks) tasks; split it")
+    }
+    if let network = group.networks.first, !network.hostname.isEmpty, ["", "host"].contains(network.mode) {
+      throw TaskFailure(
+        .setup,
+        "failed to configure network manager: hostname cannot be set on task group using \"host\" networking mode")
+    }
+    self.allocation = allocation
+    self.job = job
+    self.group = group
+    tasks = group.tasks.map { TaskRun($0, at: now.instant) }
+    guard !allocation.isTerminal else {
+      // It became terminal in an earlier run of the agent.
+      for index in tasks.indices { tasks[index].end(at: now) }
+      ending = Ending(cause: .stopped, startsAt: now.instant)
+      return
+    }
+    for index in tasks.indices {
+      tasks[index].artifacts = try job.blocks("Artifacts", at: tasks[index].task.place)[...]
+    }
+    for index in tasks.indices { tasks[index].note("Received", "Task received by client", at: now) }
+    if HealthWatch.isNeeded(job.type, allocation) { health = HealthWatch(allocation, group, at: now.instant) }
+    setExpiry(at: now)
+  }
+
+  /// Counted from the allocation's creation, so that an agent restart does not affect it.
+  private mutating func setExpiry(at now: Moment) {
+    expiresAt = group.maxRunDuration.flatMap {
+      $0 > .zero && job.type.ends ? now.instant + (allocation.createTime + $0 - now.wall) : nil
+    }
+  }
+
+  // MARK: State
+
+  var id: AllocationID { allocation.id }
+  /// Who is charged for what jobs share on a node. The children of a job count as that job.
+  var owner: JobKey {
+    let (key, parent) = (job.specification.key, job.specification.parentID)
+    return parent.isEmpty ? key : JobKey(namespace: key.namespace, id: parent)
+  }
+  /// The work of encoding and writing its record.
+  var storingCost: Int {
+    tasks.reduce(job.specification.fields.bytes.count) { $1.rendered.values.reduce($0 + 4096) { $0 + $1.utf8.count } }
+  }
+  /// No task is running or will run.
+  var hasEnded: Bool { tasks.allSatisfy(\.isDead) }
+
+  var deadline: Instant? {
+    guard !hasEnded else { return nil }
+    var due = tasks.reduce(earliest(services.deadline, templateDeadline)) {
+      earliest($0, $1.deadline(mayStart: ending == nil || $1.kind == .poststop))
+    }
+    due = earliest(due, earliest(turn.deadline, resumesAt))
+    if let ending, !ending.hasBegun { due = earliest(due, ending.deadline) }
+    return earliest(due, earliest(health?.deadline, ending == nil ? earliest(expiresAt, abandonedAt) : nil))
+  }
+
+  /// The client status and its description.
+  var status: (ClientStatus, String) {
+    if ending?.cause == .expired { return (.complete, "allocation exceeded max_run_duration") }
+    if tasks.contains(where: \.hasFailed) { return (.failed, "Failed tasks") }
+    if tasks.contains(where: { $0.state.state == .running }) { return (.running, "Tasks are running") }
+    if tasks.contains(where: { $0.state.state == .pending }) { return (.pending, "No tasks have started") }
+    return (.complete, "All tasks have completed")
+  }
+
+  func report(nodeID: String) -> AllocationReport {
+    var report = AllocationReport(id: id, nodeID: nodeID)
+    (report.status, report.description) = status
+    report.tasks = NameMap(tasks.map { (name: $0.task.name, value: $0.state) })
+    if allocation.health?.isHealthy != nil { report.health = allocation.health }
+    report.address = network.group?.address ?? ""
+    if !report.address.isEmpty { report.interfaceName = GroupNetwork.interface }
+    return report
+  }
+
+  // MARK: Input
+
+  /// The servers have changed the allocation.
+  mutating func handleUpdate(_ fresh: Allocation, at now: Moment) {
+    let deployment = allocation.deploymentID
+    let knownHealth = allocation.health
+    // Not by the status, which this node's own report may have replaced by now.
+    if !hasEnded, let disconnect = fresh.lastDisconnect, disconnect != allocation.lastDisconnect {
+      for index in tasks.indices { tasks[index].note("Reconnected", "Client reconnected", at: now) }
+    }
+    allocation = fresh
+    services.isStale = true
+    if let job = fresh.job, let group = job.specification.group(fresh.groupName) {
+      self.job = job
+      self.group = group
+      for index in tasks.indices {
+        if let task = group.tasks.first(where: { $0.name == tasks[index].task.name }) { tasks[index].task = task }
+      }
+    }
+    if fresh.deploymentID == deployment {
+      // The server's copy may be older than what was decided here.
+      if let isHealthy = knownHealth?.isHealthy {
+        allocation.health = fresh.health ?? AllocationHealth()
+        allocation.health?.isHealthy = isHealthy
+        allocation.health?.timestamp = knownHealth?.timestamp ?? .zero
+      }
+    } else {
+      allocation.health?.isHealthy = nil
+      health = HealthWatch.isNeeded(job.type, fresh) ? HealthWatch(fresh, group, at: now.instant) : nil
+    }
+    setExpiry(at: now)
+    isChanged = true
+  }
+
+  mutating func handle(_ report: TaskReport, of name: String, at now: Moment, _ effects: inout Effects) {
+    if case .checked(let number, let outcome) = report { return finishCheck(number, outcome, at: now) }
+    if case .network(let report) = report { return handle(network: report, of: name) }
+    guard let index = tasks.firstIndex(where: { $0.task.name == name }), !tasks[index].isDead else { return }
+    if case .hook(let outcome) = report { return finishHook(outcome, of: index, at: now, &effects) }
+    isChanged = true
+    noteUnseenStart(of: index, before: report, at: now)
+    switch wasKilledByReboot(report, tasks[index]) ? .lost : report {
+    case .hook: break
+    case .message(let text, let details): tasks[index].note("Driver", text, details, at: now)
+    case .checked, .network: break
+    case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
+    case .started:
+      renewGrace(at: now.instant)
+      tasks[index].written = Set(tasks[index].rendered.keys)
+      // Its templates may have defined variables.
+      services.isStale = true
+      tasks[index].phase = .running
+      tasks[index].state.state = .running
+      tasks[index].state.startedAt = GoTime(now.wall)
+      tasks[index].note("Started", "Task started by client", at: now)
+    case .recovered:
+      tasks[index].phase = .running
+      // The agent exited after starting the task but before recording that.
+      if tasks[index].state.state != .running {
+        tasks[index].state.state = .running
+        tasks[index].state.startedAt = GoTime(now.wall)
+        tasks[index].note("Started", "Task started by client", at: now)
+      }
+    case .lost:
+      if tasks[index].stop != nil || tasks[index].state.hasFailed { return tasks[index].end(at: now) }
+      noteLoss(of: index, at: now)
+    case .exited(let exit):
+      tasks[index].note("Terminated", exit.text, exit.details, at: now)
+      if tasks[index].stop != nil, !tasks[index].isRestartWanted {
+        tasks[index].note("Killed", "Task successfully killed", at: now)
+        return tasks[index].end(at: now)
+      }
+      finishRun(index, exit.code == 0 ? .success : .failure, at: now, &effects)
+    case .failed(let failure):
+      note(failure, of: index, at: now)
+      if tasks[index].stop != nil { return tasks[index].end(at: now) }
+      finishRun(index, failure.isFinal ? .final : .failure, at: now, &effects)
+    }
+  }
+
+  private mutating func note(_ failure: TaskFailure, of index: Int, at now: Moment) {
+    let (type, detail) =
+      switch failure.step {
+      case .validation: ("Failed Validation", "validation_error")
+      case .hook: ("Task hook failed", "message")
+      case .setup: ("Setup Failure", "setup_error")
+      case .driver: ("Driver Failure", "driver_error")
+      }
+    tasks[index].note(type, failure.text, [detail: failure.text], at: now)
+  }
+
+  mutating func finishRun(
+    _ index: Int, _ ending: RestartTracker.Ending, at now: Moment, _ effects: inout Effects
+  ) {
+    tasks[index].stop = nil
+    recheckNetwork()
+    if tasks[index].state.hasFailed { return tasks[index].end(at: now) }
+    let ending = tasks[index].isUnhealthy ? .failure : ending
+    let isFree = tasks[index].isRestartWanted && !tasks[index].isUnhealthy
+    tasks[index].isRestartWanted = false
+    tasks[index].isUnhealthy = false
+    if isFree { return tasks[index].restart(after: .zero, reason: "", at: now) }
+    let run = tasks[index]
+    let isRepeated = run.kind == .main ? !job.type.ends : run.isSidecar
+    let policy = RestartTracker.policy(of: run.task, in: group, job.type)
+    let decision = tasks[index].tracker.next(
+      ending, policy, isRepeated: isRepeated, at: now.instant, using: &effects.random)
+    switch decision {
+    case .restart(let delay, let reason): tasks[index].restart(after: delay, reason: reason, at: now)
+    case .done: tasks[index].end(at: now)
+    case .fail(let reason):
+      tasks[index].note("Not Restarting", reason, ["fails_task": "true", "restart_reason": reason], at: now)
+      tasks[index].end(failed: true, at: now)
+    }
+  }
+
+  // MARK: Commands
+
+  /// Restarts a task once its services have had `shutdown_delay` to drain, ignoring the restart policy. Returns
+  /// false if it is not running.
+  mutating func restart(_ name: String, reason: String, at now: Moment, into out: inout [TaskDirective]) -> Bool {
+    guard ending == nil, let index = tasks.firstIndex(where: { $0.task.name == name }),
+      tasks[index].phase == .running, tasks[index].stop == nil
+    else { return false }
+    isChanged = true
+    tasks[index].isRestartWanted = true
+    tasks[index].note("Restart Signaled", reason, ["restart_reason": reason], at: now)
+    let hasServices = services.defined.contains { $0.owner.task == name }
+    let delay =
+      (hasServices ? tasks[index].task.shutdownDelay : .zero) + (isRestartingAll ? group.shutdownDelay ?? .zero : .zero)
+    if delay > .zero { tasks[index].stop = .delayed(until: now.instant + delay) } else { sendStop(index, into: &out) }
+    return true
+  }
+
+  mutating func signal(
+    _ name: String, _ signal: String, reason: String = "Task being sent a signal", at now: Moment,
+    into out: inout [TaskDirective]
+  ) -> Bool {
+    guard let index = tasks.firstIndex(where: { $0.task.name == name }), tasks[index].phase == .running else {
+      return false
+    }
+    isChanged = true
+    tasks[index].note("Signaling", reason, ["signal": signal, "task_signal": Self.description(of: signal)], at: now)
+    out.append(.signal(TaskID(allocation: id, task: name), signal))
+    return true
+  }
+
+  /// As Go names the signals that programs reload on.
+  private static func description(of signal: String) -> String {
+    let known = [
+      "SIGHUP": "hangup", "SIGINT": "interrupt", "SIGQUIT": "quit", "SIGTERM": "terminated", "SIGKILL": "killed",
+      "SIGUSR1": "user defined signal 1", "SIGUSR2": "user defined signal 2", "SIGWINCH": "window changed",
+    ]
+    return known[signal.uppercased()] ?? signal
+  }
+
+  mutating func sendStop(_ index: Int, into out: inout [TaskDirective]) {
+    let task = tasks[index].task
+    tasks[index].stop = .sent
+    out.append(
+      .stop(TaskID(allocation: id, task: task.name), signal: task.killSignal, within: killTimeout(of: task)))
+  }
+
+  func killTimeout(of task: JobTask) -> Interval {
+    task.killTimeout > .zero ? min(task.killTimeout, rules.killTimeoutMax) : .seconds(5)
+  }
+}
+
+extension Allocation {
+  fileprivate var lastDisconnect: StatusChange? { statusChanges.last { $0.value == ClientStatus.unknown.rawValue } }
+}

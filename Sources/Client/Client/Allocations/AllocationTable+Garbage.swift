@@ -1,0 +1,60 @@
+import Base
+import Workload
+
+/// The operator's limits on allocations, and the garbage collection settings.
+public struct AllocationRules: Hashable, Sendable {
+  public var killTimeoutMax = Interval.seconds(30)
+  public var allowsExec = true
+  public var templates = TemplateRules()
+  public var gcInterval = Interval.minutes(1)
+  /// Above this many allocations, live ones included, the oldest terminal ones are collected.
+  public var gcCount = 50
+  public var gcDiskPercent = 80.0
+  public var gcInodePercent = 70.0
+
+  public init() {}
+}
+
+extension AllocationTable {
+  /// Users read the logs of allocations that have just finished, and another node may migrate their disks.
+  static let minimumRetention = Interval.minutes(1)
+
+  /// Allocations eligible for garbage collection, oldest first.
+  var garbage: [(end: WallTime, id: AllocationID)] {
+    let awaited = Set(
+      machines.values.filter { $0.disk != .done && !$0.hasEnded }.compactMap(\.allocation.previousAllocation)
+    ).union(restored.unconfirmed)
+    return machines.values.filter { $0.hasEnded && !unreported.contains($0.id) && !awaited.contains($0.id) }
+      .map { (end: $0.tasks.map(\.state.finishedAt.wall).max() ?? $0.allocation.createTime, id: $0.id) }
+      .sorted { ($0.end, $0.id) < ($1.end, $1.id) }
+  }
+
+  mutating func collect(_ id: AllocationID) -> [Output] {
+    guard let machine = machines.removeValue(forKey: id) else { return [] }
+    collected[id] = machine.allocation.allocModifyIndex
+    return Self.removal(of: machine)
+  }
+
+  static func removal(of machine: AllocationMachine) -> [Output] {
+    machine.tasks.indices.filter { machine.tasks[$0].hasFailed }.map { .task(machine.hook(.keepLogs, of: $0)) }
+      + [.task(.removeDirectory(machine.id)), .store(machine.id, nil)]
+  }
+
+  mutating func collectGarbage(at now: Moment) -> [Output] {
+    let rules = host.rules
+    if collectsAt == nil, machines.values.contains(where: \.hasEnded) { collectsAt = now.instant + rules.gcInterval }
+    guard isDiskFull || now.instant >= collectsAt ?? .distantFuture else { return [] }
+    let old = garbage.filter { $0.end + min(Self.minimumRetention, rules.gcInterval) <= now.wall }.map(\.id)
+    let excess = max(isDiskFull ? 1 : 0, machines.count - rules.gcCount)
+    var outputs: [Output] = []
+    for id in old.prefix(excess) { outputs += collect(id) }
+    if !isDiskFull, let next = old.dropFirst(excess).first {
+      outputs.append(.task(.hook(TaskID(allocation: next, task: ""), .measureDisk)))
+    }
+    // Disk usage takes a moment to reflect a removal.
+    collectsAt =
+      machines.values.contains(where: \.hasEnded) ? now.instant + (isDiskFull ? .seconds(2) : rules.gcInterval) : nil
+    isDiskFull = false
+    return outputs
+  }
+}

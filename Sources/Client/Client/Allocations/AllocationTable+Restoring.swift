@@ -1,0 +1,53 @@
+import Base
+import Wire
+import Workload
+
+/// What an earlier run of the agent has left, until the servers have had their say about it.
+///
+/// A record can be older than the last report, because the disk was full or the power failed, and it can be damaged or
+/// missing. So the servers' copy of each such allocation is fetched once.
+struct RestoredAllocations: Sendable {
+  /// Not compared with the servers' copy yet. Nothing is reported about these.
+  var unconfirmed: Set<AllocationID> = []
+  /// Those that have files or tasks here, but no readable record.
+  var unclaimed: Set<AllocationID> = []
+  /// Unclaimed ones that must not run. Their remains are removed by the next `settle`.
+  var abandoned: [AllocationID] = []
+  /// Until then, an unconfirmed allocation that could start a task takes no step. Later it works without servers.
+  var waitsUntil: Instant?
+
+  func holdsBack(_ machine: AllocationMachine) -> Bool {
+    guard waitsUntil != nil, unconfirmed.contains(machine.id) else { return false }
+    return !machine.tasks.contains(where: \.isHeld)
+      || machine.tasks.contains { !$0.isHeld && !$0.isDead && $0.kind != .poststop }
+  }
+
+  /// The servers know only these allocations.
+  mutating func take(list: [AllocationID: UInt64]) {
+    abandoned += unclaimed.filter { list[$0] == nil }.sorted()
+    unclaimed = unclaimed.filter { list[$0] != nil }
+    unconfirmed = unconfirmed.filter { list[$0] != nil }
+  }
+
+  /// Ends the wait when it is due, and returns the removals.
+  mutating func settle(at now: Instant) -> [AllocationTable.Output] {
+    if let end = waitsUntil, now >= end || unconfirmed.isEmpty { waitsUntil = nil }
+    defer { abandoned = [] }
+    return abandoned.flatMap { [AllocationTable.Output.task(.removeDirectory($0)), .store($0, nil)] }
+  }
+}
+
+extension AllocationTable {
+  /// Compares a restored allocation with the servers' copy. Call it before that copy is taken as an update.
+  mutating func confirm(_ fresh: Allocation, at now: Moment) {
+    guard restored.unconfirmed.remove(fresh.id) != nil else { return }
+    machines[fresh.id]?.confirm(fresh, at: now)
+  }
+
+  /// Takes over the tasks of an allocation whose record is gone, if there is a machine for it by now.
+  mutating func claim(_ fresh: Allocation, at now: Moment) {
+    guard restored.unclaimed.remove(fresh.id) != nil else { return }
+    if machines[fresh.id] == nil { restored.abandoned.append(fresh.id) }
+    machines[fresh.id]?.adopt(fresh.taskStates(), at: now)
+  }
+}

@@ -1,0 +1,282 @@
+import Base
+import Wire
+import Workload
+
+/// All allocations on this node: those the servers list, and those whose tasks have not stopped yet.
+struct AllocationTable: Sendable {
+  enum Output: Hashable {
+    /// Nil deletes the record.
+    case store(AllocationID, [UInt8]?)
+    case task(TaskDirective)
+  }
+
+  var host = TaskHost()
+  var machines: [AllocationID: AllocationMachine] = [:]
+  /// The last valid list: the index at which each allocation last changed for its client.
+  private(set) var listed: [AllocationID: UInt64] = [:]
+  /// The index of that list, or the highest index of a stored allocation.
+  private(set) var highestIndex: UInt64 = 0
+  private var restoreExpectedBy: Instant?
+  /// Stopped allocations that should run according to a restored backup. They restart once their tasks have exited.
+  private var revived: [AllocationID: Allocation] = [:]
+  /// Allocations that cannot run here, with the index at which they were refused.
+  private(set) var refused: [AllocationID: (index: UInt64, report: AllocationReport)] = [:]
+  private(set) var hasServerAnswered = false
+  var lastContact = Instant.start
+  /// When the next heartbeat is overdue.
+  var nextContact = Instant.start
+  /// Allocations that may have a service registered with the servers.
+  var inCatalogue: Set<AllocationID> = []
+  /// Changes not yet reported to the servers.
+  private(set) var unreported: Set<AllocationID> = []
+
+  /// Garbage-collected allocations, with their index at the time.
+  var collected: [AllocationID: UInt64] = [:]
+  /// The next garbage collection; nil while no allocation is terminal.
+  var collectsAt: Instant?
+  var isDiskFull = false
+  var restored = RestoredAllocations()
+
+  /// What is left of this turn's budget (`WorkMeter`), and the first allocation that it did not reach.
+  var workLeft = WorkMeter.turnLimit
+  private var postponed: AllocationID?
+  /// Some template needs other queries than the client follows.
+  var haveQueriesChanged = false
+
+  static let maximumCount = 10_000
+  static let restoreTime = Interval.minutes(10)
+
+  // MARK: Lists
+
+  /// Whether the list contradicts an earlier one. A server may lag behind, so only the leader is trusted in that case.
+  func isContradicted(by list: [AllocationID: UInt64], index: UInt64) -> Bool {
+    index < highestIndex || list.contains { $0.value < knownIndex(of: $0.key) }
+      || machines.contains { list[$0.key] == nil && !$0.value.isForgotten }
+      || restored.unclaimed.contains { list[$0] == nil }
+  }
+
+  /// Whether the leader's list shows that the servers have lost their data, and the operator still has time to restore
+  /// a backup before the tasks are stopped.
+  mutating func awaitsRestore(_ list: [AllocationID: UInt64], index: UInt64, at now: Instant) -> Bool {
+    guard index < highestIndex, list.isEmpty, machines.values.contains(where: { !$0.hasEnded }) else { return false }
+    let end = restoreExpectedBy ?? now + Self.restoreTime
+    restoreExpectedBy = end
+    return now < end
+  }
+
+  /// Returns true if the servers' state has been rolled back. Their current allocations are then fetched again.
+  mutating func take(list: [AllocationID: UInt64], index: UInt64) -> Bool {
+    var isRolledBack = index < highestIndex
+    for (id, index) in list where index < knownIndex(of: id) || machines[id]?.isForgotten == true {
+      machines[id]?.allocation.allocModifyIndex = 0
+      (refused[id], collected[id], revived[id]) = (nil, nil, nil)
+      isRolledBack = true
+    }
+    restoreExpectedBy = nil
+    highestIndex = index
+    hasServerAnswered = true
+    listed = list
+    restored.take(list: list)
+    for id in machines.keys where list[id] == nil { machines[id]?.isForgotten = true }
+    for id in refused.keys where list[id] == nil { refused[id] = nil }
+    for id in collected.keys where list[id] == nil { collected[id] = nil }
+    for id in revived.keys where list[id] == nil { revived[id] = nil }
+    return isRolledBack
+  }
+
+  /// The allocations to fetch, sorted, and their highest index.
+  var missing: (ids: [AllocationID], index: UInt64) {
+    var ids: [AllocationID] = []
+    var highest: UInt64 = 0
+    for (id, index) in listed where index > knownIndex(of: id) || restored.unconfirmed.contains(id) {
+      ids.append(id)
+      highest = max(highest, index)
+    }
+    return (ids.sorted(), highest)
+  }
+
+  private func knownIndex(of id: AllocationID) -> UInt64 {
+    (revived[id] ?? machines[id]?.allocation)?.allocModifyIndex ?? refused[id]?.index ?? collected[id] ?? 0
+  }
+
+  mutating func take(_ fresh: Allocation, at now: Moment, _ effects: inout Effects) {
+    confirm(fresh, at: now)
+    guard let index = listed[fresh.id], fresh.allocModifyIndex > knownIndex(of: fresh.id) else { return }
+    defer { claim(fresh, at: now) }
+    if let isStopping = machines[fresh.id]?.mustStop {
+      revived[fresh.id] = isStopping && !fresh.isTerminal ? fresh : nil
+      guard revived[fresh.id] == nil else { return }
+      machines[fresh.id]?.isForgotten = false
+      machines[fresh.id]?.handleUpdate(fresh, at: now)
+      // This node was disconnected, and the servers are waiting for the allocation's status.
+      if fresh.clientStatus == .unknown { unreported.insert(fresh.id) }
+      return
+    }
+    // It was collected in an earlier run of the agent, and a report would overwrite its final status.
+    if fresh.clientStatus.hasEnded || collected[fresh.id] != nil {
+      collected[fresh.id] = max(index, fresh.allocModifyIndex)
+      return
+    }
+    guard machines.count < Self.maximumCount else { return }
+    do throws(TaskFailure) { machines[fresh.id] = try AllocationMachine(fresh, at: now) } catch {
+      refuse(fresh.id, error.text, version: fresh.allocModifyIndex, &effects)
+    }
+  }
+
+  /// Reports a listed allocation as failed without running it. One that runs, or has run, is left alone.
+  mutating func refuse(_ id: AllocationID, _ reason: String, version: UInt64 = 0, _ effects: inout Effects) {
+    // Without the servers' copy, a record has to do, and what has no record cannot be recovered.
+    if restored.unconfirmed.remove(id) != nil { unreported.insert(id) }
+    if restored.unclaimed.remove(id) != nil { restored.abandoned.append(id) }
+    guard let index = listed[id], machines[id] == nil, collected[id] == nil else { return }
+    var report = AllocationReport(id: id, nodeID: host.nodeID)
+    report.status = .failed
+    report.description = "Unable to add allocation due to error: \(reason)"
+    refused[id] = (max(index, version), report)
+    unreported.insert(id)
+    effects.log.log(.error, "client", "cannot run allocation", ["alloc_id": "\(id)", "error": reason])
+  }
+
+  // MARK: Tasks
+
+  mutating func handle(_ report: TaskReport, of task: TaskID, at now: Moment, _ effects: inout Effects) {
+    if case .hook(.diskMeasured(let bytes, let inodes)) = report {
+      isDiskFull = bytes > host.rules.gcDiskPercent || inodes > host.rules.gcInodePercent
+    }
+    machines[task.allocation]?.handle(report, of: task.task, at: now, &effects)
+  }
+
+  mutating func change<Result>(_ id: AllocationID, _ body: (inout AllocationMachine) -> Result) -> Result? {
+    guard var machine = machines.removeValue(forKey: id) else { return nil }
+    defer { machines[id] = machine }
+    return body(&machine)
+  }
+
+  /// Advances every allocation. Disk writes come before the actions that depend on them.
+  mutating func settle(at now: Moment, _ effects: inout Effects) -> [Output] {
+    var outputs = restored.settle(at: now.instant)
+    var checks = runningChecks
+    for id in takeOrder() {
+      guard var machine = machines[id] else { continue }
+      // Moved out, so that changing it copies nothing.
+      machines[id] = nil
+      var directives: [TaskDirective] = []
+      if machine.isAdopted { machine.recover(context(of: machine), at: now, into: &directives) }
+      if !restored.holdsBack(machine) { advance(&machine, &checks, at: now, &effects, into: &directives) }
+      if machine.hasEnded, let fresh = revived.removeValue(forKey: id),
+        let next = try? AllocationMachine(fresh, at: now)
+      {
+        machine = next
+        advance(&machine, &checks, at: now, &effects, into: &directives)
+      }
+      if machine.isForgotten, machine.hasEnded {
+        unreported.remove(id)
+        // The removal takes the tasks' exits with it, and the agent may die before the record is gone.
+        if machine.isChanged { outputs.append(.store(id, machine.encoded())) }
+        outputs += directives.map { .task($0) } + Self.removal(of: machine)
+        continue
+      }
+      if machine.isChanged {
+        machine.isChanged = false
+        if !restored.unconfirmed.contains(id) { unreported.insert(id) }
+        // The record says that the data has moved, and moving it twice does no harm.
+        if case .moveData? = directives.first { outputs.append(.task(directives.removeFirst())) }
+        outputs.append(.store(id, machine.encoded()))
+      }
+      outputs += directives.map { .task($0) }
+      machines[id] = machine
+    }
+    return outputs + collectGarbage(at: now)
+  }
+
+  /// Begins with the first allocation that got nothing last time, so that none can keep the others waiting.
+  private mutating func takeOrder() -> [AllocationID] {
+    let ids = machines.keys.sorted()
+    guard let first = postponed.take() else { return ids }
+    return ids.filter { $0 >= first } + ids.filter { $0 < first }
+  }
+
+  private mutating func advance(
+    _ machine: inout AllocationMachine, _ checks: inout [JobKey: Int], at now: Moment, _ effects: inout Effects,
+    into directives: inout [TaskDirective]
+  ) {
+    let hasChecks = !machine.services.checks.isEmpty
+    let room = AllocationServices.maximumRunningChecks - (hasChecks ? checks[machine.owner] ?? 0 : 0)
+    let hasWork = workLeft > 0
+    (machine.workLeft, machine.services.checkRoom) = (workLeft, room)
+    machine.advance(context(of: machine), at: now, &effects, into: &directives)
+    workLeft = machine.workLeft - (machine.isChanged ? machine.storingCost : 0)
+    if machine.services.checkRoom < room { checks[machine.owner, default: 0] += room - machine.services.checkRoom }
+    if machine.haveQueriesChanged { (haveQueriesChanged, machine.haveQueriesChanged) = (true, false) }
+    if machine.isPostponed, !hasWork, postponed == nil { postponed = machine.id }
+  }
+
+  private var runningChecks: [JobKey: Int] {
+    machines.values.reduce(into: [:]) { counts, machine in
+      let count = machine.services.checks.count { $0.nextAt == nil }
+      if count > 0 { counts[machine.owner, default: 0] += count }
+    }
+  }
+
+  var isPostponed: Bool { machines.values.contains { $0.isPostponed && !restored.holdsBack($0) } }
+
+  private func context(of machine: AllocationMachine) -> AllocationMachine.Context {
+    let former = [machine.allocation.previousAllocation].compactMap(\.self) + machine.allocation.preemptedAllocations
+    // A change that is listed but not yet fetched may be a stop, so a lost task must wait for it before restarting.
+    let isCurrent =
+      listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex && !restored.unconfirmed.contains(machine.id)
+    return AllocationMachine.Context(
+      host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
+      isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine),
+      isPreviousHere: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
+      isInCatalogue: inCatalogue.contains(machine.id), nextContact: nextContact)
+  }
+
+  /// After a job is stopped or purged, the servers reassign its ports while its tasks are still shutting down. The
+  /// address is ignored, since most programs listen on all addresses.
+  private func awaitsPort(_ machine: AllocationMachine) -> Bool {
+    guard machine.tasks.allSatisfy({ $0.phase == .waiting }) else { return false }
+    return machine.allocation.claim.ports.contains { port in
+      !port.ignoresCollision
+        && machines.values.contains { other in
+          (other.mustStop || other.ending != nil) && !other.hasEnded
+            && other.allocation.claim.ports.contains { $0.number == port.number }
+        }
+    }
+  }
+
+  var deadline: Instant? {
+    machines.values.reduce(collectsAt) { earliest($0, restored.holdsBack($1) ? restored.waitsUntil : $1.deadline) }
+  }
+
+  // MARK: Reports
+
+  /// Reports all allocations again: after a registration, servers may have marked them as lost.
+  mutating func reportAll() { unreported = Set(machines.keys).subtracting(restored.unconfirmed) }
+
+  mutating func applyReports(maximum: Int) -> [AllocationReport] {
+    let ids = unreported.sorted().prefix(maximum)
+    unreported.subtract(ids)
+    return ids.compactMap { machines[$0]?.report(nodeID: host.nodeID) ?? refused[$0]?.report }
+  }
+
+  /// The reports were not delivered. They are resent with any later changes.
+  mutating func returnReports(_ ids: [AllocationID]) {
+    unreported.formUnion(ids.filter { machines[$0] != nil || refused[$0] != nil })
+  }
+
+  // MARK: Restoring
+
+  /// Restores what `.store` wrote. Call it before anything else.
+  mutating func restore(_ record: [UInt8], at now: Moment) throws(WireError) -> [Output] {
+    var machine = try AllocationMachine(decoding: record, at: now)
+    highestIndex = max(highestIndex, machine.allocation.allocModifyIndex)
+    var directives: [TaskDirective] = []
+    machine.recover(context(of: machine), at: now, into: &directives)
+    machines[machine.id] = machine
+    restored.unclaimed.remove(machine.id)
+    if !machine.hasEnded { restored.unconfirmed.insert(machine.id) }
+    restored.waitsUntil = now.instant + AllocationMachine.resumeDelay
+    return directives.map { .task($0) }
+  }
+}

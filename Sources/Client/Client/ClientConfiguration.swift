@@ -1,0 +1,83 @@
+import Base
+import Metrics
+import RPC
+import Wire
+import Workload
+
+/// The settings of a client agent.
+public struct ClientConfiguration: Sendable {
+  public var region = "global"
+  /// This machine as it is registered; the client itself sets `id`, `secretID` and `status`.
+  public var node: NodeDescription
+  /// Distinguishes this machine from its clones; empty if nothing does.
+  public var machineID = ""
+  public var rules = AllocationRules()
+  /// Servers given as addresses, in the order to try them.
+  public var servers: [SocketAddress] = []
+  /// Servers given by name, as the operator wrote them; the shell resolves them when needed.
+  public var serverNames: [String] = []
+  /// How long the client looks for its first server before it gives up; nil for ever.
+  public var joinTimeMax: Interval?
+  public var shutdownDrain: ShutdownDrain?
+  /// Keep a blocking allocation query open, as every Nomad client does. This also keeps the session alive over which
+  /// servers push their list.
+  public var watchesAllocations = true
+  /// Report `ClientStats.Stats` requests from servers as events for the shell to answer; otherwise reject them.
+  public var servesStatistics = false
+  /// Contains a directory for each allocation; tasks find it in their environment.
+  public var allocationsDirectory = ""
+  /// The agent's own environment, which tasks without an isolated file system inherit.
+  public var environment: NameMap<String> = [:]
+  public var rpc = ClientConfiguration.defaultRPC
+  /// Answers `Agent.Host`; nil refuses it.
+  public var hostReport: HostReport?
+  public var stopwatch = Stopwatch()
+  /// A deliberate bug that simulations must find: only heartbeats use an address that the servers do not list.
+  package var forgetsDetours = false
+  /// Two more: a failed task starts again in the same turn, and a restart is answered before it has begun.
+  package var skipsRestartPauses = false
+  package var answersRestartsEarly = false
+
+  public init(node: NodeDescription) { self.node = node }
+
+  /// RPC limits for the few connections of a client.
+  public static var defaultRPC: RPCConfiguration {
+    var rpc = RPCConfiguration()
+    rpc.dialTimeout = .seconds(5)
+    rpc.idleTimeout = .minutes(5)
+    rpc.idleStreams = 2
+    rpc.maximumConnections = 256
+    // Watches, forwards, peerQueries and services each have a limit, and together they leave room for the client's own
+    // calls.
+    rpc.maximumCalls = RPCConfiguration.callsPerSession
+    return rpc
+  }
+}
+
+/// Client timing. Not configurable: servers set the pace of heartbeats, and the rest only affects recovery.
+public enum ClientTiming {
+  /// First and longest delay between rounds, before jitter.
+  public static let retryMin = Interval.milliseconds(100)
+  public static let retryMax = Interval.seconds(15)
+  /// After this time without an answer the next server is asked in parallel.
+  public static let hedgeDelay = Interval.seconds(1)
+  /// Limit of parallel requests in one round.
+  public static let maximumParallel = 2
+  /// A server without a leader holds a request for 5 s before failing it.
+  public static let callTimeout = Interval.seconds(15)
+  /// Bounds for the period that a server sends, so that no answer can make a client spin or fall silent.
+  public static let heartbeatMin = Interval.seconds(1)
+  public static let heartbeatMax = Interval.hours(1)
+  /// Used when an answer has no period.
+  public static let heartbeatDefault = Interval.seconds(10)
+  public static let rebalanceMin = Interval.minutes(5)
+  public static let resolveMin = Interval.seconds(1)
+  /// Allocation queries: shortest time between two, and the longest delay after failures.
+  public static let pollSpacing = Interval.seconds(1)
+  public static let pollSpacingAfterChange = Interval.milliseconds(20)
+  public static let pollRetryMax = Interval.seconds(60)
+  /// How long fetching allocations may fail between answered heartbeats before the node stops being ready.
+  public static let fetchPatience = Interval.seconds(10)
+  /// A server may hold the query for 300 s plus a sixteenth; the rest is for the network.
+  public static let pollTimeout = Interval.seconds(335)
+}

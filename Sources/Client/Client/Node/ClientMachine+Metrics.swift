@@ -1,0 +1,111 @@
+import Base
+import Metrics
+import Wire
+import Workload
+
+/// A client's metrics, under Nomad's names. The shell measures actual host and task usage.
+extension ClientMachine {
+  /// Terminal allocations count until they are garbage collected.
+  public var allocationCount: Int { allocationTable.machines.count }
+
+  public var nodeLabels: Metrics.Labels {
+    let node = configuration.node
+    return [
+      ("datacenter", node.datacenter), ("node_class", node.nodeClass.isEmpty ? "none" : node.nodeClass),
+      ("node_id", persisted.nodeID), ("node_pool", node.nodePool.isEmpty ? "default" : node.nodePool),
+      ("node_scheduling_eligibility", eligibility), ("node_status", status.isRegistered ? "ready" : "initializing"),
+    ]
+  }
+
+  public var runningTasks: [(id: TaskID, labels: Metrics.Labels)] {
+    sortedMachines.flatMap { machine in
+      machine.tasks.filter { $0.phase == .running }.map {
+        (TaskID(allocation: machine.id, task: $0.task.name), machine.labels(of: $0))
+      }
+    }
+  }
+
+  public func report(into metrics: inout Metrics, withTaskResources: Bool) {
+    let (machines, labels, node) = (sortedMachines, nodeLabels, configuration.node)
+    let live = machines.filter { !$0.hasEnded }.map(\.allocation)
+    let resources: [(String, Int64, (ResourceClaim) -> Int64)] = [
+      ("cpu", node.cpuShares - node.reserved.cpu, \.cpu),
+      ("memory", node.memoryMB - node.reserved.memoryMB, \.memoryMB),
+      ("disk", node.diskMB - node.reserved.diskMB, \.diskMB),
+    ]
+    for (name, capacity, amount) in resources {
+      let allocated = live.reduce(0.0) { $0 + Double(amount($1.claim)) }
+      metrics.gauge("nomad.client.allocated." + name, allocated, labels)
+      metrics.gauge("nomad.client.unallocated." + name, Double(capacity) - allocated, labels)
+    }
+    if let network = node.network {
+      let allocated = live.reduce(0.0) { $0 + Double($1.claim.megabits) }
+      let labels = labels + [("device", network.device)]
+      metrics.gauge("nomad.client.allocated.network", allocated, labels)
+      metrics.gauge("nomad.client.unallocated.network", Double(network.megabits) - allocated, labels)
+    }
+    metrics.sample("nomad.client.allocations.restart", restartTimes)
+    let limits = live.compactMap { $0.resources() }.flatMap { $0.tasks.map(\.value.memoryLimitMB) }
+    metrics.gauge("nomad.client.allocated.max_memory", limits.reduce(0.0, +), labels)
+    let stages = machines.map(stage)
+    for name in ["blocked", "migrating", "pending", "running", "terminal"] {
+      metrics.gauge("nomad.client.allocations." + name, stages.count { $0 == name }, labels)
+    }
+    let states = machines.flatMap { $0.tasks.map(\.state.state) }
+    for state in [TaskState.State.pending, .running, .dead] {
+      metrics.gauge("nomad.client.tasks." + state.rawValue, states.count { $0 == state }, labels)
+    }
+    for machine in machines { machine.reportTasks(withTaskResources, into: &metrics) }
+  }
+
+  private var sortedMachines: [AllocationMachine] { allocationTable.machines.values.sorted { $0.id < $1.id } }
+
+  private func stage(of machine: AllocationMachine) -> String {
+    switch machine.status.0 {
+    case .running: "running"
+    case .pending:
+      machine.allocation.previousAllocation.flatMap { allocationTable.machines[$0] }?.hasEnded == false
+        ? "blocked" : "pending"
+    case .complete, .failed, .lost, .unknown: "terminal"
+    }
+  }
+}
+
+extension AllocationMachine {
+  fileprivate func labels(of run: TaskRun) -> Metrics.Labels {
+    Metrics.labels(job: job.name, namespace: job.key.namespace, parent: job.parentID) + [
+      ("alloc_id", id.description), ("task", run.task.name), ("task_group", group.name),
+    ]
+  }
+
+  fileprivate func reportTasks(_ withResources: Bool, into metrics: inout Metrics) {
+    let resources = withResources ? allocation.resources() : nil
+    for run in tasks {
+      let labels = labels(of: run)
+      let counts: KeyValuePairs<String, UInt64> = [
+        "running": run.counts.starts, "restart": run.state.restarts, "oom_killed": run.counts.outOfMemory,
+        "failed": run.hasFailed ? 1 : 0, "complete": run.isDead && !run.hasFailed ? 1 : 0,
+      ]
+      for (name, count) in counts { metrics.counter("nomad.client.allocs." + name, total: Double(count), labels) }
+      guard run.phase == .running, let own = resources?.tasks[run.task.name] else { continue }
+      metrics.gauge("nomad.client.allocs.cpu.allocated", own.cpu, labels)
+      metrics.gauge("nomad.client.allocs.memory.allocated", Double(own.memoryMB) * 1_048_576, labels)
+      metrics.gauge("nomad.client.allocs.memory.max_allocated", own.memoryLimitMB * 1_048_576, labels)
+    }
+  }
+}
+
+extension AllocatedResources.Task {
+  fileprivate var memoryLimitMB: Double { Double(max(memoryMB, memoryMaxMB)) }
+}
+
+/// A task's counters since the agent started.
+struct TaskCounts: Hashable, Sendable {
+  private(set) var starts: UInt64 = 0
+  private(set) var outOfMemory: UInt64 = 0
+
+  mutating func note(_ type: String, _ details: NameMap<String>) {
+    if type == "Started" { starts += 1 }
+    if details["oom_killed"] == "true" { outOfMemory += 1 }
+  }
+}

@@ -1,0 +1,144 @@
+import Base
+import RPC
+import Wire
+import Workload
+
+/// Requests about the node as a whole: its metadata, and garbage collection.
+extension ClientMachine {
+  /// Half of the servers' size limit for a registration, so that the node cannot lock itself out.
+  private static let maximumMetaBytes = 128 << 10
+
+  private var configuredMeta: NameMap<String> {
+    NameMap(configuration.node.meta.map { (name: $0.name, value: $0.value) })
+  }
+
+  var meta: NameMap<String> {
+    var meta = configuredMeta
+    for (name, value) in persisted.appliedMeta { meta[name] = value == .null ? nil : value.string }
+    return meta
+  }
+
+  /// The machine has another name or other addresses now: registers the node as `node` describes it.
+  public mutating func setHost(_ node: NodeDescription, at now: Instant, effects: inout Effects) {
+    let old = configuration.node
+    guard node != old, !isStopped else { return }
+    let addresses = node.network?.addresses ?? []
+    effects.log.log(
+      .info, Self.logModule, "this machine's name or addresses have changed",
+      ["name": node.name, "http": node.httpAddress, "addresses": addresses.map { "\($0)" }.joined(separator: ",")])
+    configuration.node = node
+    (allocationTable.host.nodeName, nodeRevision) = (node.name, nodeRevision + 1)
+    for attribute in node.attributes where !old.attributes.contains(attribute) {
+      allocationTable.host.attributes[attribute.name] = attribute.value
+    }
+    endRound(at: now, effects: &effects)
+    // Connections from a lost address are dead. And while one is alive, the servers take the new name for a clone's.
+    if node.name != old.name || node.httpAddress != old.httpAddress
+      || old.network?.addresses.allSatisfy(addresses.contains) == false
+    {
+      endSessions(at: now, effects: &effects)
+      takeRPCEvents(at: now, effects: &effects)
+    }
+    servers.forgetFailures()
+    backoff.reset()
+    nextRound = now
+  }
+
+  /// Answers an HTTP API call locally, without a server. Nil if it is not about this node.
+  public mutating func answerLocally(_ name: String, _ body: [UInt8], at now: Instant) -> ForwardAnswer? {
+    guard let method = RPCMethod(rawValue: name), method.isAboutNode, !isStopped,
+      let node = try? DriverValue(member: "NodeID", of: body.bytes).string,
+      node == persisted.nodeID || (node.isEmpty && method != .agentHost)
+    else { return nil }
+    return serve(method, body.bytes, at: now)
+  }
+
+  mutating func answerNodeRequest(
+    _ id: RequestID, _ method: RPCMethod, _ body: RawSpan, at now: Instant, effects: inout Effects
+  ) {
+    switch serve(method, body, at: now) {
+    case .reply(let bytes): rpc.respond(to: id, at: now, effects: &effects) { $0 += bytes }
+    case .error(let text): rpc.fail(id, error: text, at: now, effects: &effects)
+    }
+  }
+
+  private mutating func serve(_ method: RPCMethod, _ body: RawSpan, at now: Instant) -> ForwardAnswer {
+    if method == .agentHost {
+      return configuration.hostReport.map { .reply($0.reply(agentID: persisted.nodeID)) } ?? .error(HostReport.refusal)
+    }
+    var reply: [UInt8] = []
+    if method == .nodeIdentityGet || method == .nodeIdentityRenew {
+      let text =
+        persisted.signedIdentity.isEmpty
+        ? "nomadd clients have no node identity; they use their secret"
+        : "nomadd clients do not show their node identity; their heartbeats renew it"
+      return .error(RPCErrorText.coded(501, text))
+    }
+    guard method == .nodeMetaRead || method == .nodeMetaApply else {
+      for id in allocationTable.garbage.map(\.id) { emit(allocationTable.collect(id)) }
+      WriteMeta(index: 0).encode(into: &reply)
+      return .reply(reply)
+    }
+    if method == .nodeMetaApply {
+      do throws(WireError) {
+        if let refusal = apply(try DriverValue(member: "Meta", of: body).members, at: now) {
+          return .error(RPCErrorText.coded(400, refusal))
+        }
+      } catch {
+        return .error("msgpack decode error: \(error)")
+      }
+    }
+    reply.packMapHeader(3)
+    reply.pack("Dynamic")
+    reply.pack(meta: persisted.appliedMeta)
+    for (name, map) in [("Meta", meta), ("Static", configuredMeta)] {
+      reply.pack(name)
+      reply.pack(meta: NameMap(map.map { (name: $0.name, value: .text($0.value)) }))
+    }
+    return .reply(reply)
+  }
+
+  /// Returns an error message if the changes are rejected.
+  private mutating func apply(_ changes: NameMap<DriverValue>, at now: Instant) -> String? {
+    guard !changes.isEmpty else { return "missing required Meta object" }
+    var applied = persisted.appliedMeta
+    let configured = configuredMeta
+    for (name, value) in changes {
+      let isValid = name.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { part in
+        (part.first?.isLetter == true || part.first == "_")
+          && part.allSatisfy { $0.isLetter || $0.isNumber || "_-".contains($0) }
+      }
+      guard isValid else { return "\(name.quoted) is invalid; metadata keys must be valid dotted hcl identifiers" }
+      applied[name] = value != .null ? .text(value.string) : configured[name] == nil ? nil : .null
+    }
+    guard applied.reduce(0, { $0 + $1.name.utf8.count + $1.value.string.utf8.count }) <= Self.maximumMetaBytes else {
+      return "the metadata of a node is limited to \(Self.maximumMetaBytes >> 10) KiB"
+    }
+    guard applied != persisted.appliedMeta else { return nil }
+    persisted.appliedMeta = applied
+    emit(.identityChanged)
+    allocationTable.host.meta = meta
+    nodeRevision += 1
+    if status.isRegistered, round == nil { nextRound = now }
+    return nil
+  }
+}
+
+extension RPCMethod {
+  var isAboutNode: Bool {
+    [
+      .nodeMetaRead, .nodeMetaApply, .nodeIdentityGet, .nodeIdentityRenew, .allocationsCollectAll,
+      .clientAllocationsCollectAll, .agentHost,
+    ].contains(self)
+  }
+}
+
+extension [UInt8] {
+  mutating func pack(meta: NameMap<DriverValue>) {
+    packMapHeader(meta.count)
+    for (name, value) in meta {
+      pack(name)
+      if value == .null { packNil() } else { pack(value.string) }
+    }
+  }
+}

@@ -1,0 +1,132 @@
+import Base
+import Gossip
+import Wire
+
+/// Finds out what listens at an address that was given as a server's and does not speak RPC. Every wrong port just
+/// closes the connection or keeps silent, so the client greets it in each protocol that it might speak.
+struct PortProbes: Sendable {
+  enum Finding: Hashable, Sendable {
+    case gossip, http, https, tls
+    /// The HTTP port of an agent that runs no server.
+    case client
+    case otherProtocol
+    /// Nothing answered any greeting.
+    case nothing
+  }
+
+  private enum Greeting: CaseIterable {
+    case http, gossip, tls
+  }
+
+  private struct Probe {
+    /// The address that the operator gave.
+    let subject: SocketAddress
+    /// The same, or the HTTP port of its host.
+    let target: SocketAddress
+    var greetings: ArraySlice<Greeting>
+    var deadline: Instant
+    var received: [UInt8] = []
+  }
+
+  private var probes: [ConnectionID: Probe] = [:]
+  private(set) var findings: [SocketAddress: Finding] = [:]
+  /// Addresses with a new finding; the owner empties it.
+  var concluded: [SocketAddress] = []
+
+  private static let timeout = Interval.seconds(3)
+  private static let maximumCount = 8
+  private static let maximumAnswerBytes = 4096
+
+  var deadline: Instant? { probes.values.map(\.deadline).min() }
+
+  func owns(_ id: ConnectionID) -> Bool { probes[id] != nil }
+
+  /// Does nothing if the address is being examined, or has been. If it refuses connections, only the agent's HTTP port
+  /// beside it can tell why.
+  mutating func examine(_ address: SocketAddress, refuses: Bool, at now: Instant, effects: inout Effects) {
+    guard findings[address] == nil, probes.count < Self.maximumCount,
+      !probes.values.contains(where: { $0.subject == address }), !refuses || address.port == UsualPort.rpc
+    else { return }
+    let target = refuses ? SocketAddress(address.host, port: UsualPort.http) : address
+    let greetings = refuses ? [.http] : Greeting.allCases
+    dial(Probe(subject: address, target: target, greetings: greetings[...], deadline: now), at: now, &effects)
+  }
+
+  mutating func forget(_ address: SocketAddress) { if !findings.isEmpty { findings[address] = nil } }
+  mutating func forgetAll() { findings = [:] }
+
+  mutating func handleConnected(_ id: ConnectionID, effects: inout Effects) {
+    guard let greeting = probes[id]?.greetings.first else { return }
+    effects.outbox.send(id, bytes: Self.bytes(of: greeting))
+  }
+
+  mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {
+    probes[id]?.received.append(contentsOf: bytes)
+    guard let received = probes[id]?.received else { return }
+    // An HTTP server closes the connection after its body.
+    if received.starts(with: "HTTP/".utf8), received.count < Self.maximumAnswerBytes { return }
+    effects.outbox.close(id)
+    handleDisconnected(id, at: now, effects: &effects)
+  }
+
+  mutating func handleDisconnected(_ id: ConnectionID, at now: Instant, effects: inout Effects) {
+    guard var probe = probes.removeValue(forKey: id) else { return }
+    var finding = Self.finding(in: probe.received)
+    probe.greetings = probe.greetings.dropFirst()
+    if finding == .nothing, !probe.greetings.isEmpty { return dial(probe, at: now, &effects) }
+    if probe.target != probe.subject, finding != .client { finding = .nothing }
+    findings[probe.subject] = finding
+    if finding != .nothing { concluded.append(probe.subject) }
+  }
+
+  mutating func handleTimeout(at now: Instant, effects: inout Effects) {
+    for id in probes.filter({ $0.value.deadline <= now }).keys.sorted() {
+      effects.outbox.abort(id)
+      handleDisconnected(id, at: now, effects: &effects)
+    }
+  }
+
+  mutating func stop(effects: inout Effects) {
+    for id in probes.keys.sorted() { effects.outbox.abort(id) }
+    self = PortProbes()
+  }
+
+  private mutating func dial(_ probe: Probe, at now: Instant, _ effects: inout Effects) {
+    var probe = probe
+    probe.deadline = now + Self.timeout
+    probes[effects.outbox.connect(to: probe.target, within: Self.timeout)] = probe
+  }
+
+  private static func bytes(of greeting: Greeting) -> [UInt8] {
+    switch greeting {
+    case .http: return Array("GET /v1/agent/health?type=server&stale HTTP/1.0\r\n\r\n".utf8)
+    case .gossip:
+      var bytes = [GossipMessageKind.ping.rawValue]
+      bytes.packMapHeader(1)
+      bytes.pack("SeqNo")
+      bytes.pack(unsigned: 1)
+      return bytes
+    case .tls:
+      // The RPC mode byte for TLS, then a ClientHello of TLS 1.2 with one cipher suite (RFC 5246, 7.4.1.2).
+      let hello: [UInt8] = [3, 3] + [UInt8](repeating: 0, count: 32) + [0, 0, 2, 0xC0, 0x2F, 1, 0]
+      return [4, 22, 3, 1, 0, UInt8(hello.count + 4), 1, 0, 0, UInt8(hello.count)] + hello
+    }
+  }
+
+  private static func finding(in answer: [UInt8]) -> Finding {
+    guard let first = answer.first else { return .nothing }
+    if answer.starts(with: "HTTP/".utf8) {
+      let text = String(decoding: answer, as: UTF8.self)
+      return text.contains("HTTPS") ? .https : text.contains("server not enabled") ? .client : .http
+    }
+    // The TLS records of an alert and of a handshake.
+    if first == 21 || first == 22 { return .tls }
+    return GossipMessageKind(rawValue: first) == nil ? .otherProtocol : .gossip
+  }
+}
+
+/// The ports that agents use unless they are configured otherwise.
+enum UsualPort {
+  static let http: UInt16 = 4646
+  static let rpc: UInt16 = 4647
+}

@@ -1,0 +1,104 @@
+import Base
+import Crypto
+import Wire
+import Workload
+
+/// A `check` block.
+struct ServiceCheck: Hashable, Sendable {
+  let id: String
+  let name: String
+  let service: String
+  /// Empty for a group service.
+  let task: String
+  /// The task in which a script runs.
+  let scriptTask: String
+  let interval: Interval
+  let onUpdate: String
+  /// This many consecutive failures restart the task; 0 means never.
+  let restartLimit: Int64
+  let restartsOnWarnings: Bool
+  let grace: Interval
+  private(set) var request: CheckRequest
+
+  var countsForHealth: Bool { onUpdate != "ignore" }
+
+  init(
+    _ block: DriverValue, of service: OfferedService, scope: String, host: String, port: UInt16,
+    text: (DriverValue) -> String
+  ) throws(TaskFailure) {
+    let name = text(block["Name"])
+    guard let kind = CheckRequest.Kind(rawValue: text(block["Type"]).lowercased()) else {
+      throw TaskFailure(.validation, "check \(name.quoted): the type must be http, tcp, grpc or script")
+    }
+    guard let digest = SHA256.digest(Array("\(service.id) \(service.checks.count) \(name)".utf8)) else {
+      throw TaskFailure(.setup, "check \(name.quoted): OpenSSL cannot compute SHA-256")
+    }
+    id = digest.map { String(Int($0) + 0x100, radix: 16).dropFirst() }.joined()
+    self.name = name
+    self.service = service.name
+    task = service.owner.task
+    scriptTask = block["TaskName"].string.isEmpty ? scope : block["TaskName"].string
+    interval = max(block["Interval"].interval ?? .zero, .seconds(1))
+    onUpdate = block["OnUpdate"].string
+    restartLimit = block["CheckRestart"]["Limit"].int64 ?? 0
+    restartsOnWarnings = !block["CheckRestart"]["IgnoreWarnings"].isTrue
+    grace = block["CheckRestart"]["Grace"].interval ?? .zero
+    request = CheckRequest(
+      kind: kind, host: host.isEmpty || host == "localhost" ? "127.0.0.1" : host, port: port,
+      timeout: max(block["Timeout"].interval ?? .zero, .seconds(1)))
+    request.usesTLS = kind == .grpc ? block["GRPCUseTLS"].isTrue : kind == .http && text(block["Protocol"]) == "https"
+    request.verifiesCertificate = !block["TLSSkipVerify"].isTrue
+    request.serverName = text(block["TLSServerName"])
+    request.body = block["Body"].string
+    request.grpcService = text(block["GRPCService"])
+    if kind == .script { request.command = ([block["Command"]] + block["Args"].elements).map(text) }
+    if !block["Method"].string.isEmpty { request.method = text(block["Method"]) }
+    request.path += text(block["Path"]).trimmingPrefix("/").replacing(" ", with: "%20")
+    for (name, values) in block["Header"].members { request.headers[name] = values.elements.map(text) }
+    let head = [request.method, request.path, host] + request.headers.flatMap { [$0.name] + $0.value }
+    guard head.joined().utf8.allSatisfy({ $0 >= 0x20 }) else {
+      throw TaskFailure(.validation, "check \(name.quoted): control character in the method, the path or a header")
+    }
+  }
+}
+
+/// The state of a check while its service is offered.
+struct CheckRun: Sendable {
+  let check: ServiceCheck
+  /// Distinguishes its outcomes from those of an earlier run of the task.
+  let number: Int
+  var graceEndsAt: Instant
+  /// Nil while the check is running.
+  var nextAt: Instant?
+  var outcome: CheckOutcome?
+  var finishedAt: WallTime?
+  var hasPassed = false
+  var failures: Int64 = 0
+
+  var problem: String? {
+    guard let outcome else { return "no result yet" }
+    return outcome.isWarning && check.onUpdate == "ignore_warnings" ? nil : outcome.problem
+  }
+
+  /// Appends Nomad's `CheckQueryResult`.
+  func packResult(group: String, at now: WallTime, into bytes: inout [UInt8]) {
+    var texts: [(String, String)] = [
+      ("Check", check.name), ("Group", group), ("ID", check.id),
+      ("Mode", check.countsForHealth ? "healthiness" : "readiness"),
+      ("Output", outcome?.output(of: check.request.kind) ?? "nomad: waiting to run"), ("Service", check.service),
+      ("Status", outcome == nil ? "pending" : problem == nil ? "success" : "failure"),
+    ]
+    if !check.task.isEmpty { texts.append(("Task", check.task)) }
+    var numbers = [("Timestamp", (finishedAt ?? now).unixNanoseconds / 1_000_000_000)]
+    if case .answered(let status, _) = outcome { numbers.insert(("StatusCode", Int64(status)), at: 0) }
+    bytes.packMapHeader(texts.count + numbers.count)
+    for (key, text) in texts {
+      bytes.pack(key)
+      bytes.pack(text)
+    }
+    for (key, number) in numbers {
+      bytes.pack(key)
+      bytes.pack(signed: number)
+    }
+  }
+}

@@ -1,0 +1,77 @@
+import Base
+import Workload
+
+/// Identifies one task of one allocation.
+public struct TaskID: Hashable, Comparable, Sendable {
+  public var allocation: AllocationID
+  public var task: String
+
+  public init(allocation: AllocationID, task: String) {
+    self.allocation = allocation
+    self.task = task
+  }
+
+  public static func < (a: TaskID, b: TaskID) -> Bool {
+    a.allocation != b.allocation ? a.allocation < b.allocation : a.task < b.task
+  }
+}
+
+/// What the client wants its shell to do with tasks. Answer with `ClientMachine.handleTask`.
+public enum TaskDirective: Hashable, Sendable {
+  /// Starts a task: `.started` or `.failed`, and later `.exited`.
+  case start(TaskSpecification)
+  /// Recovers a task that an earlier run of this agent started: `.recovered`, `.exited` or `.lost`.
+  case recover(TaskSpecification)
+  /// Sends the signal (empty: the driver's default) and kills the task if it has not exited in time. Cancels a start
+  /// that is in progress. A final report always follows; `.lost` if the task never ran.
+  case stop(TaskID, signal: String, within: Interval)
+  case signal(TaskID, String)
+  /// Creates a group's network, or confirms the existing one: `.network`, with an empty task name.
+  case connect(NetworkRequest)
+  case disconnect(AllocationID)
+  /// All services to register with the local Consul agent, if there is one.
+  case announce([ConsulService])
+  /// Runs a check once: `.checked`. A script runs in this task.
+  case check(TaskID, number: Int, CheckRequest)
+  /// Replaces a file of a running task. Only a failure is reported: `.notWritten`.
+  case write(TaskID, TaskSpecification.File)
+  case hook(TaskID, TaskHook)
+  /// Moves the data of a terminal allocation to one that is about to start.
+  case moveData(from: AllocationID, to: AllocationID, tasks: [String])
+  /// Deletes the directory of an allocation whose tasks have all stopped.
+  case removeDirectory(AllocationID)
+}
+
+/// What the shell reports about a task.
+public enum TaskReport: Hashable, Sendable {
+  /// Progress worth an event: `Downloading image`.
+  case message(String, details: NameMap<String>)
+  case hook(HookOutcome)
+  case started
+  /// Still running: no event, no restart.
+  case recovered
+  /// Neither the task nor its exit code can be found.
+  case lost
+  case exited(TaskExit)
+  /// It could not be started.
+  case failed(TaskFailure)
+  case network(NetworkReport)
+  case checked(number: Int, CheckOutcome)
+  case notWritten(TaskFailure)
+}
+
+/// How a task exited.
+public struct TaskExit: Hashable, Sendable {
+  /// 128 + signal for a process that was killed by a signal; -1 if unknown.
+  public var code: Int
+  public var signal: Int
+  public var isOutOfMemory: Bool
+  public var message: String
+
+  public init(code: Int, signal: Int = 0, isOutOfMemory: Bool = false, message: String = "") {
+    self.code = code
+    self.signal = signal
+    self.isOutOfMemory = isOutOfMemory
+    self.message = message
+  }
+}

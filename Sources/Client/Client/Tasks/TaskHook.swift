@@ -1,0 +1,85 @@
+import Base
+import JSON
+import Templates
+import Workload
+
+/// Auxiliary work for a task that needs the disk or another program. Each comment names the outcome.
+public enum TaskHook: Hashable, Sendable {
+  /// `.downloaded`
+  case download(Artifact)
+  /// Fetches the ephemeral disk of an allocation on another node: `.diskFetched`.
+  case fetchDisk(url: String, token: String, tasks: [String])
+  /// Cancels either of those, without an outcome.
+  case cancelFetch
+  /// Answers a template's query about this machine: `.answered`. A Consul query gets `.readFromConsul` on every change,
+  /// as long as it is repeated every minute.
+  case answer(TemplateQuery)
+  /// The same for a file anywhere on the host, which the operator has allowed.
+  case readHostFile(TemplateQuery)
+  /// Evaluates a task's templates on another thread: `.rendered`. Jobs should take turns.
+  case render(TemplateWork)
+  /// Drops such work if it has not begun.
+  case cancelRendering
+  /// Runs the `change_script` of a template in the task: `.scriptEnded`.
+  case runScript(ChangeScript)
+  /// Saves the tail of the task's logs before its directory is removed.
+  case keepLogs
+  /// `.diskMeasured`
+  case measureDisk
+}
+
+public enum HookOutcome: Hashable, Sendable {
+  case downloaded(failure: String?)
+  case diskFetched(failure: String?)
+  case answered(TemplateQuery, Result<String, TaskFailure>)
+  case readFromConsul(TemplateQuery, Result<JSONValue, TaskFailure>)
+  case rendered(TemplateWork.Outcome)
+  /// The exit code, which is -1 after a timeout.
+  case scriptEnded(ChangeScript, Result<Int, TaskFailure>)
+  /// How full the allocations' file system is.
+  case diskMeasured(bytesPercent: Double, inodesPercent: Double)
+}
+
+/// An `artifact` block with its variables replaced.
+public struct Artifact: Hashable, Sendable {
+  public var source: String
+  /// Relative to the task's directory.
+  public var destination: String
+  /// `any`, `file` or `dir`.
+  public var mode = "any"
+  public var options: NameMap<String> = [:]
+  public var headers: NameMap<String> = [:]
+  public var isInsecure = false
+  /// Empty: the agent's user.
+  public var owner = ""
+
+  public init(source: String, destination: String) {
+    self.source = source
+    self.destination = destination
+  }
+}
+
+public struct ChangeScript: Hashable, Sendable {
+  public let command: String
+  public let arguments: [String]
+  public let timeout: Interval
+  let failsTask: Bool
+  let runsAtStart: Bool
+
+  init(_ block: DriverValue) {
+    command = block["Command"].string
+    arguments = block["Args"].elements.map(\.string)
+    timeout = block["Timeout"].interval.flatMap { $0 > .zero ? $0 : nil } ?? .seconds(5)
+    failsTask = block["FailOnError"].isTrue
+    runsAtStart = block["RunOnFirstRender"].isTrue
+  }
+}
+
+/// A host volume as a task sees it.
+public struct TaskMount: Hashable, Sendable {
+  public let source: String
+  public let destination: String
+  public let isReadOnly: Bool
+  /// `rprivate`, `rslave` or `rshared`.
+  public let propagation: String
+}

@@ -1,0 +1,234 @@
+import Base
+import JSON
+import Templates
+import Workload
+
+/// Templates are evaluated by the shell (`TemplateWork`). This decides when, and what a changed text leads to.
+extension AllocationMachine {
+  var templateDeadline: Instant? {
+    tasks.reduce(nil) { earliest($0, templates[$1.task.name]?.deadline(takesChanges: $1.takesChanges)) }
+  }
+
+  mutating func handle(_ answer: Result<JSONValue, TaskFailure>, to query: TemplateQuery, of task: String) {
+    templates[task]?.take(answer, to: query)
+  }
+
+  mutating func followTemplates(
+    _ host: TaskHost, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
+  ) {
+    for index in tasks.indices where tasks[index].phase != .waiting && tasks[index].artifacts.isEmpty {
+      let name = tasks[index].task.name
+      guard !tasks[index].isDead, !tasks[index].state.hasFailed, ending == nil || tasks[index].kind == .poststop else {
+        dropTemplates(of: index, into: &out)
+        continue
+      }
+      do throws(TaskFailure) {
+        if templates[name] == nil {
+          guard mayWork() else { continue }
+          workLeft -= tasks[index].task.place.count
+          templates[name] = try TaskTemplates(tasks[index], of: job)
+        }
+        guard var state = templates[name], !state.list.isEmpty else { continue }
+        if let failure = state.failure { throw TaskFailure(.setup, failure) }
+        refresh(&state, of: index, at: now.instant)
+        // Its own services may be among what it reads. A new task waits for every answer anyway.
+        if state.work == nil, state.changed?.isEmpty != true, !services.isStale,
+          tasks[index].state.restarts > 0 || tasks[index].phase != .rendering || !state.awaitsFirstAnswers
+        {
+          let work = TemplateWork(
+            number: effects.random.next(), machine: self, index: index, state: state, host: host, time: now.wall)
+          (state.work, state.changed) = (work.number, [])
+          out.append(hook(.render(work), of: index))
+        }
+        noteMissing(&state, of: index, at: now)
+        if tasks[index].takesChanges { try applyChanges(&state, of: index, host, at: now, &effects, into: &out) }
+        templates[name] = state
+      } catch {
+        dropTemplates(of: index, into: &out)
+        tasks[index].fail("Template failed: \(error.text)", at: now)
+        isChanged = true
+      }
+    }
+    for index in tasks.indices where tasks[index].state.hasFailed && tasks[index].takesChanges {
+      sendStop(index, into: &out)
+    }
+  }
+
+  mutating func dropTemplates(of index: Int, into out: inout [TaskDirective]) {
+    let name = tasks[index].task.name
+    if templates[name]?.work != nil { out.append(hook(.cancelRendering, of: index)) }
+    if templates[name]?.queries.isEmpty == false { haveQueriesChanged = true }
+    templates[name] = nil
+  }
+
+  mutating func finishRendering(_ outcome: TemplateWork.Outcome, of index: Int, at now: Moment) {
+    let name = tasks[index].task.name
+    guard var state = templates[name], state.work == outcome.number else { return }
+    defer { templates[name] = state }
+    state.work = nil
+    switch outcome.result {
+    case .failure(let error): state.failure = error.text
+    case .success(let outputs):
+      for (position, output) in outputs {
+        state.list[position].take(output)
+        let written = tasks[index].rendered[position]
+        let isRefreshed = output.text != nil && state.stale.remove(position) != nil
+        guard let text = output.text, text != written else {
+          state.list[position].change = nil
+          continue
+        }
+        if written == nil {
+          tasks[index].rendered[position] = text
+        } else if isRefreshed || !output.queries.isEmpty {
+          // Without queries, only an agent restart can change the output, and that must not disturb the task.
+          state.list[position].schedule(text, rules.templates, at: now.instant)
+        }
+      }
+      if state.collectQueries() { haveQueriesChanged = true }
+    }
+  }
+
+  /// A starting task gets the latest output without waiting. False while a template has not rendered.
+  mutating func takeLatestOutput(of index: Int) -> Bool {
+    let name = tasks[index].task.name
+    guard let state = templates[name], state.stale.isEmpty,
+      !state.rendersAtRestart || state.run == tasks[index].state.restarts
+    else { return false }
+    for (position, template) in state.list.enumerated() {
+      guard let change = template.change else { continue }
+      tasks[index].rendered[position] = change.text
+      tasks[index].written.remove(position)
+      templates[name]?.list[position].change = nil
+    }
+    templates[name]?.actsAt = nil
+    templates[name]?.runningScripts = 0
+    return state.list.indices.allSatisfy { tasks[index].rendered[$0] != nil }
+  }
+
+  /// `render_templates`: when the delay of a restart is over, every template is evaluated again, even with `once`.
+  private mutating func refresh(_ state: inout TaskTemplates, of index: Int, at now: Instant) {
+    let run = tasks[index]
+    if state.rendersAtRestart, run.phase == .rendering, state.run != run.state.restarts {
+      (state.run, state.work, state.changed) = (run.state.restarts, nil, nil)
+      (state.stale, state.staleUntil) = (Set(state.list.indices), now + TaskTemplates.refreshTimeout)
+    }
+    guard !state.stale.isEmpty, now >= state.staleUntil else { return }
+    for position in state.stale where state.list[position].isOnce && run.rendered[position] != nil {
+      state.list[position].forgetQueries()
+    }
+    state.stale = []
+    if state.collectQueries() { haveQueriesChanged = true }
+  }
+
+  private mutating func noteMissing(_ state: inout TaskTemplates, of index: Int, at now: Moment) {
+    let text = state.missingText
+    if !text.isEmpty, text != state.notice {
+      let due = state.noticeAt ?? now.instant + TaskTemplates.noticeDelay
+      state.noticeAt = due
+      guard now.instant >= due else { return }
+      tasks[index].note("Template", "Missing: \(text)", at: now)
+      isChanged = true
+    }
+    state.notice = text
+    state.noticeAt = nil
+  }
+
+  // MARK: Changes
+
+  /// The unit of a change is the task: one splay, then all files, then each action once.
+  private mutating func applyChanges(
+    _ state: inout TaskTemplates, of index: Int, _ host: TaskHost, at now: Moment, _ effects: inout Effects,
+    into out: inout [TaskDirective]
+  ) throws(TaskFailure) {
+    if !state.hasRunFirstScripts {
+      state.hasRunFirstScripts = true
+      for case .script(let script) in state.list.map(\.action) where script.runsAtStart {
+        run(script, &state, of: index, into: &out)
+      }
+    }
+    guard state.list.contains(where: { $0.change != nil }) else { return (state.actsAt, state.isQueued) = (nil, false) }
+    guard state.runningScripts == 0, mayWork() else { return }
+    let batch = takeBatch(&state, of: index, at: now, &effects)
+    guard !batch.isEmpty else { return }
+    let meter = WorkMeter()
+    let task = try TaskPreparation(self, tasks[index].task, host, meter)
+    let files = batch.compactMap { task.file(of: state.list[$0].block, state.list[$0].change?.text ?? "") }
+    workLeft -= files.reduce(meter.spent) { $0 + WorkMeter.connectionCost + $1.bytes.count }
+    try meter.check()
+    out += files.map { .write(TaskID(allocation: id, task: task.task.name), $0) }
+    for position in batch {
+      tasks[index].rendered[position] = state.list[position].change?.text
+      state.list[position].change = nil
+    }
+    isChanged = true
+    tell(index, of: batch, &state, at: now, into: &out)
+  }
+
+  /// The positions of the templates that are written now.
+  private mutating func takeBatch(
+    _ state: inout TaskTemplates, of index: Int, at now: Moment, _ effects: inout Effects
+  ) -> [Int] {
+    for position in state.list.indices where state.list[position].change?.dueAt ?? .distantFuture <= now.instant {
+      state.list[position].change?.dueAt = nil
+    }
+    let list = state.list
+    let ripe = list.indices.filter {
+      list[$0].change?.ripeAt ?? .distantFuture <= now.instant + TaskTemplates.closeness
+    }
+    let due = ripe.filter { list[$0].change?.dueAt == nil }
+    let silent = due.filter { list[$0].action == .none }
+    state.isQueued = false
+    guard due.count > silent.count else {
+      state.actsAt = nil
+      return silent
+    }
+    // The splay keeps a job's allocations from acting together.
+    let actsAt =
+      state.actsAt ?? now.instant + effects.random.interval(.zero, ripe.map { list[$0].splay }.max() ?? .zero)
+    state.actsAt = actsAt
+    guard now.instant >= actsAt else { return silent }
+    let restarts = ripe.filter { list[$0].action == .restart }
+    if restarts.isEmpty || takeTurn(for: index, at: now) {
+      state.actsAt = nil
+      return ripe
+    }
+    // The turn may take minutes, which only holds up the files that read the same data.
+    state.isQueued = true
+    let awaited = Set(restarts.flatMap { list[$0].queries })
+    return ripe.filter {
+      silent.contains($0) || (list[$0].action != .restart && list[$0].queries.isDisjoint(with: awaited))
+    }
+  }
+
+  private mutating func run(
+    _ script: ChangeScript, _ state: inout TaskTemplates, of index: Int, into out: inout [TaskDirective]
+  ) {
+    workLeft -= WorkMeter.processCost
+    state.runningScripts += 1
+    out.append(hook(.runScript(script), of: index))
+  }
+
+  /// A restart makes signals and scripts pointless.
+  private mutating func tell(
+    _ index: Int, of batch: [Int], _ state: inout TaskTemplates, at now: Moment, into out: inout [TaskDirective]
+  ) {
+    let (name, changed) = (tasks[index].task.name, batch.map { state.list[$0] })
+    let renewal = { (template: TaskTemplate) in
+      template.identity.map { "Identity[\($0.name)]: new Identity token acquired" }
+    }
+    if let template = changed.first(where: { $0.action == .restart }) {
+      _ = restart(
+        name, reason: renewal(template) ?? "Template with change_mode restart re-rendered", at: now, into: &out)
+      return
+    }
+    for (position, template) in changed.enumerated()
+    where !changed[..<position].contains(where: { $0.action == template.action }) {
+      switch template.action {
+      case .none, .restart: break
+      case .script(let script): run(script, &state, of: index, into: &out)
+      case .signal(let signal):
+        _ = self.signal(name, signal, reason: renewal(template) ?? "Template re-rendered", at: now, into: &out)
+      }
+    }
+  }
+}

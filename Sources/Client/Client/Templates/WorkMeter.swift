@@ -1,0 +1,42 @@
+/// Counts work on the loop whose amount a job decides, in units of roughly five nanoseconds. Each byte that is produced
+/// costs at least one, so the limit bounds memory too.
+///
+/// One meter covers one step, such as preparing a task's start, and a step that exceeds it fails its task. All steps of
+/// a turn share `AllocationTable.workLeft`; those that find it spent wait for a later turn.
+final class WorkMeter {
+  /// For each turn of the loop.
+  static let turnLimit = 2 << 20
+  static let stepLimit = 16 << 20
+  /// What the shell then does with a directive.
+  static let processCost = 64 << 10
+  static let connectionCost = 16 << 10
+
+  private let limit: Int
+  private(set) var spent = 0
+
+  init(limit: Int = WorkMeter.stepLimit) { self.limit = limit }
+
+  var left: Int { limit - spent }
+
+  /// False once the limit is exceeded. The caller then skips its work, and `check` reports it.
+  func admits(_ cost: Int) -> Bool {
+    spent = min(spent + cost, limit + 1)
+    return spent <= limit
+  }
+
+  func check() throws(TaskFailure) {
+    guard spent > limit else { return }
+    throw TaskFailure(
+      .validation,
+      "replacing the variables in env, meta, config and services takes too much work or memory; shorten them, or move "
+        + "large texts and loops into a template block")
+  }
+}
+
+extension AllocationMachine {
+  /// Whether a step that does such work may be taken in this turn.
+  mutating func mayWork() -> Bool {
+    if workLeft <= 0 { isPostponed = true }
+    return workLeft > 0
+  }
+}

@@ -1,0 +1,171 @@
+import Base
+import Client
+import Glibc
+import Reactor
+import Workload
+
+/// Runs the hooks of tasks, in other processes or on the loop's thread pool.
+final class HookRunner {
+  private let loop: Loop
+  private let settings: RunnerSettings
+  private let removal: AllocationRemoval
+  private let report: (TaskID, HookOutcome) -> Void
+  private let renderer: TemplateRenderer
+  private var fetches: [TaskID: ProgramRun] = [:]
+  private var queue: [FetchRequest] = []
+  private var scripts: [Int: ProgramRun] = [:]
+  private var count = 0
+
+  private static let fetchesMax = 16
+  private static let fileBytesMax = 2 << 20
+
+  init(
+    on loop: Loop, settings: RunnerSettings, removal: AllocationRemoval,
+    report: @escaping (TaskID, HookOutcome) -> Void
+  ) {
+    self.removal = removal
+    self.loop = loop
+    self.settings = settings
+    self.report = report
+    renderer = TemplateRenderer(on: loop, report: report)
+    // Hooks and checks that a killed agent left running are started over, and its `alloc exec` sessions are over.
+    for name in FileTree.names(in: settings.records) {
+      let fields = name.fields(separatedBy: ".")
+      guard fields[0] == "exec" || fields.last == "hook" || fields.last?.hasPrefix("check") == true else { continue }
+      ProgramRun.kill("\(settings.records)/\(name)")
+    }
+  }
+
+  func perform(_ hook: TaskHook, for id: TaskID, in task: (any DriverTask)?) {
+    switch hook {
+    case .download(let artifact): queue.append(FetchRequest(id, artifact, settings))
+    case .fetchDisk(let url, let token, let tasks):
+      var request = FetchRequest(id, Artifact(source: url, destination: ""), settings)
+      if !token.isEmpty { request.artifact.headers["X-Nomad-Token"] = token }
+      request.diskTasks = tasks
+      queue.append(request)
+    case .cancelFetch:
+      queue.removeAll { $0.task == id }
+      fetches.removeValue(forKey: id)?.cancel()
+    case .answer(let query):
+      loop.submitWork { [settings] in
+        query.kind == .file ? Self.read(query.name, of: id, in: settings.allocations) : settings.addresses(query.name)
+      } completion: { [weak self] in
+        self?.report(id, .answered(query, $0))
+      }
+    case .readHostFile(let query):
+      loop.submitWork {
+        Self.read(onHost: query.name)
+      } completion: { [weak self] in
+        self?.report(id, .answered(query, $0))
+      }
+    case .render(let work): renderer.render(work, for: id)
+    case .cancelRendering: renderer.cancel(id)
+    case .runScript(let script): run(script, for: id, in: task)
+    case .keepLogs: removal.keepLogs(of: id)
+    case .measureDisk:
+      var facts = statvfs()
+      guard unsafe statvfs(settings.allocations, &facts) == 0 else { return }
+      let (blocks, inodes) = (
+        Double(facts.f_blocks) - Double(facts.f_bfree), Double(facts.f_files) - Double(facts.f_ffree)
+      )
+      report(
+        id,
+        .diskMeasured(
+          bytesPercent: 100 * blocks / max(1, blocks + Double(facts.f_bavail)),
+          inodesPercent: 100 * inodes / max(1, Double(facts.f_files))))
+    }
+    startFetches()
+  }
+
+  func close() {
+    renderer.close()
+    for run in Array(fetches.values) + scripts.values { run.cancel() }
+    (fetches, scripts, queue) = ([:], [:], [])
+  }
+
+  private func makeRecord(_ id: TaskID) -> String {
+    count += 1
+    return "\(settings.records)/\(id.allocation).\(getpid()).\(count).hook"
+  }
+
+  private func startFetches() {
+    while fetches.count < Self.fetchesMax, !queue.isEmpty {
+      let request = queue.removeFirst()
+      let id = request.task
+      let outcome = request.diskTasks.isEmpty ? HookOutcome.downloaded : HookOutcome.diskFetched
+      var command = ProcessCommand(
+        program: settings.supervisor.first ?? "", arguments: ["task-fetcher"], directory: "/",
+        environment: settings.fetching.environment)
+      command.environment[FetchRequest.variable] = request.text
+      do throws(TaskFailure) {
+        if settings.confinesTasks, request.diskTasks.isEmpty {
+          try TaskDirectory(settings.allocations, id).mountSecrets(megabytes: nil)
+        }
+        let isGit = try ArtifactSource(request.artifact).isGit
+        let limit = isGit ? settings.fetching.gitTimeout : settings.fetching.httpTimeout
+        fetches[id] = try ProgramRun(command, within: limit, record: makeRecord(id), settings.supervisor, on: loop) {
+          [unowned self] result, errors in
+          fetches[id] = nil
+          switch result {
+          case .success(0): report(id, outcome(nil))
+          case .success(-1): report(id, outcome("not finished within \(GoDuration.text(limit))"))
+          case .success(let code): report(id, outcome(errors.isEmpty ? "exit status \(code)" : errors))
+          case .failure(let error): report(id, outcome(error.text))
+          }
+          startFetches()
+        }
+      } catch {
+        report(id, outcome(error.text))
+      }
+    }
+  }
+
+  private func run(_ script: ChangeScript, for id: TaskID, in task: (any DriverTask)?) {
+    do throws(TaskFailure) {
+      guard let task else { throw TaskFailure(.driver, "Task not running") }
+      let command = try task.command([script.command] + script.arguments, hasTerminal: false)
+      let record = makeRecord(id)
+      scripts[count] = try ProgramRun(command, within: script.timeout, record: record, settings.supervisor, on: loop) {
+        [unowned self, count] result, _ in
+        scripts[count] = nil
+        report(id, .scriptEnded(script, result))
+      }
+    } catch {
+      report(id, .scriptEnded(script, .failure(error)))
+    }
+  }
+
+  /// Only regular files, because opening or reading anything else can block for good.
+  private static func read(onHost path: String) -> Result<String, TaskFailure> {
+    var status = stat()
+    guard !path.utf8.contains(0), unsafe stat(path, &status) == 0 else {
+      return .failure(TaskFailure(.setup, "open \(path): \(TaskDirectory.reason)"))
+    }
+    guard status.st_mode & S_IFMT == S_IFREG, let bytes = FileBytes.readAll(path, maximum: fileBytesMax),
+      let text = String(validating: bytes, as: UTF8.self)
+    else {
+      return .failure(TaskFailure(.setup, "\(path) is not a readable text file of at most \(fileBytesMax >> 20) MiB"))
+    }
+    return .success(text)
+  }
+
+  /// A template may read the files of its own task and the shared ones, wherever links lead.
+  private static func read(_ path: String, of id: TaskID, in allocations: String) -> Result<String, TaskFailure> {
+    do throws(FileFailure) {
+      let tree = AllocationTree(allocations, id.allocation)
+      let file = try tree.find("\(id.task)/\(path)", for: "open")
+      guard
+        [AllocationPath(task: id.task), AllocationPath.root.child("alloc")].contains(where: {
+          $0.map(file.path.isWithin) == true
+        })
+      else { throw FileFailure(403, "\(path) belongs to another task") }
+      guard let text = file.text(maximum: fileBytesMax) else {
+        throw FileFailure(400, "\(path) is not a text file of at most \(fileBytesMax >> 20) MiB")
+      }
+      return .success(text)
+    } catch {
+      return .failure(TaskFailure(.setup, error.text))
+    }
+  }
+}

@@ -1,0 +1,277 @@
+import Base
+import Client
+import Glibc
+import Reactor
+import Wire
+import Workload
+
+/// Where a runner keeps its files, and what it runs.
+public struct RunnerSettings: Sendable {
+  /// Contains a directory for each allocation.
+  public var allocations: String
+  /// Records of running tasks; accessible only to the agent.
+  public var records: String
+  /// The directory of `AllocationRecords`.
+  public var allocationRecords: String
+  /// The operator keeps these cores free of tasks.
+  public var reservedCores: [UInt16] = []
+  /// The command that becomes the parent of all plain processes; it must call `runSupervisor`.
+  public var supervisor = ["/proc/self/exe", "task-supervisor"]
+  public var network = NetworkSettings()
+  public var runsProcesses = false
+  /// Use cgroups for plain processes and a tmpfs for `secrets/`, where the machine allows it.
+  public var confinesTasks = false
+  public var fetching = FetchSettings()
+  /// Evaluates the argument of `sockaddr` in a template.
+  public var addresses: @Sendable (String) -> Result<String, TaskFailure> = { _ in
+    .failure(TaskFailure(.setup, "the addresses of this machine are not known"))
+  }
+  /// The path of `runc`, for isolated processes; nil: there is none.
+  public var runtime = RunnerSettings.findRuntime()
+  /// Maps host paths to paths inside isolated processes.
+  public var execPaths = Dictionary(
+    uniqueKeysWithValues: ["/bin", "/etc", "/lib", "/lib32", "/lib64", "/sbin", "/usr"].map { ($0, $0) }
+      + ["/run/resolvconf", "/run/systemd/resolve"].map { ($0, $0) })
+  public var docker = DockerSettings()
+
+  public init(allocations: String, records: String) {
+    self.allocations = allocations
+    self.records = records
+    allocationRecords = records + "/allocations"
+  }
+
+  /// Only root can use it.
+  private static func findRuntime() -> String? {
+    guard getuid() == 0 else { return nil }
+    let path = unsafe getenv("PATH").map { unsafe String(cString: $0) } ?? ""
+    return (path + ":/usr/sbin:/usr/bin").split(separator: ":").map { "\($0)/runc" }
+      .first { unsafe access($0, X_OK) == 0 }
+  }
+}
+
+/// A driver's handle on a task. `TaskRunner` calls it on the loop's thread.
+protocol DriverTask: AnyObject {
+  func start()
+  /// Recovers a task that an earlier run of the agent started.
+  func recover()
+  func stop(signal: String, within: Interval)
+  func signal(_ name: String)
+  /// Runs a script check in the task. The returned closure cancels it.
+  func check(_ words: [String], completion: @escaping (CheckOutcome) -> Void) -> () -> Void
+  /// Kills it immediately, without a report.
+  func kill()
+  /// The agent is shutting down; the task continues.
+  func leave()
+  /// Nil if none is running.
+  var processes: TaskProcesses? { get }
+  /// How to run a program in the task.
+  func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand
+}
+
+/// The shell for tasks: carries out the client's decisions with processes, containers and files. Decides nothing.
+public final class TaskRunner {
+  private let loop: Loop
+  private let settings: RunnerSettings
+  private let report: (TaskID, TaskReport) -> Void
+  private let hooks: HookRunner
+  /// A task starts only if the record of its allocation could be written.
+  public let records: AllocationRecords
+  /// Allocations that had no readable record when the agent started. Their tasks are looked for by all means.
+  public var unclaimed: Set<AllocationID> {
+    get { images.sweeper.spared }
+    set { images.sweeper.spared = newValue }
+  }
+  private let removal: AllocationRemoval
+  /// Allocations that are being removed, and what waits for that: a restored backup can bring one back.
+  private var removing: [AllocationID: [TaskDirective]] = [:]
+  private let cores: SharedCores
+  private var tasks: [TaskID: any DriverTask] = [:]
+  private var probe: DriverProbe?
+  private var checks: [Int: CheckProbe] = [:]
+  private var checkCount = 0
+  private let networks: GroupNetworks
+  private let images: ImageStore
+  private let standby: StandbyLogger
+  public var consul: ConsulAgent?
+
+  /// `report` must not call back into the runner synchronously; it may do so later in the same turn.
+  public init(
+    on loop: Loop, settings: RunnerSettings, report: @escaping (TaskID, TaskReport) -> Void
+  ) throws(TaskFailure) {
+    self.loop = loop
+    self.settings = settings
+    self.report = report
+    records = AllocationRecords(settings.allocationRecords, on: loop)
+    removal = AllocationRemoval(settings, on: loop)
+    cores = SharedCores(settings, on: loop)
+    standby = StandbyLogger(settings, on: loop)
+    hooks = HookRunner(on: loop, settings: settings, removal: removal) { report($0, .hook($1)) }
+    // Task users can traverse it but not list it.
+    for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
+      if unsafe mkdir(path, mode) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
+    }
+    networks = GroupNetworks(settings, on: loop)
+    images = ImageStore(settings, on: loop)
+    images.sweeper.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
+    cores.processes = { [weak self] in self?.processes(of: $0) }
+  }
+
+  /// `warn` receives failures that do not belong to a task.
+  public func watchFailures(_ warn: @escaping (String) -> Void) {
+    (networks.warn, records.warn, removal.warn, cores.warn) = (warn, warn, warn, warn)
+    if settings.confinesTasks, settings.runsProcesses || settings.runtime != nil, !ControlGroup.enable("memory") {
+      warn("plain processes have no memory limits: the agent cannot use the memory controller in /sys/fs/cgroup")
+    }
+  }
+
+  public func perform(_ directive: TaskDirective) {
+    if let id = directive.allocation, removing[id]?.append(directive) != nil { return }
+    switch directive {
+    case .start(var specification):
+      if let failure = records.failure(of: specification.id.allocation) {
+        return report(specification.id, .failed(failure))
+      }
+      if specification.hasResolver {
+        specification.completeResolver(from: FileBytes.read("/etc/resolv.conf", maximum: 64 << 10) ?? "")
+      }
+      do throws(TaskFailure) {
+        let directory = TaskDirectory(settings.allocations, specification.id)
+        if settings.confinesTasks { try directory.mountSecrets(megabytes: specification.secretsMB) }
+      } catch {
+        return report(specification.id, .failed(error))
+      }
+      begin(specification, isRecovered: false)
+    case .recover(var specification):
+      // The servers may not have heard of its last restarts.
+      if unclaimed.contains(specification.id.allocation), let run = TaskRecords(settings, specification.id).newestRun {
+        specification.run = max(specification.run, run)
+      }
+      begin(specification, isRecovered: true)
+    case .stop(let id, let signal, let limit):
+      guard let task = tasks[id] else { return report(id, .lost) }
+      task.stop(signal: signal, within: limit)
+    case .signal(let id, let name): tasks[id]?.signal(name)
+    case .connect(let request):
+      networks.connect(request) { [report] in report(TaskID(allocation: request.allocation, task: ""), .network($0)) }
+    case .disconnect(let id): networks.disconnect(id)
+    case .announce(let services): consul?.announce(services)
+    case .check(let id, let number, let request):
+      checkCount += 1
+      let check = CheckProbe(request, on: loop) { [weak self, checkCount] in
+        self?.checks[checkCount] = nil
+        self?.report(id, .checked(number: number, $0))
+      }
+      checks[checkCount] = check
+      check.begin(in: tasks[id])
+    case .write(let id, let file):
+      do throws(TaskFailure) { try TaskDirectory(settings.allocations, id).write(file) } catch {
+        report(id, .notWritten(error))
+      }
+    case .hook(let id, .answer(let query)) where query.kind == .consul:
+      let notify = { [report] (answer: ConsulReader.Answer) in report(id, .hook(.readFromConsul(query, answer))) }
+      guard let consul else { return notify(.failure(TaskFailure(.setup, "no Consul address is configured"))) }
+      consul.reader.follow(query.name, for: .init(task: id, query: "\(query)"), notify: notify)
+    case .hook(let id, let hook): hooks.perform(hook, for: id, in: tasks[id])
+    case .moveData(let from, let to, let names):
+      TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
+    case .removeDirectory(let id):
+      networks.disconnect(id)
+      removing[id] = []
+      removal.remove(id, isUnclaimed: unclaimed.remove(id) != nil) { [unowned self] in
+        for directive in removing.removeValue(forKey: id) ?? [] { perform(directive) }
+      }
+    }
+  }
+
+  func command(for request: ExecRequest) throws(TaskFailure) -> ProcessCommand {
+    guard let task = tasks[request.task] else { throw TaskFailure(.driver, "task not found") }
+    return try task.command(request.command, hasTerminal: request.hasTerminal)
+  }
+
+  func processes(of id: TaskID) -> TaskProcesses? { tasks[id]?.processes }
+
+  /// Fingerprints the drivers now and every 30 seconds; `report` receives all of them on any change.
+  public func watchDrivers(_ report: @escaping ([NodeDriver]) -> Void) {
+    probe = DriverProbe(settings, on: loop, report: report)
+    probe?.begin()
+  }
+
+  /// The agent is shutting down. Tasks keep running, unless they could not be recovered later.
+  public func close(killingTasks: Bool = false) {
+    hooks.close()
+    records.close()
+    removal.close()
+    cores.close()
+    probe?.close()
+    for check in checks.values { check.cancel() }
+    checks = [:]
+    for task in tasks.values {
+      if killingTasks { task.kill() }
+      task.leave()
+    }
+    tasks = [:]
+    for name in killingTasks ? FileTree.names(in: settings.allocations) : [] {
+      TaskDirectory.unmountSecrets(in: "\(settings.allocations)/\(name)")
+    }
+    consul?.close()
+    images.close()
+    standby.close(isNeeded: !killingTasks)
+    networks.close(removingAll: killingTasks)
+  }
+
+  private func begin(_ given: TaskSpecification, isRecovered: Bool) {
+    var specification = given
+    let id = specification.id
+    // The name becomes a part of the paths of records and control groups.
+    do throws(TaskFailure) { _ = try TaskDirectory(settings.allocations, id).path("") } catch {
+      return report(id, .failed(error))
+    }
+    let finish = { [unowned self] (outcome: TaskReport) in
+      switch outcome {
+      case .exited, .failed, .lost:
+        tasks[id] = nil
+        cores.remove(id)
+      case .started, .recovered: cores.update()
+      case .network, .message, .hook, .checked, .notWritten: break
+      }
+      report(id, outcome)
+    }
+    // A rootless engine may have no cpusets.
+    if ["raw_exec", "exec"].contains(given.driver) || !given.cores.isEmpty || getuid() == 0 {
+      specification.cores = cores.add(given, isRecovered: isRecovered)
+    }
+    let task: any DriverTask
+    // A driver that has been turned off since still has to look after its tasks.
+    switch specification.driver {
+    case "raw_exec" where settings.runsProcesses || isRecovered:
+      task = ProcessTask(specification, RawExecRecipe(), settings, on: loop, report: finish)
+    case "exec" where settings.runtime != nil || isRecovered:
+      let pins = PinnedMounts(settings.allocations, id, pins: settings.confinesTasks && specification.hasExposedPaths)
+      let recipe = ExecRecipe(
+        runtime: settings.runtime ?? "runc", state: "\(settings.records)/runc", hostPaths: settings.execPaths,
+        pins: pins)
+      task = ProcessTask(specification, recipe, settings, on: loop, report: finish)
+    case "docker" where !settings.docker.socket.isEmpty, "podman":
+      task = DockerTask(specification, settings, images: images, standby: standby, on: loop, report: finish)
+    default:
+      return finish(.failed(TaskFailure(.driver, "driver \"\(specification.driver)\" not found")))
+    }
+    tasks[id] = task
+    if isRecovered { return task.recover() }
+    TaskRecords(settings, id).clear(for: specification.run)
+    task.start()
+  }
+}
+
+extension TaskDirective {
+  /// The allocation whose directory or network it needs or changes.
+  fileprivate var allocation: AllocationID? {
+    switch self {
+    case .start(let task): task.id.allocation
+    case .stop(let id, _, _), .hook(let id, _): id.allocation
+    case .connect(let request): request.allocation
+    case .disconnect(let id), .moveData(_, let id, _), .removeDirectory(let id): id
+    default: nil
+    }
+  }
+}

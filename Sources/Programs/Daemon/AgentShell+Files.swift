@@ -1,0 +1,113 @@
+import Agent
+import Base
+import Client
+import Crypto
+import Durable
+import Raft
+import Reactor
+import Region
+import Server
+
+/// The files of an agent. Raft's are written by a thread of their own, the small ones here.
+extension AgentShell {
+  // MARK: The server's files
+
+  func persist(_ record: BootstrapRecord) {
+    guard let file = serverStorage?.bootstrapFile else { return }
+    var bytes: [UInt8] = []
+    record.encode(into: &bytes)
+    // Records must reach the disk in the order in which they were made.
+    bootstrapWrites.append(bytes)
+    if bootstrapWrites.count == 1 { writeNextBootstrapRecord(file) }
+  }
+
+  private func writeNextBootstrapRecord(_ file: SmallFile) {
+    guard let disk, let bytes = bootstrapWrites.first else { return }
+    disk.submit { () -> DurableError? in
+      do throws(DurableError) {
+        try file.replaceChecked(bytes)
+        return nil
+      } catch {
+        return error
+      }
+    } completion: { [unowned self] error in
+      if let error { return agent.fail("\(error)") }
+      bootstrapWrites.removeFirst()
+      agent.bootstrapPersisted(at: loop.moment)
+      writeNextBootstrapRecord(file)
+    }
+  }
+
+  /// Writes `raft/peers.info`, one at a time; what changes meanwhile follows.
+  func keepPeersFileCurrent() {
+    guard !isWritingPeers, let file = serverStorage?.currentPeersFile, let committed = committedConfiguration
+    else { return }
+    isWritingPeers = true
+    committedConfiguration = nil
+    let text = committed.recoveryText(legacy: configuration.server.map { $0.raftProtocol < 3 } ?? false)
+    loop.submitWork { () -> DurableError? in
+      do throws(DurableError) {
+        try file.replace(text)
+        return nil
+      } catch {
+        return error
+      }
+    } completion: { [unowned self] error in
+      isWritingPeers = false
+      if let error {
+        agent.effects.log.log(.warn, "nomad.raft", "cannot write the recovery file", ["error": "\(error)"])
+      }
+      keepPeersFileCurrent()
+    }
+  }
+
+  /// Not on Raft's thread, where it would delay the election that follows. One that is skipped is soon out of date.
+  func store(_ mark: CommitMark) {
+    guard !isWritingCommitMark, let file = serverStorage?.commitMarkFile else { return }
+    isWritingCommitMark = true
+    loop.submitWork { () -> DurableError? in
+      do throws(DurableError) {
+        try file.replace(Array(mark.text.utf8))
+        return nil
+      } catch {
+        return error
+      }
+    } completion: { [unowned self] error in
+      isWritingCommitMark = false
+      if let error { agent.effects.log.log(.warn, "nomad.raft", "cannot write the commit mark", ["error": "\(error)"]) }
+    }
+  }
+
+  func appendGossip(_ lines: [String]) {
+    guard let storage = serverStorage else { return }
+    do throws(DurableError) {
+      if try storage.appendGossip(lines) { try storage.compactGossip(agent.gossipSnapshot) }
+    } catch {
+      agent.effects.log.log(.warn, "nomad.serf", "cannot write the gossip snapshot", ["error": "\(error)"])
+    }
+  }
+
+  func store(_ keys: [[UInt8]]) {
+    var failure: String?
+    do throws(DurableError) { try serverStorage?.keyringFile.replace(KeyringFile.encode(keys)) } catch {
+      agent.effects.log.log(.error, "nomad.serf", "cannot store the gossip keyring", ["error": "\(error)"])
+      failure = "\(error)"
+    }
+    agent.keyringStored(failure: failure, at: loop.moment)
+  }
+
+  // MARK: The client's file
+
+  func store(_ state: ClientPersistedState) {
+    do throws(DurableError) { try clientStorage?.save(state) } catch {
+      agent.effects.log.log(.warn, "client", "cannot save the server list", ["error": "\(error)"])
+    }
+  }
+
+  func takeNewIdentity() {
+    guard let node = SecureRandom.uuid(), let secret = SecureRandom.uuid() else {
+      return agent.effects.log.log(.error, "client", "cannot read random bytes for a new identity")
+    }
+    agent.adopt(nodeID: node, secretID: secret, at: loop.moment)
+  }
+}

@@ -1,0 +1,51 @@
+import Base
+import Configuration
+import Logging
+
+/// SIGHUP and `/v1/agent/reload`.
+extension AgentShell {
+  /// Reading the configuration holds the loop up for milliseconds; a storm of signals must not stop the agent.
+  private static let reloadInterval = Interval.seconds(1)
+
+  /// Reloads for whoever has asked since the last time, by signal or by request.
+  func reload() {
+    let failure = readAgain()
+    let callers = reloadCallers
+    reloadCallers = []
+    for call in callers { agent.reloaded(call, failure: failure, at: loop.moment) }
+  }
+
+  /// Reopens the log file and applies the log level; other changes are logged as needing a restart. An invalid
+  /// configuration changes nothing, and the error is returned.
+  private func readAgain() -> String? {
+    reopenLog()
+    reloadDue = nil
+    defer { reloadAllowedNext = loop.now + Self.reloadInterval }
+    switch reread() {
+    case .printAndExit(let text, _):
+      agent.effects.log.log(.error, "agent", "the configuration was not reloaded", ["error": text])
+      return "the configuration was not reloaded: \(text)"
+    case .run(let fresh, let warnings):
+      for warning in warnings { agent.effects.log.log(.warn, "agent", warning) }
+      let former = configuration.log.levelText
+      configuration.log.level = fresh.log.level
+      configuration.log.levelText = fresh.log.levelText
+      agent.setLogLevel(fresh.log.level ?? .error)
+      if former != configuration.log.levelText {
+        agent.effects.log.log(
+          .info, "agent", "log level changed", ["from": former, "to": configuration.log.levelText])
+      }
+      if fresh != configuration {
+        agent.effects.log.log(
+          .warn, "agent", "settings other than log_level have changed; they take effect after a restart")
+      }
+      return nil
+    }
+  }
+
+  func reopenLog() {
+    do throws(LogFileError) { try printer.reopen() } catch {
+      agent.effects.log.log(.error, "agent", "cannot reopen the log file", ["error": "\(error)"])
+    }
+  }
+}

@@ -1,0 +1,232 @@
+import Agent
+import Base
+import Configuration
+import Durable
+import Logging
+import Metrics
+import Raft
+import Reactor
+import Region
+import Runner
+import Server
+import Wire
+
+/// The shell of one agent: carries what the loop reports to the machine, and what the machine wants to the network, the
+/// disk and the log. Everything runs on the loop's thread; only blocking work leaves it.
+final class AgentShell: LoopDelegate {
+  var configuration: AgentConfiguration
+  /// The same command line again, with what its files say now.
+  let reread: () -> CommandLineOutcome
+  let loop: Loop
+  let network: NetworkShell
+  var agent: AgentMachine
+  let serverStorage: ServerStorage?
+  /// Where `serverStorage` is written.
+  let disk: WorkThread?
+  let clientStorage: ClientStorage?
+  /// Runs the client's tasks.
+  var runner: TaskRunner?
+  var files: AllocationFiles?
+  var names: NameServer?
+  /// The machine as the client's node last described it.
+  var describedHost: HostFacts?
+  var printer: LogPrinter
+  var notifier: ServiceNotifier?
+  var isReady = false
+
+  var isDiskBusy = false
+  var bootstrapWrites: [[UInt8]] = []
+  /// Waits to be written as the recovery file.
+  var committedConfiguration: RaftConfiguration?
+  var isWritingPeers = false
+  var isWritingCommitMark = false
+  var host = HostStatistics()
+  let taskMeter = TaskMeter()
+  var saturation = Saturation()
+  var gossipWrites = Series()
+  var exitStatus: Int32?
+  /// Printed to standard error when the loop has ended.
+  var exitMessage: String?
+  /// When the data directories are looked for again; nil while that is being done.
+  var directoriesCheckedNext: Instant?
+  /// A signal asked for a reload that waits for its time.
+  var reloadDue: Instant?
+  var reloadAllowedNext: Instant
+  /// Requests that the next reload answers.
+  var reloadCallers: [LocalCallID] = []
+  /// The client's directory is gone, and the log says so.
+  var isClientDirectoryGone = false
+
+  init(
+    configuration: AgentConfiguration, loop: Loop, network: NetworkShell, agent: consuming AgentMachine,
+    serverStorage: ServerStorage?, disk: WorkThread?, clientStorage: ClientStorage?, printer: consuming LogPrinter,
+    notifier: consuming ServiceNotifier?, rereading reread: @escaping () -> CommandLineOutcome
+  ) {
+    self.configuration = configuration
+    self.reread = reread
+    self.loop = loop
+    self.network = network
+    self.agent = agent
+    self.serverStorage = serverStorage
+    self.disk = disk
+    self.clientStorage = clientStorage
+    self.printer = printer
+    self.notifier = notifier
+    directoriesCheckedNext = loop.now + Self.directoryCheckInterval
+    reloadAllowedNext = loop.now
+  }
+
+  // MARK: Events of the loop
+
+  func received(datagram: RawSpan, from: SocketAddress, on: ListenerTag) {
+    agent.handleDatagram(datagram, from: from, at: loop.moment)
+  }
+
+  func makeConnectionID() -> ConnectionID { agent.effects.outbox.makeConnectionID() }
+
+  func accepted(_ id: ConnectionID, from: SocketAddress, on tag: ListenerTag) {
+    let listener: AgentMachine.Listener =
+      switch tag {
+      case .gossip: .gossip
+      case .rpc: .rpc
+      case .http: .http
+      }
+    agent.handleAccepted(id, from: from, on: listener, at: loop.moment)
+  }
+
+  func connected(_ id: ConnectionID) { agent.handleConnected(id, at: loop.moment) }
+
+  func received(_ id: ConnectionID, _ bytes: RawSpan) { agent.handleReceived(id, bytes, at: loop.moment) }
+
+  func disconnected(_ id: ConnectionID, _ end: StreamEnd) { agent.handleDisconnected(id, end, at: loop.moment) }
+
+  func drained(_ id: ConnectionID) { agent.handleDrained(id, at: loop.moment) }
+
+  func deadlineReached() {
+    let now = loop.moment
+    agent.handleTimeout(at: now)
+    notify { notifier throws(ServiceNotifier.Failure) in try notifier.handleTimeout(at: now.instant) }
+    if directoriesCheckedNext.map({ $0 <= now.instant }) ?? false { checkDirectories() }
+    if reloadDue.map({ $0 <= now.instant }) ?? false { reload() }
+  }
+
+  func signal(_ signal: LoopSignal) {
+    switch signal {
+    case .interrupt: agent.stop(.interrupt, at: loop.moment)
+    case .terminate: agent.stop(.terminate, at: loop.moment)
+    case .hangUp:
+      agent.effects.log.log(.info, "agent", "caught signal", ["signal": "hangup"])
+      reopenLog()
+      reloadDue = max(loop.now, reloadAllowedNext)
+    case .userOne: agent.logQuorum()
+    }
+  }
+
+  func turnEnded() {
+    while true {
+      agent.endTurn(at: loop.moment)
+      let events = agent.takeEvents()
+      if events.isEmpty { break }
+      // What is answered immediately may lead to more.
+      for event in events { carryOut(event) }
+    }
+    // Network first: a write takes longer to reach a peer's disk than ours.
+    network.perform(&agent.effects.outbox)
+    startDiskWork()
+    agent.outputSent(at: Loop.monotonicNow())
+    feedFollowers()
+    var deadline = earliest(agent.deadline, notifier?.deadline)
+    deadline = earliest(deadline, earliest(directoriesCheckedNext, reloadDue))
+    loop.setDeadline(deadline)
+    agent.beginTurn()
+    printer.print(&agent.effects.log, at: loop.wall, from: agent.settings.logLevel)
+    // What must be sent before the end (answers, the leave message) was handed to the network above.
+    if exitStatus != nil, !isDiskBusy { loop.stop() }
+  }
+
+  /// Hands all pending Raft writes to the storage thread; later ones go in the next batch.
+  func startDiskWork() {
+    guard !isDiskBusy else { return }
+    let directives = agent.takeStorage()
+    guard !directives.isEmpty, let disk, let storage = serverStorage else { return }
+    isDiskBusy = true
+    let log = storage.log
+    let snapshots = storage.snapshots
+    disk.submit {
+      ServerStorage.perform(directives, log: log, snapshots: snapshots)
+    } completion: { [unowned self] results in
+      isDiskBusy = false
+      agent.storageCompleted(directives, results, at: loop.moment)
+    }
+  }
+
+  /// Something given to the network has not left yet.
+  var hasUnsentBytes: Bool { agent.httpConnections.contains { network.queuedBytes(of: $0) > 0 } }
+
+  private func feedFollowers() {
+    guard agent.hasFollowers else { return }
+    for id in agent.takeFedConnections() { agent.noteBacklog(of: id, network.queuedBytes(of: id)) }
+    if agent.feedFollowers(at: loop.moment) { network.perform(&agent.effects.outbox) }
+  }
+
+  // MARK: What the agent wants done
+
+  private func carryOut(_ event: AgentEvent) {
+    switch event {
+    case .persistBootstrap(let record): persist(record)
+    case .appendGossip(let lines):
+      let start = Stopwatch.real.start()
+      appendGossip(lines)
+      gossipWrites.record(Stopwatch.real.stop(start))
+    case .storeKeyring(let keys): store(keys)
+    case .storeClient(let state): store(state)
+    case .storeAllocation(let id, let record): runner?.records.store(id, record)
+    case .storeCommitMark(let mark): store(mark)
+    case .task(let directive): runner?.perform(directive)
+    case .files(let directive): files?.perform(directive)
+    case .configurationCommitted(let configuration):
+      committedConfiguration = configuration
+      network.preferredHosts = Set(configuration.servers.compactMap { SocketAddress($0.address)?.host })
+      keepPeersFileCurrent()
+    case .work(let work):
+      loop.submitWork {
+        work.carryOut()
+      } completion: { [unowned self] in
+        agent.finished($0, at: loop.moment)
+      }
+    case .resolve(let query): resolve(query)
+    case .metricsWanted(let query): measure(query)
+    case .statisticsWanted(let query):
+      var reply: [UInt8] = []
+      host.pack(directory: clientStorage.map(configuration.allocationsDirectory), at: loop.moment, into: &reply)
+      agent.answerStatistics(query, reply, at: loop.moment)
+    case .newIdentityNeeded: takeNewIdentity()
+    case .answered(let call, let result): names?.finish(call, try? result.get(), using: &agent.effects.random)
+    case .reload(let call):
+      reloadCallers.append(call)
+      reloadDue = max(loop.now, reloadAllowedNext)
+    case .status(let text):
+      notify { [isReady] notifier throws(ServiceNotifier.Failure) in
+        if isReady { try notifier.status(text) } else { try notifier.ready(status: text) }
+      }
+      isReady = true
+    case .stopping(let text):
+      notify { notifier throws(ServiceNotifier.Failure) in try notifier.stopping(status: text) }
+      // A drain may take much longer than the unit's TimeoutStopSec, and so may what follows it.
+      if let time = agent.client?.drainTimeMax {
+        notify { notifier throws(ServiceNotifier.Failure) in try notifier.extendTimeout(time) }
+      }
+    case .end(let status, let words):
+      exitStatus = status
+      exitMessage = words
+    }
+  }
+
+  private func notify(_ body: (inout ServiceNotifier) throws(ServiceNotifier.Failure) -> Void) {
+    guard var current = notifier else { return }
+    do throws(ServiceNotifier.Failure) { try body(&current) } catch {
+      agent.effects.log.log(.warn, "agent", "\(error)")
+    }
+    notifier = current
+  }
+}

@@ -1,0 +1,399 @@
+import Agent
+import Base
+import Client
+import Configuration
+import Durable
+import Flags
+import Glibc
+import JobRules
+import Logging
+import Raft
+import Reactor
+import Region
+import Runner
+import Server
+import State
+import Wire
+
+/// Runs an agent from its command line until it ends; returns the exit status.
+///
+/// Order: configuration, data directory, listening sockets, disk, machines. A failure is reported on standard error
+/// with status 1, and nothing is left half-started.
+public func runAgent(arguments: [String]) -> Int32 {
+  let resolve = { resolveCommandLine(arguments, host: .forAgent(arguments), version: ProgramVersion.text) }
+  switch resolve() {
+  case .printAndExit(let text, let status):
+    printText(text, to: status == 0 ? STDOUT_FILENO : STDERR_FILENO)
+    return status
+  case .run(let configuration, let warnings):
+    do throws(StartFailure) {
+      return try AgentStart(configuration, warnings, rereading: resolve).run()
+    } catch {
+      return exitStatus(of: "nomadd", after: error)
+    }
+  }
+}
+
+/// Why an agent did not start, for its operator.
+struct StartFailure: Error, CustomStringConvertible {
+  var sentence: String
+  var description: String { sentence }
+}
+
+func printText(_ text: String, to descriptor: Int32) {
+  let bytes = Array((text.hasSuffix("\n") ? text : text + "\n").utf8)
+  var offset = 0
+  while offset < bytes.count {
+    let count = unsafe bytes.withUnsafeBytes {
+      unsafe write(descriptor, $0.baseAddress! + offset, bytes.count - offset)
+    }
+    if count < 0, errno == EINTR { continue }
+    // There is nowhere else to report the error.
+    if count <= 0 { return }
+    offset += count
+  }
+}
+
+/// The steps from a configuration to a running agent.
+private struct AgentStart {
+  let configuration: AgentConfiguration
+  let warnings: [String]
+  let reread: () -> CommandLineOutcome
+  /// How long answers that are in progress may take when the agent exits.
+  static let lastAnswersWithin = Interval.milliseconds(500)
+  /// In place of an exit status.
+  static let startAgain: Int32 = -1
+
+  init(
+    _ configuration: AgentConfiguration, _ warnings: [String], rereading reread: @escaping () -> CommandLineOutcome
+  ) {
+    self.configuration = configuration
+    self.warnings = warnings
+    self.reread = reread
+  }
+
+  func run() throws(StartFailure) -> Int32 {
+    let loop = try Self.preparing { () throws(LoopError) in try Loop() }
+    defer { loop.shutDown() }
+    let network = try Self.preparing { () throws(LoopError) in
+      try loop.watchSignals()
+      return try NetworkShell(loop: loop)
+    }
+    // Its endpoints refer to it until the loop has closed them all, and nothing below keeps it for so long.
+    defer {
+      loop.shutDown()
+      withExtendedLifetime(network) {}
+    }
+    return try run(loop, network, seed: try Self.preparing { () throws(LoopError) in try Loop.randomSeed() })
+  }
+
+  private static func preparing<Value>(_ body: () throws(LoopError) -> Value) throws(StartFailure) -> Value {
+    do throws(LoopError) { return try body() } catch { throw StartFailure(sentence: "\(error)") }
+  }
+
+  private func run(_ loop: Loop, _ network: NetworkShell, seed: UInt64) throws(StartFailure) -> Int32 {
+    network.maximumStreams = HostSystem.raiseDescriptorLimit()
+    network.maximumTotalQueuedBytes += configuration.limits.snapshotBytesMax
+    let resolved = try ResolvedAddresses(configuration)
+    // Before the ports: the same command typed twice has both in use, and other ports would not help.
+    let directory = try DataDirectory(configuration)
+    defer { withExtendedLifetime(directory) {} }
+    try listen(network, resolved)
+    var effects = Effects(seed: seed, minimumLogLevel: configuration.log.level ?? .error)
+    let storage = try configuration.server.map { settings throws(StartFailure) in
+      try StartFailure.reporting { () throws(DurableError) in try ServerStorage(directory: settings.dataDirectory) }
+    }
+    let clientStorage = try configuration.client.map { settings throws(StartFailure) in
+      try StartFailure.reporting { () throws(DurableError) in try ClientStorage(directory: settings.stateDirectory) }
+    }
+    var server: ServerMachine?
+    if let storage { server = try makeServer(storage, resolved, at: loop.moment, &effects) }
+    let client = try clientStorage.map { storage throws(StartFailure) in
+      try makeClient(storage, resolved, at: loop.moment, &effects)
+    }
+    let disk = try storage.map { _ throws(StartFailure) in
+      try Self.preparing { () throws(LoopError) in try WorkThread(on: loop) }
+    }
+    let notifier = ServiceNotifier(environment: ProcessEnvironment.current, at: loop.now)
+    let shell = AgentShell(
+      configuration: configuration, loop: loop, network: network,
+      agent: AgentMachine(
+        settings: configuration.agentSettings(isManaged: notifier != nil), server: server, client: client,
+        effects: effects, budget: TurnBudget(.milliseconds(5), clock: Loop.monotonicNow), at: loop.moment),
+      serverStorage: storage, disk: disk, clientStorage: clientStorage, printer: try makePrinter(),
+      notifier: notifier, rereading: reread)
+    if let clientStorage { try shell.runTasks(clientStorage) }
+    try shell.publishServices(at: resolved.bindHTTP.first?.host ?? .loopback)
+    greet(resolved, &shell.agent.effects.log)
+    let trusted = ["this machine", "the cluster's servers"] + configuration.trustedNetworks.map(\.description)
+    let operators = configuration.operatorToken.isEmpty ? trusted : ["callers with the operator_token"]
+    shell.agent.effects.log.log(.info, "http", "accepting changes from: " + operators.joined(separator: ", "))
+    for warning in warnings + directory.warnings { shell.agent.effects.log.log(.warn, "agent", warning) }
+    let watch = watchAddresses(shell)
+    // Work on other threads may still report to the shell while the loop winds down.
+    defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
+    loop.run(shell)
+    watch?.cancel()
+    _ = loop.run(shell, within: Self.lastAnswersWithin) { network.closingCount == 0 && !shell.hasUnsentBytes }
+    shell.names?.close()
+    shell.files?.close()
+    shell.runner?.close(killingTasks: clientStorage?.keepsTasks == false)
+    shell.printer.print(&shell.agent.effects.log, at: loop.wall, from: shell.agent.settings.logLevel)
+    if let words = shell.exitMessage { printText("nomadd: \(words)", to: STDERR_FILENO) }
+    if shell.exitStatus == Self.startAgain { throw AddressWatch.startAgain() }
+    return shell.exitStatus ?? 1
+  }
+
+  // MARK: Helpers
+
+  private func watchAddresses(_ shell: AgentShell) -> AddressWatch? {
+    AddressWatch(configuration, rereading: reread, on: shell.loop) { [unowned shell] address in
+      shell.agent.effects.log.log(.info, "agent", "starting again with a new address", ["address": "\(address)"])
+      shell.exitStatus = shell.exitStatus ?? Self.startAgain
+    }
+  }
+
+  private func listen(_ network: NetworkShell, _ resolved: ResolvedAddresses) throws(StartFailure) {
+    do throws(BindError) {
+      if configuration.server != nil {
+        try network.listen(.gossip, at: [resolved.bindSerf])
+        try network.listen(.rpc, at: [resolved.bindRPC])
+      }
+      try network.listen(.http, at: resolved.bindHTTP)
+    } catch {
+      throw StartFailure(sentence: "\(error)")
+    }
+    if !resolved.bindRPC.host.isUnspecified { network.dialFrom = [resolved.bindRPC.host] }
+  }
+
+  private func makePrinter() throws(StartFailure) -> LogPrinter {
+    let log = configuration.log
+    let destination: LogDestination
+    if let file = log.file {
+      destination = .file(file.hasSuffix("/") ? file + "nomad.log" : file)
+    } else {
+      destination = .standardOutput
+    }
+    do throws(LogFileError) {
+      return try LogPrinter(
+        log.json ? .json : .text, to: destination,
+        rotating: LogRotation(
+          bytesMax: log.rotateBytes, interval: log.rotateInterval, filesKept: log.rotateFiles))
+    } catch {
+      throw StartFailure(sentence: "\(error)")
+    }
+  }
+
+  private func makeServer(
+    _ storage: ServerStorage, _ resolved: ResolvedAddresses, at now: Moment, _ effects: inout Effects
+  ) throws(StartFailure) -> ServerMachine {
+    let (id, stored, skipped, keys) = try StartFailure.reporting { () throws(DurableError) in
+      let id = try storage.identity()
+      let (state, warnings) = try storage.load()
+      return (id, state, warnings, try storage.keyring(configured: configuration.server?.encryptionKey))
+    }
+    for warning in skipped { effects.log.log(.warn, "nomad.raft", warning) }
+    if let warning = keys.warning { effects.log.log(.warn, "nomad.serf", warning) }
+    var restored = stored
+    let identity = ServerStorage.RecoveryIdentity(configuration.server?.raftProtocol ?? 3, id: id, resolved)
+    if let recovery = try storage.recover(&restored, as: identity) {
+      effects.log.log(
+        .warn, "nomad", "recovered the Raft configuration from peers.json",
+        [
+          "index": "\(recovery.index)", "term": "\(recovery.term)", "before": recovery.before.summary,
+          "after": recovery.after.summary,
+        ])
+    }
+    var settings = serverConfiguration(id: id, resolved, restored)
+    settings.region.keyring = keys.keyring
+    guard settings.region.tagsFit else {
+      throw StartFailure(
+        sentence: "name, region, datacenter and zone of this server do not fit into 512 bytes of gossip tags; "
+          + "shorten them")
+    }
+    do throws(RaftError) {
+      return try ServerMachine(
+        configuration: settings, restoring: restored, reader: StoredLogReader(storage.log), at: now, effects: &effects)
+    } catch {
+      throw StartFailure(
+        sentence: "\(storage.directory)/raft: \(error.text); \(DurableError.remedyForDamage)")
+    }
+  }
+
+  private func serverConfiguration(
+    id: String, _ resolved: ResolvedAddresses, _ restored: ServerRestoredState
+  ) -> ServerConfiguration {
+    var server = RegionConfiguration(
+      name: configuration.region, serverName: configuration.name, datacenter: configuration.datacenter, id: id,
+      build: NomadVersion.compatible, gossipAdvertise: resolved.advertiseSerf, rpcAdvertise: resolved.advertiseRPC)
+    if !resolved.bindSerf.host.isUnspecified { server.ownGossipAddresses = [resolved.bindSerf] }
+    guard let settings = configuration.server else { return ServerConfiguration(region: server) }
+    server.stopwatch = .real
+    server.bootstrapExpect = settings.bootstrapExpect
+    server.bootstrapExpectPlace = configuration.loadedFiles.isEmpty ? "--bootstrap-expect" : "server.bootstrap_expect"
+    server.isVoter = !settings.isNonVoter
+    server.isWitness = settings.isWitness
+    server.raftProtocol = settings.raftProtocol
+    server.raftMultiplier = settings.raftMultiplier
+    server.raftLimits.snapshotThreshold = settings.raftSnapshotThreshold
+    server.raftLimits.trailingEntries = settings.raftTrailingLogs
+    server.autopilot = AutopilotConfiguration(configuration.autopilot)
+    server.gossipBindPort = resolved.bindSerf.port
+    server.rejoinAfterLeave = settings.rejoinAfterLeave
+    server.redundancyZone = settings.redundancyZone ?? ""
+    server.upgradeVersion = settings.upgradeVersion ?? ""
+    server.federation = settings.federation
+    server.join.hasEntries = !settings.join.retry.isEmpty || !settings.join.start.isEmpty
+    server.join.firstRoundIsFatal = !settings.join.start.isEmpty
+    server.join.retryInterval = settings.join.retryInterval
+    server.join.retryMax = settings.join.retryMax
+    server.join.remembered = RegionConfiguration.rememberedMembers(
+      in: server.federated(restored.region.gossipSnapshot), keepingFailed: restored.region.raft == RaftRestoredState())
+
+    var result = ServerConfiguration(region: server)
+    result.snapshotInterval = settings.raftSnapshotInterval
+    configuration.limits.apply(to: &result.rpc)
+    result.hostReport = configuration.hostReport
+    result.heartbeatGrace = settings.heartbeatGrace
+    result.heartbeatMinimumTTL = settings.heartbeatTTLMin
+    result.heartbeatsPerSecond = settings.heartbeatsPerSecondMax
+    result.heartbeatFailoverTTL = settings.heartbeatTTLFailover
+    result.identityIssuer = settings.identityIssuer
+    result.eventBufferSize = settings.eventBufferSize
+    if let time = settings.jobGCInterval { result.retention.interval = max(time, .seconds(1)) }
+    if let time = settings.jobGCThreshold { result.retention.jobs = time }
+    if let time = settings.evaluationGCThreshold { result.retention.evaluations = time }
+    if let time = settings.batchEvaluationGCThreshold { result.retention.batchEvaluations = time }
+    if let time = settings.deploymentGCThreshold { result.retention.deployments = time }
+    result.nodeGCThreshold = settings.nodeGCThreshold
+    result.trustedNetworks = configuration.trustedNetworks
+    result.nodesMax = settings.nodesMax
+    if let limit = settings.jobs.countMax { result.admission.countMax = Int64(limit) }
+    if let limit = settings.jobs.totalBytesMax { result.admission.totalBytesMax = Int64(limit) }
+    result.admission.priorityMax = Int64(settings.jobs.priorityMax)
+    result.admission.defaultPriority = Int64(settings.jobs.defaultPriority)
+    if let limit = settings.jobs.sourceBytesMax { result.retention.sourceBytesMax = limit }
+    result.retention.versions = settings.jobs.trackedVersions
+    result.search.isEnabled = settings.jobs.allowsFuzzySearch
+    if let limit = settings.jobs.searchResultsMax { result.search.resultsMax = max(1, limit) }
+    if let limit = settings.jobs.searchLengthMin { result.search.lengthMin = limit }
+    result.scheduler = .init(
+      algorithm: settings.schedulerAlgorithm, allowsMemoryOversubscription: settings.allowsMemoryOversubscription,
+      preempting: settings.preemptingJobTypes)
+    result.timeZones = TimeZones { name in
+      // A zone whose file cannot be read does not exist for the job that names it, and the answer says so.
+      try? SmallFile(name == "Local" ? "/etc/localtime" : "/usr/share/zoneinfo/\(name)").read()
+    }
+    return result
+  }
+
+  private func makeClient(
+    _ storage: ClientStorage, _ resolved: ResolvedAddresses, at now: Moment, _ effects: inout Effects
+  ) throws(StartFailure) -> ClientMachine {
+    let machine = HostSystem.machineID ?? ""
+    let persisted = try StartFailure.reporting { () throws(DurableError) in
+      try storage.load(machineID: machine)
+    }
+    var node = NodeDescription(
+      id: persisted.nodeID, secretID: persisted.secretID, name: configuration.name,
+      datacenter: configuration.datacenter, httpAddress: "\(resolved.advertiseHTTP)")
+    node.attributes = nodeAttributes
+    let host = HostFacts.forClient(in: configuration.client?.stateDirectory, &effects)
+    HostDescription.complete(
+      &node, on: host, directory: configuration.allocationsDirectory(storage),
+      advertising: resolved.advertiseHTTP)
+    if let settings = configuration.client {
+      try settings.apply(to: &node, on: host, &effects)
+      node.nodeClass = settings.nodeClass
+      node.nodePool = settings.nodePool
+      node.meta = settings.meta.map { NodeAttribute($0.key, $0.value) }
+    }
+    node.attributes += configuration.groupNetworks.attributes + [ConsulAgent.substitute]
+    node.network?.groupModes = configuration.groupNetworks.modes
+    var result = ClientConfiguration(node: node)
+    result.region = configuration.region
+    result.machineID = machine
+    result.stopwatch = .real
+    configuration.client?.apply(to: &result.rules)
+    result.servesStatistics = true
+    result.rpc.streams = configuration.limits.streams
+    result.hostReport = configuration.hostReport
+    configuration.client?.applyJoinAndDrain(to: &result)
+    if configuration.server != nil { result.servers = [resolved.advertiseRPC] }
+    for endpoint in configuration.client?.servers ?? [] {
+      switch endpoint {
+      case .address(let address): result.servers.append(address)
+      case .name: result.serverNames.append(endpoint.description)
+      }
+    }
+    for entry in (configuration.client?.join.retry ?? []) {
+      switch entry {
+      case .endpoint(.address(let address)): result.servers.append(address)
+      case .endpoint(let name): result.serverNames.append(name.description)
+      case .service, .program, .file:
+        // Asked like a name, whenever no server is left.
+        result.serverNames.append(entry.text)
+      }
+    }
+    result.allocationsDirectory = configuration.allocationsDirectory(storage)
+    result.environment = ProcessEnvironment.all
+    var client = ClientMachine(configuration: result, restoring: persisted, at: now.instant, effects: &effects)
+    storage.restore(&client, configuration, at: now, &effects)
+    return client
+  }
+
+  private var nodeAttributes: [NodeAttribute] {
+    var list = [
+      NodeAttribute("cpu.arch", NomadVersion.architecture), NodeAttribute("kernel.name", "linux"),
+      NodeAttribute("nomad.version", NomadVersion.client),
+      ServersChanged.attribute, NodeAttribute("unique.hostname", HostSystem.name),
+    ]
+    if let boot = HostSystem.bootID { list.append(NodeAttribute(NodeIDTaken.bootAttribute, boot)) }
+    return list
+  }
+
+  private func greet(_ resolved: ResolvedAddresses, _ log: inout LogSink) {
+    let own = [configuration.server?.dataDirectory, configuration.client?.stateDirectory].compactMap { $0 }
+    let parent = configuration.dataDirectory
+    let places = (parent.map { [$0] } ?? []) + own.filter { path in parent.map { !path.hasPrefix($0 + "/") } ?? true }
+    let data = places.isEmpty ? "none, everything is lost when the agent ends" : places.joined(separator: ", ")
+    guard configuration.log.file == nil else {
+      return log.log(.info, "agent", "started", ["version": ProgramVersion.own, "data": data])
+    }
+    let roles = [configuration.server == nil ? nil : "server", configuration.client == nil ? nil : "client"]
+    let ports = configuration.server == nil ? "" : "   RPC: \(resolved.advertiseRPC)   Serf: \(resolved.advertiseSerf)"
+    printText(
+      """
+      ==> \(ProgramVersion.text)
+           Role: \(roles.compactMap { $0 }.joined(separator: ", "))
+           Name: \(configuration.name)   Region: \(configuration.region) (DC: \(configuration.datacenter))
+           Data: \(data)
+           HTTP: \(resolved.advertiseHTTP)\(ports)
+      ==> Nomad agent started! Log data will stream in below:
+
+      """, to: STDOUT_FILENO)
+  }
+}
+
+extension ServerStorage.RecoveryIdentity {
+  /// As `RegionConfiguration` makes them of the same values.
+  fileprivate init(_ raftProtocol: Int, id: String, _ resolved: ResolvedAddresses) {
+    let address = "\(SocketAddress(resolved.advertiseSerf.host, port: resolved.advertiseRPC.port))"
+    self.init(id: id, raftID: raftProtocol >= 3 ? id : address, address: address)
+  }
+}
+
+extension AutopilotConfiguration {
+  /// The block `autopilot` of the configuration.
+  fileprivate init(_ settings: AutopilotSettings) {
+    self.init()
+    cleanupDeadServers = settings.cleanupDeadServers
+    lastContactThreshold = settings.lastContactThreshold
+    maxTrailingLogs = UInt64(clamping: settings.maxTrailingLogs)
+    minQuorum = UInt64(clamping: settings.minQuorum)
+    serverStabilizationTime = settings.serverStabilizationTime
+    enableRedundancyZones = settings.enableRedundancyZones
+    disableUpgradeMigration = settings.disableUpgradeMigration
+    enableCustomUpgrades = settings.enableCustomUpgrades
+  }
+}

@@ -1,0 +1,61 @@
+import Base
+import Client
+import Crypto
+import Durable
+import Runner
+import Wire
+
+/// A client's identity and its last server list: one small file, replaced whenever the list changes.
+final class ClientStorage {
+  private let file: SmallFile?
+  private let lock: DirectoryLock?
+  /// In development mode: everything that tasks leave behind goes with the agent.
+  private let ephemeral: EphemeralDirectory?
+  /// Where tasks run and their records are stored.
+  let taskDirectory: String
+
+  /// `directory` nil: nothing is kept.
+  init(directory: String?) throws(DurableError) {
+    lock = try directory.map { path throws(DurableError) in try DirectoryLock(path) }
+    file = directory.map { SmallFile($0 + "/client-state") }
+    ephemeral = directory == nil ? try EphemeralDirectory(name: "nomadd-client") : nil
+    taskDirectory = directory ?? ephemeral?.path ?? ""
+  }
+
+  /// The previous run's identity, or a new one from the system's random source, since it includes a secret.
+  func load(machineID: String) throws(DurableError) -> ClientPersistedState {
+    do throws(DurableError) {
+      if let state = try stored() { return state }
+    } catch {
+      guard case .damaged(let path, let what) = error else { throw error }
+      throw .unusable(
+        path: path, what: what,
+        remedy: "restore it from a backup, or remove this one file, and the client joins as a new node")
+    }
+    guard let node = SecureRandom.uuid(), let secret = SecureRandom.uuid() else {
+      throw .failed(
+        operation: "generate an identity for", path: file?.path ?? "the client", reason: "cannot read random bytes")
+    }
+    let state = ClientPersistedState(nodeID: node, secretID: secret, machineID: machineID)
+    try file?.replaceChecked(state.encoded())
+    return state
+  }
+
+  private func stored() throws(DurableError) -> ClientPersistedState? {
+    guard let file, let bytes = try file.readChecked() else { return nil }
+    do throws(WireError) { return try ClientPersistedState(decoding: bytes.bytes) } catch {
+      throw .damaged(path: file.path, what: "it cannot be decoded (\(error))")
+    }
+  }
+
+  /// For the thread pool. Nil: nothing is missing.
+  func makeCheck() -> (@Sendable () -> String?)? {
+    guard let lock, let file else { return nil }
+    return { lock.isInPlace ? nil : file.path }
+  }
+
+  /// Tasks can be found again by the next run of the agent.
+  var keepsTasks: Bool { ephemeral == nil }
+
+  func save(_ state: ClientPersistedState) throws(DurableError) { try file?.replaceChecked(state.encoded()) }
+}

@@ -1,0 +1,144 @@
+import Base
+import MessagePack
+
+/// Messages that spread by gossip. Each is sent in a limited number of packets, the least sent first.
+public struct BroadcastQueue: Sendable {
+  /// Listed in `finished` once its message was sent often enough or was replaced.
+  public struct Token: Hashable, Sendable {
+    public let number: UInt64
+    public init(number: UInt64) { self.number = number }
+  }
+
+  private struct Entry: Sendable {
+    var bytes: [UInt8]
+    /// The node this message is about; a newer message about the same node replaces it.
+    var subject: Int?
+    var token: Token?
+  }
+
+  /// Orders messages: fewest transmissions first, then largest, then newest. Stored separately from the entries and
+  /// without references, so that moving thousands of them is a single memory copy.
+  private struct Place: Comparable, Sendable {
+    private var key: UInt64
+    let slot: Int32
+
+    init(transmits: Int, bytes: Int, serial: UInt64, slot: Int) {
+      let size = UInt64(0xFFFF - min(bytes, 0xFFFF))
+      key = UInt64(min(transmits, 0xFF)) << 56 | size << 40 | (Self.serialMask - serial & Self.serialMask)
+      self.slot = Int32(slot)
+    }
+
+    private static let serialMask: UInt64 = (1 << 40) - 1
+    var transmits: Int { Int(key >> 56) }
+    var transmitted: Place {
+      var result = self
+      if transmits < 0xFF { result.key += 1 << 56 }
+      return result
+    }
+    static func < (a: Place, b: Place) -> Bool { a.key < b.key }
+  }
+
+  /// Indexed by slot; vacant slots are in `free`.
+  private var entries: [Entry] = []
+  private var free: [Int32] = []
+  private var places: [Place] = []
+  private var taken: [Place] = []
+  private var serial: UInt64 = 0
+  private let maximumEntries: Int
+  private let maximumMessageBytes: Int
+  /// Number of messages that were rejected because no packet could hold them.
+  public private(set) var oversized: UInt64 = 0
+
+  /// Tokens of finished messages; the owner removes them.
+  public private(set) var finished: [Token] = []
+
+  /// No message in use is shorter than this.
+  static let minimumMessageBytes = 8
+
+  /// Beyond `maximumEntries` the most transmitted message is dropped. A message longer than `maximumMessageBytes` would
+  /// wait forever, so it is not accepted.
+  public init(maximumEntries: Int, maximumMessageBytes: Int = GossipLimits.packetBudget) {
+    self.maximumEntries = maximumEntries
+    self.maximumMessageBytes = maximumMessageBytes
+  }
+
+  public var count: Int { places.count }
+  public var isEmpty: Bool { places.isEmpty }
+  /// True while there is a message that was never sent.
+  public var hasFresh: Bool { places.first?.transmits == 0 }
+
+  /// Precondition: `bytes` is not empty.
+  public mutating func add(_ bytes: [UInt8], subject: Int? = nil, mayDisplace: Bool = true, token: Token? = nil) {
+    precondition(!bytes.isEmpty)
+    guard bytes.count <= maximumMessageBytes else {
+      oversized &+= 1
+      if let token { finished.append(token) }
+      return
+    }
+    if let subject, mayDisplace, let old = places.firstIndex(where: { entries[Int($0.slot)].subject == subject }) {
+      finish(places.remove(at: old))
+    }
+    serial += 1
+    let entry = Entry(bytes: bytes, subject: subject, token: token)
+    let slot = free.popLast().map { Int($0) } ?? entries.count
+    if slot == entries.count { entries.append(entry) } else { entries[slot] = entry }
+    insert(Place(transmits: 0, bytes: bytes.count, serial: serial, slot: slot))
+    if places.count > maximumEntries { finish(places.removeLast()) }
+  }
+
+  /// Appends messages that fit into `budget`, counting `overhead` more bytes for each, until `parts` has `maximumParts`
+  /// elements. Each counts as sent once, and is finished after `limit` times. Returns the bytes used, overhead
+  /// included.
+  public mutating func take(
+    budget: Int, overhead: Int, limit: Int, maximumParts: Int, into parts: inout [[UInt8]]
+  ) -> Int {
+    // The remaining space only shrinks, so one pass in order gives the same result as repeatedly taking the largest
+    // message that fits from the least sent ones.
+    var used = 0
+    var kept = 0
+    var position = 0
+    while position < places.count {
+      if parts.count >= maximumParts || budget - used < overhead + Self.minimumMessageBytes { break }
+      let place = places[position]
+      let size = entries[Int(place.slot)].bytes.count + overhead
+      position += 1
+      if size > budget - used {
+        places[kept] = place
+        kept += 1
+        continue
+      }
+      used += size
+      parts.append(entries[Int(place.slot)].bytes)
+      taken.append(place)
+    }
+    places.removeSubrange(kept..<position)
+    for place in taken {
+      if place.transmits + 1 >= limit { finish(place) } else { insert(place.transmitted) }
+    }
+    taken.removeAll(keepingCapacity: true)
+    return used
+  }
+
+  public mutating func removeAll() {
+    for place in places { finish(place) }
+    places.removeAll()
+  }
+
+  /// Releases the slot of a finished message. `place` has already been removed from `places`.
+  private mutating func finish(_ place: Place) {
+    let slot = Int(place.slot)
+    if let token = entries[slot].token { finished.append(token) }
+    entries[slot] = Entry(bytes: [])
+    free.append(place.slot)
+  }
+
+  private mutating func insert(_ place: Place) {
+    var low = 0
+    var high = places.count
+    while low < high {
+      let middle = (low + high) / 2
+      if places[middle] < place { low = middle + 1 } else { high = middle }
+    }
+    places.insert(place, at: low)
+  }
+}

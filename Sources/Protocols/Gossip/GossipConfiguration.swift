@@ -1,0 +1,156 @@
+import Base
+import MessagePack
+import Metrics
+
+/// Identity, timing and limits of a gossip machine. Start from `wan` (which Nomad uses) or `lan`.
+public struct GossipConfiguration: Sendable {
+  /// Unique name in the pool, as bytes, because peers compare names byte by byte.
+  public var name: [UInt8]
+  /// The address announced to peers.
+  public var address: SocketAddress
+  /// Our own listening port, which also stands in when a peer's message leaves the port out.
+  public var bindPort: UInt16
+  /// The encoded tags announced at start; at most 512 bytes.
+  public var metadata: [UInt8] = []
+  public var versions = ProtocolVersions.nomad
+  /// Separates pools that share a network. Nomad does not use one.
+  public var label: [UInt8] = []
+
+  /// Applies to an entire inbound stream, and to an outbound one once it is connected.
+  public var streamTimeout: Interval = .seconds(30)
+  /// Applies only to the dial.
+  public var dialTimeout: Interval = .seconds(3)
+  public var indirectChecks = 3
+  public var retransmitMultiplier = 4
+  public var suspicionMultiplier = 6
+  public var suspicionMaximumMultiplier = 6
+  /// Number of independent confirmations, besides the first accuser, that end a suspicion soonest; nil means
+  /// `suspicionMultiplier` minus two.
+  public var suspicionConfirmations: Int?
+  /// Whether a suspicion that we learn from a state exchange counts as confirmed by us, as in memberlist. That is
+  /// hearsay: with it, a single accusation that spreads soon collects all the confirmations it needs.
+  public var hearsayConfirms = false
+  public var pushPullInterval: Interval = .seconds(60)
+  public var pushPullScaleThreshold = 32
+  /// Approximate time between state exchanges with random nodes while the pool grows fast; nil means only the regular
+  /// exchanges.
+  public var catchUpInterval: Interval? = .seconds(1)
+  /// Number of new nodes since the last such exchange that justify another one.
+  public var catchUpStrangers = 16
+  public var probeInterval: Interval = .seconds(5)
+  public var probeTimeout: Interval = .seconds(3)
+  public var usesStreamPings = true
+  /// Tells a suspect about the suspicion together with the next ping (Lifeguard's buddy system).
+  public var tellsSuspects = true
+  /// Tells a node that we consider dead about it when it pings us, so that it comes back at once.
+  public var tellsDead = true
+  /// While we know nobody, asks whoever probes us by name for the members of its pool.
+  public var asksProbers = true
+  /// In a large pool, another member's report that a node is dead only starts a suspicion if we had none, so that one
+  /// member with packet loss cannot remove a healthy node everywhere. Peers do the same with the lists they exchange.
+  public var doubtsDeaths = true
+  /// In a large pool, an expired suspicion waits up to this long for others that are about to expire.
+  public var removalHold: Interval = .seconds(5)
+  /// In a large pool, a node that died again within `probationMemory` is reported as back only after it has stayed for
+  /// this long, and twice as long after each further death. Nil means always at once. Does not apply to neighbours.
+  public var probation: Interval? = .seconds(60)
+  public var probationMemory: Interval = .minutes(10)
+  /// In a large pool, a poor health score also stretches the time between probes and the wait for a direct ack, as in
+  /// the Lifeguard paper. In memberlist it stretches only the total time of a probe.
+  public var stretchesPeriods = true
+  /// A pool with more nodes than this is a large one. In a small pool every member watches every other, and a server
+  /// that comes back is needed at once.
+  public var smallPoolMaximum = 32
+  /// Corrects outdated news about us at the member that sent it, and asks a suspect that answers us for its state
+  /// instead of declaring it dead: where packets are lost, its refutation may have been lost too.
+  public var settlesDoubts = true
+  /// How long a helper waits for an answer to its ping before it sends a nack; nil means `probeTimeout`.
+  public var nackTimeout: Interval?
+  /// Timing among neighbours; nil means the same as for all others. The layer above decides who is a neighbour.
+  public var near: NearTiming? = NearTiming()
+  /// The health score stays below this value.
+  public var awarenessMaximum = 8
+  public var gossipInterval: Interval = .milliseconds(500)
+  /// Gossip interval while we leave, so that our last messages go out soon. Peers cannot tell the difference.
+  public var leaveGossipInterval: Interval = .milliseconds(100)
+  public var gossipNodes = 4
+  public var gossipToTheDeadTime: Interval = .seconds(60)
+  public var packetBudget = GossipLimits.packetBudget
+  /// How long a dead node keeps its name when another address claims it; zero means until it is purged.
+  public var deadNodeReclaimTime: Interval = .zero
+
+  /// News is gossiped at once instead of at the next tick, but not more often than this.
+  public var urgentGossipSpacing: Interval = .milliseconds(10)
+  /// Number of nodes that receive such an urgent round in a small pool; larger pools use `gossipNodes`.
+  public var urgentGossipNodes = 10
+  /// Packets to each node in an urgent round.
+  public var urgentGossipPackets = 8
+  /// Number of urgent rounds in a row; each takes `urgentGossipRefill` to be earned again. Messages from peers cause
+  /// them too, so without this limit an outsider could make us flood the pool.
+  public var urgentGossipBurst = 50
+  public var urgentGossipRefill: Interval = .milliseconds(200)
+
+  /// Without a gossip key, replies go only to the packet's source or to known members, because anyone can write a
+  /// victim's address into an unencrypted packet.
+  public var verifiesReplyAddresses = true
+  public var maximumNodes = 10_000
+  public var maximumStreams = 128
+  public var maximumStreamsPerHost = 16
+  /// Streams that one host may open in a burst, and then per second; loopback is exempt.
+  public var streamBurst = 64
+  public var streamsPerSecond = 16
+  /// Bytes that the compressed packets and streams of one host may expand to in a burst, and then per second.
+  public var expansionBurstBytes = 64 << 20
+  public var expandedBytesPerSecond = 8 << 20
+  /// Indirect pings that we carry out for others at the same time.
+  public var maximumRelays = 1024
+  /// Total bytes of unfinished inbound messages on all streams.
+  public var maximumBufferedBytes = 128 << 20
+
+  /// The longest message that fits into a packet of its own, including compound header, label and encryption.
+  public var maximumBroadcastBytes: Int {
+    packetBudget - 4 - (label.isEmpty ? 0 : 2 + label.count) - Self.encryptionBytes
+  }
+
+  private static let encryptionBytes = 29
+  public var stopwatch = Stopwatch()
+
+  public init(name: String, address: SocketAddress) {
+    self.name = Array(name.utf8)
+    self.address = address
+    self.bindPort = address.port
+  }
+
+  /// Timing for servers in regions that are far apart. Nomad uses it everywhere.
+  public static func wan(name: String, address: SocketAddress) -> GossipConfiguration {
+    GossipConfiguration(name: name, address: address)
+  }
+
+  /// Timing for one local network, the default of Serf agents.
+  public static func lan(name: String, address: SocketAddress) -> GossipConfiguration {
+    var configuration = GossipConfiguration(name: name, address: address)
+    configuration.near = nil
+    configuration.streamTimeout = .seconds(10)
+    configuration.suspicionMultiplier = 4
+    configuration.pushPullInterval = .seconds(30)
+    configuration.probeInterval = .seconds(1)
+    configuration.probeTimeout = .milliseconds(500)
+    configuration.gossipInterval = .milliseconds(200)
+    configuration.gossipNodes = 3
+    configuration.gossipToTheDeadTime = .seconds(30)
+    return configuration
+  }
+}
+
+/// Failure detection among neighbours: as fast as in one local network, even if the rest of the pool is far away.
+public struct NearTiming: Hashable, Sendable {
+  public var probeInterval: Interval = .seconds(1)
+  public var probeTimeout: Interval = .milliseconds(500)
+  /// Shorter than `probeInterval` minus `probeTimeout`, so that a helper's answer arrives in time.
+  public var nackTimeout: Interval = .milliseconds(400)
+  public var suspicionMultiplier = 8
+  /// Direct pings of one probe: the first at the start, the last when helpers are asked, the others in between.
+  public var pings = 3
+
+  public init() {}
+}

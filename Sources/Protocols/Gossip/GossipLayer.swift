@@ -1,0 +1,92 @@
+import Base
+import MessagePack
+
+/// What the gossip machine asks and tells the layer above it (Serf). The calls happen inside the machine's `handle...`
+/// methods; the layer must not call back.
+public protocol GossipLayer {
+  /// Decides whether this node may be in the pool. Called for every alive message with news, our own included. Returns
+  /// `nil` to admit it, otherwise the reason, for the log.
+  func refusal(of node: AliveMessage) -> String?
+  /// True for a node that is not admitted and must not take us for a member of its pool either: we do not answer it.
+  func shuns(_ node: AliveMessage) -> Bool
+  /// How close the node with these tags is; called when tags are new.
+  func kinship(of metadata: RawSpan) -> Kinship
+  /// Decides whether an explicit join may bring in this entry. Returns `nil` to admit it; a reason rejects the whole
+  /// exchange.
+  func refusal(of entry: PushPullNode) -> String?
+
+  /// Decides whether a suspected or dead node whose name is claimed from another address is the same node, back with a
+  /// new address.
+  func isReturn(of record: NodeRecord, _ claim: AliveMessage) -> Bool
+
+  /// A node that was unknown or gone is alive.
+  mutating func handleJoined(_ node: NodeRecord, at now: Instant, effects: inout Effects)
+  /// The metadata of a live node changed.
+  mutating func handleUpdated(_ node: NodeRecord, at now: Instant, effects: inout Effects)
+  /// A node died or left; its `state` says which.
+  mutating func handleDeparted(_ node: NodeRecord, at now: Instant, effects: inout Effects)
+  /// Another address claims the name of a known node; the claim was ignored.
+  mutating func handleConflict(
+    _ node: NodeRecord, claimedBy address: SocketAddress, at now: Instant, effects: inout Effects)
+
+  /// A node answered our probe directly; `payload` is from the ack.
+  mutating func handleProbed(
+    _ node: NodeRecord, roundTrip: Interval, payload: RawSpan, effects: inout Effects)
+
+  /// An application message; never empty.
+  mutating func handleUserMessage(_ bytes: RawSpan, at now: Instant, effects: inout Effects)
+  /// Appends the layer's own part of a state exchange.
+  mutating func appendLocalState(isJoin: Bool, to out: inout [UInt8])
+  /// `isOurJoin` is true if we asked to join and this is the answer.
+  mutating func mergeRemoteState(_ bytes: RawSpan, isOurJoin: Bool, at now: Instant, effects: inout Effects)
+  /// An exchange started by `GossipMachine.exchange` has ended.
+  mutating func handleExchangeFinished(
+    _ token: ExchangeToken, _ outcome: ExchangeOutcome, at now: Instant, effects: inout Effects)
+
+  /// True while the layer has messages to add to packets.
+  var hasBroadcasts: Bool { get }
+  /// True while one of them was never sent.
+  var hasFreshBroadcasts: Bool { get }
+  /// Appends complete user messages (type byte included) that fit into `budget` bytes, counting two more bytes for
+  /// each.
+  mutating func takeBroadcasts(budget: Int, maximumParts: Int, into parts: inout [[UInt8]])
+}
+
+extension GossipLayer {
+  public func isReturn(of record: NodeRecord, _ claim: AliveMessage) -> Bool { false }
+  public func kinship(of metadata: RawSpan) -> Kinship { .stranger }
+  public func shuns(_ node: AliveMessage) -> Bool { false }
+  public mutating func handleProbed(
+    _ node: NodeRecord, roundTrip: Interval, payload: RawSpan, effects: inout Effects
+  ) {}
+}
+
+/// Which rules a node and we can follow together. Only rules that peers cannot tell apart on the wire depend on this.
+public enum Kinship: Hashable, Sendable {
+  /// Follows memberlist's rules.
+  case stranger
+  /// Follows our rules, in another network.
+  case kin
+  /// Follows our rules, in the same local network.
+  case neighbour
+}
+
+/// Identifies one outbound state exchange between the machine and the layer above.
+public struct ExchangeToken: Hashable, Sendable {
+  public let number: UInt64
+  public init(number: UInt64) { self.number = number }
+}
+
+/// How an outbound state exchange ended.
+public enum ExchangeOutcome: Hashable, Sendable {
+  /// The peer's state was merged; `nodes` is the number of entries in its list.
+  case merged(nodes: Int)
+  /// The peer's list contains only ourselves: we dialed our own address.
+  case reachedOurselves
+  /// The peer reported an error, or one side's rules forbid the exchange.
+  case refused(String)
+  /// Something answered that is not a gossip port.
+  case wrongPort(ForeignPort)
+  /// The dial failed or the stream ended early.
+  case ended(StreamEnd)
+}

@@ -1,0 +1,52 @@
+import Base
+import MessagePack
+
+/// What memberlist knows about one node.
+public struct NodeRecord: NameTableRecord, Sendable {
+  public let name: [UInt8]
+  public internal(set) var address: SocketAddress
+  /// Encoded tags.
+  public internal(set) var metadata: [UInt8]
+  public internal(set) var versions: ProtocolVersions
+  public internal(set) var incarnation: UInt32
+  public internal(set) var state: NodeState
+  /// When `state` last changed.
+  public internal(set) var stateChange: Instant
+  /// Closeness of the node to us, as reported by the layer above.
+  var kinship = Kinship.stranger
+  /// When the node last answered one of our probes, by any route, or pinged us.
+  var lastHeard = Instant(nanoseconds: .min)
+  /// Number of deaths in a row, each within `GossipConfiguration.probationMemory` of the previous one.
+  var deaths = 0
+  var lastDeath = Instant(nanoseconds: .min)
+  /// Set while the node is back on probation: when to report it to the layer above.
+  var probationEnd: Instant?
+  /// Set while the node is under suspicion.
+  var suspicion: Suspicion?
+  /// True once a broadcast about the node was queued: the next one must search the queue for it.
+  var wasBroadcast = false
+  /// The last successful probe worked only over TCP: a firewall between us drops UDP.
+  public internal(set) var areDatagramsBlocked = false
+
+  init(
+    name: [UInt8], address: SocketAddress, metadata: [UInt8], versions: ProtocolVersions, incarnation: UInt32,
+    state: NodeState, stateChange: Instant
+  ) {
+    self.name = name
+    self.address = address
+    self.metadata = metadata
+    self.versions = versions
+    self.incarnation = incarnation
+    self.state = state
+    self.stateChange = stateChange
+  }
+
+  /// The name as text, for log lines.
+  public var displayName: String { name.bytes.text() }
+
+  public static var vacant: NodeRecord {
+    NodeRecord(
+      name: [], address: SocketAddress(.any4, port: 0), metadata: [], versions: .nomad, incarnation: 0, state: .dead,
+      stateChange: .start)
+  }
+}

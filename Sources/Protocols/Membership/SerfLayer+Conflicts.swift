@@ -1,0 +1,82 @@
+import Base
+import Gossip
+import MessagePack
+
+/// The pool's decision on who owns our name when another address claims it too.
+public struct NameVerdict: Hashable, Sendable {
+  /// The other address.
+  public let claimant: SocketAddress
+  /// Number of members that responded.
+  public let answers: Int
+  /// Number of responses that know the name under our address.
+  public let agreeing: Int
+
+  /// True if at least one member responded.
+  public var isDecided: Bool { answers > 0 }
+  /// Serf's rule: the name belongs to whoever gets the majority of the responses.
+  public var isOurs: Bool { agreeing * 2 > answers }
+
+  public init(claimant: SocketAddress, answers: Int, agreeing: Int) {
+    self.claimant = claimant
+    self.answers = answers
+    self.agreeing = agreeing
+  }
+}
+
+/// An address that claims a member's name. It is not a member itself, but may ask who owns the name.
+struct NameClaimant {
+  let address: SocketAddress
+  var seen: Instant
+  /// The earliest time for our next response to it.
+  var nextAnswer: Instant
+}
+
+// Two nodes with the same name. The pool keeps the first one. Both ask the other members who owns the name, and log the
+// result. A plain Serf agent exits if it is in the minority. Nomad's servers keep running, and so do ours.
+extension SerfLayer {
+  /// Minimum time between two queries about our own name.
+  static let conflictQueryInterval = Interval.minutes(1)
+  static let maximumClaimants = 16
+  static let claimantMemory = Interval.minutes(2)
+  static let claimantAnswerInterval = Interval.seconds(5)
+
+  mutating func noteClaim(of address: SocketAddress, at now: Instant) {
+    if let index = claimants.firstIndex(where: { $0.address == address }) { return claimants[index].seen = now }
+    claimants.removeAll { now - $0.seen > Self.claimantMemory }
+    if claimants.count >= Self.maximumClaimants { claimants.removeFirst() }
+    claimants.append(NameClaimant(address: address, seen: now, nextAnswer: now))
+  }
+
+  /// Asks all members under which address they know our name.
+  mutating func askWhoseName(claimedBy claimant: SocketAddress, at now: Instant, effects: inout Effects) {
+    guard lifecycle == .alive, now >= nextConflictQuery else { return }
+    nextConflictQuery = now + Self.conflictQueryInterval
+    _ = startQuery(
+      Query(name: "_serf_conflict", payload: localName), purpose: .ownName(claimant: claimant), now: now,
+      effects: &effects)
+  }
+
+  mutating func collectOwner(_ response: SerfQueryResponse, _ index: Int) {
+    // A member that does not know the name, or sends an invalid response, does not agree.
+    guard let answer = try? SerfConflictResponse(response.payload) else { return }
+    if answer.address == configuration.gossip.address { queries[index].agreeing += 1 }
+  }
+
+  /// Sends our view of a member whose name two nodes claim. The claimant that is not a member gets a response too, but
+  /// not often, because its address is unverified.
+  mutating func answerConflict(_ name: RawSpan, _ answer: QueryAnswer, at now: Instant, effects: inout Effects) {
+    guard !name.equals(localName) else { return }
+    var payload: [UInt8] = [SerfMessageKind.conflictResponse.rawValue]
+    if let id = members.find(name) {
+      members[id].encodeMember(into: &payload)
+    } else {
+      payload.packNil()
+    }
+    var isClaimant = false
+    if let index = claimants.firstIndex(where: { $0.address == answer.destination && now >= $0.nextAnswer }) {
+      claimants[index].nextAnswer = now + Self.claimantAnswerInterval
+      isClaimant = true
+    }
+    send(payload, flags: 0, to: answer, isClaimant: isClaimant, effects: &effects)
+  }
+}

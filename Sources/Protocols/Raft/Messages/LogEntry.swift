@@ -1,0 +1,79 @@
+import Base
+import MessagePack
+
+/// One entry of the replicated log.
+public struct LogEntry: Hashable, Sendable {
+  /// Type of an entry. Unknown types are stored and replicated unchanged, but never interpreted.
+  public struct Kind: Hashable, Sendable {
+    public let value: UInt8
+    public init(_ value: UInt8) { self.value = value }
+
+    /// A change to the replicated state.
+    public static let command = Kind(0)
+    /// The first entry of every leader.
+    public static let noop = Kind(1)
+    /// Deprecated: the complete set of peers, as addresses.
+    public static let addPeer = Kind(2)
+    /// Deprecated, but still written when bootstrapping with protocol 2: the complete new set of peers, as addresses.
+    public static let removePeer = Kind(3)
+    public static let barrier = Kind(4)
+    public static let configuration = Kind(5)
+
+    /// One of the above. We cannot tell what an unknown type does to the replicated state.
+    public var isKnown: Bool { value <= Self.configuration.value }
+
+    /// True if the entry replaces the configuration.
+    public var isConfiguration: Bool { self == .configuration || self == .addPeer || self == .removePeer }
+  }
+
+  public var index: LogIndex
+  public var term: Term
+  public var kind: Kind
+  /// Sent as nil when empty.
+  public var data: [UInt8]
+  public var extensions: [UInt8]
+
+  public init(index: LogIndex, term: Term, kind: Kind, data: [UInt8] = [], extensions: [UInt8] = []) {
+    self.index = index
+    self.term = term
+    self.kind = kind
+    self.data = data
+    self.extensions = extensions
+  }
+
+  /// Approximate size of the entry in a request; used to limit batches.
+  public var wireBytes: Int { data.count + extensions.count + Self.overheadBytes }
+
+  static let overheadBytes = 64
+}
+
+extension LogEntry {
+  /// Unknown keys are skipped. These include `AppendedAt`, which newer leaders send for information only.
+  init(decoding reader: inout MessagePackReader) throws(WireError) {
+    self.init(index: 0, term: 0, kind: .command)
+    for _ in 0..<(try reader.readMapHeader()) {
+      switch try reader.readRaw() {
+      case "Index": index = try reader.readIndex()
+      case "Term": term = try reader.readTerm()
+      case "Type": kind = Kind(try reader.readInteger(as: UInt8.self))
+      case "Data": data = try reader.readByteArray()
+      case "Extensions": extensions = try reader.readByteArray()
+      default: try reader.skip()
+      }
+    }
+    // The first index is 1. An entry takes far more memory than an empty object takes bytes.
+    guard index > 0 else { throw .malformed }
+  }
+
+  func encode(into out: inout [UInt8]) {
+    out.packMapHeader(5)
+    out.pack("Data" as StaticString)
+    if data.isEmpty { out.packNil() } else { out.pack(raw: data) }
+    out.pack("Extensions" as StaticString)
+    if extensions.isEmpty { out.packNil() } else { out.pack(raw: extensions) }
+    out.pack("Index", index)
+    out.pack("Term", term)
+    out.pack("Type" as StaticString)
+    out.pack(signed: Int64(kind.value))
+  }
+}

@@ -1,0 +1,73 @@
+import Base
+import MessagePack
+
+// Replies to requests that this node sent, and their failures.
+
+extension RaftMachine {
+  mutating func handleReply(
+    _ reply: RaftReply, from id: String, to exchange: RaftExchange, at now: Instant, effects: inout Effects
+  ) {
+    guard !isHalted else { return }
+    if isFromReplacement(reply, of: id) {
+      return handleFailure(of: exchange, with: id, closed: false, at: now, effects: &effects)
+    }
+    noteIdentity(reply.response?.header)
+    switch exchange {
+    case .heartbeat(let asked):
+      handleHeartbeatReply(reply, from: id, term: asked, at: now, effects: &effects)
+    case .append(let asked, let epoch, let previous, let count, let commit):
+      handleAppendReply(
+        reply, from: id, term: asked, epoch: epoch, previous: previous, count: count, commit: commit, at: now,
+        effects: &effects)
+    case .snapshot(let asked, let epoch, let index):
+      handleSnapshotReply(reply, from: id, term: asked, epoch: epoch, index: index, at: now, effects: &effects)
+    case .vote(let asked):
+      handleVoteReply(reply, from: id, asked: asked, at: now, effects: &effects)
+    case .preVote(let asked):
+      handlePreVoteReply(reply, from: id, asked: asked, at: now, effects: &effects)
+    case .timeoutNow(let asked):
+      handleTimeoutNowEnd(reply, term: asked)
+    }
+  }
+
+  /// Whether another server has answered at the address of the one that was asked. A machine with a new disk knows
+  /// nothing of its predecessor's entries and votes, so with its vote a server that lacks committed entries could win.
+  ///
+  /// Of two voters, each has every committed entry, and the one that is left could never admit the replacement alone.
+  private func isFromReplacement(_ reply: RaftReply, of id: String) -> Bool {
+    guard let sender = reply.response?.header.identity, sender.id != id, history.latest.voterCount > 2 else {
+      return false
+    }
+    // Raft protocol 2 names servers by their addresses.
+    return sender.id != sender.address && history.latest.server(id: id)?.address != id
+  }
+
+  /// No reply will come. `closed` means that the peer ended an open connection; otherwise it was never reached.
+  mutating func handleFailure(
+    of exchange: RaftExchange, with id: String, closed: Bool, at now: Instant, effects: inout Effects
+  ) {
+    guard !isHalted else { return }
+    switch exchange {
+    case .heartbeat(let asked):
+      handleHeartbeatFailure(of: id, term: asked, at: now)
+    case .append(let asked, let epoch, _, _, _), .snapshot(let asked, let epoch, _):
+      handleReplicationFailure(of: id, term: asked, epoch: epoch, at: now)
+    case .vote(let asked):
+      handleBallotFailure(of: id, asked: asked, isPreVote: false, closed: closed, at: now, effects: &effects)
+    case .preVote(let asked):
+      handleBallotFailure(of: id, asked: asked, isPreVote: true, closed: closed, at: now, effects: &effects)
+    case .timeoutNow(let asked):
+      handleTimeoutNowEnd(nil, term: asked)
+    }
+  }
+
+  /// Remembers which servers send their ID, as newer versions do; limited by the size of the configuration.
+  mutating func noteIdentity(_ header: RaftHeader?) {
+    guard let id = header?.identity?.id, !peersWithIdentity.contains(id), history.latest.server(id: id) != nil,
+      peersWithIdentity.count < RaftWire.maximumServers
+    else { return }
+    peersWithIdentity.insert(id)
+    // It was upgraded, or it had closed the connection for another reason than not supporting pre-votes.
+    if let address = header?.identity?.address { withoutPreVote.remove(address) }
+  }
+}

@@ -1,0 +1,243 @@
+import Base
+import MessagePack
+import Metrics
+
+/// Consensus as a value: requests, replies, time and completed disk writes go in; requests, replies, disk directives
+/// and events come out. Servers are identified by ID; connections are handled by the transport.
+///
+/// Everything that a peer may rely on (a vote, a term, a stored entry) is durable before it is sent: such answers wait
+/// in `deferred` for the ticket of their write. Heartbeats promise nothing and never wait.
+struct RaftMachine {
+  let configuration: RaftNodeConfiguration
+  var log: RaftLog
+  var history: ConfigurationHistory
+  /// See `RaftNode.cluster`. Once known it never changes.
+  var cluster: String?
+  /// The state as issued; durable once `hardTicket` is nil.
+  var hardState: HardState
+  var role = RaftRole.follower
+  var activity = RaftActivity()
+  /// Stands for election only after all other servers had ample time to.
+  var standsLast: Bool
+  var leader: RaftLeader?
+  var commitIndex: LogIndex
+  /// Highest commit index that a leader has announced since the start.
+  var namedCommit: LogIndex?
+  /// Last entry passed to the owner.
+  var deliveredIndex: LogIndex
+  /// When a server that is not leader starts an election.
+  var electionDeadline: Instant
+  /// When a leader last reached us successfully.
+  var lastContact: Instant?
+  /// The timeouts currently in effect on this server.
+  var pace: RaftPace
+  /// Votes of the current round, while role is candidate or pre-candidate.
+  var ballot = VoteTally()
+  /// Replication state, while role is leader.
+  var leadership = Replication()
+  /// Election rounds are short until this time, because the cluster was just bootstrapped.
+  var earlyUntil: Instant?
+  /// Addresses of servers that closed the connection on a pre-vote, as older versions do.
+  var withoutPreVote: Set<String> = []
+  /// When our own timer would have expired if we had not found the leader gone. Until then, servers without pre-votes
+  /// count as rejecting.
+  var assentFrom: Instant?
+  /// Those of them that stood for election since we last heard from a leader, so they have no leader.
+  var withoutLeader: Set<String> = []
+  /// IDs of servers that send their ID in headers, as newer versions do.
+  var peersWithIdentity: Set<String> = []
+
+  var storage: [StorageDirective] = []
+  var events: [RaftEvent] = []
+  var outputs: [RaftOutput] = []
+
+  var nextTicket: UInt64 = 1
+  /// Operations issued but not completed, oldest first.
+  var operations: [StorageOperation] = []
+  var deferred: [DeferredAction] = []
+  var lastWriteTicket: StorageTicket?
+  var hardTicket: StorageTicket?
+  /// A snapshot from the leader that is being written.
+  var incoming: IncomingSnapshot?
+  /// The delivered index at which the owner was last asked for a snapshot.
+  var snapshotAskedAt: LogIndex?
+  var isSavingSnapshot = false
+  /// The disk holds entries from before the start of `log`.
+  var hasFailedCompaction = false
+  /// A restored snapshot that is not durable yet; it is not sent to anyone before it is.
+  var restoreTicket: StorageTicket?
+  var isHalted = false
+  /// Halted because the leader's log contradicts what is committed here.
+  var isContradicted = false
+  /// Consecutive requests from the leader that contradict what is committed here.
+  var disputes = Disputes()
+  /// The term of the last leader that sent us a snapshot.
+  var snapshotSenderTerm: Term = 0
+  /// The owner's replicated state is wrong.
+  var isUnfit = false
+  /// The last snapshot of our own could not be written.
+  var hasFailedSnapshot = false
+  /// Before the restart we may have promised a leader to follow it, so until then no other server gets our vote.
+  var promisedUntil: Instant?
+
+  init(
+    configuration: RaftNodeConfiguration, restoring state: RaftRestoredState, reader: any LogReader, at now: Instant,
+    effects: inout Effects
+  ) throws(RaftError) {
+    self.configuration = configuration
+    standsLast = configuration.standsLast
+    log = try RaftLog(restoring: state, reader: reader, limits: configuration.limits)
+    hardState = state.hardState
+    commitIndex = state.snapshot?.index ?? 0
+    deliveredIndex = commitIndex
+    history = ConfigurationHistory(
+      state.snapshot?.configuration ?? RaftConfiguration(), at: state.snapshot?.configurationIndex ?? 0)
+    electionDeadline = now
+    pace = RaftPace(configuration.timings)
+    discardLogBehindSnapshot()
+    try restoreHistory()
+    cluster = state.snapshot?.cluster ?? log.entries(from: 1, through: 1, count: 1, bytes: .max).first?.foundedCluster
+    // The log cannot have a higher term than the stored one, because the term is written first.
+    if log.lastTerm > hardState.term { hardState = HardState(term: log.lastTerm) }
+    restartElectionTimer(at: now, effects: &effects)
+    if !isPristine { promisedUntil = now + timings.leaderLeaseTimeout }
+  }
+
+  /// Elections raise the term by one, so no honest peer is this far ahead. A term close to the maximum would spread and
+  /// then prevent all elections forever.
+  static let termLead: UInt64 = 1 << 32
+  func isPlausible(_ other: Term) -> Bool { other <= term || other.value - term.value <= Self.termLead }
+
+  var flaw: PlantedFlaw? { configuration.deviations.flaw }
+  var timings: RaftTimings { configuration.timings }
+  var header: RaftHeader {
+    var header = configuration.header
+    header.cluster = cluster
+    return header
+  }
+  var term: Term { hardState.term }
+
+  /// No term, no log, no snapshot: bootstrapping is allowed.
+  var isPristine: Bool { hardState.term == 0 && log.lastIndex == 0 && log.snapshotIndex == 0 }
+
+  var ownServer: RaftServer? { history.latest.servers.first { configuration.isSelf($0) } }
+  var isVoter: Bool { ownServer?.isVoter ?? false }
+
+  /// A server without a configuration cannot stand for election, but it must still forget a leader that went silent:
+  /// while it knows a leader, no other server gets its vote.
+  private var hasElectionTimer: Bool { !history.latest.isEmpty || leader != nil }
+
+  var deadline: Instant? {
+    if isHalted { return nil }
+    if deliveredIndex < commitIndex { return .start }
+    if role == .leader { return leaderDeadline }
+    guard hasElectionTimer else { return nil }
+    return earliest(electionDeadline, ballotRetryDeadline)
+  }
+
+  mutating func handleTimeout(at now: Instant, effects: inout Effects) {
+    guard !isHalted else { return }
+    deliver(effects: &effects)
+    if role == .leader {
+      leaderTimeout(at: now, effects: &effects)
+    } else if hasElectionTimer {
+      if now >= electionDeadline {
+        electionTimeout(at: now, effects: &effects)
+      } else {
+        retryBallot(at: now, effects: &effects)
+        countVotes(at: now, effects: &effects)
+      }
+    }
+  }
+
+  // MARK: Role changes
+
+  /// Adopts and persists `newTerm` if it is higher, and becomes a follower.
+  mutating func becomeFollower(term newTerm: Term, at now: Instant, effects: inout Effects) {
+    let before = role
+    let beforeTerm = term
+    if newTerm > term, isPlausible(newTerm) { persist(HardState(term: newTerm)) }
+    if before == .leader { endLeadership(term: beforeTerm, effects: &effects) }
+    if before != .follower { activity.becameFollower.add(at: now) }
+    role = .follower
+    ballot = VoteTally()
+    setLeader(nil)
+    if before != .follower {
+      effects.log.log(.info, "nomad.raft", "entering follower state", ["term": "\(term)"])
+      if before == .candidate, configuration.deviations.keepsElectionTimer { return }
+      restartElectionTimer(at: now, effects: &effects)
+    }
+  }
+
+  private mutating func endLeadership(term: Term, effects: inout Effects) {
+    let transferring = leadership.transfer != nil
+    leadership = Replication()
+    outputs.append(.idle)
+    events.append(.leadershipLost(term: term))
+    if commitIndex < log.lastIndex { events.append(.proposalsFailed(commitIndex.next...log.lastIndex)) }
+    if transferring { events.append(.transferFailed) }
+    effects.log.log(.info, "nomad.raft", "leadership lost", ["term": "\(term)"])
+  }
+
+  mutating func setLeader(_ new: RaftLeader?) {
+    guard new != leader else { return }
+    leader = new
+    events.append(.leaderChanged(new))
+  }
+
+  /// How many times longer a server waits that stands last, so that the others get two rounds first.
+  static let lastFactor = 4
+
+  mutating func restartElectionTimer(at now: Instant, effects: inout Effects) {
+    let shortest = pace.heartbeatTimeout * (standsLast ? Self.lastFactor : 1)
+    electionDeadline = now + effects.random.interval(shortest, shortest + (timings.timeoutSpread ?? shortest))
+  }
+
+  /// The disk can no longer be trusted, so stop answering rather than promise something false.
+  mutating func halt(_ reason: String, effects: inout Effects) {
+    guard !isHalted else { return }
+    isHalted = true
+    effects.log.log(.error, "nomad.raft", "storage failed, Raft is stopping", ["error": reason])
+    if role == .leader { endLeadership(term: term, effects: &effects) }
+    role = .follower
+    setLeader(nil)
+    deferred.removeAll()
+    // Writes still waiting would follow a missing one, leaving a gap in the log.
+    if let first = storage.first?.ticket { operations.removeAll { $0.ticket >= first } }
+    storage.removeAll()
+    events.append(.storageFailed(reason))
+  }
+}
+
+/// Messages and actions for the transport.
+enum RaftOutput {
+  case request(RaftRequest, to: RaftServer, RaftChannel, RaftExchange)
+  case reply(RaftReply, ReplyToken)
+  /// The server is no longer one of our peers: its connections may be closed.
+  case forget(id: String)
+  /// Check whether anything listens at the address of a leader whose connection ended.
+  case probe(address: String)
+  /// Leadership ended: everything queued for sending is obsolete.
+  case idle
+}
+
+/// Heartbeats have their own connection, so that a large append or a slow disk never delays them.
+enum RaftChannel: Hashable, Sendable {
+  case heartbeat, replication
+}
+
+/// Which request a reply belongs to.
+enum RaftExchange: Hashable {
+  case heartbeat(Term)
+  case append(Term, epoch: Int, previous: LogIndex, count: Int, commit: LogIndex)
+  case snapshot(Term, epoch: Int, index: LogIndex)
+  case vote(Term)
+  case preVote(Term)
+  case timeoutNow(Term)
+}
+
+/// Identifies an open request from a peer; each is answered exactly once.
+struct ReplyToken: Hashable, Sendable {
+  var connection: ConnectionID
+  var sequence: UInt64
+}

@@ -1,0 +1,109 @@
+import Base
+import MessagePack
+
+/// Settings of a node that are fixed at its start.
+public struct RaftNodeConfiguration: Hashable, Sendable {
+  /// Server ID: a UUID with protocol 3, the address with protocol 2.
+  public var id: String
+  /// `ip:port` of our own RPC listener, as peers know it.
+  public var address: String
+  /// 2 or 3; written in every header.
+  public var protocolVersion: Int64
+  public var timings: RaftTimings
+  public var limits: RaftLimits
+  /// Stands for election only after all others had ample time to. Can be changed later with `RaftNode.standsLast`.
+  public var standsLast: Bool
+  /// Deviations for simulations; a server never sets this.
+  package var deviations = Deviations()
+
+  public init(
+    id: String, address: String, protocolVersion: Int64 = 3, multiplier: Int = 1, limits: RaftLimits = RaftLimits(),
+    standsLast: Bool = false
+  ) {
+    self.id = id
+    self.address = address
+    self.protocolVersion = protocolVersion
+    self.timings = RaftTimings(multiplier: multiplier)
+    self.limits = limits
+    self.standsLast = standsLast
+  }
+
+  var header: RaftHeader {
+    RaftHeader(
+      protocolVersion: protocolVersion,
+      identity: deviations.isOldGeneration ? nil : RaftHeader.Identity(id: id, address: address))
+  }
+
+  /// With protocol 2, or in a region that mixes both, an entry may refer to us by address.
+  func isSelf(_ server: RaftServer) -> Bool {
+    server.id == id || (server.address == address && server.id == server.address)
+  }
+}
+
+/// Timers, all multiplied by the operator's `raft_multiplier`. If peers or the disk are slow, the first three and the
+/// time to wait for a vote grow; see `RaftPace`.
+public struct RaftTimings: Hashable, Sendable {
+  /// A follower that hears nothing for a random one to two times this long asks for votes.
+  public var heartbeatTimeout = Interval.seconds(1)
+  /// A round of votes lasts a random one to two times this long.
+  public var electionTimeout = Interval.seconds(1)
+  /// Whether timeouts adapt to observed latency; switched off in experiments about the timeouts themselves.
+  package var isAdaptive = true
+  /// Width of the random range of the two timeouts above; nil means as long as the timeout itself.
+  public var timeoutSpread: Interval?
+  /// How long to wait for a voter's answer before its connection counts as broken. Nil means `electionTimeout`, and
+  /// three times that if the voter must write to disk first.
+  public var votePatience: Interval?
+  /// A leader steps down if no majority has answered for this long.
+  public var leaderLeaseTimeout = Interval.milliseconds(500)
+  /// How long a new commit index waits for entries to travel with before it is sent alone. Under load it never is, and
+  /// with one write after another the peers are not woken twice for each.
+  public var commitNotice = Interval.milliseconds(2)
+  /// A peer that has not confirmed the commit index is told again after a random one to two times this long.
+  public var commitTimeout = Interval.milliseconds(50)
+  /// Time limit for one exchange on a replication connection.
+  public var ioTimeout = Interval.seconds(10)
+
+  /// First delay after a failed exchange; doubles up to `retryDelayMax`.
+  public var retryDelayMin = Interval.milliseconds(10)
+  public var retryDelayMax = Interval.milliseconds(500)
+  /// Delay between the first attempts of servers that bootstrap together; the one with the lowest ID goes first.
+  public var campaignStagger = Interval.milliseconds(150)
+
+  /// `multiplier` must be 1 ... 10; other values are clamped to that range.
+  public init(multiplier: Int = 1) {
+    let factor = min(max(multiplier, 1), 10)
+    heartbeatTimeout = heartbeatTimeout * factor
+    electionTimeout = electionTimeout * factor
+    leaderLeaseTimeout = leaderLeaseTimeout * factor
+    commitTimeout = commitTimeout * factor
+    retryDelayMax = retryDelayMax * factor
+  }
+}
+
+/// Size limits.
+public struct RaftLimits: Hashable, Sendable {
+  /// Entries in one request.
+  public var entriesPerRequest = 64
+  /// Bytes of entries in one request; a single larger entry still travels alone.
+  public var bytesPerRequest = 1 << 20
+  /// Requests in flight to one peer.
+  public var flight = 16
+  /// Entries to keep before a snapshot, so that followers rarely need one.
+  public var trailingEntries = 10_240
+  /// Number of entries after the last snapshot that triggers the next one.
+  public var snapshotThreshold = 8192
+  /// Largest command, in bytes.
+  public var commandBytes = 32 << 20
+  /// Commands proposed and not yet committed.
+  public var uncommittedEntries = 16_384
+  /// Entries passed to the owner per call.
+  public var entriesPerDelivery = 1024
+  /// Durable entries, and their bytes, to keep in memory.
+  public var cachedEntries = 512
+  public var cachedBytes = 4 << 20
+  /// Largest snapshot accepted from a leader, in bytes.
+  public var snapshotBytes = RaftWire.maximumSnapshotBytes
+
+  public init() {}
+}

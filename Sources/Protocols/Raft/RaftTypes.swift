@@ -1,0 +1,228 @@
+import Base
+import MessagePack
+
+public enum RaftRole: String, Hashable, Sendable {
+  case follower, preCandidate, candidate, leader
+}
+
+public struct RaftLeader: Hashable, Sendable {
+  /// Empty if the leader is an older server and not in our configuration.
+  public var id: String
+  public var address: String
+
+  public init(id: String, address: String) {
+    self.id = id
+    self.address = address
+  }
+}
+
+/// When a peer last answered, and when it last failed to.
+public struct RaftContact: Hashable, Sendable {
+  public var answeredAt: Instant?
+  public var failedAt: Instant?
+
+  public init() {}
+}
+
+/// Term and vote. They must survive a restart before anything that depends on them is sent.
+public struct HardState: Hashable, Sendable {
+  public var term: Term
+  /// Address of the candidate voted for in `term`, as bytes. A node with a new address counts as another candidate.
+  public var vote: String?
+
+  public init(term: Term = 0, vote: String? = nil) {
+    self.term = term
+    self.vote = vote
+  }
+}
+
+/// What a snapshot covers. The state itself is opaque here.
+public struct SnapshotMetadata: Hashable, Sendable {
+  public var index: LogIndex
+  public var term: Term
+  public var configuration: RaftConfiguration
+  public var configurationIndex: LogIndex
+  /// See `RaftNode.cluster`: the snapshot keeps it when the first entry is gone.
+  public var cluster: String?
+
+  public init(
+    index: LogIndex, term: Term, configuration: RaftConfiguration, configurationIndex: LogIndex, cluster: String? = nil
+  ) {
+    self.cluster = cluster
+    self.index = index
+    self.term = term
+    self.configuration = configuration
+    self.configurationIndex = configurationIndex
+  }
+}
+
+/// What the owner found on disk. For an empty node: `RaftRestoredState()`.
+public struct RaftRestoredState: Hashable, Sendable {
+  public var hardState: HardState
+  /// First and last stored index; `nil` if no entry is stored.
+  public var bounds: ClosedRange<LogIndex>?
+  /// The newest readable snapshot. The owner restores the replicated state from it *before* it creates the node.
+  public var snapshot: SnapshotMetadata?
+
+  public init(
+    hardState: HardState = HardState(), bounds: ClosedRange<LogIndex>? = nil, snapshot: SnapshotMetadata? = nil
+  ) {
+    self.hardState = hardState
+    self.bounds = bounds
+    self.snapshot = snapshot
+  }
+}
+
+public enum RaftError: Error, Hashable, Sendable {
+  case notLeader
+  case leadershipTransferInProgress
+  case notPristine
+  case invalidConfiguration(RaftConfiguration.Defect)
+  /// A change is not committed yet, or no entry of our own term is; try again soon.
+  case configurationChangeInProgress
+  case unknownServer
+  case tooLarge
+  /// Too many uncommitted entries.
+  case busy
+  case noTransferTarget
+  /// A write failed earlier; the node no longer takes part.
+  case storageFailed
+  /// The data on disk contradicts itself.
+  case damaged(RaftDamage)
+
+  /// Nomad's text where it has one.
+  public var text: String {
+    switch self {
+    case .notLeader: "node is not the leader"
+    case .leadershipTransferInProgress: "leadership transfer in progress"
+    case .notPristine: "bootstrap only works on new clusters"
+    case .invalidConfiguration(.noVoter): "need at least one voter in configuration"
+    case .invalidConfiguration(let defect): "invalid configuration: \(defect)"
+    case .configurationChangeInProgress: "configuration change in progress"
+    case .unknownServer: "server is not in the configuration"
+    case .tooLarge: "command is too large"
+    case .busy: "timed out enqueuing operation"
+    case .noTransferTarget: "cannot find peer"
+    case .storageFailed: "raft storage failed"
+    case .damaged(let damage): "raft state is damaged: \(damage)"
+    }
+  }
+}
+
+public enum RaftDamage: Hashable, Sendable {
+  /// Entries between the snapshot and the log are missing.
+  case gapAfterSnapshot
+  case unreadableEntry(LogIndex)
+  case unreadableConfiguration(LogIndex)
+}
+
+/// Identifies one disk directive; completions arrive in the order of the tickets.
+public struct StorageTicket: Hashable, Comparable, Sendable {
+  public let number: UInt64
+  @inlinable public init(number: UInt64) { self.number = number }
+  @inlinable public static func < (a: StorageTicket, b: StorageTicket) -> Bool { a.number < b.number }
+}
+
+/// What must become durable. Carry these out strictly in order and report each through `storageCompleted` in the same
+/// order. Several may be combined into one transaction, but each ticket must still be completed.
+public enum StorageDirective: Hashable, Sendable {
+  case write(StorageTicket, LogWrite)
+  case saveSnapshot(StorageTicket, SnapshotMetadata, [UInt8])
+  /// Delete all entries up to and including the index.
+  case compact(StorageTicket, through: LogIndex)
+
+  public var ticket: StorageTicket {
+    switch self {
+    case .write(let ticket, _): ticket
+    case .saveSnapshot(let ticket, _, _): ticket
+    case .compact(let ticket, _): ticket
+    }
+  }
+}
+
+/// One atomic change: first the hard state, then the truncation, then the entries.
+public struct LogWrite: Hashable, Sendable {
+  public var hardState: HardState?
+  /// Delete this entry and everything after it.
+  public var truncateFrom: LogIndex?
+  /// Entries with consecutive indexes. They follow the last stored entry, or start anywhere if the log is empty.
+  public var append: [LogEntry]
+
+  public init(hardState: HardState? = nil, truncateFrom: LogIndex? = nil, append: [LogEntry] = []) {
+    self.hardState = hardState
+    self.truncateFrom = truncateFrom
+    self.append = append
+  }
+
+  /// Merges a later write, so that the result has the same effect as both in turn.
+  mutating func merge(_ later: LogWrite) {
+    if let state = later.hardState { hardState = state }
+    if let cut = later.truncateFrom {
+      while let last = append.last, last.index >= cut { append.removeLast() }
+      truncateFrom = min(truncateFrom ?? cut, cut)
+    }
+    append.append(contentsOf: later.append)
+  }
+}
+
+public enum StorageResult: Hashable, Sendable {
+  case done
+  /// The text is for the operator. After a failed write, the node no longer takes part.
+  case failed(String)
+}
+
+/// Events for the owner, in order.
+public enum RaftEvent: Hashable, Sendable {
+  /// Entries of every kind, in order and without gaps (except across `restoreSnapshot`). Apply the commands and answer
+  /// waiting requests by index.
+  case committed(entries: [LogEntry])
+  /// `first` is the first entry of our own term. Once it is applied, everything that an earlier leader acknowledged is
+  /// applied too, and the owner may serve requests.
+  case leadershipGained(term: Term, first: LogIndex)
+  /// Emitted before `proposalsFailed`.
+  case leadershipLost(term: Term)
+  case leaderChanged(RaftLeader?)
+  /// The latest configuration changed or was committed.
+  case configurationChanged
+  /// Entries proposed by this node whose result it can no longer report; they may still be committed elsewhere.
+  case proposalsFailed(ClosedRange<LogIndex>)
+  /// Answer with `provideSnapshot`: a peer needs entries that the log no longer has, or the log has grown.
+  case snapshotWanted
+  /// The leader sent a snapshot. Before it replaces anything, answer with `snapshotChecked` whether it can be read.
+  case snapshotReceived(SnapshotMetadata, [UInt8])
+  /// Replace the whole state with this one; entries follow from `metadata.index + 1`.
+  case restoreSnapshot(SnapshotMetadata, [UInt8])
+  /// A leadership transfer timed out; proposals are accepted again.
+  case transferFailed
+  /// A disk write failed; the node no longer takes part.
+  case storageFailed(String)
+}
+
+/// Replication state of one peer, for operators.
+public struct RaftPeerProgress: Hashable, Sendable {
+  public var id: String
+  public var address: String
+  public var isVoter: Bool
+  public var matchIndex: LogIndex
+  public var nextIndex: LogIndex
+  /// Time since the peer last answered anything.
+  public var lastContact: Interval
+}
+
+public enum RaftConfigurationChange: Hashable, Sendable {
+  /// Adds a voter, promotes a non-voter, or changes the address of a voter.
+  case addVoter(RaftServer)
+  /// Adds a non-voter; for a voter, only changes its address.
+  case addNonvoter(RaftServer)
+  case demote(id: String)
+  case remove(id: String)
+}
+
+/// Reads durable entries. Implemented by the log store and by the simulator's disk.
+public protocol LogReader: AnyObject {
+  /// Entries from `range.lowerBound` on, in order: at least one, at most those in `range`, and about `maximumBytes`.
+  /// Empty if the first one is missing or unreadable.
+  func entries(in range: ClosedRange<LogIndex>, maximumBytes: Int) -> [LogEntry]
+  /// `nil` if the entry is missing or unreadable.
+  func term(at index: LogIndex) -> Term?
+}

@@ -1,0 +1,87 @@
+import Base
+import MessagePack
+
+/// The state of replication to each peer. Empty while another server leads.
+struct Replication {
+  var peers: [PeerProgress] = []
+  /// The no-op entry of this term. Once it is committed, configuration changes are allowed.
+  var firstIndex: LogIndex = 0
+  var transfer: Transfer?
+  /// TimeoutNow was sent in this term. A server that obeys it, however late, overrides the promises of our followers,
+  /// so the lease no longer counts: reads need a round of their own.
+  var hasHandedOver = false
+
+  struct Transfer: Hashable {
+    var target: String
+    var deadline: Instant
+    /// TimeoutNow was sent; all that remains is to wait.
+    var isSent = false
+  }
+
+  func position(of id: String) -> Int? { peers.firstIndex { $0.server.id == id } }
+}
+
+/// Replication to one peer.
+struct PeerProgress {
+  enum State: Hashable {
+    /// One request at a time, until one succeeds.
+    case probe
+    /// Several requests in flight; `nextIndex` runs ahead.
+    case pipeline
+    /// The owner was asked for a snapshot.
+    case awaitingSnapshot
+    case sendingSnapshot
+  }
+
+  var server: RaftServer
+  var state = State.probe
+  var nextIndex: LogIndex
+  /// Highest entry that the peer is known to have stored durably.
+  var matchIndex: LogIndex = 0
+  /// Requests in flight in this epoch. Replies from earlier epochs do not count.
+  var inFlight = 0
+  var epoch = 0
+  /// The commit index in the newest request; `confirmedCommit` is the one the peer has confirmed.
+  var sentCommit: LogIndex = 0
+  var confirmedCommit: LogIndex = 0
+  var lastContact: Instant
+  var failures = 0
+  /// Earliest time for the next replication request.
+  var retryAt: Instant
+  /// When to send an empty request if nothing else was sent.
+  var refreshAt: Instant
+  /// When to send a request that only announces a new commit index.
+  var noticeAt: Instant?
+  var heartbeatAt: Instant
+  var isHeartbeatOpen = false
+  var heartbeatSentAt = Instant.start
+  var heartbeatFailures = 0
+  /// When we sent the newest heartbeat that the peer has answered: it followed us at that time or later.
+  var followedAt: Instant?
+  /// Set while a snapshot is being sent, and until the peer has the entries after it: the log keeps all entries after
+  /// this index.
+  var heldAfter: LogIndex?
+  /// The server was removed. We keep replicating to it until this time, so that it learns of its removal.
+  var departsAt: Instant?
+
+  init(_ server: RaftServer, nextIndex: LogIndex, at now: Instant) {
+    self.server = server
+    self.nextIndex = nextIndex
+    lastContact = now
+    retryAt = now
+    refreshAt = now
+    heartbeatAt = now
+  }
+
+  /// When to send an empty request to a peer that has answered everything.
+  var nextRequestAt: Instant { min(refreshAt, noticeAt ?? .distantFuture) }
+
+  /// Starts over after requests in flight were lost or became obsolete.
+  mutating func restart() {
+    epoch += 1
+    inFlight = 0
+    if state == .pipeline { nextIndex = matchIndex.next }
+    if state != .awaitingSnapshot { state = .probe }
+    sentCommit = confirmedCommit
+  }
+}

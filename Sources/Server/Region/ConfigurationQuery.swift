@@ -1,0 +1,160 @@
+import Base
+import Metrics
+import Raft
+import Wire
+
+/// A server's self-reported identity. All fields are empty for Nomad servers, which do not report it.
+struct ServerIdentity: Hashable {
+  var id = ""
+  var address = ""
+  /// `RaftNode.cluster`
+  var cluster = ""
+
+  init(id: String = "", address: String = "") { (self.id, self.address) = (id, address) }
+
+  /// From an answer to `Status.RaftStats`.
+  init(_ reply: [UInt8]) {
+    self.init()
+    var reader = MessagePackReader(reply.bytes)
+    do throws(WireError) {
+      try reader.readPairs { key, values throws(WireError) in
+        switch key {
+        case "ID": id = try values.readString()
+        case "Address": address = try values.readString()
+        case "Cluster": cluster = try values.readString()
+        default: try values.skip()
+        }
+      }
+    } catch {
+      self = ServerIdentity()
+    }
+  }
+}
+
+/// What must be true at an address before a vote moves, or a server is removed for another. Gossip says where a server
+/// may be; only the server itself says who it is.
+public struct IdentityClaim: Hashable, Sendable {
+  enum Expectation: Hashable {
+    case isThere
+    /// No server answers, or another one does, or the server itself says that its address is `to` now; a leaving server
+    /// gives none. `isTaken`: gossip shows another server there, so an answer without a name comes from that one.
+    case isGone(to: String, isTaken: Bool)
+    /// Its log belongs to this cluster.
+    case belongs(to: String)
+  }
+
+  var id: String
+  var address: String
+  var expectation: Expectation
+
+  /// `answer` is nil when no server answered.
+  func holds(_ answer: ServerIdentity?) -> Bool {
+    switch expectation {
+    case .isThere: answer.map { $0.id.isEmpty || $0.id == id } ?? false
+    case .belongs(let cluster): answer?.id == id && answer?.cluster == cluster
+    case .isGone(let new, let isTaken):
+      answer.map { $0.id.isEmpty ? isTaken : $0.id != id || $0.address == new } ?? true
+    }
+  }
+}
+
+/// The queries about one change of the Raft configuration.
+struct ConfigurationQuery {
+  static let timeout = Interval.seconds(2)
+  /// A change that was refuted is not considered again for this long.
+  static let refusalMemory = Interval.seconds(30)
+  static let maximumRefusals = 64
+
+  var step: ConfigurationPlan.Step
+  var waiting: Set<IdentityClaim>
+  var isRefuted = false
+  /// All claims hold.
+  var isProven: Bool { waiting.isEmpty && !isRefuted }
+}
+
+/// The Raft configuration follows gossip.
+extension RegionMachine {
+  /// Brings the Raft configuration one step nearer to what gossip shows. Raft takes one change at a time; the next step
+  /// follows when it is committed.
+  mutating func reconcile(_ effects: inout Effects) {
+    let (stopwatch, start) = (configuration.stopwatch, configuration.stopwatch.start())
+    defer { activity.reconciliations.record(stopwatch.stop(start)) }
+    guard let step = nextConfigurationStep, isProven(step) else { return }
+    defer { activity.memberChanges.record(stopwatch.stop(start)) }
+    do throws(RaftError) {
+      _ = try raft.changeConfiguration(step.change, at: now.instant, effects: &effects)
+      effects.log.log(.info, "nomad", step.reason)
+    } catch {
+      switch error {
+      case .configurationChangeInProgress: duties?.reconcileAt = now.instant + LeaderDuties.retryInterval
+      case .notLeader, .leadershipTransferInProgress, .notPristine, .invalidConfiguration, .unknownServer, .tooLarge,
+        .busy, .noTransferTarget, .storageFailed, .damaged:
+        effects.log.log(.error, "nomad", "failed to reconcile member", ["error": error.text])
+      }
+    }
+  }
+
+  private var nextConfigurationStep: ConfigurationPlan.Step? {
+    var plan = ConfigurationPlan(
+      configuration: raft.configuration, own: configuration.raftID,
+      members: directory.local.filter { !mustWait($0) }, departed: departed.sorted { $0.key < $1.key }.map(\.value),
+      foreign: directory.foreign)
+    plan.refused = duties?.refusedSteps(at: now.instant) ?? []
+    plan.trustsAddresses = configuration.deviations.flaw == .replacedServerFlaps
+    return plan.next
+  }
+
+  /// True when the change may be made now. Otherwise the servers concerned are being asked, and their answers lead back
+  /// here.
+  private mutating func isProven(_ step: ConfigurationPlan.Step) -> Bool {
+    if step.claims.isEmpty || configuration.deviations.flaw == .replacedServerFlaps { return true }
+    if let configurationQuery = duties?.configurationQuery, configurationQuery.step == step {
+      if configurationQuery.isProven { duties?.configurationQuery = nil }
+      return configurationQuery.isProven
+    }
+    var configurationQuery = ConfigurationQuery(step: step, waiting: [])
+    for claim in step.claims {
+      guard let address = SocketAddress(claim.address), configurationQuery.waiting.insert(claim).inserted else {
+        continue
+      }
+      queries.append(
+        RegionQuery(
+          purpose: .identity(claim), method: .statusRaftStats, address: address, timeout: ConfigurationQuery.timeout,
+          body: [0x80]))
+    }
+    duties?.configurationQuery = configurationQuery
+    return false
+  }
+
+  /// The answer to one of `takeQueries`.
+  public mutating func handleAnswer(
+    _ answer: PeerAnswer, to purpose: RegionQuery.Purpose, effects: inout Effects
+  ) {
+    switch purpose {
+    case .bootstrap(let id): handleBootstrapAnswer(answer, to: id, &effects)
+    case .identity(let claim): handleIdentity(answer, of: claim, &effects)
+    case .voters(let id): handleVoters(answer, of: id, &effects)
+    case .removal: handleRemovalAnswer(answer, &effects)
+    }
+  }
+
+  private mutating func handleIdentity(_ answer: PeerAnswer, of claim: IdentityClaim, _ effects: inout Effects) {
+    guard duties?.configurationQuery?.waiting.remove(claim) != nil else { return }
+    let identity: ServerIdentity? =
+      switch answer {
+      case .reply(let bytes): ServerIdentity(bytes)
+      case .refused: ServerIdentity()
+      case .none: nil
+      }
+    if !claim.holds(identity) { duties?.configurationQuery?.isRefuted = true }
+    guard let configurationQuery = duties?.configurationQuery, configurationQuery.waiting.isEmpty else { return }
+    if configurationQuery.isRefuted {
+      duties?.configurationQuery = nil
+      duties?.refuse(configurationQuery.step, at: now.instant)
+      complain(
+        "gossip asks for a Raft configuration change that the servers themselves do not confirm: "
+          + configurationQuery.step.reason, &effects)
+    }
+    duties?.reconcileAt = now.instant
+  }
+}

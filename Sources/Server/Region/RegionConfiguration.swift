@@ -1,0 +1,119 @@
+import Base
+import Membership
+import Metrics
+import Raft
+import Wire
+
+/// What a server is told about itself and its region, once, at start. Addresses are resolved and checked by the shell.
+public struct RegionConfiguration: Sendable {
+  /// Name of the region.
+  public var name: String
+  /// Name of this server; its gossip name is `serverName.name`.
+  public var serverName: String
+  public var datacenter: String
+  /// Lower-case UUID from the data directory.
+  public var id: String
+  /// Version without `v`, as the gossip tag `build` carries it.
+  public var build: String
+  public var revision: String = ""
+
+  /// What gossip announces; its host with the port of `rpcAdvertise` is the Raft address too.
+  public var gossipAdvertise: SocketAddress
+  /// Further gossip addresses of this server: what the listener is bound to.
+  public var ownGossipAddresses: [SocketAddress] = []
+  /// What clients are told.
+  public var rpcAdvertise: SocketAddress
+
+  /// 0: wait to be added by a leader.
+  public var bootstrapExpect: Int = 0
+  /// Where the value was set (`server.hcl:4:3`, `--bootstrap-expect`), for the error about a mismatch.
+  public var bootstrapExpectPlace: String = "bootstrap_expect"
+  public var isVoter = true
+  /// Votes, and leads only while no other server can.
+  public var isWitness = false
+  public var raftProtocol: Int = 3
+  public var raftMultiplier: Int = 1
+  public var raftLimits = RaftLimits()
+  /// Written by the first leader; the replicated settings apply from then on.
+  public var autopilot = AutopilotConfiguration()
+  /// Port of the gossip listener, which replaces a missing one in messages of other members.
+  public var gossipBindPort: UInt16?
+  public var rejoinAfterLeave = false
+  /// Other regions whose servers may be in the pool; nil: all.
+  public var federation: [String]?
+  public var redundancyZone: String = ""
+  public var upgradeVersion: String = ""
+  public var join = JoinLoop.Configuration()
+  /// Nil: gossip is not encrypted.
+  public var keyring: GossipKeyring?
+
+  /// What a simulation does differently; empty in a real server.
+  package var deviations = Deviations()
+  public var stopwatch = Stopwatch()
+
+  public init(
+    name: String, serverName: String, datacenter: String, id: String, build: String, gossipAdvertise: SocketAddress,
+    rpcAdvertise: SocketAddress
+  ) {
+    self.name = name
+    self.serverName = serverName
+    self.datacenter = datacenter
+    self.id = id
+    self.build = build
+    self.gossipAdvertise = gossipAdvertise
+    self.rpcAdvertise = rpcAdvertise
+  }
+
+  public var gossipName: String { serverName + "." + name }
+  public var raftAddress: SocketAddress { SocketAddress(gossipAdvertise.host, port: rpcAdvertise.port) }
+  /// The server's ID under Raft protocol 3, its address under protocol 2.
+  public var raftID: String { raftProtocol >= 3 ? id : "\(raftAddress)" }
+
+  /// False: the gossip tags do not fit into the 512 bytes that other members accept.
+  public var tagsFit: Bool {
+    // The ID of a cluster is as long as that of a server.
+    MembershipMachine.fits(
+      ServerEntry.tags(of: self, .init(cluster: id, build: build, isFounder: bootstrapExpect == 1)))
+  }
+
+  /// Whether this server founds a cluster alone, which the gossip tag `bootstrap` announces. One that has join
+  /// addresses may yet become a member of another, and Nomad's leaders do not add a second server with that tag.
+  func isFounder(of raft: RaftConfiguration) -> Bool {
+    bootstrapExpect == 1 && (!join.hasEntries || raft.servers.map(\.id) == [raftID])
+  }
+
+  /// The gossip snapshot without members of regions that this server no longer federates with.
+  public func federated(_ snapshot: [String]) -> [String] {
+    var detachments = Detachments()
+    for line in snapshot { detachments.replay(line) }
+    guard federation != nil || !detachments.isEmpty else { return snapshot }
+    return snapshot.filter { line in
+      guard line.hasPrefix("alive: "), let space = line.lastIndex(of: " ") else { return true }
+      let member = line[..<space]
+      func isOf(_ region: String) -> Bool { member.hasSuffix(".\(region)") }
+      if detachments.regions.contains(where: isOf) { return false }
+      return federation.map { ($0 + [name]).contains(where: isOf) } ?? true
+    }
+  }
+
+  /// Gossip addresses that a snapshot file records as alive, in lines such as `alive: name 127.0.0.1:4648`.
+  ///
+  /// `keepingFailed` keeps failed members too: before there is a first configuration, a server that was once seen may
+  /// be part of another one.
+  public static func rememberedMembers(in lines: [String], keepingFailed: Bool) -> [SocketAddress] {
+    var members: [String: SocketAddress] = [:]
+    var order: [String] = []
+    for line in lines {
+      if line == "leave" {
+        members.removeAll()
+      } else if line.hasPrefix("alive: "), let space = line.lastIndex(of: " ") {
+        let name = String(line[line.index(line.startIndex, offsetBy: 7)..<space])
+        guard let address = SocketAddress(line[line.index(after: space)...]) else { continue }
+        if members.updateValue(address, forKey: name) == nil { order.append(name) }
+      } else if line.hasPrefix("not-alive: "), !keepingFailed {
+        members[String(line.dropFirst(11))] = nil
+      }
+    }
+    return order.compactMap { members[$0] }
+  }
+}

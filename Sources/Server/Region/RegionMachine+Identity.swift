@@ -1,0 +1,230 @@
+import Base
+import Membership
+import Raft
+import Wire
+
+/// Identity: a server is its ID, wherever it runs; a cluster is its ID, whoever is in it.
+extension RegionMachine {
+  /// Conflicts of identity logged in the life of a process.
+  static let maximumIdentityConflicts = 64
+
+  /// The build that this server announces: see `ServerDirectory.build`.
+  public var build: String { announcement.build }
+
+  /// ID of the cluster that this server belongs to, once there is one. Raft's outlasts the restore of another cluster's
+  /// backup; clusters that Nomad or an earlier nomadd founded only have the one in their state.
+  public var cluster: String? { (mixesClusters ? nil : raft.cluster) ?? facts.cluster }
+
+  var mixesClusters: Bool { configuration.deviations.flaw == .clustersMix }
+
+  /// Tells gossip what has changed: which cluster this server belongs to (Nomad servers ignore it), whether it founded
+  /// that alone, and the build that it goes by.
+  mutating func announce(_ effects: inout Effects) {
+    let build = configuration.deviations.isNomad ? self.build : directory.build(atLeast: configuration.build)
+    let wanted = Announcement(
+      cluster: cluster ?? announcement.cluster, build: build,
+      isFounder: announcement.isFounder || configuration.isFounder(of: raft.configuration))
+    guard wanted != announcement else { return }
+    if build != self.build {
+      effects.log.log(.info, "nomad", "announcing the build of the region's Nomad servers", ["build": build])
+    }
+    announcement = wanted
+    do throws(TagError) {
+      try membership.setTags(ServerEntry.tags(of: configuration, wanted), at: now.instant, effects: &effects)
+    } catch {
+      effects.log.log(.warn, "nomad", "cannot update this server's gossip tags", ["reason": "\(error)"])
+    }
+  }
+
+  /// Decides again which servers are ours and where they are, and passes that on to Raft and the clients.
+  mutating func checkIdentities(_ effects: inout Effects) {
+    askNomadServers()
+    directory.exclude(Set(directory.all.filter(isOfAnotherCluster).map(\.gossipName)))
+    let alive = directory.localAlive
+    raft.stateCluster = facts.cluster
+    raft.movedServers = movedServers(alive)
+    raft.members = Set(alive.filter(mayLead).map(\.address))
+    listServersForClients()
+    announce(&effects)
+    retireFormerNames(&effects)
+    complainAboutCopies(alive, &effects)
+    complainAboutClusters(&effects)
+  }
+
+  // MARK: Clusters
+
+  private func configured(_ entry: ServerEntry) -> RaftServer? {
+    raft.configuration.server(id: entry.raftID) ?? raft.configuration.server(id: "\(entry.address)")
+  }
+
+  private func isOfAnotherCluster(_ entry: ServerEntry) -> Bool {
+    // A voter has our log, whatever its tag says: after a restore, servers adopt the backup's ID one after the other.
+    guard !mixesClusters, entry.region == configuration.name, entry.raftID != configuration.raftID,
+      configured(entry)?.isVoter != true
+    else { return false }
+    if let cluster, !entry.cluster.isEmpty { return entry.cluster != cluster }
+    // A newcomer that is still reading the log knows only configurations of the past.
+    guard let voters = nomadVoters[entry.id]?.addresses, !voters.isEmpty,
+      raft.configuration.server(id: configuration.raftID) != nil
+    else { return false }
+    return !voters.contains { raft.configuration.server(address: $0) != nil }
+  }
+
+  /// Whether Raft may listen to a server that none of its configurations has yet.
+  private func mayLead(_ entry: ServerEntry) -> Bool {
+    if mixesClusters || cluster == nil || configured(entry) != nil { return true }
+    return entry.isNomad ? !isBeingAsked(entry) : !entry.cluster.isEmpty
+  }
+
+  /// Clients only get servers that Raft has: no other could serve them, and one that turns out to have a cluster of its
+  /// own would take their tasks away.
+  private mutating func listServersForClients() {
+    var seen: Set<SocketAddress> = []
+    let list = directory.forClients { mixesClusters || raft.configuration.isEmpty || configured($0) != nil }
+      .filter { seen.insert($0.clientAddress).inserted }
+      .map { ServerInfo(rpcAdvertiseAddress: "\($0.clientAddress)", datacenter: $0.datacenter) }
+    guard list != serversForClients else { return }
+    serversForClients = list
+    events.append(.serversChanged)
+  }
+
+  private mutating func complainAboutClusters(_ effects: inout Effects) {
+    for entry in directory.foreign where entry.status == .alive {
+      complain(
+        "server \(entry.gossipName) (\(entry.address)) belongs to another cluster of region \"\(configuration.name)\" "
+          + "and is kept out of this one; both go on unchanged. If it was meant to join, check on it that 'nomad job "
+          + "status' lists nothing that you need, and start it with a new data directory and the bootstrap_expect of "
+          + "the others", &effects)
+    }
+    let established = directory.localAlive.filter { !$0.cluster.isEmpty }
+    let clusters = Set(established.map(\.cluster)).sorted()
+    // A server that belongs to neither cannot know which one was meant.
+    isBetweenClusters = clusters.count > 1 && raft.isPristine
+    guard isBetweenClusters else { return }
+    let names = clusters.map { cluster in
+      "\(cluster) (\(established.filter { $0.cluster == cluster }.map(\.gossipName).joined(separator: ", ")))"
+    }
+    complain(
+      "region \"\(configuration.name)\" has more than one established cluster: \(names.joined(separator: " and ")); "
+        + "this server waits until only one is left: name servers of one of them only in retry_join", &effects)
+  }
+
+  // MARK: Nomad servers
+
+  /// Who votes in the cluster of a Nomad server. It has no tag that names its cluster, so it is asked.
+  struct NomadVoters: Sendable {
+    /// Nil while the question is open; empty if it has no cluster, or does not say.
+    var addresses: [String]?
+  }
+
+  /// Whether the leader must not add this server yet. A Nomad server takes entries from every leader that adds it, and
+  /// a Nomad leader of another cluster adds all that it sees.
+  func mustWait(_ entry: ServerEntry) -> Bool {
+    guard entry.isNomad, configured(entry) == nil else { return false }
+    return directory.localAlive.contains(where: isBeingAsked)
+      || directory.foreign.contains { $0.isNomad && $0.status == .alive }
+  }
+
+  private func isBeingAsked(_ entry: ServerEntry) -> Bool { nomadVoters[entry.id].map { $0.addresses == nil } ?? false }
+
+  private mutating func askNomadServers() {
+    guard !raft.isPristine || configuration.bootstrapExpect == 1 else { return }
+    let strangers = directory.all.filter {
+      $0.isNomad && $0.status == .alive && $0.region == configuration.name && $0.raftID != configuration.raftID
+        && configured($0) == nil
+    }
+    nomadVoters = nomadVoters.filter { id, _ in strangers.contains { $0.id == id } }
+    for entry in strangers where nomadVoters[entry.id] == nil {
+      nomadVoters[entry.id] = NomadVoters()
+      askForConfiguration(at: entry.address, .voters(of: entry.id))
+    }
+  }
+
+  mutating func handleVoters(_ answer: PeerAnswer, of id: String, _ effects: inout Effects) {
+    guard nomadVoters[id] != nil else { return }
+    nomadVoters[id]?.addresses = answer.raftServers?.filter(\.isVoter).map(\.address) ?? []
+    directoryChanged(&effects)
+  }
+
+  /// Answered with `PeerAnswer.raftServers`.
+  mutating func askForConfiguration(at address: SocketAddress, _ purpose: RegionQuery.Purpose) {
+    var body: [UInt8] = []
+    QueryOptions(region: configuration.name, allowStale: true).encode(into: &body)
+    queries.append(
+      RegionQuery(
+        purpose: purpose, method: .operatorRaftGetConfiguration, address: address, timeout: .seconds(1), body: body))
+  }
+
+  // MARK: Servers
+
+  /// A machine that was renamed would otherwise be listed under its old name for three days.
+  private mutating func retireFormerNames(_ effects: inout Effects) {
+    for entry in directory.local where entry.id == configuration.id && entry.gossipName != configuration.gossipName {
+      let isGone =
+        entry.status == .alive ? entry.gossipAddress == configuration.gossipAdvertise : entry.status == .failed
+      if isGone { _ = membership.forceLeave(entry.gossipName, prune: true, at: now.instant, effects: &effects) }
+    }
+  }
+
+  private mutating func complainAboutCopies(_ alive: [ServerEntry], _ effects: inout Effects) {
+    var byID: [String: ServerEntry] = [:]
+    for entry in alive where entry.id != "unknown" {
+      guard let other = byID.updateValue(entry, forKey: entry.id), other.gossipAddress != entry.gossipAddress else {
+        continue
+      }
+      complain(
+        "two servers have the node ID \(entry.id): \(other.gossipName) (\(other.gossipAddress)) and "
+          + "\(entry.gossipName) (\(entry.gossipAddress)). If the machine has a new name and address, nothing needs to "
+          + "be done. If both are running, a data directory was copied: start the copy, which 'nomad operator raft "
+          + "list-peers' does not list, with a new one. Until then neither is changed in Raft", &effects)
+    }
+  }
+
+  mutating func complain(_ text: String, _ effects: inout Effects) {
+    // Names of other members are part of the text, so the number is limited.
+    guard complaints.identities.count < Self.maximumIdentityConflicts, complaints.identities.insert(text).inserted
+    else { return }
+    effects.log.log(.error, "nomad", text)
+  }
+
+  /// Servers of the configuration that gossip shows alive at another address, except those whose ID two claim.
+  private func movedServers(_ alive: [ServerEntry]) -> [String: String] {
+    var moved: [String: String] = [:]
+    for server in raft.configuration.servers where server.id != configuration.raftID {
+      let claimants = alive.filter { $0.raftID == server.id }
+      guard claimants.count == 1, let entry = claimants.first, "\(entry.address)" != server.address else { continue }
+      moved[server.id] = "\(entry.address)"
+    }
+    return moved
+  }
+}
+
+extension PeerAnswer {
+  /// The servers in a reply of `Operator.RaftGetConfiguration`; nil if there is no readable list.
+  var raftServers: [RaftServer]? {
+    guard case .reply(let bytes) = self else { return nil }
+    var servers: [RaftServer]?
+    var reader = MessagePackReader(bytes.bytes)
+    do throws(WireError) {
+      try reader.readPairs { key, values throws(WireError) in
+        guard key.equals("Servers") else { return _ = try values.skip() }
+        servers = []
+        for _ in 0..<min(try values.readArrayHeader(), RaftWire.maximumServers) {
+          var server = RaftServer(id: "", address: "")
+          try values.readPairs { field, fields throws(WireError) in
+            switch field {
+            case "ID": server.id = try fields.readString()
+            case "Address": server.address = try fields.readString()
+            case "Voter": server.suffrage = try fields.readBool() ? .voter : .nonvoter
+            default: try fields.skip()
+            }
+          }
+          servers?.append(server)
+        }
+      }
+    } catch {
+      return nil
+    }
+    return servers
+  }
+}

@@ -1,0 +1,247 @@
+import Base
+import Membership
+import Raft
+import Wire
+
+/// Who is here, and who leads: one server's view of its region, from the first gossip packet to an orderly leave.
+///
+/// Gossip tells where servers may be; Raft decides who votes and leads. This machine makes Raft follow gossip: it joins
+/// and rejoins, agrees on the first quorum, keeps the Raft configuration in step with the members, promotes, replaces
+/// and removes servers, and leaves in order. It has no RPC endpoints, and of the replicated state it knows only
+/// `RegionFacts`.
+///
+/// Calling order: the owner sets `now` and passes what happened to the `handle...` methods and to `note` (Raft's
+/// events). It then calls `settle` until that returns false, and executes `takeEvents()` and `takeQueries()`. Other
+/// machines may propose entries through `raft`.
+public struct RegionMachine {
+  /// Announced in the gossip tag `nomadd`. Members without it are Nomad servers and get none of our extensions.
+  public static let protocolVersion = 1
+
+  public let configuration: RegionConfiguration
+  public var now: Moment
+  public internal(set) var membership: MembershipMachine
+  public var raft: RaftNode
+  public internal(set) var directory: ServerDirectory
+  public internal(set) var facts: RegionFacts
+  /// Exists while this server leads and everything that earlier leaders committed is applied.
+  var duties: LeaderDuties?
+  var bootstrap: BootstrapMachine
+  var joins: Joins
+  var leaving = Leaving.no
+  /// An operator waits for a transfer of leadership: others have to wait.
+  public var isTransferWanted = false
+  /// Servers that left or were forgotten, to be removed from the Raft configuration.
+  var departed: [String: ServerEntry] = [:]
+
+  /// Gossip shows two clusters, and this server belongs to neither yet.
+  public internal(set) var isBetweenClusters = false
+  /// What Nomad servers outside of our Raft configuration say about theirs, by server ID.
+  var nomadVoters: [String: NomadVoters] = [:]
+  /// Other servers that claim a name which is taken.
+  var rivals: Set<SocketAddress> = []
+  static let maximumRivals = 64
+  /// The pool's latest verdict about our own name, which another server claims as well.
+  var nameVerdict: (verdict: NameVerdict, at: Instant)?
+  /// Address of the leader that was known last.
+  var lastLeader: String?
+  var announcement: Announcement
+  var complaints = Complaints()
+  var activity = RegionActivity()
+
+  /// Every alive server of the region as clients are told about it.
+  public internal(set) var serversForClients: [ServerInfo] = []
+  /// The committed configuration that was reported last.
+  private var reportedConfiguration = RaftConfiguration()
+  var status = Status()
+  var events: [RegionEvent] = []
+  var queries: [RegionQuery] = []
+
+  /// What gossip was last told about this server.
+  struct Announcement: Hashable, Sendable {
+    var cluster: String?
+    var build: String
+    var isFounder: Bool
+  }
+
+  /// `facts` come from the restored state.
+  public init(
+    configuration: RegionConfiguration, restoring restored: RegionRestoredState, facts: RegionFacts,
+    reader: any LogReader, at now: Moment, effects: inout Effects
+  ) throws(RaftError) {
+    self.configuration = configuration
+    self.now = now
+    self.facts = facts
+    directory = ServerDirectory(ownRegion: configuration.name)
+    let mixesClusters = configuration.deviations.flaw == .clustersMix
+    var settings = RaftNodeConfiguration(
+      id: configuration.raftID, address: "\(configuration.raftAddress)",
+      protocolVersion: Int64(configuration.raftProtocol), multiplier: configuration.raftMultiplier,
+      limits: configuration.raftLimits, standsLast: configuration.isWitness)
+    if mixesClusters { settings.deviations.flaw = .clustersMix }
+    raft = try RaftNode(
+      configuration: settings, restoring: restored.raft, reader: reader, at: now.instant, effects: &effects)
+    raft.members = []
+    raft.stateCluster = facts.cluster
+    announcement = Announcement(
+      cluster: raft.cluster ?? facts.cluster, build: configuration.build,
+      isFounder: configuration.isFounder(of: raft.configuration))
+    membership = MembershipMachine(
+      configuration: Self.membershipConfiguration(configuration, announcement),
+      cipher: configuration.keyring,
+      restoring: configuration.federated(restored.gossipSnapshot), at: now.instant, effects: &effects)
+    joins = Joins(
+      loop: JoinLoop(
+        configuration: configuration.join,
+        own: [configuration.gossipAdvertise] + configuration.ownGossipAddresses,
+        foundsAlone: configuration.bootstrapExpect == 1, at: now.instant))
+    bootstrap = BootstrapMachine(
+      configuration: .init(
+        own: BootstrapServer(id: configuration.raftID, address: "\(configuration.raftAddress)"),
+        name: configuration.gossipName, expect: configuration.bootstrapExpect, isVoter: configuration.isVoter),
+      restoring: restored.bootstrap,
+      view: BootstrapView(
+        peers: [], unreachedJoinAddresses: configuration.join.remembered.count, isPristine: raft.isPristine,
+        hasSynced: !configuration.join.hasEntries || mixesClusters),
+      at: now.instant)
+    reportConfiguration()
+    if configuration.keyring == nil, !configuration.gossipAdvertise.host.isLoopback {
+      effects.log.log(
+        .warn, "nomad",
+        "gossip is not encrypted: anyone who can reach port \(configuration.gossipAdvertise.port) can remove servers "
+          + "from the pool; set encrypt in the server block (nomad operator keygen makes a key)")
+    }
+  }
+
+  private static func membershipConfiguration(
+    _ configuration: RegionConfiguration, _ announcement: Announcement
+  ) -> MembershipConfiguration {
+    var result = MembershipConfiguration(
+      gossip: .wan(name: configuration.gossipName, address: configuration.gossipAdvertise),
+      tags: ServerEntry.tags(of: configuration, announcement))
+    result.localAddresses = configuration.ownGossipAddresses
+    result.rejoinAfterLeave = configuration.rejoinAfterLeave
+    result.federation = configuration.federation
+    result.gossip.stopwatch = configuration.stopwatch
+    result.awaitsKeyringStorage = true
+    if let port = configuration.gossipBindPort { result.gossip.bindPort = port }
+    return result
+  }
+
+  // MARK: Connections
+
+  /// True when the datagram brought news, and `settle` has work.
+  public mutating func handleDatagram(_ bytes: RawSpan, from: SocketAddress, effects: inout Effects) -> Bool {
+    membership.handleDatagram(bytes, from: from, at: now.instant, effects: &effects)
+    return !membership.events.isEmpty
+  }
+
+  /// A connection to the gossip port. Raft connections come in through `acceptRaft`.
+  public mutating func handleAccepted(_ id: ConnectionID, from: SocketAddress, effects: inout Effects) {
+    membership.handleAccepted(id, from: from, at: now.instant, effects: &effects)
+  }
+
+  public mutating func handleConnected(_ id: ConnectionID, effects: inout Effects) {
+    if raft.owns(id) {
+      raft.handleConnected(id, at: now.instant, effects: &effects)
+    } else {
+      membership.handleConnected(id, at: now.instant, effects: &effects)
+    }
+  }
+
+  public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, effects: inout Effects) {
+    if raft.owns(id) {
+      raft.handleReceived(id, bytes, at: now.instant, effects: &effects)
+    } else {
+      membership.handleReceived(id, bytes, at: now.instant, effects: &effects)
+    }
+  }
+
+  public mutating func handleDisconnected(_ id: ConnectionID, _ end: StreamEnd, effects: inout Effects) {
+    if raft.owns(id) {
+      raft.handleDisconnected(id, end, at: now.instant, effects: &effects)
+    } else {
+      membership.handleDisconnected(id, end, at: now.instant, effects: &effects)
+    }
+  }
+
+  /// A connection whose first byte asks for Raft.
+  public mutating func acceptRaft(
+    _ id: ConnectionID, from peer: SocketAddress, _ leftover: RawSpan, _ effects: inout Effects
+  ) {
+    if isBetweenClusters { return effects.outbox.abort(id) }
+    guard raft.admits(peer.host) else {
+      let text = "\(peer.host) is not a server of this region"
+      if let count = complaints.strangers.count(text, at: now.instant) {
+        effects.log.log(
+          .warn, "nomad.raft", "refusing a Raft connection",
+          [
+            "reason": text, "times": "\(count)",
+            "remedy": "a server must connect from the address that it advertises; see 'nomad server members'",
+          ])
+      }
+      return effects.outbox.abort(id)
+    }
+    raft.handleAccepted(id, from: peer, at: now.instant, effects: &effects)
+    if leftover.byteCount > 0 { raft.handleReceived(id, leftover, at: now.instant, effects: &effects) }
+  }
+
+  // MARK: Time
+
+  public mutating func handleTimeout(_ effects: inout Effects) {
+    let instant = now.instant
+    if membership.deadline.isDue(at: instant) { membership.handleTimeout(at: instant, effects: &effects) }
+    if raft.deadline.isDue(at: instant) { raft.handleTimeout(at: instant, effects: &effects) }
+    bootstrap.handleTimeout(at: instant, random: &effects.random)
+    if joins.loop.deadline.isDue(at: instant) { pollJoining(&effects) }
+    continueLeaving(&effects)
+    performDuties(&effects)
+    // Without a leader, who is reachable over Raft changes without any other sign.
+    if raft.leader == nil { status.isStale = true }
+  }
+
+  /// When `handleTimeout` must be called next.
+  public var deadline: Instant? {
+    earliest(
+      earliest(earliest(membership.deadline, raft.deadline), earliest(bootstrap.deadline, joins.loop.deadline)),
+      earliest(leaving.deadline, duties?.deadline))
+  }
+
+  // MARK: Output
+
+  /// Executes what the machines inside have decided. False: there was nothing to do.
+  public mutating func settle(_ effects: inout Effects) -> Bool {
+    drainMembership(&effects) || drainBootstrap(&effects)
+  }
+
+  public mutating func takeEvents() -> [RegionEvent] {
+    if events.isEmpty { return [] }
+    defer { events = [] }
+    return events
+  }
+
+  public mutating func takeQueries() -> [RegionQuery] {
+    if queries.isEmpty { return [] }
+    defer { queries = [] }
+    return queries
+  }
+
+  /// Reports each committed configuration once. Not while a later change is in progress, or while it is not yet known
+  /// after a start how far the log is committed: the recovery file must never go back.
+  mutating func reportConfiguration() {
+    let latest = raft.configuration
+    guard !latest.isEmpty, raft.configurationIndex <= raft.commitIndex, latest != reportedConfiguration else { return }
+    reportedConfiguration = latest
+    events.append(.configurationCommitted(latest))
+  }
+}
+
+/// Messages that would repeat.
+struct Complaints: Sendable {
+  /// By address, and under nil for names that do not resolve.
+  var joins: [SocketAddress?: LogThrottle] = [:]
+  var names = LogThrottle()
+  var strangers = LogThrottle()
+  /// Conflicts of identity that were logged, and members that were refused.
+  var identities: Set<String> = []
+  var refusedMembers: Set<String> = []
+}

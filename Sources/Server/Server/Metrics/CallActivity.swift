@@ -1,0 +1,137 @@
+import Base
+import Metrics
+import RPC
+import Wire
+
+/// How often each RPC method was called, and how long its callers waited. Reads no clock of its own: a call lasts from
+/// the arrival of its bytes to the end of the turn that answers it, which is when the answer is sent.
+struct CallActivity {
+  enum Key: Hashable {
+    case remote(RequestID)
+    case local(UInt64)
+
+    init(_ caller: Caller) {
+      switch caller {
+      case .remote(let id, _): self = .remote(id)
+      case .local(let id): self = .local(id.number)
+      }
+    }
+  }
+
+  private struct Tally {
+    let method: RPCMethod
+    let isTimed: Bool
+    var calls = Series()
+    var times = Series()
+
+    init(_ method: RPCMethod) { (self.method, isTimed) = (method, method.timerName != nil) }
+  }
+
+  private struct Call {
+    let slot: Int
+    let since: Instant
+  }
+
+  /// More waiting calls than this are counted, but not timed.
+  private static let maximumWaiting = 2 * RequestTable.maximumKept
+  private static let maximumAnswered = 4096
+
+  /// The busiest methods come first, in the order of `slot(of:)`. The others follow when they are first called.
+  private var tallies = [RPCMethod.statusPing, .nodeUpdateStatus, .nodeRegister].map(Tally.init)
+  private var slots: [RPCMethod: Int] = [:]
+  /// Most calls are answered before the next one arrives, and so never get into `waiting`.
+  private var newest: (key: Key, call: Call?)?
+  private var waiting: [Key: Call] = [:]
+  private var answered: [Call] = []
+
+  var hasAnswered: Bool { !answered.isEmpty }
+
+  mutating func received(_ method: RPCMethod, from caller: Caller, at now: Instant) {
+    let slot = slot(of: method)
+    tallies[slot].calls.add(at: now)
+    if let (key, call) = newest, let call, waiting.count < Self.maximumWaiting { waiting[key] = call }
+    newest = (Key(caller), tallies[slot].isTimed ? Call(slot: slot, since: now) : nil)
+  }
+
+  mutating func answered(_ caller: Caller, at now: Instant) {
+    guard let call = take(Key(caller)) else { return }
+    answered.append(call)
+    if answered.count == Self.maximumAnswered { turnEnded(at: now) }
+  }
+
+  /// The caller has disconnected, or another server answers and times the call.
+  mutating func forget(_ key: Key) { _ = take(key) }
+
+  mutating func turnEnded(at now: Instant) {
+    while let call = answered.popLast() { tallies[call.slot].times.record(now - call.since, at: now) }
+  }
+
+  func report(into metrics: inout Metrics) {
+    var counters: [String: [Series]] = ["request": [], "query": [], "request_error": []]
+    for tally in tallies {
+      var names = ["request", tally.method.counterName]
+      if case .anyReplica = tally.method.row.answerer { names.append("query") }
+      for name in names { counters[name, default: []].append(tally.calls) }
+      if tally.times.count > 0, let name = tally.method.timerName { metrics.sample("nomad.nomad." + name, tally.times) }
+    }
+    for name in counters.keys.sorted() { metrics.counter("nomad.nomad.rpc." + name, adding: counters[name] ?? []) }
+  }
+
+  private mutating func take(_ key: Key) -> Call? {
+    newest?.key == key ? newest.take()?.call : waiting.removeValue(forKey: key)
+  }
+
+  private mutating func slot(of method: RPCMethod) -> Int {
+    switch method {
+    case .statusPing: return 0
+    case .nodeUpdateStatus: return 1
+    case .nodeRegister: return 2
+    default:
+      if let slot = slots[method] { return slot }
+      slots[method] = tallies.count
+      tallies.append(Tally(method))
+      return tallies.count - 1
+    }
+  }
+}
+
+/// Nomad's names.
+extension RPCMethod {
+  /// `job.get_job`; nil for methods that are not timed.
+  fileprivate var timerName: String? {
+    switch row.answerer {
+    case .everyServer, .agent, .nomad, .stream, .nobody: return nil
+    case .anyReplica, .leader, .client, .clientOfAllocation: break
+    }
+    return switch self {
+    case .statusLeader, .statusPeers: nil
+    case .jobSummary: "job_summary.get_job_summary"
+    case .namespaceListNamespaces: "namespace.list_namespace"
+    default: name.hasPrefix("Node.") ? "client" + snakeCaseName.dropFirst("node".count) : snakeCaseName
+    }
+  }
+
+  /// `job.read`, `job.list` or `job.write`.
+  fileprivate var counterName: String {
+    if self == .unrecognized { return "request_error" }
+    let service = String(snakeCaseName.prefix { $0 != "." })
+    if name.contains(".List") || service == "search" { return service + ".list" }
+    switch row.answerer {
+    case .everyServer, .anyReplica: return service + ".read"
+    case .leader, .agent, .client, .clientOfAllocation, .nomad, .stream, .nobody:
+      return service + (row.permission.rawValue.hasSuffix(":read") ? ".read" : ".write")
+    }
+  }
+
+  /// `CSIVolume.List` becomes `csi_volume.list`.
+  private var snakeCaseName: String {
+    let letters = Array(".\(name).")
+    var text = ""
+    for index in 1..<letters.count - 1 {
+      let (before, letter, after) = (letters[index - 1], letters[index], letters[index + 1])
+      if letter.isUppercase, before.isLowercase || (before.isUppercase && after.isLowercase) { text += "_" }
+      text += letter.lowercased()
+    }
+    return text
+  }
+}

@@ -1,0 +1,50 @@
+import Base
+import Raft
+import Region
+import State
+import Wire
+
+/// This server's copy of the replicated state, the queries that wait for it to change, and its snapshots.
+struct Replica: Sendable {
+  var state: StateStore
+  var watches = WatchTable()
+  var checks = StateChecks()
+  var snapshots = Snapshots()
+  /// The state has been as new as a leader's since this process started.
+  private(set) var hasCaughtUp = false
+  /// From the last run, and the state that it stands for once a read has needed it. Both go when `hasCaughtUp` is set.
+  var commitMark: CommitMark?
+  var recalled: StateStore?
+  /// What the operator has been warned about.
+  var reportedTables = ForeignTables.none
+  var reportedUnreadable = 0
+
+  struct Snapshots: Sendable {
+    /// An `.encodeState` is in progress; everything else that wants a snapshot gets the same one.
+    var isEncoding = false
+    /// The state that is being encoded has been replaced meanwhile.
+    var isNoOp = false
+    var begunAt: Instant?
+    /// The last one could not be read back.
+    var wasUnreadable = false
+    /// The state of a leader's snapshot that was checked and is on its way to the disk.
+    var checked: StateStore?
+  }
+
+  init(_ state: StateStore) { self.state = state }
+
+  mutating func caughtUp() { (hasCaughtUp, commitMark, recalled) = (true, nil, nil) }
+
+  /// Index of the last entry in the state. Raft may have delivered more that is not drained yet.
+  var appliedIndex: LogIndex { LogIndex(state.lastIndex) }
+}
+
+extension RegionFacts {
+  init(_ state: StateStore) {
+    // A leader adds the secrets of legacy keys by itself.
+    let isMendable = state.foreignTables == .variables && state.rootKeys.allSatisfy(\.isLegacy)
+    self.init(
+      autopilot: state.autopilot, cluster: state.cluster?.clusterID,
+      holdsForeignData: state.hasForeignData && !isMendable)
+  }
+}

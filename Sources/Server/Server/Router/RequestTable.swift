@@ -1,0 +1,219 @@
+import Base
+import RPC
+import Raft
+import Region
+import State
+import Wire
+import Workload
+
+/// Pending requests, grouped by what they wait for. Retained requests share a budget, split per address when it runs
+/// low; the RPC machine's limits bound the rest.
+struct RequestTable: Sendable {
+  /// A request retained in full for a retry.
+  struct Kept: Sendable {
+    var caller: Caller
+    /// Whose share it counts against.
+    var host: IPAddress
+    var method: RPCMethod
+    /// The method's text when it is not one we know.
+    var name: String
+    var body: [UInt8]
+    var until: Instant
+    /// Only waits for its timeout, and is not charged to any address.
+    var isDelayed = false
+
+    /// Cost against the budget: one per request plus one per KiB.
+    var weight: Int { 1 + body.count / 1024 }
+  }
+
+  /// Budget for requests waiting for a leader, and for blocking queries.
+  static let maximumKept = 65_536
+  /// Minimum share per address.
+  static let leastShare = 1024
+  /// Maximum over-budget queries, each delayed a second or two; more are refused.
+  static let maximumDelayed = 65_536
+  /// Blocking queries expire in batches, so thousands cost one table scan.
+  private static let step = Interval.milliseconds(250)
+
+  struct Proposal: Sendable {
+    var caller: Caller
+    var answer: ProposalAnswer
+  }
+
+  /// Waiting for a leader, or for our own leadership to be established.
+  private(set) var held: [Kept] = []
+  /// Waiting for an index to pass: blocking queries.
+  private(set) var blocked: [WaiterID: Kept] = [:]
+  /// Waiting for a log entry to be applied.
+  var proposals: [LogIndex: Proposal] = [:]
+  /// Which of `blocked` a peer's request is, so that many clients that go away at once are found at once.
+  private var waiters: [RequestID: WaiterID] = [:]
+  private var localWaiters: [LocalCallID: WaiterID] = [:]
+  private var kept = AddressTally()
+  private var delayed = 0
+  private var nextWaiter: UInt64 = 1
+  private var blockedDeadline: Instant?
+
+  /// Blocking queries whose topic has changed. One write can wake tens of thousands, so they are answered in batches,
+  /// with a pause for Raft and gossip in between.
+  var woken: ArraySlice<WaiterID> = []
+  private var nextBatchAt: Instant?
+  static let batchSize = 128
+
+  mutating func takeWokenBatch(at now: Instant) -> [Kept] {
+    if let nextBatchAt, nextBatchAt > now { return [] }
+    let batch = woken.prefix(Self.batchSize)
+    woken = woken.count > batch.count ? woken.dropFirst(batch.count) : []
+    nextBatchAt = woken.isEmpty ? nil : now + .milliseconds(1)
+    return batch.compactMap { unblock($0) }
+  }
+
+  /// Nodes with a change of drain or eligibility that is in the log but not in the state yet. O(proposals).
+  var changingNodes: Set<NodeID> {
+    Set(proposals.values.compactMap { if case .node(.change(let id, _)) = $0.answer { id } else { nil } })
+  }
+
+  mutating func makeWaiter() -> WaiterID {
+    defer { nextWaiter += 1 }
+    return WaiterID(number: nextWaiter)
+  }
+
+  /// Whether another request fits. Any address is admitted while a quarter of the budget is free; after that each is
+  /// limited to its share, so heavy callers cannot starve others.
+  func hasRoom(for request: Kept) -> Bool { hasRoom(for: request.weight, of: request.host) }
+
+  /// Charges the body of a forwarded request until `release`. False when there is no room. Bodies below 1 KiB are free,
+  /// so heartbeats always pass.
+  mutating func charge(_ relay: Relay) -> Bool {
+    guard relay.weight > 0 else { return true }
+    guard hasRoom(for: relay.weight, of: relay.host) else { return false }
+    kept.add(relay.weight, to: relay.host)
+    return true
+  }
+
+  mutating func release(_ relay: Relay) {
+    if relay.weight > 0 { kept.add(-relay.weight, to: relay.host) }
+  }
+
+  private func hasRoom(for weight: Int, of host: IPAddress) -> Bool {
+    let total = kept.total + weight
+    if total <= Self.maximumKept / 4 * 3 { return true }
+    return total <= Self.maximumKept
+      && kept[host] + weight <= kept.share(of: Self.maximumKept, atLeast: Self.leastShare)
+  }
+
+  /// Keeps a request until a leader is known. False when there is no room.
+  mutating func hold(_ request: Kept) -> Bool {
+    guard hasRoom(for: request) else { return false }
+    kept.add(request.weight, to: request.host)
+    held.append(request)
+    return true
+  }
+
+  mutating func takeHeld(where isWanted: (Kept) -> Bool = { _ in true }) -> [Kept] {
+    let taken = held.filter(isWanted)
+    held.removeAll(where: isWanted)
+    for request in taken { kept.add(-request.weight, to: request.host) }
+    return taken
+  }
+
+  /// Keeps a query until its time is over or its caller wants it woken. Precondition: `hasRoom`.
+  mutating func block(_ waiter: WaiterID, _ request: Kept) {
+    var request = request
+    request.until = Self.nextStep(request.until)
+    if request.isDelayed { delayed += 1 } else { kept.add(request.weight, to: request.host) }
+    blocked[waiter] = request
+    switch request.caller {
+    case .remote(let id, _): waiters[id] = waiter
+    case .local(let id): localWaiters[id] = waiter
+    }
+    blockedDeadline = earliest(blockedDeadline, request.until)
+  }
+
+  /// Delays an over-budget query by a second or two to slow its caller down. False if too many are delayed.
+  mutating func delay(_ request: Kept, until: Instant) -> Bool {
+    guard delayed < Self.maximumDelayed, request.weight < 4 else { return false }
+    var request = request
+    request.isDelayed = true
+    request.until = until
+    block(makeWaiter(), request)
+    return true
+  }
+
+  mutating func unblock(_ waiter: WaiterID) -> Kept? {
+    guard let request = blocked.removeValue(forKey: waiter) else { return nil }
+    if request.isDelayed { delayed -= 1 } else { kept.add(-request.weight, to: request.host) }
+    switch request.caller {
+    case .remote(let id, _): waiters[id] = nil
+    case .local(let id): localWaiters[id] = nil
+    }
+    return request
+  }
+
+  private static func nextStep(_ instant: Instant) -> Instant {
+    let past = instant.nanoseconds % step.nanoseconds
+    return past == 0 ? instant : instant + (step - .nanoseconds(past))
+  }
+
+  /// May be earlier than anything is due, never later.
+  var deadline: Instant? {
+    held.reduce(earliest(blockedDeadline, nextBatchAt)) { earliest($0, $1.until) }
+  }
+
+  /// Removes and returns the blocked requests whose time is up, in the order in which they came.
+  mutating func takeExpiredBlocked(at now: Instant) -> [(WaiterID, Kept)] {
+    guard let due = blockedDeadline, due <= now else { return [] }
+    let expired = blocked.filter { $0.value.until <= now }.sorted { $0.key < $1.key }
+    for (waiter, _) in expired { _ = unblock(waiter) }
+    blockedDeadline = blocked.values.map(\.until).min()
+    return expired.map { ($0.key, $0.value) }
+  }
+
+  /// The peer that sent this request is gone. Returns the waiter to take out of the watches. Proposals and forwarded
+  /// writes run their course, and the answer then finds nobody.
+  mutating func forget(_ id: RequestID) -> WaiterID? {
+    forget(waiters[id]) { if case .remote(id, _) = $0 { true } else { false } }
+  }
+
+  /// The same for a caller of the HTTP API.
+  mutating func forget(_ id: LocalCallID) -> WaiterID? { forget(localWaiters[id]) { $0 == .local(id) } }
+
+  private mutating func forget(_ waiter: WaiterID?, isGone: (Caller) -> Bool) -> WaiterID? {
+    if let waiter {
+      _ = unblock(waiter)
+      return waiter
+    }
+    if !held.isEmpty { _ = takeHeld { isGone($0.caller) } }
+    return nil
+  }
+}
+
+/// What the caller of a proposal is told when its entry is applied.
+enum ProposalAnswer: Hashable, Sendable {
+  case node(NodeAnswer)
+  case job(JobReply)
+  /// No answer yet: another entry follows.
+  case removal(JobRemoval)
+  case variable(VariableAnswer)
+  /// These and `Index`.
+  case fields(FieldMap)
+  /// `{Index}`
+  case writeMeta
+  /// The same, for a write that the caller may safely repeat.
+  case repeatable
+  /// A bare bool: check-and-set of the autopilot configuration.
+  case bool
+  /// `{Updated, Index}`: check-and-set of the scheduler configuration.
+  case updated
+  /// `{}`
+  case empty
+}
+
+enum NodeAnswer: Hashable, Sendable {
+  /// `NodeUpdateResponse`. The status decides whether the heartbeat timer starts.
+  case update(NodeID?, status: String)
+  /// The reply to changes of drain and eligibility; only drains fill `NodeModifyIndex`.
+  case change(NodeID?, fillsModifyIndex: Bool)
+  /// `NodeUpdateResponse` with the IDs of new evaluations.
+  case evaluations([String])
+}

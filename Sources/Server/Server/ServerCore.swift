@@ -1,0 +1,143 @@
+import Base
+import RPC
+import Raft
+import Region
+import State
+import Wire
+
+/// What every service builds on: the region, the replicated state, the connections, and everyone who waits for an
+/// answer. It knows no service.
+struct ServerCore: ~Copyable {
+  let configuration: ServerConfiguration
+  private(set) var now: Moment
+  var region: RegionMachine
+  var replica: Replica
+
+  var rpc: RPCMachine
+  var requests = RequestTable()
+  var pending = PendingWrites()
+  var forwardedReads = ForwardedReads()
+  /// Outstanding calls to other agents and their purposes. Replies to any other call are ignored.
+  var calls: [CallID: CallPurpose] = [:]
+  /// Saves parsing the leader's address for every forwarded request.
+  var parsedLeader: (text: String, address: SocketAddress?)?
+  var longLists: [LongList] = []
+  var surveys = ConnectionSurveys()
+  var activity = ServerActivity()
+  var keyring = KeyringDuties()
+  /// When the locks on variables expire; only the leader knows.
+  var lockTimers = DeadlineQueue<ScopedName>()
+  var clients = ClientSessions()
+
+  /// The entry after which everything that earlier leaders committed is applied, while this new leader waits for it.
+  var barrier: LogIndex?
+  /// Entries of this leader itself that wait for the end of a leadership transfer. If it fails, they are written.
+  private var postponed: [[UInt8]] = []
+  var events: [ServerEvent] = []
+  /// The server's deadline, remembered while only gossip without news arrives: finding it costs more than a ping.
+  var quietUntil: Instant?
+
+  init(_ configuration: ServerConfiguration, region: RegionMachine, state: StateStore, at now: Moment) {
+    self.configuration = configuration
+    self.region = region
+    self.now = now
+    replica = Replica(state)
+    rpc = RPCMachine(configuration: configuration.rpc)
+    replica.watches.journal.capacity = configuration.eventBufferSize
+    activity.stopwatch = configuration.region.stopwatch
+  }
+
+  mutating func advance(to now: Moment) {
+    self.now = now
+    region.now = now
+    quietUntil = nil
+  }
+
+  var hasPostponed: Bool { !postponed.isEmpty }
+
+  /// Nomad servers check tokens and claim volumes when they place work, which nomadd cannot do for them. So it
+  /// leaves their jobs alone until the last of them has left the region.
+  var leavesSchedulingToNomad: Bool {
+    replica.state.hasForeignData && region.directory.local.contains { $0.isNomad && $0.status != .left }
+  }
+
+  func rehearses(_ flaw: PlantedFlaw) -> Bool { configuration.region.deviations.flaw == flaw }
+
+  // MARK: Answers
+
+  mutating func respond(_ caller: Caller, _ effects: inout Effects, _ body: (inout [UInt8]) -> Void) {
+    activity.calls.answered(caller, at: now.instant)
+    switch caller {
+    case .remote(let id, _): rpc.respond(to: id, at: now.instant, effects: &effects, body: body)
+    case .local(let id):
+      var bytes: [UInt8] = []
+      body(&bytes)
+      events.append(.answered(id, .success(bytes)))
+    }
+  }
+
+  mutating func fail(_ caller: Caller, _ text: String, _ effects: inout Effects) {
+    activity.calls.answered(caller, at: now.instant)
+    switch caller {
+    case .remote(let id, _): rpc.fail(id, error: text, at: now.instant, effects: &effects)
+    case .local(let id): events.append(.answered(id, .failure(RPCErrorMessage(text))))
+    }
+  }
+
+  /// For a method that nomadd does not implement.
+  mutating func reject(_ caller: Caller, _ name: String, _ effects: inout Effects) {
+    switch caller {
+    case .remote(let id, _): rpc.reject(id, at: now.instant, effects: &effects)
+    case .local: fail(caller, "rpc: can't find method \(name)", &effects)
+    }
+  }
+
+  var queryMeta: QueryMeta {
+    QueryMeta(
+      index: 0, lastContact: region.raft.lastContact(at: now.instant) ?? .zero, knownLeader: region.raft.leader != nil)
+  }
+
+  /// The host whose share a request counts against. A caller that has hung up has none, and so no rights either.
+  func host(of caller: Caller) -> IPAddress {
+    switch caller {
+    case .remote(_, let session): rpc.peer(of: session)?.host ?? .any4
+    case .local(let id): id.host
+    }
+  }
+
+  // MARK: The log
+
+  /// Proposes an entry; when it is applied, the caller gets `answer`.
+  mutating func propose(_ data: [UInt8], _ answer: ProposalAnswer, _ caller: Caller, _ effects: inout Effects) {
+    do throws(RaftError) {
+      let index = try region.raft.proposeLater(data, at: now.instant, effects: &effects)
+      requests.proposals[index] = RequestTable.Proposal(caller: caller, answer: answer)
+    } catch {
+      fail(caller, error.text, invitesRetry: answer == .repeatable, &effects)
+    }
+  }
+
+  /// Writes an entry of the leader itself. Nobody waits for it and nobody would ask again, so load never refuses it.
+  mutating func proposeOwn(_ data: [UInt8], _ effects: inout Effects) {
+    do throws(RaftError) {
+      _ = try region.raft.proposeLater(data, isOwn: true, at: now.instant, effects: &effects)
+    } catch {
+      if error == .leadershipTransferInProgress { return postponed.append(data) }
+      effects.log.log(.error, "nomad", "failed to write the leader's own entry", ["error": error.text])
+    }
+  }
+
+  /// A transfer of leadership has failed.
+  mutating func proposePostponed(_ effects: inout Effects) {
+    let waiting = postponed
+    postponed = []
+    for data in waiting { proposeOwn(data, &effects) }
+    if !waiting.isEmpty { noteChange(to: [.anything]) }
+  }
+
+  mutating func leadershipLost() {
+    barrier = nil
+    postponed = []
+    pending.release(through: nil)
+  }
+}

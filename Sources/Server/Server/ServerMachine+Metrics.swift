@@ -1,0 +1,133 @@
+import Base
+import Metrics
+import Raft
+import State
+import Workload
+
+/// A server's metrics, under Nomad's names.
+extension ServerMachine {
+  /// O(jobs + evaluations) on the leader. Only the leader reports on jobs, because dashboards add up all servers.
+  public mutating func report(into metrics: inout Metrics, withDispatchedJobs: Bool) {
+    let isLeader = core.region.raft.role == .leader
+    reportActivity(isLeader: isLeader, into: &metrics)
+    var open: [Evaluation] = []
+    if isLeader {
+      state.forEachEvaluation { if !$0.status.isFinal { open.append($0) } }
+      reportJobs(withDispatchedJobs, into: &metrics)
+      core.reportLocks(into: &metrics)
+      core.reportReschedules(waitingFor: open, into: &metrics)
+    }
+    reportQueue(open.filter { $0.status == .pending }, into: &metrics)
+    reportBlocked(open.filter { $0.status == .blocked }, into: &metrics)
+  }
+
+  /// `now` is only evaluated if a timed call was answered.
+  public mutating func outputSent(at now: @autoclosure () -> Instant) {
+    if core.activity.calls.hasAnswered { core.activity.calls.turnEnded(at: now()) }
+  }
+
+  private mutating func reportActivity(isLeader: Bool, into metrics: inout Metrics) {
+    let now = metrics.now
+    if isLeader {
+      for peer in core.region.raft.peers(at: now) where peer.isVoter {
+        core.activity.record("nomad.raft.leader.lastContact", peer.lastContact, at: now)
+      }
+      metrics.gauge("nomad.raft.leader.dispatchNumLogs", core.activity.lastDispatchCount)
+      metrics.gauge("nomad.raft.commitNumLogs", core.activity.lastCommitCount)
+      metrics.gauge("nomad.raft.peers", core.region.raft.configuration.servers.count)
+    }
+    let queues = core.region.membership.queueDepths
+    for (name, length) in [("Event", queues.events), ("Intent", queues.intents), ("Query", queues.queries)] {
+      core.activity.record("nomad.serf.queue." + name, length: length, at: now)
+    }
+    core.activity.record("nomad.memberlist.queue.broadcasts", length: core.region.membership.gossip.queueDepth, at: now)
+    metrics.gauge("nomad.state.snapshotIndex", state.lastIndex)
+    core.activity.report(into: &metrics)
+    core.region.report(into: &metrics)
+  }
+
+  private func reportJobs(_ withDispatchedJobs: Bool, into metrics: inout Metrics) {
+    let state = state
+    var statuses: [String: Int] = [:]
+    state.forEachJob { job in
+      statuses[job.status, default: 0] += 1
+      guard withDispatchedJobs || !job.isDispatched, let summary = state.summary(of: job.key) else { return }
+      let ofJob = Metrics.labels(job: job.key.id, namespace: job.key.namespace, parent: job.parentID)
+      for (group, counts) in summary.groups {
+        let labels = ofJob + [("task_group", group)]
+        let values: KeyValuePairs = [
+          "queued": counts.queued, "starting": counts.starting, "running": counts.running, "complete": counts.complete,
+          "failed": counts.failed, "lost": counts.lost, "unknown": counts.unknown,
+        ]
+        for (name, count) in values { metrics.gauge("nomad.nomad.job_summary." + name, count, labels) }
+      }
+    }
+    for name in ["pending", "running", "dead"] { metrics.gauge("nomad.nomad.job_status." + name, statuses[name] ?? 0) }
+  }
+
+  private func reportQueue(_ evaluations: [Evaluation], into metrics: inout Metrics) {
+    let (planning, now) = (core.activity.planning, core.now.wall)
+    var jobs = Set(evaluations.filter { $0.id == planning?.id }.map(\.jobKey))
+    var counts: [String: Int] = [:]
+    if let planning { counts = ["total_unacked": 1, planning.type.rawValue + ".unacked": 1] }
+    for evaluation in evaluations where evaluation.id != planning?.id {
+      if !evaluation.waitUntil.isZero, evaluation.waitUntil.wall > now {
+        counts["total_waiting", default: 0] += 1
+      } else if jobs.insert(evaluation.jobKey).inserted {
+        for name in ["total_ready", evaluation.type.rawValue + ".ready"] { counts[name, default: 0] += 1 }
+      } else {
+        // Behind another evaluation of the same job. Older dashboards use the second name.
+        for name in ["total_pending", "total_blocked"] { counts[name, default: 0] += 1 }
+      }
+    }
+    var names = ["ready", "unacked", "pending", "blocked", "waiting", "cancelable"].map { "total_" + $0 }
+    for type in ["service", "batch", "system", "sysbatch"] { names += [type + ".ready", type + ".unacked"] }
+    for name in names { metrics.gauge("nomad.nomad.broker." + name, counts[name] ?? 0) }
+    // A plan is written as soon as it is made.
+    metrics.gauge("nomad.nomad.plan.queue_depth", 0)
+  }
+
+  /// Autoscalers add machines by what blocked evaluations ask for.
+  private func reportBlocked(_ evaluations: [Evaluation], into metrics: inout Metrics) {
+    let prefix = "nomad.nomad.blocked_evals."
+    metrics.gauge(prefix + "total_blocked", evaluations.count)
+    metrics.gauge(prefix + "total_escaped", 0)
+    metrics.gauge(prefix + "total_quota_limit", 0)
+    var byJob = Shortfalls()
+    var byPlace = Shortfalls()
+    for evaluation in evaluations {
+      for (_, failure) in evaluation.failedGroups {
+        byJob.add(failure, to: [evaluation.jobKey.id, evaluation.jobKey.namespace])
+        for datacenter in failure.nodesAvailable.names {
+          for nodeClass in failure.classExhausted.isEmpty ? [""] : Array(failure.classExhausted.names) {
+            byPlace.add(failure, to: [datacenter, nodeClass, failure.nodePool])
+          }
+        }
+      }
+    }
+    byJob.report(prefix + "job.", keys: ["job", "namespace"], into: &metrics)
+    byPlace.report(prefix, keys: ["datacenter", "node_class", "node_pool"], into: &metrics)
+  }
+}
+
+/// Missing resources, added up by label values.
+private struct Shortfalls {
+  private var sums: [[String]: (cpu: Double, memory: Double)] = [:]
+
+  mutating func add(_ failure: PlacementMetric, to values: [String]) {
+    var sum = sums[values] ?? (0, 0)
+    for (_, task) in failure.resourcesExhausted {
+      sum.cpu += Double(task.cpu)
+      sum.memory += Double(task.memoryMB)
+    }
+    sums[values] = sum
+  }
+
+  func report(_ prefix: String, keys: [String], into metrics: inout Metrics) {
+    for (values, sum) in sums.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+      let labels = zip(keys, values).map { (key: $0, value: $1) }
+      metrics.gauge(prefix + "cpu", sum.cpu, labels)
+      metrics.gauge(prefix + "memory", sum.memory, labels)
+    }
+  }
+}

@@ -1,0 +1,364 @@
+import Base
+import Raft
+import Region
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// Scheduling on the leader: picks the next evaluation, has it planned and writes the result. Also watches deployments,
+/// drains nodes and launches periodic jobs.
+///
+/// One step runs at a time, and the next starts once its entries are applied, so no decision is based on state that
+/// another is about to change.
+struct PlanningService {
+  private enum Stage {
+    case idle
+    /// Planning off the loop. The seed distinguishes this plan from one started in an earlier term.
+    case planning(seed: UInt64)
+    /// Written; waits until this entry is applied.
+    case writing(LogIndex)
+  }
+
+  private var stage = Stage.idle
+  /// The jobs being planned, and the unwritten parts of their plans.
+  private var busyJobs: [JobKey] = []
+  var unwritten: ArraySlice<[[UInt8]]> = []
+  private var queue = EvaluationQueue()
+  private var blocked = BlockedEvaluations()
+  private var fleet = Fleet()
+  var profiles: [NodeID: NodeProfile] = [:]
+  /// Nodes whose changes are not in `fleet` yet. Decoding a node costs more than registering it, so it waits until a
+  /// plan needs it.
+  private var staleNodes: Set<NodeID> = []
+  private static let refreshesPerTurn = 512
+  private var systemJobs: Set<JobKey> = []
+  /// A node whose tasks all get identities has appeared since the last plan.
+  private var needsRootKey = false
+  var nodeChanges: [AppliedNodeChange] = []
+  var rollouts = Rollouts()
+  var draining: Set<NodeID> = []
+  var isDrainDue = false
+  var launches: [JobKey: NextLaunch] = [:]
+  /// Other duties go first then, so that launches that are always due do not starve them.
+  var hasJustLaunched = false
+  private var dryRuns = JobDryRuns()
+  var drainedAt = WallTime(unixNanoseconds: 0)
+  var collectAt: Instant?
+  var isCollectionForced = false
+  /// Capacity was freed after the current plan got its copy of the state.
+  private var hasMissedCapacity = false
+  private static let evaluationsPerBatch = 64
+  private(set) var deadline: Instant?
+
+  /// Queue size, for leak checks.
+  var dryRunCount: Int { dryRuns.count }
+
+  /// `Job.Plan`: what a registration would do.
+  mutating func dryRun(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
+    for id in staleNodes.sorted() { refresh(id, core.replica.state) }
+    dryRuns.begin(request, fleet, &core, &effects)
+  }
+
+  // MARK: Leadership
+
+  mutating func becomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
+    self = PlanningService()
+    core.replica.watches.trackChanges(true)
+    let state = core.replica.state
+    state.forEachNode { node in
+      if node.isDraining { refresh(node.id, state) } else { staleNodes.insert(node.id) }
+    }
+    var duplicates: [Evaluation] = []
+    state.forEachEvaluation { evaluation in
+      switch evaluation.status {
+      case .pending: queue.add(evaluation)
+      case .blocked: if let older = blocked.add(evaluation) { duplicates.append(older) }
+      case .complete, .failed, .canceled: break
+      }
+    }
+    rollouts = Rollouts(state)
+    state.forEachJob { job in
+      scheduleLaunch(of: job, core)
+      if job.type == .system, !job.isStopped { systemJobs.insert(job.key) }
+    }
+    isDrainDue = !draining.isEmpty
+    collectAt = core.now.instant + core.configuration.retention.interval
+    write(duplicates + evaluationsAfterFailover(core, &effects.random), &core, &effects)
+    wake()
+    step(&core, &effects)
+  }
+
+  /// A node's status change and the evaluations that it triggers are separate entries, and the last leader may have
+  /// died between them.
+  private func evaluationsAfterFailover(_ core: borrowing ServerCore, _ random: inout RandomSource) -> [Evaluation] {
+    guard !core.leavesSchedulingToNomad else { return [] }
+    var keys = systemJobs
+    core.replica.state.forEachAllocation { if isStranded($0, core) { keys.insert($0.jobKey) } }
+    return evaluations(of: keys, core, &random)
+  }
+
+  private func isStranded(_ allocation: Allocation, _ core: borrowing ServerCore) -> Bool {
+    guard !allocation.clientStatus.hasEnded, let node = allocation.nodeID else { return false }
+    return core.replica.state.status(ofNode: NodeID(node)) != Node.ready
+  }
+
+  private func evaluations(
+    of keys: Set<JobKey>, _ core: borrowing ServerCore, _ random: inout RandomSource
+  ) -> [Evaluation] {
+    keys.sorted().compactMap { core.replica.state.job($0) }.map {
+      EvaluationCauses.evaluation(of: $0, Trigger.nodeUpdate, at: core.now.wall, using: &random)
+    }
+  }
+
+  mutating func loseLeadership(_ core: inout ServerCore, _ effects: inout Effects) {
+    let callers = dryRuns.callers
+    self = PlanningService()
+    core.replica.watches.trackChanges(false)
+    for caller in callers { core.fail(caller, "leadership lost while planning", &effects) }
+  }
+
+  // MARK: Following the state
+
+  /// Call after entries are applied: processes their changes and takes the next step.
+  mutating func follow(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
+    var toWrite: [Evaluation] = []
+    var stranded: Set<JobKey> = []
+    var nodes: [NodeID] = []
+    for change in core.replica.watches.takeChanges() {
+      switch change {
+      case .node(let id): nodes.append(id)
+      case .job(let key):
+        launches[key] = nil
+
+        let job = core.replica.state.job(key)
+        if job?.type == .system, job?.isStopped == false { systemJobs.insert(key) } else { systemJobs.remove(key) }
+        if let job { scheduleLaunch(of: job, core) }
+        if let parent = job?.parentKey { noteLaunch(of: parent, core.replica.state) }
+      case .evaluation(let evaluation): toWrite += note(evaluation)
+      case .evaluationDeleted(let evaluation): queue.remove(evaluation.id, of: evaluation.jobKey)
+      case .allocation(let old, let new):
+        note(new, replacing: old)
+        // Its node went down during planning.
+        if old == nil, let new, isStranded(new, core) { stranded.insert(new.jobKey) }
+      case .deployment(let id): rollouts.note(id, core.replica.state.deployment(id))
+      }
+    }
+    // Last, because a node that is new to the fleet is added with all its allocations.
+    for id in nodes { toWrite += noteNode(id, core, &effects.random) }
+    if !stranded.isEmpty { toWrite += evaluations(of: stranded, core, &effects.random) }
+    answerNodeChanges(taking: &toWrite, &core, &effects)
+    write(toWrite, &core, &effects)
+    if case .writing(let last) = stage, last <= index, !core.hasPostponed {
+      if unwritten.isEmpty { finish() } else { writeMore(&core, &effects) }
+    }
+    step(&core, &effects)
+  }
+
+  private mutating func finish() {
+    stage = .idle
+    unwritten = []
+    guard !busyJobs.isEmpty else { return }
+    for job in busyJobs { queue.finish(job) }
+    busyJobs = []
+    if hasMissedCapacity { wake() }
+  }
+
+  mutating func writeMore(_ core: inout ServerCore, _ effects: inout Effects) {
+    for entry in unwritten.popFirst() ?? [] { core.proposeOwn(entry, &effects) }
+    awaitWrites(core)
+  }
+
+  /// The next step waits until everything that has been written is applied.
+  mutating func awaitWrites(_ core: borrowing ServerCore) {
+    let last = core.region.raft.lastLogIndex
+    if last > core.replica.appliedIndex || core.hasPostponed { stage = .writing(last) } else { finish() }
+  }
+
+  /// A leadership transfer has failed, and the entries that waited for it are in the log now.
+  mutating func postponedWritten(_ core: borrowing ServerCore) {
+    if case .writing = stage { awaitWrites(core) }
+  }
+
+  /// Returns the evaluations to write.
+  private mutating func note(_ evaluation: Evaluation) -> [Evaluation] {
+    queue.remove(evaluation.id, of: evaluation.jobKey)
+    switch evaluation.status {
+    case .pending: queue.add(evaluation)
+    case .blocked: if let older = blocked.add(evaluation) { return [older] }
+    case .complete, .failed, .canceled: blocked.remove(evaluation)
+    }
+    return []
+  }
+
+  private mutating func note(_ new: Allocation?, replacing old: Allocation?) {
+    fleet.note(new, replacing: old)
+    if let allocation = new ?? old { rollouts.note(allocation) }
+    if !draining.isEmpty { isDrainDue = true }
+    let hasEnded = new?.clientStatus.hasEnded ?? true
+    if hasEnded, old?.clientStatus.hasEnded == false { wake() }
+  }
+
+  /// Capacity may have been freed.
+  private mutating func wake() {
+    hasMissedCapacity = true
+    for evaluation in blocked.wake() { queue.add(evaluation) }
+  }
+
+  private mutating func noteNode(
+    _ id: NodeID, _ core: borrowing ServerCore, _ random: inout RandomSource
+  ) -> [Evaluation] {
+    let allocations = core.replica.state.allocations(on: id)
+    if case .idle = stage, allocations.isEmpty, blocked.isEmpty, systemJobs.isEmpty, !draining.contains(id),
+      core.replica.state.node(id)?.isDraining == false
+    {
+      staleNodes.insert(id)
+      return []
+    }
+    let old = staleNodes.contains(id) ? nil : profiles[id]
+    refresh(id, core.replica.state)
+    guard let node = profiles[id] else { return evaluations(of: Set(allocations.map(\.jobKey)), core, &random) }
+    if node.drain != old?.drain { isDrainDue = true }
+    if node.isSchedulable, old != node { wake() }
+    let hasStatusChanged = old?.status != node.status || (old?.isSchedulable == false && node.isSchedulable)
+    // A driver that comes up late, or new metadata, can make the node feasible for a system job.
+    guard hasStatusChanged || (node.isSchedulable && old != node), node.status != .initializing else { return [] }
+    let jobs = node.isSchedulable ? systemJobs.compactMap { core.replica.state.job($0) } : []
+    return EvaluationCauses.nodeChanged(
+      node, index: core.replica.state.lastIndex, allocations: hasStatusChanged ? allocations : [], systemJobs: jobs,
+      at: core.now.wall,
+      using: &random)
+  }
+
+  private mutating func refresh(_ id: NodeID, _ state: StateStore) {
+    staleNodes.remove(id)
+    let profile = state.node(id).flatMap { NodeProfile($0) }
+    profiles[id] = profile
+    if state.node(id)?.expectsIdentities == true { needsRootKey = true }
+    if let profile { fleet.set(profile, allocations: state.allocations(on: id)) } else { fleet.remove(id.record) }
+    if profile?.drain != nil { draining.insert(id) } else { draining.remove(id) }
+  }
+
+  func write(_ evaluations: [Evaluation], _ core: inout ServerCore, _ effects: inout Effects) {
+    guard !evaluations.isEmpty else { return }
+    core.writeOwn(.evaluationUpdate, &effects) { EvaluationUpdate(evaluations).pack($0, into: &$1) }
+  }
+
+  // MARK: Steps
+
+  mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+    rollouts.expire(at: core.now.wall)
+    if !draining.isEmpty { isDrainDue = true }
+    step(&core, &effects)
+  }
+
+  /// Runs the next step that is due, if nothing is in progress.
+  mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard core.region.isEstablished, core.region.raft.role == .leader else { return }
+    guard !core.leavesSchedulingToNomad, !core.awaitsSigningKey else {
+      return deadline = core.now.instant + .seconds(1)
+    }
+    while case .idle = stage {
+      core.activity.plannerIdle()
+      if plan(&core, &effects) || reviewDeployment(&core, &effects) { continue }
+      if !hasJustLaunched, launch(&core, &effects) { continue }
+      hasJustLaunched = false
+      guard collectWhenDue(&core, &effects) || drain(&core, &effects) || launch(&core, &effects) else { break }
+    }
+    updateDeadline(core)
+  }
+
+  private mutating func updateDeadline(_ core: borrowing ServerCore) {
+    guard case .idle = stage else { return deadline = nil }
+    var first = queue.deadline
+    if first != nil, core.replica.state.isSchedulingPaused { first = nil }
+    func consider(_ time: WallTime?) {
+      if let time { first = first.map { min($0, time) } ?? time }
+    }
+    consider(rollouts.deadline)
+    for id in draining {
+      if let force = profiles[id]?.drain?.forceDeadline, force.wall > drainedAt { consider(force.wall) }
+    }
+    consider(launches.values.lazy.map(\.time).min())
+    let now = core.now
+    deadline = earliest(collectAt, first.map { now.instant + max(.milliseconds(1), $0 - now.wall) })
+  }
+
+  private mutating func plan(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+    guard queue.deadline != nil, !core.replica.state.isSchedulingPaused else { return false }
+    // The queue's deadline brings us back for the rest.
+    for id in staleNodes.sorted().prefix(Self.refreshesPerTurn) { refresh(id, core.replica.state) }
+    guard staleNodes.isEmpty else { return false }
+    if needsRootKey { core.prepareIdentities(&effects) }
+    needsRootKey = false
+    guard !core.keyring.awaitsFirstKey else { return false }
+    var evaluations: [Evaluation] = []
+    var covered: [Evaluation] = []
+    while evaluations.count < Self.evaluationsPerBatch, let (evaluation, others) = queue.next(at: core.now.wall) {
+      evaluations.append(evaluation)
+      for var other in others {
+        other.status = .canceled
+        other.statusDescription = "canceled after more recent eval was processed"
+        other.modifyTime = core.now.wall
+        covered.append(other)
+      }
+    }
+    guard !evaluations.isEmpty else { return false }
+    write(covered, &core, &effects)
+    for evaluation in evaluations.reversed() { core.activity.planBegan(evaluation, at: core.now) }
+    let seed = effects.random.next()
+    (stage, busyJobs, hasMissedCapacity) = (.planning(seed: seed), evaluations.map(\.jobKey), false)
+    let task = PlanningWork.Task.evaluations(
+      evaluations, allocationsPerWrite: core.configuration.allocationsPerWrite, region: core.configuration.region.name)
+    let snapshot = PlannerSnapshot(core.replica.state, fleet)
+    core.events.append(
+      .plan(
+        PlanningWork(
+          task: task, snapshot: snapshot, now: core.now.wall, seed: seed, issuer: core.configuration.identityIssuer)))
+    return true
+  }
+
+  mutating func begin(_ sweep: Sweep, _ core: inout ServerCore, _ effects: inout Effects) {
+    let counts = core.replica.state.workCounts
+    guard counts.allocations + counts.evaluations > 4 * core.configuration.allocationsPerWrite else {
+      return conclude(sweep.carryOut(on: core.replica.state, at: core.now.wall), &core, &effects)
+    }
+    let seed = effects.random.next()
+    stage = .planning(seed: seed)
+    let snapshot = PlannerSnapshot(core.replica.state, fleet)
+    core.events.append(.plan(PlanningWork(task: .sweep(sweep), snapshot: snapshot, now: core.now.wall, seed: seed)))
+  }
+
+  private mutating func conclude(_ result: SweepResult, _ core: inout ServerCore, _ effects: inout Effects) {
+    stage = .idle
+    switch result {
+    case .drain(let step): write(step, &core, &effects)
+    case .garbage(let garbage): delete(garbage, &core, &effects)
+    }
+  }
+
+  /// Handles the result of `.plan`.
+  mutating func planned(_ outcome: PlanningWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
+    switch outcome {
+    case .dryRun(let number, let plan, let diff): dryRuns.finish(number, plan, diff, &core, &effects)
+    case .sweep(let result, let seed):
+      guard case .planning(seed) = stage else { return }
+      conclude(result, &core, &effects)
+      step(&core, &effects)
+    case .batch(let batch, let seed):
+      guard case .planning(seed) = stage else { return }
+      core.activity.planMade(at: core.now.instant)
+      for evaluation in batch.stillBlocked { _ = blocked.add(evaluation) }
+      for evaluation in batch.unplanned {
+        // Any that changed in the meantime have already been handled.
+        if core.replica.state.evaluation(evaluation.id)?.status == evaluation.status { queue.add(evaluation) }
+      }
+      for (job, answer) in batch.answers {
+        effects.log.log(.info, "nomad.scheduler", "\(answer)", ["job": job.id, "group": answer.group])
+      }
+      unwritten = batch.writes
+      writeMore(&core, &effects)
+      step(&core, &effects)
+    }
+  }
+}

@@ -1,0 +1,133 @@
+import Base
+import JobRules
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// Evaluations to be planned off the loop. Their log entries are encoded there too.
+public struct PlanningWork: Sendable {
+  enum Task {
+    /// For different jobs, highest priority first.
+    case evaluations([Evaluation], allocationsPerWrite: Int, region: String)
+    /// For a job that is not stored.
+    case dryRun(UInt64, Evaluation, Job, wantsDiff: Bool)
+    case sweep(Sweep)
+  }
+
+  let task: Task
+  let snapshot: PlannerSnapshot
+  let now: WallTime
+  let seed: UInt64
+  var issuer = ""
+
+  public enum Outcome: Sendable {
+    case batch(PlanBatch, seed: UInt64)
+    case dryRun(UInt64, Plan, JobDiff?)
+    case sweep(SweepResult, seed: UInt64)
+  }
+
+  public func carryOut() -> Outcome {
+    var random = RandomSource(seed: seed)
+    switch task {
+    case .sweep(let sweep): return .sweep(sweep.carryOut(on: snapshot.state, at: now), seed: seed)
+    case .dryRun(let number, let evaluation, let job, let wantsDiff):
+      let plan = Scheduler.plan(evaluation, on: DryRunSnapshot(base: snapshot, job: job), at: now, using: &random)
+      let diff = wantsDiff ? job.json.map { JobDiff(from: snapshot.state.job(job.key)?.json, to: $0) } : nil
+      return .dryRun(number, snapshot.addingClassEligibility(plan), diff)
+    case .evaluations(let evaluations, let limit, let region):
+      var batch = PlanBatch(unplanned: evaluations[...], limit: limit, request: WriteRequest(region: region))
+      fill(&batch, &random)
+      return .batch(batch, seed: seed)
+    }
+  }
+
+  /// Small plans share one write to disk. Each sees the capacity that earlier ones have taken, and nothing else of
+  /// them. So a plan that evicts, which reads and changes other jobs, is always alone.
+  private func fill(_ batch: inout PlanBatch, _ random: inout RandomSource) {
+    var snapshot = snapshot
+    let signer = IdentitySigner(state: snapshot.state, issuer: issuer, now: now)
+    while let evaluation = batch.unplanned.first {
+      let plan = snapshot.addingClassEligibility(Scheduler.plan(evaluation, on: snapshot, at: now, using: &random))
+      guard plan.evicted.isEmpty || batch.writes.isEmpty else { return }
+      batch.unplanned.removeFirst()
+      batch.add(signer.signing(plan, using: &random), at: now)
+      guard plan.evicted.isEmpty, batch.allocations < batch.limit, !batch.unplanned.isEmpty else { return }
+      for new in plan.placed { snapshot.fleet.note(new, replacing: nil) }
+      for new in plan.updated { snapshot.fleet.note(new, replacing: snapshot.state.allocation(new.id)) }
+    }
+  }
+}
+
+/// Plans as log entries.
+public struct PlanBatch: Sendable {
+  /// Left for the next batch.
+  var unplanned: ArraySlice<Evaluation>
+  /// The maximum number of allocations per entry.
+  let limit: Int
+  let request: WriteRequest
+  /// Groups of entries. Each is written when the one before it is applied, so a huge plan never holds up a turn.
+  var writes: ArraySlice<[[UInt8]]> = []
+  var allocations = 0
+  var stillBlocked: [Evaluation] = []
+  var answers: [(job: JobKey, answer: PlacementFailure)] = []
+
+  mutating func add(_ plan: Plan, at now: WallTime) {
+    guard !plan.isNoOp else { return stillBlocked.append(plan.evaluation) }
+    var entries = writes.popLast() ?? []
+    if !plan.followUps.isEmpty { entries.append(entry(plan.followUps)) }
+    let parts = plan.hasChanges ? PlanResult(plan, at: now).split(allocationsEach: limit, entry) : []
+    for (number, part) in parts.enumerated() {
+      if number > 0 {
+        writes.append(entries)
+        entries = []
+      }
+      entries.append(part)
+    }
+    var evaluation = plan.evaluation
+    evaluation.modifyTime = now
+    writes.append(entries + [entry([evaluation])])
+    allocations += plan.placed.count + plan.updated.count + plan.stopped.count
+    answers += plan.answers.map { (evaluation.jobKey, $0) }
+  }
+
+  private func entry(_ part: PlanResult) -> [UInt8] {
+    var data = [MessageType.plan.rawValue]
+    data.reserveCapacity(part.updated.reduce(4096) { $0 + $1.fields.bytes.count + 448 })
+    part.pack(into: &data)
+    return data
+  }
+
+  private func entry(_ evaluations: [Evaluation]) -> [UInt8] {
+    var data = [MessageType.evaluationUpdate.rawValue]
+    EvaluationUpdate(evaluations).pack(request, into: &data)
+    return data
+  }
+}
+
+extension PlanResult {
+  init(_ plan: Plan, at now: WallTime) {
+    self.init()
+    updated = plan.updated.isEmpty ? plan.placed : plan.updated + plan.placed
+    stopped = plan.stopped.map { stop in
+      var ending = Ending(stop.id)
+      ending.description = stop.description
+      ending.clientStatus = stop.clientStatus
+      ending.followUpEvaluation = stop.followUpEvaluation
+      ending.modifyTime = now
+      return ending
+    }
+    preempted = plan.evicted.map { eviction in
+      var ending = Ending(eviction.id)
+      ending.preemptedBy = eviction.by
+      ending.modifyTime = now
+      return ending
+    }
+    job = plan.job
+    deployment = plan.deployment
+    deploymentUpdates = plan.deploymentUpdates.map { DeploymentUpdate($0.id, $0.status, $0.description) }
+    evaluationID = plan.evaluation.id
+    preemptionEvaluations = plan.evictionEvaluations
+    updatedAt = now
+  }
+}

@@ -1,0 +1,20 @@
+import Base
+import Crypto
+import State
+import Wire
+import Workload
+
+extension StateStore {
+  /// The token that a client presents to the previous allocation's client to fetch the ephemeral disk.
+  func migrateToken(for allocation: Allocation) -> String? {
+    guard let previous = allocation.previousAllocation.flatMap({ self.allocation($0) }), !allocation.isTerminal,
+      allocation.group?.disk.migrates == true, previous.nodeID != allocation.nodeID,
+      let source = previous.nodeID.flatMap({ node(NodeID($0)) })
+    else { return nil }
+    return Self.migrateToken(of: "\(previous.id)", secret: source.secretID)
+  }
+
+  static func migrateToken(of allocation: String, secret: String) -> String? {
+    BLAKE2b.digest(Array(allocation.utf8), key: Array(secret.utf8)).map { Base64.encodeForURL($0) + "==" }
+  }
+}

@@ -1,0 +1,124 @@
+import Base
+import Crypto
+import State
+import Wire
+
+/// A key that encrypts variables and signs identities. As with Nomad's default provider, the log holds it next to the
+/// key that wraps it, so logs and snapshots are as secret as the variables.
+struct RootKey {
+  static let algorithm = "aes256-gcm"
+
+  let id: String
+  private let cipher: AESGCM
+  /// Nil in keys from before Nomad 1.7.
+  let signingKey: RSAKey?
+
+  /// A new key. Too slow for the loop.
+  init() throws(RequestError) {
+    guard let id = SecureRandom.uuid(), let signingKey = RSAKey.generate() else { throw .noEntropy }
+    self.signingKey = signingKey
+    self.id = id
+    cipher = try AESGCM.generate()
+  }
+
+  /// Fails for a key that only an external key service can unwrap.
+  init(_ stored: WrappedRootKey?) throws {
+    guard let stored, try stored.fields.text("Algorithm") == Self.algorithm else { throw RequestError.unsupported }
+    for wrapped in try stored.fields.maps("WrappedKeys") {
+      let sealed = try wrapped.map("WrappedDataEncryptionKey").bytes("Ciphertext")
+      let wrapper = AESGCM(key: try wrapped.bytes("KeyEncryptionKey"))
+      if let key = wrapper?.decrypt(sealed), let cipher = AESGCM(key: key) {
+        signingKey = wrapper?.decrypt(try wrapped.map("WrappedRSAKey").bytes("Ciphertext")).map(RSAKey.init)
+        id = stored.key
+        self.cipher = cipher
+        return
+      }
+    }
+    throw RequestError.unsupported
+  }
+
+  /// From the answer to `Keyring.Get`.
+  init(exported fields: FieldMap) throws {
+    guard let cipher = AESGCM(key: try fields.bytes("Key")) else { throw RequestError.refused("root key not found") }
+    let signingKey = try fields.bytes("RSAKey")
+    id = try fields.map("Meta").text("KeyID")
+    self.cipher = cipher
+    self.signingKey = signingKey.isEmpty ? nil : RSAKey(encoded: signingKey)
+  }
+
+  func exported(with metadata: FieldMap) -> FieldMap {
+    var fields = FieldMap("Meta", map: metadata)
+    fields.set("Key", bytes: cipher.key)
+    if let signingKey { fields.set("RSAKey", bytes: signingKey.encoded) }
+    return fields
+  }
+
+  var signingAlgorithm: String { signingKey == nil ? "EdDSA" : "RS256" }
+
+  func sign(_ messages: [[UInt8]]) -> [[UInt8]]? {
+    if let signingKey { return signingKey.sign(messages) }
+    let signatures = messages.compactMap { Ed25519.sign($0, seed: cipher.key) }
+    return signatures.count == messages.count ? signatures : nil
+  }
+
+  var publicKey: [UInt8]? { signingKey == nil ? Ed25519.publicKey(seed: cipher.key) : signingKey?.publicKey }
+
+  /// The secret as stored in the log.
+  func wrapped() throws(RequestError) -> FieldMap {
+    let wrapper = try AESGCM.generate()
+    var sealed = FieldMap("KeyInfo", map: FieldMap(texts: ["KeyId": id]))
+    sealed.set("Ciphertext", bytes: try wrapper.encrypt(cipher.key))
+    var wrapped = FieldMap(texts: ["Provider": "aead", "ProviderID": "aead"])
+    wrapped.set("KeyEncryptionKey", bytes: wrapper.key)
+    wrapped.set("WrappedDataEncryptionKey", map: sealed)
+    if let signingKey {
+      sealed.set("Ciphertext", bytes: try wrapper.encrypt(signingKey.encoded))
+      wrapped.set("WrappedRSAKey", map: sealed)
+    }
+    return wrapped
+  }
+
+  /// The log message that adds this key.
+  func message(_ rotation: KeyWork.Rotation, at now: WallTime) throws(RequestError) -> FieldMap {
+    var key = FieldMap(texts: ["KeyID": id, "Algorithm": Self.algorithm])
+    key.set("State", rotation.publishTime > 0 ? "prepublished" : "active")
+    key.set("PublishTime", signed: rotation.publishTime)
+    key.set("CreateTime", signed: now.unixNanoseconds)
+    key.set("WrappedKeys", maps: [try wrapped()])
+    var message = FieldMap("WrappedRootKeys", map: key)
+    message.set("Rekey", flag: rotation.isFull)
+    return message
+  }
+
+  func encrypt(_ plain: [UInt8]) throws(RequestError) -> [UInt8] { try cipher.encrypt(plain, label: Array(id.utf8)) }
+  func decrypt(_ sealed: [UInt8]) -> [UInt8]? { cipher.decrypt(sealed, label: Array(id.utf8)) }
+}
+
+extension RequestError {
+  static let noEntropy = RequestError.refused("the system provides no secure random numbers")
+}
+
+/// Messages of the form nonce, ciphertext, tag.
+extension AESGCM {
+  fileprivate static func generate() throws(RequestError) -> AESGCM {
+    guard let key = SecureRandom.bytes(32), let cipher = AESGCM(key: key) else { throw .noEntropy }
+    return cipher
+  }
+
+  fileprivate func encrypt(_ plain: [UInt8], label: [UInt8] = []) throws(RequestError) -> [UInt8] {
+    guard let nonce = SecureRandom.bytes(Self.nonceBytes) else { throw .noEntropy }
+    var out = nonce
+    let isSealed = seal(plain.bytes, nonce: nonce, authenticated: (label.bytes, nonce.bytes(0..<0)), into: &out)
+    guard isSealed else { throw .refused("encryption failed") }
+    return out
+  }
+
+  fileprivate func decrypt(_ sealed: [UInt8], label: [UInt8] = []) -> [UInt8]? {
+    guard sealed.count >= Self.nonceBytes else { return nil }
+    var out: [UInt8] = []
+    let isOpen = open(
+      sealed.bytes(Self.nonceBytes..<sealed.count), nonce: sealed.bytes(0..<Self.nonceBytes),
+      authenticated: (label.bytes, sealed.bytes(0..<0)), into: &out)
+    return isOpen ? out : nil
+  }
+}

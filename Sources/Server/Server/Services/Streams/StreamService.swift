@@ -1,0 +1,210 @@
+import Base
+import RPC
+import Raft
+import State
+import Wire
+
+/// Identifies a streaming RPC that the shell opened for HTTP.
+public struct LocalStreamID: Hashable, Sendable {
+  public var number: UInt64
+  /// The HTTP client's address.
+  public var host: IPAddress
+
+  public init(number: UInt64, host: IPAddress = .loopback) {
+    self.number = number
+    self.host = host
+  }
+}
+
+/// Identifies work on a snapshot that the shell does on another thread.
+public struct SnapshotJob: Hashable, Comparable, Sendable {
+  let number: UInt64
+  public static func < (a: SnapshotJob, b: SnapshotJob) -> Bool { a.number < b.number }
+}
+
+/// Identifies a subscriber to this server's log.
+public struct MonitorID: Hashable, Sendable {
+  let number: UInt64
+}
+
+struct StreamTaskID: Hashable, Comparable, Sendable {
+  let number: UInt64
+  static func < (a: StreamTaskID, b: StreamTaskID) -> Bool { a.number < b.number }
+}
+
+/// Bytes passing through this server in one direction. The source may send more only after they are forwarded.
+struct StreamPipe: Sendable {
+  private var bytes: [UInt8] = []
+  private var offset = 0
+  /// Bytes received from the source and not yet credited back to its window.
+  var owed = 0
+  /// The source has ended.
+  var isEnded = false
+  /// The end was forwarded.
+  var isDone = false
+
+  /// The most bytes written to the connection at a time.
+  static let pieceBytes = 64 << 10
+  /// The most bytes that may wait for the peer's window.
+  static let maximumBacklog = 256 << 10
+
+  var isEmpty: Bool { offset == bytes.count }
+  var count: Int { bytes.count - offset }
+
+  mutating func append(_ more: RawSpan) { bytes.append(contentsOf: more) }
+  mutating func append(_ more: [UInt8]) { bytes.append(contentsOf: more) }
+
+  /// The next piece; empty when there is none.
+  mutating func next(_ most: Int = pieceBytes) -> [UInt8] {
+    let end = min(offset + most, bytes.count)
+    let piece = Array(bytes[offset..<end])
+    offset = end
+    if offset == bytes.count {
+      bytes = []
+      offset = 0
+    }
+    return piece
+  }
+}
+
+/// One streaming RPC that this server serves or forwards.
+struct StreamTask: Sendable {
+  enum Caller: Hashable, Sendable {
+    case remote(StreamHandle)
+    case local(LocalStreamID)
+  }
+
+  enum Stage: Hashable, Sendable {
+    /// The request is not complete. Next: held, asking, opening, collecting, working, monitoring, ending.
+    case request
+    /// Waits for a leader. Next: as `request`.
+    case held(until: Instant)
+    /// Asking the other servers which one is connected to the client. Next: opening, ending.
+    case asking
+    /// The next hop has not answered. Next: relaying, ending.
+    case opening
+    /// Bytes pass both ways. Next: ending.
+    case relaying
+    /// Receiving an archive. Next: working, ending.
+    case collecting
+    /// Waiting for the shell or Raft. Next: ending.
+    case working
+    /// Sending log lines or events. Next: ending.
+    case monitoring
+    /// Flushing the remaining bytes.
+    case ending
+  }
+
+  let caller: Caller
+  let host: IPAddress
+  let method: RPCMethod
+  var stage = Stage.request
+  /// Received but not yet consumed.
+  var input: [UInt8] = []
+  var hasCallerEnded = false
+  var request: [UInt8] = []
+  /// The part of a restore's archive received so far.
+  var archive: [UInt8] = []
+  var next: StreamHandle?
+  var toNext = StreamPipe()
+  var toCaller = StreamPipe()
+  /// The local caller has paused reading.
+  var isPaused = false
+  /// When to disconnect a peer that sends no request or does not close its side.
+  var closeBy: Instant?
+
+  var deadline: Instant? { if case .held(let until) = stage { earliest(until, closeBy) } else { closeBy } }
+
+  init(_ caller: Caller, _ method: RPCMethod, from host: IPAddress) {
+    self.caller = caller
+    self.host = host
+    self.method = method
+  }
+}
+
+/// All streaming RPCs, and what they wait for.
+struct StreamService: Sendable {
+  /// Snapshots that are saved or restored at once. Each holds a copy of the state in memory.
+  static let maximumSnapshots = 16
+  /// A request must be complete within this time.
+  static let requestTimeout = Interval.seconds(10)
+  /// A request object is small.
+  static let maximumRequestBytes = 64 << 10
+  /// How long a peer may leave its side of a finished stream open.
+  static let closeTimeout = Interval.seconds(30)
+
+  var tasks: [StreamTaskID: StreamTask] = [:]
+  private var callers: [StreamTask.Caller: StreamTaskID] = [:]
+  private var nexts: [StreamHandle: StreamTaskID] = [:]
+  private var tally = AddressTally()
+  var jobs: [SnapshotJob: StreamTaskID] = [:]
+  var monitors: [MonitorID: StreamTaskID] = [:]
+  var subscribers = EventSubscribers()
+  /// Restores that wait for a log entry to be applied.
+  var restores: [LogIndex: PendingRestore] = [:]
+  /// May be earlier than anything is due, never later.
+  var deadline: Instant?
+  private var nextNumber: UInt64 = 1
+
+  /// A restore waiting on Raft.
+  struct PendingRestore: Sendable {
+    var task: StreamTaskID
+    var state: [UInt8]
+    var floor: LogIndex
+    /// The new state is installed locally; waiting for a majority.
+    var isAdopted: Bool
+  }
+
+  mutating func makeNumber() -> UInt64 {
+    defer { nextNumber += 1 }
+    return nextNumber
+  }
+
+  /// Why there is no room for the stream; nil if there is.
+  func refusal(of task: StreamTask, _ limits: StreamLimits) -> String? {
+    if !task.method.repliesWithPieces,
+      tasks.values.count(where: { !$0.method.repliesWithPieces }) >= Self.maximumSnapshots
+    {
+      return "\(Self.maximumSnapshots) snapshots are being saved or restored; try again"
+    }
+    return limits.refusal(open: tasks.count, ofAddress: tally[task.host])
+  }
+
+  /// Precondition: there is no `refusal`.
+  @discardableResult
+  mutating func insert(_ task: StreamTask) -> StreamTaskID {
+    deadline = earliest(deadline, task.closeBy)
+    tally.add(1, to: task.host)
+    let id = StreamTaskID(number: makeNumber())
+    tasks[id] = task
+    callers[task.caller] = id
+    return id
+  }
+
+  mutating func setNext(_ handle: StreamHandle, of id: StreamTaskID) {
+    tasks[id]?.next = handle
+    nexts[handle] = id
+  }
+
+  mutating func forgetNext(of id: StreamTaskID) {
+    guard let handle = tasks[id]?.next else { return }
+    nexts[handle] = nil
+    tasks[id]?.next = nil
+  }
+
+  func task(ofCaller handle: StreamHandle) -> StreamTaskID? { callers[.remote(handle)] }
+  func task(ofCaller id: LocalStreamID) -> StreamTaskID? { callers[.local(id)] }
+  func task(ofNext handle: StreamHandle) -> StreamTaskID? { nexts[handle] }
+
+  /// Removes a task and returns its monitors.
+  mutating func remove(_ id: StreamTaskID) -> [MonitorID] {
+    guard let task = tasks.removeValue(forKey: id) else { return [] }
+    tally.add(-1, to: task.host)
+    callers[task.caller] = nil
+    if let next = task.next { nexts[next] = nil }
+    jobs = jobs.filter { $0.value != id }
+    let ended = monitors.filter { $0.value == id }.keys
+    for monitor in ended { monitors[monitor] = nil }
+    return Array(ended)
+  }
+}

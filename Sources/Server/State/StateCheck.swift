@@ -1,0 +1,79 @@
+import Base
+import Raft
+import Wire
+
+/// A log entry used to compare state across servers. Its type is unknown to Nomad and has the "ignore if unknown" flag.
+public struct StateCheck: Hashable, Sendable {
+  /// A mark asks every server for the digest of its state right after the mark. The second entry records what a
+  /// majority found at the mark with this index.
+  public enum Content: Hashable, Sendable {
+    case mark
+    case agreed(at: LogIndex, digest: UInt64)
+  }
+
+  public var content: Content
+  public init(_ content: Content) { self.content = content }
+
+  static let type = MessageType(rawValue: 120)
+  private static var firstByte: UInt8 { type.rawValue | MessageType.ignoreUnknownFlag }
+
+  /// Nil for any other entry, or one from a later version.
+  public init?(_ entry: LogEntry) {
+    guard entry.kind == .command, entry.data.first == Self.firstByte else { return nil }
+    var index: UInt64 = 0
+    var digest: UInt64 = 0
+    do throws(WireError) {
+      var reader = MessagePackReader(entry.data.bytes, at: 1)
+      for _ in 0..<(try reader.readMapHeader()) {
+        switch try reader.readRaw() {
+        case "Index": index = try reader.readUInt64()
+        case "Digest": digest = try reader.readUInt64()
+        default: try reader.skip()
+        }
+      }
+    } catch {
+      return nil
+    }
+    content = index == 0 ? .mark : .agreed(at: LogIndex(index), digest: digest)
+  }
+
+  public var encoded: [UInt8] {
+    var out = [Self.firstByte]
+    guard case .agreed(let index, let digest) = content else {
+      out.packMapHeader(0)
+      return out
+    }
+    out.packMapHeader(2)
+    out.pack("Digest" as StaticString)
+    out.pack(unsigned: digest)
+    out.pack("Index" as StaticString)
+    out.pack(unsigned: index.value)
+    return out
+  }
+}
+
+extension StateStore {
+  /// A hash of the snapshot bytes without the time table, so equal states match even after a restore. It detects bugs,
+  /// not tampering. Takes as long as a snapshot. Nil when this store does not model the whole state.
+  public func digest() -> UInt64? {
+    guard !hasForeignData else { return nil }
+    var state = self
+    state.foreignRecords = []
+    var encoder = SnapshotEncoder(state)
+    var value: UInt64 = 0xCBF2_9CE4_8422_2325
+    var piece: [UInt8] = []
+    var isComplete = false
+    while !isComplete {
+      piece.removeAll(keepingCapacity: true)
+      isComplete = !encoder.next(into: &piece, about: 1 << 16)
+      // FNV-1a over words, with a rotation to mix high bits into low ones.
+      while !piece.count.isMultiple(of: 8) { piece.append(0) }
+      let bytes = piece.bytes
+      for offset in stride(from: 0, to: bytes.byteCount, by: 8) {
+        value = (value ^ bytes.uint64(at: offset)) &* 0x100_0000_01B3
+        value ^= value >> 29
+      }
+    }
+    return value
+  }
+}

@@ -1,0 +1,303 @@
+import Base
+import Raft
+import Wire
+import Workload
+
+/// The replicated state of a region, as a value: equal logs give equal states on every server.
+///
+/// Calling order: `apply` each committed entry once, of every kind, in log order; any query in between. `apply` is
+/// total: it never traps, reads no clock and draws nothing at random; what cannot be right gives an error result, the
+/// same everywhere. Copies share their records, so a copy taken for a snapshot is cheap.
+public struct StateStore: Hashable, Sendable {
+  /// Index of the last entry applied, or of the snapshot restored: what this value holds, and the only number under
+  /// which it may be saved. What Raft has delivered or committed can be ahead of it.
+  public internal(set) var lastIndex: UInt64 = 0
+  var nodes = NodeTable()
+  var work = WorkTables()
+  var indexes = TableIndexes()
+  var catalog = CatalogTables()
+  /// Nil until the first leader has written it.
+  public internal(set) var autopilot: AutopilotConfiguration?
+  /// Nil until the first leader has written it.
+  public internal(set) var scheduler: SchedulerConfiguration?
+  /// Nil until the first leader has written it.
+  public internal(set) var cluster: ClusterMetadata?
+  /// Records of a restored snapshot that this store does not model, in their order, given back in the next snapshot.
+  var foreignRecords: [SnapshotRecord] = []
+  /// Records of a restored snapshot that could not be decoded. They have no effect, and are given back likewise.
+  var unreadableRecords: [SnapshotRecord] = []
+  /// What the region holds and this store does not model, as the log or a restored snapshot has shown; never forgotten.
+  public internal(set) var foreignTables: ForeignTables = []
+  /// Log entries whose effect this store could not model. While it is 0 a snapshot of this state is complete.
+  public internal(set) var foreignEntries: UInt64 = 0
+
+  /// The state before the first entry; it holds the namespace `default`.
+  public init() {}
+
+  /// True when the region runs workloads, or uses tables, that this store does not model (a mixed region with a Nomad
+  /// leader). Nothing about them may then be answered from this state.
+  public var hasForeignData: Bool { !foreignTables.isEmpty }
+
+  /// How many records of a restored snapshot were set aside because they could not be decoded.
+  public var unreadableCount: Int { unreadableRecords.count }
+  /// False when a snapshot of this state would lack data; the log must then not be compacted.
+  public var canSnapshot: Bool { foreignEntries == 0 }
+
+  /// Applies one committed entry. Non-command entries only advance `lastIndex`; an entry of unknown kind may leave the
+  /// state incomplete.
+  @discardableResult
+  public mutating func apply(_ entry: LogEntry, waking watches: inout WatchTable) -> ApplyResult {
+    if entry.kind == .command { return apply(index: entry.index.value, entry.data.bytes, waking: &watches) }
+    if !entry.kind.isKnown { countForeignEntry() }
+    lastIndex = max(lastIndex, entry.index.value)
+    return .done
+  }
+
+  /// Applies the data of one command entry. Wakes the waiters of what changed.
+  @discardableResult
+  public mutating func apply(index: UInt64, _ data: RawSpan, waking watches: inout WatchTable) -> ApplyResult {
+    lastIndex = max(lastIndex, index)
+    guard data.byteCount > 0 else { return .failed(.undecodable(.truncated)) }
+    let first = data.byte(at: 0)
+    let body = data.extracting(1..<data.byteCount)
+    let type = MessageType(rawValue: first & ~MessageType.ignoreUnknownFlag)
+    do throws(ApplyError) {
+      var change = Change(index: index)
+      if type.addsJobVersion { change.historyLength = try JobHistory.length(in: body) }
+      let result = try apply(type, body, &change)
+      if let result {
+        change.wake(&watches)
+        publish(change, of: type, to: &watches.journal)
+        return result
+      }
+      let known = foreignTables
+      let outcome = applyForeign(type, mayIgnore: first != type.rawValue)
+      // Queries that wait for tables which looked empty must not continue waiting here.
+      if foreignTables != known { watches.wakeAll() }
+      return outcome
+    } catch {
+      // Its author may have placed allocations, and a list without them would make their clients stop them.
+      if type == .plan {
+        countForeignEntry()
+        watches.wakeAll()
+      }
+      return .failed(error)
+    }
+  }
+
+  /// Nil: not a type that this store models. Throws before anything is changed.
+  private mutating func apply(
+    _ type: MessageType, _ body: RawSpan, _ change: inout Change
+  ) throws(ApplyError) -> ApplyResult? {
+    switch type {
+    case .nodeRegister: try registerNode(body, &change)
+    case .nodeDeregister: try deregisterNode(body, &change)
+    case .nodeBatchDeregister: try deregisterNodes(body, &change)
+    case .nodeUpdateStatus: try updateStatus(body, &change)
+    case .nodeUpdateDrain: try updateDrain(body, &change)
+    case .batchNodeUpdateDrain: try updateDrains(body, &change)
+    case .nodeUpdateEligibility: try updateEligibility(body, &change)
+    case .upsertNodeEvents: try upsertEvents(body, &change)
+    case .autopilot: return .checked(try applyAutopilot(body, &change))
+    case .schedulerConfiguration: return .checked(try applyScheduler(body, &change))
+    case .clusterMetadata: try applyClusterMetadata(body)
+    case .jobRegister: try registerJob(body, &change)
+    case .jobDeregister:
+      deregisterJobs(try ApplyError.decoding { () throws(WireError) in try JobDeregistration(one: body) }, &change)
+    case .jobBatchDeregister:
+      deregisterJobs(try ApplyError.decoding { () throws(WireError) in try JobDeregistration(many: body) }, &change)
+    case .evaluationUpdate:
+      let message = try ApplyError.decoding { () throws(WireError) in try EvaluationUpdate(body) }
+      for evaluation in message.evaluations { store(evaluation, &change) }
+    case .evaluationDelete: try deleteWork(body, &change)
+    case .allocationClientUpdate: try applyReports(body, &change)
+    case .allocationTransition: try applyTransitions(body, &change)
+    case .plan: try applyPlan(body, &change)
+    case .deploymentStatus, .deploymentHealth: try changeDeployment(body, promotes: false, &change)
+    case .deploymentPromotion: try changeDeployment(body, promotes: true, &change)
+    case .deploymentDelete: try deleteDeployments(body, &change)
+    case .jobStability: try setStability(body, &change)
+    // Every server counts the same all the time.
+    case .reconcileSummaries: break
+    default:
+      do throws(WireError) { return try applyCatalog(type, body, &change) } catch { throw .undecodable(error) }
+    }
+    // As in Nomad, a plan without allocations leaves the job's status to the entry that completes its evaluation.
+    if type != .plan || indexes[TableIndexes.allocations] == change.index { refreshJobs(&change) }
+    return .done
+  }
+
+  private mutating func applyForeign(_ type: MessageType, mayIgnore: Bool) -> ApplyResult {
+    switch type.foreign {
+    case .noEffect:
+      return .done
+    case .shrinks:
+      // A root key that cannot be used is modelled all the same.
+      if !foreignTables.isSubset(of: .variables) { foreignEntries &+= 1 }
+      return .done
+    case .grows(let table):
+      foreignEntries &+= 1
+      foreignTables.formUnion(table)
+      return .foreign
+    case .unknown:
+      // The flag marks the message as safe to ignore.
+      if mayIgnore { return .done }
+      countForeignEntry()
+      return .failed(.unknownMessage(type.rawValue))
+    }
+  }
+
+  /// An unknown entry could have affected any table.
+  private mutating func countForeignEntry() {
+    foreignEntries &+= 1
+    foreignTables = .all
+  }
+
+  /// What one entry changed, gathered while it is applied.
+  struct Change {
+    let index: UInt64
+    var historyLength = JobHistory.defaultLength
+    /// Jobs whose status may have changed.
+    private(set) var jobs: Set<JobKey> = []
+    private var topics: [WatchTopic] = []
+    private(set) var records: [RecordChange] = []
+    /// Events that do not follow from `records`.
+    private(set) var events: [StateEvent] = []
+    /// A plan touches the same job and deployment for each of its allocations.
+    private var lastJob: JobKey?
+    private var lastDeployment: DeploymentID?
+
+    init(index: UInt64) { self.index = index }
+
+    mutating func announce(_ event: StateEvent?) {
+      if let event { events.append(event) }
+    }
+
+    mutating func touch(_ topic: WatchTopic) { topics.append(topic) }
+
+    mutating func touchNode(_ id: NodeID) {
+      topics += [.node(id), .nodes]
+      records.append(.node(id))
+    }
+
+    mutating func touch(_ job: JobKey) {
+      jobs.insert(job)
+      topics += [.job(job), .jobs]
+      records.append(.job(job))
+    }
+
+    mutating func touch(_ evaluation: Evaluation) {
+      jobs.insert(evaluation.jobKey)
+      topics += [.evaluation(evaluation.id), .job(evaluation.jobKey), .evaluations, .jobs]
+      records.append(.evaluation(evaluation))
+    }
+
+    mutating func touchDeleted(_ evaluation: Evaluation) {
+      jobs.insert(evaluation.jobKey)
+      topics += [.evaluation(evaluation.id), .job(evaluation.jobKey), .evaluations]
+      records.append(.evaluationDeleted(evaluation))
+    }
+
+    mutating func touch(_ new: Allocation?, replacing old: Allocation?) {
+      guard let one = new ?? old else { return }
+      if lastJob != one.jobKey {
+        lastJob = one.jobKey
+        jobs.insert(one.jobKey)
+        topics += [.job(one.jobKey), .allocationList, .jobs]
+      }
+      topics.append(.allocation(one.id))
+      if let node = one.nodeID { topics.append(.allocations(NodeID(node))) }
+      records.append(.allocation(old: old, new: new))
+    }
+
+    mutating func touch(_ deployment: Deployment, of job: JobKey) {
+      guard lastDeployment != deployment.id else { return }
+      lastDeployment = deployment.id
+      jobs.insert(job)
+      topics += [.deployment(deployment.id), .job(job), .deployments]
+      records.append(.deployment(deployment.id))
+    }
+
+    func wake(_ watches: inout WatchTable) {
+      for topic in topics { watches.wake(topic) }
+      watches.note(records)
+    }
+  }
+}
+
+/// The result of applying an entry, the same on every server; the proposer answers its caller with it.
+public enum ApplyResult: Hashable, Sendable {
+  case done
+  /// Outcome of a check-and-set; true for an unconditional write.
+  case checked(Bool)
+  /// A known message of a table that this store does not model: counted, otherwise ignored.
+  case foreign
+  case failed(ApplyError)
+}
+
+/// Why an entry had no effect.
+public enum ApplyError: Error, Hashable, Sendable {
+  case undecodable(WireError)
+  case unknownMessage(UInt8)
+  case nodeNotFound
+  case invalidNodeID(NodeIDError)
+  case missingNodeIDs
+  case eligibleWhileDraining
+  case defaultNamespace
+  case refused(String)
+
+  /// As Nomad words it where it has a text.
+  public var text: String {
+    switch self {
+    case .undecodable(let error): "failed to decode request: \(error)"
+    case .unknownMessage(let type): "failed to apply request: unknown message type \(type)"
+    case .nodeNotFound: "node not found"
+    case .invalidNodeID(let error): error.text
+    case .missingNodeIDs: "node ids missing"
+    case .eligibleWhileDraining:
+      "can not set node's scheduling eligibility to eligible while it is draining"
+    case .defaultNamespace: "default namespace can not be deleted"
+    case .refused(let text): text
+    }
+  }
+
+  /// Runs a decoder.
+  static func decoding<T>(_ body: () throws(WireError) -> T) throws(ApplyError) -> T {
+    do throws(WireError) { return try body() } catch { throw .undecodable(error) }
+  }
+}
+
+/// Last index at which each table changed, ordered by name.
+struct TableIndexes: Hashable, Sendable {
+  struct Row: Hashable, Sendable {
+    var key: String
+    var value: UInt64
+  }
+
+  static let nodes = "nodes"
+  static let csiPlugins = "csi_plugins"
+  static let namespaces = "namespaces"
+  static let jobs = "jobs"
+  static let jobSummary = "job_summary"
+  static let evaluations = "evals"
+  static let allocations = "allocs"
+  static let deployments = "deployment"
+  static let launches = "periodic_launch"
+  /// The last entry that deleted an allocation. Clients have to hear of it though no allocation has a higher index.
+  static let deletedAllocations = "nomadd_deleted_allocs"
+
+  /// The namespace `default` exists before the first entry.
+  private(set) var rows = [Row(key: namespaces, value: 1)]
+
+  subscript(key: String) -> UInt64 {
+    get { rows.first { $0.key == key }?.value ?? 0 }
+    set {
+      let position = rows.firstIndex { $0.key >= key } ?? rows.count
+      if position < rows.count, rows[position].key == key {
+        rows[position].value = newValue
+      } else {
+        rows.insert(Row(key: key, value: newValue), at: position)
+      }
+    }
+  }
+}

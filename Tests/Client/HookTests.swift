@@ -1,0 +1,75 @@
+import Base
+import Templates
+import Testing
+import Wire
+import Workload
+
+@testable import Client
+
+/// What happens before a task starts or restarts.
+@Suite struct HookTests {
+  private let artifacts: (String, Tree) = (
+    "Artifacts", [["GetterSource": "http://x/a"], ["GetterSource": "http://x/b"]]
+  )
+
+  @Test func `each artifact is downloaded once, before the template that uses it`() throws {
+    let template: (String, Tree) = ("Templates", [["SourcePath": "${NOMAD_TASK_DIR}/a", "DestPath": "f"]])
+    var player = try AllocationPlayer(TestAllocation(tasks: [("main", [artifacts, template])]))
+    player.report("main", .hook(.downloaded(failure: nil)))
+    player.report("main", .hook(.downloaded(failure: "404")))
+    #expect(player.events("main").suffix(2) == ["Failed Artifact Download", "Restarting"])
+    #expect(player.machine.templates.isEmpty)
+    player.wait(.seconds(3))
+    player.report("main", .hook(.downloaded(failure: nil)))
+    #expect(player.take() == ["download", "download", "download"])
+    player.report("main", .hook(.answered(TemplateQuery(.file, "local/a"), .success("{{add 1 2}}"))))
+    #expect(player.take() == ["start main"])
+    #expect(player.machine.tasks[0].rendered == [0: "3"])
+  }
+
+  @Test func `stopping a task cancels its download`() throws {
+    var allocation = TestAllocation(tasks: [("main", [artifacts])])
+    var player = try AllocationPlayer(allocation)
+    allocation.desiredStatus = "stop"
+    try player.update(allocation)
+    #expect(player.take() == ["download", "cancelFetch"])
+    #expect(player.machine.hasEnded)
+  }
+
+  @Test(arguments: [TaskReport.lost, .exited(TaskExit(code: 255))])
+  func `after a reboot a task starts without a server, whatever its restart policy`(found: TaskReport) throws {
+    var player = try AllocationPlayer(TestAllocation(restart: ["Attempts": 0]))
+    player.report("main", .started)
+    player.machine.bootID = "first"
+    var host = TaskHost()
+    host.attributes[NodeIDTaken.bootAttribute] = "second"
+    player = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now, host: host)
+    player.report("main", found)
+    #expect(player.take() == ["recover main"])
+    player.wait(AllocationMachine.resumeDelay)
+    #expect(player.take() == ["start main"])
+  }
+
+  @Test func `restarting all tasks repeats the prestart task`() throws {
+    var player = try AllocationPlayer(
+      TestAllocation(tasks: [("main", []), ("pre", [("Lifecycle", ["Hook": "prestart"])])]))
+    for _ in 0..<2 {
+      #expect(player.take() == ["start pre"])
+      player.report("pre", .started)
+      player.exit("pre", 0)
+      player.report("main", .started)
+      player.machine.isStartingOver = true
+      player.advance()
+      #expect(player.take() == ["start main", "stop main 5s"])
+      player.exit("main", 130)
+    }
+  }
+
+  @Test(arguments: [0, 1, 60, 61, 16384])
+  func `a payload survives a round trip through Snappy`(count: Int) {
+    let bytes = (0..<count).map { UInt8(truncatingIfNeeded: $0) }
+    let stored = Snappy.wrap(bytes)
+    let expanded = Snappy.expand(stored.bytes)
+    #expect(expanded == bytes)
+  }
+}
