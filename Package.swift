@@ -66,6 +66,7 @@ let package = Package(
     module("Support/MessagePack", ["Base"]),
     module("Support/JSON", ["Base"]),
 
+    module("Model/ACL"),
     module("Model/Wire", ["MessagePack"]),
     module("Model/Workload", ["Wire"]),
     module("Model/JobRules", ["JSON", "MessagePack"]),

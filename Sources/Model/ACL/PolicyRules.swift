@@ -1,0 +1,37 @@
+/// What one policy says, with short forms such as `policy = "read"` expanded into capabilities.
+public struct PolicyRules: Hashable, Sendable {
+  public var namespaces: [Rule<NamespaceCapability>] = []
+  /// The `variables` blocks of the namespace rules.
+  public var variables: [VariableRule] = []
+  public var nodePools: [Rule<NodePoolCapability>] = []
+  public var hostVolumes: [Rule<HostVolumeCapability>] = []
+  /// The blocks `agent`, `node`, `operator`, `quota` and `plugin`.
+  public var levels: [AccessArea: AccessLevel] = [:]
+  public var operatorCapabilities: [OperatorCapability] = []
+
+  /// Rules that grant nothing but `levels`.
+  public init(levels: [AccessArea: AccessLevel] = [:]) { self.levels = levels }
+
+  /// A block with a label, such as `namespace "dev-*" { ... }`.
+  public struct Rule<Granted: Capability>: Hashable, Sendable {
+    /// A name, or a pattern in which `*` stands for any text.
+    public var name: String
+    public var capabilities: [Granted]
+
+    public init(_ name: String, _ capabilities: [Granted]) {
+      self.name = name
+      self.capabilities = capabilities
+    }
+  }
+
+  /// A `path` block. Both names may be patterns.
+  public struct VariableRule: Hashable, Sendable {
+    public var namespace: String
+    public var path: Rule<VariableCapability>
+
+    public init(namespace: String, path: Rule<VariableCapability>) {
+      self.namespace = namespace
+      self.path = path
+    }
+  }
+}

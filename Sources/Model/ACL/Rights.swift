@@ -1,0 +1,129 @@
+/// What a caller may do: all of its policies, merged. Copies share their tables.
+///
+/// A name is judged by the rule of exactly that name or, if there is none, by the closest glob. Rules of the same name
+/// are united, and a `deny` among them leaves nothing. Where a namespace is asked for, `*` means "in at least one"; the
+/// caller then filters its results by their own namespaces.
+public struct Rights: Sendable {
+  /// Allows nothing.
+  public static let none = Rights(merging: [])
+  /// Allows everything.
+  public static let management = Rights(tables: none.tables, isManagement: true, task: nil)
+
+  private let tables: Tables
+  /// Whether this is a management token, which some operations demand.
+  public let isManagement: Bool
+  private let task: TaskScope?
+
+  private final class Tables: Sendable {
+    let namespaces: RuleTable<NamespaceCapability>
+    /// By `variableKey`: a glob is matched against namespace and path together.
+    let variables: RuleTable<VariableCapability>
+    /// What the rules for variables grant anywhere in a namespace.
+    let variableNamespaces: [RuleTable<VariableCapability>]
+    let nodePools: RuleTable<NodePoolCapability>
+    let hostVolumes: RuleTable<HostVolumeCapability>
+    /// By the raw value of `AccessArea`.
+    let levels: [AccessLevel]
+    let operations: CapabilitySet<OperatorCapability>
+
+    init(_ policies: [PolicyRules]) {
+      let paths = policies.flatMap(\.variables)
+      namespaces = RuleTable(policies.flatMap(\.namespaces))
+      variables = RuleTable(paths.map { .init(variableKey($0.namespace, $0.path.name), $0.path.capabilities) })
+      variableNamespaces = paths.map { RuleTable([.init($0.namespace, $0.path.capabilities)]) }
+      nodePools = RuleTable(policies.flatMap(\.nodePools))
+      hostVolumes = RuleTable(policies.flatMap(\.hostVolumes))
+      levels = AccessArea.allCases.map { area in policies.compactMap { $0.levels[area] }.max() ?? .none }
+      operations = CapabilitySet(policies.flatMap(\.operatorCapabilities))
+    }
+  }
+
+  /// The rights of a token with these policies. Their order does not matter.
+  public init(merging policies: [PolicyRules]) {
+    self.init(tables: Tables(policies), isManagement: false, task: nil)
+  }
+
+  private init(tables: Tables, isManagement: Bool, task: TaskScope?) {
+    self.tables = tables
+    self.isManagement = isManagement
+    self.task = task
+  }
+
+  /// These rights, and reading the variables of `task`.
+  public func including(variablesOf task: TaskScope) -> Rights {
+    Rights(tables: tables, isManagement: isManagement, task: task)
+  }
+
+  // MARK: Namespaces
+
+  /// Whether `capability` is granted in `namespace`, which need not exist.
+  public func allows(_ capability: NamespaceCapability, in namespace: String) -> Bool {
+    allows(anyOf: [capability], in: namespace)
+  }
+
+  /// Whether at least one of `capabilities` is granted in `namespace`.
+  public func allows(anyOf capabilities: CapabilitySet<NamespaceCapability>, in namespace: String) -> Bool {
+    if isManagement { return true }
+    if namespace == "*" { return tables.namespaces.allowsSomewhere(capabilities) }
+    return tables.namespaces.granted(for: namespace).allowAny(of: capabilities)
+  }
+
+  /// Whether the caller may know of `namespace`: something is granted there.
+  public func allowsSeeing(namespace: String) -> Bool { allows(anyOf: Self.inNamespace, in: namespace) }
+
+  private static let inNamespace = CapabilitySet<NamespaceCapability>.all
+
+  // MARK: Variables
+
+  /// Whether `capability` is granted on the variable at `path`. A task's own paths come after an exact rule and before
+  /// the globs.
+  public func allows(_ capability: VariableCapability, variable path: String, in namespace: String) -> Bool {
+    if isManagement { return true }
+    let key = variableKey(namespace, path)
+    if let task, task.owns(variable: path, in: namespace), tables.variables.granted(exactly: key) == nil {
+      return capability == .read || capability == .list
+    }
+    return tables.variables.granted(for: key).allowAny(of: [capability])
+  }
+
+  /// Whether anything may be granted on a variable of `namespace`, so that a search there is worth making. Each result
+  /// must still be checked.
+  public func allowsSearchingVariables(in namespace: String) -> Bool {
+    if isManagement { return true }
+    if namespace == "*" { return task != nil || tables.variables.allowsSomewhere(.all) }
+    return task?.namespace == namespace
+      || tables.variableNamespaces.contains { $0.granted(for: namespace).allowAny(of: .all) }
+  }
+
+  // MARK: Node pools and host volumes
+
+  /// Whether `capability` is granted on the node pool of that name.
+  public func allows(_ capability: NodePoolCapability, nodePool name: String) -> Bool {
+    isManagement || tables.nodePools.granted(for: name).allowAny(of: [capability])
+  }
+
+  /// Whether anything is granted on any node pool, so that a search is worth making.
+  public var allowsSearchingNodePools: Bool { isManagement || tables.nodePools.allowsSomewhere(.all) }
+
+  /// Whether a job may mount the host volume of that name. Who may write to it may also mount it for reading.
+  public func allowsMounting(hostVolume name: String, readOnly: Bool) -> Bool {
+    let sufficient: CapabilitySet<HostVolumeCapability> =
+      readOnly ? [.mountReadonly, .mountReadwrite] : [.mountReadwrite]
+    return isManagement || tables.hostVolumes.granted(for: name).allowAny(of: sufficient)
+  }
+
+  // MARK: The cluster
+
+  /// Whether at least `level`, which is `list`, `read` or `write`, is granted on `area`.
+  public func allows(_ level: AccessLevel, on area: AccessArea) -> Bool {
+    let granted = tables.levels[Int(area.rawValue)]
+    return isManagement || (granted != .deny && granted != .none && granted >= level)
+  }
+
+  /// Whether an `operator` block grants `capability`, by name or through its level.
+  public func allows(operation capability: OperatorCapability) -> Bool {
+    isManagement || tables.operations.allowAny(of: [capability])
+  }
+}
+
+private func variableKey(_ namespace: String, _ path: String) -> String { namespace + "\0" + path }

@@ -1,0 +1,28 @@
+/// Where a workload identity belongs. It decides which policies are bound to it and which variables are its own.
+public struct TaskScope: Hashable, Sendable {
+  public var namespace: String
+  /// For the child of a periodic or parameterized job, the parent.
+  public var job: String
+  public var group: String
+  /// Empty in the identity of a service.
+  public var task: String
+
+  public init(namespace: String, job: String, group: String, task: String) {
+    self.namespace = namespace
+    self.job = job
+    self.group = group
+    self.task = task
+  }
+
+  /// A task may read four exact paths without any policy, and nothing below them.
+  public func owns(variable path: String, in namespace: String) -> Bool {
+    guard namespace == self.namespace else { return false }
+    var own = "nomad/jobs"
+    for part in [job, group, task] {
+      if path == own { return true }
+      guard !part.isEmpty else { return false }
+      own += "/" + part
+    }
+    return path == own
+  }
+}
