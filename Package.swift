@@ -77,6 +77,7 @@ let package = Package(
     module("Protocols/RPC", ["Wire"]),
     module("Protocols/HTTP", ["JSON", "CHTTPParser"]),
 
+    module("Languages/HCL", ["Base"]),
     module("Languages/JobFile", ["JSON", "Patterns", "CJobFile"]),
     module("Languages/Templates", ["Crypto", "JobFile", "MessagePack"]),
 
@@ -92,7 +93,7 @@ let package = Package(
     module("Client/Client", ["Gossip", "JobFile", "RPC", "Templates", "Workload"]),
     module("Client/Runner", ["Client", "HTTP", "Reactor"]),
 
-    module("Agent/Configuration", ["Flags"]),
+    module("Agent/Configuration", ["Flags", "HCL"]),
     module("Agent/API", ["HTTP", "JobRules", "Wire"]),
     module("Agent/Agent", ["API", "Archive", "Client", "Logging", "Server"]),
 

@@ -2,6 +2,7 @@ import Base
 import Testing
 
 @testable import Configuration
+@testable import HCL
 
 /// The HCL and JSON parsers on their own.
 @Suite struct LanguageTests {

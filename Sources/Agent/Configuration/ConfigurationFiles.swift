@@ -49,9 +49,7 @@ extension Settings {
     guard let bytes = files.contents(of: path) else {
       throw ConfigurationError("the file \(path) cannot be read; check its permissions", at: .option("--config"))
     }
-    let source = try TextCursor(bytes, path: path)
-    let isJSON = bytes.first { !$0.isBlank && $0 != 10 } == UInt8(ascii: "{")
-    try merge(isJSON ? JSONParser.parse(source) : HCLParser.parse(source))
+    try merge(Block(parsing: bytes, path: path))
   }
 
   /// Skips the backups that editors leave next to the files they write.

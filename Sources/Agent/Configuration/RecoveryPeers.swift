@@ -26,7 +26,7 @@ public enum RecoveryPeers {
 
   /// Parses the file. Errors name `path` with line and column.
   public static func parse(_ bytes: [UInt8], path: String) throws(ConfigurationError) -> [RecoveryPeer] {
-    let list = try JSONParser.parseList(try TextCursor(bytes, path: path), of: "peers.json")
+    let list = try ConfigurationValue.list(parsing: bytes, path: path, of: "peers.json")
     let start = ConfigurationLocation.file(path: path, line: 1, column: 1)
     guard !list.isEmpty else {
       throw ConfigurationError("the list is empty; add every server of the new cluster", at: start)

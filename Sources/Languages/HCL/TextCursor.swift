@@ -92,9 +92,11 @@ struct TextCursor {
 }
 
 extension UInt8 {
-  var isDigit: Bool { self >= 48 && self <= 57 }
-  var isLetter: Bool { (self | 0x20) >= 97 && (self | 0x20) <= 122 || self >= 0x80 }
+  /// `0` to `9`.
+  public var isDigit: Bool { self >= 48 && self <= 57 }
+  /// An ASCII letter, or any byte of a character beyond ASCII.
+  public var isLetter: Bool { (self | 0x20) >= 97 && (self | 0x20) <= 122 || self >= 0x80 }
   /// Letters, digits, `_`, `-` and `.`: the bytes allowed in an HCL identifier after the first.
-  var isWordByte: Bool { isLetter || isDigit || self == 95 || self == 45 || self == 46 }
+  public var isWordByte: Bool { isLetter || isDigit || self == 95 || self == 45 || self == 46 }
   var isBlank: Bool { self == 32 || self == 9 || self == 13 }
 }

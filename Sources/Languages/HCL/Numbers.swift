@@ -2,7 +2,7 @@ import Base
 
 extension StringProtocol {
   /// Parses a Go integer literal: decimal, `0x`, `0b`, `0o` or a leading zero for octal, with an optional sign.
-  var wholeNumber: Int? {
+  public var wholeNumber: Int? {
     var body = self[...]
     let negative = body.first == "-"
     if negative || body.first == "+" { body = body.dropFirst() }
