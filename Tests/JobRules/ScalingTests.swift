@@ -36,16 +36,15 @@ import Testing
 
   @Test func `a group grows within the limits of its policy`() throws {
     let job = try Self.job(scaling: ["Min": 1, "Max": 5])
-    func refusal(_ job: StoredJob, _ group: String, _ count: Int64, active: Bool = false) throws -> String? {
-      try Self.refusal { _ = try job.scaled(group: group, to: count, hasActiveDeployment: active) }
+    func refusal(_ job: StoredJob, _ group: String, _ count: Int64) throws -> String? {
+      try Self.refusal { _ = try job.scaled(group: group, to: count) }
     }
     #expect(try refusal(job, "g", 9) == "400 group count was greater than scaling policy maximum: 9 > 5")
     #expect(try refusal(job, "g", 0) == "400 group count was less than scaling policy minimum: 0 < 1")
     #expect(try refusal(job, "zz", 2) == "400 task group \"zz\" specified for scaling does not exist in job")
-    #expect(try refusal(job, "g", 2, active: true) == "400 job scaling blocked due to active deployment")
     #expect(
       try refusal(Self.job("system"), "g", 2) == "400 jobs of type \"system\" can only be scaled between 0 and 1")
-    let scaled = try job.scaled(group: "g", to: 3, hasActiveDeployment: false)
+    let scaled = try job.scaled(group: "g", to: 3)
     #expect(scaled["TaskGroups"]?.array?.first?["Count"] == 3)
     #expect(!job.hasSameSpecification(as: scaled))
   }

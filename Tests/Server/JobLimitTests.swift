@@ -26,6 +26,13 @@ import Workload
     #expect(try server.refusal(.jobRegister, preserving).contains("job_max_total_size"))
   }
 
+  @Test func `a job is not scaled while it is deployed`() throws {
+    _ = try server.call(.jobRegister, registration("web", ["Type": "service"], group: ["Update": ["MaxParallel": 1]]))
+    server.pass(.seconds(1))
+    let text = try server.refusal(.jobScale, ["JobID": "web", "Target": ["Group": "g"], "Count": 2])
+    #expect(text.contains("400,job scaling blocked due to active deployment"))
+  }
+
   @Test func `canaries and ports count`() throws {
     #expect(try refusal(["Type": "service"], group: ["Update": ["Canary": 60_000]]).contains("job_max_count"))
     let ports: [JSONValue] = (0..<200).map { ["Label": .string("p\($0)")] }

@@ -5,63 +5,56 @@ import Testing
 import Wire
 import Workload
 
-@testable import Server
-
-/// Work on many allocations is written in batches and planned off the loop. Here two allocations count as many.
+/// Large jobs are drafted off the loop, while the state goes on changing.
 @Suite struct LargeJobTests {
   private let server: LoneServer
-  private let web = JobKey(id: "web")
+  private let large: JSONObject = ["Meta": ["text": .string(String(repeating: "x", count: 100_000))]]
+  private var web: Job? { server.state.job(JobKey(namespace: "default", id: "web")) }
 
-  init() throws {
-    server = try LoneServer { $0.allocationsPerWrite = 2 }
-    try server.addNode()
-  }
+  init() throws { server = try LoneServer() }
 
-  private func run(_ type: JSONValue, until status: JSONValue) throws {
-    try server.run(count: 12, type: type)
-    let ids = server.state.allocations(of: web).map { JSONValue.string("\($0.id)") }
-    try #require(ids.count == 12)
-    _ = try server.call(.nodeUpdateAllocation, ["Alloc": .array(ids.map { ["ID": $0, "ClientStatus": status] })])
-    server.pass(.seconds(1))
-  }
-
-  private func drain(_ strategy: JSONValue) throws {
-    _ = try server.call(.nodeUpdateDrain, ["NodeID": LoneServer.nodeID, "DrainStrategy": strategy])
-  }
-
-  @Test func `a purge is written in batches and answered when it is complete`() throws {
-    try run("service", until: "running")
-    let before = server.state.lastIndex
-    try server.withBusyPlanner {
-      _ = try server.call(.jobDeregister, ["JobID": "web", "Purge": true])
-      #expect(server.state.lastIndex - before >= 6)
-      #expect(server.state.job(web) == nil && server.allocation == nil)
+  @Test func `a draft is made again when its job has changed`() throws {
+    var creating = registration("web", large)
+    creating["EnforceIndex"] = true
+    let call = try server.withSlowDrafts {
+      let call = server.send(.jobRegister, creating)
+      _ = try server.call(.jobRegister, registration("web"))
+      return call
     }
-    #expect(server.state.job(web) == nil && server.allocation == nil)
+    let error = #expect(throws: (any Error).self) { try server.answer(to: call) }
+    #expect("\(error as Any)".contains("job already exists"))
+    #expect(web?.version == 0)
   }
 
-  @Test func `a finished batch job is collected without running again`() throws {
-    try run("batch", until: "complete")
-    #expect(server.state.job(web)?.status == "dead")
-    _ = try server.call(.systemGarbageCollect, [:])
-    #expect(server.state.workCounts == (0, 0, 0, 0))
-  }
-
-  @Test func `a job that is run again during garbage collection is kept`() throws {
-    try run("batch", until: "complete")
-    try server.withBusyPlanner {
-      _ = try server.call(.systemGarbageCollect, [:])
-      try server.run(count: 12, source: "again", type: "batch")
+  @Test func `a draft is made again when its pool is gone`() throws {
+    _ = try server.call(.nodePoolUpsertNodePools, ["NodePools": [["Name": "ops"]]])
+    var job = large
+    job["NodePool"] = "ops"
+    let call = try server.withSlowDrafts {
+      let call = server.send(.jobRegister, registration("web", job))
+      _ = try server.call(.nodePoolDeleteNodePools, ["Names": ["ops"]])
+      return call
     }
-    #expect(server.state.job(web)?.isStopped == false)
+    #expect(throws: (any Error).self) { try server.answer(to: call) }
+    #expect(web == nil)
   }
 
-  @Test(arguments: [false, true]) func `a cancelled drain migrates nothing more`(isCalledOff: Bool) throws {
-    try run("service", until: "running")
-    try server.withBusyPlanner {
-      try drain(["Deadline": -1])
-      if isCalledOff { try drain(.null) }
+  @Test func `large changes at the same moment follow each other`() throws {
+    let answers = server.together(
+      (1...3).map { (.jobRegister, registration("web", large, group: ["Count": .integer($0)])) })
+    for answer in answers { _ = try answer.get() }
+    #expect(web?.version == 2)
+  }
+
+  @Test func `a small request about a large job leaves the loop too`() throws {
+    _ = try server.call(.jobRegister, registration("web", large))
+    let call = server.withSlowDrafts {
+      let call = server.send(.jobScale, ["JobID": "web", "Target": ["Group": "g"], "Count": 3])
+      server.pass(.seconds(1))
+      #expect(web?.version == 0)
+      return call
     }
-    #expect(server.state.allocations(of: web).count { !$0.isTerminal } == (isCalledOff ? 12 : 0))
+    _ = try server.answer(to: call)
+    #expect(web?.version == 1)
   }
 }

@@ -22,6 +22,7 @@ final class LoneServer {
 
   /// While it is not nil, the planner's work waits here.
   private var heldPlans: [PlanningWork]?
+  private var heldDrafts: [DraftWork]?
 
   init(adjust: (inout ServerConfiguration) -> Void = { _ in }) throws {
     var region = RegionConfiguration(
@@ -58,6 +59,14 @@ final class LoneServer {
     try body()
     for work in heldPlans.take() ?? [] { carryOut(.plan(work)) }
     settle()
+  }
+
+  /// Large jobs are drafted from the state of their time, but finish only when `body` returns.
+  func withSlowDrafts<Result>(_ body: () throws -> Result) rethrows -> Result {
+    heldDrafts = []
+    let result = try body()
+    for work in heldDrafts.take() ?? [] { carryOut(.draft(work)) }
+    return result
   }
 
   func metrics() -> String {
@@ -133,6 +142,8 @@ final class LoneServer {
     case .answered(let id, let result): answers[id.number] = result
     case .plan(let work) where heldPlans != nil: heldPlans?.append(work)
     case .plan(let work): machine.planned(work.carryOut(), at: now, effects: &effects)
+    case .draft(let work) where heldDrafts != nil: heldDrafts?.append(work)
+    case .draft(let work): machine.drafted(work.carryOut(), at: now, effects: &effects)
     case .list(let list): machine.listed(list.carryOut(), at: now, effects: &effects)
     case .useKeys(let work): machine.keyWorkFinished(work.carryOut(), at: now, effects: &effects)
     case .encodeEvents(let work): machine.eventsEncoded(work.carryOut { $0 }, at: now, effects: &effects)

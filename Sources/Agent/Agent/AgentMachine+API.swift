@@ -57,7 +57,30 @@ extension AgentMachine {
   private mutating func serve(_ id: HTTPRequestID, _ request: HTTPRequest) {
     if effects.log.minimum <= .debug { unlogged[id] = (request, now.instant) }
     if request.acceptsGzip { acceptingGzip.insert(id) }
-    switch api.handle(request, isServer: { isServer($0) }) {
+    guard request.isLarge else { return proceed(id, request, api.handle(request, isServer: { isServer($0) })) }
+    guard largeRequests.append((id, request), bytes: 1024 + request.body.count, to: request.remote.host.network) else {
+      return send(id, HTTPResponse(status: 429, text: "too many large requests are waiting; try again"))
+    }
+    routeNextLargeRequest()
+  }
+
+  /// One at a time, so that they leave threads for the planner and for snapshots.
+  private mutating func routeNextLargeRequest() {
+    while !isRoutingLargeRequest, let (id, request) = largeRequests.popFirst() {
+      guard http.isOpen(id.connection) else { continue }
+      isRoutingLargeRequest = true
+      events.append(.work(.route(request, id, api, isFromServer: isServer(request.remote.host))))
+    }
+  }
+
+  mutating func routed(_ request: HTTPRequest, _ id: HTTPRequestID, _ outcome: APIOutcome) {
+    isRoutingLargeRequest = false
+    if http.isOpen(id.connection) { proceed(id, request, outcome) }
+    routeNextLargeRequest()
+  }
+
+  private mutating func proceed(_ id: HTTPRequestID, _ request: HTTPRequest, _ outcome: APIOutcome) {
+    switch outcome {
     case .respond(let response) where ExecSocket.isWanted(request, response): openSocket(id, request)
     case .respond(let response): send(id, response)
     case .call(let call, let context): carryOut(call, id, context)
@@ -310,4 +333,10 @@ extension AgentMachine {
     QueryOptions(region: settings.region, allowStale: true).encode(into: &body)
     start("Status.Members", body, expect(id, context))
   }
+}
+
+extension HTTPRequest {
+  /// Whether reading the body may take more than a few milliseconds. Objects count, because defaults turn `{}` into a
+  /// whole group.
+  fileprivate var isLarge: Bool { body.count > 64 << 10 || body.count { $0 == UInt8(ascii: "{") } > 256 }
 }

@@ -27,6 +27,7 @@ extension AgentMachine {
     case .decodeState(let bytes, let index): events.append(.work(.decode(bytes, at: index)))
     case .digestState(let state, let index): events.append(.work(.digest(state, at: index)))
     case .plan(let work): events.append(.work(.plan(work)))
+    case .draft(let work): events.append(.work(.draft(work)))
     case .list(let list): events.append(.work(.list(list)))
     case .useKeys(let work): events.append(.work(.keys(work)))
     case .encodeEvents(let work): events.append(.work(.events(work)))

@@ -30,6 +30,9 @@ public struct AgentMachine: ~Copyable {
 
   /// Requests of the HTTP API that have not been looked at yet.
   var requests = FairQueue<IPAddress, (HTTPRequestID, HTTPRequest)>(capacity: 128 << 20)
+  /// Those that wait to be routed off the loop.
+  var largeRequests = FairQueue<IPAddress, (HTTPRequestID, HTTPRequest)>(capacity: 128 << 20)
+  var isRoutingLargeRequest = false
   var budget: TurnBudget
   /// Requests of the HTTP API that wait for the server, a peer or the shell.
   var waiting: [LocalCallID: WaitingRequest] = [:]

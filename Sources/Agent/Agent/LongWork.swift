@@ -17,7 +17,10 @@ public enum LongWork: Sendable {
   case pack(SnapshotJob, SnapshotMetadata, StateStore, at: WallTime)
   case unpack(SnapshotJob, [UInt8])
   case plan(PlanningWork)
+  case draft(DraftWork)
   case list(LongList)
+  /// Routes a request with a large body. `isFromServer`: its sender is a server of the cluster.
+  case route(HTTPRequest, HTTPRequestID, APIMachine, isFromServer: Bool)
   /// Turns a large reply into JSON.
   case render([UInt8], HTTPRequestID, APIContext, APIMachine)
   /// Compresses a large body.
@@ -34,6 +37,8 @@ public enum LongWork: Sendable {
     case packed(SnapshotJob, Result<PackedSnapshot, RPCErrorMessage>)
     case unpacked(SnapshotJob, Result<UnpackedSnapshot, RPCErrorMessage>)
     case planned(PlanningWork.Outcome)
+    case drafted(DraftWork.Outcome)
+    case routed(HTTPRequest, HTTPRequestID, APIOutcome)
     case listed(Result<[UInt8], RequestError>)
     case rendered(HTTPRequestID, HTTPResponse, replyBytes: Int)
     case keys(KeyWork.Outcome)
@@ -50,6 +55,9 @@ public enum LongWork: Sendable {
     case .pack(let job, let metadata, let state, let wall): .packed(job, Self.pack(metadata, state, at: wall))
     case .unpack(let job, let archive): .unpacked(job, Self.unpack(archive))
     case .plan(let work): .planned(work.carryOut())
+    case .draft(let work): .drafted(work.carryOut())
+    case .route(let request, let id, let api, let isFromServer):
+      .routed(request, id, api.handle(request) { _ in isFromServer })
     case .list(let list): .listed(list.carryOut())
     case .render(let reply, let id, let context, let api):
       .rendered(id, api.response(to: .reply(reply), for: context), replyBytes: reply.count)
@@ -133,6 +141,8 @@ extension AgentMachine {
     case .packed(let job, let result): server?.snapshotPacked(job, result, at: now, effects: &effects)
     case .unpacked(let job, let result): server?.snapshotUnpacked(job, result, at: now, effects: &effects)
     case .planned(let outcome): server?.planned(outcome, at: now, effects: &effects)
+    case .drafted(let outcome): server?.drafted(outcome, at: now, effects: &effects)
+    case .routed(let request, let id, let outcome): routed(request, id, outcome)
     case .listed(let result): server?.listed(result, at: now, effects: &effects)
     case .rendered(let id, let response, let bytes):
       renderingBytes -= bytes

@@ -20,8 +20,7 @@ extension StoredJob {
   }
 
   /// Changes a group's count. The result is registered like any job.
-  public func scaled(group name: String, to count: Int64, hasActiveDeployment: Bool) throws(JobRejection) -> JSONObject
-  {
+  public func scaled(group name: String, to count: Int64) throws(JobRejection) -> JSONObject {
     func refusal(_ text: String) -> JobRejection { JobRejection(text, status: 400) }
     guard let group = job.objects("TaskGroups").first(where: { $0.text("Name") == name }) else {
       throw refusal("task group \(name.quoted) specified for scaling does not exist in job")
@@ -35,7 +34,6 @@ extension StoredJob {
       if count < least { throw refusal("group count was less than scaling policy minimum: \(count) < \(least)") }
       if count > most { throw refusal("group count was greater than scaling policy maximum: \(count) > \(most)") }
     }
-    if hasActiveDeployment { throw refusal("job scaling blocked due to active deployment") }
     var scaled = job
     scaled.changeEach("TaskGroups") { group in
       if group.text("Name") == name { group.put("Count", .integer(count)) }

@@ -22,6 +22,7 @@ struct ServerCore: ~Copyable {
   /// Saves parsing the leader's address for every forwarded request.
   var parsedLeader: (text: String, address: SocketAddress?)?
   var longLists: [LongList] = []
+  var drafts = DraftQueue()
   var surveys = ConnectionSurveys()
   var activity = ServerActivity()
   var keyring = KeyringDuties()

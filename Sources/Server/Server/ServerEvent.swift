@@ -22,6 +22,8 @@ public enum ServerEvent: Sendable {
   case digestState(StateStore, at: LogIndex)
   /// Plan an evaluation off the loop, by `carryOut`, and call `planned`.
   case plan(PlanningWork)
+  /// `carryOut` off the loop, and call `drafted`.
+  case draft(DraftWork)
   /// Make a list off the loop, by `carryOut`, and call `listed`.
   case list(LongList)
   /// `carryOut` off the loop, and call `keyWorkFinished`.

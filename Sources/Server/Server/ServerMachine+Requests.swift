@@ -274,7 +274,9 @@ extension ServerMachine {
 
   /// Serves a write that waited for an earlier one. False if there is none, or no time for one.
   mutating func serveDeferred(_ effects: inout Effects) -> Bool {
-    guard core.pending.hasReleased, backlog.budget.admits(), var kept = core.pending.next() else { return false }
+    guard core.pending.hasReleased || core.drafts.hasNext, backlog.budget.admits(),
+      var kept = core.pending.next() ?? core.drafts.next()
+    else { return false }
     kept.until = core.now.instant + ServerCore.leaderHold
     serve(kept, &effects)
     return true

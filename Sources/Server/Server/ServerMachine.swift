@@ -121,7 +121,7 @@ public struct ServerMachine: ~Copyable {
     case .legacyKeys: core.legacyKeysDeadline
     case .locks: core.region.isEstablished ? core.lockTimers.next : nil
     case .subscribers: streams.subscribers.heartbeatAt
-    case .backlog: backlog.isEmpty && !core.pending.hasReleased ? nil : core.now.instant
+    case .backlog: backlog.isEmpty && !core.pending.hasReleased && !core.drafts.hasNext ? nil : core.now.instant
     }
   }
 

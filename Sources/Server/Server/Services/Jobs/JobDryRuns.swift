@@ -36,28 +36,24 @@ struct JobDryRuns {
       guard count < Self.countMax else {
         throw JobRejection("\(count) job plans are in progress, which is the limit; try again", status: 429)
       }
-      let body = try JobRequest(request.body)
-      guard let posted = body.job else { throw JobRejection("Job required for plan") }
-      let (admitted, warnings) = try JobService().admit(posted, core)
-      let object = JobService().assigningPolicyIDs(admitted, core.replica.state, &effects.random)
-      var job = try JobService().record(of: object, core.replica.state)
+      let result = try core.draft(request, &effects) { (drafter, body) throws(JobRejection) in try drafter.plan(body) }
+      guard case .draft(let draft) = result else { return }
+      var job = draft.job
       let stored = core.replica.state.job(job.key)
-      if let stored, stored.specification.isSame(as: job.specification) {
+      if let stored, draft.isUnchanged {
         job = stored
       } else {
-        job.version = stored.map { $0.version &+ 1 } ?? 0
         job.createIndex = stored?.createIndex ?? core.replica.state.lastIndex &+ 1
       }
       dryRuns[next] = DryRun(
-        nextLaunch: Self.nextLaunch(of: object, core), caller: caller,
-        warnings: warnings,
+        nextLaunch: draft.nextLaunch, caller: caller, warnings: draft.warnings,
         jobModifyIndex: stored?.jobModifyIndex ?? 0)
       let evaluation = EvaluationCauses.evaluation(
         of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
       core.events.append(
         .plan(
           PlanningWork(
-            task: .dryRun(next, evaluation, job, wantsDiff: body.flag("Diff")),
+            task: .dryRun(next, evaluation, job, wantsDiff: draft.wantsDiff),
             snapshot: PlannerSnapshot(core.replica.state, fleet),
             now: core.now.wall, seed: effects.random.next())))
       next += 1
@@ -102,15 +98,6 @@ struct JobDryRuns {
       out[header] += 1
       out.pack("NextPeriodicLaunch")
       if let time = dryRun.nextLaunch { out.pack(time) } else { out.packNil() }
-    }
-  }
-
-  private static func nextLaunch(of job: JSONObject, _ core: borrowing ServerCore) -> GoTime? {
-    guard let periodic = job["Periodic"]?.object, periodic["Enabled"]?.bool ?? true else { return nil }
-    return PeriodicSchedule(periodic, zones: core.configuration.timeZones)?.next(after: core.now.wall).map { launch in
-      var time = GoTime(unixSeconds: launch.unixSeconds)
-      if launch.offset != 0 { time.zoneMinutes = Int16(clamping: launch.offset / 60) }
-      return time
     }
   }
 }

@@ -40,7 +40,7 @@ extension JobService {
       throw JobRejection("can't force launch a periodic job that is stopped, disabled or not yet dispatched")
     }
     let child = StoredJob(object).launched(at: core.now.wall.unixSeconds, now: core.now.wall)
-    try store(child, Trigger.periodicJob, for: caller, &core, &effects)
+    try launch(child, for: caller, &core, &effects)
     core.noteChange(to: [.job(job.key)])
   }
 

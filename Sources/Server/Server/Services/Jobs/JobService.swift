@@ -1,7 +1,6 @@
 import Base
 import JSON
 import JobRules
-import Patterns
 import RPC
 import Raft
 import Region
@@ -19,150 +18,74 @@ struct JobService {
   func answer(_ endpoint: JobWrite, _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
     let caller = request.caller
     do throws(JobRejection) {
-      let body = try JobRequest(request.body)
-      if core.defers(request, until: subjects(of: body, endpoint, core.replica.state), &effects) { return }
       switch endpoint {
-      case .register: try register(body, caller, &core, &effects)
-      case .validate: try validate(body, caller, &core, &effects)
-      case .deregister: JobRemoval(body).proceed(for: caller, &core, &effects)
-      case .evaluate: try evaluate(body, caller, &core, &effects)
-      case .revert: try revert(body, caller, &core, &effects)
-      case .scale: try scale(body, caller, &core, &effects)
-      case .markStable: try markStable(body, caller, &core, &effects)
-      case .forceLaunch: try forceLaunch(body, caller, &core, &effects)
-      case .dispatch: try dispatch(body, caller, &core, &effects)
+      case .register:
+        try store(request, &core, &effects) { (drafter, body) throws(JobRejection) in try drafter.register(body) }
+      case .revert:
+        try store(request, &core, &effects) { (drafter, body) throws(JobRejection) in try drafter.revert(body) }
+      case .validate: try validate(request, &core, &effects)
+      case .scale: try scale(request, &core, &effects)
+      case .dispatch: try dispatch(request, &core, &effects)
+      case .deregister:
+        if let body = try settled(request, &core, &effects) { JobRemoval(body).proceed(for: caller, &core, &effects) }
+      case .evaluate:
+        if let body = try settled(request, &core, &effects) { try evaluate(body, caller, &core, &effects) }
+      case .markStable:
+        if let body = try settled(request, &core, &effects) { try markStable(body, caller, &core, &effects) }
+      case .forceLaunch:
+        if let body = try settled(request, &core, &effects) { try forceLaunch(body, caller, &core, &effects) }
       }
     } catch {
       core.fail(caller, error.status == 500 ? error.text : RPCErrorText.coded(error.status, error.text), &effects)
     }
   }
 
-  /// What the decision about a request depends on.
-  private func subjects(of request: JobRequest, _ endpoint: JobWrite, _ state: StateStore) -> [PendingWrites.Subject] {
-    let key = request.key
-    switch endpoint {
-    case .validate: return []
-    case .register:
-      func name(_ field: String) -> String {
-        let text = request.object("Job")?.member(ignoringCase: field)?.string ?? ""
-        return text.isEmpty ? "default" : text
-      }
-      let namespace = name("Namespace")
-      return [.job(JobKey(namespace: namespace, id: name("ID"))), .namespace(namespace), .nodePool(name("NodePool"))]
-    case .revert:
-      return [.job(key), .namespace(key.namespace)] + state.versions(of: key).map { .nodePool($0.nodePool) }
-    case .dispatch: return [.job(key), .dispatch(key, token: request.idempotencyToken)]
-    case .deregister, .evaluate, .scale, .markStable, .forceLaunch: return [.job(key)]
-    }
+  /// The body of a request about a stored job; nil while a change to that job is on its way.
+  private func settled(
+    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws(JobRejection) -> JobRequest? {
+    let body = try JobRequest(request.body)
+    var subjects: [PendingWrites.Subject] = [.job(body.key)]
+    if request.method == .jobDispatch { subjects.append(.dispatch(body.key, token: body.idempotencyToken)) }
+    return core.defers(request, until: subjects, &effects) ? nil : body
   }
 
   // MARK: Registration
 
-  private func register(
-    _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
+  private func store(
+    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects, _ step: @escaping DraftWork.Step
   ) throws(JobRejection) {
-    guard let posted = request.job else { throw JobRejection("missing job for registration") }
-    var (job, warnings) = try admit(posted, core)
-    let key = JobKey(namespace: job["Namespace"]?.string ?? "default", id: job["ID"]?.string ?? "")
-    let stored = core.replica.state.job(key)
-    if request.flag("EnforceIndex"),
-      let text = StoredJob.refusal(of: request.unsigned("JobModifyIndex"), stored: stored?.jobModifyIndex)
-    {
-      throw JobRejection(text)
-    }
-    if let stored = stored?.json.map(StoredJob.init) {
-      if let text = stored.refusal(of: job) { throw JobRejection(text) }
-      stored.preserve(
-        counts: request.flag("PreserveCounts"), resources: request.flag("PreserveResources"), in: &job)
-      if request.flag("PreserveCounts") { try checkLimits(of: job, core) }
-    }
-    let file = VersionService.submission(
-      request.object("Submission"), limit: core.configuration.retention.sourceBytesMax, warnings: &warnings)
-    try store(
-      job, Trigger.jobRegister, for: caller, priority: request.integer("EvalPriority"), warnings: warnings, file: file,
-      &core,
-      &effects)
+    guard case .draft(let draft) = try core.draft(request, &effects, step) else { return }
+    store(draft, Trigger.jobRegister, for: request.caller, &core, &effects)
   }
 
-  /// The job with defaults applied, and its warnings.
-  func admit(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRejection) -> (job: JSONObject, String) {
-    var (job, errors, warnings) = try runAdmission(posted, core)
-    if !errors.isEmpty { throw JobRejection(RequestError.list(errors)) }
-    let key = JobKey(namespace: job["Namespace"]?.string ?? "default", id: job["ID"]?.string ?? "")
-    StoredJob.setServerFields(of: &job, like: core.replica.state.job(key)?.json)
-    return (job, warnings)
-  }
-
-  /// For a job that has changed since its admission.
-  private func checkLimits(of job: JSONObject, _ core: borrowing ServerCore) throws(JobRejection) {
-    if let text = Admission(settings: core.configuration.admission).exceededLimits(of: job).first {
-      throw JobRejection(text, status: 400)
-    }
-  }
-
-  private func runAdmission(_ posted: JSONObject, _ core: borrowing ServerCore) throws(JobRejection) -> (
-    job: JSONObject, errors: [String], warnings: String
-  ) {
-    var settings = core.configuration.admission
-    settings.allowsMemoryOversubscription = SchedulerSettings(core.replica.state.scheduler).allowsMemoryOversubscription
-    settings.region = core.configuration.region.name
-    let admission = Admission(settings: settings)
-    let job: JSONObject
-    do throws(JobShapeError) { job = try admission.canonicalize(posted) } catch {
-      throw JobRejection(error.text, status: 400)
-    }
-    let state = core.replica.state
-    let patternErrors = Pattern.errors(in: Admission.regularExpressions(in: job))
-    let surroundings = ValidationContext(
-      hasNamespace: { state.hasNamespace($0) }, hasNodePool: { $0.isEmpty || state.nodePool($0) != nil },
-      zones: core.configuration.timeZones, regularExpressionError: { patternErrors[$0] })
-    let verdict = admission.verdict(on: job, in: surroundings)
-    var errors = verdict.errors
-    if let namespace = state.namespace(job["Namespace"]?.string ?? "default") {
-      do throws(WireError) {
-        errors += try NamespaceCapabilities(of: namespace.fields).violations(to: job, in: namespace.key)
-      } catch {
-        throw JobRejection("cannot read the capabilities of the namespace: \(error)")
-      }
-    }
-    return (job, errors, verdict.warningText)
-  }
-
-  /// The job as the state would keep it.
-  func record(of object: JSONObject, _ state: StateStore) throws(JobRejection) -> Job {
-    guard let job = Job(object) else { throw JobRejection("the job cannot be encoded") }
-    guard job.tagName != nil, state.job(job.key)?.specification.isSame(as: job.specification) != true else {
-      return job
-    }
-    return job.untagged
+  /// Writes the child of a periodic job.
+  func launch(
+    _ child: JSONObject, for caller: Caller?, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws(JobRejection) {
+    var drafter = JobDrafter(core, &effects)
+    store(try drafter.draft(child), Trigger.periodicJob, for: caller, &core, &effects)
   }
 
   /// Writes a job and its evaluation. An unchanged job is not rewritten.
   @discardableResult
-  func store(
-    _ object: JSONObject, _ trigger: String, for caller: Caller?, priority: Int64 = 0, warnings: String = "",
-    file: [UInt8]? = nil, isCopy: Bool = false, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRejection) -> EvaluationID? {
-    var job = try record(of: assigningPolicyIDs(object, core.replica.state, &effects.random), core.replica.state)
+  private func store(
+    _ draft: JobDraft, _ trigger: String, for caller: Caller?, _ core: inout ServerCore, _ effects: inout Effects
+  ) -> EvaluationID? {
+    var job = draft.job
     job.submitTime = core.now.wall
     core.prepareIdentities(for: job, &effects)
-    // A scaled or reverted job is copied from a version that may be stable, and Nomad servers would keep the mark.
-    job.isStable = false
     let stored = core.replica.state.job(job.key)
-    let isUnchanged = stored.map { $0.specification.isSame(as: job.specification) } ?? false
-    // A copy keeps the number of its original, whose job file it gets. Servers count on from the stored version.
-    if !isCopy { job.version = stored.map { $0.version &+ 1 } ?? 0 }
     var evaluation: Evaluation?
     if !job.isParent {
       var created = EvaluationCauses.evaluation(of: job, trigger, at: core.now.wall, using: &effects.random)
-      if priority > 0 { created.priority = Int(clamping: priority) }
-      if isUnchanged { created.jobModifyIndex = stored?.jobModifyIndex ?? 0 }
+      if draft.priority > 0 { created.priority = Int(clamping: draft.priority) }
+      if draft.isUnchanged { created.jobModifyIndex = stored?.jobModifyIndex ?? 0 }
       evaluation = created
     }
-    var answer = JobReply(evaluation: evaluation?.id, warnings: warnings)
-
+    var answer = JobReply(evaluation: evaluation?.id, warnings: draft.warnings)
     answer.dispatchedID = job.isDispatched ? job.key.id : ""
-    if isUnchanged {
+    if draft.isUnchanged {
       answer.jobModifyIndex = stored?.jobModifyIndex
       guard let evaluation else {
         core.respond(answer, index: 0, to: caller, &effects)
@@ -171,28 +94,20 @@ struct JobService {
       core.write(.evaluationUpdate, answer, caller, &effects) { EvaluationUpdate([evaluation]).pack($0, into: &$1) }
     } else {
       core.write(.jobRegister, answer, caller, &effects) {
-        JobRegistration(job, evaluation, submission: file).pack($0, into: &$1)
+        JobRegistration(job, evaluation, submission: draft.file).pack($0, into: &$1)
       }
     }
     core.noteChange(to: [.job(job.key), .namespaceUse(job.key.namespace), .nodePoolUse(job.nodePool)])
     return evaluation?.id
   }
 
-  /// Assigns IDs to the job's scaling policies; they are stable across versions.
-  func assigningPolicyIDs(_ job: JSONObject, _ state: StateStore, _ random: inout RandomSource) -> JSONObject {
-    if ScalingPolicies.policies(of: job).isEmpty { return job }
-    let key = JobKey(namespace: job["Namespace"]?.string ?? "default", id: job["ID"]?.string ?? "")
-    var job = job
-    ScalingPolicies.identify(in: &job, like: state.job(key)?.json, using: &random)
-    return job
-  }
-
   private func validate(
-    _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) {
-    guard let posted = request.job else { throw JobRejection("missing job for validation") }
-    let (_, errors, warnings) = try runAdmission(posted, core)
-    core.respond(caller, &effects) { out in
+    let result = try core.draft(request, &effects) { (drafter, body) throws(JobRejection) in try drafter.validate(body)
+    }
+    guard case .verdict(let errors, let warnings) = result else { return }
+    core.respond(request.caller, &effects) { out in
       out.packMapHeader(4)
       out.pack("DriverConfigValidated" as StaticString)
       out.pack(true)
@@ -206,13 +121,6 @@ struct JobService {
   }
 
   // MARK: Other changes
-
-  private func stored(_ request: JobRequest, _ core: borrowing ServerCore) throws(JobRejection) -> (Job, StoredJob) {
-    guard let job = core.replica.state.job(request.key), let object = job.json else {
-      throw JobRejection("job \"\(request.key.id)\" not found", status: 404)
-    }
-    return (job, StoredJob(object))
-  }
 
   private func evaluate(
     _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
@@ -238,29 +146,15 @@ struct JobService {
     core.noteChange(to: [.job(job.key)])
   }
 
-  private func revert(
-    _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRejection) {
-    if core.replica.state.job(request.key) == nil { throw JobRejection("job \"\(request.key.id)\" not found") }
-    let (job, stored) = try stored(request, core)
-    let number = request.unsigned("JobVersion")
-    let version = core.replica.state.versions(of: job.key).first { $0.version == number }?.json
-    var reverted = try stored.reverted(
-      to: number, version, enforcing: request.fields["EnforcePriorVersion"]?.unsigned)
-    // The new version gets the job file of this one.
-    reverted["Version"] = .unsigned(number)
-    // Its namespace or pool may be gone, or a limit lower. A dispatched job could never be submitted as it is.
-    let (_, errors, warnings) = try runAdmission(reverted, core)
-    if !errors.isEmpty, !job.isDispatched { throw JobRejection(RequestError.list(errors)) }
-    try store(reverted, Trigger.jobRegister, for: caller, warnings: warnings, isCopy: true, &core, &effects)
-  }
-
   private func scale(
-    _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) {
-    let (job, stored) = try stored(request, core)
-    let wanted = try ScalingRequest(request.fields, job: job.key.id)
-    if let meta = request.fields["Meta"], !meta.isNull, meta.object == nil {
+    guard let body = try settled(request, &core, &effects) else { return }
+    guard let job = core.replica.state.job(body.key) else {
+      throw JobRejection("job \"\(body.key.id)\" not found", status: 404)
+    }
+    let wanted = try ScalingRequest(body.fields, job: job.key.id)
+    if let meta = body.fields["Meta"], !meta.isNull, meta.object == nil {
       throw JobRejection("the Meta of a scaling action must be an object", status: 400)
     }
     var event: [UInt8] = []
@@ -270,42 +164,34 @@ struct JobService {
         "the Message and Meta of a scaling action have \(event.count) bytes, the limit is \(Self.scalingEventBytesMax)",
         status: 400)
     }
-    guard let count = wanted.count else {
-      return try record(wanted, of: job, evaluation: nil, for: caller, &core, &effects)
+    if wanted.count == nil { return try record(wanted, of: job, evaluation: nil, for: request.caller, &core, &effects) }
+    let result = try core.draft(request, &effects) { (drafter, body) throws(JobRejection) in try drafter.scale(body) }
+    guard case .draft(let draft) = result else { return }
+    // Other refusals come first, because waiting for the deployment would not help.
+    if core.replica.state.latestDeployment(of: job.key)?.status.isFinal == false {
+      throw JobRejection("job scaling blocked due to active deployment", status: 400)
     }
-    // Scaling down is always allowed. A limit is reported first, because waiting for a deployment would not help.
-    if count > Int64(job.specification.group(wanted.group)?.count ?? .max) {
-      try checkLimits(of: stored.scaled(group: wanted.group, to: count, hasActiveDeployment: false), core)
-    }
-    let isDeploying = core.replica.state.latestDeployment(of: job.key).map { !$0.status.isFinal } ?? false
-    let scaled = try stored.scaled(group: wanted.group, to: count, hasActiveDeployment: isDeploying)
-    let evaluation = try store(scaled, Trigger.jobScaling, for: caller, isCopy: true, &core, &effects)
+    let evaluation = store(draft, Trigger.jobScaling, for: request.caller, &core, &effects)
     try record(wanted, of: job, evaluation: evaluation, for: nil, &core, &effects)
   }
 
   private func dispatch(
-    _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) {
-    if core.replica.state.job(request.key) == nil { throw JobRejection("parameterized job not found") }
-    let stored = try stored(request, core).1
-    let token = request.idempotencyToken
-    if !token.isEmpty {
-      let children = core.replica.state.children(of: request.key)
-      if let child = children.first(where: { $0.idempotencyToken == token }) {
-        var answer = JobReply(evaluation: nil)
-        answer.dispatchedID = child.key.id
-        return core.respond(answer, index: child.createIndex, to: caller, &effects)
-      }
+    guard let body = try settled(request, &core, &effects) else { return }
+    let token = body.idempotencyToken
+    if !token.isEmpty, core.replica.state.job(body.key) != nil,
+      let child = core.replica.state.children(of: body.key).first(where: { $0.idempotencyToken == token })
+    {
+      var answer = JobReply(evaluation: nil)
+      answer.dispatchedID = child.key.id
+      return core.respond(answer, index: child.createIndex, to: request.caller, &effects)
     }
-    let limit = core.configuration.admission.priorityMax
-    guard request.integer("Priority") >= 0, request.integer("Priority") <= limit else {
-      throw JobRejection("dispatch job priority must be between [1, \(limit)]")
+    let result = try core.draft(request, &effects) { (drafter, body) throws(JobRejection) in try drafter.dispatch(body)
     }
-    let wanted = DispatchRequest(request.fields, idempotencyToken: token)
-    let child = try stored.dispatched(wanted, now: core.now.wall, using: &effects.random)
-    try checkLimits(of: child, core)
-    try store(child, Trigger.jobRegister, for: caller, &core, &effects)
-    if !token.isEmpty { core.noteChange(to: [.dispatch(request.key, token: token)]) }
+    guard case .draft(let draft) = result else { return }
+    store(draft, Trigger.jobRegister, for: request.caller, &core, &effects)
+    if !token.isEmpty { core.noteChange(to: [.dispatch(body.key, token: token)]) }
   }
 }
 
@@ -330,6 +216,20 @@ struct JobRequest {
   var key: JobKey {
     let namespace = fields["Namespace"]?.string ?? ""
     return JobKey(namespace: namespace.isEmpty ? "default" : namespace, id: fields["JobID"]?.string ?? "")
+  }
+
+  /// What a draft for this request depends on.
+  func subjects(in state: StateStore) -> [PendingWrites.Subject] {
+    guard let job = object("Job") else {
+      let pools = fields["JobVersion"] == nil ? [] : state.versions(of: key).map(\.nodePool)
+      return [.job(key), .namespace(key.namespace)] + pools.map { .nodePool($0) }
+    }
+    func name(_ field: String) -> String {
+      let text = job.member(ignoringCase: field)?.string ?? ""
+      return text.isEmpty ? "default" : text
+    }
+    let namespace = name("Namespace")
+    return [.job(JobKey(namespace: namespace, id: name("ID"))), .namespace(namespace), .nodePool(name("NodePool"))]
   }
 
   var idempotencyToken: String { fields["IdempotencyToken"]?.string ?? "" }

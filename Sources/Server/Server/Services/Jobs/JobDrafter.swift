@@ -1,0 +1,214 @@
+import Base
+import JSON
+import JobRules
+import Patterns
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// A job that is ready to be written or planned. What is left to do costs little more than copying it.
+struct JobDraft: Sendable {
+  var job: Job
+  /// The stored job has the same specification.
+  var isUnchanged: Bool
+  var warnings = ""
+  /// The job file, encoded.
+  var file: [UInt8]?
+  /// Of the evaluation; 0: the job's.
+  var priority: Int64 = 0
+  /// For a dry run.
+  var wantsDiff = false
+  var nextLaunch: GoTime?
+}
+
+/// The part of a job request whose cost grows with the job. It changes nothing, so it can run off the loop.
+struct JobDrafter: Sendable {
+  enum Result: Sendable {
+    case draft(JobDraft)
+    case verdict(errors: [String], warnings: String)
+  }
+
+  let state: StateStore
+  private let admission: Admission
+  private let zones: TimeZones
+  private let sourceBytesMax: Int
+  private let now: WallTime
+  private var random: RandomSource
+
+  init(_ core: borrowing ServerCore, _ effects: inout Effects) {
+    state = core.replica.state
+    var settings = core.configuration.admission
+    settings.allowsMemoryOversubscription = SchedulerSettings(state.scheduler).allowsMemoryOversubscription
+    settings.region = core.configuration.region.name
+    admission = Admission(settings: settings)
+    zones = core.configuration.timeZones
+    sourceBytesMax = core.configuration.retention.sourceBytesMax
+    now = core.now.wall
+    random = RandomSource(seed: effects.random.next())
+  }
+
+  /// Whether `current` has everything that a draft about these subjects may have read as this drafter has it.
+  func agrees(with current: StateStore, about subjects: [PendingWrites.Subject]) -> Bool {
+    SchedulerSettings(current.scheduler).allowsMemoryOversubscription == admission.settings.allowsMemoryOversubscription
+      && subjects.allSatisfy { subject in
+        switch subject {
+        case .job(let key):
+          current.job(key)?.modifyIndex == state.job(key)?.modifyIndex
+            && current.versions(of: key).map(\.modifyIndex) == state.versions(of: key).map(\.modifyIndex)
+        case .namespace(let name): current.namespace(name) == state.namespace(name)
+        case .nodePool(let name): current.nodePool(name) == state.nodePool(name)
+        // Drafts do not read these.
+        case .dispatch, .report, .namespaceUse, .nodePoolUse, .rootKeyUse, .anything: true
+        }
+      }
+  }
+
+  // MARK: Posted jobs
+
+  mutating func register(_ request: JobRequest) throws(JobRejection) -> Result {
+    guard let posted = request.job else { throw JobRejection("missing job for registration") }
+    var (job, stored, warnings) = try admit(posted)
+    if request.flag("EnforceIndex"),
+      let text = StoredJob.refusal(
+        of: request.unsigned("JobModifyIndex"), stored: state.job(Self.key(of: job))?.jobModifyIndex)
+    {
+      throw JobRejection(text)
+    }
+    if let stored = stored.map(StoredJob.init) {
+      if let text = stored.refusal(of: job) { throw JobRejection(text) }
+      stored.preserve(counts: request.flag("PreserveCounts"), resources: request.flag("PreserveResources"), in: &job)
+      if request.flag("PreserveCounts") { try checkLimits(of: job) }
+    }
+    var draft = try draft(job)
+    draft.file = VersionService.submission(request.object("Submission"), limit: sourceBytesMax, warnings: &warnings)
+    draft.warnings = warnings
+    draft.priority = request.integer("EvalPriority")
+    return .draft(draft)
+  }
+
+  mutating func plan(_ request: JobRequest) throws(JobRejection) -> Result {
+    guard let posted = request.job else { throw JobRejection("Job required for plan") }
+    let (job, _, warnings) = try admit(posted)
+    var draft = try draft(job)
+    draft.warnings = warnings
+    draft.wantsDiff = request.flag("Diff")
+    if let periodic = job["Periodic"]?.object, periodic["Enabled"]?.bool ?? true,
+      let launch = PeriodicSchedule(periodic, zones: zones)?.next(after: now)
+    {
+      draft.nextLaunch = GoTime(unixSeconds: launch.unixSeconds)
+      if launch.offset != 0 { draft.nextLaunch?.zoneMinutes = Int16(clamping: launch.offset / 60) }
+    }
+    return .draft(draft)
+  }
+
+  func validate(_ request: JobRequest) throws(JobRejection) -> Result {
+    guard let posted = request.job else { throw JobRejection("missing job for validation") }
+    let (_, errors, warnings) = try judge(posted)
+    return .verdict(errors: errors, warnings: warnings)
+  }
+
+  // MARK: Copies of stored jobs
+
+  mutating func revert(_ request: JobRequest) throws(JobRejection) -> Result {
+    let job = try stored(request.key, orElse: "job \"\(request.key.id)\" not found")
+    let number = request.unsigned("JobVersion")
+    let version = state.versions(of: request.key).first { $0.version == number }?.json
+    var reverted = try job.reverted(to: number, version, enforcing: request.fields["EnforcePriorVersion"]?.unsigned)
+    // The new version gets the job file of this one.
+    reverted["Version"] = .unsigned(number)
+    // Its namespace or pool may be gone, or a limit lower. A dispatched job could never be submitted as it is.
+    let (_, errors, warnings) = try judge(reverted)
+    if !errors.isEmpty, state.job(request.key)?.isDispatched != true { throw JobRejection(RequestError.list(errors)) }
+    var draft = try draft(reverted, isCopy: true)
+    draft.warnings = warnings
+    return .draft(draft)
+  }
+
+  mutating func scale(_ request: JobRequest) throws(JobRejection) -> Result {
+    let job = try stored(request.key, orElse: "job \"\(request.key.id)\" not found")
+    let wanted = try ScalingRequest(request.fields, job: request.key.id)
+    let count = wanted.count ?? 0
+    let scaled = try job.scaled(group: wanted.group, to: count)
+    // Scaling down is always allowed.
+    if count > Int64(state.job(request.key)?.specification.group(wanted.group)?.count ?? .max) {
+      try checkLimits(of: scaled)
+    }
+    return .draft(try draft(scaled, isCopy: true))
+  }
+
+  mutating func dispatch(_ request: JobRequest) throws(JobRejection) -> Result {
+    let parent = try stored(request.key, orElse: "parameterized job not found")
+    let limit = admission.settings.priorityMax
+    guard request.integer("Priority") >= 0, request.integer("Priority") <= limit else {
+      throw JobRejection("dispatch job priority must be between [1, \(limit)]")
+    }
+    let wanted = DispatchRequest(request.fields, idempotencyToken: request.idempotencyToken)
+    let child = try parent.dispatched(wanted, now: now, using: &random)
+    try checkLimits(of: child)
+    return .draft(try draft(child))
+  }
+
+  // MARK: Steps
+
+  /// The job as the state would keep it. A copy keeps the version number of its original, whose job file it gets.
+  mutating func draft(_ object: JSONObject, isCopy: Bool = false) throws(JobRejection) -> JobDraft {
+    var object = object
+    let stored = state.job(Self.key(of: object))
+    if !ScalingPolicies.policies(of: object).isEmpty {
+      ScalingPolicies.identify(in: &object, like: stored?.json, using: &random)
+    }
+    guard var job = Job(object) else { throw JobRejection("the job cannot be encoded") }
+    var isUnchanged: Bool { stored?.specification.isSame(as: job.specification) ?? false }
+    if job.tagName != nil, !isUnchanged { job = job.untagged }
+    // A scaled or reverted job is copied from a version that may be stable, and Nomad servers would keep the mark.
+    job.isStable = false
+    if !isCopy { job.version = stored.map { $0.version &+ 1 } ?? 0 }
+    return JobDraft(job: job, isUnchanged: isUnchanged)
+  }
+
+  private static func key(of job: JSONObject) -> JobKey {
+    JobKey(namespace: job["Namespace"]?.string ?? "default", id: job["ID"]?.string ?? "")
+  }
+
+  private func stored(_ key: JobKey, orElse text: String) throws(JobRejection) -> StoredJob {
+    guard let object = state.job(key)?.json else { throw JobRejection(text) }
+    return StoredJob(object)
+  }
+
+  /// A valid job with its defaults applied, and the job that it would replace.
+  private func admit(_ posted: JSONObject) throws(JobRejection) -> (JSONObject, stored: JSONObject?, warnings: String) {
+    var (job, errors, warnings) = try judge(posted)
+    if !errors.isEmpty { throw JobRejection(RequestError.list(errors)) }
+    let stored = state.job(Self.key(of: job))?.json
+    StoredJob.setServerFields(of: &job, like: stored)
+    return (job, stored, warnings)
+  }
+
+  /// For a job that has changed since its admission.
+  private func checkLimits(of job: JSONObject) throws(JobRejection) {
+    if let text = admission.exceededLimits(of: job).first { throw JobRejection(text, status: 400) }
+  }
+
+  private func judge(_ posted: JSONObject) throws(JobRejection) -> (JSONObject, errors: [String], warnings: String) {
+    let job: JSONObject
+    do throws(JobShapeError) { job = try admission.canonicalize(posted) } catch {
+      throw JobRejection(error.text, status: 400)
+    }
+    let patternErrors = Pattern.errors(in: Admission.regularExpressions(in: job))
+    let surroundings = ValidationContext(
+      hasNamespace: { [state] in state.hasNamespace($0) },
+      hasNodePool: { [state] in $0.isEmpty || state.nodePool($0) != nil }, zones: zones,
+      regularExpressionError: { patternErrors[$0] })
+    let verdict = admission.verdict(on: job, in: surroundings)
+    var errors = verdict.errors
+    if let namespace = state.namespace(Self.key(of: job).namespace) {
+      do throws(WireError) {
+        errors += try NamespaceCapabilities(of: namespace.fields).violations(to: job, in: namespace.key)
+      } catch {
+        throw JobRejection("cannot read the capabilities of the namespace: \(error)")
+      }
+    }
+    return (job, errors, verdict.warningText)
+  }
+}
