@@ -66,8 +66,8 @@ let package = Package(
     module("Support/MessagePack", ["Base"]),
     module("Support/JSON", ["Base"]),
 
-    module("Model/ACL"),
     module("Model/Wire", ["MessagePack"]),
+    module("Model/ACL", ["Wire"]),
     module("Model/Workload", ["Wire"]),
     module("Model/JobRules", ["JSON", "MessagePack"]),
 
@@ -84,7 +84,7 @@ let package = Package(
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
     module("Server/State", ["Raft", "Workload"]),
     module("Server/Scheduler", ["Patterns", "Workload"]),
-    module("Server/Server", ["JobRules", "RPC", "Region", "Scheduler", "State"]),
+    module("Server/Server", ["ACL", "JobRules", "RPC", "Region", "Scheduler", "State"]),
 
     module("System/Reactor", ["Base", "CLibUV", "CSystem"]),
     module("System/Durable", ["Base", "CLMDB"]),

@@ -12,7 +12,7 @@ import Wire
     let methods: [RPCMethod] = [
       .nodeGetClientAllocations, .nodeUpdateStatus, .statusPing, .csiVolumeList, .nodeRegister,
     ]
-    let callers = methods.indices.map { Caller.local(LocalCallID(number: UInt64($0))) }
+    let callers = methods.indices.map { CallerID.local(LocalCallID(number: UInt64($0))) }
     for (method, caller) in zip(methods, callers) { calls.received(method, from: caller, at: .start) }
     calls.forget(.init(callers[3]))
     for caller in callers.dropFirst() { calls.answered(caller, at: .start) }

@@ -1,6 +1,7 @@
 import Base
 import State
 import Testing
+import Wire
 
 @testable import Server
 

@@ -1,3 +1,4 @@
+import ACL
 import Foundation
 import Testing
 import Wire
@@ -19,9 +20,9 @@ import Wire
   }
 
   @Test func `clients and servers need no user token`() {
-    for method in [RPCMethod.nodeRegister, .nodeUpdateStatus, .nodeGetClientAllocations] {
-      #expect(method.row.permission == .node)
+    for method in [RPCMethod.nodeUpdateStatus, .nodeGetClientAllocations] {
+      #expect(method.permission == .node)
     }
-    for method in [RPCMethod.nomaddBootstrap, .nomaddCheckState] { #expect(method.row.permission == .server) }
+    for method in [RPCMethod.nomaddBootstrap, .nomaddCheckState] { #expect(method.permission == .server) }
   }
 }

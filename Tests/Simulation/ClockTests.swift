@@ -2,6 +2,7 @@ import Base
 import Server
 import State
 import Testing
+import Wire
 
 @testable import Simulator
 

@@ -66,7 +66,7 @@ struct ServerCore: ~Copyable {
 
   // MARK: Answers
 
-  mutating func respond(_ caller: Caller, _ effects: inout Effects, _ body: (inout [UInt8]) -> Void) {
+  mutating func respond(_ caller: CallerID, _ effects: inout Effects, _ body: (inout [UInt8]) -> Void) {
     activity.calls.answered(caller, at: now.instant)
     switch caller {
     case .remote(let id, _): rpc.respond(to: id, at: now.instant, effects: &effects, body: body)
@@ -77,7 +77,7 @@ struct ServerCore: ~Copyable {
     }
   }
 
-  mutating func fail(_ caller: Caller, _ text: String, _ effects: inout Effects) {
+  mutating func fail(_ caller: CallerID, _ text: String, _ effects: inout Effects) {
     activity.calls.answered(caller, at: now.instant)
     switch caller {
     case .remote(let id, _): rpc.fail(id, error: text, at: now.instant, effects: &effects)
@@ -86,7 +86,7 @@ struct ServerCore: ~Copyable {
   }
 
   /// For a method that nomadd does not implement.
-  mutating func reject(_ caller: Caller, _ name: String, _ effects: inout Effects) {
+  mutating func reject(_ caller: CallerID, _ name: String, _ effects: inout Effects) {
     switch caller {
     case .remote(let id, _): rpc.reject(id, at: now.instant, effects: &effects)
     case .local: fail(caller, "rpc: can't find method \(name)", &effects)
@@ -99,7 +99,7 @@ struct ServerCore: ~Copyable {
   }
 
   /// The host whose share a request counts against. A caller that has hung up has none, and so no rights either.
-  func host(of caller: Caller) -> IPAddress {
+  func host(of caller: CallerID) -> IPAddress {
     switch caller {
     case .remote(_, let session): rpc.peer(of: session)?.host ?? .any4
     case .local(let id): id.host
@@ -109,7 +109,7 @@ struct ServerCore: ~Copyable {
   // MARK: The log
 
   /// Proposes an entry; when it is applied, the caller gets `answer`.
-  mutating func propose(_ data: [UInt8], _ answer: ProposalAnswer, _ caller: Caller, _ effects: inout Effects) {
+  mutating func propose(_ data: [UInt8], _ answer: ProposalAnswer, _ caller: CallerID, _ effects: inout Effects) {
     do throws(RaftError) {
       let index = try region.raft.proposeLater(data, at: now.instant, effects: &effects)
       requests.proposals[index] = RequestTable.Proposal(caller: caller, answer: answer)

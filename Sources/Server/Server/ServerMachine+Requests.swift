@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 import Region
@@ -70,7 +71,7 @@ extension ServerMachine {
   @_lifetime(copy request)
   private mutating func routeToLeader(_ request: Request, _ effects: inout Effects) -> Request? {
     switch core.route {
-    case .here where !request.method.row.mayChangeNothing || core.isConfirmedLeader(since: request.until):
+    case .here where request.method.audience == .anyone || core.isConfirmedLeader(since: request.until):
       return request
     case .leader(let address): core.forward(request, to: address, &effects)
     case .here, .nobody, .notReady: core.hold(request, &effects)
@@ -79,8 +80,7 @@ extension ServerMachine {
   }
 
   private mutating func write(_ endpoint: WriteEndpoint, _ request: borrowing Request, _ effects: inout Effects) {
-    // Clients must still be able to take out their services.
-    if request.method.row.permission == .namespaceWrite, request.method != .serviceRegistrationDeleteByID,
+    if request.method.changesWork,
       core.leavesSchedulingToNomad
     {
       return core.fail(request.caller, RequestError.unsupported.text, &effects)
@@ -312,6 +312,16 @@ extension ServerMachine {
     let batch = core.requests.takeWokenBatch(at: core.now.instant)
     for kept in batch { queue(kept, .woken, &effects) }
     return !batch.isEmpty
+  }
+}
+
+extension RPCMethod {
+  /// A user's change in a namespace. Not the removal of a service, which clients must always be able to do.
+  fileprivate var changesWork: Bool {
+    switch permission {
+    case .namespace, .variables: audience != .anyone
+    default: false
+    }
   }
 }
 

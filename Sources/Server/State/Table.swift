@@ -1,3 +1,5 @@
+import Wire
+
 /// A record of the replicated state, found by its key.
 protocol TableRecord: Hashable, Sendable {
   associatedtype Key: Comparable & Hashable & Sendable

@@ -1,3 +1,4 @@
+import Wire
 import Workload
 
 /// Identifies a blocking query to its owner, which picks the number and never reuses it.

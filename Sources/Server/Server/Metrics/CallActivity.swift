@@ -1,3 +1,4 @@
+import ACL
 import Base
 import Metrics
 import RPC
@@ -10,7 +11,7 @@ struct CallActivity {
     case remote(RequestID)
     case local(UInt64)
 
-    init(_ caller: Caller) {
+    init(_ caller: CallerID) {
       switch caller {
       case .remote(let id, _): self = .remote(id)
       case .local(let id): self = .local(id.number)
@@ -46,14 +47,14 @@ struct CallActivity {
 
   var hasAnswered: Bool { !answered.isEmpty }
 
-  mutating func received(_ method: RPCMethod, from caller: Caller, at now: Instant) {
+  mutating func received(_ method: RPCMethod, from caller: CallerID, at now: Instant) {
     let slot = slot(of: method)
     tallies[slot].calls.add(at: now)
     if let (key, call) = newest, let call, waiting.count < Self.maximumWaiting { waiting[key] = call }
     newest = (Key(caller), tallies[slot].isTimed ? Call(slot: slot, since: now) : nil)
   }
 
-  mutating func answered(_ caller: Caller, at now: Instant) {
+  mutating func answered(_ caller: CallerID, at now: Instant) {
     guard let call = take(Key(caller)) else { return }
     answered.append(call)
     if answered.count == Self.maximumAnswered { turnEnded(at: now) }
@@ -119,9 +120,12 @@ extension RPCMethod {
     switch row.answerer {
     case .everyServer, .anyReplica: return service + ".read"
     case .leader, .agent, .client, .clientOfAllocation, .nomad, .stream, .nobody:
-      return service + (row.permission.rawValue.hasSuffix(":read") ? ".read" : ".write")
+      return service + (isQuery ? ".read" : ".write")
     }
   }
+
+  /// Whether a user's read permission is enough.
+  private var isQuery: Bool { audience == .anyone && ![.server, .node, .registration].contains(permission) }
 
   /// `CSIVolume.List` becomes `csi_volume.list`.
   private var snakeCaseName: String {

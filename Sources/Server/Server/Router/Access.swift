@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 import Region
@@ -9,7 +10,7 @@ import Wire
 extension ServerCore {
   /// Why a request is refused; nil if it is allowed.
   func refusal(of request: borrowing Request) -> String? {
-    let audience = request.method.row.audience
+    let audience = request.method.audience
     guard audience != .anyone || request.method.isReport, case .remote(_, let session) = request.caller else {
       return nil
     }
@@ -31,7 +32,7 @@ extension ServerCore {
 
   /// Why a method is refused to a host; nil if it is allowed.
   func refusal(of method: RPCMethod, from host: IPAddress) -> String? {
-    let audience = method.row.audience
+    let audience = method.audience
     if audience == .anyone || isTrusted(host) { return nil }
     if audience == .members,
       clients.hasSession(where: { rpc.peer(of: $0)?.host == host && replica.state.node($1) != nil })
@@ -39,7 +40,7 @@ extension ServerCore {
       return nil
     }
     // When a client changes servers, its templates ask before its next heartbeat does.
-    if method.row.permission == .variablesRead, hasNode(at: host) { return nil }
+    if [.variablesRead, .variablesList].contains(method), hasNode(at: host) { return nil }
     return RPCErrorText.coded(
       403, "\(method.name) is not allowed from \(host): run this on one of the servers, or set trusted_networks there")
   }
@@ -49,28 +50,5 @@ extension ServerCore {
     var isFound = false
     replica.state.forEachNode { isFound = isFound || prefixes.contains(where: $0.httpAddress.hasPrefix) }
     return isFound && !host.isUnspecified
-  }
-}
-
-extension MethodRow {
-  enum Audience: String {
-    case anyone
-    /// Clients pass on the requests of their own HTTP API.
-    case members = "servers and clients"
-    /// Anyone can register as a client, so clients may do nothing that could end the region.
-    case servers
-  }
-
-  var audience: Audience {
-    switch answerer {
-    // A Nomad leader applies its own access control.
-    case .nomad, .anyReplica: if permission != .variablesRead, permission != .keysRead { return .anyone }
-    case .everyServer, .leader, .agent, .client, .clientOfAllocation, .stream, .nobody: break
-    }
-    switch permission {
-    case .operatorWrite, .management, .keysRead: return .servers
-    case .namespaceWrite, .nodeWrite, .variablesRead: return .members
-    case .anyone, .server, .node, .nodeRead, .agentRead, .operatorRead, .namespaceRead: return .anyone
-    }
   }
 }

@@ -12,7 +12,7 @@ enum CallPurpose: Sendable {
   /// A ping over a client's own connection, as part of a survey.
   case surveyPing(SurveyID, peer: String)
   /// The same ping for another server, which asked whether the client is alive.
-  case ping(for: Caller, since: WallTime, peer: String)
+  case ping(for: CallerID, since: WallTime, peer: String)
   /// `Keyring.Get`, asked of another server.
   case legacyKey
   case region(RegionQuery.Purpose)
@@ -20,7 +20,7 @@ enum CallPurpose: Sendable {
 
 /// A request that another server is asked to answer.
 struct Relay: Sendable {
-  var caller: Caller
+  var caller: CallerID
   var method = RPCMethod.unrecognized
   var name = ""
   /// As it was sent; empty if it must not be sent a second time.
@@ -37,5 +37,5 @@ struct Relay: Sendable {
 
   var weight: Int { body.count / 1024 }
 
-  init(for caller: Caller) { self.caller = caller }
+  init(for caller: CallerID) { self.caller = caller }
 }

@@ -160,7 +160,7 @@ extension ServerCore {
   }
 
   /// `peer` is sent to nomadd servers only.
-  mutating func respondConnection(_ caller: Caller, since: WallTime?, peer: String = "", _ effects: inout Effects) {
+  mutating func respondConnection(_ caller: CallerID, since: WallTime?, peer: String = "", _ effects: inout Effects) {
     let meta = queryMeta
     respond(caller, &effects) {
       $0.packMapHeader((peer.isEmpty ? 2 : 3) + meta.fieldCount)

@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 
@@ -13,7 +14,7 @@ struct ForwardedReads {
   func hasRoom(for relay: Relay) -> Bool {
     if tally.total < Self.streams / 2 { return true }
     // A client's templates may have used up its share, and it must still get its allocations.
-    if relay.method.row.permission == .node { return tally.total < Self.streams / 32 * 31 }
+    if relay.method.permission == .node { return tally.total < Self.streams / 32 * 31 }
     return tally.total < Self.streams / 16 * 15
       && tally[relay.host] < tally.share(of: Self.streams / 2, atLeast: Self.leastShare)
   }

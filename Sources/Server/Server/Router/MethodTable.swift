@@ -1,3 +1,4 @@
+import ACL
 import State
 import Wire
 
@@ -26,36 +27,10 @@ struct MethodRow {
   }
 
   var answerer: Answerer
-  var permission: Permission
 
   var isWrite: Bool { if case .leader = answerer { true } else { false } }
 
-  /// A write that finds nothing to do, such as stopping an unknown job, is acknowledged without the log. That is a
-  /// read, and a leader that may have been deposed must not answer it.
-  var mayChangeNothing: Bool { permission == .namespaceWrite || permission == .nodeWrite || permission == .management }
-
-  init(_ answerer: Answerer, _ permission: Permission) { (self.answerer, self.permission) = (answerer, permission) }
-}
-
-/// What a caller must be allowed to do. There are no tokens yet, so only its address counts (`ServerCore.refusal`).
-enum Permission: String {
-  case anyone
-  /// Another server of the region.
-  case server
-  /// A client agent, for its own node.
-  case node
-  case nodeRead = "node:read"
-  case nodeWrite = "node:write"
-  case agentRead = "agent:read"
-  case operatorRead = "operator:read"
-  case operatorWrite = "operator:write"
-  /// The namespace of what is asked for.
-  case namespaceRead = "namespace:read"
-  case namespaceWrite = "namespace:write"
-  case variablesRead = "variables:read"
-  /// The root keys themselves.
-  case keysRead = "keys:read"
-  case management
+  init(_ answerer: Answerer) { self.answerer = answerer }
 }
 
 enum ServerEndpoint {
@@ -137,159 +112,165 @@ enum OperatorWrite {
 extension RPCMethod {
   var row: MethodRow {
     switch self {
-    case .statusPing: MethodRow(.everyServer(.ping), .anyone)
-    case .statusLeader: MethodRow(.anyReplica(.leader), .anyone)
-    case .statusPeers: MethodRow(.anyReplica(.peers), .anyone)
-    case .statusRaftStats: MethodRow(.everyServer(.raftStatistics), .anyone)
-    case .statusMembers: MethodRow(.everyServer(.members), .nodeRead)
-    case .statusHasNodeConnection: MethodRow(.everyServer(.nodeConnection), .anyone)
-    case .statusVersion: MethodRow(.everyServer(.version), .anyone)
-    case .regionList: MethodRow(.everyServer(.regions), .anyone)
+    case .statusPing: MethodRow(.everyServer(.ping))
+    case .statusLeader: MethodRow(.anyReplica(.leader))
+    case .statusPeers: MethodRow(.anyReplica(.peers))
+    case .statusRaftStats: MethodRow(.everyServer(.raftStatistics))
+    case .statusMembers: MethodRow(.everyServer(.members))
+    case .statusHasNodeConnection: MethodRow(.everyServer(.nodeConnection))
+    case .statusVersion: MethodRow(.everyServer(.version))
+    case .regionList: MethodRow(.everyServer(.regions))
 
-    case .nodeRegister: MethodRow(.leader(.node(.register)), .node)
-    case .nodeUpdateStatus: MethodRow(.leader(.node(.updateStatus)), .node)
-    case .nodeUpdateDrain: MethodRow(.leader(.node(.updateDrain)), .nodeWrite)
-    case .nodeUpdateEligibility: MethodRow(.leader(.node(.updateEligibility)), .nodeWrite)
-    case .nodeEvaluate: MethodRow(.leader(.node(.evaluate)), .nodeWrite)
-    case .nodeDeregister: MethodRow(.leader(.node(.deregister)), .nodeWrite)
-    case .nodeBatchDeregister: MethodRow(.leader(.node(.batchDeregister)), .nodeWrite)
-    case .nodeEmitEvents: MethodRow(.leader(.node(.emitEvents)), .node)
-    case .nodeUpdateAllocation: MethodRow(.leader(.allocationReport), .node)
-    case .nodeList: MethodRow(.anyReplica(.nodes), .nodeRead)
-    case .nodeGetNode: MethodRow(.anyReplica(.node), .nodeRead)
-    case .nodeGetClientAllocations: MethodRow(.anyReplica(.clientAllocations), .node)
-    case .nodeGetAllocations: MethodRow(.anyReplica(.work(.nodeAllocations)), .nodeRead)
-    case .nodeMetaRead: MethodRow(.client, .nodeRead)
-    case .nodeMetaApply, .clientAllocationsCollectAll: MethodRow(.client, .nodeWrite)
-    case .clientAllocationsCollect: MethodRow(.clientOfAllocation, .namespaceWrite)
-    case .allocationsCollect, .allocationsCollectAll: MethodRow(.nobody, .server)
-    case .nodeDeriveVaultToken, .nodeDeriveSIToken: MethodRow(.leader(.deriveToken), .node)
-    case .clientStatsStats: MethodRow(.client, .nodeRead)
-    case .fileSystemList, .fileSystemStat, .clientAllocationsStats: MethodRow(.clientOfAllocation, .namespaceRead)
-    case .clientAllocationsRestart, .clientAllocationsSignal: MethodRow(.clientOfAllocation, .namespaceWrite)
-    case .fileSystemLogs, .fileSystemStream: MethodRow(.stream, .namespaceRead)
-    case .allocationsExec: MethodRow(.stream, .namespaceWrite)
+    case .nodeRegister: MethodRow(.leader(.node(.register)))
+    case .nodeUpdateStatus: MethodRow(.leader(.node(.updateStatus)))
+    case .nodeUpdateDrain: MethodRow(.leader(.node(.updateDrain)))
+    case .nodeUpdateEligibility: MethodRow(.leader(.node(.updateEligibility)))
+    case .nodeEvaluate: MethodRow(.leader(.node(.evaluate)))
+    case .nodeDeregister: MethodRow(.leader(.node(.deregister)))
+    case .nodeBatchDeregister: MethodRow(.leader(.node(.batchDeregister)))
+    case .nodeEmitEvents: MethodRow(.leader(.node(.emitEvents)))
+    case .nodeUpdateAllocation: MethodRow(.leader(.allocationReport))
+    case .nodeList: MethodRow(.anyReplica(.nodes))
+    case .nodeGetNode: MethodRow(.anyReplica(.node))
+    case .nodeGetClientAllocations: MethodRow(.anyReplica(.clientAllocations))
+    case .nodeGetAllocations: MethodRow(.anyReplica(.work(.nodeAllocations)))
+    case .nodeMetaRead: MethodRow(.client)
+    case .nodeMetaApply, .clientAllocationsCollectAll: MethodRow(.client)
+    case .clientAllocationsCollect: MethodRow(.clientOfAllocation)
+    case .allocationsCollect, .allocationsCollectAll: MethodRow(.nobody)
+    case .nodeDeriveVaultToken, .nodeDeriveSIToken: MethodRow(.leader(.deriveToken))
+    case .clientStatsStats: MethodRow(.client)
+    case .fileSystemList, .fileSystemStat, .clientAllocationsStats: MethodRow(.clientOfAllocation)
+    case .clientAllocationsRestart, .clientAllocationsSignal: MethodRow(.clientOfAllocation)
+    case .fileSystemLogs, .fileSystemStream: MethodRow(.stream)
+    case .allocationsExec: MethodRow(.stream)
 
-    case .operatorRaftGetConfiguration: MethodRow(.anyReplica(.raftConfiguration), .management)
-    case .operatorRaftRemovePeerByAddress: MethodRow(.leader(.operators(.removePeerByAddress)), .management)
-    case .operatorRaftRemovePeerByID: MethodRow(.leader(.operators(.removePeerByID)), .management)
-    case .operatorTransferLeadershipToPeer: MethodRow(.leader(.operators(.transferLeadership)), .management)
-    case .operatorAutopilotGetConfiguration: MethodRow(.anyReplica(.autopilot), .operatorRead)
-    case .operatorAutopilotSetConfiguration: MethodRow(.leader(.operators(.setAutopilot)), .operatorWrite)
-    case .operatorServerHealth: MethodRow(.leader(.operators(.health)), .operatorRead)
-    case .operatorSchedulerGetConfiguration: MethodRow(.anyReplica(.scheduler), .operatorRead)
-    case .operatorSchedulerSetConfiguration: MethodRow(.leader(.operators(.setScheduler)), .operatorWrite)
-    case .systemGarbageCollect: MethodRow(.leader(.operators(.collectGarbage)), .management)
-    case .systemReconcileJobSummaries: MethodRow(.leader(.operators(.reconcileSummaries)), .management)
-    case .operatorSnapshotSave, .operatorSnapshotRestore: MethodRow(.stream, .management)
-    case .agentMonitor: MethodRow(.stream, .agentRead)
-    case .agentHost: MethodRow(.agent, .agentRead)
+    case .operatorRaftGetConfiguration: MethodRow(.anyReplica(.raftConfiguration))
+    case .operatorRaftRemovePeerByAddress: MethodRow(.leader(.operators(.removePeerByAddress)))
+    case .operatorRaftRemovePeerByID: MethodRow(.leader(.operators(.removePeerByID)))
+    case .operatorTransferLeadershipToPeer: MethodRow(.leader(.operators(.transferLeadership)))
+    case .operatorAutopilotGetConfiguration: MethodRow(.anyReplica(.autopilot))
+    case .operatorAutopilotSetConfiguration: MethodRow(.leader(.operators(.setAutopilot)))
+    case .operatorServerHealth: MethodRow(.leader(.operators(.health)))
+    case .operatorSchedulerGetConfiguration: MethodRow(.anyReplica(.scheduler))
+    case .operatorSchedulerSetConfiguration: MethodRow(.leader(.operators(.setScheduler)))
+    case .systemGarbageCollect: MethodRow(.leader(.operators(.collectGarbage)))
+    case .systemReconcileJobSummaries: MethodRow(.leader(.operators(.reconcileSummaries)))
+    case .operatorSnapshotSave, .operatorSnapshotRestore: MethodRow(.stream)
+    case .agentMonitor: MethodRow(.stream)
+    case .agentHost: MethodRow(.agent)
 
-    case .namespaceListNamespaces: MethodRow(.anyReplica(.catalog(.namespaces)), .anyone)
-    case .namespaceGetNamespace: MethodRow(.anyReplica(.catalog(.namespace)), .namespaceRead)
-    case .namespaceUpsertNamespaces: MethodRow(.leader(.catalog(.upsertNamespaces)), .management)
-    case .namespaceDeleteNamespaces: MethodRow(.leader(.catalog(.deleteNamespaces)), .management)
-    case .nodePoolList: MethodRow(.anyReplica(.catalog(.nodePools)), .nodeRead)
-    case .nodePoolListNodes: MethodRow(.anyReplica(.overview(.poolNodes)), .nodeRead)
-    case .nodePoolListJobs: MethodRow(.anyReplica(.overview(.poolJobs)), .namespaceRead)
-    case .nodePoolGetNodePool: MethodRow(.anyReplica(.catalog(.nodePool)), .nodeRead)
-    case .nodePoolUpsertNodePools: MethodRow(.leader(.catalog(.upsertNodePools)), .nodeWrite)
-    case .nodePoolDeleteNodePools: MethodRow(.leader(.catalog(.deleteNodePools)), .nodeWrite)
-    case .searchPrefixSearch: MethodRow(.anyReplica(.catalog(.prefixSearch)), .anyone)
-    case .searchFuzzySearch: MethodRow(.anyReplica(.catalog(.fuzzySearch)), .anyone)
-    case .evalDequeue: MethodRow(.leader(.dequeueEvaluation), .server)
+    case .namespaceListNamespaces: MethodRow(.anyReplica(.catalog(.namespaces)))
+    case .namespaceGetNamespace: MethodRow(.anyReplica(.catalog(.namespace)))
+    case .namespaceUpsertNamespaces: MethodRow(.leader(.catalog(.upsertNamespaces)))
+    case .namespaceDeleteNamespaces: MethodRow(.leader(.catalog(.deleteNamespaces)))
+    case .nodePoolList: MethodRow(.anyReplica(.catalog(.nodePools)))
+    case .nodePoolListNodes: MethodRow(.anyReplica(.overview(.poolNodes)))
+    case .nodePoolListJobs: MethodRow(.anyReplica(.overview(.poolJobs)))
+    case .nodePoolGetNodePool: MethodRow(.anyReplica(.catalog(.nodePool)))
+    case .nodePoolUpsertNodePools: MethodRow(.leader(.catalog(.upsertNodePools)))
+    case .nodePoolDeleteNodePools: MethodRow(.leader(.catalog(.deleteNodePools)))
+    case .searchPrefixSearch: MethodRow(.anyReplica(.catalog(.prefixSearch)))
+    case .searchFuzzySearch: MethodRow(.anyReplica(.catalog(.fuzzySearch)))
+    case .evalDequeue: MethodRow(.leader(.dequeueEvaluation))
 
     case .jobList: Self.read(.jobs)
     case .jobGetJob: Self.read(.job)
     case .jobGetJobVersions: Self.read(.jobVersions)
     case .jobSummary: Self.read(.jobSummary)
     case .jobAllocations: Self.read(.jobAllocations)
-    case .jobStatuses: MethodRow(.anyReplica(.overview(.jobStatuses)), .namespaceRead)
-    case .jobGetActions: MethodRow(.anyReplica(.overview(.jobActions)), .namespaceRead)
+    case .jobStatuses: MethodRow(.anyReplica(.overview(.jobStatuses)))
+    case .jobGetActions: MethodRow(.anyReplica(.overview(.jobActions)))
     case .jobEvaluations: Self.read(.jobEvaluations)
     case .jobDeployments: Self.read(.jobDeployments)
     case .jobLatestDeployment: Self.read(.latestDeployment)
-    case .jobRegister: MethodRow(.leader(.job(.register)), .namespaceWrite)
-    case .jobValidate: MethodRow(.leader(.job(.validate)), .namespaceRead)
-    case .jobPlan: MethodRow(.leader(.jobPlan), .namespaceWrite)
-    case .jobDeregister: MethodRow(.leader(.job(.deregister)), .namespaceWrite)
-    case .jobEvaluate: MethodRow(.leader(.job(.evaluate)), .namespaceWrite)
-    case .jobRevert: MethodRow(.leader(.job(.revert)), .namespaceWrite)
-    case .jobScale: MethodRow(.leader(.job(.scale)), .namespaceWrite)
-    case .jobDispatch: MethodRow(.leader(.job(.dispatch)), .namespaceWrite)
-    case .jobStable: MethodRow(.leader(.job(.markStable)), .namespaceWrite)
-    case .periodicForce: MethodRow(.leader(.job(.forceLaunch)), .namespaceWrite)
+    case .jobRegister: MethodRow(.leader(.job(.register)))
+    case .jobValidate: MethodRow(.leader(.job(.validate)))
+    case .jobPlan: MethodRow(.leader(.jobPlan))
+    case .jobDeregister: MethodRow(.leader(.job(.deregister)))
+    case .jobEvaluate: MethodRow(.leader(.job(.evaluate)))
+    case .jobRevert: MethodRow(.leader(.job(.revert)))
+    case .jobScale: MethodRow(.leader(.job(.scale)))
+    case .jobDispatch: MethodRow(.leader(.job(.dispatch)))
+    case .jobStable: MethodRow(.leader(.job(.markStable)))
+    case .periodicForce: MethodRow(.leader(.job(.forceLaunch)))
     case .allocationList: Self.read(.allocations)
     case .allocationGetAllocation: Self.read(.allocation)
-    case .allocationGetAllocations: MethodRow(.anyReplica(.work(.allocationsByID)), .node)
-    case .allocationStop: MethodRow(.leader(.allocationStop), .namespaceWrite)
+    case .allocationGetAllocations: MethodRow(.anyReplica(.work(.allocationsByID)))
+    case .allocationStop: MethodRow(.leader(.allocationStop))
     case .evalList: Self.read(.evaluations)
     case .evalCount: Self.read(.evaluationCount)
-    case .evalDelete: MethodRow(.leader(.evaluationDelete), .management)
+    case .evalDelete: MethodRow(.leader(.evaluationDelete))
     case .evalGetEval: Self.read(.evaluation)
     case .evalAllocations: Self.read(.evaluationAllocations)
     case .deploymentList: Self.read(.deployments)
     case .deploymentGetDeployment: Self.read(.deployment)
     case .deploymentAllocations: Self.read(.deploymentAllocations)
-    case .deploymentPromote: MethodRow(.leader(.deployment(.promote)), .namespaceWrite)
-    case .deploymentPause: MethodRow(.leader(.deployment(.pause)), .namespaceWrite)
-    case .deploymentUnblock: MethodRow(.leader(.deployment(.unblock)), .namespaceWrite)
-    case .deploymentFail: MethodRow(.leader(.deployment(.fail)), .namespaceWrite)
-    case .deploymentSetAllocationHealth: MethodRow(.leader(.deployment(.setHealth)), .namespaceWrite)
-    case .jobScaleStatus: MethodRow(.anyReplica(.catalog(.scaleStatus)), .namespaceRead)
-    case .scalingListPolicies: MethodRow(.anyReplica(.catalog(.scalingPolicies)), .namespaceRead)
-    case .scalingGetPolicy: MethodRow(.anyReplica(.catalog(.scalingPolicy)), .namespaceRead)
-    case .serviceRegistrationList: MethodRow(.anyReplica(.catalog(.services)), .namespaceRead)
-    case .serviceRegistrationGetService: MethodRow(.anyReplica(.catalog(.service)), .namespaceRead)
-    case .jobGetServiceRegistrations: MethodRow(.anyReplica(.catalog(.jobServices)), .namespaceRead)
-    case .allocationGetServiceRegistrations: MethodRow(.anyReplica(.catalog(.allocationServices)), .namespaceRead)
-    case .serviceRegistrationUpsert: MethodRow(.leader(.catalog(.upsertServices)), .node)
-    case .serviceRegistrationDeleteByID: MethodRow(.leader(.catalog(.deleteService)), .namespaceWrite)
-    case .variablesList: MethodRow(.anyReplica(.catalog(.variables)), .variablesRead)
-    case .variablesRead: MethodRow(.anyReplica(.catalog(.variable)), .variablesRead)
-    case .variablesApply: MethodRow(.leader(.catalog(.variable)), .namespaceWrite)
-    case .variablesRenewLock: MethodRow(.leader(.catalog(.renewLock)), .namespaceWrite)
-    case .jobGetJobSubmission: MethodRow(.anyReplica(.catalog(.submission)), .namespaceRead)
-    case .jobTagVersion: MethodRow(.leader(.catalog(.tagVersion)), .namespaceWrite)
-    case .keyringList: MethodRow(.anyReplica(.catalog(.rootKeys)), .operatorRead)
-    case .keyringListPublic: MethodRow(.anyReplica(.catalog(.publicKeys)), .anyone)
-    case .keyringGetConfiguration: MethodRow(.anyReplica(.catalog(.issuer)), .anyone)
-    case .keyringRotate: MethodRow(.leader(.catalog(.rotateKey)), .management)
-    case .keyringDelete: MethodRow(.leader(.catalog(.deleteKey)), .management)
-    case .allocationSignIdentities: MethodRow(.leader(.catalog(.signIdentities)), .node)
-    case .nodeIdentityGet: MethodRow(.client, .nodeRead)
-    case .nodeIdentityRenew: MethodRow(.client, .nodeWrite)
-    case .eventStream: MethodRow(.stream, .namespaceRead)
+    case .deploymentPromote: MethodRow(.leader(.deployment(.promote)))
+    case .deploymentPause: MethodRow(.leader(.deployment(.pause)))
+    case .deploymentUnblock: MethodRow(.leader(.deployment(.unblock)))
+    case .deploymentFail: MethodRow(.leader(.deployment(.fail)))
+    case .deploymentSetAllocationHealth: MethodRow(.leader(.deployment(.setHealth)))
+    case .jobScaleStatus: MethodRow(.anyReplica(.catalog(.scaleStatus)))
+    case .scalingListPolicies: MethodRow(.anyReplica(.catalog(.scalingPolicies)))
+    case .scalingGetPolicy: MethodRow(.anyReplica(.catalog(.scalingPolicy)))
+    case .serviceRegistrationList: MethodRow(.anyReplica(.catalog(.services)))
+    case .serviceRegistrationGetService: MethodRow(.anyReplica(.catalog(.service)))
+    case .jobGetServiceRegistrations: MethodRow(.anyReplica(.catalog(.jobServices)))
+    case .allocationGetServiceRegistrations: MethodRow(.anyReplica(.catalog(.allocationServices)))
+    case .serviceRegistrationUpsert: MethodRow(.leader(.catalog(.upsertServices)))
+    case .serviceRegistrationDeleteByID: MethodRow(.leader(.catalog(.deleteService)))
+    case .variablesList: MethodRow(.anyReplica(.catalog(.variables)))
+    case .variablesRead: MethodRow(.anyReplica(.catalog(.variable)))
+    case .variablesApply: MethodRow(.leader(.catalog(.variable)))
+    case .variablesRenewLock: MethodRow(.leader(.catalog(.renewLock)))
+    case .jobGetJobSubmission: MethodRow(.anyReplica(.catalog(.submission)))
+    case .jobTagVersion: MethodRow(.leader(.catalog(.tagVersion)))
+    case .keyringList: MethodRow(.anyReplica(.catalog(.rootKeys)))
+    case .keyringListPublic: MethodRow(.anyReplica(.catalog(.publicKeys)))
+    case .keyringGetConfiguration: MethodRow(.anyReplica(.catalog(.issuer)))
+    case .keyringRotate: MethodRow(.leader(.catalog(.rotateKey)))
+    case .keyringDelete: MethodRow(.leader(.catalog(.deleteKey)))
+    case .allocationSignIdentities: MethodRow(.leader(.catalog(.signIdentities)))
+    case .nodeIdentityGet: MethodRow(.client)
+    case .nodeIdentityRenew: MethodRow(.client)
+    case .eventStream: MethodRow(.stream)
     case .hostVolumeList: Self.empty("Volumes", index: 1, of: .other)
-    case .aclWhoAmI: MethodRow(.anyReplica(.catalog(.identity)), .anyone)
-    case .clientAllocationsChecks: MethodRow(.clientOfAllocation, .namespaceRead)
-    case .allocationsChecks: MethodRow(.nobody, .server)
+    case .aclWhoAmI: MethodRow(.anyReplica(.catalog(.identity)))
+    case .clientAllocationsChecks: MethodRow(.clientOfAllocation)
+    case .allocationsChecks: MethodRow(.nobody)
     case .csiVolumeList: Self.empty("Volumes", index: 0, of: .other)
     case .csiPluginList: Self.empty("Plugins", index: 0, of: .other)
 
-    case .aclResolveToken, .aclGetPolicies, .aclListPolicies, .aclListTokens:
-      MethodRow(.everyServer(.tokensDisabled), .anyone)
+    case .aclBootstrap, .aclResolveToken, .aclLogin, .aclCreateClientIntroductionToken, .aclUpsertPolicies,
+      .aclDeletePolicies, .aclListPolicies, .aclGetPolicy, .aclGetPolicies, .aclGetClaimPolicies, .aclUpsertTokens,
+      .aclDeleteTokens, .aclListTokens, .aclGetToken, .aclGetTokens, .aclUpsertOneTimeToken, .aclExchangeOneTimeToken,
+      .aclExpireOneTimeTokens, .aclUpsertRoles, .aclDeleteRolesByID, .aclListRoles, .aclGetRoleByID, .aclGetRoleByName,
+      .aclGetRolesByID, .aclUpsertAuthMethods, .aclDeleteAuthMethods, .aclListAuthMethods, .aclGetAuthMethod,
+      .aclGetAuthMethods, .aclUpsertBindingRules, .aclDeleteBindingRules, .aclListBindingRules, .aclGetBindingRule,
+      .aclGetBindingRules:
+      MethodRow(.everyServer(.tokensDisabled))
 
     case .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit, .deploymentReap:
-      MethodRow(.nomad, .server)
-    case .keyringGet: MethodRow(.anyReplica(.catalog(.rootKey)), .keysRead)
-    case .jobBatchDeregister: MethodRow(.nomad, .namespaceWrite)
-    case .namespaceGetNamespaces, .agentProfile, .unrecognized:
-      MethodRow(.nomad, .management)
+      MethodRow(.nomad)
+    case .keyringGet: MethodRow(.anyReplica(.catalog(.rootKey)))
+    case .jobBatchDeregister: MethodRow(.nomad)
+    case .namespaceGetNamespaces, .agentProfile, .keyringUpdate, .allocationUpdateDesiredTransition, .unrecognized:
+      MethodRow(.nomad)
 
-    case .nomaddBootstrap: MethodRow(.everyServer(.bootstrap), .server)
-    case .nomaddCheckState: MethodRow(.everyServer(.checkState), .server)
+    case .nomaddBootstrap: MethodRow(.everyServer(.bootstrap))
+    case .nomaddCheckState: MethodRow(.everyServer(.checkState))
     case .clientServersChanged, .allocationsStats, .allocationsRestart, .allocationsSignal:
-      MethodRow(.nobody, .server)
+      MethodRow(.nobody)
     }
   }
 
   private static func read(_ endpoint: WorkRead) -> MethodRow {
-    MethodRow(.anyReplica(.work(endpoint)), .namespaceRead)
+    MethodRow(.anyReplica(.work(endpoint)))
   }
 
   private static func empty(_ field: String, index: UInt64, of tables: ForeignTables) -> MethodRow {
-    MethodRow(.anyReplica(.empty(field, index: index, of: tables)), .namespaceRead)
+    MethodRow(.anyReplica(.empty(field, index: index, of: tables)))
   }
 
   /// The name under which a client agent serves the method.
@@ -315,8 +296,8 @@ enum MethodTable {
   /// The content of `docs/protocol/methods.md`.
   static var documentation: String {
     let rows = RPCMethod.allCases.filter { $0 != .unrecognized }.sorted { $0.name < $1.name }.map { method in
-      "| `\(method.name)` | \(method.row.answerer.text) | \(method.row.permission.rawValue) | "
-        + "\(method.isReport ? "servers and the node itself" : method.row.audience.rawValue) |"
+      "| `\(method.name)` | \(method.row.answerer.text) | \(method.permission) | "
+        + "\(method.isReport ? "servers and the node itself" : method.audience.rawValue) |"
     }
     return """
       # RPC methods

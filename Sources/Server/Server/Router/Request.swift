@@ -4,14 +4,14 @@ import Region
 import Wire
 
 /// Who waits for an answer.
-enum Caller: Hashable, Sendable {
+enum CallerID: Hashable, Sendable {
   case remote(RequestID, SessionID)
   case local(LocalCallID)
 }
 
 /// One RPC request to this server. It borrows its body; `RequestTable.Kept` is the form that can wait.
 struct Request: ~Escapable {
-  let caller: Caller
+  let caller: CallerID
   let method: RPCMethod
   /// `Service.Method`, also for methods that we do not know.
   let name: String
@@ -24,7 +24,7 @@ struct Request: ~Escapable {
   var options = QueryOptions()
 
   @_lifetime(copy body)
-  init(_ caller: Caller, _ method: RPCMethod, _ name: String, _ body: RawSpan, until: Instant? = nil) {
+  init(_ caller: CallerID, _ method: RPCMethod, _ name: String, _ body: RawSpan, until: Instant? = nil) {
     self.caller = caller
     self.method = method
     self.name = method == .unrecognized ? name : method.name

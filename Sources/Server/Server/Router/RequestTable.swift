@@ -11,7 +11,7 @@ import Workload
 struct RequestTable: Sendable {
   /// A request retained in full for a retry.
   struct Kept: Sendable {
-    var caller: Caller
+    var caller: CallerID
     /// Whose share it counts against.
     var host: IPAddress
     var method: RPCMethod
@@ -36,7 +36,7 @@ struct RequestTable: Sendable {
   private static let step = Interval.milliseconds(250)
 
   struct Proposal: Sendable {
-    var caller: Caller
+    var caller: CallerID
     var answer: ProposalAnswer
   }
 
@@ -178,7 +178,7 @@ struct RequestTable: Sendable {
   /// The same for a caller of the HTTP API.
   mutating func forget(_ id: LocalCallID) -> WaiterID? { forget(localWaiters[id]) { $0 == .local(id) } }
 
-  private mutating func forget(_ waiter: WaiterID?, isGone: (Caller) -> Bool) -> WaiterID? {
+  private mutating func forget(_ waiter: WaiterID?, isGone: (CallerID) -> Bool) -> WaiterID? {
     if let waiter {
       _ = unblock(waiter)
       return waiter

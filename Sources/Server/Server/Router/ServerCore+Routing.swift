@@ -95,7 +95,7 @@ extension ServerCore {
 
   /// A Nomad client repeats a write only after "No cluster leader". Any other error in registering a service makes it
   /// kill the allocation.
-  mutating func fail(_ caller: Caller, _ text: String, invitesRetry: Bool, _ effects: inout Effects) {
+  mutating func fail(_ caller: CallerID, _ text: String, invitesRetry: Bool, _ effects: inout Effects) {
     fail(caller, invitesRetry ? "No cluster leader: \(text)" : text, &effects)
   }
 

@@ -6,7 +6,7 @@ import Wire
 /// Evaluations for schedulers. There are none yet, but the workers of Nomad followers ask with a blocking call, which
 /// is answered when its time is up.
 struct EvaluationService {
-  private var waiting: [(caller: Caller, until: Instant)] = []
+  private var waiting: [(caller: CallerID, until: Instant)] = []
 
   var waitingCount: Int { waiting.count }
   var deadline: Instant? { waiting.map(\.until).min() }

@@ -8,7 +8,7 @@ import Wire
 /// Operator commands and queries served by the leader.
 struct OperatorService {
   /// Callers that wait for the end of a leadership transfer.
-  private var transfers: [(caller: Caller, target: RaftServer)] = []
+  private var transfers: [(caller: CallerID, target: RaftServer)] = []
   /// Leadership is gone, and until then these callers wait for the name of the new leader.
   private var transferDue: Instant?
 
@@ -42,7 +42,7 @@ struct OperatorService {
   }
 
   private static func removePeer(
-    _ caller: Caller, id: String?, address: String?, _ core: inout ServerCore, _ effects: inout Effects
+    _ caller: CallerID, id: String?, address: String?, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     let known = core.region.raft.configuration.servers.first { $0.id == id || $0.address == address }
     guard let known else {
@@ -123,7 +123,7 @@ struct OperatorService {
     for (caller, _) in takeTransfers(&core) { core.fail(caller, "leadership transfer timeout", &effects) }
   }
 
-  private mutating func takeTransfers(_ core: inout ServerCore) -> [(caller: Caller, target: RaftServer)] {
+  private mutating func takeTransfers(_ core: inout ServerCore) -> [(caller: CallerID, target: RaftServer)] {
     defer {
       transfers = []
       transferDue = nil
@@ -133,7 +133,7 @@ struct OperatorService {
   }
 
   private static func respond(
-    _ caller: Caller, to target: RaftServer, isNoop: Bool, _ core: inout ServerCore, _ effects: inout Effects
+    _ caller: CallerID, to target: RaftServer, isNoop: Bool, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     let configuration = core.configuration.region
     let own = RaftServer(id: configuration.raftID, address: "\(configuration.raftAddress)")

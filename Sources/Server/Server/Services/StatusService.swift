@@ -7,7 +7,7 @@ import Wire
 /// What every server answers for itself.
 struct StatusService {
   /// Requests of other servers' bootstrap machines that wait for an answer.
-  private var bootstrapCallers: [BootstrapRequestToken: Caller] = [:]
+  private var bootstrapCallers: [BootstrapRequestToken: CallerID] = [:]
   private var nextToken: UInt64 = 1
 
   var waitingCount: Int { bootstrapCallers.count }

@@ -37,7 +37,7 @@ extension VariableService {
     return FieldMap(texts: ["ID": id])
   }
 
-  func renewLock(for caller: Caller, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  func renewLock(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) throws {
     func refusal(_ status: Int, _ text: String) -> RequestError { .refused(RPCErrorText.coded(status, text)) }
     try query.require(CatalogRead.variable.foreignTables)
     if try query.fields.text("LockID").isEmpty { throw RequestError.refused(RequestError.list(["missing lock ID"])) }

@@ -22,7 +22,7 @@ struct VariableService {
     FieldMap("Data", map: try query.state.decrypted(ScopedName(try query.fields.text("Path"), in: query.namespace)))
   }
 
-  func apply(for caller: Caller, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  func apply(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try query.require(CatalogRead.variable.foreignTables)
     let posted = try query.fields.map("Var")
     let name = try query.fields.text("Op")
@@ -98,7 +98,7 @@ struct VariableAnswer: Hashable, Sendable {
   let key: ScopedName
   let expectedIndex: UInt64
 
-  func send(to caller: Caller, isApplied: Bool, index: UInt64, _ core: inout ServerCore, _ effects: inout Effects) {
+  func send(to caller: CallerID, isApplied: Bool, index: UInt64, _ core: inout ServerCore, _ effects: inout Effects) {
     if isApplied { core.resetLockTimer(of: key) }
     var current: FieldMap?
     do {

@@ -31,7 +31,7 @@ struct VersionService {
     return nil
   }
 
-  func tag(for caller: Caller, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  func tag(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let (key, name) = (try query.jobKey(), try query.fields.text("Name"))
     let description = try query.fields.map("Tag").text("Description")
     if name.isEmpty { throw RequestError.invalid("a version tag needs a name") }

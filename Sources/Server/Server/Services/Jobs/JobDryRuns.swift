@@ -13,7 +13,7 @@ import Workload
 struct JobDryRuns {
   private struct DryRun {
     var nextLaunch: GoTime?
-    var caller: Caller
+    var caller: CallerID
 
     var warnings: String
     /// The stored job's index; 0 for a new job.
@@ -26,7 +26,7 @@ struct JobDryRuns {
   private static let countMax = 256
 
   var count: Int { dryRuns.count }
-  var callers: [Caller] { dryRuns.sorted { $0.key < $1.key }.map(\.value.caller) }
+  var callers: [CallerID] { dryRuns.sorted { $0.key < $1.key }.map(\.value.caller) }
 
   mutating func begin(
     _ request: borrowing Request, _ fleet: Fleet, _ core: inout ServerCore, _ effects: inout Effects

@@ -23,7 +23,7 @@ struct JobRemoval: Hashable, Sendable {
   }
 
   /// Writes the next entry. The caller is answered after the last one.
-  func proceed(for caller: Caller, _ core: inout ServerCore, _ effects: inout Effects) {
+  func proceed(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let job = core.replica.state.job(key) else {
       return core.respond(JobReply(evaluation: nil), index: 0, to: caller, &effects)
     }

@@ -10,7 +10,7 @@ import Workload
 /// Stability marks, forced launches, scaling events and version diffs.
 extension JobService {
   func markStable(
-    _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: JobRequest, _ caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) {
     let (key, version) = (request.key, request.unsigned("JobVersion"))
     guard core.replica.state.versions(of: key).contains(where: { $0.version == version }) else {
@@ -30,7 +30,7 @@ extension JobService {
   }
 
   func forceLaunch(
-    _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: JobRequest, _ caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) {
     guard let job = core.replica.state.job(request.key), let object = job.json else {
       throw JobRejection("job not found")
@@ -46,7 +46,7 @@ extension JobService {
 
   /// Records a scaling request. `caller` is nil if the job registration sends the reply.
   func record(
-    _ request: ScalingRequest, of job: Job, evaluation: EvaluationID?, for caller: Caller?, _ core: inout ServerCore,
+    _ request: ScalingRequest, of job: Job, evaluation: EvaluationID?, for caller: CallerID?, _ core: inout ServerCore,
     _ effects: inout Effects
   ) throws(JobRejection) {
     guard let group = job.specification.group(request.group) else {

@@ -61,7 +61,7 @@ struct JobService {
 
   /// Writes the child of a periodic job.
   func launch(
-    _ child: JSONObject, for caller: Caller?, _ core: inout ServerCore, _ effects: inout Effects
+    _ child: JSONObject, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) {
     var drafter = JobDrafter(core, &effects)
     store(try drafter.draft(child), Trigger.periodicJob, for: caller, &core, &effects)
@@ -70,7 +70,7 @@ struct JobService {
   /// Writes a job and its evaluation. An unchanged job is not rewritten.
   @discardableResult
   private func store(
-    _ draft: JobDraft, _ trigger: String, for caller: Caller?, _ core: inout ServerCore, _ effects: inout Effects
+    _ draft: JobDraft, _ trigger: String, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects
   ) -> EvaluationID? {
     var job = draft.job
     job.submitTime = core.now.wall
@@ -123,7 +123,7 @@ struct JobService {
   // MARK: Other changes
 
   private func evaluate(
-    _ request: JobRequest, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects
+    _ request: JobRequest, _ caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) {
     guard let job = core.replica.state.job(request.key) else { throw JobRejection("job not found") }
     if job.isPeriodic { throw JobRejection("can't evaluate periodic job") }
@@ -315,7 +315,7 @@ struct JobReply: Hashable, Sendable {
 extension ServerCore {
   /// Writes a workload log entry. `caller` is nil if the leader initiated it; no reply is sent then.
   mutating func write(
-    _ type: MessageType, _ answer: JobReply, _ caller: Caller?, _ effects: inout Effects,
+    _ type: MessageType, _ answer: JobReply, _ caller: CallerID?, _ effects: inout Effects,
     _ body: (WriteRequest, inout [UInt8]) -> Void
   ) {
     guard let caller else { return writeOwn(type, &effects, body) }
@@ -339,7 +339,7 @@ extension ServerCore {
     return [type.rawValue] + fields.encoded
   }
 
-  mutating func respond(_ answer: JobReply, index: UInt64, to caller: Caller?, _ effects: inout Effects) {
+  mutating func respond(_ answer: JobReply, index: UInt64, to caller: CallerID?, _ effects: inout Effects) {
     if let caller { respond(caller, &effects) { answer.pack(index: index, into: &$0) } }
   }
 }

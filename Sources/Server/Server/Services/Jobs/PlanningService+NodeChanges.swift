@@ -8,7 +8,7 @@ import Workload
 /// A drain or eligibility change whose caller is waiting for the resulting evaluations.
 struct AppliedNodeChange {
   let node: NodeID
-  let caller: Caller
+  let caller: CallerID
   let response: NodeChangeResponse
 }
 

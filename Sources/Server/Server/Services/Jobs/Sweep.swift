@@ -1,6 +1,7 @@
 import Base
 import Scheduler
 import State
+import Wire
 import Workload
 
 /// Leader work that may have to read every allocation. If the state is large, it runs off the loop.

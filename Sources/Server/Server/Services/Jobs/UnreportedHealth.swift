@@ -1,6 +1,7 @@
 import Base
 import Region
 import State
+import Wire
 import Workload
 
 /// Nomad clients before 1.11 never report system allocations as healthy, so a deployment would stall at the first one.

@@ -6,10 +6,10 @@ import Wire
 public struct KeyWork: Sendable {
   enum Task {
     /// The caller is nil for the region's first key.
-    case generate(Rotation, Caller?)
-    case identities(request: FieldMap, Caller)
+    case generate(Rotation, CallerID?)
+    case identities(request: FieldMap, CallerID)
     /// Adds a renewed identity to a heartbeat reply.
-    case renew(token: String, Node, reply: [UInt8], Caller)
+    case renew(token: String, Node, reply: [UInt8], CallerID)
   }
 
   struct Rotation {
@@ -22,9 +22,9 @@ public struct KeyWork: Sendable {
   public struct Outcome: Sendable {
     enum Item {
       /// The log message for a new key.
-      case key(FieldMap, Caller?)
-      case reply([UInt8], Caller)
-      case failure(String, Caller?)
+      case key(FieldMap, CallerID?)
+      case reply([UInt8], CallerID)
+      case failure(String, CallerID?)
     }
 
     let items: [Item]

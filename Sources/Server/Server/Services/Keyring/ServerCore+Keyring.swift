@@ -132,7 +132,7 @@ extension ServerCore {
     startKeyWork(&effects)
   }
 
-  private mutating func store(key message: FieldMap, for caller: Caller?, _ effects: inout Effects) throws {
+  private mutating func store(key message: FieldMap, for caller: CallerID?, _ effects: inout Effects) throws {
     let data = try entry(.rootKeyUpsert, message)
     if let caller {
       let metadata = KeyringService.metadata(of: try message.map("WrappedRootKeys"))
@@ -142,7 +142,7 @@ extension ServerCore {
     }
   }
 
-  private mutating func keyWorkFailed(_ text: String, _ caller: Caller?, _ effects: inout Effects) {
+  private mutating func keyWorkFailed(_ text: String, _ caller: CallerID?, _ effects: inout Effects) {
     if let caller { return fail(caller, text, &effects) }
     effects.log.log(.error, "nomad.keyring", "cannot create a root key", ["error": text])
     for kept in stopAwaitingKey() { fail(kept.caller, text, &effects) }

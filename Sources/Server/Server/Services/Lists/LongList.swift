@@ -13,7 +13,7 @@ public struct LongList: Sendable {
 
   typealias Reader = @Sendable () throws(RequestError) -> [UInt8]
 
-  let caller: Caller
+  let caller: CallerID
   let read: Reader
 
   public func carryOut() -> Result<[UInt8], RequestError> { Result(catching: read) }

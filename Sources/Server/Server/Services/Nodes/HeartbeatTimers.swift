@@ -1,5 +1,6 @@
 import Base
 import State
+import Wire
 
 /// The leader's timers: one per client node, re-armed by every heartbeat.
 public struct HeartbeatTimers: Sendable {

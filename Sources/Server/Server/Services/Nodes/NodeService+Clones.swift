@@ -91,7 +91,7 @@ extension NodeService {
   }
 
   private mutating func refuse(
-    _ caller: Caller, _ id: NodeID, _ rival: Registrant, _ registrant: Registrant, connectedFrom peer: String,
+    _ caller: CallerID, _ id: NodeID, _ rival: Registrant, _ registrant: Registrant, connectedFrom peer: String,
     _ core: inout ServerCore, _ effects: inout Effects
   ) {
     let place = peer.isEmpty ? "" : ", connected from \(peer)"

@@ -7,7 +7,7 @@ import Workload
 
 extension NodeService {
   /// `Node.Evaluate`: has the scheduler look at every job that runs on the node, or should.
-  mutating func evaluate(_ id: NodeID, _ caller: Caller, _ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func evaluate(_ id: NodeID, _ caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) {
     let state = core.replica.state
     var evaluations: [Evaluation] = []
     if let node = state.node(id), let profile = NodeProfile(node) {

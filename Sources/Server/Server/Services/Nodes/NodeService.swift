@@ -13,7 +13,7 @@ struct NodeService {
   var watch = NodeWatch()
   var clones = CloneChecks()
   /// Registrations under way that came with the identity of another region.
-  private var unverifiable: [NodeID: Caller] = [:]
+  private var unverifiable: [NodeID: CallerID] = [:]
 
   /// Nodes that the leader watches; 0 on every other server.
   var watchedCount: Int { watch.timers.count }
@@ -104,7 +104,7 @@ struct NodeService {
   }
 
   mutating func accept(
-    _ caller: Caller, _ change: PreparedChange, _ core: inout ServerCore, _ effects: inout Effects
+    _ caller: CallerID, _ change: PreparedChange, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     let before = core.region.raft.lastLogIndex
     propose(change, .update(change.nodeID, status: change.status), caller, &core, &effects)
@@ -114,7 +114,7 @@ struct NodeService {
 
   /// Proposes a checked change, or answers at once if nothing has to be written.
   mutating func propose(
-    _ change: PreparedChange, _ answer: NodeAnswer, _ caller: Caller, _ core: inout ServerCore,
+    _ change: PreparedChange, _ answer: NodeAnswer, _ caller: CallerID, _ core: inout ServerCore,
     _ effects: inout Effects
   ) {
     if let data = change.data {
@@ -131,7 +131,7 @@ struct NodeService {
 
   /// The change is applied. `index` is 0 if nothing was written.
   mutating func respond(
-    _ caller: Caller, _ answer: NodeAnswer, index: UInt64, _ core: inout ServerCore, _ effects: inout Effects
+    _ caller: CallerID, _ answer: NodeAnswer, index: UInt64, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     switch answer {
     case .update(let id, let status): respondUpdate(caller, nodeID: id, status: status, index: index, &core, &effects)
@@ -146,7 +146,7 @@ struct NodeService {
 
   /// The answer to registrations and heartbeats: the time until the next one, and every server of the region.
   private mutating func respondUpdate(
-    _ caller: Caller, nodeID: NodeID?, status: String, index: UInt64, evaluations: [String] = [], token: String = "",
+    _ caller: CallerID, nodeID: NodeID?, status: String, index: UInt64, evaluations: [String] = [], token: String = "",
     _ core: inout ServerCore, _ effects: inout Effects
   ) {
     var response = NodeUpdateResponse()
@@ -198,7 +198,7 @@ struct NodeService {
   }
 
   private mutating func send(
-    _ response: NodeUpdateResponse, to caller: Caller, node id: NodeID?, presenting token: String,
+    _ response: NodeUpdateResponse, to caller: CallerID, node id: NodeID?, presenting token: String,
     _ core: inout ServerCore, _ effects: inout Effects
   ) {
     var response = response

@@ -1,5 +1,6 @@
 import Base
 import State
+import Wire
 
 /// The leader's timers for its nodes, and nodes whose heartbeat is overdue.
 struct NodeWatch: Sendable {

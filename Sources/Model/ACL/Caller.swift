@@ -1,0 +1,91 @@
+import Base
+import Wire
+
+/// Who asks: where a request comes from, what its connection and its token prove, and the rights that follow.
+public struct Caller: Sendable {
+  /// What the certificate of a connection says, for the region that judges it.
+  public enum Certificate: Hashable, Sendable {
+    /// No TLS, or the names in certificates are not verified.
+    case unchecked
+    /// `server.<region>.nomad`
+    case server
+    /// `client.<region>.nomad`
+    case client
+    /// Any other: a server of another region, or a user.
+    case other
+  }
+
+  /// What a token proves.
+  public enum Identity: Hashable, Sendable {
+    /// ACLs are off, and the token was not looked at.
+    case unchecked
+    /// No token.
+    case anonymous
+    /// An ACL token.
+    case token(accessorID: String)
+    /// A client agent, by its signed identity or else by its secret.
+    case node(NodeID, isSigned: Bool)
+    /// A task or a service of an allocation that has not ended.
+    case workload(TaskScope)
+    /// Admits new nodes to a pool; `name` is empty if they may have any name.
+    case introduction(pool: String, name: String)
+  }
+
+  /// The things that a request is about, as far as its permission needs them.
+  public struct Target: Sendable {
+    /// `*` stands for "at least one".
+    public var namespace: String
+    /// Of a node pool.
+    public var name: String
+    public var node: NodeID?
+
+    public init(namespace: String = "default", name: String = "", node: NodeID? = nil) {
+      (self.namespace, self.name, self.node) = (namespace, name, node)
+    }
+  }
+
+  /// The other end of the connection.
+  public var address: IPAddress
+  public var certificate: Certificate
+  public var identity: Identity
+  /// Everything while ACLs are off.
+  public var rights: Rights
+
+  public init(address: IPAddress, certificate: Certificate = .unchecked, identity: Identity, rights: Rights) {
+    (self.address, self.certificate, self.identity, self.rights) = (address, certificate, identity, rights)
+  }
+
+  /// What every node may do besides speaking for itself, as in Nomad.
+  public static let nodeRights = Rights(merging: [PolicyRules(levels: [.node: .read, .agent: .read])])
+
+  /// The node that the token belongs to.
+  public var node: NodeID? { if case .node(let id, _) = identity { id } else { nil } }
+
+  /// Whether the caller has `permission`. While ACLs are off, only its certificate can fail it.
+  public func may(_ permission: Permission, on target: Target = Target()) -> Bool {
+    switch permission {
+    case .anyone, .filtered, .variables: true
+    case .server: certificate == .server || certificate == .unchecked
+    case .node: certificate != .other && (identity == .unchecked || node != nil)
+    case .registration:
+      switch identity {
+      case .unchecked, .anonymous, .node, .introduction: certificate != .other
+      case .token, .workload: false
+      }
+    case .ownNode: identity == .unchecked || node != nil && node == target.node
+    case .signedIdentity:
+      switch identity {
+      case .workload, .node(_, isSigned: true): target.namespace != "*"
+      case .unchecked: true
+      case .anonymous, .token, .node, .introduction: false
+      }
+    case .management: rights.isManagement
+    case .level(let level, let area): rights.allows(level, on: area)
+    case .operation(let capability): rights.allows(operation: capability)
+    case .namespace(let capabilities, _): rights.allows(anyOf: capabilities, in: target.namespace)
+    case .nodePool(let capability): rights.allows(capability, nodePool: target.name)
+    case .anyOf(let all): all.contains { may($0, on: target) }
+    case .allOf(let all): !all.isEmpty && all.allSatisfy { may($0, on: target) }
+    }
+  }
+}

@@ -1,0 +1,113 @@
+/// What a caller must be allowed in order to use a method or a route. `Caller.may` judges it.
+public enum Permission: Hashable, Sendable {
+  /// The token is not even looked at.
+  case anyone
+  /// Any valid token, or none. The service leaves out or refuses what the caller may not see.
+  case filtered
+  /// As `filtered`, by the caller's capabilities on the path of each variable.
+  case variables
+  /// A server of this region, by its certificate. No token counts.
+  case server
+  /// A client agent, by its secret or its signed identity. It may only speak for its own node.
+  case node
+  /// A client agent that may not be known yet: it has no token, an introduction, or the identity of a node.
+  case registration
+  /// The node that the object belongs to.
+  case ownNode(Object)
+  /// A task or a node with a signed identity, unless it asks about all namespaces at once.
+  case signedIdentity
+  /// A management token.
+  case management
+  /// At least this level in a block without a name, such as `node { policy = "read" }`.
+  case level(AccessLevel, on: AccessArea)
+  /// A capability of the `operator` block.
+  case operation(OperatorCapability)
+  /// One of these capabilities in the namespace of the object.
+  case namespace(CapabilitySet<NamespaceCapability>, of: Object = .request)
+  /// This capability on the node pool that the request names.
+  case nodePool(NodePoolCapability)
+  /// At least one of these.
+  case anyOf([Permission])
+  /// Each of these.
+  case allOf([Permission])
+
+  /// The thing whose namespace or node counts.
+  public enum Object: Hashable, Sendable {
+    /// The request's own `Namespace`.
+    case request
+    /// What the request names by `AllocID`, `EvalID`, `DeploymentID`, `NodeID`, `ID` and `Name`, in this order.
+    case allocation, evaluation, deployment, node, service, namespace
+    /// One or more things that only the service can find, such as a posted job. The capability is demanded in some
+    /// namespace first, and the service demands it in the right one.
+    case content
+  }
+
+  /// What has to be looked up before this permission can be judged.
+  public var object: Object {
+    switch self {
+    case .namespace(_, let object), .ownNode(let object): object
+    case .anyOf(let all), .allOf(let all): all.lazy.map(\.object).first { $0 != .request } ?? .request
+    default: .request
+    }
+  }
+
+  /// The error of every refusal. Clients and the command compare it, and HTTP turns it into status 403.
+  public static let denied = "Permission denied"
+}
+
+/// Who is admitted while ACLs are off, so that only a caller's address or certificate can tell.
+public enum Audience: String, Comparable, Sendable {
+  /// Reads that show no secret.
+  case anyone
+  /// Changes, and variables. Clients pass on the requests of their own HTTP API.
+  case members = "servers and clients"
+  /// Anyone can register as a client, so clients may do nothing that could end the region.
+  case servers
+
+  public static func < (a: Self, b: Self) -> Bool { a != b && (a == .anyone || b == .servers) }
+}
+
+extension Permission {
+  /// Who is admitted while ACLs are off.
+  public var audience: Audience {
+    switch self {
+    case .anyone, .filtered, .server, .node, .registration, .signedIdentity: .anyone
+    case .variables, .ownNode: .members
+    case .management: .servers
+    case .level(let level, let area): level < .write ? .anyone : area == .node ? .members : .servers
+    case .operation(let capability): capability == .keyringRead || capability == .licenseRead ? .anyone : .servers
+    case .namespace(let capabilities, _): capabilities.allowAny(of: Self.reading) ? .anyone : .members
+    case .nodePool(let capability): capability == .read ? .anyone : .members
+    case .anyOf(let all): all.lazy.map(\.audience).min() ?? .servers
+    case .allOf(let all): all.lazy.map(\.audience).max() ?? .servers
+    }
+  }
+
+  private static let reading: CapabilitySet<NamespaceCapability> = [
+    .listJobs, .parseJob, .readJob, .readLogs, .readFs, .listScalingPolicies, .readScalingPolicy, .readJobScaling,
+  ]
+}
+
+extension Permission: CustomStringConvertible {
+  /// As the reference pages show it, in the words of policies.
+  public var description: String {
+    switch self {
+    case .anyone: "none"
+    case .filtered: "none; shows what the caller may see"
+    case .variables: "by the variable's path"
+    case .server: "a server"
+    case .node: "a node, for itself"
+    case .registration: "a node, for itself, or a new one"
+    case .ownNode: "its own node"
+    case .signedIdentity: "a task's or node's identity"
+    case .management: "management"
+    case .level(let level, let area): "\(area):\(level)"
+    case .operation(let capability): "operator:\(capability.name)"
+    case .namespace(.all, _): "any capability in the namespace"
+    case .namespace(let capabilities, _): capabilities.elements.map(\.name).joined(separator: " or ")
+    case .nodePool(let capability): "node_pool:\(capability.name)"
+    case .anyOf(let all): all.map(\.description).joined(separator: ", or ")
+    case .allOf(let all): all.map(\.description).joined(separator: " and ")
+    }
+  }
+}

@@ -1,0 +1,129 @@
+import Wire
+
+extension RPCMethod {
+  /// What a caller of this method must be allowed. A method without one does not compile. Servers check it before any
+  /// handler runs; `docs/reference/rpc.md` lists it.
+  public var permission: Permission {
+    switch self {
+    case .statusPing, .statusLeader, .statusPeers, .statusRaftStats, .statusHasNodeConnection, .statusVersion,
+      .regionList, .keyringListPublic, .keyringGetConfiguration:
+      .anyone
+
+    // Between servers, and from servers to clients.
+    case .evalDequeue, .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit,
+      .deploymentReap, .keyringGet, .nomaddBootstrap, .nomaddCheckState, .clientServersChanged, .unrecognized:
+      .server
+
+    // From clients.
+    case .nodeRegister: .registration
+    case .nodeUpdateStatus, .nodeGetClientAllocations, .nodeUpdateAllocation, .nodeEmitEvents, .nodeDeriveVaultToken,
+      .nodeDeriveSIToken, .allocationGetAllocations, .allocationSignIdentities, .serviceRegistrationUpsert:
+      .node
+
+    // Nodes and agents.
+    case .statusMembers, .nodeList, .nodeGetNode, .nodeGetAllocations, .nodeMetaRead, .nodeIdentityGet,
+      .clientStatsStats:
+      .level(.read, on: .node)
+    case .nodeUpdateEligibility, .nodeEvaluate, .nodeDeregister, .nodeBatchDeregister, .nodeMetaApply,
+      .nodeIdentityRenew, .clientAllocationsCollectAll, .allocationsCollectAll, .aclCreateClientIntroductionToken:
+      .level(.write, on: .node)
+    case .nodeUpdateDrain: .anyOf([.level(.write, on: .node), .ownNode(.node)])
+    case .agentHost, .agentMonitor: .level(.read, on: .agent)
+    case .agentProfile: .level(.write, on: .agent)
+    case .nodePoolList: .filtered
+    case .nodePoolGetNodePool, .nodePoolListJobs: .nodePool(.read)
+    case .nodePoolListNodes: .allOf([.nodePool(.read), .level(.read, on: .node)])
+    case .nodePoolUpsertNodePools: .nodePool(.write)
+    case .nodePoolDeleteNodePools: .nodePool(.delete)
+
+    // Operators.
+    case .operatorAutopilotGetConfiguration, .operatorSchedulerGetConfiguration, .operatorServerHealth:
+      .level(.read, on: .operator)
+    case .operatorAutopilotSetConfiguration, .operatorSchedulerSetConfiguration: .level(.write, on: .operator)
+    case .operatorSnapshotSave: .operation(.snapshotSave)
+    case .keyringList: .operation(.keyringRead)
+    case .keyringRotate: .operation(.keyringRotate)
+    case .keyringDelete: .operation(.keyringDelete)
+    case .operatorRaftGetConfiguration, .operatorRaftRemovePeerByAddress, .operatorRaftRemovePeerByID,
+      .operatorTransferLeadershipToPeer, .operatorSnapshotRestore, .systemGarbageCollect, .systemReconcileJobSummaries,
+      .keyringUpdate, .namespaceGetNamespaces, .namespaceUpsertNamespaces, .namespaceDeleteNamespaces, .evalDelete,
+      .jobBatchDeregister, .allocationUpdateDesiredTransition:
+      .management
+    case .namespaceListNamespaces, .searchPrefixSearch, .searchFuzzySearch, .eventStream, .hostVolumeList: .filtered
+    case .namespaceGetNamespace: .namespace(.all, of: .namespace)
+
+    // Jobs.
+    case .jobList: .namespace([.listJobs])
+    case .jobGetJob, .jobGetJobVersions, .jobGetJobSubmission, .jobSummary, .jobAllocations, .jobStatuses,
+      .jobGetActions, .jobEvaluations, .jobDeployments, .jobLatestDeployment, .jobGetServiceRegistrations,
+      .allocationList, .evalList, .evalCount, .deploymentList:
+      .namespace([.readJob])
+    case .jobValidate: .namespace([.readJob], of: .content)
+    case .jobRegister: .namespace([.submitJob, .registerJob], of: .content)
+    case .jobPlan: .namespace([.submitJob, .planJob], of: .content)
+    case .jobDeregister: .namespace([.submitJob, .deregisterJob, .purgeJob])
+    case .jobEvaluate: .namespace([.submitJob, .evaluateJob])
+    case .jobRevert: .namespace([.submitJob, .revertJob])
+    case .jobStable: .namespace([.submitJob, .stableJob])
+    case .jobTagVersion: .namespace([.submitJob, .tagJobVersion])
+    case .jobDispatch: .namespace([.dispatchJob])
+    case .periodicForce: .namespace([.submitJob, .dispatchJob, .forcePeriodicJob])
+    case .jobScale: .namespace([.submitJob, .scaleJob])
+    case .jobScaleStatus: .namespace([.readJob, .readJobScaling])
+    case .scalingListPolicies:
+      .anyOf([.namespace([.listScalingPolicies]), .allOf([.namespace([.listJobs]), .namespace([.readJob])])])
+    case .scalingGetPolicy:
+      .anyOf([.namespace([.readScalingPolicy]), .allOf([.namespace([.listJobs]), .namespace([.readJob])])])
+
+    // Evaluations and deployments.
+    case .evalGetEval, .evalAllocations: .namespace([.readJob], of: .evaluation)
+    case .deploymentGetDeployment, .deploymentAllocations: .namespace([.readJob], of: .deployment)
+    case .deploymentPromote: .namespace([.submitJob, .promoteDeployment], of: .deployment)
+    case .deploymentPause: .namespace([.submitJob, .pauseDeployment], of: .deployment)
+    case .deploymentUnblock: .namespace([.submitJob, .unblockDeployment], of: .deployment)
+    case .deploymentFail: .namespace([.submitJob, .failDeployment], of: .deployment)
+    case .deploymentSetAllocationHealth: .namespace([.submitJob, .setAllocHealthDeployment], of: .deployment)
+
+    // Allocations.
+    case .allocationGetAllocation: .anyOf([.namespace([.readJob], of: .allocation), .node])
+    case .allocationGetServiceRegistrations, .clientAllocationsChecks, .allocationsChecks, .clientAllocationsStats,
+      .allocationsStats:
+      .namespace([.readJob], of: .allocation)
+    case .allocationStop, .clientAllocationsRestart, .allocationsRestart, .clientAllocationsSignal, .allocationsSignal:
+      .namespace([.allocLifecycle], of: .allocation)
+    case .clientAllocationsCollect, .allocationsCollect: .namespace([.submitJob, .gcAllocation], of: .allocation)
+    case .fileSystemList, .fileSystemStat, .fileSystemStream: .namespace([.readFs], of: .allocation)
+    case .fileSystemLogs: .namespace([.readLogs, .readFs], of: .allocation)
+    case .allocationsExec: .namespace([.allocExec], of: .allocation)
+
+    // Services, variables and volumes.
+    case .serviceRegistrationList, .serviceRegistrationGetService: .anyOf([.namespace([.readJob]), .signedIdentity])
+    case .serviceRegistrationDeleteByID:
+      .anyOf([.namespace([.submitJob, .deleteServiceRegistration]), .ownNode(.service)])
+    case .variablesList, .variablesRead, .variablesApply, .variablesRenewLock: .variables
+    case .csiVolumeList: .namespace([.listJobs, .csiListVolume, .csiReadVolume, .csiMountVolume])
+    case .csiPluginList: .level(.list, on: .plugin)
+
+    // ACLs.
+    case .aclBootstrap, .aclResolveToken, .aclLogin, .aclExchangeOneTimeToken, .aclListAuthMethods: .anyone
+    case .aclWhoAmI, .aclListPolicies, .aclGetPolicy, .aclGetPolicies, .aclGetClaimPolicies, .aclGetToken,
+      .aclUpsertOneTimeToken, .aclListRoles, .aclGetRoleByID, .aclGetRoleByName, .aclGetRolesByID:
+      .filtered
+    case .aclUpsertPolicies, .aclDeletePolicies, .aclUpsertTokens, .aclDeleteTokens, .aclListTokens, .aclGetTokens,
+      .aclExpireOneTimeTokens, .aclUpsertRoles, .aclDeleteRolesByID, .aclUpsertAuthMethods, .aclDeleteAuthMethods,
+      .aclGetAuthMethod, .aclGetAuthMethods, .aclUpsertBindingRules, .aclDeleteBindingRules, .aclListBindingRules,
+      .aclGetBindingRule, .aclGetBindingRules:
+      .management
+    }
+  }
+
+  /// Who may call this method while ACLs are off.
+  public var audience: Audience {
+    switch self {
+    case .keyringGet: .servers
+    case .operatorRaftGetConfiguration: .anyone
+    // They answer that ACLs are off.
+    default: permission == .management && name.hasPrefix("ACL.") ? .anyone : permission.audience
+    }
+  }
+}
