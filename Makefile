@@ -21,7 +21,7 @@ RELEASE := -c release --static-swift-stdlib --disable-local-rpath -debug-info-fo
 # What make up and make test share. Debug information takes time to write, and neither reads it.
 QUICK := -debug-info-format none --scratch-path $(SCRATCH)
 
-.PHONY: help deps build release test up down bench bench-gossip fuzz sim sim-soak experiments torture conformance \
+.PHONY: help deps build release test up down bench bench-gossip fuzz sim sim-soak torture conformance \
   install deb archive clean
 
 help: ## List the targets
@@ -76,12 +76,8 @@ sim-soak: deps ## Simulate for MINUTES=10 from a random seed
 	$(SWIFT) build $(RELEASE) --product nomad-simulate
 	$(SCRATCH)/release/nomad-simulate --scenario $(SCENARIO) --seed $(SEED) --minutes $(MINUTES)
 
-experiments: deps ## Repeat published experiments and write docs/EXPERIMENTS.md; FULL=1 for large pools
-	$(SWIFT) build $(RELEASE) --product nomad-experiments
-	$(SCRATCH)/release/nomad-experiments $(if $(FULL),,--quick) --seed 1 --known < .ci/experiments.known > docs/EXPERIMENTS.md
-
 torture: release ## Break real clusters under load for MINUTES=10, from SEED=...; ROUND=n repeats one. Needs root
-	python3 scripts/torture --seed $(SEED) --minutes $(MINUTES) --bin $(DIST) $(if $(ROUND),--round $(ROUND))
+	python3 Tests/System torture --seed $(SEED) --minutes $(MINUTES) --bin $(DIST) $(if $(ROUND),--round $(ROUND))
 
 conformance: release ## Compare with the recordings of Nomad in CORPUS=directory. Needs root
 	@SWIFT="$(SWIFT)" scripts/conformance.sh "$(CORPUS)" $(SCRATCH)

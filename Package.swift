@@ -9,6 +9,11 @@ let settings: [SwiftSetting] = [
   .strictMemorySafety(),
   .enableExperimentalFeature("Lifetimes"),
   .enableUpcomingFeature("ExistentialAny"),
+  // One compiler per module takes well under half the processor time of one per batch of files, each of which parses
+  // the whole module again. Nothing is optimised by this.
+  .unsafeFlags(
+    ["-whole-module-optimization", "-num-threads", "2", "-disable-batch-mode", "-suppress-remarks"]
+      + ["-index-ignore-system-modules"], .when(configuration: .debug)),
 ]
 
 func module(_ path: String, _ dependencies: [Target.Dependency] = [], in folder: String = "Sources") -> Target {
@@ -110,7 +115,6 @@ let package = Package(
     module("Simulator", ["Agent"], in: "Tools"),
     executable("nomad-bench", ["CAllocations", "CBench", "Flags", "Harness", "Reactor", "Server"], in: "Tools"),
     executable("nomad-fuzz", ["Flags", "Harness", "Region"], in: "Tools"),
-    executable("nomad-experiments", ["Flags", "Gossip", "Raft"], in: "Tools"),
     executable("nomad-simulate", ["Flags", "RaftSimulator", "Simulator"], in: "Tools"),
 
     tests("Base", ["Base"]),

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Compares nomadd with a corpus of Nomad's responses, prints the differences, and ends with one count for each file.
 # Fails on an unknown difference. The arguments are the corpus and the build directory; see
-# docs/CONFORMANCE.md.
+# docs/reference/conformance.md.
 set -euo pipefail
 if [ ! -f "$1/http.jsonl" ]; then
   echo "make conformance: set CORPUS to the directory that holds http.jsonl, docker.jsonl and jobs/" >&2
@@ -18,7 +18,7 @@ NOMADD_JOB_FILES=$corpus/jobs "${SWIFT:-swift}" test --scratch-path "$2" \
   --filter 'JobFileTests|JobRulesTests|RecordedDecisionTests|TemplatesTests|RecordedCommandTests' |
   sed -n 's/^conformance: //p; /✘/p' | sort | tee -a "$log" || status=1
 for replay in api metrics tasks; do
-  python3 -B "scripts/conformance/$replay.py" "$corpus" --bin "$2/dist" | tee -a "$log" || status=1
+  python3 Tests/System conformance $replay "$corpus" --bin "$2/dist" | tee -a "$log" || status=1
 done
 echo
 grep -E '^[^ ].*: [0-9,]+ of [0-9,]+ ' "$log"

@@ -5,8 +5,8 @@ import Testing
 @testable import Raft
 @testable import RaftSimulator
 
-/// Checks the checkers: they must find each classic bug when it is planted on purpose. docs/TESTING.md lists how many
-/// seeds that takes, starting from seed 1. Here the search starts at a seed that finds the bug, to keep the suite
+/// Checks the checkers: they must find each classic bug when it is planted on purpose. The search starts at a seed that
+/// finds the bug (docs/internals/testing.md has them), to keep the suite
 /// short.
 @Suite struct PlantedFlawTests {
   static let seeds: [PlantedFlaw: UInt64] = [

@@ -5,7 +5,7 @@ import Simulator
 import Testing
 import Wire
 
-/// Checks of docs/TESTING.md, "Conformance", that nothing else covers.
+/// How a region must behave, where no other test covers it.
 @Suite struct ConformanceTests {
   private func voters(_ agent: VirtualAgent?) -> Int { agent?.server?.region.raft.configuration.voterCount ?? 0 }
 

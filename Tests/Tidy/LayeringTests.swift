@@ -59,7 +59,7 @@ import Testing
       "Configuration", "API", "Daemon", "nomadd", "nomad", "nomad-bench", "nomad-fuzz", "Harness",
     ]
     let withLibrary: Set<String> = [
-      "Flags", "Reactor", "Runner", "Durable", "Logging", "nomad-experiments", "nomad-simulate",
+      "Flags", "Reactor", "Runner", "Durable", "Logging", "nomad-simulate",
     ]
     for file in SourceTree.sources where !withFoundation.contains(file.module) {
       for name in file.imports where Self.platform.contains(name) {

@@ -6,8 +6,6 @@ package struct Deviations: Hashable, Sendable {
   /// Behaves like older versions, without pre-votes and server IDs in headers: closes the connection on a pre-vote,
   /// starts elections without one, and never sends its ID.
   package var isOldGeneration = false
-  /// A candidate that sees a higher term keeps its election timer, as in the Raft paper; ours draws a new one.
-  package var keepsElectionTimer = false
   /// Plays a HashiCorp Nomad server, which models everything a region can hold.
   package var isNomad = false
 

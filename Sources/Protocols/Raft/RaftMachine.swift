@@ -164,7 +164,6 @@ struct RaftMachine {
     setLeader(nil)
     if before != .follower {
       effects.log.log(.info, "nomad.raft", "entering follower state", ["term": "\(term)"])
-      if before == .candidate, configuration.deviations.keepsElectionTimer { return }
       restartElectionTimer(at: now, effects: &effects)
     }
   }

@@ -47,7 +47,7 @@ public struct RaftTimings: Hashable, Sendable {
   public var heartbeatTimeout = Interval.seconds(1)
   /// A round of votes lasts a random one to two times this long.
   public var electionTimeout = Interval.seconds(1)
-  /// Whether timeouts adapt to observed latency; switched off in experiments about the timeouts themselves.
+  /// Whether timeouts adapt to observed latency; switched off in tests of the timeouts themselves.
   package var isAdaptive = true
   /// Width of the random range of the two timeouts above; nil means as long as the timeout itself.
   public var timeoutSpread: Interval?

@@ -1,4 +1,4 @@
-/// The version of both programs. docs/COMPATIBILITY.md explains the versions that peers see.
+/// The version of both programs. docs/reference/compatibility.md explains the versions that peers see.
 public enum ProgramVersion {
   /// nomadd's own version. scripts/release.sh reads it from this line for packages and releases.
   public static let own = "0.1.0"

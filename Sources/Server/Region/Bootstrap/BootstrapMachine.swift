@@ -5,7 +5,7 @@ import Base
 /// Raft needs a configuration to start from and cannot agree on it itself. Here one server proposes the set of servers
 /// it can reach, each member of the set promises it durably (and promises nothing else meanwhile), and only when all
 /// have promised is the set decided and written. The argument why two different sets can never both take effect, and
-/// where its limits are, is docs/decisions/0001-first-quorum.md.
+/// where its limits are, is docs/internals/decisions/0001-first-quorum.md.
 ///
 /// Calling order: `update(view:)` whenever gossip, joining or Raft changed; `handle(request:)`, `handle(reply:)`,
 /// `handleNoReply` and `persisted` as the outside happens; `handleTimeout` at `deadline`. After each call the owner

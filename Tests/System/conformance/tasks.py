@@ -1,0 +1,64 @@
+"""Replays what Nomad did with Docker and exec tasks on nomadd, and starts the public job files.
+
+Everything runs in namespaces of its own, with a Docker engine of its own. Needs root and Debian's packages docker.io,
+containernetworking-plugins and busybox-static. Each module of task_replay says what it compares.
+"""
+import argparse
+import fnmatch
+import os
+import pathlib
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+from harness import sandbox
+from workloads.machine import Machine
+
+from .task_replay import containers, job_files, known, lives, processes
+
+PARTS = {"docker.jsonl": containers, "docker-life.jsonl": lives, "exec.jsonl": processes, "jobs": job_files}
+
+
+def options():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("corpus", type=pathlib.Path, help="directory of the corpus")
+    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad")
+    parser.add_argument("--only", metavar="NAME", action="append",
+                        help=f"one of {', '.join(PARTS)}, or the name of a case (with wildcards); can be repeated")
+    return parser.parse_args()
+
+
+def replay(machine, path, part, cases):
+    """Returns the number of unknown differences."""
+    player = part.Player(machine, path)
+
+    def play(case):
+        try:
+            return player.play(case)
+        except Exception as error:
+            return [f"the replay failed: {error!r}"]
+
+    with ThreadPoolExecutor(part.AT_ONCE) as pool:
+        results = {case["name"]: lines for case, lines in zip(cases, pool.map(play, cases)) if lines}
+    player.close()
+    print(f"{path.name}: {len(cases) - len(results)} of {len(cases)} agree")
+    reasons = {name: known.reason(path.name, name, lines) for name, lines in sorted(results.items())}
+    for name, reason in reasons.items():
+        print(f"  {name}:", reason or "\n      ".join(["NOT KNOWN", *results[name]]))
+    sys.stdout.flush()
+    return sum(not reason for reason in reasons.values())
+
+
+def main():
+    wanted = options()
+    sandbox.enter()
+    # Tasks inherit the agent's environment.
+    os.environ.clear()
+    os.environ["PATH"] = "/usr/sbin:/usr/bin:/sbin:/bin"
+    machine = Machine([os.path.abspath(f"{wanted.bin}/nomadd")])
+    counts = []
+    for name, part in PARTS.items():
+        cases = [case for case in part.cases(wanted.corpus / name)
+                 if any(only == name or fnmatch.fnmatch(case["name"], only) for only in wanted.only or "*")]
+        if cases:
+            counts.append(replay(machine, wanted.corpus / name, part, cases))
+    return int(any(counts)) if counts else "no case has that name"

@@ -1,0 +1,103 @@
+"""Network, process and mount namespaces that vanish with the test, so that nothing outlives it or meets another.
+
+A suite calls `enter`, or `start` for several at once; both run the suite again, inside. There `HOME` is its directory.
+"""
+import contextlib
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+
+from .expectations import wait
+
+# The words that start the current suite.
+COMMAND = []
+HOME = os.environ.get("NOMADD_SANDBOX")
+# The test's own address, as seen by the machines of `add_machine`.
+ADDRESS = "10.0.0.254"
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+
+
+def shell(commands):
+    """Runs lines of the shell until one fails, and returns what they printed."""
+    return subprocess.run(["sh", "-ec", commands], check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def start(home, *arguments, **options):
+    """Starts the suite with more arguments in a new sandbox, and returns the process. `options` are those of Popen."""
+    os.makedirs(home, exist_ok=True)
+    # Tasks of other users have their directories below.
+    os.chmod(home, 0o755)
+    # When this process exits for any reason, so does everything in the namespaces.
+    words = ["setpriv", "--pdeathsig", "KILL", "unshare", *(["--map-root-user"] if os.geteuid() else [])]
+    words += ["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    # The shell stays as process 1, and reaps the orphans of killed agents.
+    words += ["sh", "-c", 'mount -t tmpfs run /run && ip link set lo up && "$@"; exit', "sh"]
+    environment = {**os.environ, "NOMADD_SANDBOX": str(home)}
+    return subprocess.Popen([*words, *COMMAND, *sys.argv[1:], *arguments], env=environment, **options)
+
+
+def run(*arguments, keep=False):
+    """Runs the suite in a sandbox and returns its status. The logs of a failure are kept."""
+    home = tempfile.mkdtemp(prefix="nomadd-test-")
+    status = start(home, *arguments).wait()
+    if status or keep:
+        print(f"the logs are in {home}", flush=True)
+    else:
+        shutil.rmtree(home)
+    return status
+
+
+def enter():
+    """Returns the directory of the sandbox, once inside."""
+    if not HOME:
+        sys.exit(run())
+    return HOME
+
+
+def add_machine(name, address):
+    """Adds a network namespace whose eth0 has `address`, in 10.0.0.0/24. Returns the words that run a program in it.
+
+    Its cable is the interface of the same name. Agents on such machines are not trusted for being local.
+    """
+    if not os.path.exists("/run/netns"):
+        shell(f"""ip link add switch address 02:00:00:00:00:01 up type bridge
+            ip address add {ADDRESS}/24 dev switch""")
+    shell(f"""ip netns add {name}
+        ip link add {name} up master switch type veth peer name eth0 netns {name}
+        ip -n {name} link set lo up
+        ip -n {name} link set eth0 up
+        ip -n {name} address add {address}/24 dev eth0""")
+    return ["nsenter", f"--net=/run/netns/{name}"]
+
+
+def log(name):
+    """The options of Popen that append all output to a file of the sandbox."""
+    return {"stdout": open(f"{HOME}/{name}.log", "a"), "stderr": subprocess.STDOUT}
+
+
+def start_docker():
+    """Starts an engine that has the image busybox:1, made from `HOME/image`."""
+    os.environ.pop("DOCKER_HOST", None)
+    subprocess.Popen(["dockerd", "--data-root", f"{HOME}/docker", "--storage-driver", "vfs"], **log("docker"))
+    wait("the engine", lambda: subprocess.call(["docker", "version"], **log("docker")) == 0)
+    shell(f"tar -cC {make_image()} . | docker import - busybox:1")
+
+
+def make_image():
+    """Returns a directory that holds a root file system."""
+    shell(f"mkdir -p {HOME}/image/bin {HOME}/image/tmp && cd {HOME}/image && cp /bin/busybox bin")
+    shell(f"cd {HOME}/image && bin/busybox --install bin")
+    return f"{HOME}/image"
+
+
+def processes():
+    """The command line of each process in the sandbox, by PID."""
+    found = {}
+    for path in pathlib.Path("/proc").glob("[0-9]*"):
+        # A process may exit while it is read.
+        with contextlib.suppress(OSError):
+            found[int(path.name)] = (path / "cmdline").read_text().replace("\0", " ")
+    return found
