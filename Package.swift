@@ -70,8 +70,9 @@ let package = Package(
     module("Support/Metrics", ["Base"]),
     module("Support/MessagePack", ["Base"]),
     module("Support/JSON", ["Base"]),
+    module("Support/Records", ["MessagePack"]),
 
-    module("Model/Wire", ["MessagePack"]),
+    module("Model/Wire", ["Records"]),
     module("Model/ACL", ["Wire"]),
     module("Model/Workload", ["Wire"]),
     module("Model/JobRules", ["JSON", "MessagePack"]),

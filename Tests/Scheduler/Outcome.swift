@@ -90,7 +90,7 @@ struct Outcome {
       ("node", evaluation.nodeID.flatMap(nodeName).map { .string($0) }),
       ("after", .integer(Int64((delay / 5).rounded() * 5))),
       ("queued", counts(evaluation.queuedAllocations)),
-      ("updates", updates(evaluation.desiredUpdates, of: evaluation.type)),
+      ("updates", updates(evaluation.annotations?.desiredUpdates, of: evaluation.type)),
       ("failed", failures(evaluation)),
     ])
   }
@@ -101,13 +101,13 @@ struct Outcome {
         var updates = updates
         // Nomad counts all nodes of a system job there, whether or not they have an allocation.
         if type == .system { updates.place = 0 }
-        return (name, counts(updates.counts))
+        return (name, counts((try? NameMap<Int>(decoding: updates.packed.bytes)) ?? [:]))
       })
   }
 
   private func dryRun(_ plan: Plan) -> JSONValue {
     object([
-      ("updates", updates(plan.evaluation.desiredUpdates, of: plan.evaluation.type)),
+      ("updates", updates(plan.evaluation.annotations?.desiredUpdates, of: plan.evaluation.type)),
       ("failed", failures(plan.evaluation)),
       ("evals", .integer(Int64(plan.followUps.count { $0.status == .blocked }))),
     ])
@@ -195,7 +195,7 @@ struct Outcome {
       return (score.node.flatMap(nodeName) ?? "", object(parts))
     }
     let wanted = metric.resourcesExhausted.map { task, amount in
-      (task, object([("CPU", .integer(Int64(amount.cpu))), ("MemoryMB", .integer(Int64(amount.memoryMB)))]))
+      (task, object([("CPU", .integer(amount.cpu)), ("MemoryMB", .integer(amount.memoryMB))]))
     }
     let members: [(String, JSONValue?)] = [
       ("evaluated", .integer(Int64(metric.nodesEvaluated))),

@@ -1,5 +1,6 @@
 import Base
 import HTTP
+import Wire
 
 /// What `APIMachine` needs to turn the agent's answer into HTTP. The caller keeps it while the call runs.
 public struct APIContext: Sendable {
@@ -32,11 +33,11 @@ enum Projection: Sendable {
   /// 200 without a body.
   case nothing(MetaHeaders)
   /// The whole RPC reply.
-  case whole(ReplyShape, MetaHeaders)
+  case whole(Shape, MetaHeaders)
   /// One member of the RPC reply. When it is missing or nil: the zero value of the shape, or 404 with this text.
-  case member(StaticString, ReplyShape, MetaHeaders, missing: String?)
+  case member(StaticString, Shape, MetaHeaders, missing: String?)
   /// The whole RPC reply, or 404 with this text when the member is missing or empty.
-  case wholeWith(StaticString, ReplyShape, MetaHeaders, missing: String)
+  case wholeWith(StaticString, Shape, MetaHeaders, missing: String)
   /// A written variable: 409 with the current one after a conflict, 204 after a deletion.
   case variable(isDeletion: Bool)
   /// A parsed job file, with the defaults of the API if they were asked for.

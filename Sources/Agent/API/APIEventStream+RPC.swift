@@ -25,8 +25,8 @@ extension APIEventStream {
     return converter.finish()
   }
 
-  private static let shape = ReplyShape.record(["Events": .list(.record(["Payload": payload]))])
-  private static let payload = ReplyShape.record([
+  private static let shape = Shape.record(["Events": .list(.record(["Payload": payload]))])
+  private static let payload = Shape.record([
     "Allocation": Shapes.embeddedAllocation, "Job": Shapes.embeddedJob, "Node": Shapes.node,
     "NodePool": Shapes.nodePool,
   ])

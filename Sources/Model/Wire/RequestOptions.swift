@@ -1,7 +1,7 @@
 import Base
 
 /// The common fields of read requests, flattened into the request's own map.
-public struct QueryOptions: Hashable, Sendable {
+public struct QueryOptions: Record, Hashable, Sendable {
   public var region = ""
   public var namespace = ""
   /// If greater than 0, the query blocks until the result's index is greater than this.
@@ -28,12 +28,19 @@ public struct QueryOptions: Hashable, Sendable {
     self.allowStale = allowStale
   }
 
-  /// Decodes a `GenericRequest`, or only these fields of any other request.
-  public init(_ reader: inout MessagePackReader) throws(WireError) {
-    for _ in 0..<(try reader.readMapHeader()) {
-      let key = try reader.readRaw()
-      if !(try decode(field: key, from: &reader)) { try reader.skip() }
-    }
+  public mutating func declare(_ field: inout Fields) {
+    field("AllowStale", &allowStale)
+    field("AuthToken", &authToken)
+    field("Filter", &filter, .sparse)
+    field("Forwarded", &forwarded)
+    field("MaxQueryTime", &maximumQueryTime)
+    field("MinQueryIndex", &minimumQueryIndex)
+    field("Namespace", &namespace)
+    field("NextToken", &nextToken)
+    field("PerPage", &perPage)
+    field("Prefix", &prefix)
+    field("Region", &region)
+    field("Reverse", &reverse, .sparse)
   }
 
   /// Decodes the value if `key` is one of these fields. Otherwise returns false and leaves the reader at the value.
@@ -99,7 +106,7 @@ public struct QueryOptions: Hashable, Sendable {
 }
 
 /// The common fields of write requests, flattened into the request's own map.
-public struct WriteRequest: Hashable, Sendable {
+public struct WriteRequest: Record, Hashable, Sendable {
   public var region = ""
   public var namespace = ""
   public var authToken = ""
@@ -110,12 +117,12 @@ public struct WriteRequest: Hashable, Sendable {
   public init() {}
   public init(region: String) { self.region = region }
 
-  /// Decodes these fields from a whole request map and skips everything else.
-  public init(_ reader: inout MessagePackReader) throws(WireError) {
-    for _ in 0..<(try reader.readMapHeader()) {
-      let key = try reader.readRaw()
-      if !(try decode(field: key, from: &reader)) { try reader.skip() }
-    }
+  public mutating func declare(_ field: inout Fields) {
+    field("AuthToken", &authToken)
+    field("Forwarded", &forwarded)
+    field("IdempotencyToken", &idempotencyToken, .sparse)
+    field("Namespace", &namespace)
+    field("Region", &region)
   }
 
   /// Decodes the value if `key` is one of these fields. Otherwise returns false and leaves the reader at the value.
@@ -157,7 +164,7 @@ public struct WriteRequest: Hashable, Sendable {
 }
 
 /// The common fields of read replies, flattened into the reply's own map.
-public struct QueryMeta: Hashable, Sendable {
+public struct QueryMeta: Record, Hashable, Sendable {
   public var index: UInt64 = 0
   /// Time since the responding server last heard from the leader; zero on the leader.
   public var lastContact = Interval.zero
@@ -173,12 +180,11 @@ public struct QueryMeta: Hashable, Sendable {
     self.knownLeader = knownLeader
   }
 
-  /// Decodes these fields from a whole reply map and skips everything else.
-  public init(_ reader: inout MessagePackReader) throws(WireError) {
-    for _ in 0..<(try reader.readMapHeader()) {
-      let key = try reader.readRaw()
-      if !(try decode(field: key, from: &reader)) { try reader.skip() }
-    }
+  public mutating func declare(_ field: inout Fields) {
+    field("Index", &index)
+    field("KnownLeader", &knownLeader)
+    field("LastContact", &lastContact)
+    field("NextToken", &nextToken, .sparse)
   }
 
   /// Decodes the value if `key` is one of these fields. Otherwise returns false and leaves the reader at the value.
@@ -217,17 +223,14 @@ public struct QueryMeta: Hashable, Sendable {
 }
 
 /// The common field of write replies.
-public struct WriteMeta: Hashable, Sendable {
+public struct WriteMeta: Record, Hashable, Sendable {
   public var index: UInt64 = 0
 
-  public init(index: UInt64 = 0) { self.index = index }
+  public init() {}
+  public init(index: UInt64) { self.index = index }
 
-  /// Decodes this field from a whole reply map and skips everything else.
-  public init(_ reader: inout MessagePackReader) throws(WireError) {
-    for _ in 0..<(try reader.readMapHeader()) {
-      let key = try reader.readRaw()
-      if !(try decode(field: key, from: &reader)) { try reader.skip() }
-    }
+  public mutating func declare(_ field: inout Fields) {
+    field("Index", &index)
   }
 
   /// Decodes the value if `key` is `Index`. Otherwise returns false and leaves the reader at the value.

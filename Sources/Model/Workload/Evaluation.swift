@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-public enum EvaluationStatus: String, Sendable {
+public enum EvaluationStatus: String, WireWord, Sendable {
   /// Waiting to be processed, possibly after a delay.
   case pending
   /// A placement failed; it is retried when capacity may have changed.
@@ -30,9 +30,9 @@ public enum Trigger {
 }
 
 /// A request to schedule a job, and the record of the outcome.
-public struct Evaluation: Hashable, Sendable {
-  public var id: EvaluationID
-  public var jobKey: JobKey
+public struct Evaluation: Record, Hashable, Sendable {
+  public var id = EvaluationID.zero
+  public var jobKey = JobKey(id: "")
   public var type = JobType.service
   public var priority = 50
   /// One of `Trigger`.
@@ -53,14 +53,50 @@ public struct Evaluation: Hashable, Sendable {
   public var failedGroups: NameMap<PlacementMetric> = [:]
   /// Unplaced allocations, by group.
   public var queuedAllocations: NameMap<Int> = [:]
-  public var desiredUpdates: NameMap<DesiredUpdates>?
+  public var annotations: PlanAnnotations?
   public var snapshotIndex: UInt64 = 0
   public var createIndex: UInt64 = 0
   public var modifyIndex: UInt64 = 0
   public var createTime = WallTime(unixNanoseconds: 0)
   public var modifyTime = WallTime(unixNanoseconds: 0)
-  /// Fields that only other versions read.
-  public private(set) var fields = EncodedFields()
+  private var rest = EncodedFields()
+
+  public static var fieldOptions: FieldOptions { .omitEmpty }
+
+  public mutating func declare(_ field: inout Fields) {
+    field.rest(&rest)
+    field.unread("AnnotatePlan", Bool.self)
+    field("BlockedEval", &blockedEvaluation)
+    field.unread("ClassEligibility", NameMap<Bool>.self)
+    field("CreateIndex", &createIndex)
+    field("CreateTime", &createTime)
+    field("DeploymentID", &deploymentID)
+    field.unread("EscapedComputedClass", Bool.self)
+    field("FailedTGAllocs", &failedGroups)
+    field("ID", &id, .required)
+    field("JobID", &jobKey.id)
+    field("JobModifyIndex", &jobModifyIndex)
+    field("ModifyIndex", &modifyIndex)
+    field("ModifyTime", &modifyTime)
+    field("Namespace", &jobKey.namespace)
+    field("NextEval", &nextEvaluation)
+    field("NodeID", &nodeID)
+    field("NodeModifyIndex", &nodeModifyIndex)
+    field("PlanAnnotations", &annotations)
+    field("PreviousEval", &previousEvaluation)
+    field("Priority", &priority)
+    field("QueuedAllocations", &queuedAllocations)
+    field.unread("QuotaLimitReached", String.self)
+    field("SnapshotIndex", &snapshotIndex)
+    field("Status", &status)
+    field("StatusDescription", &statusDescription)
+    field("TriggeredBy", &triggeredBy)
+    field("Type", &type)
+    field("Wait", &wait)
+    field("WaitUntil", &waitUntil)
+  }
+
+  public init() {}
 
   public init(id: EvaluationID, jobKey: JobKey, triggeredBy: String) {
     self.id = id
@@ -69,115 +105,16 @@ public struct Evaluation: Hashable, Sendable {
   }
 }
 
-extension Evaluation: DecodedRecord {
-  private static let managedFields: [StaticString] = [
-    "BlockedEval", "CreateIndex", "CreateTime", "DeploymentID", "FailedTGAllocs", "ID", "JobID", "JobModifyIndex",
-    "ModifyIndex", "ModifyTime", "Namespace", "NextEval", "NodeID", "NodeModifyIndex", "PlanAnnotations",
-    "PreviousEval", "Priority", "QueuedAllocations", "SnapshotIndex", "Status", "StatusDescription", "TriggeredBy",
-    "Type", "Wait", "WaitUntil",
-  ]
+/// What an evaluation's plan does.
+public struct PlanAnnotations: Record, Hashable, Sendable {
+  /// By group.
+  public var desiredUpdates: NameMap<DesiredUpdates> = [:]
 
-  public init(_ reader: inout MessagePackReader) throws(WireError) {
-    let map = try reader.skip()
-    self.init(id: EvaluationID(high: 0, low: 0), jobKey: JobKey(id: ""), triggeredBy: "")
-    fields = try EncodedFields(of: map, without: Self.managedFields)
-    var again = MessagePackReader(map)
-    var hasID = false
-    try again.readFields { key, value throws(WireError) in
-      if key.equals("ID"), let id: EvaluationID = try value.readID() {
-        self.id = id
-        hasID = true
-      } else if try !readRequest(key, &value), try !readOutcome(key, &value) {
-        try value.skip()
-      }
-    }
-    guard hasID else { throw .malformed }
-  }
+  public init() {}
+  public init(desiredUpdates: NameMap<DesiredUpdates>) { self.desiredUpdates = desiredUpdates }
 
-  private mutating func readRequest(_ key: RawSpan, _ value: inout MessagePackReader) throws(WireError) -> Bool {
-    switch key {
-    case "Namespace": jobKey.namespace = try value.readString()
-    case "JobID": jobKey.id = try value.readString()
-    case "Type": type = try value.readWord()
-    case "Priority": priority = try value.readInt()
-    case "TriggeredBy": triggeredBy = try value.readString()
-    case "JobModifyIndex": jobModifyIndex = try value.readUInt64()
-    case "NodeID": nodeID = try value.readID()
-    case "NodeModifyIndex": nodeModifyIndex = try value.readUInt64()
-    case "Wait": wait = try value.readInterval()
-    case "WaitUntil": waitUntil = try value.readGoTime()
-    case "CreateIndex": createIndex = try value.readUInt64()
-    case "ModifyIndex": modifyIndex = try value.readUInt64()
-    case "CreateTime": createTime = try value.readWallTime()
-    case "ModifyTime": modifyTime = try value.readWallTime()
-    default: return false
-    }
-    return true
-  }
-
-  private mutating func readOutcome(_ key: RawSpan, _ value: inout MessagePackReader) throws(WireError) -> Bool {
-    switch key {
-    case "Status": status = try value.readWord()
-    case "StatusDescription": statusDescription = try value.readString()
-    case "DeploymentID": deploymentID = try value.readID()
-    case "NextEval": nextEvaluation = try value.readID()
-    case "PreviousEval": previousEvaluation = try value.readID()
-    case "BlockedEval": blockedEvaluation = try value.readID()
-    case "FailedTGAllocs":
-      failedGroups = try value.readNamed { reader throws(WireError) in try PlacementMetric(&reader) }
-    case "QueuedAllocations": queuedAllocations = try value.readCounts()
-    case "PlanAnnotations":
-      desiredUpdates = try value.readOptional { reader throws(WireError) in try Self.readUpdates(&reader) }
-    case "SnapshotIndex": snapshotIndex = try value.readUInt64()
-    default: return false
-    }
-    return true
-  }
-
-  private static func readUpdates(_ reader: inout MessagePackReader) throws(WireError) -> NameMap<DesiredUpdates> {
-    var updates: NameMap<DesiredUpdates> = [:]
-    try reader.readFields { key, value throws(WireError) in
-      guard key.equals("DesiredTGUpdates") else { return _ = try value.skip() }
-      updates = try value.readNamed { reader throws(WireError) in try DesiredUpdates(&reader) }
-    }
-    return updates
-  }
-
-  public func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add(self.fields)
-      fields.add("ID", id)
-      fields.add("Namespace", jobKey.namespace)
-      fields.add("JobID", jobKey.id)
-      fields.add("Type", type)
-      fields.add("Priority", signed: priority)
-      fields.add("TriggeredBy", triggeredBy)
-      fields.add("JobModifyIndex", unsigned: jobModifyIndex)
-      fields.add("NodeID", nodeID)
-      fields.add("NodeModifyIndex", unsigned: nodeModifyIndex)
-      fields.add("Wait", wait)
-      fields.add("WaitUntil", waitUntil)
-      fields.add("CreateIndex", unsigned: createIndex)
-      fields.add("ModifyIndex", unsigned: modifyIndex)
-      fields.add("CreateTime", createTime)
-      fields.add("ModifyTime", modifyTime)
-      packOutcome(&fields)
-    }
-  }
-
-  private func packOutcome(_ fields: inout FieldWriter) {
-    fields.add("Status", status)
-    fields.add("StatusDescription", statusDescription)
-    fields.add("DeploymentID", deploymentID)
-    fields.add("NextEval", nextEvaluation)
-    fields.add("PreviousEval", previousEvaluation)
-    fields.add("BlockedEval", blockedEvaluation)
-    fields.add("FailedTGAllocs", failedGroups) { $1.pack(into: &$0) }
-    fields.add("QueuedAllocations", queuedAllocations)
-    fields.add("SnapshotIndex", unsigned: snapshotIndex)
-    guard let desiredUpdates else { return }
-    fields.add("PlanAnnotations") { out in
-      FieldWriter.map(into: &out) { $0.add("DesiredTGUpdates", desiredUpdates) { $1.pack(into: &$0) } }
-    }
+  public mutating func declare(_ field: inout Fields) {
+    field("DesiredTGUpdates", &desiredUpdates, .sparse)
+    field.unread("PreemptedAllocs", [Untyped].self)
   }
 }

@@ -2,7 +2,7 @@ import Base
 import HTTP
 import Wire
 
-/// Turns a MessagePack reply into JSON according to its `ReplyShape`, without an intermediate tree.
+/// Turns a MessagePack reply into JSON according to its `Shape`, without an intermediate tree.
 struct ReplyConverter {
   private(set) var json: JSONWriter
 
@@ -14,7 +14,7 @@ struct ReplyConverter {
   /// were missing, so that one bad record neither fails a list nor the typed decoder of whoever reads it.
   @discardableResult
   mutating func convert(
-    _ bytes: RawSpan, at offset: Int, as shape: ReplyShape, depth: Int = 0
+    _ bytes: RawSpan, at offset: Int, as shape: Shape, depth: Int = 0
   ) throws(WireError) -> Int {
     do throws(WireError) {
       return try write(bytes, at: offset, as: shape, depth: depth)
@@ -29,7 +29,7 @@ struct ReplyConverter {
   }
 
   private mutating func write(
-    _ bytes: RawSpan, at offset: Int, as shape: ReplyShape, depth: Int
+    _ bytes: RawSpan, at offset: Int, as shape: Shape, depth: Int
   ) throws(WireError) -> Int {
     guard depth < MessagePack.maximumDepth else { throw .tooDeep }
     var reader = MessagePackReader(bytes, at: offset)
@@ -41,7 +41,7 @@ struct ReplyConverter {
     case .any: return try convertAny(bytes, at: offset, depth: depth)
     case .string: json.write(try reader.readString())
     case .bool, .presence: json.write(try reader.readBool())
-    case .integer: try writeInteger(&reader)
+    case .integer, .unsigned: try writeInteger(&reader)
     case .float: json.write(try reader.readDouble())
     case .time, .timeOrNull:
       let time = GoTime(try reader.readRaw())
@@ -74,12 +74,12 @@ struct ReplyConverter {
   }
 
   /// Writes what a missing field of this shape looks like.
-  mutating func writeZero(_ shape: ReplyShape) {
+  mutating func writeZero(_ shape: Shape) {
     switch shape {
     case .any, .timeOrNull, .base64, .compressed, .list, .map, .record, .optional: json.null()
     case .string, .blank, .hidden, .address: json.write("")
     case .bool, .presence: json.write(false)
-    case .integer: json.write(0)
+    case .integer, .unsigned: json.write(0)
     case .float: json.write(0.0)
     case .time: write(GoTime.zero)
     case .duration: json.write("0s")
@@ -89,7 +89,7 @@ struct ReplyConverter {
       json.endArray()
     case .structure(let fields):
       json.beginObject()
-      for field in fields.sorted where !field.omitsNil {
+      for field in fields.sorted where field.options.isDisjoint(with: [.sparseInJSON, .hidden]) {
         json.name(field.name)
         writeZero(field.shape)
       }
@@ -100,7 +100,7 @@ struct ReplyConverter {
   // MARK: Containers
 
   private mutating func convertStructure(
-    _ bytes: RawSpan, at offset: Int, _ fields: ReplyShape.Fields, depth: Int
+    _ bytes: RawSpan, at offset: Int, _ fields: Shape.Members, depth: Int
   ) throws(WireError) -> Int {
     var reader = MessagePackReader(bytes, at: offset)
     let count = try reader.readMapHeader()
@@ -132,7 +132,8 @@ struct ReplyConverter {
         nextUnknown += 1
       }
       if case .hidden = field.shape { continue }
-      if field.omitsNil {
+      if field.options.contains(.hidden) { continue }
+      if field.options.contains(.sparseInJSON) {
         if offsets[index] < 0 { continue }
         if try isNil(bytes, at: offsets[index]) { continue }
       }
@@ -158,7 +159,7 @@ struct ReplyConverter {
   /// Writes the members in their original order, in one pass: lists of jobs and allocations are long. `special` are the
   /// members that are not `any`.
   private mutating func convertRecord(
-    _ bytes: RawSpan, at offset: Int, _ special: [ReplyShape.Field], depth: Int
+    _ bytes: RawSpan, at offset: Int, _ special: [Shape.Field], depth: Int
   ) throws(WireError) -> Int {
     var header = MessagePackReader(bytes, at: offset)
     let count = try header.readMapHeader()
@@ -166,13 +167,13 @@ struct ReplyConverter {
     json.beginObject()
     for _ in 0..<count {
       var reader = MessagePackReader(bytes, at: next)
-      var shape = ReplyShape.any
+      var shape = Shape.any
       switch try reader.peekKind() {
       case .raw:
         let name = try reader.readRaw()
         if let field = special.first(where: { name.equals($0.utf8.bytes) }) {
           shape = field.shape
-          var isOmitted = field.omitsNil ? try isEmpty(bytes, at: reader.offset) : false
+          var isOmitted = field.options.contains(.sparseInJSON) ? try isEmpty(bytes, at: reader.offset) : false
           if case .hidden = shape { isOmitted = true }
           if isOmitted {
             try reader.skip()
@@ -196,7 +197,7 @@ struct ReplyConverter {
   }
 
   private mutating func convertMap(
-    _ bytes: RawSpan, at offset: Int, as value: ReplyShape, depth: Int
+    _ bytes: RawSpan, at offset: Int, as value: Shape, depth: Int
   ) throws(WireError) -> Int {
     var reader = MessagePackReader(bytes, at: offset)
     let count = try reader.readMapHeader()
@@ -280,7 +281,7 @@ private func isEmpty(_ bytes: RawSpan, at offset: Int) throws(WireError) -> Bool
 }
 
 /// Finds a field on the first try when the reply is sorted; otherwise searches all fields from the expected one on.
-private func index(of name: RawSpan, in fields: [ReplyShape.Field], startingAt expected: Int) -> Int? {
+private func index(of name: RawSpan, in fields: [Shape.Field], startingAt expected: Int) -> Int? {
   for step in 0..<fields.count {
     let index = (expected + step) % fields.count
     let candidate = fields[index].utf8

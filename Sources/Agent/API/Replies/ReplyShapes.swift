@@ -1,9 +1,11 @@
+import Wire
+
 /// The replies whose JSON differs from their MessagePack.
 enum Shapes {
-  static let text = ReplyShape.string
-  static let texts = ReplyShape.rows(.string)
+  static let text = Shape.string
+  static let texts = Shape.rows(.string)
 
-  static let nodeStub = ReplyShape.fields(
+  static let nodeStub = Shape.fields(
     [
       "Address": .string, "Attributes": .any, "CreateIndex": .integer, "Datacenter": .string, "Drain": .bool,
       "Drivers": drivers,
@@ -12,7 +14,7 @@ enum Shapes {
       "Status": .string, "StatusDescription": .string, "Version": .string,
     ], omittingNil: ["Attributes", "NodeResources", "ReservedResources"])
 
-  static let node = ReplyShape.fields(
+  static let node = Shape.fields(
     [
       "Attributes": .map(.string), "CSIControllerPlugins": .fields([:]), "CSINodePlugins": .fields([:]),
       "ComputedClass": .string, "CreateIndex": .integer, "Datacenter": .string, "DrainStrategy": drainStrategy,
@@ -26,38 +28,38 @@ enum Shapes {
       "LastAllocUpdateIndex": .integer, "LastMissedHeartbeatIndex": .integer, "NodeMaxAllocs": .integer,
     ], omittingNil: ["Reserved", "Resources"])
 
-  private static let nodeResources = ReplyShape.optional(
+  private static let nodeResources = Shape.optional(
     .fields(["MaxDynamicPort": .integer, "MinDynamicPort": .integer, "Networks": .list(network)]))
 
-  private static let network = ReplyShape.record(
+  private static let network = Shape.record(
     ["DNS": .any, "DynamicPorts": .any, "ReservedPorts": .any], omittingEmpty: ["DNS", "DynamicPorts", "ReservedPorts"])
 
-  private static let drivers = ReplyShape.map(
+  private static let drivers = Shape.map(
     .optional(
       .fields([
         "Attributes": .map(.string), "Detected": .bool, "HealthDescription": .string, "Healthy": .bool,
         "UpdateTime": .time,
       ])))
 
-  private static let lastDrain = ReplyShape.optional(
+  private static let lastDrain = Shape.optional(
     .fields([
       "AccessorID": .string, "Meta": .map(.string), "StartedAt": .time, "Status": .string, "UpdatedAt": .time,
     ]))
 
-  private static let drainStrategy = ReplyShape.optional(
+  private static let drainStrategy = Shape.optional(
     .fields(["Deadline": .integer, "ForceDeadline": .timeOrNull, "IgnoreSystemJobs": .bool, "StartedAt": .timeOrNull]))
 
-  private static let nodeEvent = ReplyShape.fields([
+  private static let nodeEvent = Shape.fields([
     "CreateIndex": .integer, "Details": .map(.string), "Message": .string, "Subsystem": .string, "Timestamp": .time,
   ])
 
   /// Replies to eligibility and drain.
-  static let nodeChange = ReplyShape.fields([
+  static let nodeChange = Shape.fields([
     "EvalCreateIndex": .integer, "EvalIDs": .list(.string), "Index": .integer, "NodeModifyIndex": .integer,
   ])
 
   /// Replies to evaluate and purge.
-  static let nodeUpdate = ReplyShape.fields([
+  static let nodeUpdate = Shape.fields([
     "EvalCreateIndex": .integer, "EvalIDs": .list(.string), "Features": .integer, "HeartbeatTTL": .integer,
     "Index": .integer, "KnownLeader": .bool, "LastContact": .integer, "LeaderRPCAddr": .string,
     "NodeModifyIndex": .integer, "NumNodes": .integer, "NextToken": .string, "SchedulingEligibility": .string,
@@ -68,17 +70,17 @@ enum Shapes {
       ])),
   ])
 
-  static let members = ReplyShape.fields([
+  static let members = Shape.fields([
     "Members": .rows(member), "ServerDC": .string, "ServerName": .string, "ServerRegion": .string,
   ])
 
-  static let member = ReplyShape.fields([
+  static let member = Shape.fields([
     "Addr": .address, "DelegateCur": .integer, "DelegateMax": .integer, "DelegateMin": .integer, "Name": .string,
     "Port": .integer, "ProtocolCur": .integer, "ProtocolMax": .integer, "ProtocolMin": .integer, "Status": .string,
     "Tags": .map(.string),
   ])
 
-  static let raftConfiguration = ReplyShape.fields([
+  static let raftConfiguration = Shape.fields([
     "Index": .integer,
     "Servers": .rows(
       .fields([
@@ -86,18 +88,18 @@ enum Shapes {
       ])),
   ])
 
-  static let transfer = ReplyShape.fields([
+  static let transfer = Shape.fields([
     "Err": .any, "From": .fields(["Address": .string, "ID": .string]), "Noop": .bool,
     "To": .fields(["Address": .string, "ID": .string]),
   ])
 
-  static let autopilot = ReplyShape.fields([
+  static let autopilot = Shape.fields([
     "CleanupDeadServers": .bool, "CreateIndex": .integer, "DisableUpgradeMigration": .bool,
     "EnableCustomUpgrades": .bool, "EnableRedundancyZones": .bool, "LastContactThreshold": .duration,
     "MaxTrailingLogs": .integer, "MinQuorum": .integer, "ModifyIndex": .integer, "ServerStabilizationTime": .duration,
   ])
 
-  static let serverHealth = ReplyShape.fields([
+  static let serverHealth = Shape.fields([
     "FailureTolerance": .integer, "Healthy": .bool,
     "Servers": .rows(
       .fields([
@@ -107,7 +109,7 @@ enum Shapes {
       ])),
   ])
 
-  static let scheduler = ReplyShape.fields([
+  static let scheduler = Shape.fields([
     "Index": .integer, "KnownLeader": .bool, "LastContact": .integer,
     "NextToken": .string,
     "SchedulerConfig": .optional(
@@ -122,20 +124,20 @@ enum Shapes {
       ])),
   ])
 
-  static let schedulerChange = ReplyShape.fields(["Index": .integer, "Updated": .bool])
+  static let schedulerChange = Shape.fields(["Index": .integer, "Updated": .bool])
 
-  static let namespace = ReplyShape.fields([
+  static let namespace = Shape.fields([
     "Capabilities": .any, "ConsulConfiguration": .any, "CreateIndex": .integer, "Description": .string,
     "Hash": .base64, "Meta": .map(.string), "ModifyIndex": .integer, "Name": .string, "NodePoolConfiguration": .any,
     "OptionalExtraClaims": .any, "Quota": .string, "RequiredExtraClaims": .any, "VaultConfiguration": .any,
   ])
 
-  static let nodePool = ReplyShape.fields([
+  static let nodePool = Shape.fields([
     "CreateIndex": .integer, "Description": .string, "Hash": .base64, "Meta": .map(.string), "ModifyIndex": .integer,
     "Name": .string, "NodeIdentityTTL": .integer, "SchedulerConfiguration": .any,
   ])
 
-  static let search = ReplyShape.fields([
+  static let search = Shape.fields([
     "Index": .integer, "KnownLeader": .bool, "LastContact": .integer, "Matches": .map(.any), "Truncations": .map(.bool),
     "NextToken": .string,
   ])

@@ -1,15 +1,17 @@
+import Wire
+
 /// nomadd leaves empty fields out of allocations to keep them small. Scripts expect every field, so they are restored
 /// here.
 extension Shapes {
   static let allocation = fullAllocation(job: job)
   static let embeddedAllocation = fullAllocation(job: embeddedJob)
-  static let allocationStub = ReplyShape.record(
+  static let allocationStub = Shape.record(
     [
       "AllocatedResources": allocatedResources, "DeploymentStatus": health, "DesiredTransition": transition,
       "TaskStates": taskStates,
     ], omittingEmpty: ["AllocatedResources"])
 
-  private static func fullAllocation(job: ReplyShape) -> ReplyShape {
+  private static func fullAllocation(job: Shape) -> Shape {
     .record([
       "AllocatedResources": allocatedResources, "DeploymentStatus": health, "DesiredTransition": transition, "Job": job,
       "NetworkStatus": networkStatus, "Resources": resources, "SignedIdentities": .hidden,
@@ -17,24 +19,24 @@ extension Shapes {
     ])
   }
 
-  private static let health = ReplyShape.optional(
+  private static let health = Shape.optional(
     .fields(["Canary": .bool, "Healthy": .any, "ModifyIndex": .integer, "Timestamp": .any]))
 
-  private static let transition = ReplyShape.fields([
+  private static let transition = Shape.fields([
     "ForceReschedule": .any, "Migrate": .any, "MigrateDisablePlacement": .any, "NoShutdownDelay": .any,
     "Reschedule": .any,
   ])
 
-  private static let networkStatus = ReplyShape.optional(
+  private static let networkStatus = Shape.optional(
     .fields(["Address": .string, "AddressIPv6": .string, "DNS": .any, "InterfaceName": .string]))
 
-  static let resources = ReplyShape.optional(
+  static let resources = Shape.optional(
     .fields([
       "CPU": .integer, "Cores": .integer, "Devices": .any, "DiskMB": .integer, "IOPS": .integer, "MemoryMB": .integer,
       "MemoryMaxMB": .integer, "NUMA": .any, "Networks": .any, "SecretsMB": .integer,
     ]))
 
-  private static let allocatedResources = ReplyShape.record([
+  private static let allocatedResources = Shape.record([
     "Shared": .fields(["DiskMB": .integer, "Networks": .any, "Ports": .any]),
     "Tasks": .map(
       .fields([
@@ -43,13 +45,13 @@ extension Shapes {
       ])),
   ])
 
-  private static let taskStates = ReplyShape.map(
+  private static let taskStates = Shape.map(
     .fields([
       "Events": .list(taskEvent), "Failed": .bool, "FinishedAt": .any, "LastRestart": .any, "Paused": .string,
       "Restarts": .integer, "StartedAt": .any, "State": .string,
     ]))
 
-  private static let taskEvent = ReplyShape.fields([
+  private static let taskEvent = Shape.fields([
     "Details": .fields([:]), "DiskLimit": .integer, "DisplayMessage": .string, "DownloadError": .string,
     "DriverError": .string, "DriverMessage": .string, "ExitCode": .integer, "FailedSibling": .string,
     "FailsTask": .bool, "GenericSource": .string, "KillError": .string, "KillReason": .string, "KillTimeout": .integer,

@@ -1,16 +1,18 @@
+import Wire
+
 /// Replies about jobs and what belongs to them. Their MessagePack has the same fields as their JSON, so these tables
 /// list only exceptions.
 extension Shapes {
   /// A single job; elsewhere payloads stay compressed.
-  static let job = ReplyShape.record(["Payload": .compressed])
-  static let embeddedJob = ReplyShape.record(["Payload": .base64])
+  static let job = Shape.record(["Payload": .compressed])
+  static let embeddedJob = Shape.record(["Payload": .base64])
 
-  static let versions = ReplyShape.fields(["NextToken": .string, "Versions": .list(embeddedJob)])
-  static let jobStub = ReplyShape.record(["Meta": .any], omittingEmpty: ["Meta"])
+  static let versions = Shape.fields(["NextToken": .string, "Versions": .list(embeddedJob)])
+  static let jobStub = Shape.record(["Meta": .any], omittingEmpty: ["Meta"])
 
-  static let deployment = ReplyShape.optional(.fields(["IsMultiregion": .bool]))
+  static let deployment = Shape.optional(.fields(["IsMultiregion": .bool]))
 
-  static let evaluation = ReplyShape.record([
+  static let evaluation = Shape.record([
     "FailedTGAllocs": failures, "PlanAnnotations": .optional(.fields(["PreemptedAllocs": .any])),
     "RelatedEvals": .list(
       .fields([
@@ -18,29 +20,29 @@ extension Shapes {
         "PreviousEval": .string, "StatusDescription": .string, "WaitUntil": .any,
       ])),
   ])
-  static let plan = ReplyShape.record(["CreatedEvals": .list(evaluation), "FailedTGAllocs": failures])
-  private static let failures = ReplyShape.map(.record(["ResourcesExhausted": .map(resources)]))
+  static let plan = Shape.record(["CreatedEvals": .list(evaluation), "FailedTGAllocs": failures])
+  private static let failures = Shape.map(.record(["ResourcesExhausted": .map(resources)]))
 
   /// A reply that includes the metadata of a query.
-  static let withMeta = ReplyShape.fields(["NextToken": .string])
+  static let withMeta = Shape.fields(["NextToken": .string])
   // nomadd's servers send the reply of a registration for all changes to jobs; the others have fewer fields.
-  static let deregistration = ReplyShape.fields([
+  static let deregistration = Shape.fields([
     "NextToken": .string, "VolumeEvalID": .string, "VolumeEvalIndex": .integer, "Warnings": .hidden,
   ])
-  static let change = ReplyShape.record([
+  static let change = Shape.record([
     "JobModifyIndex": .hidden, "KnownLeader": .hidden, "LastContact": .hidden, "Warnings": .hidden,
   ])
-  static let allocationStop = ReplyShape.record([
+  static let allocationStop = Shape.record([
     "EvalCreateIndex": .hidden, "JobModifyIndex": .hidden, "KnownLeader": .hidden, "LastContact": .hidden,
     "Warnings": .hidden,
   ])
 
   /// The metadata of a variable, and its items if the caller may see them.
-  static let variable = ReplyShape.record(
+  static let variable = Shape.record(
     ["Items": .any, "Lock": .record(["LockDelay": .duration, "TTL": .duration])], omittingEmpty: ["Items", "Lock"])
 
-  static let file = ReplyShape.record(["ContentType": .string], omittingEmpty: ["ContentType"])
+  static let file = Shape.record(["ContentType": .string], omittingEmpty: ["ContentType"])
 
   /// A write reply with only an index.
-  static let index = ReplyShape.fields(["Index": .integer])
+  static let index = Shape.fields(["Index": .integer])
 }

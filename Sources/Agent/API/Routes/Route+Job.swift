@@ -1,6 +1,7 @@
 import Base
 import HTTP
 import JobRules
+import Wire
 
 /// One job and everything below it. The operation is taken from the end of the path, as in Nomad: an ID may contain
 /// slashes.
@@ -56,7 +57,7 @@ extension Route {
   }
 
   private func one(
-    _ method: String, _ member: StaticString, _ id: String, of shape: ReplyShape = .any,
+    _ method: String, _ member: StaticString, _ id: String, of shape: Shape = .any,
     _ add: (inout RPCBody) -> Void = { _ in }
   ) throws(APIFailure) -> RouteAction {
     try read(method, .member(member, shape, .all, missing: "job not found")) {
@@ -67,7 +68,7 @@ extension Route {
 
   /// `all` includes what belonged to an earlier job with the same ID.
   private func listForJob(
-    _ method: String, _ member: StaticString, _ id: String, of shape: ReplyShape = .any
+    _ method: String, _ member: StaticString, _ id: String, of shape: Shape = .any
   ) throws(APIFailure) -> RouteAction {
     let isAll = request.query.first("all").flatMap(Bool.init(word:)) ?? false
     return try list(method, member, of: shape) {

@@ -1,6 +1,7 @@
 import Base
 import HTTP
 import JobRules
+import Wire
 
 /// Job lists, registration, and endpoints for jobs that are not stored yet.
 extension Route {
@@ -83,7 +84,7 @@ extension Route {
   func validate() throws(APIFailure) -> RouteAction {
     try requireWrite()
     let posted = try PostedJob(self, type: "JobValidateRequest")
-    let shape = ReplyShape.fields([
+    let shape = Shape.fields([
       "DriverConfigValidated": .bool, "Error": .string, "ValidationErrors": .list(.string), "Warnings": .string,
     ])
     return try write("Job.Validate", .whole(shape, .none), with: posted.parameters) { posted.add(to: &$0) }

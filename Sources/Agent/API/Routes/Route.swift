@@ -1,4 +1,5 @@
 import HTTP
+import Wire
 
 /// How an endpoint handles one request.
 struct RouteAction {
@@ -86,7 +87,7 @@ struct Route {
 
   /// Plans an RPC that returns one list of the reply.
   func list(
-    _ method: String, _ member: StaticString, of shape: ReplyShape = .any, _ add: (inout RPCBody) -> Void = { _ in }
+    _ method: String, _ member: StaticString, of shape: Shape = .any, _ add: (inout RPCBody) -> Void = { _ in }
   ) throws(APIFailure) -> RouteAction {
     try require(.get)
     return try read(method, .member(member, .rows(shape), .all, missing: nil), add)

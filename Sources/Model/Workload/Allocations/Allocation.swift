@@ -134,7 +134,9 @@ public struct Allocation: Hashable, Sendable {
 
   /// The allocated resources; nil if the record has none.
   public func resources() -> AllocatedResources? { decoded("AllocatedResources") }
-  public func metric() -> PlacementMetric? { decoded("Metrics") }
+  public func metric() -> PlacementMetric? {
+    fields.range(of: "Metrics").flatMap { try? PlacementMetric?(decoding: fields.bytes.bytes($0)) }
+  }
 
   private func decoded<T: DecodedRecord>(_ name: StaticString) -> T? {
     guard let range = fields.range(of: name) else { return nil }

@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// The changes that an evaluation plans for one group, as counts shown by `job plan`.
-public struct DesiredUpdates: Hashable, Sendable, DecodedRecord {
+public struct DesiredUpdates: Record, Hashable, Sendable {
   public var ignore = 0
   public var place = 0
   public var migrate = 0
@@ -18,35 +18,18 @@ public struct DesiredUpdates: Hashable, Sendable, DecodedRecord {
 
   public init() {}
 
-  private static var wireFields: [(name: StaticString, path: WritableKeyPath<DesiredUpdates, Int>)] {
-    [
-      ("Canary", \.canary), ("DestructiveUpdate", \.destructiveUpdate), ("Disconnect", \.disconnect),
-      ("Ignore", \.ignore), ("InPlaceUpdate", \.inPlaceUpdate), ("Migrate", \.migrate), ("Place", \.place),
-      ("Preemptions", \.preemptions), ("Reconnect", \.reconnect), ("RescheduleLater", \.rescheduleLater),
-      ("RescheduleNow", \.rescheduleNow), ("Stop", \.stop),
-    ]
-  }
-
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    let wireFields = Self.wireFields
-    try reader.readFields { key, value throws(WireError) in
-      guard let position = wireFields.firstIndex(where: { key.equals($0.name) }) else { return _ = try value.skip() }
-      self[keyPath: wireFields[position].path] = try value.readInt()
-    }
-  }
-
-  /// Writes every field, as Nomad servers do.
-  public func pack(into out: inout [UInt8]) {
-    let wireFields = Self.wireFields
-    out.packMapHeader(wireFields.count)
-    for field in wireFields {
-      out.pack(field.name)
-      out.pack(signed: Int64(self[keyPath: field.path]))
-    }
-  }
-
-  /// The counts, keyed by Nomad's field names.
-  public var counts: NameMap<Int> {
-    NameMap(Self.wireFields.map { (name: "\($0.name)", value: self[keyPath: $0.path]) })
+  public mutating func declare(_ field: inout Fields) {
+    field("Canary", &canary)
+    field("DestructiveUpdate", &destructiveUpdate)
+    field("Disconnect", &disconnect)
+    field("Ignore", &ignore)
+    field("InPlaceUpdate", &inPlaceUpdate)
+    field("Migrate", &migrate)
+    field("Place", &place)
+    field("Preemptions", &preemptions)
+    field("Reconnect", &reconnect)
+    field("RescheduleLater", &rescheduleLater)
+    field("RescheduleNow", &rescheduleNow)
+    field("Stop", &stop)
   }
 }

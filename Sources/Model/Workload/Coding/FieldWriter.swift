@@ -102,7 +102,6 @@ public struct FieldWriter {
 
 extension [UInt8] {
   mutating func pack<Record>(_ id: RecordID<Record>) {
-    packRawHeader(RecordID<Record>.textLength)
-    id.packText(into: &self)
+    id.pack(into: &self)
   }
 }

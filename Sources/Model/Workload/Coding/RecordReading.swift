@@ -91,6 +91,10 @@ extension MessagePackReader {
     try readNamed { reader throws(WireError) in try reader.readString() }
   }
 
+  mutating func readRecord<T: Record>() throws(WireError) -> T { try T(&self) }
+  mutating func readRecordIfPresent<T: Record>() throws(WireError) -> T? { try T?(&self) }
+  mutating func readRecords<T: Record>() throws(WireError) -> [T] { try [T](&self) }
+
   /// The next value's bytes, owned; nil for nil.
   mutating func readEncoded() throws(WireError) -> [UInt8]? {
     if try readNil() { return nil }

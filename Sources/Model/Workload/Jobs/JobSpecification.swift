@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-public enum JobType: String, Sendable {
+public enum JobType: String, WireWord, Sendable {
   case service, batch, system, sysbatch
   /// Internal server work.
   case core = "_core"

@@ -51,7 +51,7 @@ extension PlanDraft {
     var failed = failedGroups(groups)
     let wasBlocked = plan.evaluation.status == .blocked
     plan.evaluation.deploymentID = plan.deployment?.id ?? snapshot.latestDeployment(of: plan.evaluation.jobKey)?.id
-    plan.evaluation.desiredUpdates = updates
+    plan.evaluation.annotations = PlanAnnotations(desiredUpdates: updates)
     plan.evaluation.queuedAllocations = queued
     plan.evaluation.snapshotIndex = snapshot.index
     plan.evaluation.modifyTime = now
@@ -145,9 +145,10 @@ extension PlanDraft {
       guard var metric = result[group.name], metric.nodesExhausted > 0 else { continue }
       let allocations = metric.coalescedFailures + 1
       for task in group.tasks {
-        metric.resourcesExhausted[task.name] = ExhaustedResources(
-          cpu: metric.dimensionExhausted["cpu"] == nil ? 0 : task.resources.cpu &* allocations,
-          memoryMB: metric.dimensionExhausted["memory"] == nil ? 0 : task.resources.reservedMemoryMB &* allocations)
+        metric.resourcesExhausted[task.name] = LegacyResources(
+          cpu: metric.dimensionExhausted["cpu"] == nil ? 0 : Int64(task.resources.cpu &* allocations),
+          memoryMB: metric.dimensionExhausted["memory"] == nil
+            ? 0 : Int64(task.resources.reservedMemoryMB &* allocations))
       }
       result[group.name] = metric
     }

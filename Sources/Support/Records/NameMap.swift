@@ -11,7 +11,8 @@
   @inlinable public init(_ pairs: [(name: String, value: Value)]) {
     self.pairs = []
     self.pairs.reserveCapacity(pairs.count)
-    for pair in pairs { self[pair.name] = pair.value }
+    // Sorted first, because a peer decides how many pairs there are and in which order. The sort is stable.
+    for pair in pairs.sorted(by: { $0.name < $1.name }) { self[pair.name] = .some(pair.value) }
   }
 
   /// Precondition: the names are sorted and unique.

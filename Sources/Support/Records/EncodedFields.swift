@@ -1,5 +1,5 @@
 import Base
-import Wire
+import MessagePack
 
 /// A record's fields as received: encoded pairs without the map header. Unknown and immutable fields are kept here, so
 /// that a record from a newer server passes through without loss.
@@ -10,7 +10,7 @@ public struct EncodedFields: Hashable, Sendable {
   public init() {}
 
   /// The pairs of an encoded map, except those that the record decodes and writes itself.
-  init(of map: RawSpan, without managed: [StaticString]) throws(WireError) {
+  public init(of map: RawSpan, without managed: [StaticString]) throws(WireError) {
     var reader = MessagePackReader(map)
     var kept: [Range<Int>] = []
     kept.reserveCapacity(8)
@@ -24,14 +24,19 @@ public struct EncodedFields: Hashable, Sendable {
     self.init(pairs: kept, of: map)
   }
 
-  init(pairs kept: [Range<Int>], of map: RawSpan) {
+  init(count: Int, bytes: [UInt8]) {
+    self.count = count
+    self.bytes = bytes
+  }
+
+  package init(pairs kept: [Range<Int>], of map: RawSpan) {
     // Records are long-lived, so reserve no more than needed. The spare bytes are for an allocation's resource total.
     if !kept.isEmpty { bytes.reserveCapacity(kept.reduce(48) { $0 + $1.count }) }
     for range in kept { bytes.append(contentsOf: map.extracting(range)) }
     count = kept.count
   }
 
-  init(capacity: Int) { bytes.reserveCapacity(capacity) }
+  package init(capacity: Int) { bytes.reserveCapacity(capacity) }
 
   /// The range of a field's encoded value in `bytes`; nil when the field is absent. O(number of fields).
   public func range(of name: StaticString) -> Range<Int>? {
@@ -51,7 +56,7 @@ public struct EncodedFields: Hashable, Sendable {
 }
 
 extension EncodedFields {
-  mutating func remove(_ name: StaticString) {
+  package mutating func remove(_ name: StaticString) {
     guard range(of: name) != nil else { return }
     var map: [UInt8] = []
     map.packMapHeader(count)

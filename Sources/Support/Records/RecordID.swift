@@ -1,8 +1,8 @@
 import Base
-import Wire
+import MessagePack
 
-/// The key of a stored record: a UUID in 16 bytes. `Record` only keeps the IDs of different records apart.
-public struct RecordID<Record>: Hashable, Comparable, Sendable, CustomStringConvertible {
+/// The key of a stored record: a UUID in 16 bytes. `Subject` only keeps the IDs of different records apart.
+public struct RecordID<Subject>: Hashable, Comparable, Sendable, CustomStringConvertible {
   public let high: UInt64
   public let low: UInt64
 
@@ -10,6 +10,9 @@ public struct RecordID<Record>: Hashable, Comparable, Sendable, CustomStringConv
     self.high = high
     self.low = low
   }
+
+  /// The default of a field that is `.required`.
+  public static var zero: Self { Self(high: 0, low: 0) }
 
   /// A new random (version 4) UUID.
   public init(using random: inout RandomSource) {
@@ -20,7 +23,8 @@ public struct RecordID<Record>: Hashable, Comparable, Sendable, CustomStringConv
   /// Nil unless it is 32 hexadecimal digits with hyphens in the usual positions.
   public init?(_ text: String) { self.init(Array(text.utf8).bytes) }
 
-  init?(_ text: RawSpan) {
+  /// Nil unless the bytes are such a text.
+  public init?(_ text: RawSpan) {
     guard text.byteCount == Self.textLength else { return nil }
     var high: UInt64 = 0
     var low: UInt64 = 0
@@ -36,7 +40,7 @@ public struct RecordID<Record>: Hashable, Comparable, Sendable, CustomStringConv
     self.init(high: high, low: low)
   }
 
-  static var textLength: Int { 36 }
+  private static var textLength: Int { 36 }
 
   private static func isHyphen(_ position: Int) -> Bool {
     position == 8 || position == 13 || position == 18 || position == 23
@@ -61,7 +65,7 @@ public struct RecordID<Record>: Hashable, Comparable, Sendable, CustomStringConv
     return String(decoding: bytes, as: UTF8.self)
   }
 
-  func packText(into out: inout [UInt8]) {
+  private func packText(into out: inout [UInt8]) {
     let start = out.count
     out.append(contentsOf: repeatElement(UInt8(ascii: "-"), count: Self.textLength))
     var text = out.mutableSpan
@@ -75,21 +79,26 @@ public struct RecordID<Record>: Hashable, Comparable, Sendable, CustomStringConv
   }
 }
 
-public typealias AllocationID = RecordID<Allocation>
-public typealias EvaluationID = RecordID<Evaluation>
-public typealias DeploymentID = RecordID<Deployment>
-
-/// Identifies a job: IDs are unique within a namespace.
-public struct JobKey: Hashable, Comparable, Sendable {
-  public var namespace: String
-  public var id: String
-
-  public init(namespace: String = "default", id: String) {
-    self.namespace = namespace
-    self.id = id
+/// Its text on the wire, where the empty string stands for no ID.
+extension RecordID: WireValue {
+  public init(_ reader: inout MessagePackReader) throws(WireError) {
+    guard let id = try Self.readIfPresent(&reader) else { throw .malformed }
+    self = id
   }
 
-  public static func < (a: JobKey, b: JobKey) -> Bool {
-    a.namespace != b.namespace ? a.namespace < b.namespace : a.id < b.id
+  public static func readIfPresent(_ reader: inout MessagePackReader) throws(WireError) -> Self? {
+    let text = try reader.readRaw()
+    if text.byteCount == 0 { return nil }
+    guard let id = Self(text) else { throw .malformed }
+    return id
   }
+
+  public func pack(into out: inout [UInt8]) {
+    out.packRawHeader(Self.textLength)
+    packText(into: &out)
+  }
+
+  public static func packAbsent(into out: inout [UInt8]) { out.pack("") }
+  public static var shape: Shape { .string }
+  public static var optionalShape: Shape { .string }
 }

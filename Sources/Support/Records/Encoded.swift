@@ -1,0 +1,46 @@
+import Base
+import MessagePack
+
+/// A value that stays as it was received: one allocation of memory however deep it is, which copies share, and nothing
+/// of a newer peer's is lost. Its type is not checked until it is decoded.
+public struct Encoded<Value: WireValue>: WireValue, Hashable, Sendable {
+  /// Exactly one value, or no bytes for nil.
+  public let bytes: [UInt8]
+
+  /// Nil on the wire.
+  @inlinable public init() { bytes = [] }
+
+  /// Precondition: `bytes` are exactly one value.
+  @inlinable public init(bytes: [UInt8]) { self.bytes = bytes }
+
+  @inlinable public init(_ value: Value) {
+    var packed: [UInt8] = []
+    packed.reserveCapacity(512)
+    value.pack(into: &packed)
+    bytes = packed
+  }
+
+  @inlinable public init(_ reader: inout MessagePackReader) throws(WireError) { bytes = try reader.readEncoded() ?? [] }
+
+  /// Nil for nil.
+  @inlinable public func decoded() throws(WireError) -> Value? {
+    bytes.isEmpty ? nil : try Value(decoding: bytes.bytes)
+  }
+
+  @inlinable public func pack(into out: inout [UInt8]) {
+    if bytes.isEmpty { out.packNil() } else { out.append(contentsOf: bytes) }
+  }
+
+  @inlinable public var isEmptyValue: Bool { bytes.isEmpty }
+  public static var shape: Shape { Value.optionalShape }
+}
+
+/// Go's `any`, or a type that we need not know. It holds nothing: declare `Encoded<Untyped>` to keep the value.
+public struct Untyped: WireValue, Hashable, Sendable {
+  /// Nil on the wire.
+  public init() {}
+  public init(_ reader: inout MessagePackReader) throws(WireError) { try reader.skip() }
+  public func pack(into out: inout [UInt8]) { out.packNil() }
+  public var isEmptyValue: Bool { true }
+  public static var shape: Shape { .any }
+}

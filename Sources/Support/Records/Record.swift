@@ -1,0 +1,74 @@
+import Base
+import MessagePack
+
+/// A Go struct of Nomad's protocols, whose fields are declared once:
+///
+///     struct Port: Record {
+///       var label = ""
+///       var number = 0
+///
+///       mutating func declare(_ field: inout Fields) {
+///         field("Label", &label)
+///         field("Value", &number)
+///       }
+///     }
+///
+/// Reading, writing and the `shape`, which gives JSON, filters and type checks, all follow from `declare`.
+/// See docs/internals/decisions/0006-records.md.
+public protocol Record: WireValue {
+  /// The defaults: a field that is absent or nil keeps the value that it has here.
+  init()
+
+  /// Names every field. Runs several times for one reading, and on a copy for writing, so it does nothing else. Fields
+  /// are written in this order; reading is fastest when they arrive in it, and Nomad sends them sorted by name.
+  mutating func declare(_ field: inout Fields)
+
+  /// Options that every field has in addition to its own. None by default.
+  static var fieldOptions: FieldOptions { get }
+
+  /// Runs after the last field was read, to refuse a combination of values or to derive something from them.
+  mutating func finishReading() throws(WireError)
+}
+
+extension Record {
+  @inlinable public static var fieldOptions: FieldOptions { [] }
+  @inlinable public mutating func finishReading() throws(WireError) {}
+
+  @inlinable public init(_ reader: inout MessagePackReader) throws(WireError) {
+    self.init()
+    try Fields.read(&reader) { declare(&$0) }
+    try finishReading()
+  }
+
+  @inlinable public func pack(into out: inout [UInt8]) {
+    var copy = self
+    Fields.write(into: &out, Self.fieldOptions) { copy.declare(&$0) }
+  }
+
+  public static var shape: Shape {
+    var record = Self()
+    return Fields.describe(fieldOptions) { record.declare(&$0) }
+  }
+}
+
+/// How one field is written and shown.
+public struct FieldOptions: OptionSet, Sendable {
+  public let rawValue: UInt16
+
+  @inlinable public init(rawValue: UInt16) { self.rawValue = rawValue }
+
+  /// Left out of MessagePack when it is empty, to save space. JSON and filters show the empty value.
+  @inlinable public static var sparse: Self { Self(rawValue: 1) }
+  /// Left out of JSON when it is empty.
+  @inlinable public static var sparseInJSON: Self { Self(rawValue: 2) }
+  /// Left out of both when it is empty: Go's `omitempty`.
+  @inlinable public static var omitEmpty: Self { [.sparse, .sparseInJSON] }
+  /// The record's `fieldOptions` do not apply.
+  @inlinable public static var always: Self { Self(rawValue: 4) }
+  /// A record without it is malformed.
+  @inlinable public static var required: Self { Self(rawValue: 8) }
+  /// A secret, or something between servers: neither JSON nor filters see it.
+  @inlinable public static var hidden: Self { Self(rawValue: 16) }
+  /// An empty list, map or byte string is written as such, and not as nil.
+  @inlinable public static var neverNil: Self { Self(rawValue: 32) }
+}

@@ -1,0 +1,81 @@
+/// The type of a MessagePack value, with what MessagePack itself cannot express: times, byte strings, durations, and
+/// how a missing or nil value looks. JSON, filters and type checks work on encoded values, guided by it.
+public indirect enum Shape: Sendable {
+  /// Decided by the value's kind; nil is null. Maps keep their order, and a raw value in Go's time form is a time, or
+  /// null if it is the zero time.
+  case any
+  case string
+  case bool
+  case integer
+  case unsigned
+  case float
+  case time
+  /// The zero time is null.
+  case timeOrNull
+  /// Bytes as base64; nil is null.
+  case base64
+  /// Bytes in Snappy's block format as base64 of the decompressed data; nil is null.
+  case compressed
+  /// Nanoseconds, shown as a Go duration.
+  case duration
+  /// The 4 or 16 bytes of an IP address, shown as text.
+  case address
+  /// Serf's number for a member status, shown as a word.
+  case serfStatus
+  /// Always the empty string, for secrets.
+  case blank
+  /// Left out of a record, for secrets.
+  case hidden
+  /// In a structure: whether another of its fields is not nil.
+  case presence(of: String)
+  /// nil is null.
+  case list(Shape)
+  /// nil is `[]`, for lists that are the whole answer.
+  case rows(Shape)
+  /// Names to values, sorted by name; nil is null.
+  case map(Shape)
+  /// A Go struct: every field is present, sorted by name; nil gives all zero values. Fields that are not in the table
+  /// are `any`.
+  case structure(Members)
+  /// A Go struct passed through as is, so that fields from newer servers are preserved. Fields that are not in the
+  /// table are `any`; nil is null.
+  case record(Members)
+  /// nil is null.
+  case optional(Shape)
+
+  /// One field of a struct.
+  public struct Field: Sendable {
+    public let name: String
+    /// The bytes of `name`.
+    public let utf8: [UInt8]
+    public let shape: Shape
+    public let options: FieldOptions
+    /// What `Fields.note` attached.
+    public internal(set) var notes: [any Sendable] = []
+
+    init(_ name: String, _ shape: Shape, _ options: FieldOptions) {
+      self.name = name
+      utf8 = Array(name.utf8)
+      self.shape = shape
+      self.options = options
+    }
+  }
+
+  /// The fields of a struct.
+  public struct Members: Sendable {
+    /// By name, bytewise.
+    public let sorted: [Field]
+
+    init(_ fields: [Field]) { sorted = fields.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) } }
+  }
+
+  /// Builds a structure from a table in any order.
+  public static func fields(_ fields: KeyValuePairs<String, Shape>, omittingNil omitted: Set<String> = []) -> Shape {
+    .structure(Members(fields.map { Field($0.key, $0.value, omitted.contains($0.key) ? .omitEmpty : []) }))
+  }
+
+  /// Builds a record from the fields that `any` would render incorrectly.
+  public static func record(_ fields: KeyValuePairs<String, Shape>, omittingEmpty omitted: Set<String> = []) -> Shape {
+    .record(Members(fields.map { Field($0.key, $0.value, omitted.contains($0.key) ? .omitEmpty : []) }))
+  }
+}

@@ -1,0 +1,95 @@
+import Base
+import MessagePack
+
+/// What a field of a record can hold.
+public protocol WireValue {
+  /// Reads one value; nil counts as the empty one, if the type has one.
+  init(_ reader: inout MessagePackReader) throws(WireError)
+  /// Appends exactly one value.
+  func pack(into out: inout [UInt8])
+  /// Its type, for JSON, filters and checks. Computed on each call, so keep it if it is needed often.
+  static var shape: Shape { get }
+
+  /// Go's zero value: 0, false, nil, or no characters or elements. A struct is not empty unless it says so.
+  var isEmptyValue: Bool { get }
+  /// Whether Go sends nil for the empty value, as it does for slices and maps.
+  static var isNilWhenEmpty: Bool { get }
+  /// Nil for what stands for no value: MessagePack's nil, and for IDs and words the empty string too.
+  static func readIfPresent(_ reader: inout MessagePackReader) throws(WireError) -> Self?
+  /// Appends what stands for no value.
+  static func packAbsent(into out: inout [UInt8])
+  /// The shape of `Self?`.
+  static var optionalShape: Shape { get }
+
+  // An array can conform only once, and one of bytes is a string on the wire. So the element decides.
+
+  /// Reads `[Self]`.
+  static func readList(_ reader: inout MessagePackReader) throws(WireError) -> [Self]
+  /// Appends `[Self]`.
+  static func pack(list: [Self], into out: inout [UInt8])
+  /// The shape of `[Self]`.
+  static var listShape: Shape { get }
+}
+
+extension WireValue {
+  /// Reads the value that `bytes` begin with.
+  @inlinable public init(decoding bytes: RawSpan) throws(WireError) {
+    var reader = MessagePackReader(bytes)
+    try self.init(&reader)
+  }
+
+  /// The value as MessagePack.
+  @inlinable public var packed: [UInt8] {
+    var bytes: [UInt8] = []
+    pack(into: &bytes)
+    return bytes
+  }
+
+  @inlinable public var isEmptyValue: Bool { false }
+  @inlinable public static var isNilWhenEmpty: Bool { false }
+  @inlinable public static func packAbsent(into out: inout [UInt8]) { out.packNil() }
+  public static var optionalShape: Shape { .optional(shape) }
+  public static var listShape: Shape { .list(shape) }
+
+  @inlinable public static func readIfPresent(_ reader: inout MessagePackReader) throws(WireError) -> Self? {
+    if try reader.readNil() { return nil }
+    return try Self(&reader)
+  }
+
+  @inlinable public static func readList(_ reader: inout MessagePackReader) throws(WireError) -> [Self] {
+    let count = try reader.readArrayHeader()
+    var list: [Self] = []
+    // One byte of input can announce a large element.
+    list.reserveCapacity(min(count, 256))
+    for _ in 0..<count { list.append(try Self(&reader)) }
+    return list
+  }
+
+  @inlinable public static func pack(list: [Self], into out: inout [UInt8]) {
+    out.packArrayHeader(list.count)
+    for element in list { element.pack(into: &out) }
+  }
+}
+
+/// An enumeration that travels as its raw value. An unknown word is malformed; the empty one counts as absent.
+public protocol WireWord: WireValue, RawRepresentable<String> {}
+
+extension WireWord {
+  public init(_ reader: inout MessagePackReader) throws(WireError) {
+    guard let word = try Self.readIfPresent(&reader) else { throw .malformed }
+    self = word
+  }
+
+  @inlinable public static func readIfPresent(_ reader: inout MessagePackReader) throws(WireError) -> Self? {
+    let text = try reader.readString()
+    if let word = Self(rawValue: text) { return word }
+    guard text.isEmpty else { throw .malformed }
+    return nil
+  }
+
+  @inlinable public func pack(into out: inout [UInt8]) { out.pack(rawValue) }
+  @inlinable public var isEmptyValue: Bool { rawValue.isEmpty }
+  public static func packAbsent(into out: inout [UInt8]) { out.pack("") }
+  public static var shape: Shape { .string }
+  public static var optionalShape: Shape { .string }
+}
