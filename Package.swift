@@ -99,9 +99,9 @@ let package = Package(
     module("Client/Client", ["Gossip", "JobFile", "RPC", "Templates", "Workload"]),
     module("Client/Runner", ["Client", "HTTP", "Reactor"]),
 
-    module("Agent/Configuration", ["Flags", "HCL"]),
     module("Agent/API", ["HTTP", "JobRules", "Wire"]),
     module("Agent/Agent", ["API", "Archive", "Client", "Logging", "Server"]),
+    module("Agent/Configuration", ["Agent", "Flags", "HCL"]),
 
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
     executable("Programs/nomadd", ["Daemon"]),

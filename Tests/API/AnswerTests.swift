@@ -269,30 +269,18 @@ import Wire
 }
 
 @Suite struct AgentSelfTests {
-  @Test func `shows every key of the configuration`() throws {
-    var configuration = AgentConfigurationAnswer()
-    configuration.nodeName = "s1"
-    configuration.gcCount = 7
-    configuration.advertiseAddresses.rpc = "127.0.1.1:4647"
-    configuration.serverJoin.retryJoin = ["127.0.1.2"]
+  @Test func `shows configuration, member and statistics`() throws {
     let machine = APIMachine(settings: APISettings(region: "global", isServer: true, isClient: false))
     guard case .call(.agentSelf, let context) = machine.handle(try request("GET /v1/agent/self")) else {
       Issue.record("expected an agentSelf call")
       return
     }
     let answer = AgentSelfAnswer(
-      configuration: configuration.json, member: nil, stats: ["raft": ["term": "2"], "nomad": ["server": "true"]])
+      configuration: ["NodeName": "s1"], member: nil, stats: ["raft": ["term": "2"], "nomad": ["server": "true"]])
     let value = try JSONValue(parsing: machine.response(to: .agentSelf(answer), for: context).body)
     #expect(value["stats"] == ["nomad": ["server": "true"], "raft": ["term": "2"]])
     #expect(value["member"]?["Status"] == "none")
-    let config = try #require(value["config"]?.object)
-    #expect(config.members.count == 38)
-    #expect(config.members.map(\.name) == config.sorted.members.map(\.name))
-    #expect(value["config"]?["Client"]?["GCMaxAllocs"]?.integer == 7)
-    #expect(value["config"]?["Client"]?["DisableRemoteExec"] == false)
-    #expect(value["config"]?["AdvertiseAddrs"]?["RPC"] == "127.0.1.1:4647")
-    #expect(value["config"]?["Server"]?["ServerJoin"]?["RetryJoin"] == ["127.0.1.2"])
-    #expect(value["config"]?["Telemetry"]?.object?.members.count == 26)
+    #expect(value["config"] == ["NodeName": "s1"])
   }
 }
 

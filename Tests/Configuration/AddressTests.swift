@@ -169,13 +169,13 @@ import Testing
     let configuration = try #require(outcome.configuration)
     #expect(configuration.developmentMode)
     #expect(configuration.dataDirectory == nil)
-    #expect(configuration.server?.bootstrapExpect == 1)
-    #expect(configuration.server?.dataDirectory == nil)
-    #expect(configuration.client?.stateDirectory == nil)
+    #expect(configuration.server.region.bootstrapExpect == 1)
+    #expect(configuration.serverDirectory == nil)
+    #expect(configuration.clientDirectory == nil)
     #expect(configuration.advertise.http == endpoint("127.0.0.1:4646"))
     #expect(configuration.log.level == .debug)
-    #expect(configuration.telemetry.prometheusMetrics)
-    #expect(configuration.enableDebug)
+    #expect(configuration.agent.api.prometheus)
+    #expect(configuration.agent.api.enableDebug)
     #expect(outcome.warnings == [])
     let other = try accepted("region = \"x\" ports { http = 5646 }", ["-dev", "-bind", "127.0.5.1"], host: lonely)
     #expect(other.bind.http == [endpoint("127.0.5.1:5646")])
@@ -319,10 +319,10 @@ import Testing
 
   @Test func `servers join at their own gossip port and clients at the RPC port`() throws {
     let server = try accepted(minimal + "ports { serf = 5000 rpc = 6000 }", ["--retry-join", "10.0.0.1"])
-    #expect(server.server?.join.retry == [.endpoint(endpoint("10.0.0.1:5000"))])
+    #expect(server.serverJoin.retry == [.endpoint(endpoint("10.0.0.1:5000"))])
     let client = try accepted(
       "data_dir = \"/d\" ports { rpc = 6000 } client { enabled = true server_join { retry_join = [\"10.0.0.1\"] } }")
-    #expect(client.client?.join.retry == [.endpoint(endpoint("10.0.0.1:4647"))])
+    #expect(client.clientJoin.retry == [.endpoint(endpoint("10.0.0.1:4647"))])
   }
 
   @Test func `hostile input never traps`() {

@@ -1,4 +1,5 @@
 import Foundation
+import JSON
 import Testing
 
 @testable import Configuration
@@ -20,10 +21,15 @@ import Testing
     let table = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "CommandLines.txt")
     let rows = try String(contentsOf: table, encoding: .utf8).split(separator: "\n")
     #expect(rows.count > 400)
+    var updated = ""
     for row in rows {
       let halves = row.components(separatedBy: " => ")
       let meaning = meaning(of: Self.words(halves[0].dropFirst("nomadd ".count)), usual)
       #expect(meaning == halves[1], "\(halves[0])")
+      updated += "\(halves[0]) => \(meaning)\n"
+    }
+    if ProcessInfo.processInfo.environment["UPDATE"] != nil {
+      try updated.write(to: table, atomically: true, encoding: .utf8)
     }
   }
 
@@ -58,18 +64,9 @@ import Testing
     return words + (word.map { [$0] } ?? [])
   }
 
-  /// Returns every single value inside `value`, by its path.
-  private static func leaves(_ value: Any, _ path: String = "") -> [String: String] {
-    let mirror = Mirror(reflecting: value)
-    let isList = mirror.displayStyle == .collection
-    if mirror.children.isEmpty || value is any CustomStringConvertible && !isList && mirror.displayStyle != .optional {
-      return [path: isList ? "[]" : "\(value)"]
-    }
-    var leaves: [String: String] = [:]
-    for (index, child) in mirror.children.enumerated() {
-      let name = mirror.displayStyle == .optional ? "" : child.label ?? "\(index)"
-      leaves.merge(Self.leaves(child.value, path + (path.isEmpty || name.isEmpty ? "" : ".") + name)) { $1 }
-    }
+  private static func leaves(_ configuration: AgentConfiguration) -> [String: String] {
+    var leaves = ["dev": "\(configuration.developmentMode)", "files": "\(configuration.loadedFiles)"]
+    for (path, value) in configuration.values { leaves[path] = value.string ?? value.text() }
     return leaves
   }
 }

@@ -16,8 +16,8 @@ import Testing
   }
 
   @Test func `it is used only by a role that has no other`() throws {
-    #expect(try accepted("", ["--server"], host: host).server?.dataDirectory == "/default/server")
-    #expect(try accepted("", ["--client"], host: host).client?.stateDirectory == "/default/client")
+    #expect(try accepted("", ["--server"], host: host).serverDirectory == "/default/server")
+    #expect(try accepted("", ["--client"], host: host).clientDirectory == "/default/client")
     // Its allocations are in the state directory, and must be found there again.
     #expect(try accepted("", ["--client", "--state-dir=/s"], host: host).dataDirectory == nil)
     #expect(try accepted("", ["--dev"], host: host).dataDirectory == nil)

@@ -1,6 +1,7 @@
 import Base
 import FoundationEssentials
 import Testing
+import Wire
 
 @testable import Configuration
 
@@ -9,7 +10,7 @@ import Testing
   @Test(arguments: [("0", 0), ("1M", 1_000_000), ("1.5 KiB", 1536)])
   func `job file sizes accept units`(text: String, bytes: Int) throws {
     let file = "server {\n enabled = true\n job_max_source_size = \"\(text)\"\n}"
-    #expect(try accepted(file, ["--data-dir", "/var/lib/nomad"]).server?.jobs.sourceBytesMax == bytes)
+    #expect(try accepted(file, ["--data-dir", "/var/lib/nomad"]).server.retention.sourceBytesMax == bytes)
   }
 
   @Test func `the three servers from the manual bootstrapping guide are accepted`() throws {
@@ -21,13 +22,12 @@ import Testing
         retry_join       = ["10.0.0.1:4648"]
       }
       """, ["--data-dir", "/var/lib/nomad"])
-    let server = try #require(configuration.server)
-    #expect(server.bootstrapExpect == 3)
-    #expect(server.join.retry == [.endpoint(endpoint("10.0.0.1:4648"))])
-    #expect(server.join.retryInterval == .seconds(30))
-    #expect(server.join.retryMax == 0)
-    #expect(server.dataDirectory == "/var/lib/nomad/server")
-    #expect(configuration.client == nil)
+    #expect(configuration.server.region.bootstrapExpect == 3)
+    #expect(configuration.serverJoin.retry == [.endpoint(endpoint("10.0.0.1:4648"))])
+    #expect(configuration.serverJoin.retryInterval == .seconds(30))
+    #expect(configuration.serverJoin.retryMax == 0)
+    #expect(configuration.serverDirectory == "/var/lib/nomad/server")
+    #expect(!configuration.isClient)
     #expect(configuration.name == "alpha")
     #expect(configuration.bind.rpc == endpoint("0.0.0.0:4647"))
     #expect(configuration.advertise.rpc == endpoint("10.0.0.5:4647"))
@@ -42,10 +42,9 @@ import Testing
         servers = ["10.0.0.1:4647"]
       }
       """, ["-data-dir=/var/lib/nomad"])
-    let client = try #require(configuration.client)
-    #expect(client.servers == [endpoint("10.0.0.1:4647")])
-    #expect(client.stateDirectory == "/var/lib/nomad/client")
-    #expect(configuration.server == nil)
+    #expect(configuration.servers == [endpoint("10.0.0.1:4647")])
+    #expect(configuration.clientDirectory == "/var/lib/nomad/client")
+    #expect(!configuration.isServer)
   }
 
   @Test func `a server with server_join and a key is accepted`() throws {
@@ -64,11 +63,11 @@ import Testing
       }
       telemetry { prometheus_metrics = true }
       """)
-    let server = try #require(configuration.server)
-    #expect(server.join.retry == [.endpoint(endpoint("10.0.0.2:4648")), .endpoint(endpoint("10.0.0.3:4648"))])
-    #expect(server.join.retryInterval == .seconds(5))
-    #expect(server.encryptionKey?.count == 16)
-    #expect(configuration.telemetry.prometheusMetrics)
+    #expect(
+      configuration.serverJoin.retry == [.endpoint(endpoint("10.0.0.2:4648")), .endpoint(endpoint("10.0.0.3:4648"))])
+    #expect(configuration.serverJoin.retryInterval == .seconds(5))
+    #expect(configuration.gossipKey?.count == 16)
+    #expect(configuration.agent.api.prometheus)
     #expect(configuration.advertise.http == endpoint("10.0.0.1:4646"))
   }
 
@@ -83,13 +82,12 @@ import Testing
         meta { rack = "r1" slots = 4 ssd = true "quoted.key" = "v" }
       }
       """)
-    let client = try #require(configuration.client)
-    #expect(client.servers == [endpoint("10.0.0.1:4647"), .name("nomad.example", port: 4647)])
-    #expect(client.nodeClass == "compute")
+    #expect(configuration.servers == [endpoint("10.0.0.1:4647"), .name("nomad.example", port: 4647)])
+    #expect(configuration.client.node.nodeClass == "compute")
     #expect(
-      client.meta == [
-        KeyValue(key: "rack", value: "r1"), KeyValue(key: "slots", value: "4"), KeyValue(key: "ssd", value: "true"),
-        KeyValue(key: "quoted.key", value: "v"),
+      configuration.client.node.meta == [
+        NodeAttribute("rack", "r1"), NodeAttribute("slots", "4"), NodeAttribute("ssd", "true"),
+        NodeAttribute("quoted.key", "v"),
       ])
   }
 
@@ -114,8 +112,8 @@ import Testing
         }
         """)
     let configuration = try #require(outcome.configuration, "\(outcome.text ?? "")")
-    #expect(configuration.server?.bootstrapExpect == 1)
-    #expect(configuration.client?.servers == [endpoint("127.0.0.1:4647")])
+    #expect(configuration.server.region.bootstrapExpect == 1)
+    #expect(configuration.servers == [endpoint("127.0.0.1:4647")])
     #expect(outcome.warnings == ["Bootstrap mode enabled! Potentially unsafe operation."])
   }
 
@@ -167,10 +165,10 @@ import Testing
     #expect(configuration.log.level == .warn)
     #expect(configuration.log.levelText == "warn")
     #expect(configuration.bind.http == [endpoint("10.0.0.5:4646")])
-    #expect(configuration.limits.httpConnectionsPerClientMax == 0)
-    #expect(configuration.server?.join.retryMax == 3)
-    #expect(configuration.server?.join.retry == [.endpoint(.name("nomad.service.eu.example", port: 4648))])
-    #expect(configuration.server?.schedulerAlgorithm == "spread")
+    #expect(configuration.agent.http.connectionsPerAddress == 0)
+    #expect(configuration.serverJoin.retryMax == 3)
+    #expect(configuration.serverJoin.retry == [.endpoint(.name("nomad.service.eu.example", port: 4648))])
+    #expect(configuration.scheduler.algorithm == "spread")
     let unused = "nomadd does not use this setting"
     #expect(
       outcome.warnings == [
@@ -207,7 +205,7 @@ import Testing
       plugin "raw_exec" { config { enabled = true } }
       client { enabled = true meta { rack = "r1" } }
       """
-    #expect(try accepted(json) == accepted(hcl))
+    #expect(try accepted(json).differences(from: accepted(hcl)) == [])
   }
 
   @Test(arguments: ["dev/server1.hcl", "dev/server2.hcl", "dev/server3.hcl", "dev/client.hcl", "full.hcl"])

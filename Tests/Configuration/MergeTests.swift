@@ -1,5 +1,6 @@
 import Base
 import Testing
+import Wire
 
 @testable import Configuration
 
@@ -32,14 +33,15 @@ import Testing
 
   @Test func `a bootstrap_expect of zero does not reset an earlier value`() throws {
     #expect(
-      try merged("server { bootstrap_expect = 3 }", "server { bootstrap_expect = 0 }").server?.bootstrapExpect == 3)
+      try merged("server { bootstrap_expect = 3 }", "server { bootstrap_expect = 0 }").server.region.bootstrapExpect
+        == 3)
   }
 
   @Test func `a later false does not override true, and causes a warning`() throws {
     let outcome = resolve(
       ["--config=1.hcl", "--config=2.hcl"],
       files: ["1.hcl": base + "leave_on_interrupt = true", "2.hcl": "leave_on_interrupt = false"])
-    #expect(outcome.configuration?.leaveOnInterrupt == true)
+    #expect(outcome.configuration?.agent.leavesOnInterrupt == true)
     #expect(
       outcome.warnings == [
         "2.hcl:1:22: leave_on_interrupt = false has no effect, because 1.hcl:5:22 already set it to true; "
@@ -50,7 +52,7 @@ import Testing
   @Test func `a later optional boolean wins even when false`() throws {
     let configuration = try merged(
       "autopilot { cleanup_dead_servers = true }", "autopilot { cleanup_dead_servers = false }")
-    #expect(!configuration.autopilot.cleanupDeadServers)
+    #expect(!configuration.server.region.autopilot.cleanupDeadServers)
   }
 
   @Test func `maps merge by key and server lists are appended`() throws {
@@ -59,36 +61,35 @@ import Testing
       "client { servers = [\"10.0.0.2\"] meta { b = 3 c = 4 } }",
       ["--servers", "10.0.0.3,10.0.0.4:5", "--meta", "a=9=9"])
     #expect(
-      configuration.client?.servers
+      configuration.servers
         == [endpoint("10.0.0.1:4647"), endpoint("10.0.0.2:4647"), endpoint("10.0.0.3:4647"), endpoint("10.0.0.4:5")])
     #expect(
-      configuration.client?.meta
-        == [KeyValue(key: "b", value: "3"), KeyValue(key: "c", value: "4"), KeyValue(key: "a", value: "9=9")])
+      configuration.client.node.meta
+        == [NodeAttribute("b", "3"), NodeAttribute("c", "4"), NodeAttribute("a", "9=9")])
   }
 
   @Test func `legacy retry_join lists are appended`() throws {
-    let join = try merged("server { retry_join = [\"10.0.0.1\"] }", "server { retry_join = [\"10.0.0.2\"] }").server?
-      .join
-    #expect(join?.retry == [.endpoint(endpoint("10.0.0.1:4648")), .endpoint(endpoint("10.0.0.2:4648"))])
+    let join = try merged("server { retry_join = [\"10.0.0.1\"] }", "server { retry_join = [\"10.0.0.2\"] }").serverJoin
+    #expect(join.retry == [.endpoint(endpoint("10.0.0.1:4648")), .endpoint(endpoint("10.0.0.2:4648"))])
   }
 
   @Test func `the server_join list is replaced by later files and options`() throws {
     let first = "server { server_join { retry_join = [\"10.0.0.1\"] retry_max = 5 } }"
     let second = "server { server_join { retry_join = [\"10.0.0.2\"] } }"
-    #expect(try merged(first, second).server?.join.retry == [.endpoint(endpoint("10.0.0.2:4648"))])
-    let join = try merged(first, second, ["-retry-join", "10.0.0.3"]).server?.join
-    #expect(join?.retry == [.endpoint(endpoint("10.0.0.3:4648"))])
-    #expect(join?.retryMax == 5)
-    #expect(try merged(first, "server { server_join { retry_join = [] } }").server?.join.retry.count == 1)
+    #expect(try merged(first, second).serverJoin.retry == [.endpoint(endpoint("10.0.0.2:4648"))])
+    let join = try merged(first, second, ["-retry-join", "10.0.0.3"]).serverJoin
+    #expect(join.retry == [.endpoint(endpoint("10.0.0.3:4648"))])
+    #expect(join.retryMax == 5)
+    #expect(try merged(first, "server { server_join { retry_join = [] } }").serverJoin.retry.count == 1)
   }
 
   @Test func `an option also overrides the legacy spelling`() throws {
     let old = "server { retry_join = [\"10.0.0.1\"] retry_max = 2 retry_interval = \"3s\" }"
-    let join = try merged(old, "", ["--retry-join", "10.0.0.3", "--retry-join=10.0.0.4:5"]).server?.join
-    #expect(join?.retry == [.endpoint(endpoint("10.0.0.3:4648")), .endpoint(endpoint("10.0.0.4:5"))])
-    #expect(join?.retryMax == 2)
-    #expect(join?.retryInterval == .seconds(3))
-    #expect(try merged(old, "", ["--retry-interval", "7s"]).server?.join.retryInterval == .seconds(7))
+    let join = try merged(old, "", ["--retry-join", "10.0.0.3", "--retry-join=10.0.0.4:5"]).serverJoin
+    #expect(join.retry == [.endpoint(endpoint("10.0.0.3:4648")), .endpoint(endpoint("10.0.0.4:5"))])
+    #expect(join.retryMax == 2)
+    #expect(join.retryInterval == .seconds(3))
+    #expect(try merged(old, "", ["--retry-interval", "7s"]).serverJoin.retryInterval == .seconds(7))
   }
 
   @Test func `a directory is read in name order, skipping backups and subdirectories`() throws {
@@ -160,10 +161,10 @@ import Testing
     #expect(configuration.advertise.http == endpoint("10.7.7.7:4646"))
     #expect(configuration.advertise.rpc == endpoint("10.7.7.7:2"))
     #expect(configuration.advertise.serf == endpoint("10.6.6.6:66"))
-    #expect(configuration.server?.bootstrapExpect == 3)
-    #expect(configuration.server?.raftProtocol == 3)
-    #expect(configuration.server?.raftMultiplier == 2)
-    #expect(configuration.server?.encryptionKey?.count == 16)
+    #expect(configuration.server.region.bootstrapExpect == 3)
+    #expect(configuration.server.region.raftProtocol == 3)
+    #expect(configuration.server.region.raftMultiplier == 2)
+    #expect(configuration.gossipKey?.count == 16)
   }
 
   @Test func `repeated blocks merge where Nomad merges them`() throws {
@@ -179,10 +180,10 @@ import Testing
       http_api_hosts = ["nomad.example.com"]
       operator_token = "secret"
       """)
-    #expect(configuration.httpHosts == ["nomad.example.com"] && configuration.operatorToken == "secret")
-    #expect(configuration.server?.nodesMax == 250_000)
-    #expect(configuration.server?.bootstrapExpect == 3)
-    #expect(configuration.telemetry.prometheusMetrics && configuration.telemetry.disableHostname)
-    #expect(configuration.httpResponseHeaders == [KeyValue(key: "A", value: "1"), KeyValue(key: "B", value: "2")])
+    #expect(configuration.agent.api.hosts == ["nomad.example.com"] && configuration.agent.api.operatorToken == "secret")
+    #expect(configuration.server.nodesMax == 250_000)
+    #expect(configuration.server.region.bootstrapExpect == 3)
+    #expect(configuration.agent.api.prometheus && configuration.agent.metrics.labels.isEmpty)
+    #expect(configuration.agent.api.responseHeaders.map { $0.name + $0.value } == ["A1", "B2"])
   }
 }

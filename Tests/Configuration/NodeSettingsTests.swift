@@ -3,8 +3,8 @@ import Testing
 @testable import Configuration
 
 @Suite struct NodeSettingsTests {
-  private func client(_ lines: String) -> ClientSettings? {
-    resolve(["--data-dir", "/var/lib/nomad"], hcl: "client {\n enabled = true\n\(lines)\n}\n").configuration?.client
+  private func client(_ lines: String) -> AgentConfiguration? {
+    resolve(["--data-dir", "/var/lib/nomad"], hcl: "client {\n enabled = true\n\(lines)\n}\n").configuration
   }
 
   @Test func `volumes, networks and reservations are read`() throws {
@@ -19,7 +19,7 @@ import Testing
     #expect(settings.node.volumes.map(\.path) == ["/a", "/b"])
     #expect(settings.node.networks.map(\.name) == ["inner"])
     #expect(settings.node.reservedCores == [0, 1, 5])
-    #expect(settings.allocations.downloadBytesMax == 1536)
+    #expect(settings.fetching.downloadBytesMax == 1536)
   }
 
   @Test func `the settings of templates are read`() throws {
@@ -32,15 +32,15 @@ import Testing
         nomad_retry { attempts = 3 }
       }
       """
-    let settings = try #require(client(lines)).allocations.templates
+    let settings = try #require(client(lines)).client.rules.templates
     #expect(!settings.isSandboxed && settings.deniedFunctions == ["env"])
-    #expect(settings.waitMin?.nanoseconds == 1_000_000_000 && settings.attempts == 3)
+    #expect(settings.waitMin.nanoseconds == 1_000_000_000 && settings.attempts == 3)
   }
 
   @Test func `an empty drain_on_shutdown block drains for an hour`() {
-    #expect(client("")?.shutdownDrain == nil)
-    #expect(client("drain_on_shutdown {}")?.shutdownDrain?.deadline.seconds == 3600)
-    let drain = client("drain_on_shutdown {\n deadline = \"20s\"\n force = true\n}")?.shutdownDrain
+    #expect(client("")?.client.shutdownDrain == nil)
+    #expect(client("drain_on_shutdown {}")?.client.shutdownDrain?.deadline.seconds == 3600)
+    let drain = client("drain_on_shutdown {\n deadline = \"20s\"\n force = true\n}")?.client.shutdownDrain
     #expect(drain?.deadline.seconds == 20 && drain?.isForced == true && drain?.ignoresSystemJobs == false)
     #expect(client(#"drain_on_shutdown { deadline = "-1s" }"#) == nil)
   }

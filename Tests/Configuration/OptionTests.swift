@@ -1,5 +1,6 @@
 import Base
 import Testing
+import Wire
 
 @testable import Configuration
 
@@ -15,7 +16,7 @@ import Testing
       ["agent", "-server=1", "-bootstrap-expect=3", "-client=false", "--retry-join=10.0.0.1", "--data-dir=/d"],
     ]
     let first = try #require(resolve(spellings[0]).configuration)
-    for words in spellings { #expect(resolve(words).configuration == first, "\(words)") }
+    for words in spellings { #expect(resolve(words).configuration?.differences(from: first) == [], "\(words)") }
   }
 
   @Test func `a client's servers need no port`() throws {
@@ -23,7 +24,7 @@ import Testing
       "--client", "--servers", "10.0.0.1,nomad.example, fd00::1", "--servers=10.0.0.2:1", "--data-dir=/d",
     ])
     #expect(
-      outcome.configuration?.client?.servers
+      outcome.configuration?.servers
         == [
           endpoint("10.0.0.1:4647"), .name("nomad.example", port: 4647), endpoint("[fd00::1]:4647"),
           endpoint("10.0.0.2:1"),
@@ -35,7 +36,7 @@ import Testing
     let outcome = resolve([
       "-client", "-retry-join", "10.0.0.1", "-retry-interval", "2s", "-retry-max", "4", "-data-dir=/d",
     ])
-    let join = try #require(outcome.configuration?.client?.join)
+    let join = try #require(outcome.configuration?.clientJoin)
     #expect(join.retry == [.endpoint(endpoint("10.0.0.1:4647"))])
     #expect(join.retryInterval == .seconds(2))
     #expect(join.retryMax == 4)
@@ -52,9 +53,9 @@ import Testing
 
   @Test func `the join and rejoin options are read`() throws {
     let outcome = resolve(server + ["--join", "10.0.0.1", "-join=10.0.0.2:9", "--rejoin"])
-    let settings = try #require(outcome.configuration?.server)
-    #expect(settings.join.start == [.endpoint(endpoint("10.0.0.1:4648")), .endpoint(endpoint("10.0.0.2:9"))])
-    #expect(settings.rejoinAfterLeave)
+    let settings = try #require(outcome.configuration)
+    #expect(settings.serverJoin.start == [.endpoint(endpoint("10.0.0.1:4648")), .endpoint(endpoint("10.0.0.2:9"))])
+    #expect(settings.server.region.rejoinAfterLeave)
   }
 
   @Test func `a client's node options are read`() throws {
@@ -62,12 +63,12 @@ import Testing
       "--client", "--servers=10.0.0.1", "--node-class", "big", "--node-pool=gpu", "--meta", "a=b", "-meta=c=",
       "--state-dir", "/s/", "--alloc-dir=/a", "--network-interface=eth0",
     ])
-    let client = try #require(outcome.configuration?.client, "\(outcome.text ?? "")")
-    #expect(client.nodeClass == "big")
-    #expect(client.nodePool == "gpu")
-    #expect(client.meta == [KeyValue(key: "a", value: "b"), KeyValue(key: "c", value: "")])
-    #expect(client.stateDirectory == "/s")
-    #expect(client.networkInterface == "eth0")
+    let settings = try #require(outcome.configuration, "\(outcome.text ?? "")")
+    #expect(settings.client.node.nodeClass == "big")
+    #expect(settings.client.node.nodePool == "gpu")
+    #expect(settings.client.node.meta == [NodeAttribute("a", "b"), NodeAttribute("c", "")])
+    #expect(settings.clientDirectory == "/s")
+    #expect(settings.node.interface == "eth0")
     #expect(outcome.configuration?.dataDirectory == nil)
   }
 

@@ -130,9 +130,9 @@ import Testing
       """)
     #expect(configuration.region == "0x10")
     #expect(configuration.name == "true")
-    #expect(configuration.server?.bootstrapExpect == 3)
-    #expect(configuration.server?.raftMultiplier == 1)
-    #expect(configuration.client != nil)
+    #expect(configuration.server.region.bootstrapExpect == 3)
+    #expect(configuration.server.region.raftMultiplier == 1)
+    #expect(configuration.isClient)
   }
 
   @Test func `modes and directories are validated`() {

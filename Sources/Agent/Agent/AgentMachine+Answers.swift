@@ -37,9 +37,12 @@ extension AgentMachine {
   var agentSelf: AgentSelfAnswer {
     var description = settings.description
     // As gossip has it: beside Nomad servers it follows theirs.
-    readServer { server in description.version = server.region.build }
+    let version = readServer { $0.region.build } ?? settings.version
+    description["Version"] = [
+      "Revision": "", "Version": .string(version), "VersionMetadata": "", "VersionPrerelease": "",
+    ]
     return AgentSelfAnswer(
-      configuration: description.json, member: readServer { Self.answer($0.region.membership.local) },
+      configuration: .object(description), member: readServer { Self.answer($0.region.membership.local) },
       stats: statistics)
   }
 

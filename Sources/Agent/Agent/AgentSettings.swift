@@ -1,6 +1,7 @@
 import API
 import Base
 import HTTP
+import JSON
 import RPC
 
 /// What an agent is told about itself: names, limits, and the texts of `/v1/agent/self` and the metrics.
@@ -15,8 +16,10 @@ public struct AgentSettings: Sendable {
   public var hostReport: HostReport?
   /// Lines from this level on are printed; followers of the log may want more.
   public var logLevel = LogLevel.info
-  /// `config` of `/v1/agent/self`.
-  public var description = AgentConfigurationAnswer()
+  /// `config` of `/v1/agent/self`, without `Version`.
+  public var description = JSONObject()
+  /// The release of Nomad that this agent claims to be.
+  public var version = ""
   /// `stats.runtime` of `/v1/agent/self`.
   public var runtime: [String: String] = [:]
   public var metrics = MetricsSettings()

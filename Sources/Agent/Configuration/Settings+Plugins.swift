@@ -27,7 +27,8 @@ extension Settings {
         isKnown = false
         continue
       }
-      if case .list = value.kind, case .list(let list) = try Setting(value, kind: .replacedList, path: path).content {
+      if case .list = value.kind, case .list(let list) = try GivenValue(value, kind: .replacedList, path: path).content
+      {
         value = ConfigurationValue(.text(list.map(\.text).joined(separator: ",")), at: value.place)
       }
       let pair = Block.Item(key: name, place: value.place, value: value)

@@ -3,7 +3,7 @@ import Base
 /// The merged settings of all files and options by path, such as `server.bootstrap_expect`. Read with typed getters;
 /// nothing depends on the order of the dictionary.
 struct Settings: Sendable {
-  private var byPath: [String: Setting] = [:]
+  private var byPath: [String: GivenValue] = [:]
   /// The names of the labelled blocks at each path.
   private(set) var labels: [String: Set<String>] = [:]
   /// Where each block was opened, for those that mean something even when empty.
@@ -21,7 +21,7 @@ struct Settings: Sendable {
   {
     guard let kind = Self.kind(of: path) else { preconditionFailure("no setting is called \(path)") }
     do {
-      apply(try Setting(ConfigurationValue(value, at: place), kind: kind, path: path), to: path)
+      apply(try GivenValue(ConfigurationValue(value, at: place), kind: kind, path: path), to: path)
     } catch {
       throw Self.reworded(error, for: place, path: path)
     }
@@ -32,10 +32,10 @@ struct Settings: Sendable {
     if !warnings.contains(sentence) { warnings.append(sentence) }
   }
 
-  /// Warns about a setting that is understood but does nothing yet.
-  mutating func warnWithoutEffect(_ path: String, _ reason: String) {
-    guard let place = place(path), place != .developmentMode else { return }
-    warn("\(place): \(path.split(separator: ".").last ?? "") has no effect here: \(reason)")
+  subscript(path: String) -> GivenValue? { byPath[path] }
+
+  func refused(_ message: String, _ path: String) -> ConfigurationError {
+    ConfigurationError(message, at: place(path))
   }
 
   func place(_ path: String) -> ConfigurationLocation? { byPath[path]?.place }
@@ -48,10 +48,6 @@ struct Settings: Sendable {
     if case .integer(let number)? = byPath[path]?.content { number } else { nil }
   }
 
-  func decimal(_ path: String) -> Double? {
-    if case .decimal(let number)? = byPath[path]?.content { number } else { nil }
-  }
-
   func boolean(_ path: String) -> Bool? {
     if case .boolean(let flag)? = byPath[path]?.content { flag } else { nil }
   }
@@ -60,15 +56,11 @@ struct Settings: Sendable {
     if case .duration(let interval)? = byPath[path]?.content { interval } else { nil }
   }
 
-  func list(_ path: String) -> [Setting.Element] {
+  func list(_ path: String) -> [GivenValue.Element] {
     if case .list(let elements)? = byPath[path]?.content { elements } else { [] }
   }
 
-  func map(_ path: String) -> [Setting.Pair] {
-    if case .map(let pairs)? = byPath[path]?.content { pairs } else { [] }
-  }
-
-  private mutating func merge(_ block: Block, schema: BlockSchema, path: String) throws(ConfigurationError) {
+  private mutating func merge(_ block: Block, schema: SettingBlock, path: String) throws(ConfigurationError) {
     var seen: [String: ConfigurationLocation] = [:]
     for item in block.items {
       guard let key = schema.key(item.key) else { throw Self.unknown(item, in: schema, path: path) }
@@ -89,6 +81,7 @@ struct Settings: Sendable {
       case .ignored:
         warn("ignored: \(inner) (\(item.place)): nomadd does not use this setting")
         continue
+      case .withoutEffect(let reason): warn("\(item.value.place): \(key.name) has no effect here: \(reason)")
       case .honoured: break
       }
       if case .labelled(let schema) = key.kind {
@@ -106,14 +99,14 @@ struct Settings: Sendable {
         blocks[inner] = item.place
         try merge(block, schema: schema, path: inner)
       } else {
-        apply(try Setting(item.value, kind: key.kind, path: inner), to: inner)
+        apply(try GivenValue(item.value, kind: key.kind, path: inner), to: inner)
       }
     }
   }
 
   /// JSON has no labels: there the names are keys, and any block may be wrapped in a list.
   private mutating func merge(
-    labelled value: ConfigurationValue, as name: String?, schema: BlockSchema, path: String
+    labelled value: ConfigurationValue, as name: String?, schema: SettingBlock, path: String
   ) throws(ConfigurationError) {
     switch (value.kind, name) {
     case (.list(let values), _):
@@ -127,7 +120,7 @@ struct Settings: Sendable {
     }
   }
 
-  private mutating func apply(_ setting: Setting, to path: String) {
+  private mutating func apply(_ setting: GivenValue, to path: String) {
     guard let earlier = byPath[path] else {
       byPath[path] = setting
       return
@@ -141,13 +134,13 @@ struct Settings: Sendable {
     }
   }
 
-  private static func unknown(_ item: Block.Item, in schema: BlockSchema, path: String) -> ConfigurationError {
+  private static func unknown(_ item: Block.Item, in schema: SettingBlock, path: String) -> ConfigurationError {
     let key = item.key.quoted
     let place = path.isEmpty ? "at the top level" : "in the \(path) block"
     let remedy: String
-    if !path.isEmpty, BlockSchema.agent.key(item.key) != nil {
+    if !path.isEmpty, SettingBlock.agent.key(item.key) != nil {
       remedy = "it belongs at the top level, outside all blocks"
-    } else if let home = BlockSchema.agent.home(of: item.key), home != path {
+    } else if let home = SettingBlock.agent.home(of: item.key), home != path {
       remedy = "it belongs in the \(home) block"
     } else if let nearest = schema.nearest(to: item.key) {
       remedy = "did you mean \(nearest)?"
@@ -157,9 +150,9 @@ struct Settings: Sendable {
     return ConfigurationError("unknown key \(key) \(place): \(remedy)", at: item.place)
   }
 
-  private static func kind(of path: String) -> BlockSchema.Kind? {
-    var schema = BlockSchema.agent
-    var found: BlockSchema.Kind?
+  private static func kind(of path: String) -> SettingBlock.Kind? {
+    var schema = SettingBlock.agent
+    var found: SettingBlock.Kind?
     for part in path.split(separator: ".") {
       guard let key = schema.key(String(part)) else { return nil }
       found = key.kind
@@ -177,7 +170,7 @@ struct Settings: Sendable {
   }
 }
 
-extension BlockSchema.Key {
+extension Setting {
   /// Whether the key may appear several times in one file.
   fileprivate var repeats: Bool {
     switch kind {

@@ -18,7 +18,7 @@ final class AddressWatch {
   ) {
     if configuration.awaitsAddress {
       successor = { HostFacts.current.defaultAddress }
-    } else if configuration.server != nil, !configuration.developmentMode,
+    } else if configuration.isServer, !configuration.developmentMode,
       case .address(let own) = configuration.advertise.serf, !own.host.isLoopback, Self.isAssigned(own.host)
     {
       // A link that is down usually comes back with the same address, so only another one counts.

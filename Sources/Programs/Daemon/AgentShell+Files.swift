@@ -44,7 +44,7 @@ extension AgentShell {
     else { return }
     isWritingPeers = true
     committedConfiguration = nil
-    let text = committed.recoveryText(legacy: configuration.server.map { $0.raftProtocol < 3 } ?? false)
+    let text = committed.recoveryText(legacy: configuration.server.region.raftProtocol < 3)
     loop.submitWork { () -> DurableError? in
       do throws(DurableError) {
         try file.replace(text)

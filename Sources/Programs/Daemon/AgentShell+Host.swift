@@ -6,7 +6,7 @@ import Wire
 /// Keeps the node's name and addresses true while interfaces come late and leases, tunnels and host names change.
 extension AgentShell {
   func checkHost() {
-    guard let settings = configuration.client, var node = agent.client?.configuration.node else { return }
+    guard var node = agent.client?.configuration.node else { return }
     var present = HostFacts.current
     // Containers bring interfaces with link-local addresses all the time.
     present.interfaces.removeAll { !HostDescription.isLasting($0.address) }
@@ -14,7 +14,7 @@ extension AgentShell {
     describedHost = present
     // What there is to say about the configuration was said at the start.
     var quiet = Effects(seed: 0)
-    let host = HostFacts.forClient(in: settings.stateDirectory, &quiet)
+    let host = HostFacts.forClient(in: configuration.clientDirectory, &quiet)
     let formerName = node.attributes.first { $0.name == "unique.hostname" }?.value
     guard var advertised = SocketAddress(node.httpAddress) else { return }
     let isRenamed = formerName != host.hostName && node.name == formerName
@@ -29,7 +29,7 @@ extension AgentShell {
     }
     let former = node.network
     node.network = HostDescription.network(of: advertised.host, among: host.interfaces)
-    do throws(StartFailure) { try settings.applyNetworks(to: &node, on: host, &quiet) } catch {
+    do throws(StartFailure) { try configuration.applyNetworks(to: &node, on: host, &quiet) } catch {
       return agent.effects.log.log(.warn, "client", "cannot describe the network", ["error": error.sentence])
     }
     node.network?.groupModes = former?.groupModes ?? configuration.groupNetworks.modes

@@ -16,12 +16,12 @@ extension AgentShell {
       }
     }
     switch query {
-    case .joinEntries: entries = configuration.server.map { $0.join.start + $0.join.retry } ?? []
+    case .joinEntries: entries = configuration.serverJoin.start + configuration.serverJoin.retry
     case .join(_, let texts): read(texts, defaultPort: configuration.bind.serf.port)
     case .setServers(_, let texts): read(texts, defaultPort: AgentConfiguration.defaultRPCPort)
     case .clientServer(let name):
       // Program and file entries are identified by their text.
-      if let entry = configuration.client?.join.retry.first(where: { $0.text == name }), entry.isDiscovered {
+      if let entry = configuration.clientJoin.retry.first(where: { $0.text == name }), entry.isDiscovered {
         entries = [entry]
       } else {
         read([name], defaultPort: AgentConfiguration.defaultRPCPort)

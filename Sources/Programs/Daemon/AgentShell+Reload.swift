@@ -28,16 +28,17 @@ extension AgentShell {
     case .run(let fresh, let warnings):
       for warning in warnings { agent.effects.log.log(.warn, "agent", warning) }
       let former = configuration.log.levelText
-      configuration.log.level = fresh.log.level
       configuration.log.levelText = fresh.log.levelText
       agent.setLogLevel(fresh.log.level ?? .error)
       if former != configuration.log.levelText {
         agent.effects.log.log(
           .info, "agent", "log level changed", ["from": former, "to": configuration.log.levelText])
       }
-      if fresh != configuration {
+      let changed = fresh.differences(from: configuration)
+      if !changed.isEmpty {
         agent.effects.log.log(
-          .warn, "agent", "settings other than log_level have changed; they take effect after a restart")
+          .warn, "agent", "settings other than log_level have changed; they take effect after a restart",
+          ["settings": changed.joined(separator: ",")])
       }
       return nil
     }

@@ -13,7 +13,7 @@ public func runContainerRelay(arguments: ArraySlice<String>) -> Int32 { Containe
 /// How the client's tasks are connected and found: bridge networks, Consul and DNS.
 extension AgentShell {
   func configureEngineAndNetworks(_ settings: inout RunnerSettings) throws(TaskFailure) {
-    let options = NameMap((configuration.client?.options ?? []).map { (name: $0.key, value: $0.value) })
+    let options = NameMap(configuration.driverOptions.map { (name: $0.key, value: $0.value) })
     try settings.docker.apply(options)
     try settings.docker.findEngine(endpoint: options["docker.endpoint"], environment: ProcessEnvironment.all)
     settings.network = configuration.groupNetworks
@@ -22,10 +22,11 @@ extension AgentShell {
 
   /// `host` is where the HTTP API listens.
   func publishServices(at host: IPAddress) throws(StartFailure) {
-    guard let settings = configuration.client?.taskNetwork, let nodeID = agent.client?.persisted.nodeID else { return }
+    guard let nodeID = agent.client?.persisted.nodeID else { return }
     runner?.watchFailures { [unowned self] in agent.effects.log.log(.warn, "client", $0) }
-    if let address = settings.consulAddress {
-      let token = settings.consulToken.isEmpty ? ProcessEnvironment.all["CONSUL_HTTP_TOKEN"] : settings.consulToken
+    if let address = configuration.consul.address {
+      let given = configuration.consul.token
+      let token = given.isEmpty ? ProcessEnvironment.all["CONSUL_HTTP_TOKEN"] : given
       runner?.consul = ConsulAgent(at: address, token: token ?? "", nodeID: nodeID, on: loop) { [unowned self] in
         agent.effects.log.log(.info, "client", "registering services with Consul", ["address": "\(address)"])
         agent.setConsul($0, at: loop.moment)
@@ -37,26 +38,13 @@ extension AgentShell {
       let body = DNSQuery.request(for: service, namespace: namespace, region: configuration.region)
       return agent.call("ServiceRegistration.GetService", body, at: loop.moment)
     }
-    let usual = SocketAddress(host.isUnspecified ? .loopback : host, port: TaskNetworkSettings.defaultDNSPort)
-    for address in settings.dnsAddresses ?? [usual] {
+    let usual = SocketAddress(host.isUnspecified ? .loopback : host, port: AgentConfiguration.defaultDNSPort)
+    for address in configuration.dnsAddresses ?? [usual] {
       do throws(LoopError) { try names?.listen(at: address) } catch {
-        guard settings.dnsAddresses == nil else { throw StartFailure(sentence: "dns_addresses: \(error)") }
+        guard configuration.dnsAddresses == nil else { throw StartFailure(sentence: "dns_addresses: \(error)") }
         // Several clients may share a machine, and their files were written for an agent without this port.
         agent.effects.log.log(.info, "client", "not answering DNS queries", ["reason": "\(error)"])
       }
     }
-  }
-}
-
-extension AgentConfiguration {
-  var groupNetworks: NetworkSettings {
-    var result = NetworkSettings()
-    guard let settings = client?.taskNetwork else { return result }
-    result.pluginPath = settings.pluginPath ?? result.pluginPath
-    result.configurationDirectory = settings.configurationDirectory ?? result.configurationDirectory
-    result.bridgeName = settings.bridgeName ?? result.bridgeName
-    result.bridgeSubnet = settings.bridgeSubnet ?? result.bridgeSubnet
-    result.usesHairpin = settings.usesHairpin
-    return result
   }
 }

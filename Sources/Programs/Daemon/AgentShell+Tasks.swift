@@ -20,10 +20,10 @@ extension AgentShell {
     var settings = RunnerSettings(
       allocations: configuration.allocationsDirectory(storage), records: storage.taskRecords)
     settings.allocationRecords = storage.allocationRecords
-    settings.reservedCores = configuration.client?.node.reservedCores ?? []
-    configuration.client?.apply(to: &settings)
+    settings.reservedCores = configuration.node.reservedCores
+    configuration.apply(to: &settings)
     if let directory = configuration.dataDirectory { letTasksPass(through: directory) }
-    let options = configuration.client?.options ?? []
+    let options = configuration.driverOptions
     let isSet = { (name: String) in
       options.contains { $0.key == name && ["1", "t", "true"].contains($0.value.lowercased()) }
     }
@@ -33,7 +33,7 @@ extension AgentShell {
     settings.docker.allowsVolumes = isSet("docker.volumes.enabled")
     settings.docker.allowsPrivileged = isSet("docker.privileged.enabled")
     settings.docker.coreCount = Int64(HostDescription.coreCount)
-    settings.docker.cpuTotal = configuration.client?.node.cpu ?? HostDescription.megahertz * settings.docker.coreCount
+    settings.docker.cpuTotal = configuration.node.cpu ?? HostDescription.megahertz * settings.docker.coreCount
     do throws(TaskFailure) {
       try configureEngineAndNetworks(&settings)
       let runner = try TaskRunner(on: loop, settings: settings) { [unowned self] id, report in
@@ -62,7 +62,7 @@ extension AgentShell: FileReceiver {
 extension AgentConfiguration {
   /// Holds a directory for each allocation; beside the client's own, as people expect it.
   func allocationsDirectory(_ storage: ClientStorage) -> String {
-    if let directory = client?.allocations.directory { return directory }
+    if let allocationDirectory { return allocationDirectory }
     guard storage.keepsTasks, let dataDirectory else { return storage.taskDirectory + "/alloc" }
     return dataDirectory + "/alloc"
   }
@@ -78,7 +78,7 @@ extension ClientStorage {
   ) {
     var places = [allocationRecords, taskRecords]
     // A directory alone is proof only if nobody else can have made it: another agent, or Nomad before this one.
-    if configuration.client?.allocations.directory == nil, unsafe access(taskDirectory + "/state.db", F_OK) != 0 {
+    if configuration.allocationDirectory == nil, unsafe access(taskDirectory + "/state.db", F_OK) != 0 {
       places.append(configuration.allocationsDirectory(self))
     }
     client.restore(

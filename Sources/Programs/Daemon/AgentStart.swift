@@ -1,3 +1,4 @@
+import API
 import Agent
 import Base
 import Client
@@ -93,18 +94,18 @@ private struct AgentStart {
 
   private func run(_ loop: Loop, _ network: NetworkShell, seed: UInt64) throws(StartFailure) -> Int32 {
     network.maximumStreams = HostSystem.raiseDescriptorLimit()
-    network.maximumTotalQueuedBytes += configuration.limits.snapshotBytesMax
+    network.maximumTotalQueuedBytes += configuration.agent.streams.snapshotBytes
     let resolved = try ResolvedAddresses(configuration)
     // Before the ports: the same command typed twice has both in use, and other ports would not help.
     let directory = try DataDirectory(configuration)
     defer { withExtendedLifetime(directory) {} }
     try listen(network, resolved)
     var effects = Effects(seed: seed, minimumLogLevel: configuration.log.level ?? .error)
-    let storage = try configuration.server.map { settings throws(StartFailure) in
-      try StartFailure.reporting { () throws(DurableError) in try ServerStorage(directory: settings.dataDirectory) }
-    }
-    let clientStorage = try configuration.client.map { settings throws(StartFailure) in
-      try StartFailure.reporting { () throws(DurableError) in try ClientStorage(directory: settings.stateDirectory) }
+    let (storage, clientStorage) = try StartFailure.reporting { () throws(DurableError) in
+      (
+        configuration.isServer ? try ServerStorage(directory: configuration.serverDirectory) : nil,
+        configuration.isClient ? try ClientStorage(directory: configuration.clientDirectory) : nil
+      )
     }
     var server: ServerMachine?
     if let storage { server = try makeServer(storage, resolved, at: loop.moment, &effects) }
@@ -118,15 +119,16 @@ private struct AgentStart {
     let shell = AgentShell(
       configuration: configuration, loop: loop, network: network,
       agent: AgentMachine(
-        settings: configuration.agentSettings(isManaged: notifier != nil), server: server, client: client,
+        settings: agentSettings(isManaged: notifier != nil), server: server, client: client,
         effects: effects, budget: TurnBudget(.milliseconds(5), clock: Loop.monotonicNow), at: loop.moment),
       serverStorage: storage, disk: disk, clientStorage: clientStorage, printer: try makePrinter(),
       notifier: notifier, rereading: reread)
     if let clientStorage { try shell.runTasks(clientStorage) }
     try shell.publishServices(at: resolved.bindHTTP.first?.host ?? .loopback)
     greet(resolved, &shell.agent.effects.log)
-    let trusted = ["this machine", "the cluster's servers"] + configuration.trustedNetworks.map(\.description)
-    let operators = configuration.operatorToken.isEmpty ? trusted : ["callers with the operator_token"]
+    let trusted =
+      ["this machine", "the cluster's servers"] + configuration.agent.api.trustedNetworks.map(\.description)
+    let operators = configuration.agent.api.operatorToken.isEmpty ? trusted : ["callers with the operator_token"]
     shell.agent.effects.log.log(.info, "http", "accepting changes from: " + operators.joined(separator: ", "))
     for warning in warnings + directory.warnings { shell.agent.effects.log.log(.warn, "agent", warning) }
     let watch = watchAddresses(shell)
@@ -155,7 +157,7 @@ private struct AgentStart {
 
   private func listen(_ network: NetworkShell, _ resolved: ResolvedAddresses) throws(StartFailure) {
     do throws(BindError) {
-      if configuration.server != nil {
+      if configuration.isServer {
         try network.listen(.gossip, at: [resolved.bindSerf])
         try network.listen(.rpc, at: [resolved.bindRPC])
       }
@@ -164,6 +166,19 @@ private struct AgentStart {
       throw StartFailure(sentence: "\(error)")
     }
     if !resolved.bindRPC.host.isUnspecified { network.dialFrom = [resolved.bindRPC.host] }
+  }
+
+  private func agentSettings(isManaged: Bool) -> AgentSettings {
+    var result = configuration.agent
+    result.api.hosts += [configuration.name, HostSystem.name]
+    (result.isManaged, result.hostReport, result.version) = (
+      isManaged, configuration.hostReport, NomadVersion.compatible
+    )
+    result.runtime = [
+      "arch": NomadVersion.architecture, "kernel.name": "linux", "version": "swift", "max_procs": "1",
+      "goroutines": "1", "cpu_count": "\(HostSystem.processorCount)",
+    ]
+    return result
   }
 
   private func makePrinter() throws(StartFailure) -> LogPrinter {
@@ -190,12 +205,12 @@ private struct AgentStart {
     let (id, stored, skipped, keys) = try StartFailure.reporting { () throws(DurableError) in
       let id = try storage.identity()
       let (state, warnings) = try storage.load()
-      return (id, state, warnings, try storage.keyring(configured: configuration.server?.encryptionKey))
+      return (id, state, warnings, try storage.keyring(configured: configuration.gossipKey))
     }
     for warning in skipped { effects.log.log(.warn, "nomad.raft", warning) }
     if let warning = keys.warning { effects.log.log(.warn, "nomad.serf", warning) }
     var restored = stored
-    let identity = ServerStorage.RecoveryIdentity(configuration.server?.raftProtocol ?? 3, id: id, resolved)
+    let identity = ServerStorage.RecoveryIdentity(configuration.server.region.raftProtocol, id: id, resolved)
     if let recovery = try storage.recover(&restored, as: identity) {
       effects.log.log(
         .warn, "nomad", "recovered the Raft configuration from peers.json",
@@ -223,63 +238,16 @@ private struct AgentStart {
   private func serverConfiguration(
     id: String, _ resolved: ResolvedAddresses, _ restored: ServerRestoredState
   ) -> ServerConfiguration {
-    var server = RegionConfiguration(
-      name: configuration.region, serverName: configuration.name, datacenter: configuration.datacenter, id: id,
-      build: NomadVersion.compatible, gossipAdvertise: resolved.advertiseSerf, rpcAdvertise: resolved.advertiseRPC)
-    if !resolved.bindSerf.host.isUnspecified { server.ownGossipAddresses = [resolved.bindSerf] }
-    guard let settings = configuration.server else { return ServerConfiguration(region: server) }
-    server.stopwatch = .real
-    server.bootstrapExpect = settings.bootstrapExpect
-    server.bootstrapExpectPlace = configuration.loadedFiles.isEmpty ? "--bootstrap-expect" : "server.bootstrap_expect"
-    server.isVoter = !settings.isNonVoter
-    server.isWitness = settings.isWitness
-    server.raftProtocol = settings.raftProtocol
-    server.raftMultiplier = settings.raftMultiplier
-    server.raftLimits.snapshotThreshold = settings.raftSnapshotThreshold
-    server.raftLimits.trailingEntries = settings.raftTrailingLogs
-    server.autopilot = AutopilotConfiguration(configuration.autopilot)
-    server.gossipBindPort = resolved.bindSerf.port
-    server.rejoinAfterLeave = settings.rejoinAfterLeave
-    server.redundancyZone = settings.redundancyZone ?? ""
-    server.upgradeVersion = settings.upgradeVersion ?? ""
-    server.federation = settings.federation
-    server.join.hasEntries = !settings.join.retry.isEmpty || !settings.join.start.isEmpty
-    server.join.firstRoundIsFatal = !settings.join.start.isEmpty
-    server.join.retryInterval = settings.join.retryInterval
-    server.join.retryMax = settings.join.retryMax
-    server.join.remembered = RegionConfiguration.rememberedMembers(
-      in: server.federated(restored.region.gossipSnapshot), keepingFailed: restored.region.raft == RaftRestoredState())
-
-    var result = ServerConfiguration(region: server)
-    result.snapshotInterval = settings.raftSnapshotInterval
-    configuration.limits.apply(to: &result.rpc)
+    var result = configuration.server
+    (result.region.id, result.region.build) = (id, NomadVersion.compatible)
+    (result.region.gossipAdvertise, result.region.rpcAdvertise) = (resolved.advertiseSerf, resolved.advertiseRPC)
+    if !resolved.bindSerf.host.isUnspecified { result.region.ownGossipAddresses = [resolved.bindSerf] }
+    result.region.gossipBindPort = resolved.bindSerf.port
+    result.region.stopwatch = .real
+    result.region.join.remembered = RegionConfiguration.rememberedMembers(
+      in: result.region.federated(restored.region.gossipSnapshot),
+      keepingFailed: restored.region.raft == RaftRestoredState())
     result.hostReport = configuration.hostReport
-    result.heartbeatGrace = settings.heartbeatGrace
-    result.heartbeatMinimumTTL = settings.heartbeatTTLMin
-    result.heartbeatsPerSecond = settings.heartbeatsPerSecondMax
-    result.heartbeatFailoverTTL = settings.heartbeatTTLFailover
-    result.identityIssuer = settings.identityIssuer
-    result.eventBufferSize = settings.eventBufferSize
-    if let time = settings.jobGCInterval { result.retention.interval = max(time, .seconds(1)) }
-    if let time = settings.jobGCThreshold { result.retention.jobs = time }
-    if let time = settings.evaluationGCThreshold { result.retention.evaluations = time }
-    if let time = settings.batchEvaluationGCThreshold { result.retention.batchEvaluations = time }
-    if let time = settings.deploymentGCThreshold { result.retention.deployments = time }
-    result.nodeGCThreshold = settings.nodeGCThreshold
-    result.trustedNetworks = configuration.trustedNetworks
-    result.nodesMax = settings.nodesMax
-    if let limit = settings.jobs.countMax { result.admission.countMax = Int64(limit) }
-    if let limit = settings.jobs.totalBytesMax { result.admission.totalBytesMax = Int64(limit) }
-    result.admission.priorityMax = Int64(settings.jobs.priorityMax)
-    result.admission.defaultPriority = Int64(settings.jobs.defaultPriority)
-    if let limit = settings.jobs.sourceBytesMax { result.retention.sourceBytesMax = limit }
-    result.retention.versions = settings.jobs.trackedVersions
-    result.search.isEnabled = settings.jobs.allowsFuzzySearch
-    if let limit = settings.jobs.searchResultsMax { result.search.resultsMax = max(1, limit) }
-    if let limit = settings.jobs.searchLengthMin { result.search.lengthMin = limit }
-    result.scheduler = .init(
-      algorithm: settings.schedulerAlgorithm, allowsMemoryOversubscription: settings.allowsMemoryOversubscription,
-      preempting: settings.preemptingJobTypes)
     result.timeZones = TimeZones { name in
       // A zone whose file cannot be read does not exist for the job that names it, and the answer says so.
       try? SmallFile(name == "Local" ? "/etc/localtime" : "/usr/share/zoneinfo/\(name)").read()
@@ -294,39 +262,30 @@ private struct AgentStart {
     let persisted = try StartFailure.reporting { () throws(DurableError) in
       try storage.load(machineID: machine)
     }
-    var node = NodeDescription(
-      id: persisted.nodeID, secretID: persisted.secretID, name: configuration.name,
-      datacenter: configuration.datacenter, httpAddress: "\(resolved.advertiseHTTP)")
+    var node = configuration.client.node
+    (node.id, node.secretID, node.httpAddress) = (persisted.nodeID, persisted.secretID, "\(resolved.advertiseHTTP)")
     node.attributes = nodeAttributes
-    let host = HostFacts.forClient(in: configuration.client?.stateDirectory, &effects)
+    let host = HostFacts.forClient(in: configuration.clientDirectory, &effects)
     HostDescription.complete(
       &node, on: host, directory: configuration.allocationsDirectory(storage),
       advertising: resolved.advertiseHTTP)
-    if let settings = configuration.client {
-      try settings.apply(to: &node, on: host, &effects)
-      node.nodeClass = settings.nodeClass
-      node.nodePool = settings.nodePool
-      node.meta = settings.meta.map { NodeAttribute($0.key, $0.value) }
-    }
+    try configuration.describe(&node, on: host, &effects)
     node.attributes += configuration.groupNetworks.attributes + [ConsulAgent.substitute]
     node.network?.groupModes = configuration.groupNetworks.modes
-    var result = ClientConfiguration(node: node)
-    result.region = configuration.region
+    var result = configuration.client
+    result.node = node
     result.machineID = machine
     result.stopwatch = .real
-    configuration.client?.apply(to: &result.rules)
     result.servesStatistics = true
-    result.rpc.streams = configuration.limits.streams
     result.hostReport = configuration.hostReport
-    configuration.client?.applyJoinAndDrain(to: &result)
-    if configuration.server != nil { result.servers = [resolved.advertiseRPC] }
-    for endpoint in configuration.client?.servers ?? [] {
+    if configuration.isServer { result.servers = [resolved.advertiseRPC] }
+    for endpoint in configuration.servers {
       switch endpoint {
       case .address(let address): result.servers.append(address)
       case .name: result.serverNames.append(endpoint.description)
       }
     }
-    for entry in (configuration.client?.join.retry ?? []) {
+    for entry in configuration.clientJoin.retry {
       switch entry {
       case .endpoint(.address(let address)): result.servers.append(address)
       case .endpoint(let name): result.serverNames.append(name.description)
@@ -353,15 +312,15 @@ private struct AgentStart {
   }
 
   private func greet(_ resolved: ResolvedAddresses, _ log: inout LogSink) {
-    let own = [configuration.server?.dataDirectory, configuration.client?.stateDirectory].compactMap { $0 }
+    let own = [configuration.serverDirectory, configuration.clientDirectory].compactMap { $0 }
     let parent = configuration.dataDirectory
     let places = (parent.map { [$0] } ?? []) + own.filter { path in parent.map { !path.hasPrefix($0 + "/") } ?? true }
     let data = places.isEmpty ? "none, everything is lost when the agent ends" : places.joined(separator: ", ")
     guard configuration.log.file == nil else {
       return log.log(.info, "agent", "started", ["version": ProgramVersion.own, "data": data])
     }
-    let roles = [configuration.server == nil ? nil : "server", configuration.client == nil ? nil : "client"]
-    let ports = configuration.server == nil ? "" : "   RPC: \(resolved.advertiseRPC)   Serf: \(resolved.advertiseSerf)"
+    let roles = [configuration.isServer ? "server" : nil, configuration.isClient ? "client" : nil]
+    let ports = configuration.isServer ? "   RPC: \(resolved.advertiseRPC)   Serf: \(resolved.advertiseSerf)" : ""
     printText(
       """
       ==> \(ProgramVersion.text)
@@ -380,20 +339,5 @@ extension ServerStorage.RecoveryIdentity {
   fileprivate init(_ raftProtocol: Int, id: String, _ resolved: ResolvedAddresses) {
     let address = "\(SocketAddress(resolved.advertiseSerf.host, port: resolved.advertiseRPC.port))"
     self.init(id: id, raftID: raftProtocol >= 3 ? id : address, address: address)
-  }
-}
-
-extension AutopilotConfiguration {
-  /// The block `autopilot` of the configuration.
-  fileprivate init(_ settings: AutopilotSettings) {
-    self.init()
-    cleanupDeadServers = settings.cleanupDeadServers
-    lastContactThreshold = settings.lastContactThreshold
-    maxTrailingLogs = UInt64(clamping: settings.maxTrailingLogs)
-    minQuorum = UInt64(clamping: settings.minQuorum)
-    serverStabilizationTime = settings.serverStabilizationTime
-    enableRedundancyZones = settings.enableRedundancyZones
-    disableUpgradeMigration = settings.disableUpgradeMigration
-    enableCustomUpgrades = settings.enableCustomUpgrades
   }
 }

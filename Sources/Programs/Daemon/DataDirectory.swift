@@ -11,12 +11,12 @@ final class DataDirectory {
   private(set) var warnings: [String] = []
 
   init(_ configuration: AgentConfiguration) throws(StartFailure) {
-    let (server, client) = (configuration.server?.dataDirectory, configuration.client?.stateDirectory)
+    let (server, client) = (configuration.serverDirectory, configuration.clientDirectory)
     try Self.refuseNomad(in: server, theirs: "raft/raft.db", ours: "raft/data.mdb")
     try Self.refuseNomad(in: client, theirs: "state.db", ours: "client-state")
-    let allocations = configuration.client.flatMap { client in
-      client.allocations.directory ?? configuration.dataDirectory.map { $0 + "/alloc" }
-    }
+    let allocations =
+      configuration.isClient
+      ? configuration.allocationDirectory ?? configuration.dataDirectory.map { $0 + "/alloc" } : nil
     // Tasks of other users must get through to their directories.
     if let allocations { try Self.makeParents(of: allocations, mode: geteuid() == 0 ? 0o711 : 0o700) }
     guard let path = configuration.dataDirectory,
@@ -37,11 +37,11 @@ final class DataDirectory {
         "\(path) belongs to user \(status.st_uid), who cannot use the files that root creates in it; before that user "
           + "runs the agent again, run: chown -R \(status.st_uid) \(path)")
     }
-    if configuration.client == nil, SmallFile.exists(path + "/client/client-state") {
+    if !configuration.isClient, SmallFile.exists(path + "/client/client-state") {
       warnings.append(
         "\(path) was also used by a client, and nothing looks after its tasks now; add --client to run both roles")
     }
-    if configuration.server == nil, SmallFile.exists(path + "/server/raft") {
+    if !configuration.isServer, SmallFile.exists(path + "/server/raft") {
       warnings.append(
         "\(path) also holds a server's state, and its cluster may be missing it; add --server to run both roles")
     }

@@ -38,7 +38,7 @@ extension HostFacts {
     guard case .run(let configuration, _) = resolveCommandLine(arguments, host: trial, version: "") else {
       return facts
     }
-    return facts.recalling(from: configuration.client?.stateDirectory)
+    return facts.recalling(from: configuration.clientDirectory)
   }
 
   /// A client whose link is down must still start its tasks, so it counts on getting its last addresses back.

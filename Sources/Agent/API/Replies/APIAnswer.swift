@@ -77,7 +77,7 @@ public struct MembersAnswer: Hashable, Sendable {
 
 /// `GET /v1/agent/self`
 public struct AgentSelfAnswer: Hashable, Sendable {
-  /// The effective configuration, built with `AgentConfigurationAnswer.json`.
+  /// The effective configuration, under Nomad's names.
   public var configuration: JSONValue
   /// This server; `nil` on a client-only agent.
   public var member: MemberAnswer?

@@ -5,19 +5,10 @@ import Wire
 import Workload
 
 /// The networks available to groups on this machine, as lists of CNI plugins.
-public struct NetworkSettings: Sendable {
-  /// Nomad's default path, then Debian's and Fedora's.
-  public var pluginPath = "/opt/cni/bin:/usr/lib/cni:/usr/libexec/cni"
-  public var configurationDirectory = "/opt/cni/config"
-  public var bridgeName = "nomad"
-  public var bridgeSubnet = "172.26.64.0/20"
-  public var usesHairpin = false
-
+extension NetworkSettings {
   private static let bridgePlugins = ["bridge", "firewall", "host-local", "loopback", "portmap"]
   /// Where operators put their own rules.
   static let adminChain = "NOMAD-ADMIN"
-
-  public init() {}
 
   /// Why bridge mode is unavailable.
   public var obstacle: String? {

@@ -1,7 +1,7 @@
 import Base
 
-/// The keys that a block may contain, their types, and what nomadd does with them.
-struct BlockSchema: Sendable {
+/// The settings that a block may contain.
+struct SettingBlock: Sendable {
   /// The type of a setting, with the rule that applies when several files or repeated blocks set it.
   indirect enum Kind: Sendable {
     /// The later string wins unless it is empty.
@@ -24,43 +24,31 @@ struct BlockSchema: Sendable {
     case replacedList
     /// One string per key, merged key by key.
     case map
-    case block(BlockSchema)
+    case block(SettingBlock)
     /// Any number of blocks, each with a name.
-    case labelled(BlockSchema)
+    case labelled(SettingBlock)
     /// Accepted with any value.
     case unchecked
   }
 
-  /// What nomadd does with a key.
-  enum Use: Sendable {
-    case honoured
-    /// No effect, and none is expected: no warning.
-    case silent
-    /// No effect, with a warning.
-    case ignored
-  }
-
-  struct Key: Sendable {
-    var name: String
-    var kind: Kind
-    var use: Use
-  }
-
-  var keys: [Key]
+  var keys: [Setting]
   /// Whether the block may appear several times in one file.
   var repeats: Bool
+  /// The block counts only if this is true: the role that it describes is enabled.
+  var condition: (@Sendable (AgentConfiguration) -> Bool)?
 
+  /// `silent` and `ignored` are keys of Nomad without an effect here; only the second kind causes a warning.
   init(
-    repeats: Bool = false, _ honoured: KeyValuePairs<String, Kind>, silent: [String] = [], ignored: [String] = []
+    repeats: Bool = false, if condition: (@Sendable (AgentConfiguration) -> Bool)? = nil,
+    _ settings: [Setting], silent: [String] = [], ignored: [String] = []
   ) {
     self.repeats = repeats
-    keys = honoured.map { Key(name: $0.key, kind: $0.value, use: .honoured) }
-    keys += silent.map { Key(name: $0, kind: .unchecked, use: .silent) }
-    keys += ignored.map { Key(name: $0, kind: .unchecked, use: .ignored) }
+    self.condition = condition
+    keys = settings + silent.map { Setting($0, use: .silent) } + ignored.map { Setting($0, use: .ignored) }
   }
 
   /// Keys are case-insensitive.
-  func key(_ name: String) -> Key? {
+  func key(_ name: String) -> Setting? {
     let lower = name.lowercased()
     return keys.first { $0.name == lower }
   }

@@ -1,7 +1,7 @@
 import Base
 
-/// One value, converted to the type of its key, with its source location.
-struct Setting: Sendable {
+/// What a file or an option says for one setting, converted to the kind of its key, with its source location.
+struct GivenValue: Sendable {
   enum Content: Sendable {
     case text(String)
     case integer(Int)
@@ -24,12 +24,12 @@ struct Setting: Sendable {
   }
 
   var content: Content
-  var kind: BlockSchema.Kind
+  var kind: SettingBlock.Kind
   var place: ConfigurationLocation
 
   /// Converts like Nomad: a string setting accepts numbers and booleans, and the others accept their value as a string.
   /// `path` names the setting in error messages.
-  init(_ value: ConfigurationValue, kind: BlockSchema.Kind, path: String) throws(ConfigurationError) {
+  init(_ value: ConfigurationValue, kind: SettingBlock.Kind, path: String) throws(ConfigurationError) {
     self.kind = kind
     place = value.place
     func refused(_ wanted: String) -> ConfigurationError {
@@ -101,7 +101,7 @@ struct Setting: Sendable {
 
   /// Merges with the setting `later` from the next file. `isIgnored` means that `later` unexpectedly has no effect: a
   /// false after a true.
-  func merged(with later: Setting) -> (Setting, isIgnored: Bool) {
+  func merged(with later: GivenValue) -> (GivenValue, isIgnored: Bool) {
     switch (kind, content, later.content) {
     case (_, _, .text(let new)):
       return (new.isEmpty ? self : later, false)

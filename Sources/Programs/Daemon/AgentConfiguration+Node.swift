@@ -14,25 +14,22 @@ func letTasksPass(through directory: String) {
   if getuid() == 0, unsafe stat(directory, &status) == 0 { unsafe chmod(directory, status.st_mode & 0o7777 | 0o011) }
 }
 
-/// The `client` block, for the parts that do not know the configuration.
-extension ClientSettings {
+/// What the `client` block means for this machine.
+extension AgentConfiguration {
   /// Corrects and completes the fingerprint.
-  func apply(to description: inout NodeDescription, on host: HostFacts, _ effects: inout Effects) throws(StartFailure) {
+  func describe(_ description: inout NodeDescription, on host: HostFacts, _ effects: inout Effects) throws(StartFailure)
+  {
     description.cpuShares = node.cpu ?? description.cpuShares
     description.memoryMB = node.memoryMB ?? description.memoryMB
-    description.diskMB = node.diskMB ?? description.diskMB
+    description.diskMB = node.freeDiskMB ?? node.diskMB ?? description.diskMB
     let cores = description.cores
     let reservedCores = node.reservedCores.filter { $0 < cores }
     let reservable = (0..<cores).filter { node.reservableCores?.contains($0) != false && !reservedCores.contains($0) }
     description.reservableCores = reservable
     description.reserved.cores = reservedCores
-    description.reserved.cpu =
-      reservedCores.isEmpty ? node.reservedCPU : description.cpuShares / Int64(cores) * Int64(reservedCores.count)
-    description.reserved.memoryMB = node.reservedMemoryMB
-    description.reserved.diskMB = node.reservedDiskMB
-    description.reserved.ports = node.reservedPorts
-    description.dynamicPorts = node.dynamicPorts
-    description.allocationsMax = node.allocationsMax
+    if !reservedCores.isEmpty {
+      description.reserved.cpu = description.cpuShares / Int64(cores) * Int64(reservedCores.count)
+    }
     for volume in node.volumes {
       guard unsafe access(volume.path, F_OK) == 0 else {
         throw StartFailure(sentence: "host_volume \(volume.name.quoted): \(volume.path) does not exist; create it")
@@ -55,7 +52,7 @@ extension ClientSettings {
     throws(StartFailure)
   {
     let all = host.interfaces
-    if let text = networkInterface {
+    if let text = node.interface {
       let name = try host.interface(text)
       if unsafe if_nametoindex(name) == 0 {
         description.network = NodeNetwork(device: name)
@@ -69,7 +66,7 @@ extension ClientSettings {
     guard var network = description.network, !network.addresses.isEmpty else {
       return effects.log.log(.warn, "client", "the network interface has no address; jobs that need ports wait for one")
     }
-    let isPreferred = { (address: IPAddress) in (address.networkBytes.count > 4) == node.prefersIPv6 }
+    let isPreferred = { (address: IPAddress) in (address.networkBytes.count > 4) == (node.addressFamily == "ipv6") }
     network.addresses = network.addresses.filter(isPreferred) + network.addresses.filter { !isPreferred($0) }
     network.megabits = node.megabits ?? network.megabits
     for wanted in node.networks {
@@ -85,50 +82,12 @@ extension ClientSettings {
     description.network = network
   }
 
-  func applyJoinAndDrain(to client: inout ClientConfiguration) {
-    if !join.retry.isEmpty, join.retryMax > 0 {
-      client.joinTimeMax = min(join.retryInterval * join.retryMax, .hours(8760))
-    }
-    client.shutdownDrain = shutdownDrain.map {
-      ShutdownDrain(deadline: $0.deadline, isForced: $0.isForced, ignoresSystemJobs: $0.ignoresSystemJobs)
-    }
-  }
-
-  func apply(to rules: inout AllocationRules) {
-    rules.killTimeoutMax = allocations.killTimeoutMax ?? rules.killTimeoutMax
-    rules.allowsExec = allocations.allowsExec
-    rules.gcInterval = max(.seconds(1), allocations.gcInterval ?? rules.gcInterval)
-    rules.gcCount = allocations.gcCount ?? rules.gcCount
-    rules.gcDiskPercent = allocations.gcDiskPercent ?? rules.gcDiskPercent
-    rules.gcInodePercent = allocations.gcInodePercent ?? rules.gcInodePercent
-    apply(allocations.templates, to: &rules.templates)
-  }
-
-  private func apply(_ given: TemplateSettings, to rules: inout TemplateRules) {
-    rules.isSandboxed = given.isSandboxed
-    rules.deniedFunctions = given.deniedFunctions
-    rules.waitMin = given.waitMin ?? rules.waitMin
-    rules.waitMax = given.waitMax ?? rules.waitMax
-    rules.boundMin = given.boundMin ?? rules.boundMin
-    rules.boundMax = given.boundMax ?? rules.boundMax
-    rules.queryWait = min(max(.seconds(1), given.queryWait ?? rules.queryWait), .minutes(5))
-    rules.attempts = given.attempts
-    rules.backoffMin = max(.milliseconds(10), given.backoffMin ?? rules.backoffMin)
-    rules.backoffMax = max(rules.backoffMin, given.backoffMax ?? rules.backoffMax)
-  }
-
   func apply(to runner: inout RunnerSettings) {
-    var fetching = runner.fetching
-    fetching.httpTimeout = allocations.httpTimeout ?? fetching.httpTimeout
-    fetching.gitTimeout = allocations.gitTimeout ?? fetching.gitTimeout
-    fetching.downloadBytesMax = allocations.downloadBytesMax ?? fetching.downloadBytesMax
-    fetching.unpackedBytesMax = allocations.unpackedBytesMax ?? fetching.unpackedBytesMax
-    fetching.unpackedFilesMax = allocations.unpackedFilesMax ?? fetching.unpackedFilesMax
-    for (name, value) in ProcessEnvironment.all where !TaskHost.privateVariables.contains(name) {
-      fetching.environment[name] = value
-    }
     runner.fetching = fetching
-    if !allocations.execPaths.isEmpty { runner.execPaths = allocations.execPaths }
+    for (name, value) in ProcessEnvironment.all where !TaskHost.privateVariables.contains(name) {
+      runner.fetching.environment[name] = value
+    }
+    if !execPaths.isEmpty { runner.execPaths = Dictionary(execPaths.map { ($0.key, $0.value) }) { $1 } }
     runner.addresses = { text in
       do throws(ConfigurationError) { return .success(try HostFacts.current.evaluate("{{ \(text) }}")) } catch {
         return .failure(TaskFailure(.setup, error.message))

@@ -1,0 +1,192 @@
+import API
+import Agent
+import Base
+import Client
+import HTTP
+import JobRules
+import RPC
+import Region
+import Server
+import State
+import Wire
+
+/// What no single row can say: checks that concern several settings, and values that follow from others.
+extension AgentConfiguration {
+  /// Checks merged settings and puts them in their places. Warnings for the operator go to `settings.warnings`.
+  init(
+    _ settings: inout Settings, host: HostFacts, developmentMode: Bool, loadedFiles: [String]
+  ) throws(ConfigurationError) {
+    self.init()
+    self.developmentMode = developmentMode
+    self.loadedFiles = loadedFiles
+    agent.name = host.hostName
+    try readRoles(&settings)
+    try SettingBlock.agent.store(settings, in: &self)
+    try refuseUnsupported(settings)
+    guard !name.isEmpty else {
+      throw ConfigurationError("name is empty, and this machine has no host name to use instead; set name")
+    }
+    try findDirectories(host)
+    var addresses = AddressResolution(host: host, developmentMode: developmentMode, isServer: isServer)
+    (bind, advertise) = try addresses.resolve(&settings)
+    awaitsAddress = addresses.awaitsAddress
+    completeAgent(host)
+    if isServer { try completeServer(&settings) }
+    if isClient { try completeClient(&settings) }
+    agent.description = answer
+  }
+
+  private mutating func readRoles(_ settings: inout Settings) throws(ConfigurationError) {
+    agent.api.isServer = settings.boolean("server.enabled") ?? false
+    agent.api.isClient = settings.boolean("client.enabled") ?? false
+    guard isServer || isClient else {
+      throw ConfigurationError(
+        "Must specify either server, client or dev mode for the agent: set enabled = true in the server or client "
+          + "block, or use --server, --client or --dev")
+    }
+    if !isServer, let expect = settings.integer("server.bootstrap_expect"), expect > 0,
+      let place = settings.place("server.bootstrap_expect")
+    {
+      if case .option = place {
+        throw ConfigurationError(
+          "Bootstrap requires server mode to be enabled: add --server, or remove --bootstrap-expect", at: place)
+      }
+      settings.warn("\(place): bootstrap_expect has no effect because server mode is not enabled")
+    }
+  }
+
+  /// Refuses what would be unsafe to ignore: an operator who asks for protection must not run without it.
+  private func refuseUnsupported(_ settings: Settings) throws(ConfigurationError) {
+    for path in ["tls.http", "tls.rpc"] where settings.boolean(path) == true {
+      throw settings.refused(
+        "\(path) = true asks for TLS, which nomadd does not support yet; remove it to run without TLS", path)
+    }
+
+    if acl.isEnabled {
+      throw settings.refused(
+        "acl.enabled = true asks for access control lists, which nomadd does not support; remove it to run "
+          + "without them",
+        "acl.enabled")
+    }
+
+    if introduction.enforcement == "strict" {
+      throw settings.refused(
+        "enforcement = \"strict\" asks for introduction tokens, which nomadd does not check yet; use \"warn\"",
+        "server.client_introduction.enforcement")
+    }
+  }
+
+  private mutating func findDirectories(_ host: HostFacts) throws(ConfigurationError) {
+    let needsParent = isServer && serverDirectory == nil || isClient && clientDirectory == nil
+    if dataDirectory == nil, !developmentMode, needsParent {
+      guard let directory = host.dataDirectory else {
+        throw ConfigurationError(
+          "this user has no home directory for the agent's state; set data_dir or --data-dir to an absolute path")
+      }
+      dataDirectory = directory
+    }
+    guard let parent = dataDirectory.map({ $0 == "/" ? "" : $0 }) else { return }
+    if isServer { serverDirectory = serverDirectory ?? parent + "/server" }
+    if isClient { clientDirectory = clientDirectory ?? parent + "/client" }
+  }
+
+  private mutating func completeAgent(_ host: HostFacts) {
+    (agent.api.name, agent.api.region) = (name, region)
+    switch advertise.http {
+    case .address(let address): agent.api.addresses = [address.host]
+    case .name(let name, _): agent.api.hosts.append(name)
+    }
+    agent.logLevel = log.level ?? .error
+    if labelsMetricsWithHost { agent.metrics.labels = [("host", labelsMetricsWithName ? name : host.hostName)] }
+    agent.http.connections = max(agent.http.connections, 4 * agent.streams.total)
+    agent.http.heldBytes += agent.streams.snapshotBytes - agent.http.bodies.snapshotBytes
+    agent.http.bodies.snapshotBytes = agent.streams.snapshotBytes
+    if acl.authoritativeRegion.isEmpty { acl.authoritativeRegion = region }
+  }
+
+  private mutating func completeServer(_ settings: inout Settings) throws(ConfigurationError) {
+    let expect = server.region.bootstrapExpect
+    if expect == 1, !developmentMode {
+      settings.warn("Bootstrap mode enabled! Potentially unsafe operation.")
+    } else if expect > 0, expect % 2 == 0 {
+      settings.warn("Number of bootstrap servers should ideally be set to an odd number.")
+    }
+    if server.region.isWitness, !server.region.isVoter {
+      throw settings.refused(
+        "witness conflicts with non_voting_server = true, because a witness must vote; remove one of them",
+        "server.witness")
+    }
+    if server.region.isWitness, expect == 1 {
+      throw settings.refused(
+        "a witness cannot be the only server; set bootstrap_expect to the number of servers, including this one",
+        "server.witness")
+    }
+    guard (1...server.admission.priorityMax).contains(server.admission.defaultPriority) else {
+      throw settings.refused(
+        "job_default_priority must be between 1 and \(server.admission.priorityMax); lower it, or raise "
+          + "job_max_priority", "server.job_default_priority")
+    }
+    serverJoin = try JoinSettings(server: settings, serfPort: bind.serf.port)
+    settings.warnAboutPorts(of: serverJoin.endpoints.filter { $0.port != bind.serf.port }, wanted: .gossip)
+    server.region.join.hasEntries = !serverJoin.retry.isEmpty || !serverJoin.start.isEmpty
+    server.region.join.firstRoundIsFatal = !serverJoin.start.isEmpty
+    (server.region.join.retryInterval, server.region.join.retryMax) = (serverJoin.retryInterval, serverJoin.retryMax)
+
+    (server.region.name, server.region.serverName, server.region.datacenter) = (region, name, datacenter)
+    server.region.bootstrapExpectPlace = loadedFiles.isEmpty ? "--bootstrap-expect" : "server.bootstrap_expect"
+    server.trustedNetworks = agent.api.trustedNetworks
+    server.rpc.streams = agent.streams
+    // As in Nomad, 20 are left for calls that do not stream.
+    server.rpc.streamingConnectionsPerAddress = server.rpc.connectionsPerAddress - 20
+    if !servesEvents { server.eventBufferSize = 0 }
+    server.scheduler = SchedulerConfiguration(
+      algorithm: scheduler.algorithm, allowsMemoryOversubscription: scheduler.allowsMemoryOversubscription,
+      preempting: scheduler.preemptingTypes.sorted())
+  }
+
+  private mutating func completeClient(_ settings: inout Settings) throws(ConfigurationError) {
+    (client.region, client.node.name, client.node.datacenter) = (region, name, datacenter)
+    client.rpc.streams = agent.streams
+    clientJoin = try JoinSettings(client: settings)
+    settings.warnAboutPorts(of: servers + clientJoin.endpoints, wanted: .rpc)
+    if !isServer, servers.isEmpty, clientJoin.retry.isEmpty {
+      settings.warn(
+        "no servers are configured, so the client will wait; set servers = [\"address:4647\"] or pass --servers")
+    }
+    if !clientJoin.retry.isEmpty, clientJoin.retryMax > 0 {
+      client.joinTimeMax = min(clientJoin.retryInterval * clientJoin.retryMax, .hours(8760))
+    }
+    if let place = settings.blocks["client.drain_on_shutdown"] {
+      client.shutdownDrain = drain
+      if !agent.leavesOnTerminate, !agent.leavesOnInterrupt {
+        settings.warn("\(place): drain_on_shutdown has no effect without leave_on_terminate or leave_on_interrupt")
+      }
+    }
+    if consul.address == nil {
+      settings.warn("services are not registered with Consul: nomadd requires plain HTTP and an ip:port address")
+    }
+    guard node.dynamicPortMin <= node.dynamicPortMax else {
+      throw settings.refused(
+        "min_dynamic_port (\(node.dynamicPortMin)) is above max_dynamic_port (\(node.dynamicPortMax)); change one of "
+          + "them", "client.min_dynamic_port")
+    }
+    client.node.dynamicPorts = node.dynamicPortMin...node.dynamicPortMax
+    try node.readLabelled(settings)
+    try completeTemplates(settings)
+  }
+
+  private mutating func completeTemplates(_ settings: Settings) throws(ConfigurationError) {
+    for (block, low, high) in [
+      ("wait", "min", "max"), ("wait_bounds", "min", "max"), ("nomad_retry", "backoff", "max_backoff"),
+    ] {
+      let path = "client.template.\(block)."
+      if let least = settings.duration(path + low), let most = settings.duration(path + high), most > .zero,
+        least > most
+      {
+        throw settings.refused("\(path + low) is greater than \(high); lower it, or raise \(high)", path + low)
+      }
+    }
+    client.rules.templates.backoffMax = max(client.rules.templates.backoffMin, client.rules.templates.backoffMax)
+    client.rules.templates.deniedFunctions += settings.list("client.template.function_blacklist").map(\.text)
+  }
+}

@@ -1,0 +1,118 @@
+import Base
+import Region
+
+/// How an agent finds the others.
+public struct JoinSettings: Hashable, Sendable {
+  /// Joined once before the agent counts as started. It is fatal if none answers.
+  public var start: [JoinEntry] = []
+  /// Joined in the background until one answers.
+  public var retry: [JoinEntry] = []
+  /// Time between two attempts.
+  public var retryInterval = JoinLoop.Configuration().retryInterval
+  /// Attempts after the first; 0 retries forever.
+  public var retryMax = 0
+}
+
+/// The default ports, which are easily mixed up.
+enum DefaultPort: UInt16 {
+  case http = 4646
+  case rpc, gossip
+
+  var name: String { self == .gossip ? "gossip" : "\(self)".uppercased() }
+}
+
+extension Settings {
+  /// Only a warning, because the other machine may have moved its ports.
+  mutating func warnAboutPorts(of endpoints: [HostAndPort], wanted: DefaultPort) {
+    for endpoint in endpoints {
+      guard let usual = DefaultPort(rawValue: endpoint.port), usual != wanted else { continue }
+      warn(
+        "\(endpoint) is usually a server's \(usual.name) port, but "
+          + (wanted == .rpc ? "clients need" : "joining needs")
+          + " its \(wanted.name) port; did you mean \(HostAndPort(endpoint.host, port: wanted.rawValue))?")
+    }
+  }
+}
+
+extension JoinSettings {
+  var endpoints: [HostAndPort] {
+    (start + retry).compactMap { if case .endpoint(let endpoint) = $0 { endpoint } else { nil } }
+  }
+
+  /// Each entry costs a dial per round.
+  static let maximumEntries = 1000
+
+  init(server settings: Settings, serfPort: UInt16) throws(ConfigurationError) {
+    let block = "server.server_join"
+    for key in ["retry_join", "start_join", "retry_max", "retry_interval"] {
+      guard let place = settings.place("server.\(key)"),
+        let blockPlace = settings.list("\(block).retry_join").first?.place
+          ?? (key == "start_join" ? settings.list("\(block).start_join").first?.place : nil)
+      else { continue }
+      // Options override files, whether the files use `server_join` or the legacy keys.
+      if case .option = blockPlace { continue }
+      throw ConfigurationError(
+        "server_join and \(key) cannot both be defined; prefer setting the server_join stanza at \(blockPlace) "
+          + "and remove this \(key)", at: place)
+    }
+    let retry = settings.list("\(block).retry_join")
+    try self.init(
+      settings, start: settings.list("\(block).start_join") + settings.list("server.start_join"),
+      retry: retry.isEmpty ? settings.list("server.retry_join") : retry,
+      paths: [block, "server"], defaultPort: serfPort)
+    if let start = settings.list("\(block).start_join").first, !retry.isEmpty {
+      throw ConfigurationError(
+        "retry_join and start_join cannot both be defined; keep retry_join, which also waits for servers that "
+          + "start later",
+        at: start.place)
+    }
+  }
+
+  init(client settings: Settings) throws(ConfigurationError) {
+    let block = "client.server_join"
+    if let start = settings.list("\(block).start_join").first {
+      throw ConfigurationError("start_join is not supported for Nomad clients; use retry_join", at: start.place)
+    }
+    try self.init(
+      settings, start: [], retry: settings.list("\(block).retry_join"), paths: [block],
+      defaultPort: AgentConfiguration.defaultRPCPort)
+  }
+
+  private init(
+    _ settings: Settings, start: [GivenValue.Element], retry: [GivenValue.Element], paths: [String], defaultPort: UInt16
+  ) throws(ConfigurationError) {
+    self.start = try Self.entries(start, "start_join", defaultPort)
+    self.retry = try Self.entries(retry, "retry_join", defaultPort)
+    retryMax = paths.lazy.compactMap { settings.integer("\($0).retry_max") }.first ?? retryMax
+    for path in paths {
+      guard let interval = settings.duration("\(path).retry_interval") else { continue }
+      guard interval > .zero else {
+        throw settings.refused(
+          "retry_interval is zero, which would retry in a tight loop; use \"1s\" or more", "\(path).retry_interval")
+      }
+      retryInterval = interval
+      break
+    }
+  }
+
+  private static func entries(
+    _ elements: [GivenValue.Element], _ key: String, _ defaultPort: UInt16
+  ) throws(ConfigurationError) -> [JoinEntry] {
+    if elements.count > maximumEntries, let last = elements.last {
+      throw ConfigurationError(
+        "\(key) has \(elements.count) entries; use at most \(maximumEntries); one reachable address is enough",
+        at: last.place)
+    }
+    var entries: [JoinEntry] = []
+    for element in elements {
+      do {
+        entries.append(try JoinEntry(element.text, defaultPort: defaultPort))
+      } catch {
+        // The location already names the option, so the key would only repeat it.
+        if case .option = element.place { throw ConfigurationError(error.description, at: element.place) }
+        throw ConfigurationError("\(key): \(error)", at: element.place)
+      }
+    }
+    return entries
+  }
+}

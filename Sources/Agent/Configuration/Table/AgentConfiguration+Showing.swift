@@ -1,0 +1,89 @@
+import Base
+import JSON
+
+extension AgentConfiguration {
+  /// The value in effect of every setting that has one, by path. Secrets are included.
+  var values: [(path: String, value: JSONValue)] {
+    SettingBlock.agent.settings().compactMap { path, setting in setting.value.map { (path, $0(self)) } }
+  }
+
+  /// The paths of the settings that have another value in `other`, in the order of the table.
+  public func differences(from other: AgentConfiguration) -> [String] {
+    zip(values, other.values).filter { $0.value != $1.value }.map(\.0.path)
+  }
+
+  /// `config` of `GET /v1/agent/self`, without `Version`: the values in effect under Nomad's names.
+  var answer: JSONObject {
+    var object = answer(for: .agent, over: Self.lackingFeatures)
+    // Nomad can have several.
+    object["Consuls"] = object["Consuls"].map { [$0] }
+    object["DevMode"] = .bool(developmentMode)
+    object["Files"] = .array(loadedFiles.map(JSONValue.string))
+    return object.sorted
+  }
+
+  private func answer(for block: SettingBlock, over rest: JSONValue?) -> JSONObject {
+    var object = rest?.object ?? JSONObject()
+    for setting in block.keys {
+      if case .block(let inner) = setting.kind {
+        object[setting.nameInAnswer] = .object(answer(for: inner, over: object[setting.nameInAnswer]))
+      } else if let value = setting.value?(self) {
+        object[setting.nameInAnswer] = setting.isSecret ? value.redacted : value
+      }
+    }
+    return object.sorted
+  }
+
+  /// What Nomad shows for features that nomadd lacks. Programs that read the answer expect the keys.
+  private static var lackingFeatures: JSONValue? {
+    try? JSONValue(
+      parsing: Array(
+        """
+        {"Audit": {"Enabled": null, "Filters": null, "Sinks": null}, "DisableAnonymousSignature": true,
+         "DisableUpdateCheck": true, "EnableSyslog": false, "PluginDir": "", "Plugins": null,
+         "Sentinel": {"Imports": null}, "SyslogFacility": "LOCAL0",
+         "Client": {"BindWildcardDefaultHostNetwork": true, "CgroupParent": "", "ClientMaxPort": 14512,
+           "ClientMinPort": 14000, "GCParallelDestroys": 2, "NoHostUUID": true,
+           "TemplateConfig": {"FunctionBlacklist": null}},
+         "Consuls": {"AllowUnauthenticated": null, "Auth": "", "AutoAdvertise": null, "CAFile": "", "CertFile": "",
+           "ChecksUseAdvertise": null, "ClientAutoJoin": null, "ClientHTTPCheckName": "", "ClientServiceName": "",
+           "GRPCAddr": "", "KeyFile": "", "Name": "default", "Namespace": "", "ServerAutoJoin": null,
+           "ServerHTTPCheckName": "", "ServerRPCCheckName": "", "ServerSerfCheckName": "", "ServerServiceName": "",
+           "ShareSSL": null, "Tags": null, "Timeout": 0, "VerifySSL": null},
+         "Server": {"CSIPluginGCThreshold": "", "CSIVolumeClaimGCThreshold": "", "DeploymentQueryRateLimit": 0,
+           "EnabledSchedulers": null, "LicenseEnv": "", "LicensePath": "", "NumSchedulers": null, "ProtocolVersion": 0,
+           "RetryInterval": 0, "RetryJoin": [], "RetryMaxAttempts": 0, "Search": {"LimitQuery": 20}, "StartJoin": []},
+         "TLSConfig": {"Checksum": "", "KeyLoader": {}, "TLSPreferServerCipherSuites": false},
+         "Telemetry": {"CirconusAPIApp": "", "CirconusAPIToken": "", "CirconusAPIURL": "", "CirconusBrokerID": "",
+           "CirconusBrokerSelectTag": "", "CirconusCheckDisplayName": "", "CirconusCheckForceMetricActivation": "",
+           "CirconusCheckID": "", "CirconusCheckInstanceID": "", "CirconusCheckSearchTag": "",
+           "CirconusCheckSubmissionURL": "", "CirconusCheckTags": "", "CirconusSubmissionInterval": "",
+           "CollectionInterval": "", "DataDogAddr": "", "DataDogTags": null, "StatsdAddr": "", "StatsiteAddr": ""},
+         "Vaults": [{"Addr": "", "AllowUnauthenticated": null, "ConnectionRetryIntv": 0, "Enabled": null,
+           "Name": "default", "Namespace": "", "Role": "", "TLSCaFile": "", "TLSCaPath": "", "TLSCertFile": "",
+           "TLSKeyFile": "", "TLSServerName": "", "TLSSkipVerify": null, "TaskTokenTTL": "", "Token": ""}]}
+        """.utf8))
+  }
+}
+
+extension Setting {
+  private static let acronyms: Set<Substring> = [
+    "acl", "api", "ca", "cni", "cpu", "dns", "gc", "http", "https", "mb", "oidc", "rpc", "tls", "ttl",
+  ]
+
+  /// `JobGCThreshold` for `job_gc_threshold`.
+  fileprivate var nameInAnswer: String {
+    answerName
+      ?? name.split(separator: "_").map {
+        Self.acronyms.contains($0) ? $0.uppercased() : $0.prefix(1).uppercased() + $0.dropFirst()
+      }.joined()
+  }
+}
+
+extension JSONValue {
+  /// Shows that there is a value, but not which.
+  fileprivate var redacted: JSONValue {
+    guard let object else { return self == "" ? self : "<redacted>" }
+    return .object(JSONObject(members: object.members.map { .init(name: $0.name, value: $0.value.redacted) }))
+  }
+}

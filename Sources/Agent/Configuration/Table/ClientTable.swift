@@ -1,0 +1,259 @@
+import Base
+import Client
+import JSON
+import Wire
+
+extension SettingBlock {
+  static let client = SettingBlock(
+    repeats: true, if: \.isClient, node + resources + allocations + networks + clientBlocks,
+    silent: ["stats", "no_host_uuid"],
+    ignored: [
+      "cpu_disable_dmidecode", "client_min_port", "client_max_port", "gc_parallel_destroys", "gc_volumes_on_node_gc",
+      "host_volumes_dir", "host_volume_plugin_dir", "bridge_network_subnet_ipv6", "cgroup_parent", "alloc_mounts_dir",
+      "bind_wildcard_default_host_network", "users", "fingerprint", "nomad_service_discovery",
+      "disable_allocation_hook_metrics", "common_plugin_dir", "log_file",
+    ])
+
+  private static let node: [Setting] = [
+    Setting("enabled", .boolean, result: \.isClient, "This agent is a client."),
+    Setting(
+      "servers", .list(of: .endpoint(defaultPort: AgentConfiguration.defaultRPCPort)).merged(as: .appendedList),
+      \.servers, "Servers, at their RPC ports. They are kept even when they do not answer."),
+    Setting("state_dir", .directory, optional: \.clientDirectory, "Default: `client` in the agent's `data_dir`."),
+    Setting("alloc_dir", .directory, optional: \.allocationDirectory, "Default: `alloc` in the agent's `data_dir`."),
+    Setting("node_class", .text, \.client.node.nodeClass, "A name that constraints can ask for."),
+    Setting("node_pool", .poolName, \.client.node.nodePool, "Only jobs of this pool run here."),
+    Setting("meta", .meta, \.client.node.meta, "Values that constraints and tasks can use."),
+    Setting("options", .pairs(), \.driverOptions, "Options of drivers; `plugin` blocks set them too.").secret,
+    Setting("intro_token", .text, \.introduction.token, "Introduces a new client to the servers.").secret,
+  ]
+
+  private static let resources: [Setting] = [
+    Setting("cpu_total_compute", .amount, optional: \.node.cpu, "MHz of all cores. Default: as found.")
+      .shown(as: "CpuCompute"),
+    Setting("memory_total_mb", .amount, optional: \.node.memoryMB, "Default: as found.").shown(as: "MemoryMB"),
+    Setting("disk_total_mb", .amount, optional: \.node.diskMB, "Default: as found."),
+    Setting("disk_free_mb", .amount, optional: \.node.freeDiskMB, "Replaces `disk_total_mb`."),
+    Setting("network_speed", .amount, optional: \.node.megabits, "Megabits per second. Default: as found."),
+    Setting(
+      "reservable_cores", .numbers, optional: \.node.reservableCores, "Cores that tasks may reserve. Default: all."),
+    Setting("node_max_allocs", .integer, \.client.node.allocationsMax, "Allocations on this node; 0: no limit."),
+  ]
+
+  private static let allocations: [Setting] = [
+    Setting(
+      "gc_interval", .duration.positive.atLeast(.seconds(1)), \.client.rules.gcInterval,
+      "How often directories of finished allocations are considered for removal."),
+    Setting("gc_max_allocs", .integer.defaulting(at: 0), \.client.rules.gcCount, "They go above this number,"),
+    Setting(
+      "gc_disk_usage_threshold", .decimal.defaulting(at: 0), \.client.rules.gcDiskPercent,
+      "above this percentage of the disk,"),
+    Setting(
+      "gc_inode_usage_threshold", .decimal.defaulting(at: 0), \.client.rules.gcInodePercent,
+      "or above this percentage of its inodes."),
+    Setting("max_kill_timeout", .durationText.positive, \.client.rules.killTimeoutMax, "Caps every `kill_timeout`."),
+    Setting("disable_remote_exec", .boolean.negated, \.client.rules.allowsExec, "Refuse `nomad alloc exec`."),
+    Setting(
+      "chroot_env", .pairs { $0.hasPrefix("/") ? nil : "\($0.quoted) in chroot_env is not an absolute path" },
+      \.execPaths, "Paths of the host that `exec` tasks see, and where. Default: the system's programs and libraries."),
+  ]
+
+  private static let networks: [Setting] = [
+    Setting(
+      "network_interface", .text, optional: \.node.interface,
+      "The interface whose addresses tasks get. Default: that of the default route."),
+    Setting("preferred_address_family", .oneOf("ipv4", "ipv6"), \.node.addressFamily, "If it has both."),
+    Setting("min_dynamic_port", .port, \.node.dynamicPortMin, "The lowest port that is chosen for tasks."),
+    Setting("max_dynamic_port", .port, \.node.dynamicPortMax, "The highest."),
+    Setting("cni_path", .text, \.groupNetworks.pluginPath, "Directories of CNI plugins, separated by colons."),
+    Setting("cni_config_dir", .text, \.groupNetworks.configurationDirectory, "Holds the networks `cni/NAME`."),
+    Setting("bridge_network_name", .text, \.groupNetworks.bridgeName, "The device of the mode `bridge`."),
+    Setting("bridge_network_subnet", .networkText, \.groupNetworks.bridgeSubnet, "Its addresses."),
+    Setting(
+      "bridge_network_hairpin_mode", .boolean, \.groupNetworks.usesHairpin,
+      "Tasks can reach their own ports through the host's address."),
+    Setting(
+      "dns_addresses", .list(of: .socketAddress), optional: \.dnsAddresses,
+      "Where services are answered by DNS; `[]`: nowhere. Default: port 4653 of the API's address."),
+  ]
+
+  private static let clientBlocks: [Setting] = [
+    Setting("server_join", join(\.clientJoin), "Servers, at their RPC ports, that are looked for until one answers."),
+    Setting("reserved", reserved, "What tasks do not get."),
+    Setting("host_volume", each: hostVolume, "A directory that jobs can mount.") { configuration in
+      .array(
+        configuration.node.volumes.map {
+          ["Name": .string($0.name), "Path": .string($0.path), "ReadOnly": .bool($0.isReadOnly)]
+        })
+    }.shown(as: "HostVolumes"),
+    Setting("host_network", each: hostNetwork, "Addresses that the ports of a job can ask for.") { configuration in
+      .array(
+        configuration.node.networks.map {
+          [
+            "CIDR": .string($0.range?.description ?? ""), "Interface": .string($0.interface ?? ""),
+            "Name": .string($0.name), "ReservedPorts": .string($0.reservedPorts),
+          ]
+        })
+    }.shown(as: "HostNetworks"),
+    Setting("artifact", artifact, "Limits of downloads; 0 lifts a limit of size or number."),
+    Setting("template", template, "What templates may do.").shown(as: "TemplateConfig"),
+    Setting(
+      "drain_on_shutdown", drain,
+      "With this block, even an empty one, the client drains its node when a signal makes it leave."
+    ).shown(as: "Drain"),
+  ]
+
+  private static let reserved = SettingBlock(
+    [
+      Setting("cpu", .amount, \.client.node.reserved.cpu, "MHz."),
+      Setting("cores", .numbers, \.node.reservedCores, "Whole cores, such as `0-1`. Replaces `cpu`."),
+      Setting("memory", .amount, \.client.node.reserved.memoryMB, "MB.").shown(as: "MemoryMB"),
+      Setting("disk", .amount, \.client.node.reserved.diskMB, "MB.").shown(as: "DiskMB"),
+      Setting("reserved_ports", .ports, \.client.node.reserved.ports, "Such as `22,8500-8600`."),
+    ],
+    silent: ["iops"])
+
+  private static let hostVolume = SettingBlock([
+    Setting("path", .directory, "Must exist."), Setting("read_only", .choice, "No job may write to it."),
+  ])
+
+  private static let hostNetwork = SettingBlock([
+    Setting("cidr", .network, "Addresses in this range."), Setting("interface", .text, "Addresses of this interface."),
+    Setting("reserved_ports", .ports, "Ports that tasks do not get."),
+  ])
+
+  private static let artifact = SettingBlock(
+    [
+      Setting("http_read_timeout", .durationText.positive, \.fetching.httpTimeout, "For one download."),
+      Setting("git_timeout", .durationText.positive, \.fetching.gitTimeout, "For one clone."),
+      Setting("http_max_size", .size.orUnlimited, \.fetching.downloadBytesMax, "Of one download."),
+      Setting("decompression_size_limit", .size.orUnlimited, \.fetching.unpackedBytesMax, "Of an unpacked archive."),
+      Setting(
+        "decompression_file_count_limit", .explicitInteger.orUnlimited, \.fetching.unpackedFilesMax,
+        "Files in an archive."),
+    ],
+    ignored: [
+      "gcs_timeout", "hg_timeout", "s3_timeout", "disable_filesystem_isolation", "filesystem_isolation_extra_paths",
+      "disable_artifact_inspection", "set_environment_variables",
+    ])
+
+  /// Templates always read from the leader, which satisfies any `max_stale`.
+  private static let template = SettingBlock(
+    [
+      Setting(
+        "disable_file_sandbox", .choice.negated, \.client.rules.templates.isSandboxed,
+        "Templates may read files outside their task's directory."
+      ).shown(as: "DisableSandbox"),
+      Setting(
+        "function_denylist", .list(of: .text), \.client.rules.templates.deniedFunctions,
+        "Functions that templates must not call."),
+      Setting("function_blacklist", .list(of: .text), "An older name of `function_denylist`."),
+      Setting(
+        "block_query_wait", .duration.positive.atLeast(.seconds(1)).atMost(.minutes(5)),
+        \.client.rules.templates.queryWait, "How long a server may hold a template's query."
+      ).shown(as: "BlockQueryWaitTime"),
+      Setting("wait", templateWait, "For templates without a `wait` of their own."),
+      Setting("wait_bounds", templateBounds, "Bounds for the `wait` of any template."),
+      Setting("nomad_retry", templateRetry, "When a template's query fails."),
+    ],
+    silent: ["max_stale"], ignored: ["consul_retry", "vault_retry", "use_client_consul_token"])
+
+  private static let templateWait = SettingBlock([
+    Setting("min", .duration.atMost(.hours(8760)), \.client.rules.templates.waitMin, "Quiet time before rendering."),
+    Setting("max", .duration.positive, \.client.rules.templates.waitMax, "Render after this time in any case."),
+  ])
+
+  private static let templateBounds = SettingBlock([
+    Setting("min", .duration.atMost(.hours(8760)), \.client.rules.templates.boundMin, "The lower bound."),
+    Setting("max", .duration.positive, \.client.rules.templates.boundMax, "The upper bound."),
+  ])
+
+  private static let templateRetry = SettingBlock([
+    Setting(
+      "attempts", .explicitInteger.defaulting(at: 0), optional: \.client.rules.templates.attempts,
+      "After so many the task fails. Default: never."),
+    Setting(
+      "backoff", .duration.atLeast(.milliseconds(10)).atMost(.hours(8760)), \.client.rules.templates.backoffMin,
+      "The first pause."),
+    Setting("max_backoff", .duration.positive, \.client.rules.templates.backoffMax, "The longest pause."),
+  ])
+
+  private static let drain = SettingBlock([
+    Setting(
+      "deadline",
+      .durationText.checked {
+        $0 > .zero && $0 <= .hours(8760)
+          ? nil
+          : "the deadline of drain_on_shutdown must be above zero and at most a year; force = true stops tasks at once"
+      }, \.drain.deadline, "Tasks that have not moved by then are stopped."),
+    Setting("force", .choice, \.drain.isForced, "Stop them at once."),
+    Setting("ignore_system_jobs", .choice, \.drain.ignoresSystemJobs, "Leave those of system jobs running."),
+  ])
+
+  /// Only job services are registered in Consul. Agents neither register themselves nor find each other there.
+  static let consul = SettingBlock(
+    repeats: true,
+    [
+      Setting("address", .text, \.consul.addressText, "An IP address and a port.").shown(as: "Addr"),
+      Setting("token", .text, \.consul.token, "Default: `CONSUL_HTTP_TOKEN`.").secret,
+      Setting("ssl", .boolean, \.consul.usesTLS, "Not supported: with it, nothing is registered.")
+        .shown(as: "EnableSSL"),
+    ],
+    silent: ["name", "timeout"],
+    ignored: [
+      "allow_unauthenticated", "auth", "auto_advertise", "ca_file", "cert_file", "checks_use_advertise",
+      "client_auto_join", "client_failures_before_critical", "client_failures_before_warning",
+      "client_http_check_name", "client_service_name", "grpc_address", "grpc_ca_file", "key_file", "namespace",
+      "server_auto_join", "server_failures_before_critical", "server_failures_before_warning",
+      "server_http_check_name", "server_rpc_check_name", "server_serf_check_name", "server_service_name",
+      "service_auth_method", "service_identity", "share_ssl", "tags", "task_auth_method", "task_identity", "verify_ssl",
+    ])
+}
+
+extension SettingType where Value == Int64 {
+  /// Of a resource. Sums of them cannot overflow.
+  fileprivate static var amount: Self { integer.defaulting(at: 0).atMost(1 << 40) }
+}
+
+extension SettingType where Value == String {
+  fileprivate static var poolName: Self {
+    text.checked { name in
+      name.utf8.count <= 128 && name.utf8.allSatisfy { $0.isWordByte && $0 < 0x80 && $0 != 46 }
+        ? nil : "Invalid node pool: \(name.quoted); use 1 to 128 letters, digits, \"-\" and \"_\""
+    }
+  }
+
+  fileprivate static var networkText: Self {
+    text.checked {
+      IPNetwork($0) == nil ? "{key} is \($0.quoted), which is not a network; write it like \"172.26.64.0/20\"" : nil
+    }
+  }
+}
+
+extension SettingType where Value == SocketAddress {
+  fileprivate static var socketAddress: Self {
+    SettingType<String>.text.converted { text throws(ValueRefusal) in
+      guard let address = SocketAddress(text) else {
+        throw ValueRefusal("{key} has \(text.quoted); write an IP address and a port, like \"127.0.0.1:53\"")
+      }
+      return address
+    } back: {
+      $0.description
+    }
+  }
+}
+
+extension SettingType where Value == [KeyValue] {
+  fileprivate static func pairs(objection: @escaping @Sendable (String) -> String? = { _ in nil }) -> Self {
+    map({ KeyValue(key: $0, value: $1) }, { ($0.key, $0.value) }, objection: objection)
+  }
+}
+
+extension SettingType where Value == [NodeAttribute] {
+  fileprivate static var meta: Self {
+    map({ NodeAttribute($0, $1) }, { ($0.name, $0.value) }) { key in
+      key.isEmpty || key.hasPrefix(".") || key.hasSuffix(".") || key.contains("..")
+        ? "Invalid Client.Meta key: \(key.quoted); remove leading, trailing and double dots" : nil
+    }
+  }
+}

@@ -1,0 +1,87 @@
+import Base
+
+/// The block `tls`.
+public struct TLSSettings: Hashable, Sendable {
+  public var http = false
+  public var rpc = false
+  public var caFile = ""
+  public var certFile = ""
+  public var keyFile = ""
+  public var verifiesServerHostname = false
+  public var verifiesHTTPSClient = false
+  public var isUpgradeMode = false
+  /// `tls10` to `tls13`.
+  public var minVersion = "tls12"
+  /// Go's names, separated by commas; empty for the usual ones.
+  public var cipherSuites = ""
+  /// Zero: no limit.
+  public var httpsHandshakeTimeout = Interval.seconds(5)
+}
+
+/// The block `acl`, and what the block `server` says about ACLs.
+public struct ACLSettings: Hashable, Sendable {
+  public var isEnabled = false
+  public var tokenTTL = Interval.seconds(30)
+  public var policyTTL = Interval.seconds(30)
+  public var roleTTL = Interval.seconds(30)
+  public var tokenExpirationMin = Interval.minutes(1)
+  public var tokenExpirationMax = Interval.hours(24)
+  public var tokenGCThreshold = Interval.hours(1)
+  public var replicationToken = ""
+  /// This agent's own region unless another is named.
+  public var authoritativeRegion = ""
+}
+
+/// The block `client_introduction` of servers, and a client's `intro_token`.
+public struct IntroductionSettings: Hashable, Sendable {
+  /// `none`, `warn` or `strict`.
+  public var enforcement = "warn"
+  public var defaultTTL = Interval.minutes(5)
+  public var maxTTL = Interval.minutes(30)
+  public var token = ""
+}
+
+extension SettingBlock {
+  static let tls = SettingBlock(
+    [
+      Setting("http", .boolean, \.tls.http, "The API speaks HTTPS only.").shown(as: "EnableHTTP"),
+      Setting("rpc", .boolean, \.tls.rpc, "RPC and Raft use TLS, with certificates on both sides.")
+        .shown(as: "EnableRPC"),
+      Setting("ca_file", .text, \.tls.caFile, "The certificates of the authorities that are trusted, as PEM."),
+      Setting("cert_file", .text, \.tls.certFile, "This agent's certificate, followed by any intermediate ones."),
+      Setting("key_file", .text, \.tls.keyFile, "Its private key: ECDSA or RSA."),
+      Setting(
+        "verify_server_hostname", .boolean, \.tls.verifiesServerHostname,
+        "Certificates must name `server.REGION.nomad` or `client.REGION.nomad`, so that no client can play a server."),
+      Setting("verify_https_client", .boolean, \.tls.verifiesHTTPSClient, "Callers of the API need a certificate."),
+      Setting("rpc_upgrade_mode", .boolean, \.tls.isUpgradeMode, "Also accept RPC without TLS."),
+      Setting("tls_min_version", .oneOf("tls10", "tls11", "tls12", "tls13"), \.tls.minVersion, "For RPC and HTTP."),
+      Setting("tls_cipher_suites", .text, \.tls.cipherSuites, "For TLS 1.2 and older, separated by commas."),
+    ],
+    silent: ["tls_prefer_server_cipher_suites"])
+
+  static let acl = SettingBlock([
+    Setting("enabled", .boolean, \.acl.isEnabled, "Must be the same on all agents."),
+    Setting("token_ttl", .duration.positive, \.acl.tokenTTL, "How long a client remembers a token."),
+    Setting("policy_ttl", .duration.positive, \.acl.policyTTL, "How long a client remembers a policy."),
+    Setting("role_ttl", .duration.positive, \.acl.roleTTL, "How long a client remembers a role."),
+    Setting(
+      "token_min_expiration_ttl", .duration.positive, \.acl.tokenExpirationMin,
+      "The shortest life of a token that expires."),
+    Setting(
+      "token_max_expiration_ttl", .duration.defaulting(at: .zero), \.acl.tokenExpirationMax,
+      "The longest life of a token that expires."),
+    Setting(
+      "replication_token", .text, \.acl.replicationToken,
+      "A management token of `authoritative_region`, with which other regions copy its policies and tokens."
+    ).secret,
+  ])
+
+  static let introduction = SettingBlock([
+    Setting(
+      "enforcement", .oneOf("none", "warn", "strict"), \.introduction.enforcement,
+      "What happens to a new client without an introduction token."),
+    Setting("default_identity_ttl", .duration.positive, \.introduction.defaultTTL, "The life of such a token."),
+    Setting("max_identity_ttl", .duration.positive, \.introduction.maxTTL, "The longest that may be asked for."),
+  ])
+}

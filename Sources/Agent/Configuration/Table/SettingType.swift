@@ -1,0 +1,338 @@
+import Base
+import JSON
+
+/// Why a value is refused. In the sentence, `{key}` stands for the name of the setting, `{path}` for that name with its
+/// blocks, and `{option}` for it with dashes.
+struct ValueRefusal: Error {
+  var sentence: String
+  /// Of the element, in a list or a map.
+  var place: ConfigurationLocation?
+
+  init(_ sentence: String, at place: ConfigurationLocation? = nil) { (self.sentence, self.place) = (sentence, place) }
+}
+
+/// What may be written for a setting, and the value that it becomes.
+struct SettingType<Value: Sendable>: Sendable {
+  var kind: SettingBlock.Kind
+  /// For the reference page.
+  var name: String
+  /// Returns `nil` for a value that stands for the default.
+  var read: @Sendable (GivenValue.Content) throws(ValueRefusal) -> Value?
+  /// For `/v1/agent/self`.
+  var show: @Sendable (Value) -> JSONValue
+
+  /// What is shown when there is no value: Go's zero for strings, null for the rest.
+  var absent: JSONValue { if case .text = kind { "" } else { .null } }
+
+  /// Returns `nil` if the default applies.
+  func value(at path: String, in settings: Settings) throws(ConfigurationError) -> Value? {
+    guard let given = settings[path] else { return nil }
+    do throws(ValueRefusal) { return try read(given.content) } catch {
+      let key = String(path.split(separator: ".").last ?? "")
+      let sentence = error.sentence.replacing("{path}", with: path).replacing("{key}", with: key)
+        .replacing("{option}", with: key.replacing("_", with: "-"))
+      throw ConfigurationError(sentence, at: error.place ?? given.place)
+    }
+  }
+
+  /// Another type that is written in the same way.
+  func converted<Other>(
+    name: String? = nil, _ convert: @escaping @Sendable (Value) throws(ValueRefusal) -> Other?,
+    back: @escaping @Sendable (Other) -> Value
+  ) -> SettingType<Other> {
+    SettingType<Other>(kind: kind, name: name ?? self.name) { content throws(ValueRefusal) in
+      guard let value = try read(content) else { return nil }
+      return try convert(value)
+    } show: {
+      show(back($0))
+    }
+  }
+
+  /// Refuses the values for which `objection` returns a sentence.
+  func checked(_ objection: @escaping @Sendable (Value) -> String?) -> Self {
+    converted { value throws(ValueRefusal) in
+      if let sentence = objection(value) { throw ValueRefusal(sentence) }
+      return value
+    } back: {
+      $0
+    }
+  }
+
+  /// The same, with another rule for several files.
+  func merged(as kind: SettingBlock.Kind) -> Self {
+    var result = self
+    result.kind = kind
+    return result
+  }
+
+  /// Replaces values by others; by `nil` for the default.
+  func adjusted(_ change: @escaping @Sendable (Value) -> Value?) -> Self {
+    converted {
+      change($0)
+    } back: {
+      $0
+    }
+  }
+}
+
+extension SettingType where Value: Comparable {
+  /// Refuses values outside the range, which `words` describes: "between 1 and 10".
+  func within(_ range: ClosedRange<Value>, _ words: String) -> Self {
+    checked { range.contains($0) ? nil : "{path} must be " + words }
+  }
+
+  /// Raises smaller values.
+  func atLeast(_ least: Value) -> Self { adjusted { max($0, least) } }
+
+  /// Lowers greater values.
+  func atMost(_ most: Value) -> Self { adjusted { min($0, most) } }
+
+  /// Takes `value` to mean the default, as Nomad does with zero in many places.
+  func defaulting(at value: Value) -> Self { adjusted { $0 == value ? nil : $0 } }
+}
+
+extension SettingType where Value == Bool {
+  /// Once a file has said true, it stays true.
+  static var boolean: Self {
+    Self(kind: .boolean, name: "boolean") {
+      if case .boolean(let flag) = $0 { flag } else { nil }
+    } show: {
+      .bool($0)
+    }
+  }
+
+  /// The last file decides.
+  static var choice: Self { boolean.merged(as: .choice) }
+
+  /// For a place that says the opposite of the key.
+  var negated: Self {
+    converted {
+      !$0
+    } back: {
+      !$0
+    }
+  }
+}
+
+extension SettingType where Value: FixedWidthInteger {
+  /// Zero in a later file changes nothing.
+  static var integer: Self {
+    Self(kind: .integer, name: "number") {
+      if case .integer(let number) = $0 { Value(clamping: number) } else { nil }
+    } show: {
+      .integer(Int64(clamping: $0))
+    }
+  }
+
+  /// The last file decides, even with zero.
+  static var explicitInteger: Self { integer.merged(as: .explicitInteger) }
+
+  static var port: Self { integer.merged(as: .port) }
+
+  /// Bytes, written with or without a unit.
+  static var size: Self {
+    SettingType<String>.text.converted(name: "size") { text throws(ValueRefusal) in
+      let units: [String: Double] = [
+        "": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12, "ki": 0x1p10, "mi": 0x1p20, "gi": 0x1p30, "ti": 0x1p40,
+      ]
+      let digits = text.prefix { $0.isNumber || $0 == "." }
+      guard let number = Double(digits),
+        let unit = units[text[digits.endIndex...].lowercased().filter { !" b".contains($0) }],
+        let bytes = Value(exactly: (number * unit).rounded())
+      else { throw ValueRefusal("{path} is \(text.quoted), which is not a size; write it like \"100MB\"") }
+      return bytes
+    } back: { bytes in
+      let units: [(Int64, String)] = [(1_000_000_000, "GB"), (1 << 30, "GiB"), (1_000_000, "MB"), (1 << 20, "MiB")]
+      let count = Int64(clamping: bytes)
+      return units.first { count > 0 && count % $0.0 == 0 }.map { "\(count / $0.0)\($0.1)" } ?? "\(count)"
+    }
+  }
+
+  /// Zero lifts the limit.
+  var orUnlimited: Self {
+    converted {
+      $0 == 0 ? .max : $0
+    } back: {
+      $0 == .max ? 0 : $0
+    }
+  }
+}
+
+extension SettingType where Value == Double {
+  static var decimal: Self {
+    Self(kind: .decimal, name: "number") {
+      if case .decimal(let number) = $0 { number } else { nil }
+    } show: {
+      .number($0)
+    }
+  }
+}
+
+extension SettingType where Value == Interval {
+  /// Shown in nanoseconds.
+  static var duration: Self {
+    Self(kind: .duration, name: "duration") {
+      if case .duration(let interval) = $0 { interval } else { nil }
+    } show: {
+      .integer($0.nanoseconds)
+    }
+  }
+
+  /// Shown as it is written, where Nomad does so.
+  static var durationText: Self {
+    var result = duration
+    result.show = { .string($0.shortText) }
+    return result
+  }
+
+  /// Zero means the default, and no deadline that is computed from the value can overflow.
+  var positive: Self { defaulting(at: .zero).atMost(.hours(8760)) }
+}
+
+extension Interval {
+  /// `1h30m`, where Go prints `1h30m0s`.
+  var shortText: String {
+    var text = GoDuration.text(self)
+    if text.hasSuffix("m0s") { text.removeLast(2) }
+    if text.hasSuffix("h0m") { text.removeLast(2) }
+    return text
+  }
+}
+
+extension SettingType where Value == String {
+  /// An empty string means the default.
+  static var text: Self {
+    Self(kind: .text, name: "string") {
+      if case .text(let text) = $0, !text.isEmpty { text } else { nil }
+    } show: {
+      .string($0)
+    }
+  }
+
+  static func oneOf(_ words: String...) -> Self {
+    let list = words.dropLast().map(\.quoted).joined(separator: ", ") + " or " + (words.last?.quoted ?? "")
+    var result = text.checked { words.contains($0) ? nil : "{key} must be " + list }
+    result.name = list
+    return result
+  }
+
+  /// An absolute path, without a slash at its end.
+  static var directory: Self {
+    text.converted(name: "directory") { text throws(ValueRefusal) in
+      guard text.hasPrefix("/"), !text.contains("\0") else {
+        throw ValueRefusal("{option} must be given as an absolute path: got \(text); start it with \"/\"")
+      }
+      return text.count > 1 && text.hasSuffix("/") ? String(text.dropLast()) : text
+    } back: {
+      $0
+    }
+  }
+
+  /// A name that other agents see. That of the agent and that of its region share one gossip packet.
+  static var label: Self {
+    text.checked { label in
+      guard label.unicodeScalars.allSatisfy({ $0.value >= 32 && $0.value != 127 }) else {
+        return "{path} contains invalid characters: \(label.quoted); remove control characters"
+      }
+      return label.utf8.count > 128 ? "{path} has \(label.utf8.count) bytes; use at most 128" : nil
+    }
+  }
+
+  /// `80,8000-8080`, kept as text.
+  static var ports: Self {
+    text.converted(name: "ranges") { text throws(ValueRefusal) in
+      guard ranges(in: text) != nil else { throw ValueRefusal(notRanges(text)) }
+      return text.filter { $0 != " " }
+    } back: {
+      $0
+    }
+  }
+}
+
+extension SettingType where Value == [UInt16] {
+  /// `0-2,7`
+  static var numbers: Self {
+    SettingType<String>.text.converted(name: "ranges") { text throws(ValueRefusal) in
+      guard let ranges = ranges(in: text) else { throw ValueRefusal(notRanges(text)) }
+      return Set(ranges.joined()).sorted()
+    } back: {
+      $0.map(String.init).joined(separator: ",")
+    }
+  }
+}
+
+private func ranges(in text: String) -> [ClosedRange<UInt16>]? {
+  var ranges: [ClosedRange<UInt16>] = []
+  for part in text.split(separator: ",") {
+    let ends = part.split(separator: "-", omittingEmptySubsequences: false).map { UInt16(String($0).trimmed) }
+    guard ends.count <= 2, let low = ends[0], let high = ends[ends.count - 1], low <= high else { return nil }
+    ranges.append(low...high)
+  }
+  return ranges
+}
+
+private func notRanges(_ text: String) -> String {
+  "{path} is \(text.quoted); write numbers up to 65535 and ranges, such as \"1,4-7\""
+}
+
+extension SettingType where Value == IPNetwork {
+  static var network: Self {
+    SettingType<String>.text.converted(name: "network") { text throws(ValueRefusal) in
+      guard let network = IPNetwork(text) else {
+        throw ValueRefusal("{key} has \(text.quoted), which is not a network; write it like \"10.0.0.0/24\"")
+      }
+      return network
+    } back: {
+      $0.description
+    }
+  }
+}
+
+extension SettingType where Value == HostAndPort {
+  static func endpoint(defaultPort: UInt16) -> Self {
+    SettingType<String>.text.converted(name: "address") { text throws(ValueRefusal) in
+      do throws(EndpointError) { return try HostAndPort(text.trimmed, defaultPort: defaultPort) } catch {
+        throw ValueRefusal("{path}: \(error)")
+      }
+    } back: {
+      $0.description
+    }
+  }
+}
+
+extension SettingType {
+  /// A list in a later file replaces an earlier one. `element` is a type that is written as a string.
+  static func list<Element>(of element: SettingType<Element>) -> Self where Value == [Element] {
+    Self(kind: .replacedList, name: "list") { content throws(ValueRefusal) in
+      guard case .list(let given) = content else { return nil }
+      var elements: [Element] = []
+      for item in given {
+        do throws(ValueRefusal) {
+          if let value = try element.read(.text(item.text)) { elements.append(value) }
+        } catch {
+          throw ValueRefusal(error.sentence, at: item.place)
+        }
+      }
+      return elements
+    } show: {
+      .array($0.map(element.show))
+    }
+  }
+
+  /// A block of strings, merged key by key. Keys for which `objection` returns a sentence are refused.
+  static func map<Pair>(
+    _ make: @escaping @Sendable (String, String) -> Pair, _ split: @escaping @Sendable (Pair) -> (String, String),
+    objection: @escaping @Sendable (String) -> String? = { _ in nil }
+  ) -> Self where Value == [Pair] {
+    Self(kind: .map, name: "block of strings") { content throws(ValueRefusal) in
+      guard case .map(let pairs) = content else { return nil }
+      for pair in pairs {
+        guard let sentence = objection(pair.key) else { continue }
+        throw ValueRefusal(sentence, at: pair.place)
+      }
+      return pairs.map { make($0.key, $0.text) }
+    } show: {
+      .object(JSONObject(members: $0.map(split).map { .init(name: $0.0, value: .string($0.1)) }).sorted)
+    }
+  }
+}

@@ -1,0 +1,104 @@
+import Base
+import Flags
+import Foundation
+import JSON
+import Testing
+
+@testable import Configuration
+
+/// What follows from the table of settings.
+@Suite struct SettingTableTests {
+  private func answer(_ hcl: String) throws -> JSONValue {
+    .object(try accepted(hcl, ["--server", "--client", "--data-dir=/d"]).agent.description)
+  }
+
+  @Test func `the agent shows the values in effect under Nomad's names`() throws {
+    let config = try answer(
+      """
+      server { job_gc_threshold = "90m" server_join { retry_join = ["10.0.0.2"] } }
+      client { gc_max_allocs = 7 host_volume "a" { path = "/a" } }
+      """)
+    #expect(config["Server"]?["JobGCThreshold"] == "1h30m")
+    #expect(config["Server"]?["EvalGCThreshold"] == "1h")
+    #expect(config["Server"]?["HeartbeatGrace"] == 10_000_000_000)
+    #expect(config["Server"]?["ServerJoin"]?["RetryJoin"] == ["10.0.0.2:4648"])
+    #expect(config["Client"]?["GCMaxAllocs"] == 7)
+    #expect(config["Client"]?["DisableRemoteExec"] == false)
+    #expect(config["Client"]?["HostVolumes"] == [["Name": "a", "Path": "/a", "ReadOnly": false]])
+    #expect(config["AdvertiseAddrs"]?["RPC"] == "10.0.0.5:4647")
+    #expect(config["Consuls"]?.array?.first?["Name"] == "default")
+    #expect(config["Telemetry"]?.object?.members.count == 26)
+    #expect(config.object?.members.map(\.name) == config.object?.sorted.members.map(\.name))
+  }
+
+  @Test func `the agent shows no secret`() throws {
+    let text = try answer(
+      """
+      acl { replication_token = "hush" }
+      consul { token = "hush" }
+      server { encrypt = "hushhushhushhushhushhushhushhush" }
+      client { intro_token = "hush" options { "docker.auth.config" = "hush" } }
+      """
+    ).text()
+    #expect(!text.contains("hush") && text.contains("redacted"))
+  }
+
+  @Test func `a change is named by its path`() throws {
+    let words = ["--server", "--data-dir=/d"]
+    let changed = try accepted("server { max_nodes = 5 }", words).differences(from: accepted("", words))
+    #expect(changed == ["server.max_nodes"])
+  }
+
+  @Test func `every setting has an effect and a description, or says why not`() {
+    for (path, setting) in SettingBlock.agent.settings() {
+      if case .honoured = setting.use { #expect(!setting.help.isEmpty, "\(path)") }
+    }
+  }
+
+  @Test func `the reference page matches the table`() throws {
+    let page = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "../../docs/reference/settings.md")
+    let text = Self.introduction + Self.sections(of: .agent, path: "")
+    if ProcessInfo.processInfo.environment["UPDATE"] != nil {
+      try text.write(to: page, atomically: true, encoding: .utf8)
+    }
+    let isCurrent = try String(contentsOf: page, encoding: .utf8) == text
+    #expect(isCurrent, "run UPDATE=1 swift test --filter SettingTableTests")
+  }
+
+  private static let introduction = """
+    # Settings
+
+    <!-- Made from Sources/Agent/Configuration/Table by SettingTableTests. -->
+
+    An agent reads the files and directories that `--config` names, in order, and then its options. Files are HCL or
+    JSON. A later value replaces an earlier one, except that an empty string, most zeros and, for most switches, `false`
+    change nothing. Durations are written like `"1h30m"`, sizes like `"100MB"` or `"16MiB"`. `nomadd config validate`
+    checks files, and `/v1/agent/self` shows the values in effect.
+
+    """
+
+  private static func sections(of block: SettingBlock, path: String) -> String {
+    var (rows, unused, inner) = ("", [String](), "")
+    for setting in block.keys {
+      switch (setting.use, setting.kind) {
+      case (.honoured, .block(let block)):
+        inner += "\n## `\(path)\(setting.name)`\n\n\(setting.help)\n"
+        inner += sections(of: block, path: path + setting.name + ".")
+      case (.honoured, .labelled(let block)):
+        inner += "\n## `\(path)\(setting.name) \"NAME\"`\n\n\(setting.help)\n" + sections(of: block, path: "")
+      case (.honoured, _):
+        let option = Command.agentSettings.first { $0.key == path + setting.name }.map { " (`--\($0.value.name)`)" }
+        rows += "| `\(setting.name)`\(option ?? "") | \(setting.typeName) | \(initial(setting)) | \(setting.help) |\n"
+      default: unused.append("`\(setting.name)`")
+      }
+    }
+    let rest = unused.isEmpty ? "" : "\nAccepted without effect: \(unused.joined(separator: ", ")).\n"
+    return "\n| key | type | default | meaning |\n|---|---|---|---|\n" + rows + rest + inner
+  }
+
+  private static func initial(_ setting: Setting) -> String {
+    guard let value = setting.value?(AgentConfiguration()), ![nil, "", [], [:]].contains(value) else { return "" }
+    if case .duration = setting.kind, let count = value.integer { return "`\(Interval.nanoseconds(count).shortText)`" }
+    return "`\(value.string ?? value.text())`"
+  }
+}
