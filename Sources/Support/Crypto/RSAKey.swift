@@ -16,14 +16,14 @@ public struct RSAKey: Hashable, Sendable {
       unsafe EVP_PKEY_keygen(context, &key) == 1
     else { return nil }
     defer { unsafe EVP_PKEY_free(key) }
-    return unsafe serialize { unsafe i2d_PrivateKey(key, $0) }.map(RSAKey.init)
+    return unsafe OpenSSL.encode { unsafe i2d_PrivateKey(key, $0) }.map(RSAKey.init)
   }
 
   /// PKCS #1 in DER.
   public var publicKey: [UInt8]? {
     guard let key = unsafe load() else { return nil }
     defer { unsafe EVP_PKEY_free(key) }
-    return unsafe Self.serialize { unsafe i2d_PublicKey(key, $0) }
+    return unsafe OpenSSL.encode { unsafe i2d_PublicKey(key, $0) }
   }
 
   /// About a millisecond for each message, and one more to load the key.
@@ -54,21 +54,6 @@ public struct RSAKey: Hashable, Sendable {
   }
 
   private func load() -> OpaquePointer? {
-    unsafe encoded.withUnsafeBufferPointer { buffer in
-      var start = buffer.baseAddress
-      return unsafe d2i_PrivateKey(EVP_PKEY_RSA, nil, &start, buffer.count)
-    }
-  }
-
-  /// OpenSSL's encoders return the length when they are given no buffer.
-  private static func serialize(_ write: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> [UInt8]? {
-    let count = write(nil)
-    guard count > 0 else { return nil }
-    var bytes = [UInt8](repeating: 0, count: Int(count))
-    let written = unsafe bytes.withUnsafeMutableBufferPointer { buffer in
-      var start = buffer.baseAddress
-      return unsafe write(&start)
-    }
-    return written == count ? bytes : nil
+    unsafe OpenSSL.decode(encoded) { unsafe d2i_PrivateKey(EVP_PKEY_RSA, nil, $0, $1) }
   }
 }

@@ -1,0 +1,33 @@
+import COpenSSL
+
+/// A PKCS #10 request: a public key, signed with its private half. It asks for no names; the authority chooses them.
+public struct CertificateRequest: Hashable, Sendable {
+  public let der: [UInt8]
+  public let publicKey: PublicKey
+
+  public init(for privateKey: PrivateKey) throws(CryptoError) {
+    let key = try unsafe privateKey.load()
+    defer { unsafe EVP_PKEY_free(key) }
+    let request = unsafe X509_REQ_new()
+    defer { unsafe X509_REQ_free(request) }
+    guard unsafe X509_REQ_set_pubkey(request, key) == 1, unsafe X509_REQ_sign(request, key, EVP_sha256()) > 0,
+      let der = unsafe OpenSSL.encode({ unsafe i2d_X509_REQ(request, $0) })
+    else { throw OpenSSL.failure("no certificate request can be made") }
+    self.der = der
+    publicKey = privateKey.publicKey
+  }
+
+  /// Throws unless the request is signed with its own key, which is ECDSA or RSA of at least 2048 bits.
+  public init(der: [UInt8]) throws(CryptoError) {
+    guard let request = unsafe OpenSSL.decode(der, { unsafe d2i_X509_REQ(nil, $0, $1) }) else {
+      throw OpenSSL.failure("it is not a certificate request")
+    }
+    defer { unsafe X509_REQ_free(request) }
+    guard let key = unsafe X509_REQ_get0_pubkey(request), unsafe EVP_PKEY_get_security_bits(key) >= 112,
+      unsafe [EVP_PKEY_EC, EVP_PKEY_RSA].contains(EVP_PKEY_get_base_id(key))
+    else { throw OpenSSL.failure("its key is neither ECDSA nor RSA of at least 2048 bits") }
+    guard unsafe X509_REQ_verify(request, key) == 1 else { throw OpenSSL.failure("its own key has not signed it") }
+    self.der = der
+    publicKey = try unsafe PublicKey(key)
+  }
+}
