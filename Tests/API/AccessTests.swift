@@ -110,6 +110,36 @@ import Testing
     #expect(try ask(line, headers)?.status != 403)
   }
 
+  @Test func `a WebSocket may bring its token in the first message`() throws {
+    var settings = serverSettings
+    settings.operatorToken = "secret"
+    let api = APIMachine(settings: settings)
+    let request = try request(
+      "GET /v1/client/allocation/11111111-2222-4333-8444-555555555555/exec?ws_handshake=true",
+      headers: [HTTPHeader("Upgrade", "websocket"), HTTPHeader("Sec-WebSocket-Key", "AAAA")])
+    func outcome(_ message: String) throws -> APIOutcome {
+      api.handle(request, from: Sender(request, handshake: try ExecMessage.token(inHandshake: Array(message.utf8))))
+    }
+    guard case .awaitHandshake = api.handle(request),
+      case .call(.stream(let stream), _) = try outcome(#"{"version":1,"auth_token":"secret"}"#),
+      case .respond(let refusal) = try outcome(#"{"version":1,"auth_token":"other"}"#)
+    else {
+      Issue.record("wrong outcomes")
+      return
+    }
+    #expect(try describe(stream.request).contains(#""AuthToken":"secret""#) && refusal.status == 403)
+    #expect(throws: APIFailure.self) { try outcome(#"{"stdin":{"close":true}}"#) }
+  }
+
+  @Test(arguments: [
+    (["X-Nomad-Token": " a\t"], "a"), (["Authorization": "bEaReR  b"], "b"), (["Authorization": "Basic YTpi"], ""),
+    (["X-Nomad-Token": "a", "Authorization": "Bearer b"], "a"),
+    (["X-Nomad-Token": "", "Authorization": "Bearer b"], "b"),
+  ])
+  func `the token is read as Nomad reads it`(headers: [String: String], token: String) throws {
+    #expect(Sender(try request("GET /v1/jobs?token=c", headers: headers.map { HTTPHeader($0, $1) })).token == token)
+  }
+
   @Test func `a foreign page cannot list the gossip keys`() throws {
     let line = "GET /v1/agent/keyring/list"
     for header in [("Origin", "https://a.example"), ("Sec-Fetch-Site", "cross-site"), ("Referer", "http://a.example/")]

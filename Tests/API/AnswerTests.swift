@@ -13,6 +13,7 @@ import Wire
     switch machine.handle(try request(line)) {
     case .respond(let response): return response
     case .call(_, let context): return machine.response(to: answer, for: context)
+    case .awaitHandshake, .identify: throw APIFailure("\(line) needs a token")
     }
   }
 
@@ -160,16 +161,7 @@ import Wire
         + #""StableSince":"0001-01-01T00:00:00Z","Version":"","Voter":false}]}"#)
   }
 
-  @Test func `members look the same locally and through another agent`() throws {
-    let member = MemberAnswer(
-      name: "s1.global", address: "127.0.1.1", port: 4648, status: "alive", tags: ["role": "nomad", "dc": "dc1"])
-    let local = try answer(
-      "GET /v1/agent/members",
-      .members(MembersAnswer(serverName: "s1", serverRegion: "global", serverDatacenter: "dc1", members: [member])))
-    #expect(
-      local.text == #"{"Members":[{"Addr":"127.0.1.1","DelegateCur":4,"DelegateMax":5,"DelegateMin":2,"#
-        + #""Name":"s1.global","Port":4648,"ProtocolCur":2,"ProtocolMax":5,"ProtocolMin":1,"Status":"alive","#
-        + #""Tags":{"dc":"dc1","role":"nomad"}}],"ServerDC":"dc1","ServerName":"s1","ServerRegion":"global"}"#)
+  @Test func `members have their addresses as text`() throws {
     var reply: [UInt8] = []
     reply.packMapHeader(4)
     reply.pack("ServerName" as StaticString); reply.pack("s1")
@@ -193,7 +185,11 @@ import Wire
       reply.pack(name)
       reply.pack(unsigned: value)
     }
-    #expect(try answer("GET /v1/agent/members", .reply(reply)).text == local.text)
+    #expect(
+      try answer("GET /v1/agent/members", .reply(reply)).text
+        == #"{"Members":[{"Addr":"127.0.1.1","DelegateCur":4,"DelegateMax":5,"DelegateMin":2,"#
+        + #""Name":"s1.global","Port":4648,"ProtocolCur":2,"ProtocolMax":5,"ProtocolMin":1,"Status":"alive","#
+        + #""Tags":{"dc":"dc1","role":"nomad"}}],"ServerDC":"dc1","ServerName":"s1","ServerRegion":"global"}"#)
   }
 
   @Test func `join results are reported in the body`() throws {
@@ -286,15 +282,15 @@ import Wire
 
 @Suite struct StreamFrameTests {
   @Test func `log lines are framed`() {
-    let plain = APIMonitor(level: .info, isJSON: false, isPlain: true, nodeID: "", serverID: "")
+    let plain = APIMonitor(level: .info, isJSON: false, isPlain: true)
     var framed = plain
     framed.isPlain = false
     let line = Array("2026-11-22T12:26:38.311Z [INFO]  a: b\n".utf8)
-    #expect(APIMachine.frame(of: line, for: plain) == line)
+    #expect(plain.frame(of: line) == line)
     #expect(
-      String(decoding: APIMachine.frame(of: Array("hello\n".utf8), for: framed), as: UTF8.self)
+      String(decoding: framed.frame(of: Array("hello\n".utf8)), as: UTF8.self)
         == #"{"Data":"aGVsbG8K","FileEvent":"log"}"#)
-    #expect(APIMachine.heartbeat(for: framed) == Array("{}".utf8))
+    #expect(framed.heartbeat == Array("{}".utf8))
   }
 
   @Test(arguments: [

@@ -23,19 +23,23 @@ import Testing
   }
 
   @Test func `allocation files are streamed`() throws {
-    func stream(_ line: String) throws -> APIFileStream? {
+    func stream(_ line: String) throws -> APIStream? {
       let id = "48f37e7b-474b-6b28-1f65-17cab3dfe365"
       let line = line.split(separator: "ID", maxSplits: 1).joined(separator: id)
-      guard case .call(.fileStream(let stream), _) = server.handle(try request(line)) else { return nil }
+      guard case .call(.stream(let stream), _) = server.handle(try request(line)) else { return nil }
       return stream
     }
     let logs = try #require(try stream("GET /v1/client/fs/logs/ID?task=t&type=stdout&follow=true&offset=5&origin=end"))
-    #expect(logs.rpc.method == "FileSystem.Logs" && !logs.isPlain && !logs.hidesFailures)
-    let fields = try JSONValue(parsing: Array(try describe(logs.rpc.body).utf8))
+    let fields = try JSONValue(parsing: Array(try describe(logs.request).utf8))
+    #expect(logs.method == .fileSystemLogs && fields["PlainText"] == false)
     #expect(fields["Follow"] == true && fields["Offset"] == 5 && fields["Origin"] == "end")
-    #expect(server.headers(for: logs).first(named: "content-type") == "application/json")
     let file = try #require(try stream("GET /v1/client/fs/cat/ID?path=a"))
-    #expect(file.rpc.method == "FileSystem.Stream" && file.isPlain && file.hidesFailures)
-    #expect(server.headers(for: file).first(named: "content-security-policy")?.contains("sandbox") == true)
+    #expect(try file.method == .fileSystemStream && describe(file.request).contains(#""PlainText":true"#))
+    guard case .body(let logHeaders, .usual) = logs.form, case .body(let fileHeaders, .asContent) = file.form else {
+      Issue.record("\(logs.form), \(file.form)")
+      return
+    }
+    #expect(logHeaders.first(named: "content-type") == "application/json")
+    #expect(fileHeaders.first(named: "content-security-policy")?.contains("sandbox") == true)
   }
 }

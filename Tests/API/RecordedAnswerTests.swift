@@ -20,6 +20,9 @@ import Wire
       let response: HTTPResponse
       switch server.handle(try request(body.isEmpty ? line : line + " " + body)) {
       case .respond(let immediate): response = immediate
+      case .awaitHandshake, .identify:
+        Issue.record("\(line) needs a token")
+        continue
       case .call(_, let context):
         guard let reply = reply(answer, status, context.projection) else {
           decidedElsewhere += 1

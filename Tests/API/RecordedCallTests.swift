@@ -32,7 +32,7 @@ import Wire
       found["LacksPriority"] = nil
       var problems = Corpus.differences(.object(expected), .object(found))
       let method = entry["method"]?.string ?? ""
-      if rpc.method != method, rpc.method != "Client" + method { problems.append("calls \(rpc.method)") }
+      if rpc.method.name != method, rpc.method.name != "Client" + method { problems.append("calls \(rpc.method.name)") }
       return (line, problems)
     }
     Corpus.check("recorded requests", results)

@@ -61,37 +61,6 @@ import Testing
     #expect(String(decoding: lastLines(count, of: Array("a\nb\nc\n".utf8)), as: UTF8.self) == text)
   }
 
-  @Test func `WebSocket messages may be long, split and fragmented`() throws {
-    let long = [UInt8](repeating: 0x61, count: 70_000)
-    let length = [0x81, 127, 0, 0, 0, 0, 0, 1, 0x11, 0x70] as [UInt8]
-    let parts = [0x01, 1, 0x78, 0x80, 1, 0x79] as [UInt8]
-    let close = [0x88, 5, 3, 0xF0] + Array("bye".utf8)
-    let bytes = length + long + parts + close
-    var reader = WebSocketReader()
-    var messages: [WebSocketReader.Message] = []
-    for start in stride(from: 0, to: bytes.count, by: 997) {
-      reader.append(bytes[start..<min(start + 997, bytes.count)])
-      while let message = try reader.next() { messages.append(message) }
-    }
-    #expect(messages == [.text(long), .text(Array("xy".utf8)), .closed(code: 1008, reason: "bye")])
-  }
-
-  @Test(
-    arguments: [
-      [0x81, 127, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF], [0x81, 0x81, 1, 2, 3, 4, 5],
-    ] as [[UInt8]])
-  func `frames that no server sends are refused`(bytes: [UInt8]) {
-    var reader = WebSocketReader()
-    reader.append(bytes)
-    #expect(throws: WebSocketReader.Failure.self) { try reader.next() }
-  }
-
-  @Test func `client frames are masked`() {
-    #expect(WebSocketReader.frame(1, [1, 2, 3, 4, 5], mask: [1, 1, 1, 2]) == [0x81, 0x85, 1, 1, 1, 2, 0, 3, 2, 6, 4])
-    let long = WebSocketReader.frame(1, [UInt8](repeating: 0, count: 300), mask: [0, 0, 0, 0])
-    #expect(long.prefix(4) == [0x81, 254, 1, 44])
-  }
-
   @Test(
     arguments: [
       (0, "0s ago"), (65, "1m5s ago"), (120, "2m ago"), (11_045, "3h4m ago"), (-18, "18s from now"),

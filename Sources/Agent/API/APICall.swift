@@ -1,15 +1,18 @@
 import Base
 import HTTP
+import Wire
 
 /// What a request asks of the agent. Most calls are one RPC with Nomad's name; the agent answers the others itself,
 /// without a leader.
 public enum APICall: Hashable, Sendable {
   /// Execute here or forward to the leader or another region, then answer with `.reply`.
   case rpc(APIRPC)
+  /// The same, but about this agent's own node: its client answers without a server.
+  case ownClient(APIRPC)
+  /// A streaming RPC, passed on like `.rpc`. It lasts until either side ends it.
+  case stream(APIStream)
   /// `.agentSelf`
   case agentSelf
-  /// `.members`, or `.reply` with the body of a `Status.Members` answer. Server agents only.
-  case members
   /// Gossip join; `.join`. Addresses without a port use the local gossip port.
   case join([String])
   /// `.done` once the broadcast is sent. Unknown names succeed.
@@ -37,42 +40,59 @@ public enum APICall: Hashable, Sendable {
   case metrics(prometheus: Bool)
   /// A description of this agent's machine; `.reply` with a `HostData`.
   case host
-  /// Resource statistics of a client node; an empty ID means this agent's own client. `.reply` with a
-  /// `ClientStats.Stats` answer, or failure 404. `rpc` gets them from the servers.
-  case clientStats(nodeID: String, rpc: APIRPC)
   /// Parse a job file off the event loop, since a hostile one may take seconds: `.parsedJob`, or a failure with status
   /// 400 and `Failed to parse job: ` before the parser's text.
   case parseJob(APIJobFile)
-  /// A streaming RPC to the client that runs an allocation. Its payloads are the body of the response, one after the
-  /// other, until the stream ends or the peer disconnects. An error before the first payload is a `.failure`.
-  case fileStream(APIFileStream)
-  /// Stream log lines until the peer disconnects.
+  /// Stream this agent's log lines until the peer disconnects.
   case monitor(APIMonitor)
-  /// Stream events until the peer disconnects.
-  case eventStream(APIEventStream)
-  /// `.snapshot`
-  case snapshotSave(region: String, allowStale: Bool, token: String)
-  /// Restore this archive; `.done`.
-  case snapshotRestore([UInt8], region: String, token: String)
+}
+
+extension APICall {
+  /// Whether a server or a client gets it as an RPC with the caller's token, and checks that itself.
+  var isPassedOn: Bool {
+    switch self {
+    case .rpc, .stream: true
+    default: false
+    }
+  }
 }
 
 /// One remote procedure call.
 public struct APIRPC: Hashable, Sendable {
-  /// `Service.Method`
-  public var method: String
+  public var method: RPCMethod
   /// The complete MessagePack request, with region, namespace, token and, for reads, the query options.
   public var body: [UInt8]
-  /// The region that executes it; never empty.
-  public var region: String
-  /// A read that any server may answer.
-  public var allowStale: Bool
+}
 
-  public init(method: String, body: [UInt8], region: String, allowStale: Bool) {
-    self.method = method
-    self.body = body
-    self.region = region
-    self.allowStale = allowStale
+/// A streaming RPC, and how its answer reaches the caller.
+public struct APIStream: Hashable, Sendable {
+  /// How the answer is sent.
+  public enum Form: Hashable, Sendable {
+    /// Each payload is a piece of a body with these headers.
+    case body([HTTPHeader], Failures = .usual)
+    /// Each payload is a message, and the caller's messages are the input.
+    case webSocket
+    /// A `SnapshotReply` and an archive, which is checked before any of it is sent.
+    case snapshot
+    /// A `SnapshotReply` alone.
+    case acknowledgement
   }
+
+  /// How an error before the first payload is sent. A refusal is always 403.
+  public enum Failures: Hashable, Sendable {
+    case usual
+    /// As a body with status 200: Nomad's `cat` and `readat` send that status before they open the file.
+    case asContent
+    /// With any code left in the text, and status 500 unless it is 400.
+    case verbatim
+  }
+
+  public var method: RPCMethod
+  /// The complete MessagePack request.
+  public var request: [UInt8]
+  /// Sent after the request.
+  public var input: [UInt8] = []
+  public var form: Form
 }
 
 /// `POST /v1/jobs/parse`: an untrusted job file, so its functions may not read files.
@@ -84,22 +104,6 @@ public struct APIJobFile: Hashable, Sendable {
   public init(source: [UInt8], variables: [UInt8] = []) {
     self.source = source
     self.variables = variables
-  }
-}
-
-/// Files and logs of an allocation, below `/v1/client/fs/`.
-public struct APIFileStream: Hashable, Sendable {
-  /// `FileSystem.Logs` or `FileSystem.Stream`, with the complete request.
-  public var rpc: APIRPC
-  /// The payloads are text, not frames.
-  public var isPlain: Bool
-  /// A failure is a body with status 200: `cat` and `readat` send that status before they open the file.
-  public var hidesFailures: Bool
-
-  public init(rpc: APIRPC, isPlain: Bool, hidesFailures: Bool) {
-    self.rpc = rpc
-    self.isPlain = isPlain
-    self.hidesFailures = hidesFailures
   }
 }
 
@@ -119,39 +123,4 @@ public enum APIKeyring: Hashable, Sendable {
   case install([UInt8])
   case use([UInt8])
   case remove([UInt8])
-}
-
-/// `GET /v1/agent/monitor`
-public struct APIMonitor: Hashable, Sendable {
-  public var level: LogLevel
-  /// Lines are JSON objects.
-  public var isJSON: Bool
-  /// Raw lines instead of `{"Data":...,"FileEvent":"log"}` frames.
-  public var isPlain: Bool
-  public var nodeID: String
-  public var serverID: String
-
-  /// With both targets empty, the agent that received the request streams its own log.
-  public init(level: LogLevel, isJSON: Bool, isPlain: Bool, nodeID: String = "", serverID: String = "") {
-    self.level = level
-    self.isJSON = isJSON
-    self.isPlain = isPlain
-    self.nodeID = nodeID
-    self.serverID = serverID
-  }
-}
-
-/// `GET /v1/event/stream`
-public struct APIEventStream: Hashable, Sendable {
-  public struct Topic: Hashable, Sendable {
-    public var name: String
-    /// `*` for all.
-    public var key: String
-  }
-
-  public var topics: [Topic]
-  public var index: UInt64
-  public var namespace: String
-  public var region: String
-  public var token: String
 }

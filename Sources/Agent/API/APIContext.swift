@@ -11,12 +11,8 @@ public struct APIContext: Sendable {
   /// The address of the caller.
   public let host: IPAddress
 
-  static let plain = APIContext(host: .loopback)
-}
-
-extension APIContext {
-  /// For responses that need no JSON conversion.
-  public init(host: IPAddress) { self.init(projection: .local, isPretty: false, mayShowKeys: false, host: host) }
+  /// For failures, and other answers that need no conversion.
+  public static let plain = APIContext(projection: .local, isPretty: false, mayShowKeys: false, host: .loopback)
 }
 
 /// Which `X-Nomad-...` headers an answer has.
@@ -57,6 +53,10 @@ public enum APIOutcome: Sendable {
   case respond(HTTPResponse)
   /// Ask the agent, then build the response with `APIMachine.response(to:for:)`.
   case call(APICall, APIContext)
+  /// Accept the WebSocket, and handle the request again with the token of its first message (`ExecMessage`).
+  case awaitHandshake
+  /// Find out whose token it is, and handle the request again with `Sender.caller`.
+  case identify
 }
 
 /// What the endpoints need to know about their agent.
@@ -75,6 +75,8 @@ public struct APISettings: Hashable, Sendable {
   public var hosts: [String] = []
   /// Addresses of this machine. Without a token, callers from them are operators.
   public var addresses: [IPAddress] = []
+  /// Tokens decide what a caller may do, and `operatorToken` and `trustedNetworks` count for nothing.
+  public var hasACLs = false
   /// `operator_token`; empty for none.
   public var operatorToken = ""
   public var trustedNetworks: [IPNetwork] = []

@@ -1,8 +1,8 @@
 import Base
 import HTTP
 
-/// Access checks. There are no ACLs yet; these checks block web pages and keep untrusted callers from making changes.
-extension APIMachine {
+/// The checks that need no ACLs: they keep web pages out and, while ACLs are off, keep strangers from making changes.
+extension APISettings {
   /// Returns the error for a request that is refused on any path; always `nil` for non-browser clients.
   ///
   /// A web page can reach an agent through the browser of the person who opens it. Browsers reveal this in headers that
@@ -16,6 +16,11 @@ extension APIMachine {
         status: 403)
     }
     return request.method == .get || request.method == .head ? nil : refusal(ofPage: request)
+  }
+
+  /// For a GET that changes or reveals something: any page can make the browser of an operator send one.
+  func refuseForeignPages(_ request: HTTPRequest) throws(APIFailure) {
+    if let refusal = refusal(ofPage: request) { throw refusal }
   }
 
   private func refusal(ofPage request: HTTPRequest) -> APIFailure? {
@@ -56,7 +61,7 @@ extension APIMachine {
 
   private func isNamedHost(_ host: String) -> Bool {
     let name = Self.hostName(host)
-    return settings.hosts.contains { name.equalsIgnoringCase($0) }
+    return hosts.contains { name.equalsIgnoringCase($0) }
   }
 
   /// Removes the port and brackets.
@@ -69,33 +74,27 @@ extension APIMachine {
 
   /// Whether the caller may change things: with an `operator_token`, callers that know it; without one, callers on this
   /// machine, on a server, or in `trusted_networks`.
-  func isOperator(_ request: HTTPRequest, isServer: (IPAddress) -> Bool = { _ in false }) -> Bool {
-    guard settings.operatorToken.isEmpty else {
-      return Self.areEqual(QueryParameters.token(of: request), settings.operatorToken)
+  private func isOperator(_ request: HTTPRequest, _ sender: Sender) -> Bool {
+    guard operatorToken.isEmpty else {
+      return Self.areEqual(sender.token, operatorToken)
     }
     let host = request.remote.host
-    return host.isLoopback || settings.addresses.contains(host)
-      || settings.trustedNetworks.contains { $0.contains(host) } || isServer(host)
+    return host.isLoopback || addresses.contains(host)
+      || trustedNetworks.contains { $0.contains(host) } || sender.isServer
   }
 
-  /// Anyone with a gossip key can join as a server, so without a token keys are only shown to callers on this machine.
-  func mayShowKeys(_ request: HTTPRequest) -> Bool {
-    settings.operatorToken.isEmpty ? request.remote.host.isLoopback : isOperator(request)
+  /// Anyone with a gossip key can join as a server, so without tokens keys are only shown to callers on this machine.
+  func mayShowKeys(_ request: HTTPRequest, _ sender: Sender) -> Bool {
+    hasACLs || (operatorToken.isEmpty ? request.remote.host.isLoopback : isOperator(request, sender))
   }
 
-  /// Throws unless the caller may make this call.
-  func check(_ call: APICall, of request: HTTPRequest, isServer: (IPAddress) -> Bool) throws(APIFailure) {
-    if call.needsOperator(isGet: request.method == .get) { return try checkOperator(request, isServer: isServer) }
-    // These answer any program, but a page must not read them through the browser of an operator.
-    if call == .keyring(.list) || call == .host, let refusal = refusal(ofPage: request) { throw refusal }
-  }
-
-  func checkOperator(_ request: HTTPRequest, isServer: (IPAddress) -> Bool) throws(APIFailure) {
-    // Some changes use GET, which any page can trigger by embedding an image.
-    if let refusal = refusal(ofPage: request) { throw refusal }
-    guard !isOperator(request, isServer: isServer) else { return }
+  /// Throws if a route that changes or reveals something is used by a foreign page or, without ACLs, by a stranger.
+  func admit(_ request: HTTPRequest, from sender: Sender, to route: Route) throws(APIFailure) {
+    guard route.isForOperators else { return }
+    try refuseForeignPages(request)
+    guard !hasACLs, !isOperator(request, sender) else { return }
     throw APIFailure(
-      settings.operatorToken.isEmpty
+      operatorToken.isEmpty
         ? "not allowed from \(request.remote.host): run this on one of the servers, or set trusted_networks or "
           + "operator_token in the agent's configuration"
         : "this operation requires the agent's operator_token; pass it with -token or NOMAD_TOKEN",
@@ -107,25 +106,5 @@ extension APIMachine {
     let (a, b) = (Array(a.utf8), Array(b.utf8))
     guard a.count == b.count else { return false }
     return zip(a, b).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
-  }
-}
-
-extension APICall {
-  /// Calls that have a body but change nothing. Every other call that is not a GET counts as a change.
-  private static let readOnly = ["Search.PrefixSearch", "Search.FuzzySearch", "Job.Validate", "Job.Statuses"]
-  /// Calls that change something or reveal secrets, such as the ID of a lock, although they use GET.
-  private static let sensitive = ["ClientAllocations.GarbageCollect", "ClientAllocations.Restart", "Variables."]
-
-  /// Snapshots contain the secrets of all nodes, and a client's server list controls what it runs.
-  func needsOperator(isGet: Bool) -> Bool {
-    switch self {
-    case .join, .forceLeave, .bootstrap, .detach, .leave, .reload, .snapshotSave, .snapshotRestore, .setServers: true
-    case .keyring(let operation): operation != .list
-    case .rpc(let rpc):
-      isGet ? Self.sensitive.contains(where: rpc.method.hasPrefix) : !Self.readOnly.contains(rpc.method)
-    case .agentSelf, .members, .servers, .health, .quorumReport, .metrics, .host, .clientStats, .parseJob,
-      .fileStream, .monitor, .eventStream:
-      false
-    }
   }
 }

@@ -1,3 +1,4 @@
+import ACL
 import Base
 import HTTP
 import JobRules
@@ -13,9 +14,9 @@ public struct APIMachine: Sendable {
 
   public init(settings: APISettings) { self.settings = settings }
 
-  /// Routes a request. `isServer` reports whether an address belongs to a server of the cluster.
-  public func handle(_ request: HTTPRequest, isServer: (IPAddress) -> Bool = { _ in false }) -> APIOutcome {
-    if let refusal = refusal(of: request) { return .respond(response(to: .failure(refusal), for: .plain)) }
+  /// Routes a request, and checks what can be checked here. Pure, so that a large body can be read off the loop.
+  public func handle(_ request: HTTPRequest, from sender: Sender) -> APIOutcome {
+    if let refusal = settings.refusal(of: request) { return .respond(response(to: .failure(refusal), for: .plain)) }
     if var redirect = redirect(request) {
       if request.method != .get, request.method != .head {
         redirect = HTTPResponse(status: redirect.status, headers: redirect.headers.filter { $0.name == "Location" })
@@ -23,16 +24,34 @@ public struct APIMachine: Sendable {
       return .respond(redirect)
     }
     do throws(APIFailure) {
-      // The only WebSocket runs commands in tasks.
-      if request.header("sec-websocket-key") != nil { try checkOperator(request, isServer: isServer) }
-      guard let plan = try route(request) else { return .respond(Self.unknownPath) }
+      guard let (route, captures) = try RouteTable.find(request) else { return .respond(Self.unknownPath) }
+      if route.role == .server && !settings.isServer || route.role == .client && !settings.isClient { throw .wrongRole }
+      let handler: Route.Handler
+      switch route.answerer {
+      case .refusal(let failure): throw failure
+      case .rpc(_, let function), .stream(_, let function), .agent(_, let function): handler = function
+      case .upgrade(_, let function):
+        guard request.webSocketKey != nil else { throw APIFailure("websocket connection not found in context") }
+        try settings.refuseForeignPages(request)
+        if request.query.first("ws_handshake").flatMap(Bool.init(word:)) == true, !sender.hasShakenHands {
+          return .awaitHandshake
+        }
+        handler = function
+      }
+      try settings.admit(request, from: sender, to: route)
+      // What the agent answers is checked before anything is read, and an RPC once it is known who answers it.
+      if route.answerer.method == nil, try !isAllowed(route, request, sender) { return .identify }
+      let plan = try handler(
+        APIRequest(
+          http: request, route: route, captures: captures, token: sender.token, settings: settings,
+          ownNode: sender.ownNode))()
       let context = APIContext(
-        projection: plan.projection, isPretty: isPretty(request), mayShowKeys: mayShowKeys(request),
+        projection: plan.projection, isPretty: isPretty(request), mayShowKeys: settings.mayShowKeys(request, sender),
         host: request.remote.host)
+      if case .call(let call) = plan.action, call.isPassedOn { return .call(call, context) }
+      guard try isAllowed(route, request, sender) else { return .identify }
       switch plan.action {
-      case .call(let call):
-        try check(call, of: request, isServer: isServer)
-        return .call(call, context)
+      case .call(let call): return .call(call, context)
       case .answer(let answer): return .respond(response(to: answer, for: context))
       case .response(let response): return .respond(complete(response))
       }
@@ -41,12 +60,24 @@ public struct APIMachine: Sendable {
     }
   }
 
+  /// The one check for what this agent answers itself. Throws if the caller lacks the route's permission; false if the
+  /// caller is not known yet.
+  private func isAllowed(_ route: Route, _ request: HTTPRequest, _ sender: Sender) throws(APIFailure) -> Bool {
+    let permission = route.answerer.permission
+    guard settings.hasACLs, permission != .anyone else { return true }
+    guard let caller = sender.caller else { return false }
+    guard caller.may(permission, on: Caller.Target(namespace: request.query.namespace)) else { throw .permissionDenied }
+    return true
+  }
+
   /// Turns the agent's answer into HTTP.
   public func response(to answer: APIAnswer, for context: APIContext) -> HTTPResponse {
     do throws(APIFailure) {
       return complete(try project(answer, context))
     } catch {
-      return complete(HTTPResponse(status: status(of: error), text: error.text))
+      let status = error.httpStatus
+      return complete(
+        error.text.isEmpty ? HTTPResponse(status: status) : HTTPResponse(status: status, text: error.text))
     }
   }
 
@@ -55,21 +86,14 @@ public struct APIMachine: Sendable {
   /// The answer for an unregistered path: no body, no content type.
   static let unknownPath = HTTPResponse(status: 404)
 
-  /// Adds the headers of every `/v1/...` answer.
   private func complete(_ response: HTTPResponse) -> HTTPResponse {
     var response = response
-    response.headers.append(HTTPHeader("Vary", "Accept-Encoding"))
-    response.headers += settings.responseHeaders
+    response.headers += commonHeaders
     return response
   }
 
-  private func status(of failure: APIFailure) -> Int {
-    // Nomad maps these two messages to 403 regardless of what precedes them.
-    if failure.text.hasSuffix("Permission denied") || failure.text.hasSuffix("ACL token not found") { return 403 }
-    // The status may come from another server's text, so only an error status is accepted.
-    guard let status = failure.status, (400...599).contains(status) else { return 500 }
-    return status
-  }
+  /// The headers of every `/v1/...` answer, also of a streamed one.
+  public var commonHeaders: [HTTPHeader] { [HTTPHeader("Vary", "Accept-Encoding")] + settings.responseHeaders }
 
   private func project(_ answer: APIAnswer, _ context: APIContext) throws(APIFailure) -> HTTPResponse {
     switch answer {
@@ -77,7 +101,7 @@ public struct APIMachine: Sendable {
       guard case .variable = context.projection else { throw normalized(failure) }
       // Nomad leaves the code in the text when it refuses a variable.
       let code = failure.status == 400 ? "RPC Error:: 400," : ""
-      var response = HTTPResponse(status: status(of: failure), text: code + failure.text)
+      var response = HTTPResponse(status: failure.httpStatus, text: code + failure.text)
       response.headers.append(HTTPHeader("X-Nomad-Index", "0"))
       return response
     case .reply(let bytes):
@@ -103,7 +127,6 @@ public struct APIMachine: Sendable {
       let body = json(health.json, context)
       return isHealthy ? jsonResponse(body) : HTTPResponse(status: 500, text: String(decoding: body, as: UTF8.self))
     case .agentSelf(let answer): return jsonResponse(json(answer.json, context))
-    case .members(let answer): return jsonResponse(json(answer.json, context))
     case .join(let answer): return jsonResponse(json(answer.json, context))
     case .keyring(let answer): return jsonResponse(json(answer.json, context))
     case .servers(let servers): return jsonResponse(json(.array(servers.sorted().map { .string($0) }), context))
@@ -172,9 +195,7 @@ public struct APIMachine: Sendable {
       if !isHealthy { response.status = 429 }
       return response
     case .local, .health, .parsedJob:
-      // Another agent's answer to the same request: only members travel that way.
-      try converter.convert(span, at: 0, as: Shapes.members)
-      return jsonResponse(converter.finish())
+      throw .malformed
     }
   }
 

@@ -1,3 +1,4 @@
+import ACL
 import API
 import Base
 import Client
@@ -20,7 +21,9 @@ extension AgentMachine {
     for event in raised {
       switch event {
       case .request(let id, let request): queue(id, request)
+      case .message(let id, let bytes): received(message: bytes, id)
       case .abandoned(let id):
+        webSockets.removeValue(forKey: id)
         unlogged[id] = nil
         acceptingGzip.remove(id)
         if let call = calls.removeValue(forKey: id) {
@@ -29,7 +32,7 @@ extension AgentMachine {
           }
           server?.cancel(call, effects: &effects)
         }
-        abandonStreams(of: id)
+        closeStream(of: id)
       }
     }
     return !raised.isEmpty
@@ -57,11 +60,16 @@ extension AgentMachine {
   private mutating func serve(_ id: HTTPRequestID, _ request: HTTPRequest) {
     if effects.log.minimum <= .debug { unlogged[id] = (request, now.instant) }
     if request.acceptsGzip { acceptingGzip.insert(id) }
-    guard request.isLarge else { return proceed(id, request, api.handle(request, isServer: { isServer($0) })) }
+    guard request.isLarge else { return proceed(id, request, api.handle(request, from: sender(of: request))) }
     guard largeRequests.append((id, request), bytes: 1024 + request.body.count, to: request.remote.host.network) else {
       return send(id, HTTPResponse(status: 429, text: "too many large requests are waiting; try again"))
     }
     routeNextLargeRequest()
+  }
+
+  /// Serves a request for a WebSocket whose handshake has brought the token.
+  mutating func resume(_ id: HTTPRequestID, _ request: HTTPRequest, token: String) {
+    proceed(id, request, api.handle(request, from: sender(of: request, handshake: token)))
   }
 
   /// One at a time, so that they leave threads for the planner and for snapshots.
@@ -69,7 +77,7 @@ extension AgentMachine {
     while !isRoutingLargeRequest, let (id, request) = largeRequests.popFirst() {
       guard http.isOpen(id.connection) else { continue }
       isRoutingLargeRequest = true
-      events.append(.work(.route(request, id, api, isFromServer: isServer(request.remote.host))))
+      events.append(.work(.route(request, id, sender(of: request), api)))
     }
   }
 
@@ -81,14 +89,23 @@ extension AgentMachine {
 
   private mutating func proceed(_ id: HTTPRequestID, _ request: HTTPRequest, _ outcome: APIOutcome) {
     switch outcome {
-    case .respond(let response) where ExecSocket.isWanted(request, response): openSocket(id, request)
     case .respond(let response): send(id, response)
+    case .identify: respond(id, .plain, .failure(APIFailure(Permission.denied)))
+    case .awaitHandshake: _ = upgrade(id, request, awaitsHandshake: true)
+    case .call(.stream(let stream), let context) where stream.form == .webSocket:
+      if upgrade(id, request, awaitsHandshake: false) { open(stream, id, context) }
     case .call(let call, let context): carryOut(call, id, context)
     }
     // Neither answered nor waiting for an answer: a stream, which may never end.
     if calls[id] == nil, unlogged.removeValue(forKey: id) != nil {
       effects.log.log(.debug, "http", "stream started", ["method": request.method.rawValue, "path": request.target])
     }
+  }
+
+  private func sender(of request: HTTPRequest, handshake token: String? = nil) -> Sender {
+    var sender = Sender(request, handshake: token)
+    (sender.isServer, sender.ownNode) = (isServer(request.remote.host), client?.persisted.nodeID)
+    return sender
   }
 
   private func isServer(_ host: IPAddress) -> Bool {
@@ -99,8 +116,9 @@ extension AgentMachine {
   private mutating func carryOut(_ call: APICall, _ id: HTTPRequestID, _ context: APIContext) {
     switch call {
     case .rpc(let rpc): start(rpc.method, rpc.body, expect(id, context))
+    case .ownClient(let rpc): askOwnClient(rpc, expect(id, context))
+    case .stream(let stream): open(stream, id, context)
     case .agentSelf: respond(id, context, .agentSelf(agentSelf))
-    case .members: members(id, context)
     case .join(let texts): events.append(.resolve(.join(expect(id, context), texts)))
     case .forceLeave(let node, let prune): forceLeave(node, prune: prune, id, context)
     case .bootstrap:
@@ -127,18 +145,13 @@ extension AgentMachine {
     case .quorumReport: respond(id, context, quorumReport)
     case .metrics(let isPrometheus): askForMetrics(expect(id, context), isPrometheus: isPrometheus)
     case .host:
-      respond(id, context, settings.hostReport.map { .reply($0.data()) } ?? .failure(Self.failure(HostReport.refusal)))
+      respond(
+        id, context, settings.hostReport.map { .reply($0.data()) } ?? .failure(APIFailure(rpcError: HostReport.refusal))
+      )
     case .keyring(let operation): changeKeyring(operation, id, context)
-    case .clientStats(let node, let rpc): clientStatistics(of: node, rpc, id, context)
     case .parseJob(let file):
       events.append(.work(.parse(expect(id, context), file, seed: effects.random.next())))
-    case .fileStream(let stream): readFile(stream, id, context)
     case .monitor(let request): monitor(request, id, context)
-    case .eventStream(let stream): readFile(stream.transfer, id, context)
-    case .snapshotSave(let region, let allowStale, let token):
-      saveSnapshot(region: region, allowStale: allowStale, token: token, id, context)
-    case .snapshotRestore(let archive, let region, let token):
-      restoreSnapshot(archive, region: region, token: token, id, context)
     }
   }
 
@@ -161,6 +174,10 @@ extension AgentMachine {
   mutating func send(_ id: HTTPRequestID, _ response: HTTPResponse) {
     if let (request, since) = unlogged.removeValue(forKey: id) {
       api.log(request, response, took: now.instant - since, into: &effects.log)
+    }
+    if webSockets.keys.contains(id) {
+      let reason = String(decoding: response.body, as: UTF8.self)
+      return closeWebSocket(id, response.status == 500 ? .internalError : .policyViolation, reason: reason)
     }
     guard acceptingGzip.remove(id) != nil, !response.body.isEmpty,
       response.headers.first(named: "content-type") != "application/x-gzip", renderingBytes < Self.maximumRenderingBytes
@@ -188,18 +205,21 @@ extension AgentMachine {
     return call
   }
 
-  /// An RPC of this agent: to the local server, or through the client to one it knows.
-  private mutating func start(_ method: String, _ body: [UInt8], _ call: LocalCallID) {
-    switch client?.answerLocally(method, body, at: now.instant) {
-    case .reply(let bytes): return finish(call, .success(bytes))
-    case .error(let text): return finish(call, .failure(RPCErrorMessage(text)))
-    case nil: break
+  private mutating func askOwnClient(_ rpc: APIRPC, _ call: LocalCallID) {
+    if rpc.method == .clientStatsStats { return events.append(.statisticsWanted(StatisticsQuery(asker: .http(call)))) }
+    switch client?.answerLocally(rpc.method.name, rpc.body, at: now.instant) {
+    case .reply(let bytes): finish(call, .success(bytes))
+    case .error(let text): finish(call, .failure(RPCErrorMessage(text)))
+    case nil: start(rpc.method, rpc.body, call)
     }
+  }
+
+  /// An RPC of this agent: to the local server, or through the client to one it knows.
+  private mutating func start(_ method: RPCMethod, _ body: [UInt8], _ call: LocalCallID) {
     if server != nil {
-      server?.call(call, method, body, at: now, effects: &effects)
+      server?.call(call, method.name, body, at: now, effects: &effects)
     } else if let id = client?.forward(
-      method, body: body,
-      deadline: now.instant + Self.apiCallTimeout + (RPCMethod(rawValue: method)?.extraTime ?? .zero), at: now.instant,
+      method.name, body: body, deadline: now.instant + Self.apiCallTimeout + method.extraTime, at: now.instant,
       effects: &effects)
     {
       forwards[id] = call
@@ -215,7 +235,7 @@ extension AgentMachine {
 
   /// An RPC of this agent, to its own server or through its client, as the HTTP API makes them. Answered by
   /// `.answered`.
-  public mutating func call(_ method: String, _ body: [UInt8], at now: Moment) -> LocalCallID {
+  public mutating func call(_ method: RPCMethod, _ body: [UInt8], at now: Moment) -> LocalCallID {
     self.now = now
     let call = makeCallID()
     ownCalls.insert(call)
@@ -231,9 +251,9 @@ extension AgentMachine {
     case .reply:
       switch result {
       case .success(let bytes): respond(request.request, request.context, .reply(bytes))
-      case .failure(let error): respond(request.request, request.context, .failure(Self.failure(error.text)))
+      case .failure(let error): respond(request.request, request.context, .failure(APIFailure(rpcError: error.text)))
       }
-    case .health(var answer, _):
+    case .health(var answer):
       switch result {
       case .success(let bytes):
         // An empty string is one byte: no leader is known.
@@ -253,20 +273,6 @@ extension AgentMachine {
     respond(request.request, request.context, answer)
   }
 
-  /// Coded errors carry their HTTP status: `RPC Error:: 404,job not found`. An unreachable client is recognized by the
-  /// error text.
-  static func failure(_ text: String) -> APIFailure {
-    let prefix = "RPC Error:: "
-    if text.hasPrefix(prefix), let comma = text.firstIndex(of: ",") {
-      let status = Int(text[..<comma].dropFirst(prefix.count))
-      return APIFailure(String(text[text.index(after: comma)...]), status: status)
-    }
-    if ["Unknown node", "Unknown allocation", "No path to node"].contains(where: { text.contains($0) }) {
-      return APIFailure(text, status: 404)
-    }
-    return text.contains("rpc: can't find") ? APIFailure(text, status: 501) : APIFailure(text)
-  }
-
   // MARK: Endpoints of the agent
 
   /// The answer to `.reload`; `failure`: why nothing was changed.
@@ -283,14 +289,6 @@ extension AgentMachine {
       effects.log.log(.warn, "nomad", "force-leave did nothing: no member has this name, ID or address", ["node": node])
     }
     respond(id, context, .done)
-  }
-
-  /// Served directly for the local client, and through the servers for any other.
-  private mutating func clientStatistics(of node: String, _ rpc: APIRPC, _ id: HTTPRequestID, _ context: APIContext) {
-    guard let client, node.isEmpty || node == client.persisted.nodeID else {
-      return start(rpc.method, rpc.body, expect(id, context))
-    }
-    events.append(.statisticsWanted(StatisticsQuery(asker: .http(expect(id, context)))))
   }
 
   private mutating func changeKeyring(_ operation: APIKeyring, _ id: HTTPRequestID, _ context: APIContext) {
@@ -320,18 +318,10 @@ extension AgentMachine {
       answer.server = .init(isHealthy: false, message: "server not enabled")
       return respond(id, context, .health(answer))
     }
-    let call = expect(id, context, .health(answer, wantsServer: true))
+    let call = expect(id, context, .health(answer))
     var body: [UInt8] = []
     QueryOptions(region: query.region, allowStale: query.allowStale).encode(into: &body)
-    start("Status.Leader", body, call)
-  }
-
-  /// On a client the answer is that of the server it uses.
-  private mutating func members(_ id: HTTPRequestID, _ context: APIContext) {
-    if server != nil { return respond(id, context, members) }
-    var body: [UInt8] = []
-    QueryOptions(region: settings.region, allowStale: true).encode(into: &body)
-    start("Status.Members", body, expect(id, context))
+    start(.statusLeader, body, call)
   }
 }
 

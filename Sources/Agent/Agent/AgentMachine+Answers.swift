@@ -9,16 +9,6 @@ import Server
 
 /// What the agent says about itself, from local knowledge alone.
 extension AgentMachine {
-  var members: APIAnswer {
-    guard let members = readServer({ $0.region.membership.members }) else {
-      return .failure(APIFailure("server not enabled", status: 501))
-    }
-    return .members(
-      MembersAnswer(
-        serverName: settings.name, serverRegion: settings.region,
-        serverDatacenter: settings.datacenter, members: members.map(Self.answer)))
-  }
-
   private static func answer(_ member: Member) -> MemberAnswer {
     var tags: [String: String] = [:]
     for tag in member.tags.tags { tags[tag.key] = tag.value }

@@ -30,11 +30,21 @@ extension AgentMachine {
   /// Maximum lines per subscriber per turn; the rest are dropped so that `trace` cannot overload a busy agent.
   static let followedLinesPerTurn = 256
 
+  /// Answers a request of the HTTP API with this agent's own log.
+  mutating func monitor(_ form: APIMonitor, _ id: HTTPRequestID, _ context: APIContext) {
+    let ofAddress = followers.count { $0.host == context.host }
+    if let refusal = settings.streams.refusal(open: followers.count, ofAddress: ofAddress) {
+      return respond(id, context, .failure(APIFailure(refusal, status: 429)))
+    }
+    beginStreaming(id, form.headers)
+    follow(.http(id), form, from: context.host)
+  }
+
   mutating func follow(_ target: LogFollower.Target, _ form: APIMonitor, from host: IPAddress? = nil) {
     var follower = LogFollower(
       target: target, host: host, form: form, formatter: LogFormatter(form.isJSON ? .json : .text),
       dueAt: now.instant)
-    _ = give(&follower, APIMachine.heartbeat(for: form))
+    _ = give(&follower, form.heartbeat)
     follower.dueAt = now.instant + Self.monitorPeriod
     followers.append(follower)
     updateLogLevel()
@@ -46,7 +56,6 @@ extension AgentMachine {
 
   mutating func unfollow(_ target: LogFollower.Target) {
     followers.removeAll { $0.target == target }
-    if case .http(let id) = target { http.endStreaming(id, at: now.instant, effects: &effects) }
     updateLogLevel()
   }
 
@@ -78,7 +87,7 @@ extension AgentMachine {
         let wanted = lines.filter { $0.level >= form.level }.prefix(Self.followedLinesPerTurn)
         var text: [UInt8] = []
         for line in wanted { all[position].formatter.append(line, at: wall, to: &text) }
-        frames[form] = (APIMachine.frame(of: text, for: form), wanted.count)
+        frames[form] = (form.frame(of: text), wanted.count)
       }
       if let (frame, count) = frames[form], count > 0 {
         if give(&all[position], frame) {
@@ -87,7 +96,7 @@ extension AgentMachine {
           all[position].lost += count
         }
       } else if all[position].dueAt <= now {
-        _ = give(&all[position], APIMachine.heartbeat(for: all[position].form))
+        _ = give(&all[position], all[position].form.heartbeat)
       } else {
         continue
       }
@@ -98,35 +107,11 @@ extension AgentMachine {
     return hasFed
   }
 
-  public var hasFollowers: Bool { !followers.isEmpty || !httpAnswers.isEmpty }
-
-  /// Connections that streams have written to since the last call, or whose backlog may have shrunk: `noteBacklog` for
-  /// each of them. Idle streams cost nothing.
-  public mutating func takeFedConnections() -> [ConnectionID] {
-    defer { fedConnections = [] }
-    return fedConnections.union(backlogs.keys).sorted()
-  }
-
-  /// Records the connection's unsent bytes. A slow reader loses log lines; file transfers pause until `handleDrained`.
-  public mutating func noteBacklog(of id: ConnectionID, _ bytes: Int) {
-    guard bytes != backlogs[id] ?? 0 else { return }
-    backlogs[id] = bytes > 0 ? bytes : nil
-    if bytes > Self.maximumMonitorBacklog { pauseFiles(of: id, true) }
-  }
-
-  /// The network has sent all that it held for the connection.
-  public mutating func handleDrained(_ id: ConnectionID, at now: Moment) {
-    self.now = now
-    backlogs[id] = nil
-    pauseFiles(of: id, false)
-  }
-
   private mutating func give(_ follower: inout LogFollower, _ payload: [UInt8]) -> Bool {
     switch follower.target {
     case .http(let id):
-      guard backlogs[id.connection] ?? 0 < Self.maximumMonitorBacklog else { return false }
-      fedConnections.insert(id.connection)
-      http.stream(id, payload, at: now.instant, effects: &effects)
+      guard !isCongested(id.connection) else { return false }
+      deliver(payload, to: id)
       return true
     case .server(let id):
       return server?.monitored(id, payload, at: now, effects: &effects) ?? true

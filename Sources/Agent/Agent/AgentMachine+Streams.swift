@@ -2,179 +2,137 @@ import API
 import Archive
 import Base
 import Client
+import Crypto
 import HTTP
 import RPC
-import Raft
 import Server
-import State
 import Wire
 
 /// An answer over HTTP that comes out of a streaming RPC.
 struct HTTPStream {
-  enum Kind {
-    case save
-    case restore
-    case monitor(APIMonitor, hasBegun: Bool)
-    case file(APIFileStream, hasBegun: Bool)
-    case exec
-  }
-
   /// Which machine carries it.
   enum Source: Hashable {
     case server(LocalStreamID)
     case client(ForwardID)
   }
 
-  let request: HTTPRequestID
+  let source: Source
+  let form: APIStream.Form
   let context: APIContext
-  var kind: Kind
-  /// The reader is slower than the file.
+  /// The status has been sent, so an error can only end the body.
+  var hasBegun = false
+  /// The reader is slower than the source.
   var isPaused = false
   /// Arrived and not used. A snapshot is held whole, so that nothing unchecked is forwarded.
   var bytes: [UInt8] = []
 }
 
-/// Snapshots and logs over HTTP, by streaming RPCs to whoever answers them.
+/// Files, logs, events, programs in tasks and snapshots over HTTP, by streaming RPCs to whoever answers them.
 extension AgentMachine {
-  /// Log lines are dropped once a reader's backlog reaches this size.
-  static let maximumMonitorBacklog = 1 << 20
-
-  mutating func saveSnapshot(
-    region: String, allowStale: Bool, token: String, _ id: HTTPRequestID, _ context: APIContext
-  ) {
-    var options = QueryOptions(region: region, allowStale: allowStale)
-    options.authToken = token
-    var request: [UInt8] = []
-    options.encode(into: &request)
-    open(.operatorSnapshotSave, request, [], HTTPStream(request: id, context: context, kind: .save))
-  }
-
-  mutating func restoreSnapshot(
-    _ archive: [UInt8], region: String, token: String, _ id: HTTPRequestID, _ context: APIContext
-  ) {
-    var options = WriteRequest(region: region)
-    options.authToken = token
-    var request: [UInt8] = []
-    options.encode(into: &request)
-    var input: [UInt8] = []
-    StreamPiece.encode(whole: archive, into: &input)
-    open(.operatorSnapshotRestore, request, input, HTTPStream(request: id, context: context, kind: .restore))
-  }
-
-  mutating func monitor(_ monitor: APIMonitor, _ id: HTTPRequestID, _ context: APIContext) {
-    let isOwnNode = !monitor.nodeID.isEmpty && monitor.nodeID == client?.persisted.nodeID
-    if isOwnNode || (monitor.nodeID.isEmpty && monitor.serverID.isEmpty) {
-      let ofAddress = followers.count { $0.host == context.host }
-      if let refusal = settings.streams.refusal(open: followers.count, ofAddress: ofAddress) {
-        return respond(id, context, .failure(APIFailure(refusal, status: 429)))
-      }
-      beginStreaming(id, api.headers(for: monitor))
-      return follow(.http(id), monitor, from: context.host)
-    }
-    var request = MonitorRequest()
-    request.logLevel = monitor.level.name
-    request.isJSON = monitor.isJSON
-    request.isPlain = monitor.isPlain
-    request.nodeID = monitor.nodeID
-    request.serverID = monitor.serverID
-    request.options.region = settings.region
-    var bytes: [UInt8] = []
-    request.encode(into: &bytes)
-    open(
-      .agentMonitor, bytes, [],
-      HTTPStream(request: id, context: context, kind: .monitor(monitor, hasBegun: false)))
-  }
-
-  mutating func readFile(_ file: APIFileStream, _ id: HTTPRequestID, _ context: APIContext) {
-    guard let method = RPCMethod(rawValue: file.rpc.method) else { return }
-    open(method, file.rpc.body, [], HTTPStream(request: id, context: context, kind: .file(file, hasBegun: false)))
-  }
-
-  mutating func open(_ method: RPCMethod, _ request: [UInt8], _ input: [UInt8], _ stream: HTTPStream) {
+  mutating func open(_ stream: APIStream, _ id: HTTPRequestID, _ context: APIContext) {
+    let (method, request, input) = (stream.method, stream.request, stream.input)
+    let source: HTTPStream.Source
     if server != nil {
-      let id = LocalStreamID(number: nextCall, host: stream.context.host)
+      let local = LocalStreamID(number: nextCall, host: context.host)
       nextCall += 1
-      httpAnswers[.server(id)] = stream
-      server?.openStream(id, method, request: request, input: input, at: now, effects: &effects)
-    } else if let id = client?.openStream(
+      source = .server(local)
+      server?.openStream(local, method, request: request, input: input, at: now, effects: &effects)
+    } else if let forward = client?.openStream(
       method, request: request, input: input, at: now.instant, effects: &effects)
     {
-      httpAnswers[.client(id)] = stream
+      source = .client(forward)
+    } else {
+      return
     }
+    streams[id] = HTTPStream(source: source, form: stream.form, context: context)
+    streamRequests[source] = id
   }
 
-  /// Streams are not compressed, so that each piece can be used when it arrives.
-  private mutating func beginStreaming(_ id: HTTPRequestID, _ headers: [HTTPHeader]) {
-    acceptingGzip.remove(id)
-    http.beginStreaming(id, status: 200, headers: headers, at: now.instant, effects: &effects)
-  }
-
-  /// The HTTP client has gone.
-  mutating func abandonStreams(of request: HTTPRequestID) {
-    if followers.contains(where: { $0.target == .http(request) }) {
-      followers.removeAll { $0.target == .http(request) }
-      updateLogLevel()
-    }
-    for (source, stream) in httpAnswers where stream.request == request { close(source) }
-  }
-
-  private mutating func close(_ source: HTTPStream.Source) {
-    httpAnswers[source] = nil
+  /// Stops the source of an answer, because its reader has gone or has been given its end.
+  mutating func closeStream(of id: HTTPRequestID) {
+    if followers.contains(where: { $0.target == .http(id) }) { unfollow(.http(id)) }
+    guard let source = streams.removeValue(forKey: id)?.source else { return }
+    streamRequests[source] = nil
     switch source {
     case .server(let id): server?.closeStream(id, at: now, effects: &effects)
     case .client(let id): client?.closeStream(id, at: now.instant, effects: &effects)
     }
   }
 
-  mutating func pauseFiles(of connection: ConnectionID, _ isPaused: Bool) {
-    for (source, stream) in httpAnswers where stream.request.connection == connection && stream.isPaused != isPaused {
-      switch stream.kind {
-      case .file, .exec: break
-      case .monitor, .save, .restore: continue
-      }
-      httpAnswers[source]?.isPaused = isPaused
-      switch source {
-      case .server(let id): server?.pauseStream(id, isPaused, at: now, effects: &effects)
-      case .client(let id): client?.pauseStream(id, isPaused, at: now.instant, effects: &effects)
-      }
-    }
+  /// Streams are not compressed, so that each piece can be used when it arrives.
+  mutating func beginStreaming(_ id: HTTPRequestID, _ headers: [HTTPHeader]) {
+    acceptingGzip.remove(id)
+    streams[id]?.hasBegun = true
+    http.beginStreaming(id, status: 200, headers: headers + api.commonHeaders, at: now.instant, effects: &effects)
+  }
+
+  mutating func deliver(_ payload: [UInt8], to id: HTTPRequestID) {
+    fedConnections.insert(id.connection)
+    http.stream(id, payload, at: now.instant, effects: &effects)
   }
 
   // MARK: What comes back
 
   mutating func received(_ source: HTTPStream.Source, _ bytes: [UInt8]) {
-    guard var stream = httpAnswers.removeValue(forKey: source) else { return }
-    stream.bytes.append(contentsOf: bytes)
-    switch stream.kind {
-    case .monitor(let monitor, _): passOn(&stream, monitor)
-    case .file(let file, _): guard passOn(&stream, file) else { return close(source) }
-    case .exec: guard passOnToSocket(&stream) else { return close(source) }
-    case .save, .restore: break
+    guard let id = streamRequests[source] else { return }
+    streams[id]?.bytes += bytes
+    switch streams[id]?.form {
+    case .body, .webSocket: passOnPieces(id)
+    case .snapshot, .acknowledgement, nil: break
     }
-    fedConnections.insert(stream.request.connection)
     // Only a snapshot piles up. The margin is for the reply before it, and for one piece of any other stream.
-    guard stream.bytes.count - StreamPiece.maximumBytes <= settings.streams.snapshotBytes else {
-      close(source)
-      return respond(stream.request, stream.context, .failure(APIFailure(settings.streams.snapshotRefusal)))
+    if let held = streams[id]?.bytes.count, held - StreamPiece.maximumBytes > settings.streams.snapshotBytes {
+      end(id, .init(text: settings.streams.snapshotRefusal))
     }
-    httpAnswers[source] = stream
   }
 
   mutating func ended(_ source: HTTPStream.Source, _ text: String?) {
-    guard let stream = httpAnswers.removeValue(forKey: source) else { return }
-    switch stream.kind {
-    case .exec: closeSocket(stream.request.connection, text == nil ? 1000 : 1011, text ?? "")
-    case .monitor(_, hasBegun: true), .file(_, hasBegun: true):
-      http.endStreaming(stream.request, at: now.instant, effects: &effects)
-    case .file(let file, hasBegun: false):
-      if let text { return respond(stream.request, stream.context, .failure(Self.failure(text))) }
-      // An empty file.
-      beginStreaming(stream.request, api.headers(for: file))
-      http.endStreaming(stream.request, at: now.instant, effects: &effects)
-    case .monitor(_, hasBegun: false), .save, .restore:
-      if let text { return respond(stream.request, stream.context, .failure(Self.failure(text))) }
-      respond(stream.request, stream.context, Self.answer(stream))
+    if let id = streamRequests[source] { end(id, text.map { .init(text: $0) }) }
+  }
+
+  private mutating func passOnPieces(_ id: HTTPRequestID) {
+    guard let stream = streams[id] else { return }
+    var offset = 0
+    while offset < stream.bytes.count {
+      var reader = MessagePackReader(stream.bytes.bytes, at: offset)
+      let piece: StreamPiece
+      do throws(WireError) { piece = try StreamPiece(&reader) } catch {
+        if error == .truncated { break }
+        return end(id, .init(text: "msgpack decode error: \(error)"))
+      }
+      if let error = piece.error { return end(id, error) }
+      if case .body(let headers, _) = stream.form, streams[id]?.hasBegun == false { beginStreaming(id, headers) }
+      deliver(piece.payload, to: id)
+      offset = reader.offset
     }
+    if offset > 0 { streams[id]?.bytes = Array(stream.bytes[offset...]) }
+  }
+
+  /// Gives the reader the end of a stream, in the way that its form allows.
+  private mutating func end(_ id: HTTPRequestID, _ error: StreamPiece.Failure?) {
+    guard let stream = streams[id] else { return }
+    closeStream(of: id)
+    if let error, !stream.hasBegun { return respond(id, stream.context, Self.answer(error, stream.form)) }
+    switch stream.form {
+    case .body(let headers, _):
+      // An empty file has no piece.
+      if !stream.hasBegun { beginStreaming(id, headers) }
+      http.endStreaming(id, at: now.instant, effects: &effects)
+    case .webSocket: closeWebSocket(id, .normal, reason: "")
+    case .snapshot, .acknowledgement: respond(id, stream.context, Self.answer(stream))
+    }
+  }
+
+  private static func answer(_ error: StreamPiece.Failure, _ form: APIStream.Form) -> APIAnswer {
+    var failure = APIFailure(rpcError: error.text)
+    // An error without a code is of the transport.
+    guard failure.httpStatus != 403, let code = error.code else { return .failure(failure) }
+    switch form {
+    case .body(_, .asContent): return .text(Array(failure.text.utf8), contentType: "text/plain; charset=utf-8")
+    case .body(_, .verbatim): failure = APIFailure(error.text, status: code == 400 ? 400 : 500)
+    default: if (400...599).contains(code) { failure.status = Int(code) }
+    }
+    return .failure(failure)
   }
 
   private static func answer(_ stream: HTTPStream) -> APIAnswer {
@@ -185,7 +143,7 @@ extension AgentMachine {
         let code = (400...599).contains(reply.errorCode) ? Int(reply.errorCode) : 500
         return .failure(APIFailure(reply.errorText, status: code))
       }
-      guard case .save = stream.kind else { return .done }
+      guard stream.form == .snapshot else { return .done }
       let archive = Array(stream.bytes[reader.offset...])
       do throws(SnapshotArchive.Failure) {
         guard try SnapshotArchive.digest(of: archive) == reply.checksum else {
@@ -200,57 +158,80 @@ extension AgentMachine {
     }
   }
 
-  /// Forwards file chunks. False if the stream failed.
-  private mutating func passOn(_ stream: inout HTTPStream, _ file: APIFileStream) -> Bool {
-    var offset = 0
-    while offset < stream.bytes.count {
-      var reader = MessagePackReader(stream.bytes.bytes, at: offset)
-      guard let piece = try? StreamPiece(&reader) else { break }
-      offset = reader.offset
-      let hasBegun = if case .file(_, hasBegun: true) = stream.kind { true } else { false }
-      if let error = piece.error {
-        if hasBegun {
-          http.endStreaming(stream.request, at: now.instant, effects: &effects)
-        } else {
-          var failure = Self.failure(error.text)
-          if let code = error.code, (400...599).contains(code) { failure.status = Int(code) }
-          let text = APIAnswer.text(Array(failure.text.utf8), contentType: "text/plain; charset=utf-8")
-          respond(stream.request, stream.context, file.hidesFailures ? text : .failure(failure))
-        }
-        return false
-      }
-      if !hasBegun {
-        beginStreaming(stream.request, api.headers(for: file))
-        stream.kind = .file(file, hasBegun: true)
-      }
-      http.stream(stream.request, piece.payload, at: now.instant, effects: &effects)
+  // MARK: WebSockets
+
+  /// Accepts the WebSocket that `request` asks for, unless that has been done. False: it was answered with an error.
+  mutating func upgrade(_ id: HTTPRequestID, _ request: HTTPRequest, awaitsHandshake: Bool) -> Bool {
+    if webSockets.keys.contains(id) { return true }
+    guard let acceptance = request.webSocketKey.flatMap({ WebSocket.acceptance(of: $0, sha1: Digest.sha1.of) }) else {
+      respond(id, .plain, .failure(APIFailure("WebSockets need SHA-1, which this machine's OpenSSL refuses")))
+      return false
     }
-    stream.bytes.removeFirst(offset)
+    acceptingGzip.remove(id)
+    webSockets.updateValue(awaitsHandshake ? request : nil, forKey: id)
+    http.upgrade(id, acceptance: acceptance, awaitsMessage: awaitsHandshake, at: now.instant, effects: &effects)
     return true
   }
 
-  /// Forwards log chunks unchanged from the monitored agent.
-  private mutating func passOn(_ stream: inout HTTPStream, _ monitor: APIMonitor) {
-    var offset = 0
-    while offset < stream.bytes.count {
-      var reader = MessagePackReader(stream.bytes.bytes, at: offset)
-      guard let piece = try? StreamPiece(&reader) else { break }
-      offset = reader.offset
-      if case .monitor(_, hasBegun: false) = stream.kind {
-        if let error = piece.error {
-          stream.kind = .restore
-          stream.bytes = []
-          let status = error.code == 400 ? 400 : 500
-          respond(stream.request, stream.context, .failure(APIFailure(error.text, status: status)))
-          return
-        }
-        beginStreaming(stream.request, api.headers(for: monitor))
-        stream.kind = .monitor(monitor, hasBegun: true)
-      }
-      if backlogs[stream.request.connection] ?? 0 < Self.maximumMonitorBacklog {
-        http.stream(stream.request, piece.payload, at: now.instant, effects: &effects)
+  mutating func received(message: [UInt8], _ id: HTTPRequestID) {
+    if case let request?? = webSockets[id] {
+      webSockets.updateValue(nil, forKey: id)
+      do throws(APIFailure) { return resume(id, request, token: try ExecMessage.token(inHandshake: message)) } catch {
+        return respond(id, .plain, .failure(error))
       }
     }
-    stream.bytes.removeFirst(offset)
+    guard let source = streams[id]?.source, case let input = ExecMessage.input(message), !input.isEmpty else { return }
+    switch source {
+    case .server(let stream): server?.sendStream(stream, input, at: now, effects: &effects)
+    case .client(let stream): client?.sendStream(stream, input, at: now.instant, effects: &effects)
+    }
+  }
+
+  mutating func closeWebSocket(_ id: HTTPRequestID, _ status: WebSocket.Status, reason: String) {
+    webSockets.removeValue(forKey: id)
+    backlogs[id.connection] = nil
+    http.closeWebSocket(id, status, reason: reason, at: now.instant, effects: &effects)
+  }
+
+  // MARK: Back-pressure
+
+  /// With more unsent bytes than this, the sources of a connection are paused. A log cannot wait, and loses lines.
+  private static let maximumBacklog = 1 << 20
+
+  func isCongested(_ id: ConnectionID) -> Bool { backlogs[id] ?? 0 > Self.maximumBacklog }
+
+  /// Whether the shell must report backlogs.
+  public var hasFollowers: Bool { !followers.isEmpty || !streams.isEmpty }
+
+  /// Connections that streams have written to since the last call, or whose backlog may have shrunk: `noteBacklog` for
+  /// each of them. Idle streams cost nothing.
+  public mutating func takeFedConnections() -> [ConnectionID] {
+    defer { fedConnections = [] }
+    return fedConnections.union(backlogs.keys).sorted()
+  }
+
+  /// Records the connection's unsent bytes. With too many, its streams pause until `handleDrained`.
+  public mutating func noteBacklog(of id: ConnectionID, _ bytes: Int) {
+    guard bytes != backlogs[id] ?? 0 else { return }
+    backlogs[id] = bytes > 0 ? bytes : nil
+    if isCongested(id) { pauseStreams(of: id, true) }
+  }
+
+  /// The network has sent all that it held for the connection.
+  public mutating func handleDrained(_ id: ConnectionID, at now: Moment) {
+    self.now = now
+    backlogs[id] = nil
+    pauseStreams(of: id, false)
+  }
+
+  private mutating func pauseStreams(of connection: ConnectionID, _ isPaused: Bool) {
+    for id in streams.filter({ $0.key.connection == connection && $0.value.isPaused != isPaused }).keys.sorted() {
+      streams[id]?.isPaused = isPaused
+      switch streams[id]?.source {
+      case .server(let id): server?.pauseStream(id, isPaused, at: now, effects: &effects)
+      case .client(let id): client?.pauseStream(id, isPaused, at: now.instant, effects: &effects)
+      case nil: break
+      }
+    }
   }
 }

@@ -46,9 +46,10 @@ public struct AgentMachine: ~Copyable {
   var ownCalls: Set<LocalCallID> = []
   var forwards: [ForwardID: LocalCallID] = [:]
   /// Requests of the HTTP API that are answered out of streaming RPCs.
-  var httpAnswers: [HTTPStream.Source: HTTPStream] = [:]
-  /// Connections upgraded from HTTP to an exec session.
-  var sockets: [ConnectionID: ExecSocket] = [:]
+  var streams: [HTTPRequestID: HTTPStream] = [:]
+  var streamRequests: [HTTPStream.Source: HTTPRequestID] = [:]
+  /// Requests that have become WebSockets; with the request while its handshake is awaited.
+  var webSockets: [HTTPRequestID: HTTPRequest?] = [:]
   var followers: [LogFollower] = [] {
     didSet { followersDue = followers.map(\.dueAt).min() }
   }
@@ -75,7 +76,7 @@ public struct AgentMachine: ~Copyable {
 
     enum Kind {
       case reply
-      case health(HealthAnswer, wantsServer: Bool)
+      case health(HealthAnswer)
     }
   }
 
@@ -125,9 +126,7 @@ public struct AgentMachine: ~Copyable {
 
   public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, at now: Moment) {
     self.now = now
-    if sockets[id] != nil {
-      receiveFromSocket(id, bytes)
-    } else if http.isOpen(id) {
+    if http.isOpen(id) {
       http.handleReceived(id, bytes, at: now.instant, effects: &effects)
     } else if client?.owns(id) ?? false {
       client?.handleReceived(id, bytes, at: now.instant, effects: &effects)
@@ -140,7 +139,6 @@ public struct AgentMachine: ~Copyable {
     self.now = now
     backlogs[id] = nil
     fedConnections.remove(id)
-    sockets[id] = nil
     if http.isOpen(id) {
       http.handleDisconnected(id, end, at: now.instant, effects: &effects)
     } else if client?.owns(id) ?? false {

@@ -19,8 +19,8 @@ public enum LongWork: Sendable {
   case plan(PlanningWork)
   case draft(DraftWork)
   case list(LongList)
-  /// Routes a request with a large body. `isFromServer`: its sender is a server of the cluster.
-  case route(HTTPRequest, HTTPRequestID, APIMachine, isFromServer: Bool)
+  /// Routes a request with a large body.
+  case route(HTTPRequest, HTTPRequestID, Sender, APIMachine)
   /// Turns a large reply into JSON.
   case render([UInt8], HTTPRequestID, APIContext, APIMachine)
   /// Compresses a large body.
@@ -56,14 +56,13 @@ public enum LongWork: Sendable {
     case .unpack(let job, let archive): .unpacked(job, Self.unpack(archive))
     case .plan(let work): .planned(work.carryOut())
     case .draft(let work): .drafted(work.carryOut())
-    case .route(let request, let id, let api, let isFromServer):
-      .routed(request, id, api.handle(request) { _ in isFromServer })
+    case .route(let request, let id, let sender, let api): .routed(request, id, api.handle(request, from: sender))
     case .list(let list): .listed(list.carryOut())
     case .render(let reply, let id, let context, let api):
       .rendered(id, api.response(to: .reply(reply), for: context), replyBytes: reply.count)
     case .compress(let response, let id): .rendered(id, response.compressed, replyBytes: response.body.count)
     case .keys(let work): .keys(work.carryOut())
-    case .events(let work): .events(work.carryOut(json: APIEventStream.json))
+    case .events(let work): .events(work.carryOut(json: EventLine.json))
     case .parse(let call, let file, let seed): .parsed(call, Self.parse(file, seed: seed))
     }
   }

@@ -36,7 +36,7 @@ extension AgentShell {
     }
     names = NameServer(on: loop) { [unowned self] service, namespace in
       let body = DNSQuery.request(for: service, namespace: namespace, region: configuration.region)
-      return agent.call("ServiceRegistration.GetService", body, at: loop.moment)
+      return agent.call(.serviceRegistrationGetService, body, at: loop.moment)
     }
     let usual = SocketAddress(host.isUnspecified ? .loopback : host, port: AgentConfiguration.defaultDNSPort)
     for address in configuration.dnsAddresses ?? [usual] {

@@ -17,6 +17,7 @@ struct HTTPConnection {
   private var isPaused = false
   private var hasSentContinue = false
   private var input = Input.open
+  private var upgraded: Upgraded?
   private(set) var isClosed = false
   /// What we are waiting for the peer to send.
   private(set) var awaited = Awaited.head
@@ -49,12 +50,19 @@ struct HTTPConnection {
     case ended
   }
 
+  /// The connection is a WebSocket, and no more requests are read.
+  private struct Upgraded {
+    let sequence: UInt64
+    var frames = WebSocket(as: .server)
+    var awaitsMessage: Bool
+  }
+
   private struct Exchange {
     let sequence: UInt64
     let isGet: Bool
     let isHead: Bool
     let minorVersion: Int
-    let keepAlive: Bool
+    var keepAlive: Bool
     var reply = Reply.awaited
   }
 
@@ -86,7 +94,8 @@ struct HTTPConnection {
 
   /// Memory used by the peer's input and by queued answers.
   var heldBytes: Int {
-    exchanges.reduce(parser.message.heldBytes + waiting.count + (held?.body.count ?? 0)) { sum, exchange in
+    let input = parser.message.heldBytes + waiting.count + (held?.body.count ?? 0) + (upgraded?.frames.heldBytes ?? 0)
+    return exchanges.reduce(input) { sum, exchange in
       switch exchange.reply {
       case .awaited: sum
       case .complete(let head, let body): sum + head.count + body.count
@@ -100,7 +109,9 @@ struct HTTPConnection {
   /// Updates what we are waiting for, after the peer has sent something or was answered.
   mutating func updateAwaited(at now: Instant) {
     let awaited: Awaited
-    if input == .ended || !exchanges.isEmpty || held != nil {
+    if upgraded?.awaitsMessage == true {
+      awaited = .head
+    } else if input == .ended || !exchanges.isEmpty || held != nil {
       awaited = .nothing
     } else if parser.message.isHeadComplete {
       awaited = .body
@@ -125,6 +136,10 @@ struct HTTPConnection {
   // MARK: Input
 
   mutating func receive(_ bytes: RawSpan, events: inout [HTTPEvent], effects: inout Effects) {
+    if upgraded != nil {
+      receiveFrames(bytes, events: &events)
+      return flush(effects: &effects)
+    }
     guard !isClosed, input == .open else { return }
     if held != nil || !waiting.isEmpty {
       waiting.removeFirst(waitingOffset)
@@ -145,6 +160,7 @@ struct HTTPConnection {
   mutating func advance(events: inout [HTTPEvent], effects: inout Effects) {
     while true {
       flush(effects: &effects)
+      if upgraded != nil { break }
       guard !isClosed, input == .open else { return }
       if let request = held {
         guard mayDispatch(request) else { return }
@@ -285,6 +301,7 @@ struct HTTPConnection {
   }
 
   mutating func stream(_ sequence: UInt64, _ piece: [UInt8]) {
+    if upgraded?.sequence == sequence { return send(.data(piece)) }
     edit(sequence) { exchange in
       guard case .streaming(var bytes, ended: false) = exchange.reply else { return }
       exchange.reply = .awaited
@@ -300,6 +317,61 @@ struct HTTPConnection {
       exchange.reply = .streaming(bytes, ended: true)
     }
   }
+
+  // MARK: WebSockets
+
+  mutating func upgrade(_ sequence: UInt64, acceptance: String, awaitsMessage: Bool) {
+    guard upgraded == nil else { return respond(sequence, HTTPResponse(status: 400, text: "already a WebSocket")) }
+    let head = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+    edit(sequence) { exchange in
+      exchange.keepAlive = false
+      exchange.reply = .streaming(Array("\(head)Sec-WebSocket-Accept: \(acceptance)\r\n\r\n".utf8), ended: false)
+    }
+    endInput()
+    upgraded = Upgraded(sequence: sequence, awaitsMessage: awaitsMessage)
+  }
+
+  mutating func closeWebSocket(_ status: WebSocket.Status, reason: String) {
+    send(.close(status, reason: reason), isLast: true)
+    upgraded = nil
+  }
+
+  private mutating func receiveFrames(_ bytes: RawSpan, events: inout [HTTPEvent]) {
+    guard let sequence = upgraded?.sequence else { return }
+    let request = HTTPRequestID(connection: id, sequence: sequence)
+    upgraded?.frames.append(bytes)
+    var end: WebSocket.Status?
+    var ping: [UInt8]?
+    do throws(WebSocket.Malformed) {
+      while end == nil, let message = try upgraded?.frames.next() {
+        switch message {
+        case .data(let content):
+          upgraded?.awaitsMessage = false
+          events.append(.message(request, content))
+        case .ping(let content): ping = content
+        case .pong: break
+        case .close: end = .normal
+        }
+      }
+    } catch {
+      end = .protocolError
+    }
+    // Section 5.5.3 allows answering only the latest.
+    if let ping { send(.pong(ping)) }
+    guard let end else { return }
+    closeWebSocket(end, reason: "")
+    events.append(.abandoned(request))
+  }
+
+  private mutating func send(_ message: WebSocket.Message, isLast: Bool = false) {
+    guard let sequence = upgraded?.sequence else { return }
+    edit(sequence) { exchange in
+      guard case .streaming(let bytes, ended: false) = exchange.reply else { return }
+      exchange.reply = .streaming(bytes + WebSocket.frame(message), ended: isLast)
+    }
+  }
+
+  // MARK: Sending
 
   private mutating func edit(_ sequence: UInt64, _ body: (inout Exchange) -> Void) {
     guard let index = exchanges.firstIndex(where: { $0.sequence == sequence }) else { return }

@@ -2,8 +2,10 @@ import Base
 
 /// Events for the owner of an `HTTPMachine`.
 public enum HTTPEvent: Hashable, Sendable {
-  /// Answer it with `respond` (or `beginStreaming`), now or later, in any order.
+  /// Answer it with `respond` (or `beginStreaming`, or `upgrade`), now or later, in any order.
   case request(HTTPRequestID, HTTPRequest)
+  /// A message on the WebSocket that this request was upgraded to.
+  case message(HTTPRequestID, [UInt8])
   /// The peer disconnected before its answer was complete: stop working on it. Answers to it are now ignored.
   case abandoned(HTTPRequestID)
 }
@@ -159,6 +161,24 @@ public struct HTTPMachine {
     _ id: HTTPRequestID, status: Int, headers: [HTTPHeader], at now: Instant, effects: inout Effects
   ) {
     change(id, at: now, effects: &effects) { $0.beginStreaming(id.sequence, status: status, headers: headers) }
+  }
+
+  /// Turns the connection into a WebSocket; `acceptance` is from `WebSocket.acceptance`. Then `.message` events arrive,
+  /// `stream` sends one message, and `closeWebSocket` or `.abandoned` ends it. With `awaitsMessage`, the first message
+  /// must arrive within the time that a request's head has.
+  public mutating func upgrade(
+    _ id: HTTPRequestID, acceptance: String, awaitsMessage: Bool, at now: Instant, effects: inout Effects
+  ) {
+    change(id, at: now, effects: &effects) {
+      $0.upgrade(id.sequence, acceptance: acceptance, awaitsMessage: awaitsMessage)
+    }
+  }
+
+  /// Sends the close frame of a WebSocket, and closes its connection.
+  public mutating func closeWebSocket(
+    _ id: HTTPRequestID, _ status: WebSocket.Status, reason: String, at now: Instant, effects: inout Effects
+  ) {
+    change(id, at: now, effects: &effects) { $0.closeWebSocket(status, reason: reason) }
   }
 
   /// Sends a piece of a streamed body; empty pieces are ignored.

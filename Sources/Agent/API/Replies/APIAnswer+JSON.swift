@@ -24,15 +24,6 @@ extension MemberAnswer {
   ]
 }
 
-extension MembersAnswer {
-  var json: JSONValue {
-    [
-      "Members": .array(members.map(\.json)), "ServerDC": .string(serverDatacenter),
-      "ServerName": .string(serverName), "ServerRegion": .string(serverRegion),
-    ]
-  }
-}
-
 extension AgentSelfAnswer {
   var json: JSONValue {
     let sections = stats.sorted { $0.key < $1.key }

@@ -8,7 +8,6 @@ public enum APIAnswer: Hashable, Sendable {
   /// Success without a value.
   case done
   case agentSelf(AgentSelfAnswer)
-  case members(MembersAnswer)
   case join(JoinAnswer)
   case servers([String])
   case health(HealthAnswer)
@@ -31,6 +30,28 @@ public struct APIFailure: Error, Hashable, Sendable {
   public init(_ text: String, status: Int? = nil) {
     self.text = text
     self.status = status
+  }
+
+  /// From the error of an RPC. Coded errors carry their status: `RPC Error:: 404,job not found`. An unreachable client
+  /// is recognized by the text.
+  public init(rpcError text: String) {
+    let prefix = "RPC Error:: "
+    if text.hasPrefix(prefix), let comma = text.firstIndex(of: ",") {
+      self.init(String(text[text.index(after: comma)...]), status: Int(text[..<comma].dropFirst(prefix.count)))
+    } else if ["Unknown node", "Unknown allocation", "No path to node"].contains(where: { text.contains($0) }) {
+      self.init(text, status: 404)
+    } else {
+      self.init(text, status: text.contains("rpc: can't find") ? 501 : nil)
+    }
+  }
+
+  /// The status that is sent.
+  public var httpStatus: Int {
+    // Nomad maps these two messages to 403 regardless of what precedes them.
+    if text.hasSuffix("Permission denied") || text.hasSuffix("ACL token not found") { return 403 }
+    // The status may come from another server's text, so only an error status is accepted.
+    guard let status, (400...599).contains(status) else { return 500 }
+    return status
   }
 }
 
@@ -57,21 +78,6 @@ public struct MemberAnswer: Hashable, Sendable {
     self.port = port
     self.status = status
     self.tags = tags
-  }
-}
-
-/// `GET /v1/agent/members`
-public struct MembersAnswer: Hashable, Sendable {
-  public var serverName: String
-  public var serverRegion: String
-  public var serverDatacenter: String
-  public var members: [MemberAnswer]
-
-  public init(serverName: String, serverRegion: String, serverDatacenter: String, members: [MemberAnswer]) {
-    self.serverName = serverName
-    self.serverRegion = serverRegion
-    self.serverDatacenter = serverDatacenter
-    self.members = members
   }
 }
 

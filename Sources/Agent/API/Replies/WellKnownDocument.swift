@@ -3,9 +3,9 @@ import HTTP
 import Wire
 
 /// Documents whose format is defined by OpenID Connect, not by the RPC that answers them.
-enum WellKnownDocument: String, Sendable {
-  case keySet = "/.well-known/jwks.json"
-  case discovery = "/.well-known/openid-configuration"
+enum WellKnownDocument: Sendable {
+  case keySet
+  case discovery
 
   /// The document for a reply; nil if the servers have no issuer to discover.
   func content(of reply: RawSpan) throws(WireError) -> JSONValue? {

@@ -16,10 +16,10 @@ struct PostedJob {
 
   /// `type` is Go's name of the request. `refusal` gets the posted job, `nil` if there is none.
   init(
-    _ route: Route, type: String, refusal: (JSONObject?) -> JobRejection? = { _ in nil }
+    _ request: APIRequest, type: String, refusal: (JSONObject?) -> JobRejection? = { _ in nil }
   ) throws(APIFailure) {
-    var parameters = try route.parameters()
-    body = try RequestBody(route.request.body, type: type)
+    var parameters = try request.parameters()
+    body = try RequestBody(request.http.body, type: type)
     guard var posted = try body.object("Job", goType: "api.Job") else {
       throw refusal(nil).map(APIFailure.init) ?? APIFailure("Job must be specified", status: 400)
     }
@@ -27,10 +27,14 @@ struct PostedJob {
     func first(_ texts: String?...) -> String? { texts.compactMap(\.self).first { !$0.isEmpty } }
 
     // Precedence: query parameter, body, job. Jobs without a region also have `global`.
-    let region = first(route.request.query.first("region"), try body.string("Region"), text("Region"))
-    if let region, region != "global" { parameters.region = region } else { parameters.region = route.settings.region }
+    let region = first(request.query.first("region"), try body.string("Region"), text("Region"))
+    if let region, region != "global" {
+      parameters.region = region
+    } else {
+      parameters.region = request.settings.region
+    }
     parameters.namespace =
-      first(route.request.query.first("namespace"), try body.string("Namespace"), text("Namespace")) ?? "default"
+      first(request.query.first("namespace"), try body.string("Namespace"), text("Namespace")) ?? "default"
     id = posted.member(ignoringCase: "ID")?.string
     lacksPriority = posted.member(ignoringCase: "Priority")?.integer ?? 0 == 0
     let rejection = refusal(posted)

@@ -17,8 +17,7 @@ struct QueryParameters: Hashable {
   var token: String
   var idempotencyToken: String
 
-  init(_ request: HTTPRequest, _ settings: APISettings) throws(APIFailure) {
-    let query = request.query
+  init(_ query: HTTPQuery, token: String, region ownRegion: String) throws(APIFailure) {
     if let text = query.first("wait") {
       guard let wait = GoDuration.parse(text) else { throw APIFailure("Invalid wait time", status: 400) }
       maxWait = wait
@@ -40,21 +39,18 @@ struct QueryParameters: Hashable {
       }
       perPage = count
     }
-    region = query.first("region").flatMap { $0.isEmpty ? nil : $0 } ?? settings.region
-    namespace = query.first("namespace").flatMap { $0.isEmpty ? nil : $0 } ?? "default"
+    region = query.first("region").flatMap { $0.isEmpty ? nil : $0 } ?? ownRegion
+    namespace = query.namespace
     prefix = query.first("prefix") ?? ""
     nextToken = query.first("next_token") ?? ""
     filter = query.first("filter") ?? ""
-    token = Self.token(of: request)
+    self.token = token
     idempotencyToken = query.first("idempotency_token") ?? ""
   }
+}
 
-  /// From `X-Nomad-Token` or `Authorization: Bearer`; empty if there is none.
-  static func token(of request: HTTPRequest) -> String {
-    if let token = request.header("x-nomad-token"), !token.isEmpty { return token }
-    let words = (request.header("authorization") ?? "").split(separator: " ", omittingEmptySubsequences: true)
-    return words.count == 2 && String(words[0]).equalsIgnoringCase("bearer") ? String(words[1]) : ""
-  }
+extension HTTPQuery {
+  var namespace: String { first("namespace").flatMap { $0.isEmpty ? nil : $0 } ?? "default" }
 }
 
 /// Builds an RPC request: fields in the order given, counted at the end.

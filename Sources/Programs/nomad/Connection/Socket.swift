@@ -90,22 +90,24 @@ func runWebSocketOverTCP(
     HTTPHeader("Sec-WebSocket-Key", Base64.encode(randomBytes(16).bytes)),
   ]
   try nomad.send(encoded(upgrade, connection: "Upgrade"), descriptor)
-  var reader = WebSocketReader()
-  reader.append(try upgraded(descriptor))
+  var reader = WebSocket(as: .client)
+  let early = try upgraded(descriptor)
+  reader.append(early.bytes)
   func send(_ texts: [String]) throws(TransportError) {
-    for text in texts { try nomad.send(WebSocketReader.frame(1, Array(text.utf8), mask: randomBytes(4)), descriptor) }
+    for text in texts { try nomad.send(WebSocket.frame(.data(Array(text.utf8)), mask: randomBytes(4)), descriptor) }
   }
   /// Returns false when the session has ended.
   func handleMessages() throws(TransportError) -> Bool {
-    do throws(WebSocketReader.Failure) {
+    do throws(WebSocket.Malformed) {
       while let message = try reader.next() {
         let answer: [String]?
         switch message {
-        case .text(let bytes): answer = handle(.message(bytes))
-        case .closed(_, let reason): answer = handle(.closed(reason: reason))
+        case .data(let bytes): answer = handle(.message(bytes))
+        case .close(_, let reason): answer = handle(.closed(reason: reason))
         case .ping(let content):
-          try? nomad.send(WebSocketReader.frame(10, content, mask: randomBytes(4)), descriptor)
+          try? nomad.send(WebSocket.frame(.pong(content), mask: randomBytes(4)), descriptor)
           answer = []
+        case .pong: answer = []
         }
         guard let answer else { return false }
         try? send(answer)
@@ -134,7 +136,7 @@ func runWebSocketOverTCP(
       if events[0].revents != 0 {
         let bytes = receive(descriptor) ?? []
         if bytes.isEmpty { return _ = handle(.closed(reason: "")) }
-        reader.append(bytes)
+        reader.append(bytes.bytes)
       }
     }
   }

@@ -1,26 +1,28 @@
+import ACL
 import Base
 import HTTP
 import JobRules
 import Wire
 
 /// Job lists, registration, and endpoints for jobs that are not stored yet.
-extension Route {
-  func jobs() throws(APIFailure) -> RouteAction? {
-    switch segments.dropFirst().first {
-    case nil:
-      if request.method == .put || request.method == .post { return try register() }
-      let hasMeta = try flag("meta")
-      return try list("Job.List", "Jobs", of: Shapes.jobStub) {
-        $0.add("Fields", ["Meta": .bool(hasMeta)] as JSONValue)
-      }
-    case "parse" where segments.count == 2: return try parse()
-    case "statuses" where segments.count == 2: return try statuses()
-    default: return nil
-    }
+extension APIRequest {
+  static let jobListRoutes: [Route] = [
+    Route(.get, "/v1/jobs", .rpc(.jobList, jobs), "Lists jobs."),
+    Route(.write, "/v1/jobs", .rpc(.jobRegister, registerPosted), "Registers or updates a job."),
+    Route([.get, .post], "/v1/jobs/statuses", .rpc(.jobStatuses, statuses), "Lists jobs with their allocations."),
+    Route(.write, "/v1/jobs/parse", .agent(.namespace([.parseJob, .submitJob]), parse), "Turns a job file into JSON."),
+    Route(.write, "/v1/validate/job", .rpc(.jobValidate, validate), "Checks a job."),
+  ]
+
+  private func jobs() throws(APIFailure) -> RouteAction {
+    let hasMeta = try flag("meta")
+    return try list("Jobs", of: Shapes.jobStub) { $0.add("Fields", ["Meta": .bool(hasMeta)] as JSONValue) }
   }
 
+  private func registerPosted() throws(APIFailure) -> RouteAction { try register(at: nil) }
+
   /// Plans a registration; `name` is the ID in the path, if there is one.
-  func register(at name: String? = nil) throws(APIFailure) -> RouteAction {
+  func register(at name: String?) throws(APIFailure) -> RouteAction {
     let posted = try PostedJob(self, type: "JobRegisterRequest") { Admission.refusal(ofRegistering: $0, at: name) }
     let body = posted.body
     let priority = try body.integer("EvalPriority", goType: "int")
@@ -31,7 +33,7 @@ extension Route {
       ("PreserveCounts", try body.bool("PreserveCounts")), ("PreserveResources", try body.bool("PreserveResources")),
     ]
     let source = try submission(body)
-    return try write("Job.Register", .whole(Shapes.withMeta, .index), with: posted.parameters) {
+    return try write(.whole(Shapes.withMeta, .index), with: posted.parameters) {
       posted.add(to: &$0)
       for (name, value) in flags { $0.add(name, value) }
       $0.add("JobModifyIndex") { $0.pack(unsigned: index) }
@@ -64,8 +66,7 @@ extension Route {
   }
 
   /// Plans a dry run for the job in the path.
-  func plan(_ id: String) throws(APIFailure) -> RouteAction {
-    try requireWrite()
+  func plan() throws(APIFailure) -> RouteAction {
     let posted = try PostedJob(self, type: "JobPlanRequest") { job in
       guard let job else { return nil }
       let given = job.member(ignoringCase: "ID")?.string ?? ""
@@ -74,26 +75,24 @@ extension Route {
     }
     let wantsDiff = try posted.body.bool("Diff")
     let overrides = try posted.body.bool("PolicyOverride")
-    return try write("Job.Plan", .whole(Shapes.plan, .index), with: posted.parameters) {
+    return try write(.whole(Shapes.plan, .index), with: posted.parameters) {
       posted.add(to: &$0)
       $0.add("Diff", wantsDiff)
       $0.add("PolicyOverride", overrides)
     }
   }
 
-  func validate() throws(APIFailure) -> RouteAction {
-    try requireWrite()
+  private func validate() throws(APIFailure) -> RouteAction {
     let posted = try PostedJob(self, type: "JobValidateRequest")
     let shape = Shape.fields([
       "DriverConfigValidated": .bool, "Error": .string, "ValidationErrors": .list(.string), "Warnings": .string,
     ])
-    return try write("Job.Validate", .whole(shape, .none), with: posted.parameters) { posted.add(to: &$0) }
+    return try write(.whole(shape, .none), with: posted.parameters) { posted.add(to: &$0) }
   }
 
   private func parse() throws(APIFailure) -> RouteAction {
-    try requireWrite()
     _ = try parameters()
-    let body = try RequestBody(request.body, type: "JobsParseRequest")
+    let body = try RequestBody(http.body, type: "JobsParseRequest")
     let source = Array(try body.string("JobHCL").utf8)
     if source.isEmpty { throw APIFailure("Job spec is empty", status: 400) }
     return .call(
@@ -101,14 +100,12 @@ extension Route {
       .parsedJob(isCanonical: try body.bool("Canonicalize")))
   }
 
-  /// Data for the web UI's jobs page.
   private func statuses() throws(APIFailure) -> RouteAction {
-    try require(.get, .post)
     var jobs: JSONValue = nil
     var includesChildren = false
-    if request.method == .post, !request.body.isEmpty {
+    if http.method == .post, !http.body.isEmpty {
       do throws(APIFailure) {
-        let body = try RequestBody(request.body, type: "JobStatusesRequest")
+        let body = try RequestBody(http.body, type: "JobStatusesRequest")
         jobs = .array(
           try body.structures("Jobs", goType: "api.NamespacedID").map { job throws(APIFailure) in
             ["ID": .string(try job.string("ID")), "Namespace": .string(try job.string("Namespace"))]
@@ -125,7 +122,7 @@ extension Route {
         throw APIFailure(error.text, status: 400)
       }
     }
-    return try read("Job.Statuses", .member("Jobs", .rows(.any), .all, missing: nil)) {
+    return try read(.member("Jobs", .rows(.any), .all, missing: nil)) {
       $0.add("Jobs", jobs)
       $0.add("IncludeChildren", includesChildren)
     }

@@ -1,70 +1,81 @@
+import ACL
 import Base
 import HTTP
 import Wire
 
-extension Route {
-  func operatorEndpoints() throws(APIFailure) -> RouteAction? {
-    guard segments.count > 1 else { return nil }
-    switch segments[1] {
-    case "raft" where segments.count > 2: return try raft()
-    case "autopilot" where segments.count == 3: return try autopilot(segments[2])
-    case "scheduler" where segments == ["operator", "scheduler", "configuration"]: return try scheduler()
-    case "snapshot" where segments.count == 2: return try snapshot()
-    case "keyring" where segments.count > 2: return try rootKeyring()
-    case "quorum" where segments.count == 2:
-      try require(.get)
-      return .call(.quorumReport)
-    case "utilization" where segments.count == 2:
-      try require(.post)
-      throw .enterprise
-    case "license" where segments.count == 2:
-      if request.method == .put { throw .enterprise }
-      try require(.get)
-      return .response(HTTPResponse(status: 204))
-    default: return nil
-    }
-  }
+/// What operators ask of the servers: Raft, autopilot, the scheduler's settings and snapshots.
+extension APIRequest {
+  static let operatorRoutes: [Route] = [
+    Route(
+      .get, "/v1/operator/quorum", .agent(.agentRead, quorum),
+      "Says why there is a leader or none, from this agent's own knowledge (nomadd only)."),
+    Route(
+      .get, "/v1/operator/raft/configuration", .rpc(.operatorRaftGetConfiguration, raftConfiguration),
+      "Shows Raft's configuration.", otherVerbs: APIFailure("", status: 405)),
+    Route(
+      .delete, "/v1/operator/raft/peer?address", .rpc(.operatorRaftRemovePeerByAddress, removeAddress),
+      "Removes the server at an address from it.", otherVerbs: .invalidPath),
+    Route(
+      .delete, "/v1/operator/raft/peer", .rpc(.operatorRaftRemovePeerByID, removePeer),
+      "Removes the server with this `id`."),
+    Route(
+      .write, "/v1/operator/raft/transfer-leadership", .rpc(.operatorTransferLeadershipToPeer, transferLeadership),
+      "Makes another server the leader."),
+    Route(refusing: "/v1/operator/raft/*rest", with: .invalidPath),
+    Route(
+      .get, "/v1/operator/autopilot/health", .rpc(.operatorServerHealth, serverHealth),
+      "Shows the health of the servers; 429 if one is unwell.", otherVerbs: .invalidPath),
+    Route(
+      .get, "/v1/operator/autopilot/configuration", .rpc(.operatorAutopilotGetConfiguration, autopilot),
+      "Shows autopilot's settings.", otherVerbs: .invalidPath),
+    Route(
+      .put, "/v1/operator/autopilot/configuration", .rpc(.operatorAutopilotSetConfiguration, setAutopilot),
+      "Changes them."),
+    Route(
+      .get, "/v1/operator/scheduler/configuration", .rpc(.operatorSchedulerGetConfiguration, scheduler),
+      "Shows the scheduler's settings."),
+    Route(
+      .write, "/v1/operator/scheduler/configuration", .rpc(.operatorSchedulerSetConfiguration, setScheduler),
+      "Changes them."),
+    Route(.get, "/v1/operator/snapshot", .stream(.operatorSnapshotSave, saveSnapshot), "Sends the whole state."),
+    Route(.write, "/v1/operator/snapshot", .stream(.operatorSnapshotRestore, restoreSnapshot), "Replaces it."),
+    Route(.get, "/v1/operator/license", .agent(.anyone, license), "Answers 204: no license is needed."),
+    Route(refusing: "/v1/operator/license", .put, with: .enterprise),
+    Route(refusing: "/v1/operator/utilization", .post, with: .enterprise),
+  ]
+
+  private func quorum() throws(APIFailure) -> RouteAction { .call(.quorumReport) }
+  private func license() throws(APIFailure) -> RouteAction { .response(HTTPResponse(status: 204)) }
 
   // MARK: Raft
 
-  private func raft() throws(APIFailure) -> RouteAction {
-    // Nomad also matches only a path prefix here.
-    let rest = segments[2]
-    if rest.hasPrefix("configuration") {
-      guard request.method == .get else { return .response(HTTPResponse(status: 405)) }
-      return try read("Operator.RaftGetConfiguration", .whole(Shapes.raftConfiguration, .none))
-    }
-    if rest.hasPrefix("peer") { return try removePeer() }
-    if rest == "transfer-leadership" { return try transferLeadership() }
-    throw APIFailure("Invalid method", status: 404)
+  private func raftConfiguration() throws(APIFailure) -> RouteAction {
+    try read(.whole(Shapes.raftConfiguration, .none))
+  }
+
+  private func removeAddress() throws(APIFailure) -> RouteAction {
+    guard query.first("id") == nil else { throw APIFailure("Must specify only one of ?id or ?address", status: 400) }
+    return try write(.nothing(.none)) { $0.add("Address", query.first("address") ?? "") }
   }
 
   private func removePeer() throws(APIFailure) -> RouteAction {
-    guard request.method == .delete else { throw APIFailure("Invalid method", status: 404) }
-    let id = request.query.first("id")
-    let address = request.query.first("address")
-    switch (id, address) {
-    case (nil, nil):
+    guard let id = query.first("id") else {
       throw APIFailure(
         "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove", status: 400)
-    case (_?, _?): throw APIFailure("Must specify only one of ?id or ?address", status: 400)
-    case (let id?, nil): return try write("Operator.RaftRemovePeerByID", .nothing(.none)) { $0.add("ID", id) }
-    case (nil, let address?):
-      return try write("Operator.RaftRemovePeerByAddress", .nothing(.none)) { $0.add("Address", address) }
     }
+    return try write(.nothing(.none)) { $0.add("ID", id) }
   }
 
   private func transferLeadership() throws(APIFailure) -> RouteAction {
-    try requireWrite()
-    let ids = request.query.all("id")
-    let addresses = request.query.all("address")
+    let ids = query.all("id")
+    let addresses = query.all("address")
     if ids.isEmpty, addresses.isEmpty { throw APIFailure("must specify id or address", status: 400) }
     if !ids.isEmpty, !addresses.isEmpty { throw APIFailure("must specify either id or address", status: 400) }
     for (name, values) in [("id", ids), ("address", addresses)] where !values.isEmpty {
       if values.count > 1 { throw APIFailure("must specify only one \(name)", status: 400) }
       if values[0].isEmpty { throw APIFailure("\(name) must be non-empty", status: 400) }
     }
-    return try write("Operator.TransferLeadershipToPeer", .whole(Shapes.transfer, .none)) {
+    return try write(.whole(Shapes.transfer, .none)) {
       $0.add("ID", ids.first ?? "")
       $0.add("Address", addresses.first ?? "")
     }
@@ -72,30 +83,18 @@ extension Route {
 
   // MARK: Autopilot
 
-  private func autopilot(_ name: String) throws(APIFailure) -> RouteAction? {
-    switch name {
-    case "health":
-      guard request.method == .get else { throw APIFailure("Invalid method", status: 404) }
-      return try read("Operator.ServerHealth", .serverHealth)
-    case "configuration":
-      switch request.method {
-      case .get: return try read("Operator.AutopilotGetConfiguration", .whole(Shapes.autopilot, .none))
-      case .put: return try setAutopilot()
-      default: throw APIFailure("Invalid method", status: 404)
-      }
-    default: return nil
-    }
-  }
+  private func serverHealth() throws(APIFailure) -> RouteAction { try read(.serverHealth) }
+  private func autopilot() throws(APIFailure) -> RouteAction { try read(.whole(Shapes.autopilot, .none)) }
 
   private func setAutopilot() throws(APIFailure) -> RouteAction {
     let check = try checkAndSet()
     let settings: AutopilotSettings
     do throws(APIFailure) {
-      settings = try AutopilotSettings(RequestBody(request.body, type: ""))
+      settings = try AutopilotSettings(RequestBody(http.body, type: ""))
     } catch {
       throw APIFailure("Error parsing autopilot config: " + error.text, status: 400)
     }
-    return try write("Operator.AutopilotSetConfiguration", .whole(.bool, .none)) {
+    return try write(.whole(.bool, .none)) {
       $0.add("Datacenter", "")
       $0.add("CAS", check != nil)
       $0.add("Config") { settings.pack(into: &$0, modifyIndex: check ?? 0) }
@@ -104,7 +103,7 @@ extension Route {
 
   /// Returns the value of `cas`; `nil` when the write is unconditional.
   private func checkAndSet() throws(APIFailure) -> UInt64? {
-    guard let text = request.query.first("cas"), !text.isEmpty else { return nil }
+    guard let text = query.first("cas"), !text.isEmpty else { return nil }
     guard let index = UInt64(text) else {
       throw APIFailure(
         "Error parsing cas value: strconv.ParseUint: parsing \(text.goQuoted): invalid syntax", status: 400)
@@ -153,12 +152,9 @@ extension Route {
 
   // MARK: Scheduler configuration
 
-  private func scheduler() throws(APIFailure) -> RouteAction {
-    switch request.method {
-    case .get: return try read("Operator.SchedulerGetConfiguration", .whole(Shapes.scheduler, .all))
-    case .put, .post: break
-    default: throw .invalidMethod
-    }
+  private func scheduler() throws(APIFailure) -> RouteAction { try read(.whole(Shapes.scheduler, .all)) }
+
+  private func setScheduler() throws(APIFailure) -> RouteAction {
     let check = try checkAndSet()
     let algorithm: String
     let memory: Bool
@@ -166,7 +162,7 @@ extension Route {
     let flags: [(StaticString, Bool)]
     let body: RequestBody
     do throws(APIFailure) {
-      body = try RequestBody(request.body, type: "SchedulerConfiguration")
+      body = try RequestBody(http.body, type: "SchedulerConfiguration")
       algorithm = try body.string("SchedulerAlgorithm")
       memory = try body.bool("MemoryOversubscriptionEnabled")
       preemption = try body.structure(
@@ -182,7 +178,7 @@ extension Route {
     guard ["", "binpack", "spread"].contains(algorithm) else {
       throw APIFailure("invalid scheduler algorithm: \(algorithm)", status: 400)
     }
-    return try write("Operator.SchedulerSetConfiguration", .whole(Shapes.schedulerChange, .index)) {
+    return try write(.whole(Shapes.schedulerChange, .index)) {
       $0.add("CAS", check != nil)
       $0.add("Config") { bytes in
         var map = RPCBody()
@@ -207,15 +203,13 @@ extension Route {
 
   // MARK: Snapshot
 
-  private func snapshot() throws(APIFailure) -> RouteAction {
-    let parameters = try parameters()
-    switch request.method {
-    case .get:
-      return .call(
-        .snapshotSave(region: parameters.region, allowStale: parameters.allowStale, token: parameters.token))
-    case .put, .post:
-      return .call(.snapshotRestore(request.body, region: parameters.region, token: parameters.token))
-    default: throw .invalidMethod
-    }
+  private func saveSnapshot() throws(APIFailure) -> RouteAction { try stream(.snapshot) }
+
+  private func restoreSnapshot() throws(APIFailure) -> RouteAction {
+    var body = RPCBody()
+    body.addWrite(try parameters())
+    var input: [UInt8] = []
+    StreamPiece.encode(whole: http.body, into: &input)
+    return .call(.stream(APIStream(method: method, request: body.bytes, input: input, form: .acknowledgement)))
   }
 }

@@ -1,0 +1,37 @@
+import Base
+import HTTP
+
+/// The form in which `GET /v1/agent/monitor` sends log lines.
+public struct APIMonitor: Hashable, Sendable {
+  public var level: LogLevel
+  /// Lines are JSON objects.
+  public var isJSON: Bool
+  /// Raw lines instead of `{"Data":...,"FileEvent":"log"}` frames.
+  public var isPlain: Bool
+
+  /// Lines from `level` on.
+  public init(level: LogLevel, isJSON: Bool, isPlain: Bool) {
+    self.level = level
+    self.isJSON = isJSON
+    self.isPlain = isPlain
+  }
+
+  /// The headers of the response.
+  public var headers: [HTTPHeader] { [HTTPHeader("Content-Type", isPlain ? "text/plain" : "application/json")] }
+
+  /// The first frame of a log, which also keeps it alive. Empty for plain logs.
+  public var heartbeat: [UInt8] { isPlain ? [] : Array("{}".utf8) }
+
+  /// Encodes complete log lines, each with its newline, as one frame.
+  public func frame(of lines: [UInt8]) -> [UInt8] {
+    if isPlain { return lines }
+    var writer = JSONWriter()
+    writer.beginObject()
+    writer.name("Data" as StaticString)
+    writer.write(Base64.encode(lines.bytes))
+    writer.name("FileEvent" as StaticString)
+    writer.write("log")
+    writer.endObject()
+    return writer.finish()
+  }
+}

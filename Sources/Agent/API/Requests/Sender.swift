@@ -1,0 +1,32 @@
+import ACL
+import HTTP
+
+/// What the agent knows about who sent a request. The token is read here, and nowhere else.
+public struct Sender: Sendable {
+  /// The secret of an ACL token, a signed identity, or the `operator_token`; empty for none.
+  public let token: String
+  /// The token came in the first message of a WebSocket.
+  let hasShakenHands: Bool
+  /// The request comes from the address of a server of the cluster.
+  public var isServer = false
+  /// The ID of this agent's node; nil without a client.
+  public var ownNode: String?
+  /// Whose token it is. Nil until `APIOutcome.identify` asks for it: most requests are checked by a server.
+  public var caller: Caller?
+
+  /// Takes the token of a WebSocket's `handshake`, else that of `X-Nomad-Token`, else that of `Authorization: Bearer`.
+  /// As in Nomad, other schemes are ignored: `Basic` belongs to a proxy in between.
+  public init(_ request: HTTPRequest, handshake: String? = nil) {
+    hasShakenHands = handshake != nil
+    let authorization = (request.header("authorization") ?? "").split(separator: " ")
+    let isBearer = authorization.count == 2 && String(authorization[0]).equalsIgnoringCase("bearer")
+    let offers = [handshake ?? "", request.header("x-nomad-token") ?? "", isBearer ? String(authorization[1]) : ""]
+    token = offers.lazy.map(Self.trimmed).first { !$0.isEmpty } ?? ""
+  }
+
+  private static func trimmed(_ text: String) -> String {
+    var rest = text.drop { $0 == " " || $0 == "\t" }
+    while rest.last == " " || rest.last == "\t" { rest.removeLast() }
+    return String(rest)
+  }
+}

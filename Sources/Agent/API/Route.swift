@@ -1,0 +1,150 @@
+import ACL
+import HTTP
+import Wire
+
+/// One row of the route table: verbs and a path, who answers, and one line for `docs/reference/api.md`.
+///
+/// A new endpoint is one row and one function, side by side in a file of `Routes`.
+struct Route: Sendable {
+  /// A method of `APIRequest`, which reads the request and says what to do.
+  typealias Handler = @Sendable (APIRequest) -> () throws(APIFailure) -> RouteAction
+
+  enum Answerer: Sendable {
+    /// One RPC. The method's own row says what the caller needs.
+    case rpc(RPCMethod, Handler)
+    /// A streaming RPC, whose payloads are the body of the response.
+    case stream(RPCMethod, Handler)
+    /// A streaming RPC in both directions, over a WebSocket.
+    case upgrade(RPCMethod, Handler)
+    /// The agent that got the request, to callers with this permission.
+    case agent(Permission, Handler)
+    /// Nobody: the path exists only to fail as it does in Nomad.
+    case refusal(APIFailure)
+
+    var method: RPCMethod? {
+      switch self {
+      case .rpc(let method, _), .stream(let method, _), .upgrade(let method, _): method
+      case .agent, .refusal: nil
+      }
+    }
+
+    /// What a caller needs.
+    var permission: Permission {
+      switch self {
+      case .rpc(let method, _), .stream(let method, _), .upgrade(let method, _): method.permission
+      case .agent(let permission, _): permission
+      case .refusal: .anyone
+      }
+    }
+  }
+
+  struct Verbs: OptionSet {
+    let rawValue: UInt8
+
+    static let get = Verbs(rawValue: 1)
+    static let put = Verbs(rawValue: 2)
+    static let post = Verbs(rawValue: 4)
+    static let delete = Verbs(rawValue: 8)
+    fileprivate static let others = Verbs(rawValue: 16)
+    static let write: Verbs = [.put, .post]
+    /// Nomad does not look at the verb of some endpoints, and libraries rely on that.
+    static let any: Verbs = [.get, .write, .delete, .others]
+  }
+
+  enum Role {
+    case server, client
+  }
+
+  let verbs: Verbs
+  let path: PathPattern
+  let answerer: Answerer
+  let help: String
+  /// Agents without this role answer 501.
+  let role: Role?
+  /// Whether, without ACLs, only operators may use it.
+  let isForOperators: Bool
+  /// The answer to a verb that no row of this path has; that of the path's first row counts.
+  let otherVerbs: APIFailure
+
+  /// `audience` replaces the one that follows from the permission.
+  init(
+    _ verbs: Verbs, _ path: String, _ answerer: Answerer, _ help: String, on role: Role? = nil,
+    audience: Audience? = nil, otherVerbs: APIFailure = .invalidMethod
+  ) {
+    self.verbs = verbs
+    self.path = PathPattern(path)
+    self.answerer = answerer
+    self.help = help
+    self.role = role
+    isForOperators = audience ?? answerer.method?.audience ?? answerer.permission.audience != .anyone
+    self.otherVerbs = otherVerbs
+  }
+
+  init(refusing path: String, _ verbs: Verbs = .any, with failure: APIFailure) {
+    self.init(verbs, path, .refusal(failure), "")
+  }
+}
+
+extension Route.Verbs {
+  init(_ method: HTTPMethod) {
+    switch method {
+    case .get: self = .get
+    case .put: self = .put
+    case .post: self = .post
+    case .delete: self = .delete
+    case .head, .options, .patch, .trace, .connect, .other: self = .others
+    }
+  }
+}
+
+/// `/v1/job/*id/versions/:name/tag`: `:name` stands for one segment, and `*id`, at most once, for one or more, because
+/// IDs may contain slashes. A segment may be empty. `?type` at the end demands a parameter, and `?type=csi` its value.
+struct PathPattern: Sendable {
+  typealias Captures = [(name: String, value: String)]
+
+  let text: String
+  let segments: [String]
+  private let parameter: (name: String, value: String?)?
+  private let wildcard: Int?
+
+  init(_ text: String) {
+    self.text = text
+    let halves = text.split(separator: "?")
+    segments = Self.segments(of: String(halves[0]))
+    wildcard = segments.firstIndex { $0.hasPrefix("*") }
+    parameter = halves.dropFirst().first.map { condition in
+      let sides = condition.split(separator: "=").map(String.init)
+      return (sides[0], sides.dropFirst().first)
+    }
+  }
+
+  /// Split by bytes: as characters, a slash and a combining mark after it would be one.
+  static func segments(of path: String) -> [String] {
+    path.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).dropFirst().map {
+      String(decoding: $0, as: UTF8.self)
+    }
+  }
+
+  /// What the names stand for; nil if the path is another one.
+  func captures(in path: [String]) -> Captures? {
+    let surplus = path.count - segments.count
+    guard surplus == 0 || (surplus > 0 && wildcard != nil) else { return nil }
+    var captures: Captures = []
+    for (position, segment) in segments.enumerated() {
+      let start = position > wildcard ?? .max ? position + surplus : position
+      if position == wildcard {
+        captures.append((String(segment.dropFirst()), path[start...(start + surplus)].joined(separator: "/")))
+      } else if segment.utf8.first == UInt8(ascii: ":") {
+        captures.append((String(segment.dropFirst()), path[start]))
+      } else if segment != path[start] {
+        return nil
+      }
+    }
+    return captures
+  }
+
+  func accepts(_ query: HTTPQuery) -> Bool {
+    guard let parameter else { return true }
+    return query.first(parameter.name).map { parameter.value == nil || parameter.value == $0 } ?? false
+  }
+}

@@ -1,0 +1,213 @@
+import ACL
+import Base
+import HTTP
+import Wire
+
+/// The agent that got the request. Most of this works without a leader.
+extension APIRequest {
+  static let agentRoutes: [Route] = [
+    Route(.get, "/v1/agent/self", .agent(.agentRead, agentSelf), "Shows the configuration and statistics."),
+    Route(.get, "/v1/agent/health", .agent(.anyone, health), "Answers 500 if the server or the client is unwell."),
+    Route(.get, "/v1/metrics", .agent(.anyone, metrics), "Shows the metrics, as JSON or for Prometheus."),
+    Route(.get, "/v1/agent/host", .rpc(.agentHost, host), "Describes the machine of an agent."),
+    Route(.get, "/v1/agent/monitor", .stream(.agentMonitor, monitor), "Follows the log of an agent."),
+    Route(.get, "/v1/agent/members", .rpc(.statusMembers, members), "Lists the servers of all regions."),
+    Route(.write, "/v1/agent/reload", .agent(.agentWrite, reload), "Reads the configuration again, like SIGHUP."),
+    Route(.write, "/v1/agent/leave", .agent(.agentWrite, leave), "Leaves the cluster and stops (nomadd only)."),
+    Route(.write, "/v1/agent/join", .agent(.agentWrite, join), "Joins the servers at `address`.", on: .server),
+    Route(
+      .write, "/v1/agent/force-leave", .agent(.agentWrite, forceLeave), "Marks a failed server as left.", on: .server),
+    Route(
+      .write, "/v1/agent/bootstrap", .agent(.agentWrite, bootstrap),
+      "Forms the first quorum without the servers that do not answer (nomadd only).", on: .server),
+    Route(
+      .write, "/v1/agent/detach", .agent(.agentWrite, detach), "Detaches this region from another one (nomadd only).",
+      on: .server),
+    Route(.get, "/v1/agent/servers", .agent(.agentRead, servers), "Lists the servers of a client.", on: .client),
+    Route(.write, "/v1/agent/servers", .agent(.agentWrite, setServers), "Replaces that list.", on: .client),
+    Route(
+      [.get, .write], "/v1/agent/keyring/list", .agent(.agentWrite, listKeys), "Lists the gossip keys.", on: .server,
+      audience: .anyone),
+    Route(.write, "/v1/agent/keyring/install", .agent(.agentWrite, installKey), "Adds a gossip key.", on: .server),
+    Route(.write, "/v1/agent/keyring/use", .agent(.agentWrite, useKey), "Encrypts with a gossip key.", on: .server),
+    Route(.write, "/v1/agent/keyring/remove", .agent(.agentWrite, removeKey), "Removes a gossip key.", on: .server),
+    Route(refusing: "/v1/agent/keyring/*rest", with: .notFound),
+    Route(.get, "/v1/agent/schedulers/config", .agent(.agentRead, schedulers), "Shows the one planner.", on: .server),
+    Route(
+      .write, "/v1/agent/schedulers/config", .agent(.agentWrite, workers), "Fails: it has no settings.", on: .server),
+    Route(.get, "/v1/agent/schedulers", .agent(.agentRead, workers), "Fails: there are no workers.", on: .server),
+    Route(refusing: "/v1/agent/pprof/", with: .invalidPath),
+    Route(.any, "/v1/agent/pprof/:name", .agent(.agentWrite, profile), "Answers 404: there are no Go profiles."),
+  ]
+}
+
+extension Permission {
+  static let agentRead = Permission.level(.read, on: .agent)
+  static let agentWrite = Permission.level(.write, on: .agent)
+}
+
+extension APIRequest {
+  private func agentSelf() throws(APIFailure) -> RouteAction { .call(.agentSelf) }
+  private func reload() throws(APIFailure) -> RouteAction { .call(.reload) }
+  private func bootstrap() throws(APIFailure) -> RouteAction { .call(.bootstrap) }
+  private func servers() throws(APIFailure) -> RouteAction { .call(.servers) }
+  private func members() throws(APIFailure) -> RouteAction { try read(.whole(Shapes.members, .none)) }
+
+  private func leave() throws(APIFailure) -> RouteAction { .call(.leave(isForced: try option("force", "force"))) }
+
+  private func join() throws(APIFailure) -> RouteAction {
+    let addresses = query.all("address")
+    if addresses.isEmpty { throw APIFailure("missing address to join", status: 400) }
+    return .call(.join(addresses))
+  }
+
+  private func detach() throws(APIFailure) -> RouteAction {
+    guard let region = query.first("from"), !region.isEmpty else {
+      throw APIFailure("missing region to detach from: ?from=<name>", status: 400)
+    }
+    return .call(.detach(region: region, undo: try option("undo", "undo")))
+  }
+
+  private func schedulers() throws(APIFailure) -> RouteAction {
+    .json([
+      "enabled_schedulers": ["service", "batch", "system", "sysbatch", "_core"], "num_schedulers": 1,
+      "server_id": .string("\(settings.name).\(settings.region)"),
+    ])
+  }
+
+  private func workers() throws(APIFailure) -> RouteAction {
+    throw APIFailure(
+      "nomadd runs a single planner on the leader and has no scheduler workers to list or change", status: 501)
+  }
+
+  private func forceLeave() throws(APIFailure) -> RouteAction {
+    guard let node = query.first("node"), !node.isEmpty else {
+      throw APIFailure("missing node to force leave", status: 400)
+    }
+    var prune = false
+    if let text = query.first("prune") {
+      guard let flag = text.isEmpty ? true : Bool(word: text) else {
+        throw APIFailure("invalid prune value", status: 400)
+      }
+      prune = flag
+    }
+    return .call(.forceLeave(node: node, prune: prune))
+  }
+
+  private func setServers() throws(APIFailure) -> RouteAction {
+    let addresses = query.all("address")
+    if addresses.isEmpty { throw APIFailure("missing server address", status: 400) }
+    return .call(.setServers(addresses))
+  }
+
+  private func metrics() throws(APIFailure) -> RouteAction {
+    let isPrometheus = query.first("format") == "prometheus"
+    if isPrometheus, !settings.prometheus { throw APIFailure("Prometheus is not enabled", status: 415) }
+    return .call(.metrics(prometheus: isPrometheus))
+  }
+
+  private func health() throws(APIFailure) -> RouteAction {
+    let parameters = try parameters()
+    let types = query.all("type")
+    let wantsServer = types.isEmpty ? settings.isServer : types.contains("server")
+    let wantsClient = types.isEmpty ? settings.isClient : types.contains("client")
+    let checks = APIHealthQuery(
+      server: wantsServer && settings.isServer, client: wantsClient && settings.isClient,
+      region: parameters.region, allowStale: parameters.allowStale)
+    let projection = Projection.health(server: wantsServer, client: wantsClient)
+    // Checks for roles that this agent does not have need no call.
+    guard checks.server || checks.client else {
+      return RouteAction(action: .answer(.health(HealthAnswer())), projection: projection)
+    }
+    return .call(.health(checks), projection)
+  }
+
+  private func host() throws(APIFailure) -> RouteAction {
+    try requireDebugging()
+    try settings.refuseForeignPages(http)
+    let node = query.first("node_id") ?? ""
+    let server = query.first("server_id") ?? ""
+    if !node.isEmpty, !server.isEmpty {
+      throw APIFailure("Can only forward to either client node or server", status: 400)
+    }
+    if node.isEmpty, server.isEmpty { return .call(.host, .whole(.any, .none)) }
+    return try read(.whole(.any, .none), ofNode: node.isEmpty ? nil : node) {
+      $0.add("NodeID", node)
+      $0.add("ServerID", server)
+    }
+  }
+
+  private func monitor() throws(APIFailure) -> RouteAction {
+    let name = query.first("log_level") ?? ""
+    let level: LogLevel
+    switch (name.isEmpty ? "info" : name).lowercased() {
+    case "trace": level = .trace
+    case "debug": level = .debug
+    case "info": level = .info
+    case "warn": level = .warn
+    case "error": level = .error
+    default: throw APIFailure("Unknown log level: \(name)", status: 400)
+    }
+    let isJSON = try option("log_json", "log json")
+    let isPlain = try option("plain", "plain")
+    let node = query.first("node_id") ?? ""
+    let server = query.first("server_id") ?? ""
+    if !node.isEmpty, !server.isEmpty {
+      throw APIFailure("Cannot target node and server simultaneously", status: 400)
+    }
+    let form = APIMonitor(level: level, isJSON: isJSON, isPlain: isPlain)
+    if server.isEmpty, isOwn(node: node) { return .call(.monitor(form)) }
+    return try stream(.body(form.headers, .verbatim)) {
+      $0.add("LogJSON", isJSON)
+      $0.add("LogLevel", "\(level)")
+      $0.add("NodeID", node)
+      $0.add("PlainText", isPlain)
+      $0.add("ServerID", server)
+    }
+  }
+
+  /// With ACLs, the caller's token decides instead.
+  private func requireDebugging() throws(APIFailure) {
+    guard settings.enableDebug || settings.hasACLs else { throw .permissionDenied }
+  }
+
+  private func option(_ parameter: String, _ name: String) throws(APIFailure) -> Bool {
+    guard let text = query.first(parameter), !text.isEmpty else { return false }
+    guard let flag = Bool(word: text) else {
+      throw APIFailure(
+        "Unknown option for \(name): strconv.ParseBool: parsing \(text.goQuoted): invalid syntax", status: 400)
+    }
+    return flag
+  }
+
+  // MARK: Keyring, profiles
+
+  private func listKeys() throws(APIFailure) -> RouteAction {
+    try settings.refuseForeignPages(http)
+    return .call(.keyring(.list))
+  }
+
+  private func installKey() throws(APIFailure) -> RouteAction { .call(.keyring(.install(try postedKey()))) }
+  private func useKey() throws(APIFailure) -> RouteAction { .call(.keyring(.use(try postedKey()))) }
+  private func removeKey() throws(APIFailure) -> RouteAction { .call(.keyring(.remove(try postedKey()))) }
+
+  private func postedKey() throws(APIFailure) -> [UInt8] {
+    let text: String
+    do throws(APIFailure) {
+      text = try RequestBody(http.body, type: "KeyringRequest").string("Key")
+    } catch {
+      throw APIFailure(error.text, status: 500)
+    }
+    do throws(Base64Error) {
+      return try Base64.decode(text)
+    } catch {
+      throw APIFailure("illegal base64 data at input byte \(error.offset)")
+    }
+  }
+
+  /// There are no Go profiles here; `operator debug` records the failure and continues.
+  private func profile() throws(APIFailure) -> RouteAction {
+    try requireDebugging()
+    throw APIFailure("Pprof profile not found profile: \(self["name"])", status: 404)
+  }
+}

@@ -1,0 +1,137 @@
+import Base
+import HTTP
+import Wire
+
+/// Allocations and evaluations.
+extension APIRequest {
+  static let allocationRoutes: [Route] = [
+    Route(.get, "/v1/allocations", .rpc(.allocationList, allocations), "Lists allocations."),
+    Route(.get, "/v1/allocation/:id", .rpc(.allocationGetAllocation, allocation), "Shows an allocation."),
+    Route(.write, "/v1/allocation/:id/stop", .rpc(.allocationStop, stop), "Stops it; the job gets a new one."),
+    Route(
+      .get, "/v1/allocation/:id/services", .rpc(.allocationGetServiceRegistrations, allocationServices),
+      "Lists its services."),
+    Route(
+      .get, "/v1/allocation/:id/checks", .rpc(.clientAllocationsChecks, checks),
+      "Shows the results of its health checks."),
+    Route(refusing: "/v1/allocation/*rest", with: .notFound),
+  ]
+
+  static let evaluationRoutes: [Route] = [
+    Route(.get, "/v1/evaluations", .rpc(.evalList, evaluations), "Lists evaluations."),
+    Route(.delete, "/v1/evaluations", .rpc(.evalDelete, deleteEvaluations), "Deletes some, by ID or by filter."),
+    Route(.get, "/v1/evaluations/count", .rpc(.evalCount, countEvaluations), "Counts them."),
+    Route(
+      .get, "/v1/evaluation/:id/allocations", .rpc(.evalAllocations, evaluationAllocations),
+      "Lists the allocations that an evaluation made."),
+    Route(.get, "/v1/evaluation/*id", .rpc(.evalGetEval, evaluation), "Shows an evaluation."),
+  ]
+
+  /// Rejects a malformed ID; servers only look up IDs of 36 characters.
+  func checkID(_ prefix: String) throws(APIFailure) {
+    guard id.utf8.count == 36 else { throw try lookupFailure(prefix, "UUID must be 36 characters") }
+  }
+
+  func checkAllocationID() throws(APIFailure) { try checkID("alloc lookup failed: ") }
+
+  /// Rejects a `prefix` that cannot match any ID. Unlike in Nomad, it may have an odd number of digits.
+  func checkIDPrefix(_ context: String) throws(APIFailure) {
+    let text = query.first("prefix") ?? ""
+    if text.utf8.count > 36 {
+      throw try lookupFailure(context, "Invalid UUID length. UUID have 36 characters; got \(text.utf8.count)")
+    }
+    guard let byte = text.utf8.first(where: { !"0123456789abcdefABCDEF-".utf8.contains($0) }) else { return }
+    let code = (byte < 16 ? "U+000" : "U+00") + String(byte, radix: 16, uppercase: true)
+    throw try lookupFailure(context, "Invalid UUID: encoding/hex: invalid byte: \(code) '\(Unicode.Scalar(byte))'")
+  }
+
+  /// Worded as if it came from the server doing the lookup.
+  private func lookupFailure(_ context: String, _ text: String) throws(APIFailure) -> APIFailure {
+    let isLocal = try parameters().region == settings.region && settings.isServer
+    return APIFailure("\(isLocal ? "" : "rpc error: ")\(context)index error: \(text)")
+  }
+
+  private func allocations() throws(APIFailure) -> RouteAction {
+    try checkIDPrefix("alloc lookup failed: ")
+    let resources = try optionalFlag("resources")
+    let states = try optionalFlag("task_states")
+    return try list("Allocations", of: Shapes.allocationStub) {
+      guard resources != nil || states != nil else { return $0.addNil("Fields") }
+      $0.add("Fields", ["Resources": .bool(resources ?? false), "TaskStates": .bool(states ?? true)] as JSONValue)
+    }
+  }
+
+  private func allocation() throws(APIFailure) -> RouteAction {
+    try checkAllocationID()
+    return try read(.member("Alloc", Shapes.allocation, .all, missing: "alloc not found")) { $0.add("AllocID", id) }
+  }
+
+  private func stop() throws(APIFailure) -> RouteAction {
+    let skipsDelay = try flag("no_shutdown_delay")
+    let reschedules = try flag("reschedule")
+    try checkAllocationID()
+    return try write(.whole(Shapes.allocationStop, .index)) {
+      $0.add("AllocID", id)
+      $0.add("NoShutdownDelay", skipsDelay)
+      $0.add("Reschedule", reschedules)
+    }
+  }
+
+  private func allocationServices() throws(APIFailure) -> RouteAction {
+    try read(.member("Services", .any, .all, missing: "allocation not found")) { $0.add("AllocID", id) }
+  }
+
+  /// Health checks, known only to the client that runs them.
+  func checks() throws(APIFailure) -> RouteAction {
+    return try read(.member("Results", .any, .none, missing: nil)) {
+      $0.add("AllocID", id)
+    }
+  }
+
+  // MARK: Evaluations
+
+  private func countEvaluations() throws(APIFailure) -> RouteAction {
+    try checkIDPrefix("eval lookup failed: ")
+    return try read(.whole(Shapes.withMeta, .all))
+  }
+
+  private func evaluations() throws(APIFailure) -> RouteAction {
+    try checkIDPrefix("eval lookup failed: ")
+    let job = query.first("job") ?? ""
+    let status = query.first("status") ?? ""
+    if !job.isEmpty || !status.isEmpty, query.first("filter")?.isEmpty == false {
+      throw APIFailure("Filter expression cannot be used with other filter parameters", status: 400)
+    }
+    return try list("Evaluations", of: Shapes.evaluation) {
+      $0.add("FilterJobID", job)
+      $0.add("FilterEvalStatus", status)
+    }
+  }
+
+  private func deleteEvaluations() throws(APIFailure) -> RouteAction {
+    let body = try RequestBody(http.body, type: "EvalDeleteRequest")
+    let ids = try body.texts("EvalIDs")
+    let filter = try body.string("Filter")
+    let hasIDs = ids?.isEmpty == false
+    if !hasIDs, filter.isEmpty { throw APIFailure("evals must be deleted by either ID or filter", status: 400) }
+    if hasIDs, !filter.isEmpty { throw APIFailure("evals cannot be deleted by both ID and filter", status: 400) }
+    return try write(.whole(.any, .index)) {
+      $0.add("EvalIDs") { $0.pack(ids) }
+      $0.add("Filter", filter)
+    }
+  }
+
+  private func evaluationAllocations() throws(APIFailure) -> RouteAction {
+    try checkID("")
+    return try list("Allocations", of: Shapes.allocationStub) { $0.add("EvalID", id) }
+  }
+
+  private func evaluation() throws(APIFailure) -> RouteAction {
+    try checkID("failed to lookup eval: eval lookup failed: ")
+    let includesRelated = query.first("related") == "true"
+    return try read(.member("Eval", Shapes.evaluation, .all, missing: "eval not found")) {
+      $0.add("EvalID", id)
+      $0.add("IncludeRelated", includesRelated)
+    }
+  }
+}

@@ -1,0 +1,73 @@
+import ACL
+import HTTP
+import Wire
+
+/// Services, scaling policies and volumes. Reads are always RPCs, because the leader of a mixed region, or another
+/// region, may know more.
+extension APIRequest {
+  static let serviceRoutes: [Route] = [
+    Route(.get, "/v1/services", .rpc(.serviceRegistrationList, services), "Lists the names and tags of services."),
+    Route(refusing: "/v1/service/", with: APIFailure("missing service name", status: 400)),
+    Route(.get, "/v1/service/:name", .rpc(.serviceRegistrationGetService, service), "Lists a service's instances."),
+    Route(.delete, "/v1/service/:name/:id", .rpc(.serviceRegistrationDeleteByID, deleteService), "Deletes one."),
+    Route(refusing: "/v1/service/*rest", with: APIFailure("invalid URI", status: 400)),
+  ]
+
+  static let scalingRoutes: [Route] = [
+    Route(.get, "/v1/scaling/policies", .rpc(.scalingListPolicies, scalingPolicies), "Lists scaling policies."),
+    Route(.get, "/v1/scaling/policy/*id", .rpc(.scalingGetPolicy, scalingPolicy), "Shows one."),
+  ]
+
+  static let volumeRoutes: [Route] = [
+    Route(.get, "/v1/plugins?type=csi", .rpc(.csiPluginList, plugins), "Lists CSI plugins."),
+    Route(.get, "/v1/plugins", .agent(.anyone, otherPlugins), "Lists nothing."),
+    Route(.get, "/v1/volumes?type=host", .rpc(.hostVolumeList, volumes), "Lists dynamic host volumes."),
+    Route(.get, "/v1/volumes?type=csi", .rpc(.csiVolumeList, volumes), "Lists CSI volumes."),
+    Route(refusing: "/v1/volumes?type", .get, with: .notFound),
+    Route(.get, "/v1/volumes", .rpc(.csiVolumeList, volumesWithoutType), "The same."),
+    Route(refusing: "/v1/volumes/*rest", with: .noVolumes),
+    Route(refusing: "/v1/volume/*rest", with: .noVolumes),
+  ]
+
+  static let enterpriseRoutes = ["quota", "quotas", "sentinel", "recommendation", "recommendations"].flatMap { noun in
+    [Route(refusing: "/v1/\(noun)", with: .enterprise), Route(refusing: "/v1/\(noun)/*rest", with: .enterprise)]
+  }
+
+  private func services() throws(APIFailure) -> RouteAction { try list("Services") }
+
+  private func service() throws(APIFailure) -> RouteAction {
+    try list("Services") {
+      $0.add("ServiceName", self["name"])
+      $0.add("Choose", query.first("choose") ?? "")
+    }
+  }
+
+  private func deleteService() throws(APIFailure) -> RouteAction { try write(.nothing(.index)) { $0.add("ID", id) } }
+
+  private func scalingPolicies() throws(APIFailure) -> RouteAction {
+    try list("Policies") {
+      $0.add("Job", query.first("job") ?? "")
+      $0.add("Type", query.first("type") ?? "")
+    }
+  }
+
+  private func scalingPolicy() throws(APIFailure) -> RouteAction {
+    try read(.member("Policy", .any, .all, missing: "policy not found")) { $0.add("ID", id) }
+  }
+
+  private func plugins() throws(APIFailure) -> RouteAction { try list("Plugins") }
+  private func volumes() throws(APIFailure) -> RouteAction { try list("Volumes") }
+
+  private func otherPlugins() throws(APIFailure) -> RouteAction {
+    query.first("type") == nil ? .json([]) : .response(HTTPResponse(status: 200))
+  }
+
+  /// Nomad sends no query metadata for this one.
+  private func volumesWithoutType() throws(APIFailure) -> RouteAction {
+    try read(.member("Volumes", .rows(.any), .none, missing: nil))
+  }
+}
+
+extension APIFailure {
+  fileprivate static let noVolumes = APIFailure("nomadd does not support CSI or dynamic host volumes", status: 501)
+}

@@ -1,0 +1,77 @@
+import Base
+import HTTP
+import Wire
+
+/// The region as a whole: status, searches and events.
+extension APIRequest {
+  static let clusterRoutes: [Route] = [
+    Route(.get, "/v1/status/leader", .rpc(.statusLeader, leader), "Shows the address of the leader."),
+    Route(.get, "/v1/status/peers", .rpc(.statusPeers, peers), "Lists the servers of Raft's configuration."),
+    Route(.get, "/v1/regions", .rpc(.regionList, regions), "Lists the regions."),
+    Route(.put, "/v1/system/gc", .rpc(.systemGarbageCollect, maintain), "Collects garbage now."),
+    Route(
+      .put, "/v1/system/reconcile/summaries", .rpc(.systemReconcileJobSummaries, maintain),
+      "Counts the allocations of all jobs again."),
+    Route(.write, "/v1/search", .rpc(.searchPrefixSearch, prefixSearch), "Finds IDs by their beginning."),
+    Route(.write, "/v1/search/fuzzy", .rpc(.searchFuzzySearch, fuzzySearch), "Finds names that contain a text."),
+    Route(.get, "/v1/event/stream", .stream(.eventStream, events), "Follows the changes of the state."),
+  ]
+
+  private func leader() throws(APIFailure) -> RouteAction { try read(.whole(.string, .none)) }
+  private func peers() throws(APIFailure) -> RouteAction { try read(.whole(Shapes.texts, .none)) }
+  private func maintain() throws(APIFailure) -> RouteAction { try read(.nothing(.none)) }
+
+  private func regions() throws(APIFailure) -> RouteAction {
+    // Any server of any region answers this from gossip: never forwarded.
+    var parameters = try parameters()
+    parameters.region = settings.region
+    parameters.allowStale = true
+    return try read(.whole(Shapes.texts, .none), with: parameters)
+  }
+
+  private func prefixSearch() throws(APIFailure) -> RouteAction {
+    let body = try RequestBody(http.body, type: "SearchRequest")
+    let (context, prefix) = (try body.string("Context"), try body.string("Prefix"))
+    var parameters = try parameters()
+    parameters.prefix = prefix
+    return try read(.whole(Shapes.search, .all), with: parameters) { $0.add("Context", context) }
+  }
+
+  private func fuzzySearch() throws(APIFailure) -> RouteAction {
+    let body = try RequestBody(http.body, type: "FuzzySearchRequest")
+    let (context, text) = (try body.string("Context"), try body.string("Text"))
+    return try read(.whole(Shapes.search, .all)) {
+      $0.add("Text", text)
+      $0.add("Context", context)
+    }
+  }
+
+  private func events() throws(APIFailure) -> RouteAction {
+    var index: UInt64 = 0
+    if let text = query.first("index"), !text.isEmpty {
+      guard let value = UInt64(text) else {
+        throw APIFailure(
+          "Unable to parse index: strconv.Atoi: parsing \(text.goQuoted): invalid syntax", status: 400)
+      }
+      index = value
+    }
+    var keys: [String: [String]] = [:]
+    for text in query.all("topic") {
+      let parts = text.split(separator: ":", omittingEmptySubsequences: false)
+      guard parts.count <= 2 else {
+        throw APIFailure(
+          "Invalid topic query: error parsing topics: Invalid key value pair for topic, topic: \(text)", status: 400)
+      }
+      keys[String(parts[0]), default: []].append(parts.count == 2 ? String(parts[1]) : "*")
+    }
+    var topics = RPCBody()
+    for (name, list) in keys.isEmpty ? [("*", ["*"])] : keys.sorted(by: { $0.key < $1.key }) {
+      topics.add(named: name) { $0.pack(list) }
+    }
+    let headers = [HTTPHeader("Content-Type", "application/json"), HTTPHeader("Cache-Control", "no-cache")]
+    return try stream(.body(headers)) {
+      $0.add("Topics") { $0 += topics.bytes }
+      $0.add("Index") { $0.pack(signed: Int64(clamping: index)) }
+    }
+  }
+}

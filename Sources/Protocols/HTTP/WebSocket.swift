@@ -1,0 +1,142 @@
+import Base
+
+/// The frames of a WebSocket (RFC 6455), for either end: `append` what arrives, and take messages with `next`.
+public struct WebSocket: Sendable {
+  /// Clients mask all that they send, and servers nothing.
+  public enum Side: Sendable {
+    case client, server
+  }
+
+  /// What one end tells the other.
+  public enum Message: Hashable, Sendable {
+    /// Text or binary; sent as text.
+    case data([UInt8])
+    case ping([UInt8])
+    case pong([UInt8])
+    /// The reason is cut to the 123 bytes that fit a frame.
+    case close(Status, reason: String)
+  }
+
+  /// Why a WebSocket is closed (section 7.4).
+  public struct Status: Hashable, Sendable {
+    public let code: UInt16
+
+    public static let normal = Status(code: 1000)
+    public static let protocolError = Status(code: 1002)
+    /// A close frame without content.
+    public static let absent = Status(code: 1005)
+    public static let policyViolation = Status(code: 1008)
+    public static let internalError = Status(code: 1011)
+  }
+
+  /// A frame is masked by the wrong side, or a message is too long. Nothing more can be read.
+  public struct Malformed: Error {}
+
+  /// The longest message that is accepted: what a program prints may be longer than what a person types.
+  public var maximumMessageBytes: Int { side == .server ? 1 << 20 : 16 << 20 }
+
+  private let side: Side
+  private var buffer: [UInt8] = []
+  /// How much of `buffer` was read. It is dropped at once, so that many small frames cost linear time.
+  private var offset = 0
+  /// The parts of a message that is not complete yet.
+  private var fragments: [UInt8] = []
+
+  /// `side` is the end that reads.
+  public init(as side: Side) { self.side = side }
+
+  var heldBytes: Int { buffer.count + fragments.count }
+
+  /// Adds received bytes, in chunks of any size.
+  public mutating func append(_ bytes: RawSpan) {
+    buffer.removeFirst(offset)
+    offset = 0
+    buffer.append(contentsOf: bytes)
+  }
+
+  /// The next complete message; nil when more bytes are needed.
+  public mutating func next() throws(Malformed) -> Message? {
+    while let (isLast, operation, content) = try nextFrame() {
+      switch operation {
+      case 0, 1, 2:
+        fragments += content
+        guard isLast else { continue }
+        defer { fragments = [] }
+        return .data(fragments)
+      case 8:
+        let status = content.count >= 2 ? Status(code: UInt16(content[0]) << 8 | UInt16(content[1])) : .absent
+        return .close(status, reason: String(decoding: content.dropFirst(2), as: UTF8.self))
+      case 9: return .ping(content)
+      case 10: return .pong(content)
+      default: throw Malformed()
+      }
+    }
+    return nil
+  }
+
+  private mutating func nextFrame() throws(Malformed) -> (isLast: Bool, operation: UInt8, content: [UInt8])? {
+    guard buffer.count >= offset + 2 else { return nil }
+    let (first, second) = (buffer[offset], buffer[offset + 1])
+    var start = offset + 2
+    var length = UInt64(second & 0x7F)
+    if length > 125 {
+      let end = start + (length == 126 ? 2 : 8)
+      guard buffer.count >= end else { return nil }
+      (length, start) = (buffer[start..<end].reduce(0) { $0 << 8 | UInt64($1) }, end)
+    }
+    let isMasked = second & 0x80 != 0
+    let room = first & 0x08 == 0 ? maximumMessageBytes - fragments.count : 125
+    guard isMasked == (side == .server), length <= room else { throw Malformed() }
+    let mask = start..<(start + (isMasked ? 4 : 0))
+    let end = mask.upperBound + Int(length)
+    guard buffer.count >= end else { return nil }
+    offset = end
+    return (first & 0x80 != 0, first & 0x0F, Self.masked(Array(buffer[mask.upperBound..<end]), Array(buffer[mask])))
+  }
+
+  /// One frame with the whole message. `mask`: four random bytes from a client, none from a server.
+  public static func frame(_ message: Message, mask: [UInt8] = []) -> [UInt8] {
+    let (operation, content): (UInt8, [UInt8]) =
+      switch message {
+      case .data(let bytes): (1, bytes)
+      case .close(let status, let reason): (8, bigEndian(Int(status.code), 2) + shortened(reason))
+      case .ping(let bytes): (9, bytes)
+      case .pong(let bytes): (10, bytes)
+      }
+    var head: [UInt8] =
+      switch content.count {
+      case ..<126: [0x80 | operation, UInt8(content.count)]
+      case ..<65536: [0x80 | operation, 126] + bigEndian(content.count, 2)
+      default: [0x80 | operation, 127] + bigEndian(content.count, 8)
+      }
+    if !mask.isEmpty { head[1] |= 0x80 }
+    return head + mask + masked(content, mask)
+  }
+
+  /// The value of `Sec-WebSocket-Accept` for a `Sec-WebSocket-Key`; nil if `sha1` fails.
+  public static func acceptance(of key: String, sha1: ([UInt8]) -> [UInt8]?) -> String? {
+    sha1(Array((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8)).map { Base64.encode($0.bytes) }
+  }
+
+  private static func masked(_ content: [UInt8], _ mask: [UInt8]) -> [UInt8] {
+    mask.isEmpty ? content : content.indices.map { content[$0] ^ mask[$0 % mask.count] }
+  }
+
+  private static func bigEndian(_ number: Int, _ count: Int) -> [UInt8] {
+    (0..<count).reversed().map { UInt8(truncatingIfNeeded: number >> ($0 * 8)) }
+  }
+
+  /// Cut between characters: peers refuse a reason that is not UTF-8.
+  private static func shortened(_ reason: String) -> [UInt8] {
+    let bytes = Array(reason.utf8.prefix(124))
+    guard bytes.count == 124 else { return bytes }
+    return Array(bytes[..<(bytes.lastIndex { $0 & 0xC0 != 0x80 } ?? 0)])
+  }
+}
+
+extension HTTPRequest {
+  /// The `Sec-WebSocket-Key` of a request for a WebSocket; nil for any other request.
+  public var webSocketKey: String? {
+    method == .get && header("upgrade")?.equalsIgnoringCase("websocket") == true ? header("sec-websocket-key") : nil
+  }
+}
