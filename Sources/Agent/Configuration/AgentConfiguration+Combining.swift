@@ -102,6 +102,7 @@ extension AgentConfiguration {
     agent.http.heldBytes += agent.streams.snapshotBytes - agent.http.bodies.snapshotBytes
     agent.http.bodies.snapshotBytes = agent.streams.snapshotBytes
     if acl.authoritativeRegion.isEmpty { acl.authoritativeRegion = region }
+    (server.acl, server.introduction) = (acl, introduction)
   }
 
   private mutating func completeServer(_ settings: inout Settings) throws(ConfigurationError) {

@@ -1,3 +1,4 @@
+import ACL
 import API
 import Agent
 import Base

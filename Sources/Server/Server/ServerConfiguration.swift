@@ -1,3 +1,4 @@
+import ACL
 import Base
 import JobRules
 import RPC
@@ -12,6 +13,10 @@ public struct ServerConfiguration: Sendable {
   public var hostReport: HostReport?
   /// Callers in these networks may do what servers may.
   public var trustedNetworks: [IPNetwork] = []
+  /// With `isEnabled`, tokens decide who may do what, and addresses no longer do.
+  public var acl = ACLSettings()
+  /// Which new nodes may register.
+  public var introduction = IntroductionSettings()
   /// Minimum time between two snapshots of this server, unless the log grows to four times the threshold.
   public var snapshotInterval = Interval.zero
   /// How often servers compare their states, if anything has changed.

@@ -1,3 +1,4 @@
+import ACL
 import Base
 
 /// The block `tls`.
@@ -16,29 +17,6 @@ public struct TLSSettings: Hashable, Sendable {
   public var cipherSuites = ""
   /// Zero: no limit.
   public var httpsHandshakeTimeout = Interval.seconds(5)
-}
-
-/// The block `acl`, and what the block `server` says about ACLs.
-public struct ACLSettings: Hashable, Sendable {
-  public var isEnabled = false
-  public var tokenTTL = Interval.seconds(30)
-  public var policyTTL = Interval.seconds(30)
-  public var roleTTL = Interval.seconds(30)
-  public var tokenExpirationMin = Interval.minutes(1)
-  public var tokenExpirationMax = Interval.hours(24)
-  public var tokenGCThreshold = Interval.hours(1)
-  public var replicationToken = ""
-  /// This agent's own region unless another is named.
-  public var authoritativeRegion = ""
-}
-
-/// The block `client_introduction` of servers, and a client's `intro_token`.
-public struct IntroductionSettings: Hashable, Sendable {
-  /// `none`, `warn` or `strict`.
-  public var enforcement = "warn"
-  public var defaultTTL = Interval.minutes(5)
-  public var maxTTL = Interval.minutes(30)
-  public var token = ""
 }
 
 extension SettingBlock {

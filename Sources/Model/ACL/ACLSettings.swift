@@ -1,0 +1,35 @@
+import Base
+
+/// The block `acl`, and what the block `server` says about ACLs.
+public struct ACLSettings: Hashable, Sendable {
+  /// Must be the same on all agents.
+  public var isEnabled = false
+  /// How long a client remembers a token, a policy and a role.
+  public var tokenTTL = Interval.seconds(30)
+  public var policyTTL = Interval.seconds(30)
+  public var roleTTL = Interval.seconds(30)
+  /// The bounds for the life of a token that expires.
+  public var tokenExpirationMin = Interval.minutes(1)
+  public var tokenExpirationMax = Interval.hours(24)
+  /// An expired token is deleted when it is this old.
+  public var tokenGCThreshold = Interval.hours(1)
+  /// A management token of the authoritative region.
+  public var replicationToken = ""
+  /// This agent's own region unless another is named.
+  public var authoritativeRegion = ""
+
+  public init() {}
+}
+
+/// The block `client_introduction` of servers, and a client's `intro_token`.
+public struct IntroductionSettings: Hashable, Sendable {
+  /// What happens to a new node without a token: `none`, `warn` or `strict`.
+  public var enforcement = "warn"
+  /// The life of a token, unless another is asked for, and the longest that may be.
+  public var defaultTTL = Interval.minutes(5)
+  public var maxTTL = Interval.minutes(30)
+  /// What a client presents when it first registers.
+  public var token = ""
+
+  public init() {}
+}
