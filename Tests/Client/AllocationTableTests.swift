@@ -150,7 +150,7 @@ import Workload
     #expect(server.count(.nodeRegister) == 2)
     let stored = world.client.persisted.encoded()
     let next = World(World.configuration([1]), restoring: try ClientPersistedState(decoding: stored.bytes))
-    #expect(next.client.allocationTable.host.meta == ["rack": "r1"])
+    #expect(next.client.core.allocations.host.meta == ["rack": "r1"])
   }
 
   @Test func `collecting a failed allocation keeps its logs`() {

@@ -56,8 +56,9 @@ import Workload
   @Test func `all limited calls together leave room for the client's own`() {
     let rpc = ClientConfiguration.defaultRPC
     let others =
-      TemplateWatch.maximumBlocking + TemplateWatch.maximumBrief + PeerQuery.maximumCalls + CatalogueEntry.maximumCalls
-      + ClientMachine.maximumForwards
+      TemplateWatch.maximumBlocking + TemplateWatch.maximumBrief + PeerQueries.maximumCalls
+      + CatalogueEntry.maximumCalls
+      + Forwards.maximumCount
     #expect(others + 256 <= min(rpc.maximumCalls, RPCConfiguration.callsPerSession))
   }
 }

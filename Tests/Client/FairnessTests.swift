@@ -109,9 +109,9 @@ import Workload
     }
     let (world, _) = client(many + [allocation(9, job: "one", [block("{{nomadVarExists `a`}}")])])
     world.client.handleTimeout(at: world.now, effects: &world.clientEffects)
-    for _ in 0..<500 where world.client.watches.count < 1251 { world.run(.milliseconds(1)) }
-    let calling = world.client.watches.values.filter { $0.call != nil }.map(\.owner.id)
-    #expect(world.client.watches.count == 1251)
+    for _ in 0..<500 where world.client.watches.watches.count < 1251 { world.run(.milliseconds(1)) }
+    let calling = world.client.watches.watches.values.filter { $0.query.call != nil }.map(\.owner.id)
+    #expect(world.client.watches.watches.count == 1251)
     #expect(calling.count { $0 == "many" } == TemplateWatch.maximumBriefOfJob && calling.contains("one"))
   }
 

@@ -56,7 +56,7 @@ import Workload
     #expect(server.answers.map { $0.hasPrefix("RPC Error:: 429") } == [true])
     world.kill(1)
     world.run(.seconds(1))
-    #expect(world.client.restarts.isEmpty)
+    #expect(world.client.restarts.pending.isEmpty)
   }
 
   @Test func `the group's delay is kept when its leader ends`() throws {

@@ -32,7 +32,7 @@ import Workload
       .filter { ["start", "recover", "stop", "connect", "removeDirectory"].contains($0) }
   }
 
-  private var status: ClientStatus? { world.client.allocationTable.machines[main.allocation]?.status.0 }
+  private var status: ClientStatus? { world.client.core.allocations.machines[main.allocation]?.status.0 }
 
   @Test(arguments: [false, true])
   func `an allocation that the servers know to have ended never starts again`(wasRunning: Bool) throws {

@@ -47,7 +47,7 @@ public struct ClientConfiguration: Sendable {
     rpc.idleTimeout = .minutes(5)
     rpc.idleStreams = 2
     rpc.maximumConnections = 256
-    // Watches, forwards, peerQueries and services each have a limit, and together they leave room for the client's own
+    // Watches, forwards, peer queries and services each have a limit, and together they leave room for the client's own
     // calls.
     rpc.maximumCalls = RPCConfiguration.callsPerSession
     return rpc
@@ -78,6 +78,6 @@ public enum ClientTiming {
   public static let pollRetryMax = Interval.seconds(60)
   /// How long fetching allocations may fail between answered heartbeats before the node stops being ready.
   public static let fetchPatience = Interval.seconds(10)
-  /// A server may hold the query for 300 s plus a sixteenth; the rest is for the network.
-  public static let pollTimeout = Interval.seconds(335)
+  /// How long a server may hold the query.
+  public static let pollWait = Interval.seconds(300)
 }

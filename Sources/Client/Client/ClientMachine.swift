@@ -1,5 +1,4 @@
 import Base
-import Metrics
 import RPC
 import Wire
 import Workload
@@ -10,84 +9,22 @@ import Workload
 /// Calling order: the shell passes each input to the matching `handle...` method and calls `handleTimeout` when
 /// `deadline` has passed; after each call it takes `takeEvents()`. To start, call `handleTimeout` once after `init`.
 ///
-/// One *round* tries the listed servers in turn until one answers. The next server is tried immediately when one fails,
-/// and in parallel when one is silent for a second. After the listed ones come the configured ones and the resolved
-/// names. When all have failed, the next round is delayed (100 ms, doubling to 15 s).
+/// Each part owns its state and sees only `ClientCore`. What one part means for another is written in this file.
 public struct ClientMachine: Sendable {
-  public internal(set) var configuration: ClientConfiguration
-  /// Identity and last server list, to be kept on disk.
-  public internal(set) var persisted: ClientPersistedState
-  public internal(set) var status: ClientStatistics
-
-  var rpc: RPCMachine
-  private var batch = RPCEventBatch()
-  private var events: [ClientEvent] = []
-
-  var servers: ServerList
-  /// The shell's answers to `.resolve`, one row per name.
-  var resolved: [(name: String, addresses: [SocketAddress])] = []
-  var nextResolve: Instant
-  var probes = PortProbes()
-  /// Addresses that the operator has been warned about.
-  var warned: Set<SocketAddress> = []
-  /// Why the last round failed.
-  var lastFailure = ""
-  /// When `retry_max` is exhausted; nil once a server has answered.
-  var givesUpAt: Instant?
-  /// The operator has named other servers since the client last reached its cluster.
-  var isRedirected = false
-  /// The status that the servers have.
-  var announcedStatus = "ready"
-  var drain: DrainProgress?
-  var isStopped = false
-  /// As last reported by the servers.
-  var eligibility = "eligible"
-
-  /// The available drivers, and their revision.
-  var drivers: [NodeDriver]
-  var nodeRevision = 0
-  /// The revision that the servers have.
-  var registeredRevision = 0
-  /// The revision of a registration that a slow server may still apply, overwriting a later one.
-  var strayRevision: Int?
-  var round: Round?
-  /// When the next round starts; `nil` while one is running.
-  var nextRound: Instant?
-  var backoff = Backoff(minimum: ClientTiming.retryMin, maximum: ClientTiming.retryMax)
-  /// How often servers have forgotten the registration since the last successful heartbeat.
-  var losses = 0
-  /// Whether the node ID conflict has been logged.
-  var hasLoggedIDConflict = false
-  var nextRebalance: Instant
-  var poll = AllocationPoll()
-  var pull = AllocationPull()
-  var peerQueries: [AllocationID: PeerQuery] = [:]
-  var allocationTable = AllocationTable()
-  var reports = AllocationReports()
-  var consulAttributes: [NodeAttribute] = []
-  var consulServices: [ConsulService] = []
-  var catalogue = NameMap<CatalogueEntry>()
-  var watches: [TemplateWatch.Key: TemplateWatch] = [:]
-  /// Set when allocations have steps to take in the next turn.
-  var renderAt: Instant?
-  var restarts: [PendingRestart] = []
-  /// How many watches there have been.
-  var watchCount: UInt64 = 0
-  /// The last reading of both clocks.
-  var clock = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
-  var sessions: [(id: SessionID, peer: SocketAddress)] = []
-  /// The last push that was used, to recognise an older one that arrives later on the same session.
-  var lastPush: (session: SessionID, index: UInt64)?
-  var lastPushAt: Instant?
-  var forwards: [Forward] = []
-  var nextForward: UInt64 = 1
+  var core: ClientCore
+  var heartbeats: Heartbeats
+  private var poll = AllocationPoll()
+  private var pull = AllocationPull()
+  private var reports = AllocationReports()
+  private var peerQueries = PeerQueries()
+  private var catalogue = ServiceCatalogue()
+  private(set) var watches = TemplateWatches()
+  var restarts = RestartRequests()
+  private var drain: DrainProgress?
+  private var forwards = Forwards()
   var streams: [ClientStream] = []
   var followers: [ClientFollower] = []
-
-  static let logModule = "client"
-  static let serverLogModule = "client.server_mgr"
-  /// How long requests to restart an allocation took.
-  var restartTimes = Series()
+  private var batch = RPCEventBatch()
 
   /// The first round is due immediately. Known servers are the configured addresses and the persisted list; the first
   /// events ask for the names to be resolved.
@@ -95,70 +32,75 @@ public struct ClientMachine: Sendable {
     configuration: ClientConfiguration, restoring persisted: ClientPersistedState, at now: Instant,
     effects: inout Effects
   ) {
-    self.configuration = configuration
-    self.persisted = persisted
-    drivers = configuration.node.drivers
-    if persisted.machineID.isEmpty { self.persisted.machineID = configuration.machineID }
-    rpc = RPCMachine(configuration: configuration.rpc)
-    servers = ServerList(configuration.servers + persisted.servers)
-    status = ClientStatistics(
-      isRegistered: false, lastHeartbeat: nil, heartbeatPeriod: ClientTiming.heartbeatDefault,
-      servers: servers.listed, nodeCount: 0, leaderAddress: "")
-    nextResolve = now
-    nextRound = now
-    nextRebalance = now + ClientTiming.rebalanceMin + effects.random.interval(.zero, ClientTiming.rebalanceMin)
-    allocationTable.host = taskHost
-    allocationTable.lastContact = now
-    givesUpAt = configuration.joinTimeMax.map { now + $0 }
-    isRedirected = isReconfigured
-    requestResolution(at: now)
+    core = ClientCore(configuration, persisted, at: now)
+    heartbeats = Heartbeats(&core, &effects)
   }
 
+  /// As given to `init`, with the node as `setHost` last described it.
+  public var configuration: ClientConfiguration { core.configuration }
+  /// Identity and last server list, to be kept on disk.
+  public var persisted: ClientPersistedState { core.persisted }
+  /// The state of the registration.
+  public var status: ClientStatistics { core.status }
+
+  /// What the shell must do, in order.
   public mutating func takeEvents() -> [ClientEvent] {
-    defer { events.removeAll() }
-    return events
+    defer { core.events.removeAll() }
+    return core.events
   }
 
-  public var hasEvents: Bool { !events.isEmpty }
+  /// Whether `takeEvents` would return any.
+  public var hasEvents: Bool { !core.events.isEmpty }
 
+  /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
-    var due = rpc.deadline
-    guard !isStopped else { return due }
-    due = earliest(due, earliest(nextRound, round?.hedgeAt))
-    due = earliest(due, earliest(nextRebalance, poll.nextAt))
-    due = earliest(due, earliest(pull.nextAt, reports.nextAt))
-    due = earliest(due, earliest(probes.deadline, givesUpAt))
-    due = earliest(due, earliest(drain?.deadline, settlingDeadline))
-    return due
+    guard !core.isStopped else { return core.rpc.deadline }
+    let fetching = earliest(poll.query.nextAt, earliest(pull.nextAt, reports.nextAt))
+    let due = earliest(earliest(core.rpc.deadline, heartbeats.deadline), earliest(fetching, drain?.deadline))
+    return earliest(due, settlingDeadline)
   }
 
-  public func owns(_ id: ConnectionID) -> Bool { rpc.owns(id) || probes.owns(id) }
+  private var settlingDeadline: Instant? {
+    // A call can fail immediately, and its event must not wait for the next packet.
+    if core.rpc.hasEvents { return core.now }
+    let due = earliest(core.allocations.deadline, earliest(peerQueries.deadline, watches.deadline))
+    return earliest(due, earliest(restarts.deadline, catalogue.deadline))
+  }
+
+  /// Whether the connection is one of this machine's.
+  public func owns(_ id: ConnectionID) -> Bool { core.rpc.owns(id) || heartbeats.probes.owns(id) }
 
   // MARK: Input
 
+  /// Updates both clocks, since task events carry wall-clock time. Call it once per turn.
+  public mutating func synchronise(_ now: Moment) { core.clock = now }
+
+  /// A connection that it asked for is open.
   public mutating func handleConnected(_ id: ConnectionID, at now: Instant, effects: inout Effects) {
-    if probes.owns(id) { return probes.handleConnected(id, effects: &effects) }
-    rpc.handleConnected(id, at: now, effects: &effects)
+    if heartbeats.probes.owns(id) { return heartbeats.probes.handleConnected(id, effects: &effects) }
+    core.rpc.handleConnected(id, at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
 
+  /// Bytes have arrived on one of its connections.
   public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {
-    if probes.owns(id) {
-      probes.handleReceived(id, bytes, at: now, effects: &effects)
-      return logFindings(&effects)
+    if heartbeats.probes.owns(id) {
+      heartbeats.probes.handleReceived(id, bytes, at: now, effects: &effects)
+      return heartbeats.logFindings(&core, &effects)
     }
-    rpc.handleReceived(id, bytes, at: now, effects: &effects)
+    core.rpc.handleReceived(id, bytes, at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
 
+  /// One of its connections has ended, or could not be opened.
   public mutating func handleDisconnected(
     _ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects
   ) {
-    if probes.owns(id) {
-      probes.handleDisconnected(id, at: now, effects: &effects)
-      return logFindings(&effects)
+    if heartbeats.probes.owns(id) {
+      heartbeats.probes.handleDisconnected(id, at: now, effects: &effects)
+      return heartbeats.logFindings(&core, &effects)
     }
-    rpc.handleDisconnected(id, end, at: now, effects: &effects)
+    core.rpc.handleDisconnected(id, end, at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
 
@@ -166,194 +108,284 @@ public struct ClientMachine: Sendable {
   public mutating func handleResolved(
     _ name: String, _ addresses: [SocketAddress], at now: Instant, effects: inout Effects
   ) {
-    noteResolved(name, addresses, at: now, effects: &effects)
+    core.advance(to: now)
+    heartbeats.noteResolved(name, addresses, &core, &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
 
+  /// Call it when `deadline` has passed, and once in a turn at most: it renews the turn's budget.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
-    // The shell calls this once in a turn at most.
-    allocationTable.workLeft = WorkMeter.turnLimit
-    rpc.handleTimeout(at: now, effects: &effects)
+    core.allocations.workLeft = WorkMeter.turnLimit
+    core.rpc.handleTimeout(at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)
-    guard !isStopped else { return }
-    if let due = givesUpAt, now >= due { giveUp() }
-    if let due = probes.deadline, now >= due {
-      probes.handleTimeout(at: now, effects: &effects)
-      logFindings(&effects)
+    guard !core.isStopped else { return }
+    if let due = drain?.deadline, now >= due {
+      follow(drain?.advance(isReporting: reports.call != nil, &core, &effects), &effects)
     }
-    if let due = drain?.deadline, now >= due { advanceDrain(at: now, effects: &effects) }
-    if now >= nextRebalance { rebalance(at: now, effects: &effects) }
-    if let due = nextRound, now >= due { startRound(at: now, effects: &effects) }
-    if let due = round?.hedgeAt, now >= due { hedge(at: now, effects: &effects) }
-    if let due = poll.nextAt, now >= due { startPoll(at: now, effects: &effects) }
-    if let due = pull.nextAt, now >= due { startPull(at: now, effects: &effects) }
-    if let due = settlingDeadline, now >= due { settle(at: now, effects: &effects) }
-    if let due = reports.nextAt, now >= due { sendReports(at: now, effects: &effects) }
+    heartbeats.handleTimeout(&core, &effects)
+    if poll.query.isDue(at: now) { poll.start(&core, &effects) }
+    if let due = pull.nextAt, now >= due { pull.start(&core, &effects) }
+    if let due = settlingDeadline, now >= due { settle(&effects) }
+    if let due = reports.nextAt, now >= due { reports.send(&core, &effects) }
     takeRPCEvents(at: now, effects: &effects)
+  }
+
+  /// Restores what `.storeAllocation` wrote in the agent's previous run. Call it once, right after `init`.
+  ///
+  /// `traces` are all allocations that have left something on this machine. For those without a readable record, the
+  /// servers decide: their tasks are either recovered or removed.
+  public mutating func restore(
+    allocations records: [[UInt8]], traces: Set<AllocationID> = [], at now: Moment, effects: inout Effects
+  ) {
+    core.clock = now
+    core.allocations.restored.unclaimed = traces
+    for record in records {
+      do throws(WireError) { core.emit(try core.allocations.restore(record, at: now)) } catch {
+        effects.log.log(.error, ClientCore.logModule, "cannot read a stored allocation", ["error": "\(error)"])
+      }
+    }
+    for id in unclaimedAllocations.sorted() {
+      effects.log.log(
+        .warn, ClientCore.logModule,
+        "an allocation has no readable record; it will be recovered if the servers still want it",
+        ["alloc_id": "\(id)"])
+    }
+    settle(&effects)
+  }
+
+  /// The traces given to `restore` that have no record, and that the servers have not decided about yet.
+  public var unclaimedAllocations: Set<AllocationID> { core.allocations.restored.unclaimed }
+
+  /// Handles the outcome of a `.task` directive, or a report about a running task.
+  public mutating func handleTask(_ id: TaskID, _ report: TaskReport, at now: Instant, effects: inout Effects) {
+    guard !core.isStopped else { return }
+    core.advance(to: now)
+    core.allocations.handle(report, of: id, at: core.clock, &effects)
+    switch report {
+    // A job decides how many of these come, so all of one turn are settled together.
+    case .checked, .hook(.answered), .hook(.readFromConsul): core.allocations.settlesAt = now
+    default: settle(&effects)
+    }
   }
 
   // MARK: Commands
 
+  /// Forwards a request to a server; `body` is its encoded argument. If the server cannot be reached, so that nothing
+  /// was sent, the next one is tried; any other result is reported. The answer arrives as `.answered`.
+  public mutating func forward(
+    _ method: String, body: [UInt8], deadline: Instant, at now: Instant, effects: inout Effects
+  ) -> ForwardID {
+    core.advance(to: now)
+    return forwards.start(method, body: body, deadline: deadline, &core, &effects)
+  }
+
+  /// Cancels a forward; no event follows.
+  public mutating func cancel(_ id: ForwardID, at now: Instant, effects: inout Effects) {
+    core.advance(to: now)
+    forwards.cancel(id, &core, &effects)
+  }
+
+  /// Replaces the server list with an operator's until a server sends its own. The next round starts immediately.
+  public mutating func setServers(_ list: [SocketAddress], at now: Instant, effects: inout Effects) {
+    core.advance(to: now)
+    heartbeats.setServers(list, &core, &effects)
+  }
+
+  /// The longest time that `beginDrain` can take; nil if the node is not drained at shutdown.
+  public var drainTimeMax: Interval? {
+    configuration.shutdownDrain.map { DrainProgress.requestTime + $0.timeMax(configuration.rules) }
+  }
+
+  /// Between `beginDrain` and `.drained`.
+  public var isDraining: Bool { drain != nil }
+
+  /// Drains the node if that is configured; then `.drained` follows. Returns false otherwise.
+  public mutating func beginDrain(at now: Instant, effects: inout Effects) -> Bool {
+    guard let settings = configuration.shutdownDrain, drain == nil, !core.isStopped else { return false }
+    effects.log.log(
+      .info, ClientCore.logModule, "draining this node before shutting down; a second signal exits at once",
+      ["deadline": "\(settings.deadline.seconds)s"])
+    drain = DrainProgress(settings, at: now)
+    return true
+  }
+
   /// Stops all activity; no event follows. The node record stays and goes down when heartbeats are missed, as with
   /// every Nomad client.
   public mutating func stop(at now: Instant, effects: inout Effects) {
-    isStopped = true
-    nextRound = nil
-    probes.stop(effects: &effects)
-    endDrain(failure: nil, at: now, effects: &effects)
-    endRound(at: now, effects: &effects)
-    endPoll(at: now, effects: &effects)
-    cancelPull(at: now, effects: &effects)
-    endPeerQueries(at: now, effects: &effects)
-    endReports(at: now, effects: &effects)
-    for call in catalogue.compactMap(\.value.call) { rpc.cancel(call, at: now, effects: &effects) }
-    catalogue = [:]
-    for call in watches.keys.sorted().compactMap({ watches[$0]?.call }) { rpc.cancel(call, at: now, effects: &effects) }
-    watches = [:]
-    for forward in forwards {
-      if let call = forward.call { rpc.cancel(call, at: now, effects: &effects) }
+    core.advance(to: now)
+    core.isStopped = true
+    core.cancel(drain.take()?.call, &effects)
+    heartbeats.stop(&core, &effects)
+    poll.stop(&core, &effects)
+    pull.cancel(&core, &effects)
+    peerQueries.stop(&core, &effects)
+    reports.stop(&core, &effects)
+    catalogue.stop(&core, &effects)
+    watches.stop(&core, &effects)
+    forwards.stop(&core, &effects)
+    for handle in streams.compactMap(\.handle) + followers.map(\.handle) {
+      core.rpc.resetStream(handle, at: now, effects: &effects)
     }
-    forwards = []
-    for stream in streams { if let handle = stream.handle { rpc.resetStream(handle, at: now, effects: &effects) } }
-    streams = []
-    for follower in followers { rpc.resetStream(follower.handle, at: now, effects: &effects) }
-    followers = []
-    events = []
+    (streams, followers, core.events) = ([], [], [])
   }
 
   /// Continues with a new identity, in answer to `.newIdentityNeeded`. Both arguments are UUIDs of 36 characters.
   public mutating func adopt(nodeID: String, secretID: String, at now: Instant, effects: inout Effects) {
-    guard !isStopped else { return }
+    guard !core.isStopped else { return }
     effects.log.log(
-      .warn, Self.logModule,
+      .warn, ClientCore.logModule,
       "node ID is in use by another machine (this disk looks like a copy); generating a new ID",
-      ["old_id": persisted.nodeID, "new_id": nodeID])
-    let cluster = persisted.cluster
-    persisted = ClientPersistedState(
-      nodeID: nodeID, secretID: secretID, machineID: configuration.machineID, servers: persisted.servers)
-    persisted.cluster = cluster
-    emit(.identityChanged)
-    allocationTable.host = taskHost
-    endPoll(at: now, effects: &effects)
-    endRound(at: now, effects: &effects)
-    status.isRegistered = false
-    status.lastHeartbeat = nil
-    backoff.reset()
-    nextRound = now
+      ["old_id": core.persisted.nodeID, "new_id": nodeID])
+    let cluster = core.persisted.cluster
+    core.persisted = ClientPersistedState(
+      nodeID: nodeID, secretID: secretID, machineID: core.configuration.machineID, servers: core.persisted.servers)
+    core.persisted.cluster = cluster
+    core.emit(.identityChanged)
+    core.allocations.host = core.taskHost
+    (core.status.isRegistered, core.status.lastHeartbeat) = (false, nil)
+    core.advance(to: now)
+    poll.stop(&core, &effects)
+    heartbeats.startOver(&core, &effects)
   }
 
   /// Answers a server's request; `body` appends exactly one encoded value. Ignored when the request is gone.
   public mutating func answer(
     _ request: RequestID, at now: Instant, effects: inout Effects, body: (inout [UInt8]) -> Void
   ) {
-    rpc.respond(to: request, at: now, effects: &effects, body: body)
+    core.rpc.respond(to: request, at: now, effects: &effects, body: body)
     takeRPCEvents(at: now, effects: &effects)
   }
 
   /// Answers a server's request with an error message.
   public mutating func refuse(_ request: RequestID, error: String, at now: Instant, effects: inout Effects) {
-    rpc.fail(request, error: error, at: now, effects: &effects)
+    core.rpc.fail(request, error: error, at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
 
-  // MARK: Events of the RPC machine
+  // MARK: Between the parts
 
+  /// Lets every allocation take its steps, and brings what follows from them up to date.
+  mutating func settle(_ effects: inout Effects) {
+    if configuration.skipsRestartPauses { core.allocations.skipRestartPauses(at: core.now) }
+    core.emit(core.allocations.settle(at: core.clock, &effects))
+    peerQueries.update(&core, &effects)
+    catalogue.update(&core, &effects)
+    let registering = { [catalogue] in catalogue.registeringAllocations }
+    watches.update(registering: registering(), &core, &effects)
+    restarts.answer(registering: registering(), &core, &effects)
+    catalogue.updateConsul(&core)
+    reports.schedule(core)
+  }
+
+  /// Passes events of the RPC machine, and news of the heartbeats, to the parts until none are left.
   mutating func takeRPCEvents(at now: Instant, effects: inout Effects) {
-    while rpc.hasEvents {
+    core.advance(to: now)
+    takeNews(&effects)
+    while core.rpc.hasEvents {
       var taken = RPCEventBatch()
       swap(&taken, &batch)
-      rpc.takeEvents(into: &taken)
-      for event in taken.events { handle(event, taken, at: now, effects: &effects) }
+      core.rpc.takeEvents(into: &taken)
+      for event in taken.events {
+        handle(event, taken, at: now, effects: &effects)
+        takeNews(&effects)
+      }
       taken.removeAll()
       swap(&taken, &batch)
     }
+  }
+
+  private mutating func takeNews(_ effects: inout Effects) {
+    while !heartbeats.news.isEmpty {
+      switch heartbeats.news.removeFirst() {
+      case .registered:
+        // Servers may have marked this node's allocations as lost in the meantime.
+        core.allocations.reportAll()
+        reports.schedule(core)
+        catalogue.registerAgain(core)
+      case .mayHaveBeenDown: catalogue.registerAgain(core)
+      case .answered(let server, let hasMoved):
+        poll.follow(to: server, &core, &effects)
+        guard hasMoved else { break }
+        // What waited for a server, or waits at the last one, goes to this one.
+        if !poll.asksLeader { pull.resume(&core, &effects) }
+        reports.resume(core)
+        settle(&effects)
+      case .failed:
+        poll.failure.excuse()
+        pull.failure.excuse()
+      }
+    }
+    let cannotFetch = (poll.failure.isLasting || pull.failure.isLasting) && !core.configuration.forgetsDetours
+    heartbeats.announce(status: cannotFetch ? "initializing" : "ready", core)
+  }
+
+  private mutating func finish(
+    _ call: CallID, _ outcome: RPCOutcome, _ batch: borrowing RPCEventBatch, _ effects: inout Effects
+  ) {
+    guard let (purpose, server) = core.finish(call) else { return }
+    let answer = Answer(outcome, batch, from: server)
+    switch purpose {
+    case .heartbeat: heartbeats.finish(call, answer, from: server, &core, &effects)
+    case .poll: follow(poll.finish(answer, from: server, &core, &effects), &effects)
+    case .pull:
+      pull.finish(answer, &core, &effects)
+      settle(&effects)
+    case .reports: reports.finish(answer, from: server, &core, &effects)
+    case .drain: follow(drain?.finish(answer, core, &effects), &effects)
+    case .peerQuery(let id):
+      peerQueries.finish(id, answer, migrateToken: poll.migrateTokens["\(id)"].string, &core, &effects)
+    case .service(let id): catalogue.finish(id, answer, &core, &effects)
+    case .watch(let key): watches.finish(key, answer, &core, &effects)
+    case .forward(let id): forwards.finish(id, answer, from: server, &core, &effects)
+    }
+  }
+
+  private mutating func follow(_ outcome: AllocationPoll.Outcome, _ effects: inout Effects) {
+    switch outcome {
+    case .nothing: break
+    case .disowned: if status.isRegistered { heartbeats.registerAgain(&core, &effects) }
+    // The pull's result could be newer than the leader's answer, which would then look like a restored backup.
+    case .contradicted: pull.cancel(&core, &effects)
+    case .listed(let isRolledBack):
+      if isRolledBack {
+        core.allocations.reportAll()
+        catalogue.registerAgain(core)
+      }
+      pull.follow(&core, &effects)
+      settle(&effects)
+    }
+  }
+
+  private mutating func follow(_ step: DrainProgress.Step?, _ effects: inout Effects) {
+    guard case .over(let failure) = step else { return }
+    core.cancel(drain.take()?.call, &effects)
+    core.emit(.drained(failure: failure))
   }
 
   private mutating func handle(
     _ event: RPCEvent, _ batch: borrowing RPCEventBatch, at now: Instant, effects: inout Effects
   ) {
     switch event {
-    case .response(let call, let outcome):
-      if let attempt = round?.attempts.first(where: { $0.call == call }) {
-        finish(attempt, Answer(outcome, batch, from: attempt.address), at: now, effects: &effects)
-      } else if poll.call == call {
-        finishPoll(Answer(outcome, batch, from: poll.address), at: now, effects: &effects)
-      } else if drain?.call == call {
-        finishDrainCall(Answer(outcome, batch, from: nil), at: now, effects: &effects)
-      } else if pull.call == call {
-        finishPull(Answer(outcome, batch, from: pull.address), at: now, effects: &effects)
-      } else if let id = peerQueries.first(where: { $0.value.call == call })?.key {
-        finishPeerQuery(for: id, Answer(outcome, batch, from: nil), at: now, effects: &effects)
-      } else if reports.call == call {
-        finishReports(Answer(outcome, batch, from: reports.address), at: now, effects: &effects)
-      } else if let id = catalogue.first(where: { $0.value.call == call })?.name {
-        finishServiceCall(id, Answer(outcome, batch, from: nil), at: now, effects: &effects)
-      } else if let (key, watch) = watches.first(where: { $0.value.call == call }) {
-        finishWatch(key, Answer(outcome, batch, from: watch.address), at: now, effects: &effects)
-      } else {
-        finishForward(call, outcome, batch, at: now, effects: &effects)
-      }
+    case .response(let call, let outcome): finish(call, outcome, batch, &effects)
     case .request(let request, let session, .clientServersChanged, let body):
-      takePush(request, session, batch.bytes(body), at: now, effects: &effects)
-    case .request(let request, _, .clientStatsStats, _) where configuration.servesStatistics && !isStopped:
-      emit(.statisticsRequested(request))
-    case .request(let request, _, let method, let body) where method.isAboutAllocation && !isStopped:
+      heartbeats.takePush(request, session, batch.bytes(body), &core, &effects)
+    case .request(let request, _, .clientStatsStats, _) where configuration.servesStatistics && !core.isStopped:
+      core.emit(.statisticsRequested(request))
+    case .request(let request, _, let method, let body) where method.isAboutAllocation && !core.isStopped:
       answerAllocationRequest(request, method, batch.bytes(body), at: now, effects: &effects)
-    case .request(let request, _, let method, let body) where method.isAboutNode && !isStopped:
+    case .request(let request, _, let method, let body) where method.isAboutNode && !core.isStopped:
       answerNodeRequest(request, method, batch.bytes(body), at: now, effects: &effects)
     case .request(let request, _, _, _):
-      rpc.reject(request, at: now, effects: &effects)
+      core.rpc.reject(request, at: now, effects: &effects)
     case .sessionStarted(let session, let peer, _):
-      sessions.append((session, peer))
-      emit(.connectedTo(peer))
+      core.sessions.append((session, peer))
+      core.emit(.connectedTo(peer))
     case .sessionEnded(let session):
-      sessionEnded(session, at: now, effects: &effects)
+      heartbeats.sessionEnded(session, &core, &effects)
     case .streamingRequest, .streamingAnswer, .streamBytes, .streamFinished, .streamDrained, .streamEnded:
       handleStream(event, batch, at: now, effects: &effects)
-    case .requestAbandoned(let request): restarts.removeAll { $0.request == request }
+    case .requestAbandoned(let request): restarts.abandon(request)
     case .raftConnection: break
-    }
-  }
-
-  mutating func emit(_ event: ClientEvent) { events.append(event) }
-
-  mutating func remember(servers list: [SocketAddress]) {
-    persisted.servers = list
-    status.servers = list
-    emit(.serversChanged(list))
-  }
-}
-
-/// The result of a call, with its bytes.
-enum Answer: Hashable, Sendable {
-  case reply([UInt8])
-  case remoteError(String)
-  case failure(RPCFailure, SocketAddress?)
-
-  init(_ outcome: RPCOutcome, _ batch: borrowing RPCEventBatch, from address: SocketAddress?) {
-    switch outcome {
-    case .reply(let range): self = .reply(batch.bytes(range).copy())
-    case .remoteError(let range): self = .remoteError(batch.bytes(range).text())
-    case .failure(let failure): self = .failure(failure, address)
-    }
-  }
-
-  /// Whether the call failed for a reason that has nothing to do with its content.
-  var isOutage: Bool {
-    switch self {
-    case .reply: false
-    case .remoteError(let text): ServerFailure.isLeaderless(text)
-    case .failure(.dial, _), .failure(.noStream, _), .failure(.tooManyCalls, _): true
-    case .failure: false
-    }
-  }
-
-  /// The error as shown in the log; empty for a reply.
-  var errorText: String {
-    switch self {
-    case .reply: ""
-    case .remoteError(let text): text
-    case .failure(let failure, let address): failure.text(address: address)
     }
   }
 }

@@ -5,15 +5,15 @@ import Workload
 
 /// The request for allocations that are new or have changed.
 struct AllocationPull: Sendable {
-  var call: CallID?
-  var address: SocketAddress?
+  private var call: CallID?
+  private var server: SocketAddress?
   /// The allocations in the pending request.
-  var ids: [AllocationID] = []
+  private var ids: [AllocationID] = []
   /// When the next one starts, if anything is missing by then.
-  var nextAt: Instant?
-  var backoff = Backoff(minimum: .seconds(1), maximum: .seconds(30))
-  var batches = BatchSplitter(maximumCount: 256)
-  var failure: FetchFailure?
+  private(set) var nextAt: Instant?
+  private var backoff = Backoff(minimum: .seconds(1), maximum: .seconds(30))
+  private var batches = BatchSplitter(maximumCount: 256)
+  var failure = FetchFailure()
 
   static let timeout = Interval.seconds(60)
   /// Each allocation carries its whole job. nomadd's servers end an answer after this much, and the rest follow in the
@@ -21,62 +21,54 @@ struct AllocationPull: Sendable {
   static let maximumBytes = 4 << 20
   /// An allocation whose answer cannot be read this often fails.
   static let attemptsMax = 3
-}
 
-extension ClientMachine {
-  mutating func startPull(at now: Instant, effects: inout Effects) {
-    pull.nextAt = nil
-    guard pull.call == nil, status.isRegistered, let address = servers.first else { return }
-    let ids = pull.batches.next(of: allocationTable.missing.ids)
-    guard let index = ids.compactMap({ allocationTable.listed[$0] }).max() else {
-      pull = AllocationPull()
-      return announceStatus(at: now)
+  mutating func start(_ core: inout ClientCore, _ effects: inout Effects) {
+    nextAt = nil
+    guard call == nil, core.status.isRegistered, let address = core.servers.first else { return }
+    let ids = batches.next(of: core.allocations.missing.ids)
+    guard let index = ids.compactMap({ core.allocations.listed[$0] }).max() else {
+      return self = Self()
     }
-    var query = QueryOptions(region: configuration.region, allowStale: true)
-    query.authToken = token
+    var query = core.queryOptions(allowStale: true)
     // A lagging server blocks until it has them.
     query.minimumQueryIndex = index - 1
     query.maximumQueryTime = .seconds(30)
-    pull.address = address
-    pull.ids = ids
-    pull.call = rpc.call(
-      .allocationGetAllocations, to: address, deadline: now + AllocationPull.timeout, at: now, effects: &effects
-    ) { bytes in
+    (server, self.ids) = (address, ids)
+    call = core.call(RPCMethod.allocationGetAllocations.name, to: address, for: .pull, within: Self.timeout, &effects) {
+      bytes in
       bytes.packMapHeader(2 + query.fieldCount)
       bytes.pack("AllocIDs")
       bytes.pack(ids.map { "\($0)" })
       bytes.pack("MaxBytes")
-      bytes.pack(signed: Int64(AllocationPull.maximumBytes))
+      bytes.pack(signed: Int64(Self.maximumBytes))
       query.encodeFields(into: &bytes)
     }
   }
 
-  mutating func finishPull(_ answer: Answer, at now: Instant, effects: inout Effects) {
-    pull.call = nil
-    defer { announceStatus(at: now) }
-    guard case .reply(let bytes) = answer else { return failPull(answer, at: now, effects: &effects) }
-    let isIntact = (try? take(allocations: bytes.bytes, at: now, effects: &effects)) ?? false
-    settle(at: now, effects: &effects)
-    let missing = Set(allocationTable.missing.ids)
-    let fetched = pull.ids.filter { !missing.contains($0) }
-    if fetched.isEmpty, !isIntact { return failPull(.failure(.malformed, pull.address), at: now, effects: &effects) }
-    pull.failure = nil
+  mutating func finish(_ answer: Answer, _ core: inout ClientCore, _ effects: inout Effects) {
+    call = nil
+    guard case .reply(let bytes) = answer else { return fail(answer, &core, &effects) }
+    let isIntact = (try? take(allocations: bytes.bytes, &core, &effects)) ?? false
+    let missing = Set(core.allocations.missing.ids)
+    let fetched = ids.filter { !missing.contains($0) }
+    if fetched.isEmpty, !isIntact { return fail(.failure(.malformed, server), &core, &effects) }
+    failure = FetchFailure()
     if missing.isEmpty {
-      pull = AllocationPull()
+      self = Self()
     } else if fetched.isEmpty {
       // Allocations that were deleted in the meantime drop off the list shortly.
-      splitPull(at: now, effects: &effects)
+      split(&core, &effects)
     } else {
-      pull.batches.succeeded(fetched, fitting: AllocationPull.maximumBytes * fetched.count / bytes.count)
-      pull.backoff.reset()
-      pull.nextAt = now
+      batches.succeeded(fetched, fitting: Self.maximumBytes * fetched.count / bytes.count)
+      backoff.reset()
+      nextAt = core.now
     }
   }
 
   /// False if an allocation in the reply cannot be decoded.
-  private mutating func take(
-    allocations reply: RawSpan, at now: Instant, effects: inout Effects
-  ) throws(WireError) -> Bool {
+  private mutating func take(allocations reply: RawSpan, _ core: inout ClientCore, _ effects: inout Effects)
+    throws(WireError) -> Bool
+  {
     var isIntact = true
     var reader = MessagePackReader(reply)
     for _ in 0..<(try reader.readMapHeader()) {
@@ -88,70 +80,55 @@ extension ClientMachine {
         // One that cannot be decoded must not keep the others from running.
         var one = MessagePackReader(try reader.skip())
         do throws(WireError) {
-          allocationTable.take(try Allocation(&one), at: moment(at: now), &effects)
+          core.allocations.take(try Allocation(&one), at: core.clock, &effects)
         } catch {
           isIntact = false
-          effects.log.log(.error, Self.logModule, "cannot decode an allocation", ["error": "\(error)"])
+          effects.log.log(.error, ClientCore.logModule, "cannot decode an allocation", ["error": "\(error)"])
         }
       }
     }
     return isIntact
   }
 
-  private mutating func failPull(_ answer: Answer, at now: Instant, effects: inout Effects) {
+  private mutating func fail(_ answer: Answer, _ core: inout ClientCore, _ effects: inout Effects) {
     effects.log.log(
-      .warn, Self.logModule, "error querying updated allocations",
-      ["error": answer.errorText, "server": pull.address?.description ?? "", "allocations": "\(pull.ids.count)"])
-    let isUnreadable = answer == .failure(.malformed, pull.address)
-    if !isUnreadable {
-      pull.failure = prolong(pull.failure, by: answer, from: pull.address, at: now, effects: &effects)
-    }
-    guard !answer.isOutage else { return pull.nextAt = now + pull.backoff.next(using: &effects.random) }
-    splitPull(at: now, effects: &effects)
-    guard isUnreadable, pull.ids.count == 1, pull.batches.failures(of: pull.ids[0]) >= AllocationPull.attemptsMax
+      .warn, ClientCore.logModule, "error querying updated allocations",
+      ["error": answer.errorText, "server": server?.description ?? "", "allocations": "\(ids.count)"])
+    let isUnreadable = answer == .failure(.malformed, server)
+    if !isUnreadable, let server { failure.prolong(by: answer, from: server, &core, &effects) }
+    guard !answer.isOutage else { return nextAt = core.now + backoff.next(using: &effects.random) }
+    split(&core, &effects)
+    guard isUnreadable, ids.count == 1, batches.failures(of: ids[0]) >= Self.attemptsMax
     else { return }
-    let limit = configuration.rpc.maximumMessageBytes >> 20
-    allocationTable.refuse(pull.ids[0], "the client cannot decode it, or it is larger than \(limit) MiB", &effects)
-    settle(at: now, effects: &effects)
+    let limit = core.configuration.rpc.maximumMessageBytes >> 20
+    core.allocations.refuse(ids[0], "the client cannot decode it, or it is larger than \(limit) MiB", &effects)
   }
 
   /// Smaller requests follow at once; only one allocation that fails alone waits.
-  private mutating func splitPull(at now: Instant, effects: inout Effects) {
-    pull.batches.failed(pull.ids)
-    let hasOthers = allocationTable.missing.ids.contains { pull.batches.failures(of: $0) == 0 }
-    pull.nextAt = now + (hasOthers ? ClientTiming.retryMin : pull.backoff.next(using: &effects.random))
+  private mutating func split(_ core: inout ClientCore, _ effects: inout Effects) {
+    batches.failed(ids)
+    let hasOthers = core.allocations.missing.ids.contains { batches.failures(of: $0) == 0 }
+    nextAt = core.now + (hasOthers ? ClientTiming.retryMin : backoff.next(using: &effects.random))
+  }
+
+  /// The table has a new list.
+  mutating func follow(_ core: inout ClientCore, _ effects: inout Effects) {
+    // A server would block the request for a purged allocation, and all new ones would wait behind it.
+    if call != nil, ids.contains(where: { core.allocations.listed[$0] == nil }) { cancel(&core, &effects) }
+    if call == nil { nextAt = core.now }
   }
 
   /// Heartbeats go to another server now.
-  mutating func resumePull(at now: Instant, effects: inout Effects) {
-    guard allocationTable.hasServerAnswered, !poll.asksLeader, pull.call == nil || pull.address != servers.first else {
+  mutating func resume(_ core: inout ClientCore, _ effects: inout Effects) {
+    guard core.allocations.hasServerAnswered, call == nil || server != core.servers.first else {
       return
     }
-    cancelPull(at: now, effects: &effects)
-    pull.nextAt = now
+    cancel(&core, &effects)
+    nextAt = core.now
   }
 
-  mutating func cancelPull(at now: Instant, effects: inout Effects) {
-    if let call = pull.call { rpc.cancel(call, at: now, effects: &effects) }
-    (pull.call, pull.nextAt) = (nil, nil)
-  }
-
-  /// What tasks can see of this machine.
-  var taskHost: TaskHost {
-    let node = configuration.node
-    var host = TaskHost()
-    host.nodeID = persisted.nodeID
-    host.nodeName = node.name
-    host.nodeClass = node.nodeClass
-    host.nodePool = node.nodePool.isEmpty ? "default" : node.nodePool
-    host.datacenter = node.datacenter
-    host.region = configuration.region
-    host.attributes = NameMap(node.attributes.map { (name: $0.name, value: $0.value) })
-    host.meta = meta
-    host.volumes = node.volumes
-    host.rules = configuration.rules
-    host.allocationsDirectory = configuration.allocationsDirectory
-    host.environment = configuration.environment
-    return host
+  mutating func cancel(_ core: inout ClientCore, _ effects: inout Effects) {
+    core.cancel(call, &effects)
+    (call, nextAt) = (nil, nil)
   }
 }

@@ -40,6 +40,8 @@ struct AllocationTable: Sendable {
   /// What is left of this turn's budget (`WorkMeter`), and the first allocation that it did not reach.
   var workLeft = WorkMeter.turnLimit
   private var postponed: AllocationID?
+  /// Set when allocations have steps to take in the next turn.
+  var settlesAt: Instant?
   /// Some template needs other queries than the client follows.
   var haveQueriesChanged = false
 
@@ -186,6 +188,7 @@ struct AllocationTable: Sendable {
       outputs += directives.map { .task($0) }
       machines[id] = machine
     }
+    settlesAt = machines.values.contains { $0.isPostponed && !restored.holdsBack($0) } ? now.instant : nil
     return outputs + collectGarbage(at: now)
   }
 
@@ -218,8 +221,6 @@ struct AllocationTable: Sendable {
     }
   }
 
-  var isPostponed: Bool { machines.values.contains { $0.isPostponed && !restored.holdsBack($0) } }
-
   private func context(of machine: AllocationMachine) -> AllocationMachine.Context {
     let former = [machine.allocation.previousAllocation].compactMap(\.self) + machine.allocation.preemptedAllocations
     // A change that is listed but not yet fetched may be a stop, so a lost task must wait for it before restarting.
@@ -246,7 +247,9 @@ struct AllocationTable: Sendable {
   }
 
   var deadline: Instant? {
-    machines.values.reduce(collectsAt) { earliest($0, restored.holdsBack($1) ? restored.waitsUntil : $1.deadline) }
+    machines.values.reduce(earliest(collectsAt, settlesAt)) {
+      earliest($0, restored.holdsBack($1) ? restored.waitsUntil : $1.deadline)
+    }
   }
 
   // MARK: Reports

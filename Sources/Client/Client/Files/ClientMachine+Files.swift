@@ -15,46 +15,65 @@ extension ClientMachine {
       var reader = MessagePackReader(body)
       request = try AllocationRequest(&reader)
     } catch {
-      return rpc.fail(id, error: "msgpack decode error: \(error)", at: now, effects: &effects)
+      return core.rpc.fail(id, error: "msgpack decode error: \(error)", at: now, effects: &effects)
     }
     do throws(FileFailure) {
-      guard let allocation = AllocationID(request.allocation), let machine = allocationTable.machines[allocation] else {
+      guard let allocation = AllocationID(request.allocation), let machine = core.allocations.machines[allocation]
+      else {
         throw .unknown(request.allocation)
       }
       let query = FileQueryID(request: id)
       switch method {
-      case .fileSystemList: emit(.files(.ask(query, .list(allocation, path: request.path))))
-      case .fileSystemStat: emit(.files(.ask(query, .stat(allocation, path: request.path))))
+      case .fileSystemList: core.emit(.files(.ask(query, .list(allocation, path: request.path))))
+      case .fileSystemStat: core.emit(.files(.ask(query, .stat(allocation, path: request.path))))
       case .allocationsChecks:
-        let time = moment(at: now).wall
-        rpc.respond(to: id, at: now, effects: &effects) { machine.packChecks(at: time, into: &$0) }
+        let time = core.clock.wall
+        core.rpc.respond(to: id, at: now, effects: &effects) { machine.packChecks(at: time, into: &$0) }
       case .allocationsStats:
         let tasks = machine.tasks.filter { request.task.isEmpty || $0.task.name == request.task }
-        emit(.files(.ask(query, .usage(allocation, tasks: tasks.map(\.task.name)))))
+        core.emit(.files(.ask(query, .usage(allocation, tasks: tasks.map(\.task.name)))))
       case .allocationsCollect:
-        guard allocationTable.garbage.contains(where: { $0.id == allocation }) else {
+        guard core.allocations.garbage.contains(where: { $0.id == allocation }) else {
           throw FileFailure(500, "No such allocation on client, or allocation not eligible for GC")
         }
-        emit(allocationTable.collect(allocation))
-        confirm(id, at: now, effects: &effects)
-      case .allocationsRestart: try restart(machine, request, for: id, at: now, effects: &effects)
+        core.emit(core.allocations.collect(allocation))
+        core.confirm(id, &effects)
+      case .allocationsRestart: perform(try restarts.begin(machine, request, for: id, &core), &effects)
       case .allocationsSignal:
         try request.checkSignal()
-        try signal(machine, request.task, request.signal, at: now, effects: &effects)
-        confirm(id, at: now, effects: &effects)
-      default: rpc.reject(id, at: now, effects: &effects)
+        try signal(machine, request.task, request.signal, &effects)
+        core.confirm(id, &effects)
+      default: core.rpc.reject(id, at: now, effects: &effects)
       }
     } catch {
-      rpc.fail(id, error: RPCErrorText.coded(error.status, error.text), at: now, effects: &effects)
+      core.rpc.fail(id, error: RPCErrorText.coded(error.status, error.text), at: now, effects: &effects)
     }
   }
 
-  mutating func confirm(_ id: RequestID, at now: Instant, effects: inout Effects) {
-    rpc.respond(to: id, at: now, effects: &effects) {
-      $0.packMapHeader(1)
-      $0.pack("Index" as StaticString)
-      $0.pack(unsigned: 0)
-    }
+  /// The record is written first.
+  private mutating func perform(_ directives: [TaskDirective], _ effects: inout Effects) {
+    settle(&effects)
+    core.emit(directives.map { .task($0) })
+  }
+
+  /// Signals one task, or all.
+  private mutating func signal(
+    _ machine: AllocationMachine, _ task: String, _ signal: String, _ effects: inout Effects
+  ) throws(FileFailure) {
+    let tasks = machine.tasks.map(\.task.name).filter { task.isEmpty || $0 == task }
+    guard !tasks.isEmpty else { throw FileFailure(500, "Task not found") }
+    var directives: [TaskDirective] = []
+    let moment = core.clock
+    let missed =
+      core.allocations.change(machine.id) { machine in
+        tasks.filter { !machine.signal($0, signal, at: moment, into: &directives) }
+      } ?? tasks
+    perform(directives, &effects)
+    guard !missed.isEmpty else { return }
+    if !task.isEmpty { throw FileFailure(500, "Task not running") }
+    let failures = missed.map { "\t* Failed to signal task: \($0), err: Task not running\n" }
+    throw FileFailure(
+      500, "\(missed.count == 1 ? "1 error" : "\(missed.count) errors") occurred:\n\(failures.joined())\n")
   }
 
   /// The answer to `.ask`: the encoded reply, or a failure.
@@ -77,21 +96,21 @@ extension ClientMachine {
     if request.allocation.isEmpty { throw FileFailure(400, "must provide a valid alloc id") }
     // For a log, Nomad takes an offset of 0 from the end to mean all of it, and `alloc logs -f` relies on that.
     let isFromEnd = request.origin == "end" && (method != .fileSystemLogs || request.offset > 0)
-    if method == .fileSystemLogs, let id = AllocationID(request.allocation), allocationTable.collected[id] != nil {
+    if method == .fileSystemLogs, let id = AllocationID(request.allocation), core.allocations.collected[id] != nil {
       var wanted = FileRequest(
         id, .log(task: request.task, stream: request.logType), offset: max(0, request.offset),
         isFromEnd: isFromEnd)
       (wanted.isPlain, wanted.isCollected) = (request.isPlain, true)
-      return emit(.files(.open(FileReaderID(handle: handle), wanted)))
+      return core.emit(.files(.open(FileReaderID(handle: handle), wanted)))
     }
-    guard let id = AllocationID(request.allocation), let machine = allocationTable.machines[id] else {
+    guard let id = AllocationID(request.allocation), let machine = core.allocations.machines[id] else {
       throw .unknown(request.allocation)
     }
     if method == .allocationsExec {
-      return emit(.files(.execute(FileReaderID(handle: handle), try execution(request, machine))))
+      return core.emit(.files(.execute(FileReaderID(handle: handle), try execution(request, machine))))
     }
     if request.path == diskSnapshotPath {
-      return emit(.files(.snapshot(FileReaderID(handle: handle), id, tasks: machine.tasks.map(\.task.name))))
+      return core.emit(.files(.snapshot(FileReaderID(handle: handle), id, tasks: machine.tasks.map(\.task.name))))
     }
     guard ["", "start", "end"].contains(request.origin) else {
       throw FileFailure(400, "origin must be start or end")
@@ -108,7 +127,7 @@ extension ClientMachine {
     wanted.limit = max(0, request.limit)
     wanted.isPlain = request.isPlain
     wanted.follows = request.follows
-    emit(.files(.open(FileReaderID(handle: handle), wanted)))
+    core.emit(.files(.open(FileReaderID(handle: handle), wanted)))
   }
 
   private func execution(
@@ -145,9 +164,9 @@ extension ClientMachine {
   public mutating func sendFile(
     _ id: FileReaderID, _ payload: [UInt8], at now: Instant, effects: inout Effects
   ) -> Bool {
-    rpc.sendStream(id.handle, at: now, effects: &effects) { StreamPiece(payload: payload).encode(into: &$0) }
+    core.rpc.sendStream(id.handle, at: now, effects: &effects) { StreamPiece(payload: payload).encode(into: &$0) }
     takeRPCEvents(at: now, effects: &effects)
-    return rpc.streamBacklog(id.handle) == 0
+    return core.rpc.streamBacklog(id.handle) == 0
   }
 
   /// Nothing more follows; `.close` may still come.
@@ -155,11 +174,11 @@ extension ClientMachine {
     _ id: FileReaderID, _ failure: FileFailure?, at now: Instant, effects: inout Effects
   ) {
     if let failure {
-      rpc.sendStream(id.handle, at: now, effects: &effects) {
+      core.rpc.sendStream(id.handle, at: now, effects: &effects) {
         StreamPiece(error: .init(text: failure.text, code: Int64(failure.status))).encode(into: &$0)
       }
     }
-    rpc.finishStream(id.handle, at: now, effects: &effects)
+    core.rpc.finishStream(id.handle, at: now, effects: &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
 }

@@ -38,13 +38,14 @@ extension ClientMachine {
   public mutating func openStream(
     _ method: RPCMethod, request: [UInt8], input: [UInt8] = [], at now: Instant, effects: inout Effects
   ) -> ForwardID {
-    let id = ForwardID(number: nextForward)
-    nextForward += 1
-    if let refusal = isStopped || servers.isEmpty ? "no servers" : streamRefusal.map({ RPCErrorText.coded(429, $0) }) {
-      emit(.streamEnded(id, refusal))
+    let id = core.makeForwardID()
+    if let refusal = core.isStopped || core.servers.isEmpty
+      ? "no servers" : streamRefusal.map({ RPCErrorText.coded(429, $0) })
+    {
+      core.emit(.streamEnded(id, refusal))
       return id
     }
-    streams.append(ClientStream(id: id, method: method, request: request, input: input, queue: servers.addresses))
+    streams.append(ClientStream(id: id, method: method, request: request, input: input, queue: core.servers.addresses))
     openNext(streams.count - 1, at: now, effects: &effects)
     return id
   }
@@ -55,7 +56,7 @@ extension ClientMachine {
   public mutating func closeStream(_ id: ForwardID, at now: Instant, effects: inout Effects) {
     guard let position = streams.firstIndex(where: { $0.id == id }) else { return }
     let stream = streams.remove(at: position)
-    if let handle = stream.handle { rpc.resetStream(handle, at: now, effects: &effects) }
+    if let handle = stream.handle { core.rpc.resetStream(handle, at: now, effects: &effects) }
   }
 
   /// Sends more input over an open stream.
@@ -73,7 +74,7 @@ extension ClientMachine {
     guard let position = streams.firstIndex(where: { $0.id == id }) else { return }
     streams[position].isPaused = isPaused
     guard !isPaused, let handle = streams[position].handle, streams[position].owed > 0 else { return }
-    rpc.creditStream(handle, streams[position].owed, at: now, effects: &effects)
+    core.rpc.creditStream(handle, streams[position].owed, at: now, effects: &effects)
     streams[position].owed = 0
     takeRPCEvents(at: now, effects: &effects)
   }
@@ -83,7 +84,7 @@ extension ClientMachine {
     while !streams[position].queue.isEmpty {
       let address = streams[position].queue.removeFirst()
       let name = streams[position].method.name
-      if let handle = rpc.openStream(named: name, to: address, at: now, effects: &effects) {
+      if let handle = core.rpc.openStream(named: name, to: address, at: now, effects: &effects) {
         streams[position].handle = handle
         return
       }
@@ -93,8 +94,8 @@ extension ClientMachine {
 
   private mutating func end(_ position: Int, _ text: String?, at now: Instant, effects: inout Effects) {
     let stream = streams.remove(at: position)
-    if let handle = stream.handle { rpc.resetStream(handle, at: now, effects: &effects) }
-    emit(.streamEnded(stream.id, text))
+    if let handle = stream.handle { core.rpc.resetStream(handle, at: now, effects: &effects) }
+    core.emit(.streamEnded(stream.id, text))
   }
 
   // MARK: Events of the RPC machine
@@ -111,16 +112,16 @@ extension ClientMachine {
       guard text.isEmpty else { return end(position, "rpc error: " + text, at: now, effects: &effects) }
       streams[position].isOpen = true
       let request = streams[position].request
-      rpc.sendStream(handle, at: now, effects: &effects) { $0.append(contentsOf: request) }
+      core.rpc.sendStream(handle, at: now, effects: &effects) { $0.append(contentsOf: request) }
       pump(position, at: now, effects: &effects)
     case .streamBytes(let handle, let range):
       if let position = position(of: handle), streams[position].isPaused {
         streams[position].owed += range.count
       } else {
-        rpc.creditStream(handle, range.count, at: now, effects: &effects)
+        core.rpc.creditStream(handle, range.count, at: now, effects: &effects)
       }
       if let position = position(of: handle) {
-        emit(.streamBytes(streams[position].id, batch.bytes(range).copy()))
+        core.emit(.streamBytes(streams[position].id, batch.bytes(range).copy()))
       } else {
         takeRequest(of: handle, batch.bytes(range), at: now, effects: &effects)
       }
@@ -128,13 +129,13 @@ extension ClientMachine {
       if let position = position(of: handle) {
         end(position, nil, at: now, effects: &effects)
       } else {
-        rpc.finishStream(handle, at: now, effects: &effects)
+        core.rpc.finishStream(handle, at: now, effects: &effects)
       }
     case .streamDrained(let handle):
       if let position = position(of: handle) {
         pump(position, at: now, effects: &effects)
       } else if followers.contains(where: { $0.handle == handle && $0.isReported && $0.method != .agentMonitor }) {
-        emit(.files(.resume(FileReaderID(handle: handle))))
+        core.emit(.files(.resume(FileReaderID(handle: handle))))
       }
     case .streamEnded(let handle): streamEnded(handle, at: now, effects: &effects)
     case .request, .requestAbandoned, .response, .sessionStarted, .sessionEnded, .raftConnection: break
@@ -146,13 +147,13 @@ extension ClientMachine {
   private mutating func pump(_ position: Int, at now: Instant, effects: inout Effects) {
     guard let handle = streams[position].handle else { return }
     while streams[position].inputOffset < streams[position].input.count,
-      rpc.streamBacklog(handle) < Self.maximumBacklog
+      core.rpc.streamBacklog(handle) < Self.maximumBacklog
     {
       let start = streams[position].inputOffset
       let end = min(start + Self.pieceBytes, streams[position].input.count)
       let piece = Array(streams[position].input[start..<end])
       streams[position].inputOffset = end
-      rpc.sendStream(handle, at: now, effects: &effects) { $0.append(contentsOf: piece) }
+      core.rpc.sendStream(handle, at: now, effects: &effects) { $0.append(contentsOf: piece) }
     }
   }
 
@@ -166,7 +167,7 @@ extension ClientMachine {
     guard let position = followers.firstIndex(where: { $0.handle == handle }) else { return }
     let follower = followers.remove(at: position)
     guard follower.isReported else { return }
-    emit(follower.method == .agentMonitor ? .monitorEnded(handle) : .files(.close(FileReaderID(handle: handle))))
+    core.emit(follower.method == .agentMonitor ? .monitorEnded(handle) : .files(.close(FileReaderID(handle: handle))))
   }
 
   // MARK: This agent's log, and files
@@ -175,11 +176,11 @@ extension ClientMachine {
     _ handle: StreamHandle, _ method: RPCMethod, _ name: String, at now: Instant, effects: inout Effects
   ) {
     let isServed = [.agentMonitor, .fileSystemLogs, .fileSystemStream, .allocationsExec].contains(method)
-    if let refusal = isServed && !isStopped ? streamRefusal : "Unknown rpc method: \"\(name)\"" {
-      return rpc.rejectStream(handle, error: refusal, at: now, effects: &effects)
+    if let refusal = isServed && !core.isStopped ? streamRefusal : "Unknown rpc method: \"\(name)\"" {
+      return core.rpc.rejectStream(handle, error: refusal, at: now, effects: &effects)
     }
     followers.append(ClientFollower(handle: handle, method: method))
-    rpc.acceptStream(handle, at: now, effects: &effects)
+    core.rpc.acceptStream(handle, at: now, effects: &effects)
   }
 
   private mutating func takeRequest(
@@ -204,7 +205,7 @@ extension ClientMachine {
       guard let level = request.level else { return refuse(handle, "Unknown log level", at: now, effects: &effects) }
       followers[position].isReported = true
       followers[position].request = []
-      emit(.monitorStarted(handle, level: level, json: request.isJSON, plain: request.isPlain))
+      core.emit(.monitorStarted(handle, level: level, json: request.isJSON, plain: request.isPlain))
     } catch {
       guard error == .truncated, received.count <= Self.maximumRequestBytes else {
         return refuse(handle, "msgpack decode error: \(error)", at: now, effects: &effects)
@@ -229,7 +230,7 @@ extension ClientMachine {
     while offset < bytes.count {
       var reader = MessagePackReader(bytes.bytes, at: offset)
       do throws(WireError) {
-        emit(.files(.input(id, try ExecInput(&reader))))
+        core.emit(.files(.input(id, try ExecInput(&reader))))
         offset = reader.offset
       } catch {
         if error == .truncated, bytes.count - offset <= ExecInput.maximumBytes { break }
@@ -240,18 +241,18 @@ extension ClientMachine {
   }
 
   private mutating func refuse(_ handle: StreamHandle, _ text: String, at now: Instant, effects: inout Effects) {
-    rpc.sendStream(handle, at: now, effects: &effects) {
+    core.rpc.sendStream(handle, at: now, effects: &effects) {
       StreamPiece(error: .init(text: text, code: 400)).encode(into: &$0)
     }
-    rpc.finishStream(handle, at: now, effects: &effects)
+    core.rpc.finishStream(handle, at: now, effects: &effects)
   }
 
   /// Sends a piece of the log to a follower, like `ServerMachine.monitored`. Returns false when the reader is too slow.
   public mutating func monitored(
     _ handle: StreamHandle, _ payload: [UInt8], at now: Instant, effects: inout Effects
   ) -> Bool {
-    guard rpc.streamBacklog(handle) < Self.maximumBacklog else { return false }
-    rpc.sendStream(handle, at: now, effects: &effects) { StreamPiece(payload: payload).encode(into: &$0) }
+    guard core.rpc.streamBacklog(handle) < Self.maximumBacklog else { return false }
+    core.rpc.sendStream(handle, at: now, effects: &effects) { StreamPiece(payload: payload).encode(into: &$0) }
     takeRPCEvents(at: now, effects: &effects)
     return true
   }

@@ -6,14 +6,15 @@ import Workload
 /// A client's metrics, under Nomad's names. The shell measures actual host and task usage.
 extension ClientMachine {
   /// Terminal allocations count until they are garbage collected.
-  public var allocationCount: Int { allocationTable.machines.count }
+  public var allocationCount: Int { core.allocations.machines.count }
 
   public var nodeLabels: Metrics.Labels {
     let node = configuration.node
     return [
       ("datacenter", node.datacenter), ("node_class", node.nodeClass.isEmpty ? "none" : node.nodeClass),
       ("node_id", persisted.nodeID), ("node_pool", node.nodePool.isEmpty ? "default" : node.nodePool),
-      ("node_scheduling_eligibility", eligibility), ("node_status", status.isRegistered ? "ready" : "initializing"),
+      ("node_scheduling_eligibility", heartbeats.eligibility),
+      ("node_status", status.isRegistered ? "ready" : "initializing"),
     ]
   }
 
@@ -44,7 +45,7 @@ extension ClientMachine {
       metrics.gauge("nomad.client.allocated.network", allocated, labels)
       metrics.gauge("nomad.client.unallocated.network", Double(network.megabits) - allocated, labels)
     }
-    metrics.sample("nomad.client.allocations.restart", restartTimes)
+    metrics.sample("nomad.client.allocations.restart", restarts.times)
     let limits = live.compactMap { $0.resources() }.flatMap { $0.tasks.map(\.value.memoryLimitMB) }
     metrics.gauge("nomad.client.allocated.max_memory", limits.reduce(0.0, +), labels)
     let stages = machines.map(stage)
@@ -58,13 +59,13 @@ extension ClientMachine {
     for machine in machines { machine.reportTasks(withTaskResources, into: &metrics) }
   }
 
-  private var sortedMachines: [AllocationMachine] { allocationTable.machines.values.sorted { $0.id < $1.id } }
+  private var sortedMachines: [AllocationMachine] { core.allocations.machines.values.sorted { $0.id < $1.id } }
 
   private func stage(of machine: AllocationMachine) -> String {
     switch machine.status.0 {
     case .running: "running"
     case .pending:
-      machine.allocation.previousAllocation.flatMap { allocationTable.machines[$0] }?.hasEnded == false
+      machine.allocation.previousAllocation.flatMap { core.allocations.machines[$0] }?.hasEnded == false
         ? "blocked" : "pending"
     case .complete, .failed, .lost, .unknown: "terminal"
     }

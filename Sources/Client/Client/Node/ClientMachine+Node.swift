@@ -8,61 +8,75 @@ extension ClientMachine {
   /// Half of the servers' size limit for a registration, so that the node cannot lock itself out.
   private static let maximumMetaBytes = 128 << 10
 
-  private var configuredMeta: NameMap<String> {
-    NameMap(configuration.node.meta.map { (name: $0.name, value: $0.value) })
-  }
-
-  var meta: NameMap<String> {
-    var meta = configuredMeta
-    for (name, value) in persisted.appliedMeta { meta[name] = value == .null ? nil : value.string }
-    return meta
-  }
-
   /// The machine has another name or other addresses now: registers the node as `node` describes it.
   public mutating func setHost(_ node: NodeDescription, at now: Instant, effects: inout Effects) {
+    core.advance(to: now)
     let old = configuration.node
-    guard node != old, !isStopped else { return }
+    guard node != old, !core.isStopped else { return }
     let addresses = node.network?.addresses ?? []
     effects.log.log(
-      .info, Self.logModule, "this machine's name or addresses have changed",
+      .info, ClientCore.logModule, "this machine's name or addresses have changed",
       ["name": node.name, "http": node.httpAddress, "addresses": addresses.map { "\($0)" }.joined(separator: ",")])
-    configuration.node = node
-    (allocationTable.host.nodeName, nodeRevision) = (node.name, nodeRevision + 1)
+    core.configuration.node = node
+    core.allocations.host.nodeName = node.name
+    heartbeats.revise(core)
     for attribute in node.attributes where !old.attributes.contains(attribute) {
-      allocationTable.host.attributes[attribute.name] = attribute.value
+      core.allocations.host.attributes[attribute.name] = attribute.value
     }
-    endRound(at: now, effects: &effects)
+    heartbeats.endRound(&core, &effects)
     // Connections from a lost address are dead. And while one is alive, the servers take the new name for a clone's.
     if node.name != old.name || node.httpAddress != old.httpAddress
       || old.network?.addresses.allSatisfy(addresses.contains) == false
     {
-      endSessions(at: now, effects: &effects)
+      core.endSessions(&effects)
       takeRPCEvents(at: now, effects: &effects)
     }
-    servers.forgetFailures()
-    backoff.reset()
-    nextRound = now
+    core.servers.forgetFailures()
+    heartbeats.startOver(&core, &effects)
+  }
+
+  /// Handles a new driver fingerprint. Re-registers the node if anything changed.
+  public mutating func setDrivers(_ list: [NodeDriver], at now: Instant, effects: inout Effects) {
+    guard list != heartbeats.drivers, !core.isStopped else { return }
+    core.advance(to: now)
+    heartbeats.drivers = list
+    learn(list.flatMap(\.attributes))
+  }
+
+  /// Handles a new fingerprint of the local Consul agent. Re-registers the node if anything changed.
+  public mutating func setConsul(_ attributes: [NodeAttribute], at now: Instant) {
+    guard attributes != heartbeats.consulAttributes, !core.isStopped else { return }
+    core.advance(to: now)
+    heartbeats.consulAttributes = attributes
+    watches.catalogueChanged(&core)
+    learn(attributes)
+  }
+
+  private mutating func learn(_ attributes: [NodeAttribute]) {
+    for attribute in attributes { core.allocations.host.attributes[attribute.name] = attribute.value }
+    heartbeats.revise(core)
   }
 
   /// Answers an HTTP API call locally, without a server. Nil if it is not about this node.
   public mutating func answerLocally(_ name: String, _ body: [UInt8], at now: Instant) -> ForwardAnswer? {
-    guard let method = RPCMethod(rawValue: name), method.isAboutNode, !isStopped,
+    guard let method = RPCMethod(rawValue: name), method.isAboutNode, !core.isStopped,
       let node = try? DriverValue(member: "NodeID", of: body.bytes).string,
       node == persisted.nodeID || (node.isEmpty && method != .agentHost)
     else { return nil }
-    return serve(method, body.bytes, at: now)
+    core.advance(to: now)
+    return serve(method, body.bytes)
   }
 
   mutating func answerNodeRequest(
     _ id: RequestID, _ method: RPCMethod, _ body: RawSpan, at now: Instant, effects: inout Effects
   ) {
-    switch serve(method, body, at: now) {
-    case .reply(let bytes): rpc.respond(to: id, at: now, effects: &effects) { $0 += bytes }
-    case .error(let text): rpc.fail(id, error: text, at: now, effects: &effects)
+    switch serve(method, body) {
+    case .reply(let bytes): core.rpc.respond(to: id, at: now, effects: &effects) { $0 += bytes }
+    case .error(let text): core.rpc.fail(id, error: text, at: now, effects: &effects)
     }
   }
 
-  private mutating func serve(_ method: RPCMethod, _ body: RawSpan, at now: Instant) -> ForwardAnswer {
+  private mutating func serve(_ method: RPCMethod, _ body: RawSpan) -> ForwardAnswer {
     if method == .agentHost {
       return configuration.hostReport.map { .reply($0.reply(agentID: persisted.nodeID)) } ?? .error(HostReport.refusal)
     }
@@ -75,13 +89,13 @@ extension ClientMachine {
       return .error(RPCErrorText.coded(501, text))
     }
     guard method == .nodeMetaRead || method == .nodeMetaApply else {
-      for id in allocationTable.garbage.map(\.id) { emit(allocationTable.collect(id)) }
+      for id in core.allocations.garbage.map(\.id) { core.emit(core.allocations.collect(id)) }
       WriteMeta(index: 0).encode(into: &reply)
       return .reply(reply)
     }
     if method == .nodeMetaApply {
       do throws(WireError) {
-        if let refusal = apply(try DriverValue(member: "Meta", of: body).members, at: now) {
+        if let refusal = apply(try DriverValue(member: "Meta", of: body).members) {
           return .error(RPCErrorText.coded(400, refusal))
         }
       } catch {
@@ -91,7 +105,7 @@ extension ClientMachine {
     reply.packMapHeader(3)
     reply.pack("Dynamic")
     reply.pack(meta: persisted.appliedMeta)
-    for (name, map) in [("Meta", meta), ("Static", configuredMeta)] {
+    for (name, map) in [("Meta", core.meta), ("Static", core.configuredMeta)] {
       reply.pack(name)
       reply.pack(meta: NameMap(map.map { (name: $0.name, value: .text($0.value)) }))
     }
@@ -99,10 +113,10 @@ extension ClientMachine {
   }
 
   /// Returns an error message if the changes are rejected.
-  private mutating func apply(_ changes: NameMap<DriverValue>, at now: Instant) -> String? {
+  private mutating func apply(_ changes: NameMap<DriverValue>) -> String? {
     guard !changes.isEmpty else { return "missing required Meta object" }
     var applied = persisted.appliedMeta
-    let configured = configuredMeta
+    let configured = core.configuredMeta
     for (name, value) in changes {
       let isValid = name.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { part in
         (part.first?.isLetter == true || part.first == "_")
@@ -115,11 +129,10 @@ extension ClientMachine {
       return "the metadata of a node is limited to \(Self.maximumMetaBytes >> 10) KiB"
     }
     guard applied != persisted.appliedMeta else { return nil }
-    persisted.appliedMeta = applied
-    emit(.identityChanged)
-    allocationTable.host.meta = meta
-    nodeRevision += 1
-    if status.isRegistered, round == nil { nextRound = now }
+    core.persisted.appliedMeta = applied
+    core.emit(.identityChanged)
+    core.allocations.host.meta = core.meta
+    heartbeats.revise(core)
     return nil
   }
 }

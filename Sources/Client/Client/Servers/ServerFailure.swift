@@ -65,7 +65,7 @@ struct ServerFailure: Hashable, Sendable {
       return "this client has region = \"\(region)\"; set it to the region of its servers"
     case .refusal(let text) where Self.isLeaderless(text):
       return "the client keeps trying and its tasks keep running; `nomad operator quorum` on a server says why"
-    case .refusal(let text) where text.contains(ClientMachine.secretMismatch):
+    case .refusal(let text) where text.contains(ServerFailure.secretMismatch):
       return "the servers know this node ID with another secret; `nomad node status` shows which machine has it"
     case .refusal: return ""
     }
@@ -75,4 +75,11 @@ struct ServerFailure: Hashable, Sendable {
   static func isLeaderless(_ error: String) -> Bool {
     ["No cluster leader", "Not ready to serve", "leadership lost", "not the leader"].contains { error.contains($0) }
   }
+}
+
+/// Errors of servers that the client acts on.
+extension ServerFailure {
+  static let nodeNotFound = "node not found"
+  static let permissionDenied = "Permission denied"
+  static let secretMismatch = "node secret ID does not match"
 }

@@ -79,26 +79,3 @@ public struct ConsulService: Hashable, Sendable {
     return .object(result)
   }
 }
-
-extension ClientMachine {
-  /// Handles a new fingerprint of the local Consul agent. Re-registers the node if anything changed.
-  public mutating func setConsul(_ attributes: [NodeAttribute], at now: Instant) {
-    guard attributes != consulAttributes, !isStopped else { return }
-    consulAttributes = attributes
-    // Templates that fell back to the native catalogue now query Consul.
-    for key in watches.keys where key.query.kind == .service || key.query.kind == .services {
-      allocationTable.change(key.task.allocation) { _ = $0.templates[key.task.task]?.changed?.insert(key.query) }
-      renderAt = now
-    }
-    for attribute in attributes { allocationTable.host.attributes[attribute.name] = attribute.value }
-    nodeRevision += 1
-    if status.isRegistered, round == nil { nextRound = now }
-  }
-
-  mutating func updateConsul() {
-    let services = allocationTable.machines.values.flatMap(\.services.forConsul).sorted { $0.id < $1.id }
-    guard services != consulServices else { return }
-    consulServices = services
-    emit(.task(.announce(services)))
-  }
-}

@@ -1,4 +1,5 @@
 import Base
+import Metrics
 import RPC
 import Workload
 
@@ -20,13 +21,21 @@ struct PendingRestart: Sendable {
   static let maximumCount = 1024
 }
 
-/// Restarts and signals that users ask for.
-extension ClientMachine {
+/// The restarts that users have asked for.
+struct RestartRequests: Sendable {
+  private(set) var pending: [PendingRestart] = []
+  /// How long they took.
+  private(set) var times = Series()
+
+  var deadline: Instant? { pending.reduce(nil) { earliest($0, $1.answerBy) } }
+
+  mutating func abandon(_ request: RequestID) { pending.removeAll { $0.request == request } }
+
   /// Restarts one task, the running ones, or all. A request for tasks that are already restarting joins that restart.
-  mutating func restart(
-    _ machine: AllocationMachine, _ request: AllocationRequest, for id: RequestID, at now: Instant,
-    effects: inout Effects
-  ) throws(FileFailure) {
+  /// The directives must follow the next write of the record.
+  mutating func begin(
+    _ machine: AllocationMachine, _ request: AllocationRequest, for id: RequestID, _ core: inout ClientCore
+  ) throws(FileFailure) -> [TaskDirective] {
     let task = request.task
     guard machine.ending == nil, !machine.hasEnded else {
       throw FileFailure(500, "restart of an alloc that should not run")
@@ -36,12 +45,12 @@ extension ClientMachine {
     guard !named.isEmpty else { throw FileFailure(500, "Could not find task runner for task: \(task)") }
     let running = named.filter { machine.tasks[$0].takesChanges || machine.tasks[$0].isRestartWanted }
     guard task.isEmpty || !running.isEmpty else { throw FileFailure(500, "Task not running") }
-    guard restarts.count < PendingRestart.maximumCount,
-      restarts.count(where: { $0.allocation == machine.id }) < PendingRestart.maximumCountOfAllocation
+    guard pending.count < PendingRestart.maximumCount,
+      pending.count(where: { $0.allocation == machine.id }) < PendingRestart.maximumCountOfAllocation
     else { throw FileFailure(429, "too many requests are waiting for a restart; try again when it has finished") }
     var directives: [TaskDirective] = []
-    let moment = moment(at: now)
-    allocationTable.change(machine.id) { machine in
+    let moment = core.clock
+    core.allocations.change(machine.id) { machine in
       if task.isEmpty, request.isAllTasks || !running.isEmpty { machine.isRestartingAll = true }
       guard !request.isAllTasks else { return machine.isStartingOver = true }
       let reason = "User requested \(task.isEmpty ? "running tasks" : "task") to restart"
@@ -49,57 +58,39 @@ extension ClientMachine {
         _ = machine.restart(machine.tasks[index].task.name, reason: reason, at: moment, into: &directives)
       }
     }
-    restarts.append(
+    pending.append(
       PendingRestart(
-        request: id, allocation: machine.id, since: now, runs: running.map { ($0, machine.tasks[$0].state.restarts) }))
-    settle(at: now, effects: &effects)
-    emit(directives.map { .task($0) })
+        request: id, allocation: machine.id, since: core.now,
+        runs: running.map { ($0, machine.tasks[$0].state.restarts) }))
+    return directives
   }
 
-  mutating func answerRestarts(at now: Instant, effects: inout Effects) {
-    guard !restarts.isEmpty else { return }
-    let (waiting, registering) = (restarts, registeringAllocations)
-    restarts = []
+  /// `registering` are the allocations whose services are on their way to the servers.
+  mutating func answer(
+    registering: @autoclosure () -> Set<AllocationID>, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
+    guard !pending.isEmpty else { return }
+    let (waiting, registering) = (pending, registering())
+    pending = []
     for var restart in waiting {
-      if let machine = allocationTable.machines[restart.allocation], !machine.hasEnded,
-        !configuration.answersRestartsEarly
+      if let machine = core.allocations.machines[restart.allocation], !machine.hasEnded,
+        !core.configuration.answersRestartsEarly
       {
         let runs = restart.runs.filter { machine.tasks.indices.contains($0.index) && !machine.tasks[$0.index].isDead }
         if !machine.isStartingOver, runs.allSatisfy({ machine.tasks[$0.index].state.restarts != $0.restarts }) {
-          restart.answerBy = restart.answerBy ?? now + PendingRestart.grace
+          restart.answerBy = restart.answerBy ?? core.now + PendingRestart.grace
         }
         let isBack =
           runs.allSatisfy { machine.tasks[$0.index].phase == .running } && !machine.services.isStale
           && !registering.contains(machine.id)
-        guard let limit = restart.answerBy, isBack || now >= limit else {
-          restarts.append(restart)
+        guard let limit = restart.answerBy, isBack || core.now >= limit else {
+          pending.append(restart)
           continue
         }
       }
-      restartTimes.record(now - restart.since, at: now)
-      confirm(restart.request, at: now, effects: &effects)
+      times.record(core.now - restart.since, at: core.now)
+      core.confirm(restart.request, &effects)
     }
-  }
-
-  /// Signals one task, or all.
-  mutating func signal(
-    _ machine: AllocationMachine, _ task: String, _ signal: String, at now: Instant, effects: inout Effects
-  ) throws(FileFailure) {
-    let tasks = machine.tasks.map(\.task.name).filter { task.isEmpty || $0 == task }
-    guard !tasks.isEmpty else { throw FileFailure(500, "Task not found") }
-    var directives: [TaskDirective] = []
-    let moment = moment(at: now)
-    let missed =
-      allocationTable.change(machine.id) { machine in
-        tasks.filter { !machine.signal($0, signal, at: moment, into: &directives) }
-      } ?? tasks
-    settle(at: now, effects: &effects)
-    emit(directives.map { .task($0) })
-    guard !missed.isEmpty else { return }
-    if !task.isEmpty { throw FileFailure(500, "Task not running") }
-    let failures = missed.map { "\t* Failed to signal task: \($0), err: Task not running\n" }
-    throw FileFailure(
-      500, "\(missed.count == 1 ? "1 error" : "\(missed.count) errors") occurred:\n\(failures.joined())\n")
   }
 }
 

@@ -17,21 +17,17 @@ struct TemplateWatch: Sendable {
   let owner: JobKey
   /// Among watches that became due together, the older goes first.
   let number: UInt64
-  var call: CallID?
-  var address: SocketAddress?
-  var index: UInt64 = 0
-  /// Nil while a call is in flight, or if the answer never expires.
-  var nextAt: Instant?
+  /// Not due again if its answer never expires.
+  var query: BlockingQuery
   /// It is due, and waits for another call to end.
   var isHeld = false
   /// The server may hold its call.
   var isBlocking = false
   /// The time between an answer and the next call.
   var pause = Self.spacing
-  var backoff: Backoff
   var failures = 0
 
-  var deadline: Instant? { isHeld ? nil : nextAt }
+  var deadline: Instant? { isHeld ? nil : query.nextAt }
 
   /// How often the shell must hear that a Consul query is still wanted.
   static let renewal = Interval.minutes(1)
@@ -60,28 +56,51 @@ private struct WatchUse {
   }
 
   mutating func addCall(of watch: TemplateWatch) {
-    guard watch.call != nil else { return }
+    guard watch.query.call != nil else { return }
     if watch.isBlocking { blocking += 1 } else { brief += 1 }
   }
 }
 
-extension ClientMachine {
-  mutating func updateWatches(at now: Instant, effects: inout Effects) {
-    if allocationTable.haveQueriesChanged { matchWatchesToQueries(at: now, effects: &effects) }
+/// The queries of all templates on this node, and their shares of the calls to the servers.
+struct TemplateWatches: Sendable {
+  private(set) var watches: [TemplateWatch.Key: TemplateWatch] = [:]
+  /// How many there have been.
+  private var watchCount: UInt64 = 0
+
+  var deadline: Instant? { watches.values.reduce(nil) { earliest($0, $1.deadline) } }
+
+  /// Consul has come or gone, and templates that ask for services must choose their catalogue again.
+  func catalogueChanged(_ core: inout ClientCore) {
+    for key in watches.keys where key.query.kind == .service || key.query.kind == .services {
+      core.allocations.change(key.task.allocation) { _ = $0.templates[key.task.task]?.changed?.insert(key.query) }
+      core.allocations.settlesAt = core.now
+    }
+  }
+
+  mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
+    for key in watches.keys.sorted() { core.cancel(watches[key]?.query.call, &effects) }
+    watches = [:]
+  }
+
+  /// Starts the calls that are due. `registering` are the allocations whose services are on their way to the servers.
+  mutating func update(
+    registering: @autoclosure () -> Set<AllocationID>, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
+    if core.allocations.haveQueriesChanged { matchWatchesToQueries(&core, &effects) }
     var (jobs, total) = ([JobKey: WatchUse](), WatchUse())
     var due: [(since: Instant, number: UInt64, key: TemplateWatch.Key)] = []
     for (key, watch) in watches {
-      if let since = watch.nextAt, since <= now { due.append((since, watch.number, key)) }
+      if let since = watch.query.nextAt, since <= core.now { due.append((since, watch.number, key)) }
     }
     guard !due.isEmpty else { return }
     for watch in watches.values {
       jobs[watch.owner, default: WatchUse()].add(watch)
       total.add(watch)
     }
-    let (share, registering) = (max(1, TemplateWatch.maximumBlocking / (jobs.count + 1)), registeringAllocations)
+    let (share, registering) = (max(1, TemplateWatch.maximumBlocking / (jobs.count + 1)), registering())
     for (_, _, key) in due.sorted(by: { ($0.since, $0.number) < ($1.since, $1.number) }) {
       guard var watch = watches[key], let own = jobs[watch.owner] else { continue }
-      let (isFirst, wasHeld) = (watch.index == 0, watch.isHeld)
+      let (isFirst, wasHeld) = (watch.query.index == 0 || key.query.kind == .identity, watch.isHeld)
       watch.isBlocking = !isFirst && own.blocking < share && total.blocking < TemplateWatch.maximumBlocking
       let hasRoom = own.brief < TemplateWatch.maximumBriefOfJob && total.brief < TemplateWatch.maximumBrief
       // Of members that start together and look for each other, at least the later one then finds the earlier one.
@@ -91,72 +110,68 @@ extension ClientMachine {
       if watch.isHeld, wasHeld { continue }
       let isPolling = key.query.isLocal || !(isFirst || watch.isBlocking)
       watch.pause = isPolling ? TemplateWatch.pollInterval(watches: own.watches) : TemplateWatch.spacing
-      if !watch.isHeld { start(&watch, key, at: now, effects: &effects) }
+      if !watch.isHeld { start(&watch, key, &core, &effects) }
       watches[key] = watch
       jobs[watch.owner]?.addCall(of: watch)
       total.addCall(of: watch)
     }
   }
 
-  private mutating func matchWatchesToQueries(at now: Instant, effects: inout Effects) {
-    allocationTable.haveQueriesChanged = false
+  private mutating func matchWatchesToQueries(_ core: inout ClientCore, _ effects: inout Effects) {
+    core.allocations.haveQueriesChanged = false
     var wanted: Set<TemplateWatch.Key> = []
-    for machine in allocationTable.machines.values {
+    for machine in core.allocations.machines.values {
       for (name, templates) in machine.templates {
         let task = TaskID(allocation: machine.id, task: name)
         for query in templates.queries { wanted.insert(TemplateWatch.Key(task: task, query: query)) }
       }
     }
     for key in watches.keys.filter({ !wanted.contains($0) }).sorted() {
-      if let call = watches.removeValue(forKey: key)?.call { rpc.cancel(call, at: now, effects: &effects) }
+      core.cancel(watches.removeValue(forKey: key)?.query.call, &effects)
     }
     var counts = watches.values.reduce(into: [JobKey: Int]()) { $0[$1.owner, default: 0] += 1 }
-    for key in wanted.subtracting(watches.keys).sorted() { addWatch(key, &counts, at: now) }
+    for key in wanted.subtracting(watches.keys).sorted() { addWatch(key, &counts, &core) }
   }
 
-  private mutating func addWatch(_ key: TemplateWatch.Key, _ counts: inout [JobKey: Int], at now: Instant) {
-    guard let machine = allocationTable.machines[key.task.allocation] else { return }
+  private mutating func addWatch(_ key: TemplateWatch.Key, _ counts: inout [JobKey: Int], _ core: inout ClientCore) {
+    guard let machine = core.allocations.machines[key.task.allocation] else { return }
     guard counts[machine.owner] ?? 0 < TemplateWatch.maximumCount else {
       let text = "a job can watch at most \(TemplateWatch.maximumCount) variables, services and files on one node"
-      return failTemplates(of: key.task, text, at: now)
+      return failTemplates(of: key.task, text, &core)
     }
     counts[machine.owner, default: 0] += 1
     watchCount += 1
-    let rules = allocationTable.host.rules.templates
+    let rules = core.allocations.host.rules.templates
     var watch = TemplateWatch(
-      owner: machine.owner, number: watchCount, nextAt: now,
-      backoff: Backoff(minimum: rules.backoffMin, maximum: rules.backoffMax))
+      owner: machine.owner, number: watchCount,
+      query: BlockingQuery(backoff: Backoff(minimum: rules.backoffMin, maximum: rules.backoffMax), nextAt: core.now))
     // A new token could restart the task, so one from before an agent restart is kept until its renewal is due.
     if key.query.kind == .identity, let token = machine.token(for: key.query, of: key.task.task) {
-      watch.nextAt = NamedIdentity.timeToRenewal(of: token, at: moment(at: now).wall).map { now + $0 }
+      watch.query.nextAt = NamedIdentity.timeToRenewal(of: token, at: core.clock.wall).map { core.now + $0 }
     }
     watches[key] = watch
   }
 
-  private mutating func failTemplates(of task: TaskID, _ text: String, at now: Instant) {
-    allocationTable.change(task.allocation) { $0.templates[task.task]?.failure = text }
-    renderAt = now
+  private func failTemplates(of task: TaskID, _ text: String, _ core: inout ClientCore) {
+    core.allocations.change(task.allocation) { $0.templates[task.task]?.failure = text }
+    core.allocations.settlesAt = core.now
   }
 
-  private mutating func start(
-    _ watch: inout TemplateWatch, _ key: TemplateWatch.Key, at now: Instant, effects: inout Effects
+  private func start(
+    _ watch: inout TemplateWatch, _ key: TemplateWatch.Key, _ core: inout ClientCore, _ effects: inout Effects
   ) {
-    let rules = allocationTable.host.rules.templates
+    let rules = core.allocations.host.rules.templates
     if key.query.isLocal {
-      watch.nextAt = now + (key.query.kind == .file ? watch.pause : TemplateWatch.renewal)
+      watch.query.nextAt = core.now + (key.query.kind == .file ? watch.pause : TemplateWatch.renewal)
       let isOnHost = key.query.isHostFile && !rules.isSandboxed
-      return emit(.task(.hook(key.task, isOnHost ? .readHostFile(key.query) : .answer(key.query))))
+      return core.emit(.task(.hook(key.task, isOnHost ? .readHostFile(key.query) : .answer(key.query))))
     }
-    watch.nextAt = now + .seconds(1)
-    guard let address = servers.first else { return }
     let query = key.query
     // Only the leader is asked: a server that lags behind could restart a task with an old value.
     var options = QueryOptions(region: query.region, allowStale: false)
     options.namespace = query.namespace
-    options.authToken = allocationTable.machines[key.task.allocation]?.identity(of: key.task.task) ?? ""
-    options.minimumQueryIndex = watch.isBlocking ? watch.index : 0
-    options.maximumQueryTime = rules.queryWait
-    if query.kind == .identity { (options.region, options.authToken) = (allocationTable.host.region, token) }
+    options.authToken = core.allocations.machines[key.task.allocation]?.identity(of: key.task.task) ?? ""
+    if query.kind == .identity { (options.region, options.authToken) = (core.allocations.host.region, core.token) }
     if query.kind == .variables { options.prefix = query.name }
     let (method, fields): (String, [(String, String)]) =
       switch query.kind {
@@ -167,10 +182,10 @@ extension ClientMachine {
       case .service: ("ServiceRegistration.GetService", [("ServiceName", query.name), ("Choose", query.choice)])
       case .services: ("ServiceRegistration.List", [])
       }
-    watch.nextAt = nil
-    watch.address = address
-    let deadline = now + (watch.isBlocking ? rules.queryWait + rules.queryWait / 16 : .zero) + .seconds(15)
-    watch.call = rpc.call(named: method, to: address, deadline: deadline, at: now, effects: &effects) { bytes in
+    watch.query.ask(
+      method, options, wait: watch.isBlocking ? rules.queryWait : nil, for: .watch(key),
+      &core, &effects
+    ) { options, bytes in
       bytes.packMapHeader(options.fieldCount + fields.count + (query.kind == .identity ? 1 : 0))
       if query.kind == .identity { NamedIdentity.packRequest(for: query.name, of: key.task, into: &bytes) }
       for (name, text) in fields {
@@ -181,7 +196,7 @@ extension ClientMachine {
     }
   }
 
-  mutating func finishWatch(_ key: TemplateWatch.Key, _ answer: Answer, at now: Instant, effects: inout Effects) {
+  mutating func finish(_ key: TemplateWatch.Key, _ answer: Answer, _ core: inout ClientCore, _ effects: inout Effects) {
     guard var watch = watches[key] else { return }
     let result: Result<JSONValue, TaskFailure>
     do throws(TaskFailure) {
@@ -189,30 +204,27 @@ extension ClientMachine {
       if key.query.kind == .identity {
         let token = try NamedIdentity.token(in: reply)
         result = .success(.string(token))
-        watch.nextAt = NamedIdentity.timeToRenewal(of: token).map { now + $0 }
+        watch.query.answered(index: 0, nextAt: NamedIdentity.timeToRenewal(of: token).map { core.now + $0 })
       } else {
         result = .success((reply.members["Data"] ?? reply["Services"]).json)
-        watch.index = UInt64(max(1, reply["Index"].int64 ?? 1))
-        watch.nextAt = now + watch.pause
+        watch.query.answered(index: UInt64(clamping: reply["Index"].int64 ?? 0), nextAt: core.now + watch.pause)
       }
-      watch.backoff.reset()
       watch.failures = 0
     } catch {
       result = .failure(error)
-      watch.index = 0
       watch.failures += 1
-      if watch.failures > allocationTable.host.rules.templates.attempts ?? .max {
-        failTemplates(of: key.task, "\(key.query): \(error.text)", at: now)
+      if watch.failures > core.allocations.host.rules.templates.attempts ?? .max {
+        failTemplates(of: key.task, "\(key.query): \(error.text)", &core)
       }
-      watch.nextAt = now + watch.backoff.next(using: &effects.random)
+      watch.query.failed(at: core.now, using: &effects.random)
       effects.log.logSparingly(
-        .warn, Self.logModule, "error querying for a template", ["query": "\(key.query)", "error": error.text], at: now)
+        .warn, ClientCore.logModule, "error querying for a template", ["query": "\(key.query)", "error": error.text],
+        at: core.now)
     }
-    watch.call = nil
     watches[key] = watch
-    allocationTable.change(key.task.allocation) { $0.handle(result, to: key.query, of: key.task.task) }
+    core.allocations.change(key.task.allocation) { $0.handle(result, to: key.query, of: key.task.task) }
     // Answers that arrive together are rendered together.
-    renderAt = now
+    core.allocations.settlesAt = core.now
   }
 
   private static func decode(_ answer: Answer) throws(TaskFailure) -> DriverValue {

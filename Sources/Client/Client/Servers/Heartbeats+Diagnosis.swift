@@ -3,17 +3,17 @@ import RPC
 import Wire
 
 /// What the client tells its operator about servers that it cannot reach.
-extension ClientMachine {
+extension Heartbeats {
   /// Addresses named in one line of the log.
   private static let namedFailuresMax = 4
 
   /// Describes a failed call, and looks more closely at an address that only the operator vouches for.
   mutating func diagnose(
-    _ failure: RPCFailure, of address: SocketAddress, at now: Instant, effects: inout Effects
+    _ failure: RPCFailure, of address: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
   ) -> ServerFailure {
     let refuses = failure == .dial(.refused)
-    if refuses || [.ended, .timedOut, .malformed].contains(failure), !isKnown(address) {
-      probes.examine(address, refuses: refuses, at: now, effects: &effects)
+    if refuses || [.ended, .timedOut, .malformed].contains(failure), !core.isKnown(address) {
+      probes.examine(address, refuses: refuses, at: core.now, effects: &effects)
       if let finding = probes.findings[address], finding != .nothing, !refuses || finding == .client {
         return ServerFailure(address: address, cause: .port(finding))
       }
@@ -21,44 +21,49 @@ extension ClientMachine {
     return ServerFailure(address: address, cause: .call(failure))
   }
 
-  mutating func logFindings(_ effects: inout Effects) {
+  mutating func logFindings(_ core: inout ClientCore, _ effects: inout Effects) {
     for address in probes.concluded {
       guard let finding = probes.findings[address] else { continue }
-      warnOnce("an address in servers or retry_join is wrong", .init(address: address, cause: .port(finding)), &effects)
+      warnOnce(
+        "an address in servers or retry_join is wrong", .init(address: address, cause: .port(finding)), &core, &effects)
     }
     probes.concluded = []
   }
 
   /// Reports addresses that failed in a heartbeat which another one answered, and which will not get better by waiting.
-  mutating func logBypassed(_ failures: [ServerFailure], by address: SocketAddress, _ effects: inout Effects) {
+  mutating func logBypassed(
+    _ failures: [ServerFailure], by address: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
     for failure in failures {
       if case .otherCluster = failure.cause {
-        warnOnce("ignoring a server of another cluster", failure, &effects)
-      } else if servers.detour != nil, servers.listed.contains(failure.address) {
+        warnOnce("ignoring a server of another cluster", failure, &core, &effects)
+      } else if core.servers.detour != nil, core.servers.listed.contains(failure.address) {
         let remedy =
           "nothing, if this client is behind NAT or a tunnel: it goes on through \(address); otherwise correct "
           + "advertise.rpc of that server, or the firewall"
-        warnOnce("cannot reach a server at the address that it advertises", failure, remedy: remedy, &effects)
+        warnOnce("cannot reach a server at the address that it advertises", failure, remedy: remedy, &core, &effects)
       }
     }
   }
 
   private mutating func warnOnce(
-    _ message: String, _ failure: ServerFailure, remedy: String? = nil, _ effects: inout Effects
+    _ message: String, _ failure: ServerFailure, remedy: String? = nil, _ core: inout ClientCore,
+    _ effects: inout Effects
   ) {
     if warned.count >= ServerInfo.maximumListCount { warned = [] }
     guard warned.insert(failure.address).inserted else { return }
     effects.log.log(
-      .warn, Self.serverLogModule, message,
-      ["error": failure.text, "remedy": remedy ?? failure.remedy(region: configuration.region)])
+      .warn, ClientCore.serverLogModule, message,
+      ["error": failure.text, "remedy": remedy ?? failure.remedy(region: core.configuration.region)])
   }
 
   /// Logs a round in which every address failed.
   mutating func logFailure(
-    _ kind: Round.Kind, _ failures: [ServerFailure], _ wait: Interval, _ effects: inout Effects
+    _ kind: Round.Kind, _ failures: [ServerFailure], _ wait: Interval, _ core: inout ClientCore,
+    _ effects: inout Effects
   ) {
-    let (error, remedy) = summary(of: failures)
-    lastFailure = remedy.isEmpty ? error : "\(error); \(remedy)"
+    let (error, remedy) = summary(of: failures, core)
+    core.lastFailure = remedy.isEmpty ? error : "\(error); \(remedy)"
     // Only the operator can fix this, so it is logged once.
     if error.contains(NodeIDTaken.prefix) {
       guard !hasLoggedIDConflict else { return }
@@ -67,23 +72,25 @@ extension ClientMachine {
     let message = kind == .registration ? "error registering" : "error heartbeating. retrying"
     let period = "\(wait.milliseconds)ms"
     effects.log.log(
-      .error, Self.logModule, message,
+      .error, ClientCore.logModule, message,
       remedy.isEmpty ? ["error": error, "period": period] : ["error": error, "remedy": remedy, "period": period])
   }
 
   /// An address that answered says more than one that did not, so those come first.
-  private func summary(of failures: [ServerFailure]) -> (error: String, remedy: String) {
+  private func summary(of failures: [ServerFailure], _ core: ClientCore) -> (error: String, remedy: String) {
     let isSilent = { (failure: ServerFailure) in if case .call = failure.cause { true } else { false } }
     let named = (failures.filter { !isSilent($0) } + failures.filter(isSilent)).prefix(Self.namedFailuresMax)
     let more = failures.count > named.count ? ["\(failures.count - named.count) more"] : []
-    return ((named.map(\.text) + more).joined(separator: "; "), named.first?.remedy(region: configuration.region) ?? "")
+    return (
+      (named.map(\.text) + more).joined(separator: "; "), named.first?.remedy(region: core.configuration.region) ?? ""
+    )
   }
 
   /// `retry_max` has passed, and no server has ever answered.
-  mutating func giveUp() {
+  mutating func giveUp(_ core: inout ClientCore) {
     givesUpAt = nil
     let silent = round?.attempts.map { "\($0.address): no answer" }.joined(separator: "; ") ?? ""
-    let cause = [lastFailure, silent].first { !$0.isEmpty } ?? "no name in it has an address"
-    emit(.gaveUp("max join retry exhausted, exiting: retry_join found no server (\(cause)); or raise retry_max"))
+    let cause = [core.lastFailure, silent].first { !$0.isEmpty } ?? "no name in it has an address"
+    core.emit(.gaveUp("max join retry exhausted, exiting: retry_join found no server (\(cause)); or raise retry_max"))
   }
 }

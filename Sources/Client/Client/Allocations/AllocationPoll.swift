@@ -1,0 +1,99 @@
+import Base
+import RPC
+import Wire
+import Workload
+
+/// The blocking query for the list of this node's allocations, which a client keeps open at one server.
+struct AllocationPoll: Sendable {
+  /// What an answer means for the rest of the client.
+  enum Outcome {
+    case nothing
+    /// The table has taken the list. `isRolledBack`: the servers' state is older than it was.
+    case listed(isRolledBack: Bool)
+    /// The list contradicts an earlier one, and the leader is being asked.
+    case contradicted
+    /// The servers know this node with another secret.
+    case disowned
+  }
+
+  /// Not due while the node is not registered.
+  private(set) var query = BlockingQuery(
+    backoff: Backoff(minimum: ClientTiming.pollSpacing, maximum: ClientTiming.pollRetryMax))
+  private var server: SocketAddress?
+  private var startedAt = Instant.start
+  /// A list contradicted the client's state, so only the leader's answer counts.
+  private(set) var asksLeader = false
+  /// By allocation: the token for fetching the previous allocation's disk.
+  private(set) var migrateTokens = DriverValue.null
+  var failure = FetchFailure()
+  /// The last query failed for want of a server or a leader, which the next answered heartbeat ends.
+  private var awaitsHeartbeat = false
+
+  /// Keeps the query at the server that receives the heartbeats, so that a client needs only one session.
+  mutating func follow(to address: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects) {
+    guard core.configuration.watchesAllocations, core.status.isRegistered else { return }
+    let soon = max(core.now, startedAt + ClientTiming.pollSpacing)
+    if query.call != nil {
+      if server != address { query.reset(nextAt: soon, &core, &effects) }
+    } else if query.nextAt == nil {
+      query.nextAt = core.now
+    } else if awaitsHeartbeat || server != address {
+      query.nextAt = earliest(query.nextAt, soon)
+    }
+  }
+
+  mutating func start(_ core: inout ClientCore, _ effects: inout Effects) {
+    guard let address = core.servers.first else { return query.nextAt = nil }
+    (server, startedAt) = (address, core.now)
+    let node = core.persisted
+    query.ask(
+      RPCMethod.nodeGetClientAllocations.name, core.queryOptions(allowStale: !asksLeader), wait: ClientTiming.pollWait,
+      for: .poll, &core, &effects
+    ) { ClientRequest.encodeGetClientAllocations(nodeID: node.nodeID, secretID: node.secretID, $0, into: &$1) }
+  }
+
+  mutating func finish(
+    _ answer: Answer, from address: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
+  ) -> Outcome {
+    var answer = answer
+    if case .reply(let bytes) = answer {
+      var reader = MessagePackReader(bytes.bytes)
+      do throws(WireError) { return take(try AllocationList(&reader), &core, &effects) } catch {
+        answer = .failure(.malformed, address)
+      }
+    }
+    query.failed(at: core.now, using: &effects.random)
+    awaitsHeartbeat = answer.isOutage || answer == .failure(.ended, address)
+    failure.prolong(by: answer, from: address, &core, &effects)
+    effects.log.log(.debug, ClientCore.logModule, "error querying node allocations", ["error": answer.errorText])
+    return answer.errorText.contains(ServerFailure.secretMismatch) ? .disowned : .nothing
+  }
+
+  mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
+    query.reset(&core, &effects)
+    self = AllocationPoll()
+  }
+
+  private mutating func take(_ list: AllocationList, _ core: inout ClientCore, _ effects: inout Effects) -> Outcome {
+    let (index, now) = (list.meta.index, core.now)
+    // Changes often come in bursts, and any delay here delays the start of tasks.
+    let hasChanged = query.index > 0 && index > query.index
+    let spacing = hasChanged ? ClientTiming.pollSpacingAfterChange : ClientTiming.pollSpacing
+    query.answered(index: index, nextAt: max(now, startedAt + spacing))
+    (failure, awaitsHeartbeat) = (FetchFailure(), false)
+    guard let allocations = list.allocations else { return .nothing }
+    if !asksLeader, core.allocations.isContradicted(by: allocations, index: index) {
+      asksLeader = true
+      query.reset(nextAt: now, &core, &effects)
+      return .contradicted
+    }
+    (asksLeader, migrateTokens) = (false, list.migrateTokens)
+    guard core.allocations.awaitsRestore(allocations, index: index, at: now) else {
+      return .listed(isRolledBack: core.allocations.take(list: allocations, index: index))
+    }
+    effects.log.logSparingly(
+      .warn, ClientCore.logModule, "the servers have lost their data; restore a backup, or this node's tasks will stop",
+      ["index": "\(index)", "known": "\(core.allocations.highestIndex)"], at: now)
+    return .nothing
+  }
+}

@@ -1,0 +1,95 @@
+import Base
+import RPC
+import Wire
+import Workload
+
+/// Allocation updates for the servers, batched briefly so that a burst becomes one request.
+struct AllocationReports: Sendable {
+  private(set) var call: CallID?
+  /// The allocations in the pending request.
+  private var ids: [AllocationID] = []
+  private(set) var nextAt: Instant?
+  private var batches = BatchSplitter(maximumCount: 512)
+  /// Nothing is sent until then, because no server took the last request.
+  private var heldUntil = Instant.start
+  /// Reports that have failed alone are not sent until then.
+  private var retryAt = Instant.start
+
+  static let delay = Interval.milliseconds(200)
+  static let retryDelay = Interval.seconds(5)
+  static let timeout = Interval.seconds(30)
+  /// A request ends with the report that passes this size. The rest follow in the next one.
+  static let maximumBytes = 1 << 20
+
+  /// Nothing is reported before the first allocation list shows what the servers still want.
+  mutating func schedule(_ core: ClientCore) {
+    guard call == nil, core.allocations.hasServerAnswered, !core.allocations.unreported.isEmpty else { return }
+    let hasSound = core.allocations.unreported.contains { batches.failures(of: $0) == 0 }
+    let due = max(core.now + Self.delay, heldUntil, hasSound ? core.now : retryAt)
+    nextAt = earliest(nextAt, due)
+  }
+
+  mutating func send(_ core: inout ClientCore, _ effects: inout Effects) {
+    nextAt = nil
+    guard call == nil, core.status.isRegistered, let address = core.servers.first else { return }
+    let all = core.allocations.applyReports(maximum: .max)
+    let chosen = Set(batches.next(of: all.map(\.id)))
+    var (packed, later) = ([UInt8](), [AllocationID]())
+    for report in all {
+      if chosen.contains(report.id), packed.count < Self.maximumBytes {
+        report.pack(into: &packed)
+        ids.append(report.id)
+      } else {
+        later.append(report.id)
+      }
+    }
+    core.allocations.returnReports(later)
+    let count = ids.count
+    guard count > 0 else { return }
+    let write = core.writeRequest
+    call = core.call(RPCMethod.nodeUpdateAllocation.name, to: address, for: .reports, within: Self.timeout, &effects) {
+      bytes in
+      bytes.packMapHeader(write.fieldCount + 2)
+      bytes.pack("Alloc")
+      bytes.packArrayHeader(count)
+      bytes += packed
+      bytes.pack("Evals")
+      bytes.packNil()
+      write.encodeFields(into: &bytes)
+    }
+  }
+
+  mutating func finish(_ answer: Answer, from server: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects)
+  {
+    call = nil
+    defer {
+      ids = []
+      schedule(core)
+    }
+    if case .reply = answer {
+      return core.allocations.unreported.isEmpty ? batches.reset() : batches.succeeded(ids)
+    }
+    core.allocations.returnReports(ids)
+    retryAt = core.now + effects.random.interval(Self.retryDelay, Self.retryDelay * 2)
+    if answer.isOutage { heldUntil = retryAt } else { batches.failed(ids) }
+    effects.log.log(
+      .warn, ClientCore.logModule, "error updating allocations",
+      [
+        "error": answer.errorText, "server": server.description,
+        "allocations": ids.count == 1 ? "\(ids[0])" : "\(ids.count)",
+      ])
+  }
+
+  /// Heartbeats go to another server now. A request that is under way is left to end, so that no later report can
+  /// overtake it.
+  mutating func resume(_ core: ClientCore) {
+    (heldUntil, retryAt) = (core.now, core.now)
+    schedule(core)
+  }
+
+  mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
+    core.cancel(call, &effects)
+    core.allocations.returnReports(ids)
+    self = Self()
+  }
+}

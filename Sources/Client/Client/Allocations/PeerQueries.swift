@@ -1,0 +1,160 @@
+import Base
+import RPC
+import Wire
+import Workload
+
+/// What a local allocation has to know about other allocations before it can go on.
+private enum PeerSubject: Hashable {
+  case allocation(AllocationID)
+  case node(String)
+  case siblings(JobKey)
+}
+
+extension AllocationMachine {
+  fileprivate var peerSubject: PeerSubject? {
+    if case .locating(let node) = disk { return .node(node) }
+    if disk == .awaitingEnd { return allocation.previousAllocation.map { .allocation($0) } }
+    return turn.isWaiting ? .siblings(job.specification.key) : nil
+  }
+}
+
+/// Blocking queries about other allocations, on behalf of local ones that are waiting for them.
+struct PeerQueries: Sendable {
+  private var entries: [AllocationID: (subject: PeerSubject, query: BlockingQuery)] = [:]
+
+  /// Short, because the meaning of an answer also depends on the current time.
+  private static let wait = Interval.seconds(5)
+  private static let spacing = Interval.milliseconds(250)
+  /// Calls in flight; further queries wait for their turn.
+  static let maximumCalls = 512
+
+  var deadline: Instant? { entries.values.reduce(nil) { earliest($0, $1.query.nextAt) } }
+
+  mutating func update(_ core: inout ClientCore, _ effects: inout Effects) {
+    // One allocation asks for all that have the same question about their siblings.
+    var (wanted, jobs) = ([AllocationID: PeerSubject](), Set<JobKey>())
+    let asking = core.allocations.machines.compactMap { id, machine in machine.peerSubject.map { (id: id, subject: $0) }
+    }
+    for (id, subject) in asking.sorted(by: { $0.id < $1.id }) {
+      if case .siblings(let job) = subject, !jobs.insert(job).inserted { continue }
+      wanted[id] = subject
+    }
+    for id in entries.keys.sorted() where entries[id]?.subject != wanted[id] {
+      core.cancel(entries.removeValue(forKey: id)?.query.call, &effects)
+    }
+    for (id, subject) in wanted where entries[id] == nil {
+      let backoff = Backoff(minimum: .seconds(1), maximum: .seconds(15))
+      entries[id] = (subject, BlockingQuery(backoff: backoff, nextAt: core.now))
+    }
+    var room = Self.maximumCalls - entries.values.count { $0.query.call != nil }
+    for id in entries.keys.sorted() where entries[id]?.query.isDue(at: core.now) == true {
+      if room > 0 { start(id, &core, &effects) } else { entries[id]?.query.nextAt = core.now + .seconds(1) }
+      room -= 1
+    }
+  }
+
+  private mutating func start(_ id: AllocationID, _ core: inout ClientCore, _ effects: inout Effects) {
+    guard let subject = entries[id]?.subject else { return }
+    var options = core.queryOptions()
+    let (method, field, value): (RPCMethod, String, String)
+    switch subject {
+    case .allocation(let other): (method, field, value) = (.allocationGetAllocation, "AllocID", "\(other)")
+    case .node(let node): (method, field, value) = (.nodeGetNode, "NodeID", node)
+    case .siblings(let job):
+      (method, field, value) = (.jobAllocations, "JobID", job.id)
+      // A node's token may not read jobs, but without ACLs an anonymous request may.
+      (options.namespace, options.authToken) = (job.namespace, "")
+    }
+    entries[id]?.query.ask(method.name, options, wait: Self.wait, for: .peerQuery(id), &core, &effects) {
+      options, bytes in
+      bytes.packMapHeader(options.fieldCount + 1)
+      bytes.pack(field)
+      bytes.pack(value)
+      options.encodeFields(into: &bytes)
+    }
+  }
+
+  /// `migrateToken` lets the allocation fetch the disk of the previous one.
+  mutating func finish(
+    _ id: AllocationID, _ answer: Answer, migrateToken: String, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
+    guard let subject = entries[id]?.subject else { return }
+    let (asking, now) = (core.allocations.machines.filter { $0.value.peerSubject == subject }.keys.sorted(), core.clock)
+    core.allocations.settlesAt = now.instant
+    var failure = answer.errorText
+    if case .reply(let bytes) = answer {
+      do throws(WireError) {
+        let reply = try PeerQueryReply(bytes.bytes)
+        entries[id]?.query.answered(index: reply.meta.index, nextAt: now.instant + Self.spacing)
+        if case .siblings = subject {
+          let siblings = reply.allocations.map(RestartTurn.Sibling.init)
+          for id in asking { core.allocations.change(id) { $0.handle(siblings: siblings, at: now) } }
+        } else {
+          core.allocations.change(id) { $0.handle(reply, about: subject, token: migrateToken, at: now) }
+        }
+        return
+      } catch {
+        failure = "cannot decode answer: \(error)"
+      }
+    }
+    entries[id]?.query.failed(at: now.instant, using: &effects.random)
+    effects.log.logSparingly(
+      .warn, ClientCore.logModule, "error querying other allocations", ["alloc_id": "\(id)", "error": failure],
+      at: now.instant)
+    // Servers with ACLs never reveal the queue, so only the template's splay applies.
+    for id in asking where failure.contains(ServerFailure.permissionDenied) {
+      core.allocations.change(id) { if case .waiting(let task, _, _) = $0.turn { $0.turn = .granted(task: task) } }
+    }
+  }
+
+  mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
+    for id in entries.keys.sorted() { core.cancel(entries[id]?.query.call, &effects) }
+    entries = [:]
+  }
+}
+
+private struct PeerQueryReply {
+  var meta = QueryMeta()
+  var allocations: [Allocation] = []
+  var httpAddress = ""
+
+  init(_ bytes: RawSpan) throws(WireError) {
+    var reader = MessagePackReader(bytes)
+    for _ in 0..<(try reader.readMapHeader()) {
+      let key = try reader.readRaw()
+      if try meta.decode(field: key, from: &reader) { continue }
+      if try reader.readNil() { continue }
+      switch key {
+      case "Alloc": allocations = [try Allocation(&reader)]
+      case "Allocations": for _ in 0..<(try reader.readArrayHeader()) { allocations.append(try Allocation(&reader)) }
+      case "Node": httpAddress = try DriverValue(member: "HTTPAddr", of: try reader.skip()).string
+      default: try reader.skip()
+      }
+    }
+  }
+}
+
+extension AllocationMachine {
+  fileprivate mutating func handle(
+    _ reply: PeerQueryReply, about subject: PeerSubject, token: String, at now: Moment
+  ) {
+    guard subject == peerSubject else { return }
+    switch subject {
+    case .siblings: break
+    case .allocation:
+      guard let previous = reply.allocations.first, let node = previous.nodeID else {
+        return finishDisk(failure: "the previous allocation no longer exists", at: now)
+      }
+      if previous.clientStatus == .lost || previous.clientStatus == .unknown {
+        finishDisk(failure: "the node of the previous allocation is down", at: now)
+      } else if previous.clientStatus.hasEnded {
+        disk = .locating(node: "\(node)")
+      }
+    case .node:
+      guard !reply.httpAddress.isEmpty, let previous = allocation.previousAllocation else {
+        return finishDisk(failure: "the node of the previous allocation no longer exists", at: now)
+      }
+      disk = .located(url: "http://\(reply.httpAddress)/v1/client/allocation/\(previous)/snapshot", token: token)
+    }
+  }
+}

@@ -1,0 +1,216 @@
+import Base
+import RPC
+import Wire
+import Workload
+
+/// Why the client has made a call, which says who gets the answer.
+enum CallPurpose: Hashable, Sendable {
+  case heartbeat, poll, pull, reports, drain
+  case peerQuery(AllocationID)
+  /// The entry of the catalogue with this ID.
+  case service(String)
+  case watch(TemplateWatch.Key)
+  case forward(ForwardID)
+}
+
+/// What the parts of a client share: who it is, its allocations, its servers and the calls to them. It knows no part.
+struct ClientCore: Sendable {
+  var configuration: ClientConfiguration
+  var persisted: ClientPersistedState
+  var status: ClientStatistics
+  var allocations = AllocationTable()
+  var isStopped = false
+  var events: [ClientEvent] = []
+  /// Both clocks at the input that is being handled.
+  var clock: Moment
+
+  var rpc: RPCMachine
+  var servers: ServerList
+  var sessions: [(id: SessionID, peer: SocketAddress)] = []
+  /// Why the last round of heartbeats failed.
+  var lastFailure = ""
+  private var calls: [CallID: (purpose: CallPurpose, server: SocketAddress)] = [:]
+  private var forwardCount: UInt64 = 0
+
+  static let logModule = "client"
+  static let serverLogModule = "client.server_mgr"
+
+  init(_ configuration: ClientConfiguration, _ persisted: ClientPersistedState, at now: Instant) {
+    self.configuration = configuration
+    self.persisted = persisted
+    if persisted.machineID.isEmpty { self.persisted.machineID = configuration.machineID }
+    clock = Moment(instant: now, wall: WallTime(unixNanoseconds: now.nanoseconds))
+    rpc = RPCMachine(configuration: configuration.rpc)
+    servers = ServerList(configuration.servers + persisted.servers)
+    status = ClientStatistics(
+      isRegistered: false, lastHeartbeat: nil, heartbeatPeriod: ClientTiming.heartbeatDefault,
+      servers: servers.listed, nodeCount: 0, leaderAddress: "")
+    allocations.host = taskHost
+    allocations.lastContact = now
+  }
+
+  var now: Instant { clock.instant }
+
+  mutating func advance(to now: Instant) { clock = Moment(instant: now, wall: clock.wall + (now - clock.instant)) }
+
+  mutating func emit(_ event: ClientEvent) { events.append(event) }
+
+  mutating func emit(_ outputs: [AllocationTable.Output]) {
+    for output in outputs {
+      switch output {
+      case .store(let id, let bytes): emit(.storeAllocation(id, bytes))
+      case .task(let directive): emit(.task(directive))
+      }
+    }
+  }
+
+  // MARK: Calls
+
+  /// Calls a server. The answer goes to the part that `purpose` names, unless the call is cancelled.
+  mutating func call(
+    _ method: String, to server: SocketAddress, for purpose: CallPurpose, within limit: Interval,
+    _ effects: inout Effects, body: (inout [UInt8]) -> Void
+  ) -> CallID {
+    let call = rpc.call(named: method, to: server, deadline: now + limit, at: now, effects: &effects, body: body)
+    calls[call] = (purpose, server)
+    return call
+  }
+
+  mutating func cancel(_ call: CallID?, _ effects: inout Effects) {
+    guard let call, calls.removeValue(forKey: call) != nil else { return }
+    rpc.cancel(call, at: now, effects: &effects)
+  }
+
+  /// Forgets a call that has been answered. Nil if it was cancelled.
+  mutating func finish(_ call: CallID) -> (purpose: CallPurpose, server: SocketAddress)? {
+    calls.removeValue(forKey: call)
+  }
+
+  /// Answers a server's request that has no result.
+  mutating func confirm(_ request: RequestID, _ effects: inout Effects) {
+    rpc.respond(to: request, at: now, effects: &effects) { WriteMeta(index: 0).encode(into: &$0) }
+  }
+
+  mutating func makeForwardID() -> ForwardID {
+    forwardCount += 1
+    return ForwardID(number: forwardCount)
+  }
+
+  /// The token that servers from Nomad 1.6 on require: the signed identity, or else our secret. Older ones ignore it.
+  var token: String { persisted.signedIdentity.isEmpty ? persisted.secretID : persisted.signedIdentity }
+
+  /// The options of a write in this node's name.
+  var writeRequest: WriteRequest {
+    var write = WriteRequest(region: configuration.region)
+    write.authToken = token
+    return write
+  }
+
+  /// The options of a read in this node's name.
+  func queryOptions(allowStale: Bool = false) -> QueryOptions {
+    var options = QueryOptions(region: configuration.region, allowStale: allowStale)
+    options.authToken = token
+    return options
+  }
+
+  // MARK: Servers
+
+  func isConnected(to address: SocketAddress) -> Bool { sessions.contains { $0.peer == address } }
+
+  /// Closes the connections to one address, or all. Their calls fail.
+  mutating func endSessions(with address: SocketAddress? = nil, _ effects: inout Effects) {
+    for session in sessions where address == nil || session.peer == address {
+      rpc.endSession(session.id, at: now, effects: &effects)
+    }
+  }
+
+  mutating func remember(servers list: [SocketAddress]) {
+    persisted.servers = list
+    status.servers = list
+    emit(.serversChanged(list))
+  }
+
+  /// Whether a server of the client's cluster has been at this address.
+  func isKnown(_ address: SocketAddress) -> Bool { servers.detour == address || persisted.servers.contains(address) }
+
+  /// Where the configuration sends the client, to notice when the operator changes that.
+  var configuredEntries: [String] {
+    (configuration.servers.map(\.description) + configuration.serverNames).map { "\(configuration.region)/\($0)" }
+  }
+
+  /// Whether the configuration shares no server with the one under which the client joined, or the disk is a copy.
+  var isReconfigured: Bool {
+    let (now, before) = (configuredEntries, persisted.joinedThrough)
+    return isCopy || (!now.isEmpty && !before.isEmpty && Set(now).isDisjoint(with: before))
+  }
+
+  // MARK: The node
+
+  /// Whether the identity was created on another machine. That alone proves nothing, since disks are moved.
+  var isCopy: Bool { !configuration.machineID.isEmpty && persisted.machineID != configuration.machineID }
+
+  var hasTasks: Bool { allocations.machines.values.contains { !$0.hasEnded } }
+
+  var configuredMeta: NameMap<String> {
+    NameMap(configuration.node.meta.map { (name: $0.name, value: $0.value) })
+  }
+
+  var meta: NameMap<String> {
+    var meta = configuredMeta
+    for (name, value) in persisted.appliedMeta { meta[name] = value == .null ? nil : value.string }
+    return meta
+  }
+
+  /// What tasks can see of this machine.
+  var taskHost: TaskHost {
+    let node = configuration.node
+    var host = TaskHost()
+    host.nodeID = persisted.nodeID
+    host.nodeName = node.name
+    host.nodeClass = node.nodeClass
+    host.nodePool = node.nodePool.isEmpty ? "default" : node.nodePool
+    host.datacenter = node.datacenter
+    host.region = configuration.region
+    host.attributes = NameMap(node.attributes.map { (name: $0.name, value: $0.value) })
+    host.meta = meta
+    host.volumes = node.volumes
+    host.rules = configuration.rules
+    host.allocationsDirectory = configuration.allocationsDirectory
+    host.environment = configuration.environment
+    return host
+  }
+}
+
+/// The result of a call, with its bytes.
+enum Answer: Hashable, Sendable {
+  case reply([UInt8])
+  case remoteError(String)
+  case failure(RPCFailure, SocketAddress?)
+
+  init(_ outcome: RPCOutcome, _ batch: borrowing RPCEventBatch, from address: SocketAddress) {
+    switch outcome {
+    case .reply(let range): self = .reply(batch.bytes(range).copy())
+    case .remoteError(let range): self = .remoteError(batch.bytes(range).text())
+    case .failure(let failure): self = .failure(failure, address)
+    }
+  }
+
+  /// Whether the call failed for a reason that has nothing to do with its content.
+  var isOutage: Bool {
+    switch self {
+    case .reply: false
+    case .remoteError(let text): ServerFailure.isLeaderless(text)
+    case .failure(.dial, _), .failure(.noStream, _), .failure(.tooManyCalls, _): true
+    case .failure: false
+    }
+  }
+
+  /// The error as shown in the log; empty for a reply.
+  var errorText: String {
+    switch self {
+    case .reply: ""
+    case .remoteError(let text): text
+    case .failure(let failure, let address): failure.text(address: address)
+    }
+  }
+}

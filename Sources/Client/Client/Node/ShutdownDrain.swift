@@ -1,0 +1,132 @@
+import Base
+import RPC
+import Wire
+import Workload
+
+/// `drain_on_shutdown`: how a client drains its own node before its agent exits.
+public struct ShutdownDrain: Hashable, Sendable {
+  /// After this time the servers stop whatever is left.
+  public var deadline: Interval
+  /// Stop everything at once, without waiting for replacements.
+  public var isForced: Bool
+  public var ignoresSystemJobs: Bool
+
+  public init(deadline: Interval, isForced: Bool, ignoresSystemJobs: Bool) {
+    (self.deadline, self.isForced, self.ignoresSystemJobs) = (deadline, isForced, ignoresSystemJobs)
+  }
+
+  /// From the moment at which a server has accepted the drain.
+  func timeMax(_ rules: AllocationRules) -> Interval { deadline + rules.killTimeoutMax + ClientTiming.callTimeout }
+}
+
+/// A drain that the client has begun.
+struct DrainProgress: Sendable {
+  enum Step {
+    case underWay
+    /// With a message if tasks may be left.
+    case over(failure: String?)
+  }
+
+  private enum Stage {
+    /// No server has accepted it yet.
+    case requesting
+    case draining
+    /// The servers have told every allocation to stop.
+    case stopping
+  }
+
+  private let settings: ShutdownDrain
+  private var stage = Stage.requesting
+  private(set) var call: CallID?
+  /// Nil while a call is in flight.
+  private var nextAt: Instant?
+  /// When the client stops waiting.
+  private var endsAt: Instant
+  private var lastError = "no server can be reached"
+
+  /// A machine that shuts down together with its servers must not wait for them.
+  static let requestTime = Interval.seconds(15)
+  private static let spacing = Interval.milliseconds(250)
+
+  init(_ settings: ShutdownDrain, at now: Instant) {
+    (self.settings, nextAt, endsAt) = (settings, now, now + Self.requestTime)
+  }
+
+  var deadline: Instant { min(nextAt ?? endsAt, endsAt) }
+
+  /// `isReporting`: a report about allocations is on its way to the servers.
+  mutating func advance(isReporting: Bool, _ core: inout ClientCore, _ effects: inout Effects) -> Step {
+    guard core.now < endsAt else {
+      return .over(
+        failure: stage == .requesting
+          ? "the node was not drained (\(lastError)); its tasks keep running"
+          : "the drain did not end within its deadline; tasks may still be running")
+    }
+    nextAt = core.now + Self.spacing
+    if stage == .stopping {
+      let table = core.allocations
+      let isBusy = table.machines.values.contains {
+        !$0.hasEnded && ($0.mustStop || !settings.ignoresSystemJobs || $0.job.specification.type != .system)
+      }
+      return isBusy || isReporting || !table.unreported.isEmpty || !table.missing.ids.isEmpty
+        ? .underWay : .over(failure: nil)
+    }
+    guard let server = core.servers.first else { return .underWay }
+    let (method, body): (RPCMethod, _) =
+      stage == .requesting ? (.nodeUpdateDrain, request(core)) : (.nodeGetNode, nodeQuery(core))
+    nextAt = nil
+    call = core.call(method.name, to: server, for: .drain, within: ClientTiming.callTimeout, &effects) { $0 += body }
+    return .underWay
+  }
+
+  mutating func finish(_ answer: Answer, _ core: ClientCore, _ effects: inout Effects) -> Step {
+    (call, nextAt) = (nil, core.now + Self.spacing)
+    do throws(WireError) {
+      switch (answer, stage) {
+      case (.reply, .requesting): (stage, endsAt) = (.draining, core.now + settings.timeMax(core.configuration.rules))
+      case (.reply(let bytes), _):
+        let node = try DriverValue(member: "Node", of: bytes.bytes)
+        guard node["DrainStrategy"] == .null else { break }
+        guard node["LastDrain"]["Status"].string != "canceled", node != .null else {
+          return .over(failure: "the drain was canceled; tasks may still be running")
+        }
+        stage = .stopping
+      default: lastError = answer.errorText
+      }
+    } catch {
+      effects.log.logSparingly(
+        .warn, ClientCore.logModule, "cannot decode the node", ["error": "\(error)"], at: core.now)
+      // The tasks themselves show when the drain is over.
+      stage = .stopping
+    }
+    return .underWay
+  }
+
+  private func request(_ core: ClientCore) -> [UInt8] {
+    let write = core.writeRequest
+    var bytes: [UInt8] = []
+    bytes.packMapHeader(write.fieldCount + 3)
+    bytes.pack("NodeID")
+    bytes.pack(core.persisted.nodeID)
+    bytes.pack("DrainStrategy")
+    bytes.packMapHeader(2)
+    bytes.pack("Deadline")
+    bytes.pack(settings.isForced ? Interval.seconds(-1) : settings.deadline)
+    bytes.pack("IgnoreSystemJobs")
+    bytes.pack(settings.ignoresSystemJobs)
+    bytes.pack("Meta")
+    bytes.pack(meta: ["message": .text("shutting down")])
+    write.encodeFields(into: &bytes)
+    return bytes
+  }
+
+  private func nodeQuery(_ core: ClientCore) -> [UInt8] {
+    let query = core.queryOptions()
+    var bytes: [UInt8] = []
+    bytes.packMapHeader(query.fieldCount + 1)
+    bytes.pack("NodeID")
+    bytes.pack(core.persisted.nodeID)
+    query.encodeFields(into: &bytes)
+    return bytes
+  }
+}

@@ -1,0 +1,55 @@
+import Base
+import RPC
+import Wire
+
+/// A question that is asked again and again, and that a server answers only when something has changed.
+struct BlockingQuery: Sendable {
+  private(set) var call: CallID?
+  /// Of the last answer; 0 asks for an answer at once.
+  private(set) var index: UInt64 = 0
+  /// When the next call is due. Nil while one is in flight, or if none is wanted.
+  var nextAt: Instant?
+  private(set) var backoff: Backoff
+
+  init(backoff: Backoff, nextAt: Instant? = nil) {
+    self.backoff = backoff
+    self.nextAt = nextAt
+  }
+
+  func isDue(at now: Instant) -> Bool { nextAt.map { $0 <= now } ?? false }
+
+  /// Asks the server that gets the heartbeats, or tries again in a second if there is none.
+  ///
+  /// The server may hold the call for `wait` and a sixteenth more; nil asks for an answer at once. `body` encodes
+  /// the request with the completed options.
+  mutating func ask(
+    _ method: String, _ options: QueryOptions, wait: Interval?, for purpose: CallPurpose,
+    _ core: inout ClientCore, _ effects: inout Effects, body: (QueryOptions, inout [UInt8]) -> Void
+  ) {
+    guard let server = core.servers.first else { return nextAt = core.now + .seconds(1) }
+    var (options, limit) = (options, ClientTiming.callTimeout)
+    if let wait, index > 0 {
+      (options.minimumQueryIndex, options.maximumQueryTime) = (index, wait)
+      limit = limit + wait + wait / 16
+    }
+    nextAt = nil
+    call = core.call(method, to: server, for: purpose, within: limit, &effects) { body(options, &$0) }
+  }
+
+  mutating func answered(index: UInt64, nextAt: Instant?) {
+    // A query with index 0 would never block.
+    (call, self.index, self.nextAt) = (nil, max(1, index), nextAt)
+    backoff.reset()
+  }
+
+  /// The next server may have a shorter history, and would never reach the index.
+  mutating func failed(at now: Instant, using random: inout RandomSource) {
+    (call, index, nextAt) = (nil, 0, now + backoff.next(using: &random))
+  }
+
+  /// Cancels the call and forgets the index.
+  mutating func reset(nextAt: Instant? = nil, _ core: inout ClientCore, _ effects: inout Effects) {
+    core.cancel(call, &effects)
+    (call, index, self.nextAt) = (nil, 0, nextAt)
+  }
+}

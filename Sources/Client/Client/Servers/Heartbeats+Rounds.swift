@@ -1,0 +1,329 @@
+import Base
+import RPC
+import Wire
+import Workload
+
+/// One attempt to register or to send a heartbeat, over all servers.
+struct Round: Sendable {
+  enum Kind: Hashable, Sendable {
+    case registration
+    case heartbeat
+  }
+
+  struct Attempt: Hashable, Sendable {
+    let call: CallID
+    let address: SocketAddress
+  }
+
+  let kind: Kind
+  let startedAt: Instant
+  /// The node revision that this round registers.
+  let nodeRevision: Int
+  let nodeStatus: String
+  /// Servers not asked yet, in order.
+  var queue: [SocketAddress]
+  /// Servers asked in this round, for the fallback.
+  var asked: [SocketAddress] = []
+  /// Requests in flight. At most `ClientTiming.maximumParallel` are at servers; the others are still connecting.
+  var attempts: [Attempt] = []
+  /// When the next server is asked in parallel.
+  var hedgeAt: Instant?
+  /// True once the configured and resolved servers have been added.
+  var hasFallenBack = false
+  var failures: [ServerFailure] = []
+  /// A server did not know the node, but not the one that knew it last, so the others are asked before registering.
+  var isUnknown = false
+}
+
+extension Heartbeats {
+  // MARK: Start
+
+  mutating func startRound(_ core: inout ClientCore, _ effects: inout Effects) {
+    precondition(round == nil)
+    nextRound = nil
+    let kind: Round.Kind = core.status.isRegistered && nodeRevision == registeredRevision ? .heartbeat : .registration
+    round = Round(
+      kind: kind, startedAt: core.now, nodeRevision: nodeRevision, nodeStatus: nodeStatus,
+      queue: core.servers.heartbeatOrder)
+    askNext(&core, &effects)
+  }
+
+  /// Asks the next server; ends the round when none is left and no answer is pending.
+  mutating func askNext(_ core: inout ClientCore, _ effects: inout Effects) {
+    guard let attempts = round?.attempts,
+      attempts.count(where: { core.isConnected(to: $0.address) }) < ClientTiming.maximumParallel
+    else { return }
+    if round?.queue.isEmpty == true { fallBack(&core) }
+    guard var current = round, let address = current.queue.first else {
+      if round?.attempts.isEmpty == true { failRound(&core, &effects) }
+      return
+    }
+    current.queue.removeFirst()
+    current.asked.append(address)
+    let body = request(of: current, core)
+    let call = core.call(
+      current.kind.method.name, to: address, for: .heartbeat, within: ClientTiming.callTimeout, &effects
+    ) { $0 += body }
+    current.attempts.append(Round.Attempt(call: call, address: address))
+    current.hedgeAt = core.now + ClientTiming.hedgeDelay
+    round = current
+  }
+
+  private func request(of round: Round, _ core: ClientCore) -> [UInt8] {
+    var write = WriteRequest(region: core.configuration.region)
+    // A node that is unknown to the region must register without a token.
+    write.authToken =
+      round.kind == .registration && !core.status.isRegistered ? core.persisted.signedIdentity : core.token
+    var plain: [UInt8] = []
+    switch round.kind {
+    case .registration: node(status: round.nodeStatus, core).encodeRegister(write, into: &plain)
+    case .heartbeat:
+      ClientRequest.encodeUpdateStatus(nodeID: core.persisted.nodeID, status: round.nodeStatus, write, into: &plain)
+    }
+    let cluster = wantedCluster(core)
+    guard !cluster.isEmpty else { return plain }
+    // Our own encoding is always a map.
+    return (try? [UInt8].patched(plain.bytes) { $0.set(ClusterMismatch.field, text: cluster) }) ?? plain
+  }
+
+  private func node(status: String, _ core: ClientCore) -> NodeDescription {
+    var node = core.configuration.node
+    node.attributes.removeAll { own in consulAttributes.contains { $0.name == own.name } }
+    node.attributes += consulAttributes
+    node.id = core.persisted.nodeID
+    node.secretID = core.persisted.secretID
+    node.meta = core.meta.map { NodeAttribute($0.name, $0.value) }
+    node.status = status
+    node.drivers = drivers
+    if !node.attributes.contains(where: { $0.name == ServersChanged.attribute.name }) {
+      node.attributes.append(ServersChanged.attribute)
+    }
+    return node
+  }
+
+  /// Adds the configured, resolved and persisted servers that were not asked in this round. Names may lead elsewhere by
+  /// now, so they are looked up again.
+  private mutating func fallBack(_ core: inout ClientCore) {
+    guard var current = round, !current.hasFallenBack else { return }
+    current.hasFallenBack = true
+    let all = core.configuration.servers + resolved.flatMap(\.addresses) + core.servers.listed + core.persisted.servers
+    current.queue = ServerList.unique(all).filter { !current.asked.contains($0) }
+    round = current
+    requestResolution(&core)
+  }
+
+  mutating func hedge(_ core: inout ClientCore, _ effects: inout Effects) {
+    round?.hedgeAt = nil
+    askNext(&core, &effects)
+  }
+
+  // MARK: End
+
+  mutating func finish(
+    _ call: CallID, _ answer: Answer, from address: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
+    round?.attempts.removeAll { $0.call == call }
+    guard let kind = round?.kind else { return }
+    let failure: ServerFailure
+    switch answer {
+    case .reply(let bytes):
+      var reader = MessagePackReader(bytes.bytes)
+      do throws(WireError) {
+        let response = try NodeUpdateResponse(&reader)
+        noteCluster(try DriverValue(member: "ClusterID", of: bytes.bytes).string, &core)
+        return succeed(kind, address, response, &core, &effects)
+      } catch {
+        failure = ServerFailure(address: address, cause: .call(.malformed))
+      }
+    case .remoteError(let text):
+      givesUpAt = nil
+      failure = self.failure(of: address, refusing: text, core)
+    case .failure(let reason, _): failure = diagnose(reason, of: address, &core, &effects)
+    }
+    round?.failures.append(failure)
+    effects.log.log(
+      .debug, "client.rpc", "error performing RPC to server", ["error": failure.text, "rpc": kind.method.name])
+    switch failure.cause {
+    case .refusal(let text) where kind.isFinal(text):
+      guard kind == .heartbeat, address != core.servers.first, !isFreeToMove(core) else {
+        endRound(&core, &effects)
+        return refused(kind, failure, text, &core, &effects)
+      }
+      round?.isUnknown = true
+      core.servers.failed(at: address)
+    case .otherCluster:
+      core.servers.foundForeign(at: address)
+      // Nothing that it pushes, or answers to earlier calls, may count.
+      core.endSessions(with: address, &effects)
+    case .refusal, .call, .port: core.servers.failed(at: address)
+    }
+    askNext(&core, &effects)
+  }
+
+  private mutating func succeed(
+    _ kind: Round.Kind, _ address: SocketAddress, _ response: NodeUpdateResponse, _ core: inout ClientCore,
+    _ effects: inout Effects
+  ) {
+    if !response.schedulingEligibility.isEmpty { eligibility = response.schedulingEligibility }
+    let latency = round.map { core.now - $0.startedAt } ?? .zero
+    if kind == .registration, let round { registeredRevision = round.nodeRevision }
+    announcedStatus = round?.nodeStatus ?? announcedStatus
+    // Those that were asked earlier have had at least the delay between two attempts.
+    let earlier = round?.asked.prefix { $0 != address } ?? []
+    let silent = round?.attempts.map(\.address).filter { earlier.contains($0) && !core.isConnected(to: $0) } ?? []
+    let failures = (round?.failures ?? []) + silent.map { ServerFailure(address: $0, cause: .call(.dial(.timedOut))) }
+    let hasMoved = core.servers.first != address
+    endRound(&core, &effects)
+    // A registration does not count as success while the region keeps forgetting it.
+    if kind == .heartbeat || losses == 0 { backoff.reset() }
+    givesUpAt = nil
+    core.status.nodeCount = max(0, Int(response.numNodes))
+    // The answer may be older than a push that overtook it.
+    if lastPushAt.map({ $0 < core.now - latency }) ?? true {
+      adopt(response.servers, leader: response.leaderRPCAddress, &core, &effects)
+    }
+    core.servers.answered(at: address, failed: failures.map(\.address))
+    if core.configuration.forgetsDetours, let head = core.servers.listed.first {
+      core.servers.answered(at: head, failed: [])
+    }
+    logBypassed(failures, by: address, &core, &effects)
+    warned.remove(address)
+    core.lastFailure = ""
+    probes.forget(address)
+    // Without a leader the region may be only a fragment, so the other servers are looked up in advance.
+    if response.leaderRPCAddress.isEmpty { requestResolution(&core) }
+    if !response.signedIdentity.isEmpty { keep(identity: response.signedIdentity, &core) }
+    let period = Self.period(response.heartbeatTTL)
+    switch kind {
+    case .registration:
+      effects.log.log(.info, ClientCore.logModule, "node registration complete")
+      hasLoggedIDConflict = false
+      core.status.isRegistered = true
+      news.append(.registered)
+      core.emit(.registered)
+      // The first heartbeat sets the status on servers that do not take it from a registration.
+      nextRound = core.now
+    case .heartbeat:
+      if response.index != 0, let last = core.status.lastHeartbeat {
+        effects.log.log(
+          .warn, ClientCore.logModule, "missed heartbeat",
+          [
+            "req_latency": "\(latency.milliseconds)ms", "heartbeat_ttl": "\(core.status.heartbeatPeriod.seconds)s",
+            "since_last_heartbeat": "\((core.now - last).seconds)s",
+          ])
+      }
+      // The answer that reported a status change may have been lost, so a long silence counts too.
+      if response.index != 0
+        || core.now - core.allocations.lastContact > core.status.heartbeatPeriod + ClientTiming.callTimeout
+      {
+        news.append(.mayHaveBeenDown)
+      }
+      losses = 0
+      core.status.lastHeartbeat = core.now
+      (core.allocations.lastContact, core.allocations.nextContact) = (
+        core.now, core.now + period + ClientTiming.hedgeDelay * 3
+      )
+      nextRound = nodeRevision == registeredRevision && nodeStatus == announcedStatus ? core.now + period : core.now
+      if nodeRevision == registeredRevision, let stray = strayRevision, stray != nodeRevision {
+        // The next round registers again. No server holds a request for that long.
+        (registeredRevision, strayRevision) = (stray, nil)
+      }
+      effects.log.log(.trace, ClientCore.logModule, "next heartbeat", ["period": "\(period.seconds)s"])
+    }
+    core.status.heartbeatPeriod = period
+    news.append(.answered(address, hasMoved: hasMoved))
+  }
+
+  /// Limits the period, so that neither a missing nor a hostile value makes the client spin or fall silent.
+  private static func period(_ ttl: Interval) -> Interval {
+    guard ttl > .zero else { return ClientTiming.heartbeatDefault }
+    return min(max(ttl, ClientTiming.heartbeatMin), ClientTiming.heartbeatMax)
+  }
+
+  /// Handles a refusal by the region itself, where every other server would answer the same.
+  private mutating func refused(
+    _ kind: Round.Kind, _ failure: ServerFailure, _ text: String, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
+    switch kind {
+    case .heartbeat where text.contains(ServerFailure.nodeNotFound): registerAgain(&core, &effects)
+    case .heartbeat where text.contains(ServerFailure.permissionDenied):
+      // The record is gone, or the signed identity has expired or belongs to another region.
+      keep(identity: "", &core)
+      registerAgain(&core, &effects)
+    case .registration where text.contains(ServerFailure.permissionDenied) && !core.persisted.signedIdentity.isEmpty:
+      keep(identity: "", &core)
+      nextRound = core.now
+    case .registration, .heartbeat:
+      if text.contains(NodeIDTaken.prefix), core.isCopy { core.emit(.newIdentityNeeded) }
+      let wait = backoff.next(using: &effects.random)
+      nextRound = core.now + wait
+      logFailure(kind, [failure], wait, &core, &effects)
+    }
+  }
+
+  private mutating func keep(identity: String, _ core: inout ClientCore) {
+    guard identity != core.persisted.signedIdentity else { return }
+    core.persisted.signedIdentity = identity
+    core.emit(.identityChanged)
+  }
+
+  /// Registers a node that the servers do not know, or know with another secret: immediately the first time, with
+  /// backoff if they keep forgetting it.
+  mutating func registerAgain(_ core: inout ClientCore, _ effects: inout Effects) {
+    effects.log.log(.info, ClientCore.logModule, "re-registering node")
+    core.status.isRegistered = false
+    endRound(&core, &effects)
+    nextRound = losses == 0 ? core.now : core.now + backoff.next(using: &effects.random)
+    losses += 1
+  }
+
+  private mutating func failRound(_ core: inout ClientCore, _ effects: inout Effects) {
+    guard let failed = round else { return }
+    endRound(&core, &effects)
+    if failed.isUnknown || followSuccessor(among: failed.failures, &core, &effects) {
+      keep(identity: "", &core)
+      return registerAgain(&core, &effects)
+    }
+    news.append(.failed)
+    let wait = backoff.next(using: &effects.random)
+    nextRound = core.now + wait
+    if failed.asked.isEmpty {
+      let names = core.configuration.serverNames.joined(separator: ", ")
+      effects.log.log(
+        .warn, ClientCore.serverLogModule, "no servers available",
+        ["why": names.isEmpty ? "none is configured; set servers, or pass --servers" : "no address yet for \(names)"])
+      effects.log.log(.debug, ClientCore.logModule, "registration waiting on servers")
+    } else {
+      logFailure(failed.kind, failed.failures, wait, &core, &effects)
+    }
+    requestResolution(&core)
+  }
+
+  /// Ends the round and cancels its requests.
+  mutating func endRound(_ core: inout ClientCore, _ effects: inout Effects) {
+    guard let ended = round else { return }
+    round = nil
+    if ended.kind == .registration, !ended.attempts.isEmpty { strayRevision = strayRevision ?? ended.nodeRevision }
+    for attempt in ended.attempts { core.cancel(attempt.call, &effects) }
+  }
+}
+
+extension Round.Kind {
+  var method: RPCMethod {
+    switch self {
+    case .registration: .nodeRegister
+    case .heartbeat: .nodeUpdateStatus
+    }
+  }
+
+  /// Whether every server of the region would answer with this error.
+  func isFinal(_ text: String) -> Bool {
+    switch self {
+    case .registration:
+      text.contains(ServerFailure.secretMismatch) || text.contains(NodeIDTaken.prefix)
+        || text.contains(ServerFailure.permissionDenied)
+    case .heartbeat:
+      text.contains(ServerFailure.nodeNotFound) || text.contains(ServerFailure.permissionDenied)
+    }
+  }
+}

@@ -1,0 +1,125 @@
+import Base
+import RPC
+import Wire
+
+/// The server list: its sources and its changes.
+extension Heartbeats {
+  /// Adopts the list of an answer or a push.
+  mutating func adopt(_ list: [ServerInfo]?, leader: String, _ core: inout ClientCore, _ effects: inout Effects) {
+    core.status.leaderAddress = leader
+    let fresh = (list ?? []).compactMap(\.socketAddress)
+    guard !fresh.isEmpty else {
+      // The servers that answer are the best ones known.
+      effects.log.log(.warn, ClientCore.serverLogModule, "heartbeat response returned no valid servers")
+      return
+    }
+    let old = core.servers.listed
+    guard core.servers.replace(with: fresh, using: &effects.random) else {
+      if core.persisted.servers.isEmpty { core.remember(servers: core.servers.listed) }
+      return
+    }
+    effects.log.log(
+      .debug, ClientCore.serverLogModule, "new server list",
+      ["new": Self.text(core.servers.listed), "old": Self.text(old)])
+    core.remember(servers: core.servers.listed)
+  }
+
+  private static func text(_ list: [SocketAddress]) -> String { list.map(\.description).joined(separator: ",") }
+
+  /// Handles a new list that a server pushes over a session that we opened to it.
+  mutating func takePush(
+    _ request: RequestID, _ session: SessionID, _ body: RawSpan, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
+    let push: ServersChanged
+    do throws(WireError) {
+      var reader = MessagePackReader(body)
+      push = try ServersChanged(&reader)
+    } catch {
+      return core.rpc.fail(request, error: "msgpack decode error: \(error)", at: core.now, effects: &effects)
+    }
+    core.rpc.respond(to: request, at: core.now, effects: &effects) { $0.packMapHeader(0) }
+    guard !core.isStopped else { return }
+    if let last = lastPush, last.session == session, push.index < last.index { return }
+    lastPush = (session, push.index)
+    lastPushAt = core.now
+    adopt(push.servers, leader: push.leaderRPCAddress, &core, &effects)
+    followHead(&core, &effects)
+  }
+
+  /// A connection has closed. If it carried the heartbeats, the next one is sent early, to another server.
+  mutating func sessionEnded(_ session: SessionID, _ core: inout ClientCore, _ effects: inout Effects) {
+    guard let position = core.sessions.firstIndex(where: { $0.id == session }) else { return }
+    let peer = core.sessions[position].peer
+    core.sessions.remove(at: position)
+    if lastPush?.session == session { lastPush = nil }
+    guard !core.isStopped, peer == core.servers.first, !core.isConnected(to: peer) else { return }
+    core.servers.failed(at: peer)
+    followHead(&core, &effects)
+  }
+
+  /// Calls need a server that has answered, and only a server with a session can push. So when the first server is not
+  /// the one in use, the next heartbeat is brought forward. The delay is spread over a time that grows with the region,
+  /// because all clients of a server move at once.
+  private mutating func followHead(_ core: inout ClientCore, _ effects: inout Effects) {
+    guard core.status.isRegistered, let due = nextRound, let head = core.servers.heartbeatOrder.first,
+      core.servers.first == nil || head != core.servers.first
+    else { return }
+    let spread = max(Interval.milliseconds(500), Interval.milliseconds(Int64(min(core.status.nodeCount, 1_000_000))))
+    nextRound = min(due, core.now + effects.random.interval(ClientTiming.retryMin, spread))
+  }
+
+  /// Periodically moves some clients to other servers, so that a restarted server gets its share again.
+  mutating func rebalance(_ core: inout ClientCore, _ effects: inout Effects) {
+    probes.forgetAll()
+    if core.status.isRegistered {
+      if core.servers.first != nil { core.servers.forgetFailures() }
+      core.servers.shuffle(using: &effects.random)
+      followHead(&core, &effects)
+    }
+    let seconds = core.status.nodeCount / (64 * max(1, core.servers.listed.count))
+    let pause = max(ClientTiming.rebalanceMin, .seconds(Int64(seconds)))
+    nextRebalance = core.now + pause + effects.random.interval(.zero, pause)
+  }
+
+  // MARK: Names
+
+  /// Asks the shell to resolve the names, at most once a second.
+  mutating func requestResolution(_ core: inout ClientCore) {
+    guard !core.configuration.serverNames.isEmpty, core.now >= nextResolve else { return }
+    nextResolve = core.now + ClientTiming.resolveMin
+    core.emit(.resolve(core.configuration.serverNames))
+  }
+
+  mutating func noteResolved(
+    _ name: String, _ addresses: [SocketAddress], _ core: inout ClientCore, _ effects: inout Effects
+  ) {
+    guard !core.isStopped, !addresses.isEmpty, core.configuration.serverNames.contains(name) else { return }
+    let known = core.servers.listed + resolved.flatMap(\.addresses)
+    let fresh = addresses.filter { !known.contains($0) }
+    let old = resolved.first { $0.name == name }?.addresses ?? []
+    resolved.removeAll { $0.name == name }
+    let kept = core.configuration.servers + core.persisted.servers + resolved.flatMap(\.addresses)
+    resolved.append((name, addresses))
+    if !core.status.isRegistered, core.status.lastHeartbeat == nil {
+      core.servers.replace(old.filter { !kept.contains($0) }, with: addresses)
+      core.status.servers = core.servers.listed
+    }
+    // Only new addresses shorten a wait. Otherwise a name without a working server would make the client spin.
+    guard !fresh.isEmpty else { return }
+    if let asked = round?.asked {
+      round?.queue.insert(contentsOf: fresh.filter { !asked.contains($0) }, at: 0)
+      if round?.hedgeAt == nil { askNext(&core, &effects) }
+    } else if !core.status.isRegistered || !backoff.isFresh {
+      nextRound = core.now
+    }
+  }
+
+  /// Replaces the list with an operator's until a server sends its own. The next round starts immediately.
+  mutating func setServers(_ list: [SocketAddress], _ core: inout ClientCore, _ effects: inout Effects) {
+    guard !list.isEmpty, !core.isStopped else { return }
+    core.servers.replace(with: list)
+    core.remember(servers: core.servers.listed)
+    isRedirected = true
+    startOver(&core, &effects)
+  }
+}

@@ -1,0 +1,114 @@
+import Base
+import RPC
+import Wire
+import Workload
+
+/// Keeps the node registered, and finds the server that the client's other calls go to.
+///
+/// One *round* tries the listed servers in turn until one answers. The next server is tried immediately when one fails,
+/// and in parallel when one is silent for a second. After the listed ones come the configured ones and the resolved
+/// names. When all have failed, the next round is delayed (100 ms, doubling to 15 s).
+struct Heartbeats: Sendable {
+  /// What other parts of the client act on.
+  enum News {
+    case registered
+    /// The servers may have taken the node for down since the last heartbeat.
+    case mayHaveBeenDown
+    /// `hasMoved`: another server than before.
+    case answered(SocketAddress, hasMoved: Bool)
+    /// No server has answered in a round.
+    case failed
+  }
+
+  /// The owner empties it.
+  var news: [News] = []
+  var round: Round?
+  /// When the next round starts; `nil` while one is running.
+  var nextRound: Instant?
+  var backoff = Backoff(minimum: ClientTiming.retryMin, maximum: ClientTiming.retryMax)
+  /// How often servers have forgotten the registration since the last successful heartbeat.
+  var losses = 0
+  /// When `retry_max` is exhausted; nil once a server has answered.
+  var givesUpAt: Instant?
+
+  /// What is registered besides the configuration.
+  var drivers: [NodeDriver]
+  var consulAttributes: [NodeAttribute] = []
+  /// Counts the changes of the node's description.
+  private(set) var nodeRevision = 0
+  /// The revision that the servers have.
+  var registeredRevision = 0
+  /// The revision of a registration that a slow server may still apply, overwriting a later one.
+  var strayRevision: Int?
+  private(set) var nodeStatus = "ready"
+  /// The status that the servers have.
+  var announcedStatus = "ready"
+  /// As last reported by the servers.
+  var eligibility = "eligible"
+
+  /// The shell's answers to `.resolve`, one row per name.
+  var resolved: [(name: String, addresses: [SocketAddress])] = []
+  var nextResolve: Instant
+  var nextRebalance: Instant
+  /// The operator has named other servers since the client last reached its cluster.
+  var isRedirected: Bool
+  /// The last push that was used, to recognise an older one that arrives later on the same session.
+  var lastPush: (session: SessionID, index: UInt64)?
+  var lastPushAt: Instant?
+
+  var probes = PortProbes()
+  /// Addresses that the operator has been warned about.
+  var warned: Set<SocketAddress> = []
+  var hasLoggedIDConflict = false
+
+  init(_ core: inout ClientCore, _ effects: inout Effects) {
+    drivers = core.configuration.node.drivers
+    (nextResolve, nextRound) = (core.now, core.now)
+    nextRebalance = core.now + ClientTiming.rebalanceMin + effects.random.interval(.zero, ClientTiming.rebalanceMin)
+    givesUpAt = core.configuration.joinTimeMax.map { core.now + $0 }
+    isRedirected = core.isReconfigured
+    requestResolution(&core)
+  }
+
+  var deadline: Instant? {
+    earliest(earliest(nextRound, round?.hedgeAt), earliest(nextRebalance, earliest(probes.deadline, givesUpAt)))
+  }
+
+  mutating func handleTimeout(_ core: inout ClientCore, _ effects: inout Effects) {
+    let now = core.now
+    if let due = givesUpAt, now >= due { giveUp(&core) }
+    if let due = probes.deadline, now >= due {
+      probes.handleTimeout(at: now, effects: &effects)
+      logFindings(&core, &effects)
+    }
+    if now >= nextRebalance { rebalance(&core, &effects) }
+    if let due = nextRound, now >= due { startRound(&core, &effects) }
+    if let due = round?.hedgeAt, now >= due { hedge(&core, &effects) }
+  }
+
+  /// The node's description has changed, and is registered again.
+  mutating func revise(_ core: ClientCore) {
+    nodeRevision += 1
+    if core.status.isRegistered, round == nil { nextRound = core.now }
+  }
+
+  /// Brings the next heartbeat forward if it has a new status to report.
+  mutating func announce(status: String, _ core: ClientCore) {
+    guard status != nodeStatus else { return }
+    nodeStatus = status
+    if status != announcedStatus, nextRound != nil, core.servers.first != nil { nextRound = core.now }
+  }
+
+  /// Gives up the round that is running, and begins another without delay.
+  mutating func startOver(_ core: inout ClientCore, _ effects: inout Effects) {
+    endRound(&core, &effects)
+    backoff.reset()
+    nextRound = core.now
+  }
+
+  mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
+    nextRound = nil
+    probes.stop(effects: &effects)
+    endRound(&core, &effects)
+  }
+}

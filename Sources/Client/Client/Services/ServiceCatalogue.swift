@@ -1,0 +1,126 @@
+import Base
+import RPC
+import Wire
+import Workload
+
+/// A service that is, or may be, registered with the servers. One call at a time, so that a deregistration cannot
+/// overtake its registration.
+struct CatalogueEntry: Sendable {
+  var service: OfferedService
+  var isWanted = true
+  /// The last call matches the desired state and has not failed.
+  var isSent = false
+  var call: CallID?
+  var retryAt: Instant?
+  var backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(10))
+
+  static let maximumCalls = 16
+  static let timeout = Interval.seconds(10)
+}
+
+/// Keeps the servers' catalogue, and Consul's, in sync with the local services.
+struct ServiceCatalogue: Sendable {
+  private var entries = NameMap<CatalogueEntry>()
+  /// What the shell was last told to register with Consul.
+  private var consulServices: [ConsulService] = []
+
+  var deadline: Instant? { entries.reduce(nil) { earliest($0, $1.value.retryAt) } }
+
+  mutating func updateConsul(_ core: inout ClientCore) {
+    let services = core.allocations.machines.values.flatMap(\.services.forConsul).sorted { $0.id < $1.id }
+    guard services != consulServices else { return }
+    consulServices = services
+    core.emit(.task(.announce(services)))
+  }
+
+  mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
+    for entry in entries.values { core.cancel(entry.call, &effects) }
+    entries = [:]
+  }
+
+  mutating func update(_ core: inout ClientCore, _ effects: inout Effects) {
+    var offered: [String: OfferedService] = [:]
+    for service in core.allocations.machines.values.flatMap(\.services.listed) {
+      offered[service.id] = service
+      if entries[service.id] == nil { entries[service.id] = CatalogueEntry(service: service) }
+    }
+    var calls = entries.count { $0.value.call != nil }
+    for var entry in entries.values {
+      let wanted = offered[entry.service.id]
+      if wanted != (entry.isWanted ? entry.service : nil) {
+        entry.service = wanted ?? entry.service
+        entry.isWanted = wanted != nil
+        entry.isSent = false
+        entry.retryAt = nil
+      }
+      if let due = entry.retryAt, core.now >= due { entry.retryAt = nil }
+      if !entry.isSent, entry.call == nil, entry.retryAt == nil, calls < CatalogueEntry.maximumCalls,
+        core.allocations.hasServerAnswered, let address = core.servers.first
+      {
+        entry.call = send(entry, to: address, &core, &effects)
+        entry.isSent = true
+        calls += 1
+      }
+      entries[entry.service.id] = entry
+    }
+    core.allocations.inCatalogue = Set(entries.map(\.value.service.owner.allocation))
+  }
+
+  /// Allocations with a service that the servers have yet to confirm, unless an attempt has failed.
+  var registeringAllocations: Set<AllocationID> {
+    let open = entries.values.filter { $0.isWanted && (!$0.isSent || $0.call != nil) && $0.backoff.isFresh }
+    return Set(open.map(\.service.owner.allocation))
+  }
+
+  /// Servers delete the services of a node that is down.
+  mutating func registerAgain(_ core: ClientCore) {
+    for id in entries.names {
+      entries[id]?.isSent = false
+      entries[id]?.retryAt = core.now
+    }
+  }
+
+  private func send(
+    _ entry: CatalogueEntry, to address: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
+  ) -> CallID {
+    var write = core.writeRequest
+    write.namespace = entry.service.namespace
+    let host = core.allocations.host
+    return core.call(
+      entry.isWanted ? "ServiceRegistration.Upsert" : "ServiceRegistration.DeleteByID", to: address,
+      for: .service(entry.service.id), within: CatalogueEntry.timeout, &effects
+    ) { bytes in
+      bytes.packMapHeader(write.fieldCount + 1)
+      if entry.isWanted {
+        bytes.pack("Services")
+        bytes.packArrayHeader(1)
+        entry.service.packRegistration(on: host, into: &bytes)
+      } else {
+        bytes.pack("ID")
+        bytes.pack(entry.service.id)
+      }
+      write.encodeFields(into: &bytes)
+    }
+  }
+
+  mutating func finish(_ id: String, _ answer: Answer, _ core: inout ClientCore, _ effects: inout Effects) {
+    guard var entry = entries[id] else { return }
+    entry.call = nil
+    let error = answer.errorText
+    if error.isEmpty || error.contains("service registration not found") {
+      entry.backoff.reset()
+    } else {
+      entry.isSent = false
+      entry.retryAt = core.now + entry.backoff.next(using: &effects.random)
+      effects.log.logSparingly(
+        .warn, ClientCore.logModule, "error updating service", ["service": entry.service.name, "error": error],
+        at: core.now)
+    }
+    // Servers delete the services of a terminal allocation, so there is no need to retry forever.
+    let isGone = !entry.isWanted && (entry.isSent || core.allocations.machines[entry.service.owner.allocation] == nil)
+    entries[id] = isGone ? nil : entry
+    update(&core, &effects)
+    // Stops, restarts and templates may be waiting for this.
+    core.allocations.settlesAt = core.now
+  }
+}

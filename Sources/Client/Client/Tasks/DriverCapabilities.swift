@@ -1,0 +1,32 @@
+/// What the client has to know about a driver to prepare a task for it. Nothing else here looks at a driver's name.
+public struct DriverCapabilities: Hashable, Sendable {
+  /// What a task sees of the host's files.
+  public enum FileSystem: Hashable, Sendable {
+    /// Everything, under the host's paths.
+    case host
+    /// Parts of the host, and its own directories at `/alloc`, `/local` and `/secrets`.
+    case chroot
+    /// An image with users and an environment of its own, and the same directories.
+    case image
+  }
+
+  public let fileSystem: FileSystem
+  /// The keys of `config` with which a task mounts directories that it chooses.
+  let mountKeys: [String]
+  /// Its tasks can join a network namespace only if a container of their engine holds it.
+  let needsPauseContainer: Bool
+
+  /// A driver that is not known gets nothing of the host, and fails when its task is started.
+  public init(of driver: String) {
+    (fileSystem, mountKeys, needsPauseContainer) =
+      switch driver {
+      case "raw_exec": (.host, [], false)
+      case "exec": (.chroot, [], false)
+      case "docker", "podman": (.image, ["volumes", "mount", "mounts"], true)
+      default: (.image, [], false)
+      }
+  }
+
+  /// The task is a process of the host: it has the host's users, and inherits the agent's environment.
+  public var runsOnHost: Bool { fileSystem != .image }
+}
