@@ -39,6 +39,36 @@ import Workload
       ])
   }
 
+  @Test(arguments: [(20, "10s"), (600, "1s")])
+  func `neither a delay nor kill_timeout begins again with the agent`(downtime: Int64, left: String) throws {
+    var allocation = TestAllocation(tasks: [("main", [("KillTimeout", .seconds(30)), ("ShutdownDelay", .seconds(2))])])
+    allocation.group = [("ShutdownDelay", .seconds(1))]
+    var player = try AllocationPlayer(allocation)
+    player.report("main", .started)
+    (allocation.desiredStatus, allocation.index) = ("stop", 11)
+    try player.update(allocation)
+    player.wait(.seconds(3 + downtime))
+    #expect(player.take() == ["start main", "stop main 30s"])
+    player = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now)
+    #expect(player.take() == ["recover main", "stop main \(left)"])
+  }
+
+  @Test func `a poststop task does not wait for a variable for ever once its allocation is stopped`() throws {
+    let template: Tree = ["DestPath": "f", "EmbeddedTmpl": "{{(nomadVar `a`).x}}"]
+    var allocation = TestAllocation(tasks: [
+      ("main", []), ("stop", [("Lifecycle", ["Hook": "poststop"]), ("Templates", [template])]),
+    ])
+    var player = try AllocationPlayer(allocation)
+    player.report("main", .started)
+    (allocation.desiredStatus, allocation.index) = ("stop", 11)
+    try player.update(allocation)
+    player.exit("main", 0)
+    player.wait(.seconds(59))
+    #expect(!player.machine.hasEnded)
+    player.wait(.seconds(1))
+    #expect(player.machine.hasEnded && player.lastMessage("stop")?.contains("still missing: nomad.var") == true)
+  }
+
   @Test func `a prestart task that fails keeps the main task from starting, and poststop tasks run`() throws {
     var allocation = TestAllocation(type: "batch", tasks: Self.lifecycle)
     allocation.restart = ["Attempts": 0]

@@ -84,7 +84,7 @@ import Workload
       allocationTable.workLeft = WorkMeter.turnLimit
       counts.append(
         allocationTable.settle(at: now, &effects).count { if case .task(.start) = $0 { true } else { false } })
-    } while allocationTable.isPostponed && counts.count < 60
+    } while allocationTable.settlesAt != nil && counts.count < 60
     #expect(counts.count > 1 && counts.reduce(0, +) == 60)
   }
 

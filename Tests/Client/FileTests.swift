@@ -62,10 +62,12 @@ import Workload
     let task = TaskID(allocation: id, task: "main")
     _ = Self.ask(world, server, .allocationsSignal, ["AllocID": .text(TestAllocation.id), "Signal": "SIGHUP"])
     #expect(world.events.contains(.task(.signal(task, "SIGHUP"))))
+    _ = Self.ask(world, server, .allocationsSignal, ["AllocID": .text(TestAllocation.id), "Signal": "cont"])
+    #expect(world.events.contains(.task(.signal(task, "SIGCONT"))))
     _ = Self.ask(world, server, .allocationsRestart, ["AllocID": .text(TestAllocation.id), "TaskName": "main"])
     #expect(world.events.contains(.task(.stop(task, signal: "", within: .seconds(5)))))
     _ = Self.ask(world, server, .allocationsRestart, ["AllocID": .text(TestAllocation.id), "TaskName": "nope"])
-    #expect(server.answers == ["", "RPC Error:: 500,Could not find task runner for task: nope"])
+    #expect(server.answers == ["", "", "RPC Error:: 500,Could not find task runner for task: nope"])
   }
 
   @Test(arguments: [(RPCMethod.fileSystemLogs, false), (.fileSystemStream, true)])

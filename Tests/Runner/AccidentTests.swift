@@ -95,6 +95,17 @@ import Workload
     #expect(AllocationRecords.traces(in: [directory]) == [id])
   }
 
+  @Test func `a record that is out of date is not restored`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let (id, directory) = (RunnerHost.allocation, host.directory + "/tasks/allocations")
+    host.runner?.records.store(id, [1, 2, 3])
+    try #require(unsafe mkdir("\(directory)/\(id).new", 0o700) == 0)
+    host.runner?.records.store(id, [UInt8](repeating: 7, count: 100_000))
+    #expect(AllocationRecords.load(from: directory).isEmpty)
+    #expect(AllocationRecords.traces(in: [directory]) == [id])
+  }
+
   @Test func `a record that could not be written stops starts, and is written later`() throws {
     let host = try RunnerHost()
     defer { host.end() }

@@ -56,6 +56,16 @@ import Workload
     FileRequest(id, .log(task: "web", stream: "stdout"), offset: offset, isFromEnd: isFromEnd)
   }
 
+  @Test func `a link among the log files is left out`() throws {
+    let place = try Place()
+    try place.write("alloc/logs/web.stdout.0", "a")
+    try place.link("alloc/logs/web.stdout.1", to: "/etc/passwd")
+    try place.write("alloc/logs/web.stdout.2", "b")
+    var request = Self.log()
+    request.isPlain = true
+    #expect(Self.read(place, request) == "ab")
+  }
+
   @Test func `numbered log files are read as one`() throws {
     let place = try Place()
     #expect(Self.read(place, Self.log()).contains("404 log entry for task \"web\" and log type \"stdout\" not found"))

@@ -63,7 +63,8 @@ final class VirtualRunner {
   }
 
   var faults = TaskFaults()
-  /// No record can be written. The last ones are written when there is room again.
+  /// No record can be written, and those that are out of date are emptied. The last ones are written when there is
+  /// room again.
   var isDiskFull = false {
     didSet {
       guard !isDiskFull else { return }
@@ -108,7 +109,10 @@ final class VirtualRunner {
 
   func store(_ id: AllocationID, _ record: [UInt8]?) {
     unwritten[id] = isDiskFull ? record : nil
-    if unwritten[id] == nil { agent.disk.allocations[id] = record }
+    guard unwritten[id] != nil else { return agent.disk.allocations[id] = record }
+    guard agent.disk.allocations[id] != nil else { return }
+    agent.disk.allocations[id] = []
+    damaged.insert(id)
   }
 
   /// Starts that had not spawned anything are gone with the agent, and all processes with the power.

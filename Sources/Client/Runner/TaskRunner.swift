@@ -237,7 +237,7 @@ public final class TaskRunner {
       report(id, outcome)
     }
     // A rootless engine may have no cpusets.
-    if ["raw_exec", "exec"].contains(given.driver) || !given.cores.isEmpty || getuid() == 0 {
+    if DriverCapabilities(of: given.driver).runsOnHost || !given.cores.isEmpty || getuid() == 0 {
       specification.cores = cores.add(given, isRecovered: isRecovered)
     }
     let task: any DriverTask

@@ -81,7 +81,7 @@ extension AllocationMachine {
     request.publishesEverywhere = (wanted.reservedPorts + wanted.dynamicPorts).allSatisfy {
       ["", "default"].contains($0.hostNetwork)
     }
-    request.hasContainers = group.tasks.contains { ["docker", "podman"].contains($0.driver) }
+    request.hasContainers = group.tasks.contains { DriverCapabilities(of: $0.driver).needsPauseContainer }
     request.arguments["IgnoreUnknown"] = "true"
     for name in ["NOMAD_REGION", "NOMAD_NAMESPACE", "NOMAD_JOB_ID", "NOMAD_GROUP_NAME", "NOMAD_ALLOC_ID"] {
       request.arguments[name] = interpolation.variables[name]

@@ -47,6 +47,12 @@ extension AllocationMachine {
 
   private mutating func findCause(at now: Moment) {
     guard ending == nil else { return }
+    defer {
+      // The last agent had begun to stop the tasks, so the delay is over; or its reason no longer holds.
+      for index in tasks.indices where tasks[index].signalledAt != nil {
+        if ending == nil { tasks[index].signalledAt = nil } else { ending?.startsAt = now.instant }
+      }
+    }
     if mustStop || abandonedAt.map({ now.instant >= $0 }) ?? false {
       ending = Ending(cause: .stopped, startsAt: now.instant + (group.shutdownDelay ?? .zero))
       // Nomad counts an allocation as unhealthy if it is stopped before it was healthy.
@@ -101,9 +107,10 @@ extension AllocationMachine {
     case .delayed(let until):
       guard now.instant >= until || skipsDelays else { return }
       (isChanged, tasks[index].isRestartWanted) = (true, false)
-      return sendStop(index, into: &out)
+      return stopForGood(index, at: now, into: &out)
     case nil: break
     }
+    if tasks[index].signalledAt != nil, tasks[index].isHeld { return stopForGood(index, at: now, into: &out) }
     isChanged = true
     let timeout = GoDuration.text(killTimeout(of: task))
     if ending.cause == .expired {
@@ -114,15 +121,23 @@ extension AllocationMachine {
         "Killing", "Sent interrupt. Waiting \(timeout) before force killing", ["kill_timeout": timeout], at: now)
     }
     guard tasks[index].isHeld else { return tasks[index].end(at: now) }
-    guard task.shutdownDelay > .zero else { return sendStop(index, into: &out) }
+    guard task.shutdownDelay > .zero else { return stopForGood(index, at: now, into: &out) }
     let delay = "shutdown_delay of \(GoDuration.text(task.shutdownDelay)) before killing the task."
     guard !skipsDelays else {
       tasks[index].note("Skipping shutdown delay", "Skipping \(delay)", at: now)
-      return sendStop(index, into: &out)
+      return stopForGood(index, at: now, into: &out)
     }
     tasks[index].stop = .delayed(until: now.instant + task.shutdownDelay)
     tasks[index].state.state = .pending
     tasks[index].note("Waiting for shutdown delay", "Waiting for \(delay)", at: now)
+  }
+
+  /// A restarted agent repeats the signal, because the last one may have died before sending it, and waits for what is
+  /// left of `kill_timeout`, but at least a second.
+  private mutating func stopForGood(_ index: Int, at now: Moment, into out: inout [TaskDirective]) {
+    let (since, limit) = (tasks[index].signalledAt ?? now.wall, killTimeout(of: tasks[index].task))
+    tasks[index].signalledAt = since
+    sendStop(index, within: min(limit, max(.seconds(1), limit - (now.wall - since))), into: &out)
   }
 
   // MARK: Starting

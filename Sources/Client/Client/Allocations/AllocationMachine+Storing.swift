@@ -11,13 +11,20 @@ extension AllocationMachine {
     NameMap(tasks.map { (name: $0.task.name, value: $0.state) }).pack(into: &states)
     record.encodedTaskStates = states
     var bytes: [UInt8] = []
-    bytes.packMapHeader(6)
+    bytes.packMapHeader(7)
     bytes.pack("Network")
     network.pack(into: &bytes)
     bytes.pack("Allocation")
     record.pack(into: &bytes)
     bytes.pack("Held")
     bytes.pack(tasks.filter(\.isHeld).map(\.task.name))
+    bytes.pack("SignalledAt")
+    bytes.packMapHeader(tasks.count { $0.signalledAt != nil })
+    for run in tasks {
+      guard let time = run.signalledAt else { continue }
+      bytes.pack(run.task.name)
+      bytes.pack(signed: time.unixNanoseconds)
+    }
     bytes.pack("IsDataMoved")
     bytes.pack(disk == .done)
     bytes.pack("BootID")
@@ -44,6 +51,7 @@ extension AllocationMachine {
     var isDataMoved = false
     var bootID = ""
     var rendered = DriverValue.null
+    var signalled = DriverValue.null
     for _ in 0..<(try reader.readMapHeader()) {
       switch try reader.readRaw() {
       case "Network": network = AllocationNetwork(try DriverValue(&reader))
@@ -52,6 +60,7 @@ extension AllocationMachine {
       case "BootID": bootID = try reader.readString()
       case "IsDataMoved": isDataMoved = try reader.readBool()
       case "Rendered": rendered = try DriverValue(&reader)
+      case "SignalledAt": signalled = try DriverValue(&reader)
       default: try reader.skip()
       }
     }
@@ -66,6 +75,7 @@ extension AllocationMachine {
     for index in tasks.indices {
       guard let state = states[tasks[index].task.name] else { continue }
       tasks[index].state = state
+      tasks[index].signalledAt = signalled[tasks[index].task.name].int64.map { WallTime(unixNanoseconds: max(0, $0)) }
       // Its events were logged when they happened.
       tasks[index].unlogged = []
       if !state.startedAt.isZero || held.contains(tasks[index].task.name) { tasks[index].artifacts = [] }

@@ -323,11 +323,11 @@ struct AllocationMachine: Sendable {
     return known[signal.uppercased()] ?? signal
   }
 
-  mutating func sendStop(_ index: Int, into out: inout [TaskDirective]) {
+  mutating func sendStop(_ index: Int, within limit: Interval? = nil, into out: inout [TaskDirective]) {
     let task = tasks[index].task
     tasks[index].stop = .sent
     out.append(
-      .stop(TaskID(allocation: id, task: task.name), signal: task.killSignal, within: killTimeout(of: task)))
+      .stop(TaskID(allocation: id, task: task.name), signal: task.killSignal, within: limit ?? killTimeout(of: task)))
   }
 
   func killTimeout(of task: JobTask) -> Interval {

@@ -40,8 +40,7 @@ extension ClientMachine {
         core.confirm(id, &effects)
       case .allocationsRestart: perform(try restarts.begin(machine, request, for: id, &core), &effects)
       case .allocationsSignal:
-        try request.checkSignal()
-        try signal(machine, request.task, request.signal, &effects)
+        try signal(machine, request.task, request.signalName(), &effects)
         core.confirm(id, &effects)
       default: core.rpc.reject(id, at: now, effects: &effects)
       }

@@ -44,18 +44,19 @@ extension TaskPreparation {
   var hasExposedPaths: Bool {
     group.tasks.count > 1
       && group.tasks.contains { other in
-        guard other.driver != "exec", let config = (try? job.specification.details(of: other))?.config else {
+        let driver = DriverCapabilities(of: other.driver)
+        guard driver.fileSystem != .chroot, let config = (try? job.specification.details(of: other))?.config else {
           return true
         }
-        return config.names.contains { ["volumes", "mount", "mounts"].contains($0) }
+        return config.names.contains(where: driver.mountKeys.contains)
       }
   }
 
   func mounts() throws(TaskFailure) -> [TaskMount] {
     guard !details.volumeMounts.isEmpty else { return [] }
-    guard task.driver != "raw_exec" else {
+    guard isIsolated else {
       throw TaskFailure(
-        .setup, "volumes: task driver \"raw_exec\" for \(task.name.quoted) does not support host volumes")
+        .setup, "volumes: task driver \(task.driver.quoted) for \(task.name.quoted) does not support host volumes")
     }
     let replacing = interpolation().replacing
     return try details.volumeMounts.map { mount throws(TaskFailure) in

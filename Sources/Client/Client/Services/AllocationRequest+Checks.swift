@@ -8,11 +8,13 @@ extension AllocationRequest {
     USR1 USR2 WINCH XCPU XFSZ
     """.split(separator: " ").map { "SIG\($0)" }
 
-  /// A typo must not reach the task as some other signal.
-  func checkSignal() throws(FileFailure) {
-    guard Self.signals.contains(signal.uppercased()) else {
+  /// As in `SIGHUP`, also for `hup`. A typo must not reach the task as some other signal.
+  func signalName() throws(FileFailure) -> String {
+    let given = signal.uppercased()
+    guard let name = Self.signals.first(where: { $0 == given || $0 == "SIG" + given }) else {
       throw FileFailure(500, "invalid signal \(signal.quoted); use a name such as SIGHUP")
     }
+    return name
   }
 
   /// What to run in the task: the caller's command, or that of an action.

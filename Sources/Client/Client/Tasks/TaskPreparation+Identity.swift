@@ -23,5 +23,5 @@ extension TaskPreparation {
   }
 
   /// Nil for containers, where the same name may be another user.
-  var hostUser: String? { ["raw_exec", "exec"].contains(task.driver) && !task.user.isEmpty ? task.user : nil }
+  var hostUser: String? { driver.runsOnHost && !task.user.isEmpty ? task.user : nil }
 }

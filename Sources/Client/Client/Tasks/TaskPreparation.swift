@@ -104,8 +104,9 @@ struct TaskPreparation {
 
   // MARK: Variables
 
+  var driver: DriverCapabilities { DriverCapabilities(of: task.driver) }
   /// Containers see the directories at fixed paths; plain processes see the host paths.
-  private var isIsolated: Bool { task.driver != "raw_exec" }
+  var isIsolated: Bool { driver.fileSystem != .host }
   private var directory: String { "\(host.allocationsDirectory)/\(allocation.id)" }
 
   /// Includes the variables that the task's templates define.
@@ -123,7 +124,7 @@ struct TaskPreparation {
   private func taskVariables() -> Variables {
     var list = groupVariables
     add(meta: [details.meta], to: &list)
-    if ["exec", "java", "raw_exec"].contains(task.driver) {
+    if driver.runsOnHost {
       for (name, value) in host.environment where list[name] == nil && !TaskHost.privateVariables.contains(name) {
         list[name] = value
       }

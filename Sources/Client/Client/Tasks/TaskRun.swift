@@ -36,6 +36,8 @@ struct TaskRun: Hashable, Sendable {
   var phase = Phase.waiting
   /// Nil: it may keep running.
   var stop: Stop?
+  /// When it was told to stop for good. Stored, so that `kill_timeout` does not begin again with the agent.
+  var signalledAt: WallTime?
   /// What servers and users see.
   var state = TaskState(.pending)
   var tracker: RestartTracker

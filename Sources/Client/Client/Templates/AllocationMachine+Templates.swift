@@ -41,6 +41,7 @@ extension AllocationMachine {
           out.append(hook(.render(work), of: index))
         }
         noteMissing(&state, of: index, at: now)
+        try limitWaiting(&state, of: index, at: now.instant)
         if tasks[index].takesChanges { try applyChanges(&state, of: index, host, at: now, &effects, into: &out) }
         templates[name] = state
       } catch {
@@ -131,6 +132,14 @@ extension AllocationMachine {
     }
     state.notice = text
     state.noticeAt = nil
+  }
+
+  /// Nothing else ends a `poststop` task, so it would keep a stopped allocation pending for ever.
+  private func limitWaiting(_ state: inout TaskTemplates, of index: Int, at now: Instant) throws(TaskFailure) {
+    guard mustStop, tasks[index].phase == .rendering else { return state.givesUpAt = nil }
+    let due = state.givesUpAt ?? now + TaskTemplates.patienceAfterStop
+    state.givesUpAt = due
+    if now >= due { throw TaskFailure(.setup, "the allocation is stopped, and still missing: \(state.missingText)") }
   }
 
   // MARK: Changes

@@ -32,11 +32,14 @@ struct TaskTemplates: Sendable {
   /// When the next event about missing data is due, and the text of the last one.
   var noticeAt: Instant?
   var notice = ""
+  /// When the `poststop` task of a stopped allocation no longer waits for missing data.
+  var givesUpAt: Instant?
   var hasRunFirstScripts = false
   /// Further changes wait for these to end.
   var runningScripts = 0
 
   static let noticeDelay = Interval.seconds(3)
+  static let patienceAfterStop = Interval.minutes(1)
   /// Without servers, a task restarts with the files that it had.
   static let refreshTimeout = Interval.seconds(10)
   /// Changes that are this close together count as one.
@@ -64,7 +67,7 @@ struct TaskTemplates: Sendable {
   var awaitsFirstAnswers: Bool { missing.contains { answers[$0] == nil && errors[$0] == nil } }
 
   func deadline(takesChanges: Bool) -> Instant? {
-    let due = earliest(noticeAt, stale.isEmpty ? nil : staleUntil)
+    let due = earliest(earliest(noticeAt, givesUpAt), stale.isEmpty ? nil : staleUntil)
     guard takesChanges, runningScripts == 0 else { return due }
     return list.reduce(earliest(due, isQueued ? nil : actsAt)) { earliest($0, $1.change?.dueAt) }
   }

@@ -10,6 +10,9 @@ import Workload
 /// A file has the record, zeros, and then `mark`, the record's length and its CRC-32. The zeros are room for a full
 /// disk, where the file is overwritten instead of replaced. Files of earlier versions have only the record.
 ///
+/// A record that cannot be brought up to date is emptied, which needs no room. The servers may hear of an end that it
+/// lacks, so the next agent must ask them before it starts a task.
+///
 /// The loop does not wait for the disk: files are synchronised within a second, on another thread.
 public final class AllocationRecords {
   /// Receives a sentence when an allocation cannot be saved.
@@ -53,11 +56,12 @@ public final class AllocationRecords {
     }
     do throws(TaskFailure) {
       try write(record, to: "\(directory)/\(id)")
-      unsynchronised.insert(id)
     } catch {
+      unsafe truncate("\(directory)/\(id)", 0)
       unwritten[id] = (record, error)
       if !hadFailed { warn("cannot save allocation \(id), and will keep trying: \(error.text)") }
     }
+    unsynchronised.insert(id)
     guard timer == nil else { return }
     timer = DelayedCall(on: loop, after: .seconds(1)) { [weak self] in self?.catchUp() }
   }
@@ -118,6 +122,7 @@ public final class AllocationRecords {
 
   /// Nil if it is damaged. A file that was cut short has no trailer, and is left to the decoder.
   private static func unwrap(_ bytes: [UInt8]) -> [UInt8]? {
+    if bytes.isEmpty { return nil }
     guard bytes.count >= trailerBytes, bytes.suffix(trailerBytes).starts(with: mark) else { return bytes }
     let record = Array(bytes.prefix(Int(bytes.bytes.uint32(at: bytes.count - 8))))
     return CRC32.checksum(record.bytes) == bytes.bytes.uint32(at: bytes.count - 4) ? record : nil

@@ -1,5 +1,6 @@
 import Base
 import Client
+import Glibc
 import HTTP
 
 /// Reads one file, or a task's numbered log files as if they were one, in chunks. It reopens the file for each chunk,
@@ -60,7 +61,7 @@ struct FileReader: Sendable {
         throw FileFailure(404, "log entry for task \"\(task)\" and log type \"\(stream)\" not found")
       }
       var sizes: [Int64] = []
-      for number in numbers { sizes.append(try tree.open(path(task, stream, number)).size) }
+      for number in numbers { sizes.append(try openLog(path(task, stream, number))?.size ?? 0) }
       // A task can create sparse files of any size.
       let total = sizes.reduce(Int64(0)) { $0 + min($1, Int64.max - $0) }
       lastNumber = last
@@ -125,7 +126,13 @@ struct FileReader: Sendable {
 
   private func numbers(_ task: String, _ stream: String) -> [Int] {
     let logs = try? tree.find("alloc/logs", for: "open")
-    return logs?.withLink { FileTree.numbers(in: $0, after: "\(task).\(stream).") } ?? []
+    let prefix = "\(task).\(stream)."
+    // The task can put links and directories here, which are no logs.
+    return logs?.withLink { place in
+      FileTree.numbers(in: place, after: prefix).filter {
+        FileTree.status("\(place)/\(prefix)\($0)").map { $0.st_mode & S_IFMT } == S_IFREG
+      }
+    } ?? []
   }
 
   /// What a stream's caller receives: the raw bytes, or a JSON frame around them.
