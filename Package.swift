@@ -74,6 +74,7 @@ let package = Package(
 
     module("Model/Wire", ["Records"]),
     module("Model/ACL", ["Wire"]),
+    module("Model/ACLRecords", ["ACL"]),
     module("Model/Workload", ["Wire"]),
     module("Model/JobRules", ["JSON", "MessagePack"]),
 
@@ -84,11 +85,12 @@ let package = Package(
     module("Protocols/HTTP", ["JSON", "CHTTPParser"]),
 
     module("Languages/HCL", ["Base"]),
+    module("Languages/Policies", ["ACL", "HCL"]),
     module("Languages/JobFile", ["JSON", "Patterns", "CJobFile"]),
     module("Languages/Templates", ["Crypto", "JobFile", "MessagePack"]),
 
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
-    module("Server/State", ["Raft", "Workload"]),
+    module("Server/State", ["ACLRecords", "Policies", "Raft", "Workload"]),
     module("Server/Scheduler", ["Patterns", "Workload"]),
     module("Server/Server", ["ACL", "JobRules", "RPC", "Region", "Scheduler", "State"]),
 
@@ -132,7 +134,8 @@ let package = Package(
     tests("Patterns", ["Patterns"]),
     tests("JobFile", ["JobFile", "JobRules"], excluding: ["Corpus"]),
     tests("Templates", ["Configuration", "Templates"], excluding: ["Corpus"]),
-    tests("State", ["State"]),
+    tests("Policies", ["Policies"]),
+    tests("State", ["State"], excluding: ["Corpus"]),
     tests("JobRules", ["JSON", "JobRules"], excluding: ["Corpus"]),
     tests("Archive", ["Archive"]),
     tests("Region", ["Region"]),

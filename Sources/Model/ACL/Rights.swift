@@ -1,15 +1,16 @@
-/// What a caller may do: all of its policies, merged. Copies share their tables.
+/// What a caller may do: all of its policies together. Each policy is compiled once and shared, and they are merged by
+/// each question, so there is no merged form that could go stale.
 ///
 /// A name is judged by the rule of exactly that name or, if there is none, by the closest glob. Rules of the same name
 /// are united, and a `deny` among them leaves nothing. Where a namespace is asked for, `*` means "in at least one"; the
 /// caller then filters its results by their own namespaces.
 public struct Rights: Sendable {
   /// Allows nothing.
-  public static let none = Rights(merging: [])
+  public static let none = Rights(uniting: [])
   /// Allows everything.
-  public static let management = Rights(tables: none.tables, isManagement: true, task: nil)
+  public static let management = Rights(tables: [], isManagement: true, task: nil)
 
-  private let tables: Tables
+  private let tables: [Tables]
   /// Whether this is a management token, which some operations demand.
   public let isManagement: Bool
   private let task: TaskScope?
@@ -40,10 +41,15 @@ public struct Rights: Sendable {
 
   /// The rights of a token with these policies. Their order does not matter.
   public init(merging policies: [PolicyRules]) {
-    self.init(tables: Tables(policies), isManagement: false, task: nil)
+    self.init(tables: [Tables(policies)], isManagement: false, task: nil)
   }
 
-  private init(tables: Tables, isManagement: Bool, task: TaskScope?) {
+  /// The rights of a token that has the policies of all of `parts`. Compiles nothing.
+  public init(uniting parts: [Rights]) {
+    self.init(tables: parts.flatMap(\.tables), isManagement: parts.contains(where: \.isManagement), task: nil)
+  }
+
+  private init(tables: [Tables], isManagement: Bool, task: TaskScope?) {
     self.tables = tables
     self.isManagement = isManagement
     self.task = task
@@ -64,8 +70,8 @@ public struct Rights: Sendable {
   /// Whether at least one of `capabilities` is granted in `namespace`.
   public func allows(anyOf capabilities: CapabilitySet<NamespaceCapability>, in namespace: String) -> Bool {
     if isManagement { return true }
-    if namespace == "*" { return tables.namespaces.allowsSomewhere(capabilities) }
-    return tables.namespaces.granted(for: namespace).allowAny(of: capabilities)
+    if namespace == "*" { return RuleTable.allowSomewhere(capabilities, by: tables.map(\.namespaces)) }
+    return RuleTable.granted(for: namespace, by: tables.lazy.map(\.namespaces)).allowAny(of: capabilities)
   }
 
   /// Whether the caller may know of `namespace`: something is granted there.
@@ -80,49 +86,56 @@ public struct Rights: Sendable {
   public func allows(_ capability: VariableCapability, variable path: String, in namespace: String) -> Bool {
     if isManagement { return true }
     let key = variableKey(namespace, path)
-    if let task, task.owns(variable: path, in: namespace), tables.variables.granted(exactly: key) == nil {
+    if let task, task.owns(variable: path, in: namespace),
+      RuleTable.granted(exactly: key, by: tables.lazy.map(\.variables)) == nil
+    {
       return capability == .read || capability == .list
     }
-    return tables.variables.granted(for: key).allowAny(of: [capability])
+    return RuleTable.granted(for: key, by: tables.lazy.map(\.variables)).allowAny(of: [capability])
   }
 
   /// Whether anything may be granted on a variable of `namespace`, so that a search there is worth making. Each result
   /// must still be checked.
   public func allowsSearchingVariables(in namespace: String) -> Bool {
     if isManagement { return true }
-    if namespace == "*" { return task != nil || tables.variables.allowsSomewhere(.all) }
+    if namespace == "*" { return task != nil || RuleTable.allowSomewhere(.all, by: tables.map(\.variables)) }
     return task?.namespace == namespace
-      || tables.variableNamespaces.contains { $0.granted(for: namespace).allowAny(of: .all) }
+      || tables.lazy.flatMap(\.variableNamespaces).contains {
+        RuleTable.granted(for: namespace, by: [$0]).allowAny(of: .all)
+      }
   }
 
   // MARK: Node pools and host volumes
 
   /// Whether `capability` is granted on the node pool of that name.
   public func allows(_ capability: NodePoolCapability, nodePool name: String) -> Bool {
-    isManagement || tables.nodePools.granted(for: name).allowAny(of: [capability])
+    isManagement || RuleTable.granted(for: name, by: tables.lazy.map(\.nodePools)).allowAny(of: [capability])
   }
 
   /// Whether anything is granted on any node pool, so that a search is worth making.
-  public var allowsSearchingNodePools: Bool { isManagement || tables.nodePools.allowsSomewhere(.all) }
+  public var allowsSearchingNodePools: Bool {
+    isManagement || RuleTable.allowSomewhere(.all, by: tables.map(\.nodePools))
+  }
 
   /// Whether a job may mount the host volume of that name. Who may write to it may also mount it for reading.
   public func allowsMounting(hostVolume name: String, readOnly: Bool) -> Bool {
     let sufficient: CapabilitySet<HostVolumeCapability> =
       readOnly ? [.mountReadonly, .mountReadwrite] : [.mountReadwrite]
-    return isManagement || tables.hostVolumes.granted(for: name).allowAny(of: sufficient)
+    return isManagement || RuleTable.granted(for: name, by: tables.lazy.map(\.hostVolumes)).allowAny(of: sufficient)
   }
 
   // MARK: The cluster
 
   /// Whether at least `level`, which is `list`, `read` or `write`, is granted on `area`.
   public func allows(_ level: AccessLevel, on area: AccessArea) -> Bool {
-    let granted = tables.levels[Int(area.rawValue)]
+    let granted = tables.lazy.map { $0.levels[Int(area.rawValue)] }.max() ?? .none
     return isManagement || (granted != .deny && granted != .none && granted >= level)
   }
 
   /// Whether an `operator` block grants `capability`, by name or through its level.
   public func allows(operation capability: OperatorCapability) -> Bool {
-    isManagement || tables.operations.allowAny(of: [capability])
+    let granted = tables.reduce(into: CapabilitySet<OperatorCapability>([])) { $0.formUnion($1.operations) }
+    return isManagement || granted.allowAny(of: [capability])
   }
 }
 

@@ -1,4 +1,4 @@
-/// The merged rules for one kind of named thing.
+/// The rules of one policy for one kind of named thing.
 struct RuleTable<Granted: Capability>: Hashable, Sendable {
   private var exact: [String: CapabilitySet<Granted>] = [:]
   /// Closest first, so that the first match decides.
@@ -17,20 +17,44 @@ struct RuleTable<Granted: Capability>: Hashable, Sendable {
     globs = patterns.map { Glob(pattern: Array($0.key.utf8), granted: $0.value) }.sorted { $0.isCloser(than: $1) }
   }
 
-  /// What the rule of exactly this name grants.
-  func granted(exactly name: String) -> CapabilitySet<Granted>? { exact[name] }
-
-  /// An exact rule decides alone, even if a glob grants more.
-  func granted(for name: String) -> CapabilitySet<Granted> {
-    if let granted = exact[name] { return granted }
-    guard !globs.isEmpty else { return [] }
-    let text = Array(name.utf8)
-    return globs.first { $0.matches(text) }?.granted ?? []
+  /// What the rules of exactly this name grant together; nil if there is none.
+  static func granted(exactly name: String, by tables: some Sequence<Self>) -> CapabilitySet<Granted>? {
+    var united: CapabilitySet<Granted>?
+    for table in tables {
+      guard var granted = table.exact[name] else { continue }
+      granted.formUnion(united ?? [])
+      united = granted
+    }
+    return united
   }
 
-  /// Whether any rule at all allows one of `wanted`.
-  func allowsSomewhere(_ wanted: CapabilitySet<Granted>) -> Bool {
-    exact.values.contains { $0.allowAny(of: wanted) } || globs.contains { $0.granted.allowAny(of: wanted) }
+  /// What the tables of several policies grant together. An exact rule decides alone, even if a glob grants more.
+  static func granted(for name: String, by tables: some Sequence<Self>) -> CapabilitySet<Granted> {
+    if let granted = granted(exactly: name, by: tables) { return granted }
+    // Valid names are ASCII. Another one may equal a valid one as a `String`, and yet miss the glob that denies it.
+    let text = Array(name.utf8)
+    guard text.allSatisfy({ $0 < 0x80 }) else { return [] }
+    var closest: Glob?
+    for table in tables {
+      guard let glob = table.globs.first(where: { $0.matches(text) }) else { continue }
+      if closest?.pattern == glob.pattern {
+        closest?.granted.formUnion(glob.granted)
+      } else if closest?.isCloser(than: glob) != true {
+        closest = glob
+      }
+    }
+    return closest?.granted ?? []
+  }
+
+  /// Whether the rules of some name together allow one of `wanted`.
+  static func allowSomewhere(_ wanted: CapabilitySet<Granted>, by tables: [Self]) -> Bool {
+    tables.contains { table in
+      table.exact.keys.contains { granted(exactly: $0, by: tables)?.allowAny(of: wanted) == true }
+        || table.globs.contains { glob in
+          glob.granted.allowAny(of: wanted)
+            && !tables.contains { $0.globs.contains { $0.granted.contains(.deny) && $0.pattern == glob.pattern } }
+        }
+    }
   }
 
   private struct Glob: Hashable, Sendable {

@@ -29,6 +29,11 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
   public static let jobBatchDeregister = MessageType(rawValue: 26)
   public static let allocationTransition = MessageType(rawValue: 27)
   public static let scalingEvent = MessageType(rawValue: 38)
+  /// The other messages about ACLs are in `ACLStorage`.
+  public static let aclBootstrap = MessageType(rawValue: 23)
+  public static let oneTimeTokenUpsert = MessageType(rawValue: 44)
+  public static let oneTimeTokenDelete = MessageType(rawValue: 45)
+  public static let oneTimeTokenExpiry = MessageType(rawValue: 46)
   public static let serviceUpsert = MessageType(rawValue: 47)
   public static let serviceDelete = MessageType(rawValue: 48)
   public static let serviceDeleteByNode = MessageType(rawValue: 49)
@@ -60,12 +65,12 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
   var foreign: Foreign {
     switch rawValue {
     case 41...43, 127: .noEffect
-    // Deletions and expiry.
-    case 12, 20, 22, 34, 36, 40, 45, 46, 52, 54, 56, 58, 76, 77: .shrinks
+    // Deletions.
+    case 12, 34, 36, 40, 52, 76, 77: .shrinks
     // Written by very old plans.
     case 8: .grows(.allocations)
     case 50: .grows(.variables)
-    case 11, 19, 21, 23, 33, 35, 37, 39, 44, 53, 55, 57, 63, 66...75: .grows(.other)
+    case 11, 33, 35, 37, 39, 63, 66...75: .grows(.other)
     default: .unknown
     }
   }

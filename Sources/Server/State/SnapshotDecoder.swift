@@ -102,6 +102,7 @@ public struct SnapshotDecoder: Sendable {
     default:
       if try SnapshotError.decoding({ () throws(WireError) in try state.work.restore(record) }) { return }
       if try SnapshotError.decoding({ () throws(WireError) in try state.restoreCatalog(record) }) { return }
+      if try SnapshotError.decoding({ () throws(WireError) in try state.access.restore(record) }) { return }
       state.foreignRecords.append(record)
       state.foreignTables.formUnion(record.foreignTables)
     }

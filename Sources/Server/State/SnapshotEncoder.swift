@@ -21,6 +21,7 @@ public struct SnapshotEncoder: Sendable {
     case work(WorkRecord, Int)
     /// Positions of the table and of its next record.
     case catalog(Int, Int)
+    case access(Int, Int)
     case settings
     /// Position of the next record.
     case foreign(Int)
@@ -67,10 +68,14 @@ public struct SnapshotEncoder: Sendable {
         stage = WorkRecord(rawValue: record.rawValue + 1).map { .work($0, 0) } ?? .catalog(0, 0)
       }
     case .catalog(let number, let position):
-      guard let table = CatalogTable.allCases.dropFirst(number).first else { return stage = .settings }
+      guard let table = CatalogTable.allCases.dropFirst(number).first else { return stage = .access(0, 0) }
       guard let fields = state.catalog.fields(of: table, at: position) else { return stage = .catalog(number + 1, 0) }
       pack(fields, of: table, at: position, &out)
       stage = .catalog(number, position + 1)
+    case .access(let number, let position):
+      guard let table = AccessTable.allCases.dropFirst(number).first else { return stage = .settings }
+      let isPacked = state.access.pack(table.objects, at: position, into: &out)
+      stage = isPacked ? .access(number, position + 1) : .access(number + 1, 0)
     case .settings:
       packSettings(&out)
       stage = .foreign(0)

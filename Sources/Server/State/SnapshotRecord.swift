@@ -25,7 +25,9 @@ public struct SnapshotRecord: Hashable, Sendable {
   /// record, but a sign of a damaged file.
   var mayBeSetAside: Bool {
     let essential = [Self.index, Self.scheduler, Self.cluster, Self.legacyKey, CatalogTable.rootKeys.snapshotType]
-    guard !essential.contains(type), let lead = encoded.first else { return false }
+    // Without a policy or a role that denies something, a token would have more rights.
+    let restrictive = [AccessTable.policies, .roles].map { $0.objects.storage.snapshotType }
+    guard !essential.contains(type), !restrictive.contains(type), let lead = encoded.first else { return false }
     return (0x81...0x8F).contains(lead) || lead == 0xDE || lead == 0xDF
   }
 
@@ -33,7 +35,7 @@ public struct SnapshotRecord: Hashable, Sendable {
   var foreignTables: ForeignTables {
     switch type {
     case Self.timeTable: []
-    case 8, 11, 12, 15, 17, 18, 20, 25...27, 31: .other
+    case 8, 15, 17, 18, 20, 31: .other
     default: .all
     }
   }

@@ -16,6 +16,8 @@ public struct StateStore: Hashable, Sendable {
   var work = WorkTables()
   var indexes = TableIndexes()
   var catalog = CatalogTables()
+  /// Tokens, policies, roles, auth methods and binding rules.
+  public internal(set) var access = AccessTables()
   /// Nil until the first leader has written it.
   public internal(set) var autopilot: AutopilotConfiguration?
   /// Nil until the first leader has written it.
@@ -120,6 +122,7 @@ public struct StateStore: Hashable, Sendable {
     // Every server counts the same all the time.
     case .reconcileSummaries: break
     default:
+      if try applyAccess(type, body, &change) { return .done }
       do throws(WireError) { return try applyCatalog(type, body, &change) } catch { throw .undecodable(error) }
     }
     // As in Nomad, a plan without allocations leaves the job's status to the entry that completes its evaluation.

@@ -26,6 +26,7 @@ public enum WatchTopic: Hashable, Sendable {
   case deployment(DeploymentID)
   case deployments
   case catalog(CatalogTable)
+  case access(AccessTable)
   case scheduler
   case autopilot
 }

@@ -72,6 +72,7 @@ extension StateStore {
     case .node(let id): index(ofNode: id)
     case .allocations(let id): index(ofAllocationsOf: id)
     case .catalog(let table): index(ofCatalog: table)
+    case .access(let table): index(ofAccess: table)
     case .scheduler: scheduler?.modifyIndex ?? 0
     case .autopilot: autopilot?.modifyIndex ?? 0
     case .allocation, .allocationList, .job, .jobs, .evaluation, .evaluations, .deployment, .deployments: lastIndex

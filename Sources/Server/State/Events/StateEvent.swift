@@ -12,6 +12,7 @@ public indirect enum StateEvent: Sendable {
   case deployment(Deployment)
   case service(ServiceRegistration)
   case variable(ScopedRecord, isDeleted: Bool)
+  case access(any StoredACLObject)
 
   /// The fields that subscribers filter on.
   public struct Subject {
@@ -35,6 +36,7 @@ public indirect enum StateEvent: Sendable {
     case .service(let one):
       part("Service", one.key.name, of: JobKey(namespace: one.key.namespace, id: one.jobID), one.service.name)
     case .variable(let one, _): Subject(topic: "Variable", key: one.key.name, namespace: one.key.namespace)
+    case .access(let one): one.subject
     }
   }
 
@@ -56,6 +58,7 @@ public indirect enum StateEvent: Sendable {
       for name in ["Data", "KeyID", "Lock"] { metadata.remove(name) }
       payload.set("Metadata", map: metadata)
       payload.set("Deleted", flag: isDeleted)
+    case .access(let one): payload.set(type(of: one).storage.payload) { one.withoutSecrets.pack(into: &$0) }
     }
     return payload
   }

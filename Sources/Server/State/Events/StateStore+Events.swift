@@ -64,7 +64,7 @@ extension MessageType {
     case .serviceUpsert: "ServiceRegistration"
     case .serviceDelete, .serviceDeleteByNode: "ServiceDeregistration"
     case .variable: "VariableUpdated"
-    default: nil
+    default: accessObjects.map { $0.storage.topic + (self == $0.storage.upsert ? "Upserted" : "Deleted") }
     }
   }
 }

@@ -1,0 +1,83 @@
+import ACL
+
+/// The blocks of the policy language, and what each may say. The orders are those in which Nomad expands short forms.
+enum PolicyBlock: String, CaseIterable {
+  case namespace, agent, node, `operator`, quota, plugin, sentinel
+  case nodePool = "node_pool"
+  case hostVolume = "host_volume"
+  /// Only inside the `variables` of a namespace.
+  case path
+
+  var hasLabel: Bool { [.namespace, .nodePool, .hostVolume, .path].contains(self) }
+
+  /// As errors call it.
+  var noun: String { self == .path ? "variable" : rawValue.split(separator: "_").joined(separator: " ") }
+
+  /// The words for `policy`. Where `scale` expands to nothing, Nomad accepts it all the same.
+  var policies: [String] { ["deny", "read", "write", self == .plugin ? "list" : "scale"] }
+
+  /// Nil if the block has only a level.
+  var capabilities: [String]? {
+    switch self {
+    case .namespace: Self.namespaceCapabilities
+    case .nodePool: NodePoolCapability.allCases.map(\.name)
+    case .hostVolume: HostVolumeCapability.allCases.map(\.name)
+    case .path: VariableCapability.allCases.map(\.name)
+    case .operator: OperatorCapability.allCases.map(\.name)
+    case .sentinel: ["deny", "sentinel-read", "sentinel-submit", "sentinel-delete"]
+    case .agent, .node, .quota, .plugin: nil
+    }
+  }
+
+  private static let namespaceCapabilities = NamespaceCapability.allCases.map(\.name)
+
+  /// `listed` with what `policy` stands for, and with what those imply.
+  func expand(_ listed: [String], policy: String) -> [String] {
+    let all = listed + shortForm(policy)
+    switch self {
+    case .namespace: return all + all.flatMap { Self.implied[$0] ?? [] }
+    case .path where all.contains("deny"): return ["deny"]
+    case .path where all.contains("read") && !all.contains("list"): return all + ["list"]
+    default: return all
+    }
+  }
+
+  private func shortForm(_ policy: String) -> [String] {
+    switch (self, policy) {
+    case (_, "deny"): ["deny"]
+    case (.namespace, _): Self.namespaceForms[policy] ?? []
+    case (.nodePool, "read"): ["read"]
+    case (.nodePool, "write"): [NodePoolCapability.delete, .read, .write].map(\.name)
+    case (.hostVolume, "read"): [HostVolumeCapability.mountReadonly.name]
+    case (.hostVolume, "write"): [HostVolumeCapability.mountReadonly, .mountReadwrite].map(\.name)
+    case (.operator, "read"): [OperatorCapability.licenseRead, .keyringRead].map(\.name)
+    case (.sentinel, "read"): ["sentinel-read"]
+    case (.operator, "write"), (.sentinel, "write"): capabilities?.filter { $0 != "deny" } ?? []
+    default: []
+    }
+  }
+
+  private static let namespaceForms: [String: [String]] = {
+    let read: [NamespaceCapability] = [
+      .listJobs, .parseJob, .readJob, .csiListVolume, .csiReadVolume, .readJobScaling, .listScalingPolicies,
+      .readScalingPolicy, .hostVolumeRead,
+    ]
+    let write: [NamespaceCapability] = [
+      .scaleJob, .submitJob, .dispatchJob, .readLogs, .readFs, .allocExec, .allocLifecycle, .csiMountVolume,
+      .csiWriteVolume, .submitRecommendation, .hostVolumeCreate,
+    ]
+    let scale: [NamespaceCapability] = [
+      .listScalingPolicies, .readScalingPolicy, .readJobScaling, .scaleJob, .readJob, .submitRecommendation,
+    ]
+    return ["read": read, "write": read + write, "scale": scale].mapValues { $0.map(\.name) }
+  }()
+
+  private static let implied: [String: [String]] = {
+    let table: [NamespaceCapability: [NamespaceCapability]] = [
+      .hostVolumeWrite: [.hostVolumeRegister, .hostVolumeCreate, .hostVolumeDelete, .hostVolumeRead],
+      .hostVolumeRegister: [.hostVolumeCreate, .hostVolumeRead],
+      .hostVolumeCreate: [.hostVolumeRead],
+    ]
+    return Dictionary(uniqueKeysWithValues: table.map { ($0.key.name, $0.value.map(\.name)) })
+  }()
+}

@@ -1,0 +1,163 @@
+import Base
+import HCL
+
+extension PolicyDocument {
+  /// Where the text of a policy comes from.
+  public enum Origin: Sendable {
+    /// From somebody who can correct it.
+    case submitted
+    /// From the state, where an older or newer Nomad may have put it. Unknown blocks and capabilities are passed over.
+    case stored
+  }
+
+  /// Parses HCL version 1 or JSON. The empty text grants nothing. An error has the line and the remedy, and begins with
+  /// Nomad's words where it has some.
+  public init(parsing text: String, as origin: Origin) throws(ConfigurationError) {
+    self.init()
+    self.text = text
+    guard !text.isEmpty else { return }
+    let reader = PolicyReader(isStrict: origin == .submitted, isJSON: text.first { !$0.isWhitespace } == "{")
+    for item in try Block(parsing: Array(text.utf8), path: "rules").items {
+      guard let kind = PolicyBlock(rawValue: item.key.lowercased()), kind != .path else {
+        let known = PolicyBlock.allCases.filter { $0 != .path }.map(\.rawValue)
+        try reader.object(to: "Invalid or duplicate policy keys: \(item.key); \(hint(item.key, known))", at: item.place)
+        continue
+      }
+      for section in try reader.sections(kind, of: item) {
+        switch kind {
+        case .namespace: namespaces.append(section)
+        case .nodePool: nodePools.append(section)
+        case .hostVolume: hostVolumes.append(section)
+        case _ where areas[kind] == nil: areas[kind] = section
+        default: try reader.object(to: "Invalid or duplicate policy keys: \(item.key); write it once", at: item.place)
+        }
+      }
+    }
+    if namespaces.isEmpty, nodePools.isEmpty, hostVolumes.isEmpty, areas.isEmpty {
+      try reader.object(to: #"Invalid policy: it has no rule; add one like namespace "default" { policy = "read" }"#)
+    }
+  }
+}
+
+private struct PolicyReader {
+  typealias Section = PolicyDocument.Section
+
+  let isStrict: Bool
+  let isJSON: Bool
+
+  /// A mistake that a stored policy may have.
+  func object(to message: String, at place: ConfigurationLocation? = nil) throws(ConfigurationError) {
+    if isStrict { throw ConfigurationError(message, at: place) }
+  }
+
+  /// One block of HCL. JSON has labels as the keys of an object, so there may be several.
+  func sections(_ kind: PolicyBlock, of item: Block.Item) throws(ConfigurationError) -> [Section] {
+    let form = kind.hasLabel ? "\(kind.rawValue) \"name\" { ... }" : "\(kind.rawValue) { ... }"
+    guard item.labels.count == (kind.hasLabel && !isJSON ? 1 : 0) else {
+      throw ConfigurationError("Invalid \(kind.noun) name: write \(form)", at: item.place)
+    }
+    var sections: [Section] = []
+    for block in try blocks(of: item) {
+      guard kind.hasLabel, isJSON else {
+        sections.append(try section(kind, named: item.labels.first?.text ?? "", block, at: item.place))
+        continue
+      }
+      for named in block.items {
+        guard case .block(let body) = named.value.kind else {
+          throw ConfigurationError(
+            "Invalid \(kind.noun) name: write \"\(kind.rawValue)\": { \"name\": { ... } }", at: named.place)
+        }
+        sections.append(try section(kind, named: named.key, body, at: named.place))
+      }
+    }
+    return sections
+  }
+
+  private func blocks(of item: Block.Item) throws(ConfigurationError) -> [Block] {
+    var values = [item.value]
+    if case .list(let list) = item.value.kind { values = list }
+    return try values.map { value throws(ConfigurationError) in
+      if case .block(let block) = value.kind { return block }
+      throw ConfigurationError("\(item.key) is \(value.words); write a block { ... }", at: value.place)
+    }
+  }
+
+  /// Unknown keys are passed over, as Nomad does.
+  private func section(
+    _ kind: PolicyBlock, named name: String, _ block: Block, at place: ConfigurationLocation
+  ) throws(ConfigurationError) -> Section {
+    try check(name: name, of: kind, at: place)
+    var section = Section(kind: kind, name: name)
+    for item in block.items {
+      switch item.key.lowercased() {
+      case "policy" where kind != .path:
+        guard case .text(let word) = item.value.kind, word.isEmpty || kind.policies.contains(word) else {
+          throw ConfigurationError(
+            "Invalid \(kind.noun) policy: \(item.value.words); write one of \(kind.policies.joined(separator: ", "))",
+            at: item.value.place)
+        }
+        section.policy = word
+      case "capabilities": section.capabilities += try capabilities(kind, item.value)
+      case "variables" where kind == .namespace:
+        section.variables = .init(paths: (section.variables?.paths ?? []) + (try paths(item, in: name)))
+      default: break
+      }
+    }
+    if kind.capabilities == nil, section.policy.isEmpty {
+      throw ConfigurationError("Invalid \(kind.noun) policy: it is missing; add policy = \"read\"", at: place)
+    }
+    // Nomad flattens an object that holds only objects, and takes the capabilities of a path for the namespace's.
+    if isJSON, section.variables != nil, block.items.count == 1 {
+      throw ConfigurationError("the namespace \(name.quoted) has only variables; add \"capabilities\": []", at: place)
+    }
+    section.capabilities = kind.expand(section.capabilities, policy: section.policy)
+    return section
+  }
+
+  private func check(name: String, of kind: PolicyBlock, at place: ConfigurationLocation) throws(ConfigurationError) {
+    guard kind.hasLabel else { return }
+    if kind == .path {
+      guard name.isEmpty || name.hasPrefix("/") else { return }
+      return try object(to: "Invalid variable path \(name.quoted): write one without a leading '/'", at: place)
+    }
+    let signs = kind == .nodePool ? "-*_" : "-*"
+    let isValid = name.utf8.allSatisfy { $0 < 0x80 && ($0.isLetter || $0.isDigit || signs.utf8.contains($0)) }
+    guard !isValid || !(1...128).contains(name.utf8.count) else { return }
+    throw ConfigurationError(
+      "Invalid \(kind.noun) name: \(name.quoted); use 1 to 128 letters, digits and signs of \(signs)", at: place)
+  }
+
+  private func capabilities(_ kind: PolicyBlock, _ value: ConfigurationValue) throws(ConfigurationError) -> [String] {
+    guard let known = kind.capabilities else { return [] }
+    guard case .list(let list) = value.kind else {
+      throw ConfigurationError("capabilities is \(value.words); write a list [ ... ]", at: value.place)
+    }
+    var words: [String] = []
+    for element in list {
+      var word = element.words
+      if case .text(let text) = element.kind { word = text }
+      if known.contains(word) {
+        words.append(word)
+      } else {
+        try object(
+          to: "Invalid \(kind.noun) capability '\(word.prefix(128))'; \(hint(word, known))", at: element.place)
+      }
+    }
+    return words
+  }
+
+  private func paths(_ item: Block.Item, in namespace: String) throws(ConfigurationError) -> [Section] {
+    var paths: [Section] = []
+    for inner in try blocks(of: item).flatMap(\.items) where inner.key.lowercased() == "path" {
+      paths += try sections(.path, of: inner)
+    }
+    guard paths.isEmpty else { return paths }
+    throw ConfigurationError(
+      "Invalid variable policy: no variable paths in namespace \(namespace); add path \"*\" { ... }", at: item.place)
+  }
+}
+
+private func hint(_ word: String, _ known: [String]) -> String {
+  if let near = Spelling.nearest(to: word, among: known) { return "did you mean \(near)?" }
+  return known.count > 10 ? "docs/guide/access.md lists them" : "write one of \(known.joined(separator: ", "))"
+}

@@ -1,0 +1,109 @@
+import MessagePack
+import Records
+
+/// What tokens, policies, roles, auth methods and binding rules have in common: each kind is one table, is written and
+/// deleted in batches, and is replicated between regions by its hash.
+public protocol ACLObject: Record, Hashable, Sendable {
+  /// Nomad's names for this kind.
+  static var names: ACLNames { get }
+  /// Its name or ID.
+  var key: String { get }
+  /// As stored. Empty in a request.
+  var hash: [UInt8] { get set }
+  /// What `hash` has to be after a change.
+  var computedHash: [UInt8] { get }
+  /// The log index at which it was made in this region.
+  var createIndex: UInt64 { get set }
+  /// The log index of its last change in this region.
+  var modifyIndex: UInt64 { get set }
+  /// Declares the fields that lists show, none of which is secret.
+  mutating func declareListed(_ field: inout Fields)
+}
+
+/// A row of a list.
+public struct ACLStub<Object: ACLObject>: Record, Sendable {
+  /// Only its listed fields are written and read.
+  public var object: Object
+
+  public init() { object = Object() }
+  public init(_ object: Object) { self.object = object }
+  public mutating func declare(_ field: inout Fields) { object.declareListed(&field) }
+}
+
+/// The field names of the messages about one kind of object, which Nomad does not choose by any rule.
+public struct ACLNames: Sendable {
+  /// One object, in a reply.
+  public let one: StaticString
+  /// A list or map of them, in a reply, a request or a log entry.
+  public let many: StaticString
+  /// The key in a request for one.
+  public let key: StaticString
+  /// The keys in a request for several.
+  public let keys: StaticString
+  /// The keys in a request or log entry that deletes.
+  public let deletedKeys: StaticString
+}
+
+/// The request and the log entry that write objects.
+public struct ACLUpsert<Object: ACLObject>: Record {
+  public var objects: [Object] = []
+  /// Set by replication, where a role may arrive before its policies, and a binding rule before its auth method.
+  public var allowsMissingLinks = false
+
+  public init() {}
+
+  public init(_ objects: [Object], allowsMissingLinks: Bool = false) {
+    self.objects = objects
+    self.allowsMissingLinks = allowsMissingLinks
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field(Object.names.many, &objects)
+    if Object.self == ACLRole.self { field("AllowMissingPolicies", &allowsMissingLinks) }
+    if Object.self == BindingRule.self { field("AllowMissingAuthMethods", &allowsMissingLinks) }
+  }
+}
+
+/// The request and the log entry that delete objects.
+public struct ACLDeletion<Object: ACLObject>: Record {
+  public var keys: [String] = []
+
+  public init() {}
+  public init(_ keys: [String]) { self.keys = keys }
+  public mutating func declare(_ field: inout Fields) { field(Object.names.deletedKeys, &keys) }
+}
+
+/// The request for one object, for several, or for a list.
+public struct ACLQuery<Object: ACLObject>: Record {
+  public var key = ""
+  public var keys: [String] = []
+  /// For `ACL.GetRoleByName`.
+  public var roleName = ""
+  /// For `ACL.ListTokens`.
+  public var isGlobalOnly = false
+
+  public init() {}
+  public init(keys: [String]) { self.keys = keys }
+
+  public mutating func declare(_ field: inout Fields) {
+    field(Object.names.key, &key)
+    field(Object.names.keys, &keys)
+    if Object.self == ACLRole.self { field("RoleName", &roleName) }
+    if Object.self == ACLToken.self { field("GlobalOnly", &isGlobalOnly) }
+  }
+}
+
+/// A reply with several objects: `Content` is a list of them or of their stubs, or a map by key.
+public struct ACLReply<Object: ACLObject, Content: WireValue>: Record {
+  /// Nil in a reply that has none.
+  public var content: Content?
+  /// The last change to the table.
+  public var index: UInt64 = 0
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field(Object.names.many, &content)
+    field("Index", &index)
+  }
+}

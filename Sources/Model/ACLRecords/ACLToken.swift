@@ -1,0 +1,141 @@
+import Base
+import MessagePack
+import Records
+
+/// A credential. Raft messages 21 to 23, snapshot record 12.
+public struct ACLToken: ACLObject {
+  /// The two values of `type`.
+  public static let client = "client", management = "management"
+  public static let names = ACLNames(
+    one: "Token", many: "Tokens", key: "AccessorID", keys: "AccessorIDS", deletedKeys: "AccessorIDs")
+
+  /// Its public name, a UUID.
+  public var accessorID = ""
+  /// What its holder sends, a UUID.
+  public var secretID = ""
+  public var name = ""
+  public var type = ""
+  /// Names. One that does not exist grants nothing.
+  public var policies: [String] = []
+  public var roles: [RoleLink] = []
+  /// Valid in all regions, and written in the authoritative one.
+  public var isGlobal = false
+  public var createTime = GoTime.zero
+  /// Nil or the zero time: never.
+  public var expirationTime: GoTime?
+  /// As it was asked for; only `expirationTime` counts.
+  public var expirationTTL = Interval.zero
+  public var hash: [UInt8] = []
+  public var createIndex: UInt64 = 0
+  public var modifyIndex: UInt64 = 0
+  private var rest = EncodedFields()
+
+  /// A request may name either field. The state has only the ID, and answers have both.
+  public struct RoleLink: Record, Hashable, Sendable {
+    public var id = ""
+    public var name = ""
+
+    public init() {}
+
+    public init(id: String, name: String = "") {
+      self.id = id
+      self.name = name
+    }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("ID", &id)
+      field("Name", &name)
+    }
+  }
+
+  public init() {}
+
+  /// Stands for the callers that send no token.
+  public static let anonymous = ACLToken(named: "Anonymous Token", accessorID: "anonymous", policies: ["anonymous"])
+  /// Stands for every caller while ACLs are off.
+  public static let disabled = ACLToken(named: "ACLs disabled token", accessorID: "acls-disabled", policies: [])
+
+  private init(named name: String, accessorID: String, policies: [String]) {
+    (self.name, self.accessorID, self.policies, type) = (name, accessorID, policies, Self.client)
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    declareListed(&field)
+    field("ExpirationTTL", &expirationTTL, json: .duration)
+    field("SecretID", &secretID)
+    field.rest(&rest)
+  }
+
+  public mutating func declareListed(_ field: inout Fields) {
+    field("AccessorID", &accessorID)
+    field("CreateIndex", &createIndex)
+    field("CreateTime", &createTime, json: .time)
+    field("ExpirationTime", &expirationTime)
+    field("Global", &isGlobal)
+    field("Hash", &hash)
+    field("ModifyIndex", &modifyIndex)
+    field("Name", &name)
+    field("Policies", &policies)
+    field("Roles", &roles)
+    field("Type", &type)
+  }
+
+  public var key: String { accessorID }
+  /// Whether it may do everything.
+  public var isManagement: Bool { type == Self.management }
+  /// Nil if it never expires.
+  public var expiry: WallTime? { expirationTime.flatMap { $0.isZero ? nil : $0.wall } }
+  /// An expired token is refused, whether it has been collected or not.
+  public func isExpired(at now: WallTime) -> Bool { expiry.map { $0 < now } ?? false }
+
+  public var computedHash: [UInt8] {
+    contentHash([name, type] + policies + [isGlobal ? "global" : "local"] + roles.map(\.id))
+  }
+}
+
+/// The request `ACL.Bootstrap`, and Raft message 23.
+public struct ACLBootstrap: Record {
+  /// In the request: the secret that the token shall have, or empty.
+  public var secret = ""
+  /// In the entry: the index of the bootstrap that this one repeats, or 0.
+  public var resetIndex: UInt64 = 0
+  /// In the entry.
+  public var token = ACLToken()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("BootstrapSecret", &secret)
+    field("ResetIndex", &resetIndex)
+    field("Token", &token)
+  }
+}
+
+/// A secret that can be exchanged once for a token, so that the token need not appear in a URL. Raft message 44; no
+/// snapshot has it.
+public struct OneTimeToken: Record, Hashable, Sendable {
+  /// Of the token that it stands for. A token has at most one.
+  public var accessorID = ""
+  public var secretID = ""
+  public var expiresAt = GoTime.zero
+  public var createIndex: UInt64 = 0
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("AccessorID", &accessorID)
+    field("CreateIndex", &createIndex)
+    field("ExpiresAt", &expiresAt, json: .time)
+    field.derived("ModifyIndex", createIndex)
+    field("OneTimeSecretID", &secretID)
+  }
+
+  /// Raft message 46, which deletes those that have expired.
+  public struct Expiry: Record {
+    /// The leader's time.
+    public var time = GoTime.zero
+
+    public init() {}
+    public mutating func declare(_ field: inout Fields) { field("Timestamp", &time) }
+  }
+}

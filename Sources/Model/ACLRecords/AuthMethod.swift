@@ -1,0 +1,127 @@
+import Base
+import MessagePack
+import Records
+
+/// Says whose JWTs can be exchanged for tokens. Raft messages 55 and 56, snapshot record 26.
+public struct AuthMethod: ACLObject {
+  public static let names = ACLNames(
+    one: "AuthMethod", many: "AuthMethods", key: "MethodName", keys: "Names", deletedKeys: "Names")
+
+  public var name = ""
+  /// `JWT` or `OIDC`.
+  public var type = ""
+  /// `local` or `global`: the kind of token that a login gives.
+  public var tokenLocality = ""
+  /// The name of such a token, with `${auth_method_type}`, `${auth_method_name}` and `${value.x}` filled in.
+  public var tokenNameFormat = ""
+  /// How long such a token lives.
+  public var tokenTTL = Interval.zero
+  /// Whether `nomad login` uses it when none is named. At most one is.
+  public var isDefault = false
+  public var settings: Settings?
+  public var createTime = GoTime.zero
+  public var modifyTime = GoTime.zero
+  public var hash: [UInt8] = []
+  public var createIndex: UInt64 = 0
+  public var modifyIndex: UInt64 = 0
+  private var rest = EncodedFields()
+
+  /// Nomad's `Config`. The settings for OIDC are only kept, for Nomad's servers.
+  public struct Settings: Record, Hashable, Sendable {
+    /// PEM. The first of three sources of keys.
+    public var publicKeys: [String] = []
+    public var keySetURL = ""
+    /// PEM; empty for the system's authorities.
+    public var keySetAuthority = ""
+    /// The issuer, below which `/.well-known/openid-configuration` names the key set.
+    public var discoveryURL = ""
+    /// PEM; none for the system's authorities.
+    public var discoveryAuthorities: [String] = []
+    /// None: RS256.
+    public var algorithms: [String] = []
+    /// None: any.
+    public var issuers: [String] = []
+    /// None: any.
+    public var audiences: [String] = []
+    /// Claims, by name or JSON pointer, to their names after `value.`.
+    public var claims: [String: String] = [:]
+    /// Claims, by name or JSON pointer, to their names after `list.`.
+    public var listClaims: [String: String] = [:]
+    /// For all three, 0 is the default and a negative time is none.
+    public var expirationLeeway = Interval.zero, notBeforeLeeway = Interval.zero, clockSkewLeeway = Interval.zero
+    public var clientID = ""
+    public var clientSecret = ""
+    public var clientAssertion = Encoded<Untyped>()
+    var redirectURIs: [String] = []
+    var scopes: [String] = []
+    var enablesPKCE = false, disablesUserInfo = false, logsVerbosely = false
+    private var rest = EncodedFields()
+
+    public init() {}
+
+    public mutating func declare(_ field: inout Fields) {
+      field("AllowedRedirectURIs", &redirectURIs)
+      field("BoundAudiences", &audiences)
+      field("BoundIssuer", &issuers)
+      field("ClaimMappings", &claims)
+      field("ClockSkewLeeway", &clockSkewLeeway, json: .duration)
+      field("DiscoveryCaPem", &discoveryAuthorities)
+      field("ExpirationLeeway", &expirationLeeway, json: .duration)
+      field("JWKSCACert", &keySetAuthority)
+      field("JWKSURL", &keySetURL)
+      field("JWTValidationPubKeys", &publicKeys)
+      field("ListClaimMappings", &listClaims)
+      field("NotBeforeLeeway", &notBeforeLeeway, json: .duration)
+      field("OIDCClientAssertion", &clientAssertion, json: .hidden)
+      field("OIDCClientID", &clientID)
+      field("OIDCClientSecret", &clientSecret, json: .blank)
+      field("OIDCDisableUserInfo", &disablesUserInfo)
+      field("OIDCDiscoveryURL", &discoveryURL)
+      field("OIDCEnablePKCE", &enablesPKCE)
+      field("OIDCScopes", &scopes)
+      field("SigningAlgs", &algorithms)
+      field("VerboseLogging", &logsVerbosely)
+      field.rest(&rest)
+    }
+
+    fileprivate var hashed: [String] {
+      var texts = [keySetURL, keySetAuthority, discoveryURL, clientID, clientSecret]
+      texts += [enablesPKCE, disablesUserInfo, logsVerbosely].map { "\($0)" }
+      texts += [expirationLeeway, notBeforeLeeway, clockSkewLeeway].map(GoDuration.text)
+      texts += [audiences, issuers, redirectURIs, discoveryAuthorities, scopes, algorithms, publicKeys].joined()
+      for map in [claims, listClaims] { texts += map.sorted { $0.key < $1.key }.map { $0.key + $0.value } }
+      return texts + clientAssertion.bytes.map { "\($0)" }
+    }
+  }
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    declareListed(&field)
+    field("Config", &settings)
+    field("CreateTime", &createTime, json: .time)
+    field("MaxTokenTTL", &tokenTTL, json: .duration)
+    field("ModifyTime", &modifyTime, json: .time)
+    field("TokenLocality", &tokenLocality)
+    field("TokenNameFormat", &tokenNameFormat)
+    field.rest(&rest)
+  }
+
+  public mutating func declareListed(_ field: inout Fields) {
+    field("CreateIndex", &createIndex)
+    field("Default", &isDefault)
+    field("Hash", &hash)
+    field("ModifyIndex", &modifyIndex)
+    field("Name", &name)
+    field("Type", &type)
+  }
+
+  public var key: String { name }
+
+  /// Not always Nomad's. That does no harm: a replica keeps the hash that it was given.
+  public var computedHash: [UInt8] {
+    contentHash(
+      [name, type, tokenLocality, tokenNameFormat, GoDuration.text(tokenTTL), "\(isDefault)"] + (settings?.hashed ?? [])
+    )
+  }
+}

@@ -1,0 +1,51 @@
+import MessagePack
+import Records
+
+/// Says what a login by an auth method gives. Raft messages 57 and 58, snapshot record 27.
+public struct BindingRule: ACLObject {
+  public static let names = ACLNames(
+    one: "ACLBindingRule", many: "ACLBindingRules", key: "ACLBindingRuleID", keys: "ACLBindingRuleIDs",
+    deletedKeys: "ACLBindingRuleIDs")
+
+  /// A UUID.
+  public var id = ""
+  public var description = ""
+  /// The method's name. The rule outlives the method.
+  public var authMethod = ""
+  /// A filter expression over `value` and `list`; the empty one always holds.
+  public var selector = ""
+  /// `role`, `policy` or `management`.
+  public var bindType = ""
+  /// The name of the role or policy, with `${value.x}` filled in.
+  public var bindName = ""
+  public var createTime = GoTime.zero
+  public var modifyTime = GoTime.zero
+  public var hash: [UInt8] = []
+  public var createIndex: UInt64 = 0
+  public var modifyIndex: UInt64 = 0
+  private var rest = EncodedFields()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    declareListed(&field)
+    field("BindName", &bindName)
+    field("BindType", &bindType)
+    field("CreateTime", &createTime, json: .time)
+    field("ModifyTime", &modifyTime, json: .time)
+    field("Selector", &selector)
+    field.rest(&rest)
+  }
+
+  public mutating func declareListed(_ field: inout Fields) {
+    field("AuthMethod", &authMethod)
+    field("CreateIndex", &createIndex)
+    field("Description", &description)
+    field("Hash", &hash)
+    field("ID", &id)
+    field("ModifyIndex", &modifyIndex)
+  }
+
+  public var key: String { id }
+  public var computedHash: [UInt8] { contentHash([id, description, authMethod, selector, bindType, bindName]) }
+}

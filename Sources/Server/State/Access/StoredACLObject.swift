@@ -1,0 +1,84 @@
+import ACLRecords
+import Wire
+
+/// An ACL object as the replicated state knows it.
+public protocol StoredACLObject: ACLObject {
+  /// Its table, for indexes and watches.
+  static var table: AccessTable { get }
+  /// Its table, for lookups.
+  static var path: WritableKeyPath<AccessTables, ACLTable<Self>> { get }
+  /// Its numbers in the log and in snapshots, and its names in events and errors.
+  static var storage: ACLStorage { get }
+}
+
+/// Nomad's numbers and words for one kind of ACL object.
+public struct ACLStorage: Sendable {
+  /// The log entry whose body is an `ACLUpsert`.
+  public let upsert: MessageType
+  /// The log entry whose body is an `ACLDeletion`.
+  public let delete: MessageType
+  let snapshotType: UInt8
+  /// Of its events, whose types add `Upserted` or `Deleted`.
+  let topic: String
+  /// The field of an event's payload.
+  let payload: String
+  /// As errors call one.
+  public let noun: String
+
+  fileprivate init(log: UInt8, snapshot: UInt8, topic: String, payload: String? = nil, noun: String) {
+    (upsert, delete) = (MessageType(rawValue: log), MessageType(rawValue: log + 1))
+    (snapshotType, self.topic, self.payload, self.noun) = (snapshot, topic, payload ?? topic, noun)
+  }
+}
+
+extension ACLPolicy: StoredACLObject {
+  public static var table: AccessTable { .policies }
+  public static var path: WritableKeyPath<AccessTables, ACLTable<Self>> { \.policies }
+  public static let storage = ACLStorage(log: 19, snapshot: 11, topic: "ACLPolicy", noun: "policy")
+}
+
+extension ACLToken: StoredACLObject {
+  public static var table: AccessTable { .tokens }
+  public static var path: WritableKeyPath<AccessTables, ACLTable<Self>> { \.tokens }
+  public static let storage = ACLStorage(log: 21, snapshot: 12, topic: "ACLToken", noun: "token")
+}
+
+extension ACLRole: StoredACLObject {
+  public static var table: AccessTable { .roles }
+  public static var path: WritableKeyPath<AccessTables, ACLTable<Self>> { \.roles }
+  public static let storage = ACLStorage(log: 53, snapshot: 25, topic: "ACLRole", noun: "role")
+}
+
+extension AuthMethod: StoredACLObject {
+  public static var table: AccessTable { .authMethods }
+  public static var path: WritableKeyPath<AccessTables, ACLTable<Self>> { \.authMethods }
+  public static let storage = ACLStorage(
+    log: 55, snapshot: 26, topic: "ACLAuthMethod", payload: "AuthMethod", noun: "auth method")
+}
+
+extension BindingRule: StoredACLObject {
+  public static var table: AccessTable { .bindingRules }
+  public static var path: WritableKeyPath<AccessTables, ACLTable<Self>> { \.bindingRules }
+  public static let storage = ACLStorage(log: 57, snapshot: 27, topic: "ACLBindingRule", noun: "binding rule")
+}
+
+extension StoredACLObject {
+  /// As events show it.
+  var withoutSecrets: any StoredACLObject {
+    switch self {
+    case var token as ACLToken:
+      token.secretID = ""
+      return token
+    case var method as AuthMethod:
+      method.settings?.clientSecret = ""
+      method.settings?.clientAssertion = Encoded()
+      return method
+    default: return self
+    }
+  }
+
+  var subject: StateEvent.Subject {
+    let filterKey = (self as? ACLRole)?.name ?? (self as? BindingRule)?.authMethod
+    return StateEvent.Subject(topic: Self.storage.topic, key: key, filterKeys: filterKey.map { [$0] })
+  }
+}
