@@ -40,10 +40,8 @@ import Workload
         if players[number].machine.isChanged, random.chance(0.6) {
           players[number].machine.isChanged = false
           let report = players[number].machine.report(nodeID: "")
-          var states: [UInt8] = []
-          report.tasks.pack(into: &states)
           index += 1
-          stored[number].encodedTaskStates = states
+          stored[number].encodedTaskStates = Encoded(report.tasks)
           (stored[number].clientStatus, stored[number].modifyIndex) = (report.status, index)
         }
         let now = players[number].now

@@ -174,11 +174,7 @@ final class Cluster: SchedulerSnapshot {
     task.startedAt = old.taskStates()["t"]?.startedAt ?? GoTime(now)
     if status.hasEnded { task.finishedAt = GoTime(now) }
     task.hasFailed = status == .failed
-    var states: [UInt8] = []
-    states.packMapHeader(1)
-    states.pack("t")
-    task.pack(into: &states)
-    news.encodedTaskStates = states
+    news.encodedTaskStates = Encoded(["t": task])
     news.modifyTime = now
     news.health = nil
     if let isHealthy {

@@ -46,10 +46,8 @@ import Workload
     let signer = IdentitySigner(state: state, issuer: "", now: WallTime(unixNanoseconds: 0))
     var random = RandomSource(seed: 1)
     for allocation in allocations {
-      var bytes: [UInt8] = []
-      allocation.pack(into: &bytes)
       let (job, task) = (try #require(allocation.job), try #require(allocation.group?.tasks.first))
-      let text = try FieldMap(bytes.bytes).map("SignedIdentities").text(task.name)
+      let text = try #require(allocation.identity(of: task.name))
       let token = try #require(WebToken(text))
       #expect(token.isSigned(in: state))
       let ours = try signer.claims(

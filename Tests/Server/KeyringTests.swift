@@ -31,7 +31,7 @@ import Workload
     try server.addNode(isOurs: isOurs, attributes: ["nomad.version": .string(version), "nomad.revision": "fc19e70"])
     server.pass(.seconds(2))
     #expect(server.allocation?.hasIdentities == (!isOurs && version != "1.3.14"))
-    #expect(server.allocation?.signingKeyID == server.state.activeRootKey?.key)
+    #expect(server.allocation?.signingKeyID == server.state.activeRootKey?.key ?? "")
   }
 
   @Test(arguments: [false, true]) func `templates need an identity only on Nomad clients`(isOurs: Bool) throws {

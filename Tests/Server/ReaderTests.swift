@@ -18,9 +18,10 @@ import Workload
 
   @Test func `an allocation has its resources in the old layout too`() throws {
     try server.run(task: ["Resources": ["MemoryMB": 64]])
-    let allocation = try #require(server.allocation).forReaders()
-    #expect(try allocation.map("SharedResources").signed("DiskMB") == 300)
-    #expect(try allocation.map("Resources").signed("MemoryMaxMB") == 64)
+    let id = try #require(server.allocation).id
+    let allocation = try server.call(.allocationGetAllocation, ["AllocID": .string("\(id)")])
+    #expect(allocation["Alloc"]?["SharedResources"]?["DiskMB"] == 300)
+    #expect(allocation["Alloc"]?["Resources"]?["MemoryMaxMB"] == 64)
   }
 
   @Test func `a variable is read with its own index`() throws {
@@ -35,9 +36,7 @@ import Workload
   {
     let constraint: JSONValue = ["LTarget": "${attr.kernel.name}", "Operand": "=", "RTarget": .string(kernel)]
     try server.run(task: ["Resources": ["MemoryMB": 9000], "Constraints": [constraint]])
-    var bytes: [UInt8] = []
-    server.state.evaluations(of: JobKey(id: "web")).first { $0.status == .blocked }?.pack(into: &bytes)
-    let classes = try FieldMap(bytes.bytes).map("ClassEligibility")
-    #expect(try classes.names.map { try classes.flag($0) } == [kernel == "linux"])
+    let blocked = try #require(server.state.evaluations(of: JobKey(id: "web")).first { $0.status == .blocked })
+    #expect(blocked.classEligibility.values == [kernel == "linux"])
   }
 }

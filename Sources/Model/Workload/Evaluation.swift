@@ -54,6 +54,10 @@ public struct Evaluation: Record, Hashable, Sendable {
   /// Unplaced allocations, by group.
   public var queuedAllocations: NameMap<Int> = [:]
   public var annotations: PlanAnnotations?
+  /// Of a blocked evaluation: by computed node class, whether its nodes could run the job.
+  public var classEligibility: NameMap<Bool> = [:]
+  /// The job's constraints tell nodes of one class apart.
+  public var escapesClasses = false
   public var snapshotIndex: UInt64 = 0
   public var createIndex: UInt64 = 0
   public var modifyIndex: UInt64 = 0
@@ -67,11 +71,11 @@ public struct Evaluation: Record, Hashable, Sendable {
     field.rest(&rest)
     field.unread("AnnotatePlan", Bool.self)
     field("BlockedEval", &blockedEvaluation)
-    field.unread("ClassEligibility", NameMap<Bool>.self)
+    field("ClassEligibility", &classEligibility)
     field("CreateIndex", &createIndex)
     field("CreateTime", &createTime)
     field("DeploymentID", &deploymentID)
-    field.unread("EscapedComputedClass", Bool.self)
+    field("EscapedComputedClass", &escapesClasses)
     field("FailedTGAllocs", &failedGroups)
     field("ID", &id, .required)
     field("JobID", &jobKey.id)

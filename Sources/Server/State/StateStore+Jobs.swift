@@ -5,12 +5,13 @@ import Workload
 /// Effects of the messages about jobs, evaluations and allocations.
 extension StateStore {
   mutating func registerJob(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let message = try ApplyError.decoding { () throws(WireError) in try JobRegistration(body) }
+    let message = try JobRegistration(entry: body)
     var file: FieldMap?
     if let encoded = message.submission {
       file = try ApplyError.decoding { () throws(WireError) in try FieldMap(encoded.bytes) }
     }
-    let job = storeVersion(of: message.job, file: file, &change)
+    guard let wanted = message.job else { throw .undecodable(.malformed) }
+    let job = storeVersion(of: wanted, file: file, &change)
     if var evaluation = message.evaluation {
       evaluation.jobModifyIndex = job.jobModifyIndex
       store(evaluation, &change)
@@ -68,12 +69,12 @@ extension StateStore {
     indexes[TableIndexes.launches] = index
   }
 
-  mutating func deregisterJobs(_ message: JobDeregistration, _ change: inout Change) {
-    for (key, purges) in message.keys {
-      guard let job = work.jobs[key] else { continue }
+  mutating func deregister(_ jobs: [JobDeregistration], _ evaluations: [Evaluation], _ change: inout Change) {
+    for message in jobs {
+      guard let job = work.jobs[message.key] else { continue }
       if message.skipsShutdownDelay {
         let index = change.index
-        for one in work.allocations(of: key) {
+        for one in work.allocations(of: message.key) {
           changeAllocation(one.id, &change) {
             $0.transition.skipsShutdownDelay = true
             // No plan follows for one that is already stopping, so its client must be told here.
@@ -81,14 +82,14 @@ extension StateStore {
           }
         }
       }
-      if purges {
+      if message.purges {
         purge(job, &change)
       } else if var stopped = job.stopped {
         if message.submitTime.unixNanoseconds != 0 { stopped.submitTime = message.submitTime }
         storeVersion(of: stopped, &change)
       }
     }
-    for var evaluation in message.evaluations {
+    for var evaluation in evaluations {
       evaluation.jobModifyIndex = change.index
       store(evaluation, &change)
     }
@@ -120,7 +121,7 @@ extension StateStore {
   }
 
   mutating func setStability(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let message = try ApplyError.decoding { () throws(WireError) in try JobStability(body) }
+    let message = try JobStability(entry: body)
     markStable(message.key, version: message.version, message.isStable, &change)
   }
 
@@ -170,7 +171,7 @@ extension StateStore {
   }
 
   mutating func deleteWork(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let message = try ApplyError.decoding { () throws(WireError) in try WorkDeletion(body) }
+    let message = try WorkDeletion(entry: body)
     for id in message.evaluations {
       guard let evaluation = work.removeEvaluation(id) else { continue }
       indexes[TableIndexes.evaluations] = change.index
@@ -212,7 +213,7 @@ extension StateStore {
   }
 
   mutating func applyReports(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let message = try ApplyError.decoding { () throws(WireError) in try ClientReport(body) }
+    let message = try ClientReport(entry: body)
     for report in message.allocations {
       guard let old = work.allocations[report.id] else { continue }
       var new = old
@@ -223,8 +224,8 @@ extension StateStore {
   }
 
   mutating func applyTransitions(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let message = try ApplyError.decoding { () throws(WireError) in try TransitionUpdate(body) }
-    for (id, transition) in message.transitions {
+    let message = try TransitionUpdate(entry: body)
+    for (id, transition) in message.transitions.list {
       guard let old = work.allocations[id] else { continue }
       var new = old
       new.transition.merge(transition)
@@ -236,7 +237,7 @@ extension StateStore {
   }
 
   mutating func applyPlan(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    var plan = try ApplyError.decoding { () throws(WireError) in try PlanResult(body) }
+    var plan = try PlanResult(entry: body)
     if let key = plan.job?.key { plan.job?.shareSpecification(with: work.jobs[key]) }
     if var deployment = plan.deployment, work.jobs[deployment.jobKey] != nil,
       work.deployments[deployment.id]?.status.isFinal != true
@@ -263,11 +264,15 @@ extension StateStore {
         store(new, replacing: old, &change)
       }
     }
+    var previous: Allocation?
     for allocation in plan.updated {
       let old = work.allocations[allocation.id]
       // The job was stopped or deleted while the plan was being computed.
       if old == nil, work.jobs.read(allocation.jobKey, { $0.isStopped }) ?? true { continue }
-      store(allocation.planned(over: old, job: plan.job, at: change.index), replacing: old, &change)
+      var new = allocation.planned(over: old, job: plan.job, at: change.index)
+      if let previous { new.shareStorage(with: previous) }
+      store(new, replacing: old, &change)
+      previous = new
     }
     for evaluation in plan.preemptionEvaluations { store(evaluation, &change) }
   }
@@ -295,12 +300,12 @@ extension StateStore {
 
   /// `promotes`: the entry is of type 15.
   mutating func changeDeployment(_ body: RawSpan, promotes: Bool, _ change: inout Change) throws(ApplyError) {
-    let order = try ApplyError.decoding { () throws(WireError) in try DeploymentChange(body, promotes: promotes) }
+    let order = try DeploymentChange(entry: body)
     // A plan may have ended it while this entry was on its way, and a revert would then undo a success.
-    if let id = order.id ?? order.update?.id, let deployment = work.deployments[id], deployment.status.isFinal {
+    if let id = order.id, let deployment = work.deployments[id], deployment.status.isFinal {
       throw .refused("deployment \"\(id)\" has terminal status \"\(deployment.status.rawValue)\"")
     }
-    if let groups = order.promotedGroups, let id = order.id, var deployment = work.deployments[id] {
+    if promotes, let groups = order.promotedGroups, let id = order.id, var deployment = work.deployments[id] {
       let names = groups.isEmpty ? nil : groups
       deployment.promote(names, at: order.time.wall, index: change.index)
       store(deployment, &change)
@@ -336,17 +341,8 @@ extension StateStore {
   }
 
   mutating func deleteDeployments(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let ids = try ApplyError.decoding { () throws(WireError) in
-      var ids: [String] = []
-      var reader = MessagePackReader(body)
-      try reader.readPairs { key, values throws(WireError) in
-        guard key.equals("Deployments") else { return _ = try values.skip() }
-        for _ in 0..<(try values.readArrayHeader()) { ids.append(try values.readString()) }
-      }
-      return ids
-    }
-    for text in ids {
-      guard let id = DeploymentID(text), let deployment = work.deployments[id] else { continue }
+    for id in try DeploymentDeletion(entry: body).ids {
+      guard let deployment = work.deployments[id] else { continue }
       work.removeDeployment(id)
       indexes[TableIndexes.deployments] = change.index
       change.touch(deployment, of: deployment.jobKey)

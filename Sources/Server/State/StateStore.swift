@@ -105,11 +105,13 @@ public struct StateStore: Hashable, Sendable {
     case .clusterMetadata: try applyClusterMetadata(body)
     case .jobRegister: try registerJob(body, &change)
     case .jobDeregister:
-      deregisterJobs(try ApplyError.decoding { () throws(WireError) in try JobDeregistration(one: body) }, &change)
+      let message = try JobDeregistration(entry: body)
+      deregister([message], message.evaluation.map { [$0] } ?? [], &change)
     case .jobBatchDeregister:
-      deregisterJobs(try ApplyError.decoding { () throws(WireError) in try JobDeregistration(many: body) }, &change)
+      let message = try JobBatchDeregistration(entry: body)
+      deregister(message.jobs, message.evaluations, &change)
     case .evaluationUpdate:
-      let message = try ApplyError.decoding { () throws(WireError) in try EvaluationUpdate(body) }
+      let message = try EvaluationUpdate(entry: body)
       for evaluation in message.evaluations { store(evaluation, &change) }
     case .evaluationDelete: try deleteWork(body, &change)
     case .allocationClientUpdate: try applyReports(body, &change)
@@ -302,5 +304,12 @@ struct TableIndexes: Hashable, Sendable {
         rows.insert(Row(key: key, value: newValue), at: position)
       }
     }
+  }
+}
+
+extension WireValue {
+  /// Reads the body of a log entry.
+  init(entry body: RawSpan) throws(ApplyError) {
+    do throws(WireError) { try self.init(decoding: body) } catch { throw .undecodable(error) }
   }
 }

@@ -120,6 +120,10 @@ struct WorkTables: Hashable, Sendable {
     if allocation.job?.shareSpecification(with: jobs[key]) == false {
       _ = allocationsOfJob.contains(in: key) { allocation.job?.shareSpecification(with: allocations[$0]?.job) == true }
     }
+    _ = allocationsOfJob.contains(in: key) { id in
+      if let sibling = allocations[id] { allocation.shareStorage(with: sibling) }
+      return true
+    }
     store(allocation)
   }
 

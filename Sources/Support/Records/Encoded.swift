@@ -13,9 +13,10 @@ public struct Encoded<Value: WireValue>: WireValue, Hashable, Sendable {
   /// Precondition: `bytes` are exactly one value.
   @inlinable public init(bytes: [UInt8]) { self.bytes = bytes }
 
-  @inlinable public init(_ value: Value) {
+  /// `capacity` is a guess at the number of bytes, which saves growing them.
+  @inlinable public init(_ value: Value, capacity: Int = 64) {
     var packed: [UInt8] = []
-    packed.reserveCapacity(512)
+    packed.reserveCapacity(capacity)
     value.pack(into: &packed)
     bytes = packed
   }

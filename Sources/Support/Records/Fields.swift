@@ -143,7 +143,7 @@ public struct Fields: ~Escapable, ~Copyable {
     do throws(WireError) {
       if let read = try Value.readIfPresent(&reader) {
         value = read
-        if options.contains(.required) { requiredFound &+= 1 }
+        if options.contains(.required), !value.isEmptyValue { requiredFound &+= 1 }
       }
       advance()
     } catch {

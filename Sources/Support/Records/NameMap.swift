@@ -23,6 +23,11 @@
   @inlinable public var names: [String] { pairs.map(\.name) }
   @inlinable public var values: [Value] { pairs.map(\.value) }
 
+  /// The same names with other values.
+  @inlinable public func mapValues<Other>(_ transform: (Value) -> Other) -> NameMap<Other> {
+    NameMap<Other>(sorted: pairs.map { ($0.name, transform($0.value)) })
+  }
+
   @inlinable public subscript(name: String) -> Value? {
     get {
       let position = position(of: name)

@@ -65,10 +65,10 @@ public struct FieldOptions: OptionSet, Sendable {
   @inlinable public static var omitEmpty: Self { [.sparse, .sparseInJSON] }
   /// The record's `fieldOptions` do not apply.
   @inlinable public static var always: Self { Self(rawValue: 4) }
-  /// A record without it is malformed.
+  /// A record in which it is absent or empty is malformed.
   @inlinable public static var required: Self { Self(rawValue: 8) }
   /// A secret, or something between servers: neither JSON nor filters see it.
   @inlinable public static var hidden: Self { Self(rawValue: 16) }
-  /// An empty list, map or byte string is written as such, and not as nil.
+  /// An empty list, map or byte string is written and shown as such, and not as nil.
   @inlinable public static var neverNil: Self { Self(rawValue: 32) }
 }

@@ -73,3 +73,29 @@ extension Dictionary: WireValue where Key == String, Value: WireValue {
   public static var isNilWhenEmpty: Bool { true }
   public static var shape: Shape { .map(Value.shape) }
 }
+
+/// A map as the list of its pairs, for keys that are not names and for an order that matters.
+public struct Pairs<Key: WireValue, Value: WireValue>: WireValue {
+  public var list: [(Key, Value)]
+
+  @inlinable public init(_ list: [(Key, Value)] = []) { self.list = list }
+
+  @inlinable public init(_ reader: inout MessagePackReader) throws(WireError) {
+    list = []
+    for _ in 0..<(try reader.readMapHeader()) { list.append((try Key(&reader), try Value(&reader))) }
+  }
+
+  @inlinable public func pack(into out: inout [UInt8]) {
+    out.packMapHeader(list.count)
+    for (key, value) in list {
+      key.pack(into: &out)
+      value.pack(into: &out)
+    }
+  }
+
+  @inlinable public var isEmptyValue: Bool { list.isEmpty }
+  @inlinable public static var isNilWhenEmpty: Bool { true }
+  public static var shape: Shape { .map(Value.shape) }
+}
+
+extension Pairs: Sendable where Key: Sendable, Value: Sendable {}

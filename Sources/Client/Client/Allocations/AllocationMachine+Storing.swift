@@ -7,9 +7,7 @@ import Workload
 extension AllocationMachine {
   func encoded() -> [UInt8] {
     var record = allocation
-    var states: [UInt8] = []
-    NameMap(tasks.map { (name: $0.task.name, value: $0.state) }).pack(into: &states)
-    record.encodedTaskStates = states
+    record.encodedTaskStates = Encoded(NameMap(tasks.map { (name: $0.task.name, value: $0.state) }))
     var bytes: [UInt8] = []
     bytes.packMapHeader(7)
     bytes.pack("Network")

@@ -162,8 +162,8 @@ struct AllocationMachine: Sendable {
     (report.status, report.description) = status
     report.tasks = NameMap(tasks.map { (name: $0.task.name, value: $0.state) })
     if allocation.health?.isHealthy != nil { report.health = allocation.health }
-    report.address = network.group?.address ?? ""
-    if !report.address.isEmpty { report.interfaceName = GroupNetwork.interface }
+    report.network.address = network.group?.address ?? ""
+    if !report.network.address.isEmpty { report.network.interfaceName = GroupNetwork.interface }
     return report
   }
 

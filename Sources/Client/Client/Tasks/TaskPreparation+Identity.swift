@@ -6,12 +6,11 @@ extension TaskPreparation {
   /// Exposes the default identity to the task, as its `identity` block specifies.
   func addIdentity(to result: inout TaskSpecification) throws(TaskFailure) {
     guard task.seesIdentity else { return }
-    let (bytes, fields) = (job.specification.fields.bytes, allocation.fields.bytes)
-    guard let range = allocation.fields.range(of: "SignedIdentities"),
+    let bytes = job.specification.fields.bytes
+    guard allocation.hasIdentities,
       let block = try? DriverValue(member: "Identity", of: bytes.bytes(task.place))
     else { throw TaskFailure(.setup, "the servers have not signed an identity for this allocation") }
-    var reader = MessagePackReader(fields.bytes(range))
-    guard let token = (try? DriverValue(&reader))?[task.name].string, !token.isEmpty else {
+    guard let token = allocation.identity(of: task.name), !token.isEmpty else {
       throw TaskFailure(.setup, "the servers have not signed an identity for this task")
     }
     if block["Env"].isTrue { result.environment["NOMAD_TOKEN"] = token }

@@ -236,7 +236,8 @@ struct TaskPreparation {
 
   /// The group's own `dns` block as a file for its containers.
   private func resolver() throws(TaskFailure) -> TaskSpecification.File? {
-    guard group.networks.first?.dns != nil, let block = try job.blocks("Networks", at: group.place).first?["DNS"]
+    guard group.networks.first?.dns.isEmptyValue == false,
+      let block = try job.blocks("Networks", at: group.place).first?["DNS"]
     else { return nil }
     let interpolation = interpolation()
     let list = { block[$0].elements.map { interpolation.replacing($0.string) } }

@@ -238,13 +238,7 @@ struct TemplateWatches: Sendable {
 
 extension AllocationMachine {
   /// The token that the servers signed for a task. Without one, queries are anonymous; they never use the node secret.
-  fileprivate func identity(of task: String) -> String? {
-    let fields = allocation.fields
-    guard let range = fields.range(of: "SignedIdentities") else { return nil }
-    let bytes = fields.bytes
-    var reader = MessagePackReader(bytes.bytes(range))
-    return (try? DriverValue(&reader))?[task].string
-  }
+  fileprivate func identity(of task: String) -> String? { allocation.identity(of: task) }
 }
 
 extension DriverValue {

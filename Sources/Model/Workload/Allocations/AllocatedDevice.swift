@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// Instances of one kind of device assigned to a task.
-public struct AllocatedDevice: Hashable, Sendable, DecodedRecord {
+public struct AllocatedDevice: Record, Hashable, Sendable {
   public var kind = DeviceKind()
   public var ids: [String] = []
 
@@ -11,38 +11,34 @@ public struct AllocatedDevice: Hashable, Sendable, DecodedRecord {
     self.ids = ids
   }
 
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "Vendor": kind.vendor = try value.readString()
-      case "Type": kind.type = try value.readString()
-      case "Name": kind.name = try value.readString()
-      case "DeviceIDs": ids = try value.readTexts()
-      default: try value.skip()
-      }
-    }
-  }
+  public init() {}
 
-  func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add("DeviceIDs", ids) { $0.pack($1) }
-      fields.add("Name", kind.name)
-      fields.add("Type", kind.type)
-      fields.add("Vendor", kind.vendor)
-    }
+  public static var fieldOptions: FieldOptions { .sparse }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("DeviceIDs", &ids)
+    field.embed(&kind)
   }
 }
 
 /// The name of a device kind: `nvidia/gpu/1080ti`.
-public struct DeviceKind: Hashable, Sendable {
+public struct DeviceKind: Record, Hashable, Sendable {
   public var vendor = ""
   public var type = ""
   public var name = ""
 
-  public init(vendor: String = "", type: String = "", name: String = "") {
+  public init(vendor: String, type: String = "", name: String = "") {
     self.vendor = vendor
     self.type = type
     self.name = name
+  }
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Name", &name)
+    field("Type", &type)
+    field("Vendor", &vendor)
   }
 
   /// Whether a job's `type`, `vendor/type` or `vendor/type/name` matches.

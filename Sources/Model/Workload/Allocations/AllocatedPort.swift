@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// A host port assigned to an allocation.
-public struct AllocatedPort: Hashable, Sendable, DecodedRecord {
+public struct AllocatedPort: Record, Hashable, Sendable {
   public var label = ""
   public var value = 0
   public var to = 0
@@ -16,26 +16,15 @@ public struct AllocatedPort: Hashable, Sendable, DecodedRecord {
     self.hostIP = hostIP
   }
 
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, field throws(WireError) in
-      switch key {
-      case "Label": label = try field.readString()
-      case "Value": value = try field.readInt()
-      case "To": to = try field.readInt()
-      case "HostIP": hostIP = try field.readString()
-      case "IgnoreCollision": ignoresCollision = try field.readBool()
-      default: try field.skip()
-      }
-    }
-  }
+  public init() {}
 
-  func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add("HostIP", hostIP)
-      fields.add("IgnoreCollision", ignoresCollision)
-      fields.add("Label", label)
-      fields.add("To", signed: to)
-      fields.add("Value", signed: value)
-    }
+  public static var fieldOptions: FieldOptions { .omitEmpty }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("HostIP", &hostIP)
+    field("IgnoreCollision", &ignoresCollision)
+    field("Label", &label)
+    field("To", &to)
+    field("Value", &value)
   }
 }

@@ -46,7 +46,7 @@ extension Allocation {
     clientStatus = report.clientStatus
     clientDescription = report.clientDescription
     encodedTaskStates = report.encodedTaskStates
-    encodedNetworkStatus = report.encodedNetworkStatus
+    networkStatus = report.networkStatus
     modifyTime = report.modifyTime
     modifyIndex = index
     guard let reported = report.health, let isHealthy = reported.isHealthy, isHealthy != health?.isHealthy else {

@@ -4,9 +4,9 @@ import Wire
 /// One instance of a task group on one node.
 ///
 /// Fields that servers and clients change are decoded. Those fixed at placement (resources, placement metrics,
-/// identities) and unknown ones stay encoded in `fields`.
-public struct Allocation: Hashable, Sendable {
-  public var id: AllocationID
+/// identities) stay encoded, and allocations that have the same bytes share them.
+public struct Allocation: Record, Hashable, Sendable {
+  public var id = AllocationID.zero
   public var jobKey = JobKey(id: "")
   public var groupName = ""
   /// `JOB.GROUP[INDEX]`
@@ -22,9 +22,9 @@ public struct Allocation: Hashable, Sendable {
   public var transition = DesiredTransition()
   public var clientStatus = ClientStatus.pending
   public var clientDescription = ""
-  /// Encoded; `taskStates()` decodes them.
-  public var encodedTaskStates: [UInt8]?
-  public var encodedNetworkStatus: [UInt8]?
+  /// By task; `taskStates()` decodes them.
+  public var encodedTaskStates = Encoded<NameMap<TaskState>>()
+  public var networkStatus = Encoded<NetworkStatus>()
   public var statusChanges: [StatusChange] = []
 
   public var previousAllocation: AllocationID?
@@ -46,64 +46,132 @@ public struct Allocation: Hashable, Sendable {
 
   /// The resources that it holds on its node.
   public internal(set) var claim = ResourceClaim()
-  public internal(set) var fields = EncodedFields()
+  var allocated = Encoded<AllocatedResources>()
+  private var placement = Encoded<PlacementMetric>()
+  /// The same resources as Nomad had them before 0.9: by task, their sum, and those of the group.
+  private var legacyTasks = Encoded<NameMap<LegacyResources>>()
+  private var legacySum = Encoded<LegacyResources>()
+  private var legacyShared = Encoded<LegacyResources>()
+
+  /// The default identity of each task: secrets that only the allocation's client may see.
+  public var identities = Encoded<NameMap<String>>()
+  /// The root key that signed them; empty if there are none.
+  public var signingKeyID = ""
+  private var rest = EncodedFields()
+
+  public static var fieldOptions: FieldOptions { .omitEmpty }
+
+  public mutating func declare(_ field: inout Fields) {
+    field.rest(&rest)
+    field("AllocModifyIndex", &allocModifyIndex)
+    field("AllocStates", &statusChanges)
+    field("AllocatedResources", &allocated)
+    field("ClientDescription", &clientDescription)
+    field("ClientStatus", &clientStatus)
+    field("CreateIndex", &createIndex)
+    field("CreateTime", &createTime)
+    field("DeploymentID", &deploymentID)
+    field("DeploymentStatus", &health)
+    field("DesiredDescription", &desiredDescription)
+    field("DesiredStatus", &desiredStatus)
+    field("DesiredTransition", &transition)
+    field("EvalID", &evaluationID)
+    field("FollowupEvalID", &followUpEvaluation)
+    field("ID", &id, .required)
+    field("Job", &job)
+    field("JobID", &jobKey.id)
+    field("Metrics", &placement)
+    field("ModifyIndex", &modifyIndex)
+    field("ModifyTime", &modifyTime)
+    field("Name", &name)
+    field("Namespace", &jobKey.namespace)
+    field("NetworkStatus", &networkStatus)
+    field("NextAllocation", &nextAllocation)
+    field("NodeID", &nodeID)
+    field("NodeName", &nodeName)
+    field("PreemptedAllocations", &preemptedAllocations)
+    field("PreemptedByAllocation", &preemptedBy)
+    field("PreviousAllocation", &previousAllocation)
+    field("RescheduleTracker", &rescheduleTracker)
+    field("Resources", &legacySum)
+    field("SharedResources", &legacyShared)
+    field("SignedIdentities", &identities, .hidden)
+    field("SigningKeyID", &signingKeyID, [.always, .sparse])
+    field("TaskGroup", &groupName)
+    field("TaskResources", &legacyTasks)
+    field("TaskStates", &encodedTaskStates)
+  }
+
+  public mutating func finishReading() throws(WireError) {
+    if let resources = try allocated.decoded() { claim = ResourceClaim(resources) }
+  }
+
+  public init() {}
 
   /// A new allocation.
   public init(id: AllocationID, resources: AllocatedResources, metric: PlacementMetric) {
     self.id = id
     claim = ResourceClaim(resources)
-    fields = EncodedFields(capacity: 600 + 200 * metric.scores.count)
-    fields.append("AllocatedResources") { resources.pack(into: &$0) }
-    fields.append("Metrics") { metric.pack(into: &$0) }
-    fields.append("TaskResources") { out in
-      out.packMapHeader(resources.tasks.count)
-      for (name, task) in resources.tasks {
-        out.pack(name)
-        Self.packLegacyResources(cpu: task.cpu, memoryMB: task.memoryMB, diskMB: 0, into: &out)
-      }
-    }
+    allocated = Encoded(resources, capacity: 160)
+    placement = Encoded(metric, capacity: 360 + 140 * metric.scores.count)
+    legacyTasks = Encoded(resources.tasks.mapValues { LegacyResources(cpu: $0.cpu, memoryMB: $0.memoryMB) })
   }
 
   /// Plans omit the resource total, and every server adds it. `nomad node status` needs it.
   mutating func addResourceSum() {
-    guard fields.range(of: "Resources") == nil else { return }
-    fields.append("Resources") { [claim] in
-      Self.packLegacyResources(cpu: claim.cpu, memoryMB: claim.memoryMB, diskMB: claim.diskMB, into: &$0)
-    }
+    guard legacySum.isEmptyValue else { return }
+    legacySum = Encoded(LegacyResources(cpu: claim.cpu, memoryMB: claim.memoryMB, diskMB: claim.diskMB), capacity: 40)
   }
 
-  /// The format from before Nomad 0.9, which Nomad's CLI still reads. Zeros must be written too.
-  private static func packLegacyResources(cpu: Int64, memoryMB: Int64, diskMB: Int64, into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add("CPU") { $0.pack(signed: cpu) }
-      fields.add("DiskMB") { $0.pack(signed: diskMB) }
-      fields.add("MemoryMB") { $0.pack(signed: memoryMB) }
-    }
+  /// Uses the memory of `other` for what is equal in both. The value does not change.
+  public mutating func shareStorage(with other: Allocation) {
+    func share<Value: Equatable>(_ own: inout Value, _ others: Value) { if own == others { own = others } }
+    share(&allocated, other.allocated)
+    share(&placement, other.placement)
+    share(&legacyTasks, other.legacyTasks)
+    share(&legacySum, other.legacySum)
+    share(&legacyShared, other.legacyShared)
+    share(&signingKeyID, other.signingKeyID)
   }
 
-  public init(_ reader: inout MessagePackReader) throws(WireError) {
-    let map = try reader.skip()
-    id = AllocationID(high: 0, low: 0)
-    var value = MessagePackReader(map)
-    var hasID = false
-    var kept: [Range<Int>] = []
-    kept.reserveCapacity(8)
-    for _ in 0..<(try value.readMapHeader()) {
-      let start = value.offset
-      let key = try value.readRaw()
-      if key.equals("ID") {
-        guard let id: AllocationID = try value.readID() else { throw .malformed }
-        (self.id, hasID) = (id, true)
-      } else if key.equals("AllocatedResources") {
-        if let resources: AllocatedResources = try value.readRecordIfPresent() { claim = ResourceClaim(resources) }
-        kept.append(start..<value.offset)
-      } else if try !readPlacement(key, &value), try !readStatus(key, &value), try !readHistory(key, &value) {
-        try value.skip()
-        kept.append(start..<value.offset)
-      }
+  /// The size of the parts that stay encoded, without task states and job.
+  public var byteCount: Int {
+    allocated.bytes.count + placement.bytes.count + legacyTasks.bytes.count + identities.bytes.count + rest.bytes.count
+  }
+
+  /// The allocation for everybody but its client.
+  public var withoutIdentities: Allocation {
+    var copy = self
+    copy.identities = Encoded()
+    return copy
+  }
+
+  /// The allocation for messages that carry the job once for many, or not at all.
+  public var withoutJob: Allocation {
+    var copy = self
+    copy.job = nil
+    return copy
+  }
+
+  /// The allocation for the API: without its secrets, and with its ports also in the layout from before Nomad 0.9,
+  /// where scripts still look for them. Storing these copies would make every allocation larger.
+  public var forReaders: Allocation {
+    var copy = withoutIdentities
+    guard legacyShared.isEmptyValue else { return copy }
+    let resources = resources() ?? AllocatedResources()
+    var shared = LegacyResources(diskMB: resources.diskMB)
+    shared.networks = resources.networks
+    var sum = (try? legacySum.decoded()) ?? LegacyResources()
+    (sum.networks, sum.memoryMaxMB) = (resources.networks, 0)
+    let tasks = resources.tasks.mapValues { task in
+      var legacy = LegacyResources(cpu: task.cpu, memoryMB: task.memoryMB)
+      (legacy.networks, legacy.memoryMaxMB) = (task.networks, task.memoryMaxMB)
+      sum.networks += task.networks
+      sum.memoryMaxMB &+= max(task.memoryMB, task.memoryMaxMB)
+      return legacy
     }
-    fields = EncodedFields(pairs: kept, of: map)
-    guard hasID else { throw .malformed }
+    (copy.legacyTasks, copy.legacySum, copy.legacyShared) = (Encoded(tasks), Encoded(sum), Encoded(shared))
+    return copy
   }
 
   /// Terminal: stopped or evicted by the servers, or finished on the client.
@@ -121,26 +189,15 @@ public struct Allocation: Hashable, Sendable {
   /// The group as this allocation runs it.
   public var group: JobGroup? { job?.specification.group(groupName) }
 
-  /// Empty when the client has not reported yet.
-  public func taskStates() -> NameMap<TaskState> {
-    guard let encodedTaskStates else { return [:] }
-    var reader = MessagePackReader(encodedTaskStates.bytes)
-    do throws(WireError) {
-      return try reader.readNamed { reader throws(WireError) in try TaskState(&reader) }
-    } catch {
-      return [:]  // A report that cannot be decoded is ignored.
-    }
-  }
+  /// Empty when the client has not reported yet, or nothing that can be decoded.
+  public func taskStates() -> NameMap<TaskState> { (try? encodedTaskStates.decoded()) ?? [:] }
 
   /// The allocated resources; nil if the record has none.
-  public func resources() -> AllocatedResources? { decoded("AllocatedResources") }
-  public func metric() -> PlacementMetric? {
-    fields.range(of: "Metrics").flatMap { try? PlacementMetric?(decoding: fields.bytes.bytes($0)) }
-  }
+  public func resources() -> AllocatedResources? { try? allocated.decoded() }
+  /// Why it is on its node; nil if the record does not say.
+  public func metric() -> PlacementMetric? { try? placement.decoded() }
 
-  private func decoded<T: DecodedRecord>(_ name: StaticString) -> T? {
-    guard let range = fields.range(of: name) else { return nil }
-    var reader = MessagePackReader(fields.bytes.bytes(range))
-    do throws(WireError) { return try reader.readRecordIfPresent() } catch { return nil }
-  }
+  public var hasIdentities: Bool { !identities.isEmptyValue }
+  /// The token that the servers signed for a task.
+  public func identity(of task: String) -> String? { (try? identities.decoded())?[task] }
 }

@@ -2,15 +2,14 @@ import Base
 import Wire
 
 /// A client's update for one allocation: an element of `Node.UpdateAlloc`.
-public struct AllocationReport: Hashable, Sendable {
-  public var id: AllocationID
-  public var nodeID: String
+public struct AllocationReport: Record, Hashable, Sendable {
+  public var id = AllocationID.zero
+  public var nodeID = ""
   public var status = ClientStatus.pending
   public var description = ""
   public var tasks: NameMap<TaskState> = [:]
-  /// Only for groups with a network of their own.
-  public var address = ""
-  public var interfaceName = ""
+  /// Nomad's clients always send it, and some versions of the command expect it.
+  public var network = NetworkStatus()
   public var health: AllocationHealth?
 
   public init(id: AllocationID, nodeID: String) {
@@ -18,39 +17,32 @@ public struct AllocationReport: Hashable, Sendable {
     self.nodeID = nodeID
   }
 
-  public func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add("ClientDescription", description)
-      fields.add("ClientStatus", status)
-      if let health { fields.add("DeploymentStatus") { health.pack(into: &$0) } }
-      fields.add("ID", id)
-      // Nomad clients always send it, and some CLI versions expect it.
-      fields.add("NetworkStatus") { out in
-        out.packMapHeader(3)
-        out.pack("Address")
-        out.pack(address)
-        out.pack("DNS")
-        out.packNil()
-        out.pack("InterfaceName")
-        out.pack(interfaceName)
-      }
-      fields.add("NodeID", nodeID)
-      fields.add("TaskStates", tasks) { $1.pack(into: &$0) }
-    }
+  public init() {}
+
+  public static var fieldOptions: FieldOptions { .sparse }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("ClientDescription", &description)
+    field("ClientStatus", &status)
+    field("DeploymentStatus", &health)
+    field("ID", &id, .required)
+    field("NetworkStatus", &network)
+    field("NodeID", &nodeID)
+    field("TaskStates", &tasks)
   }
 }
 
-extension NameMap<TaskState> {
-  /// Appends the map that `Allocation.encodedTaskStates` holds.
-  public func pack(into out: inout [UInt8]) {
-    out.packMapHeader(count)
-    for pair in self {
-      out.pack(pair.name)
-      pair.value.pack(into: &out)
-    }
-  }
+/// Where a group with a network of its own can be reached; empty for others.
+public struct NetworkStatus: Record, Hashable, Sendable {
+  public var address = ""
+  public var interfaceName = ""
 
-  public init(_ reader: inout MessagePackReader) throws(WireError) {
-    self = try reader.readNamed { reader throws(WireError) in try TaskState(&reader) }
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Address", &address)
+    field.unread("AddressIPv6", String.self)
+    field.derived("DNS", Encoded<ResolverSettings>())
+    field("InterfaceName", &interfaceName)
   }
 }

@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// A change that the leader requests for an allocation; the job's next evaluation applies it.
-public struct DesiredTransition: Hashable, Sendable, DecodedRecord {
+public struct DesiredTransition: Record, Hashable, Sendable {
   /// Stop, and run elsewhere.
   public var migrates: Bool?
   /// A failed allocation of a deployment may be replaced.
@@ -15,28 +15,17 @@ public struct DesiredTransition: Hashable, Sendable, DecodedRecord {
 
   public init() {}
 
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "Migrate": migrates = try value.readFlag()
-      case "Reschedule": reschedules = try value.readFlag()
-      case "ForceReschedule": forcesReschedule = try value.readFlag()
-      case "NoShutdownDelay": skipsShutdownDelay = try value.readFlag()
-      case "MigrateDisablePlacement": isNotReplaced = try value.readFlag()
-      default: try value.skip()
-      }
-    }
+  public static var fieldOptions: FieldOptions { .sparse }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("ForceReschedule", &forcesReschedule)
+    field("Migrate", &migrates)
+    field("MigrateDisablePlacement", &isNotReplaced)
+    field("NoShutdownDelay", &skipsShutdownDelay)
+    field("Reschedule", &reschedules)
   }
 
-  public func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add("ForceReschedule", pointer: forcesReschedule)
-      fields.add("Migrate", pointer: migrates)
-      fields.add("MigrateDisablePlacement", pointer: isNotReplaced)
-      fields.add("NoShutdownDelay", pointer: skipsShutdownDelay)
-      fields.add("Reschedule", pointer: reschedules)
-    }
-  }
+  public var isEmptyValue: Bool { self == Self() }
 
   /// Fields set in `other` override these; the rest are kept.
   public mutating func merge(_ other: DesiredTransition) {
@@ -45,13 +34,5 @@ public struct DesiredTransition: Hashable, Sendable, DecodedRecord {
     forcesReschedule = other.forcesReschedule ?? forcesReschedule
     skipsShutdownDelay = other.skipsShutdownDelay ?? skipsShutdownDelay
     isNotReplaced = other.isNotReplaced ?? isNotReplaced
-  }
-}
-
-extension MessagePackReader {
-  /// A pointer to a bool.
-  mutating func readFlag() throws(WireError) -> Bool? {
-    if try readNil() { return nil }
-    return try readBool()
   }
 }

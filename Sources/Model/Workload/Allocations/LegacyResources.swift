@@ -5,7 +5,9 @@ public struct LegacyResources: Record, Hashable, Sendable {
   /// MHz.
   public var cpu: Int64 = 0
   public var memoryMB: Int64 = 0
+  public var memoryMaxMB: Int64 = 0
   public var diskMB: Int64 = 0
+  public var networks: [NetworkResource] = []
 
   public init() {}
 
@@ -22,9 +24,9 @@ public struct LegacyResources: Record, Hashable, Sendable {
     field("DiskMB", &diskMB)
     field.unread("IOPS", Int.self)
     field("MemoryMB", &memoryMB)
-    field.unread("MemoryMaxMB", Int.self)
+    field("MemoryMaxMB", &memoryMaxMB, .sparse)
     field.unread("NUMA", Untyped.self)
-    field.unread("Networks", [Untyped].self)
+    field("Networks", &networks, .sparse)
     field.unread("SecretsMB", Int.self)
   }
 }

@@ -2,8 +2,8 @@ import Base
 import Wire
 
 /// The reschedule attempts that led to an allocation.
-public struct RescheduleTracker: Hashable, Sendable, DecodedRecord {
-  public struct Event: Hashable, Sendable, DecodedRecord {
+public struct RescheduleTracker: Record, Hashable, Sendable {
+  public struct Event: Record, Hashable, Sendable {
     public var time = WallTime(unixNanoseconds: 0)
     public var previousAllocation: AllocationID?
     public var previousNode: RecordID<NodeProfile>?
@@ -18,25 +18,15 @@ public struct RescheduleTracker: Hashable, Sendable, DecodedRecord {
       self.delay = delay
     }
 
-    init(_ reader: inout MessagePackReader) throws(WireError) {
-      try reader.readFields { key, value throws(WireError) in
-        switch key {
-        case "RescheduleTime": time = try value.readWallTime()
-        case "PrevAllocID": previousAllocation = try value.readID()
-        case "PrevNodeID": previousNode = try value.readID()
-        case "Delay": delay = try value.readInterval()
-        default: try value.skip()
-        }
-      }
-    }
+    public init() {}
 
-    func pack(into out: inout [UInt8]) {
-      FieldWriter.map(into: &out) { fields in
-        fields.add("Delay", delay)
-        fields.add("PrevAllocID", previousAllocation)
-        fields.add("PrevNodeID", previousNode)
-        fields.add("RescheduleTime", time)
-      }
+    public static var fieldOptions: FieldOptions { .sparse }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("Delay", &delay)
+      field("PrevAllocID", &previousAllocation)
+      field("PrevNodeID", &previousNode)
+      field("RescheduleTime", &time)
     }
   }
 
@@ -47,20 +37,10 @@ public struct RescheduleTracker: Hashable, Sendable, DecodedRecord {
 
   public init() {}
 
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "Events": events = try value.readRecords()
-      case "LastReschedule": lastReschedule = try value.readString()
-      default: try value.skip()
-      }
-    }
-  }
+  public static var fieldOptions: FieldOptions { .sparse }
 
-  func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add("Events", events) { $1.pack(into: &$0) }
-      fields.add("LastReschedule", lastReschedule)
-    }
+  public mutating func declare(_ field: inout Fields) {
+    field("Events", &events)
+    field("LastReschedule", &lastReschedule)
   }
 }

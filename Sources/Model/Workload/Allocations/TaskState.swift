@@ -2,8 +2,8 @@ import Base
 import Wire
 
 /// The state of one task, as reported by its client.
-public struct TaskState: Hashable, Sendable, DecodedRecord {
-  public enum State: String, Sendable {
+public struct TaskState: Record, Hashable, Sendable {
+  public enum State: String, WireWord, Sendable {
     case pending, running, dead
     case unset = ""
   }
@@ -15,35 +15,23 @@ public struct TaskState: Hashable, Sendable, DecodedRecord {
   public var lastRestart = GoTime.zero
   public var startedAt = GoTime.zero
   public var finishedAt = GoTime.zero
-  /// Encoded, the last 10, oldest first.
-  public var events: [UInt8]?
+  /// The last `maximumEvents`, oldest first.
+  public var events = Encoded<[TaskEvent]>()
 
   public init(_ state: State) { self.state = state }
 
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "State": state = try value.readWord()
-      case "Failed": hasFailed = try value.readBool()
-      case "Restarts": restarts = try value.readUInt64()
-      case "LastRestart": lastRestart = try value.readGoTime()
-      case "StartedAt": startedAt = try value.readGoTime()
-      case "FinishedAt": finishedAt = try value.readGoTime()
-      case "Events": events = try value.readEncoded()
-      default: try value.skip()
-      }
-    }
-  }
+  public init() {}
 
-  public func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add("Events", encoded: events)
-      fields.add("Failed", hasFailed)
-      fields.add("FinishedAt", finishedAt)
-      fields.add("LastRestart", lastRestart)
-      fields.add("Restarts", unsigned: restarts)
-      fields.add("StartedAt", startedAt)
-      fields.add("State", state)
-    }
+  public static var fieldOptions: FieldOptions { .sparse }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Events", &events)
+    field("Failed", &hasFailed)
+    field("FinishedAt", &finishedAt)
+    field("LastRestart", &lastRestart)
+    field.unread("Paused", String.self)
+    field("Restarts", &restarts)
+    field("StartedAt", &startedAt)
+    field("State", &state)
   }
 }

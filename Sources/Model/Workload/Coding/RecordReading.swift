@@ -101,3 +101,11 @@ extension MessagePackReader {
     return try skip().copy()
   }
 }
+
+extension MessagePackReader {
+  /// A pointer to a bool.
+  mutating func readFlag() throws(WireError) -> Bool? {
+    if try readNil() { return nil }
+    return try readBool()
+  }
+}

@@ -2,8 +2,8 @@ import Base
 import Wire
 
 /// A job's allocation counts by status. Identical on every server.
-public struct JobSummary: Hashable, Sendable, DecodedRecord {
-  public struct Counts: Hashable, Sendable, DecodedRecord {
+public struct JobSummary: Record, Hashable, Sendable {
+  public struct Counts: Record, Hashable, Sendable {
     public var queued = 0
     public var starting = 0
     public var running = 0
@@ -14,19 +14,14 @@ public struct JobSummary: Hashable, Sendable, DecodedRecord {
 
     public init() {}
 
-    init(_ reader: inout MessagePackReader) throws(WireError) {
-      try reader.readFields { key, value throws(WireError) in
-        switch key {
-        case "Queued": queued = try value.readInt()
-        case "Starting": starting = try value.readInt()
-        case "Running": running = try value.readInt()
-        case "Complete": complete = try value.readInt()
-        case "Failed": failed = try value.readInt()
-        case "Lost": lost = try value.readInt()
-        case "Unknown": unknown = try value.readInt()
-        default: try value.skip()
-        }
-      }
+    public mutating func declare(_ field: inout Fields) {
+      field("Complete", &complete)
+      field("Failed", &failed)
+      field("Lost", &lost)
+      field("Queued", &queued)
+      field("Running", &running)
+      field("Starting", &starting)
+      field("Unknown", &unknown)
     }
 
     /// `complete` and `failed` only grow: they count all allocations since the job was created.
@@ -48,23 +43,26 @@ public struct JobSummary: Hashable, Sendable, DecodedRecord {
       case .unknown: unknown += 1
       }
     }
+  }
 
-    func pack(into out: inout [UInt8]) {
-      out.packMapHeader(7)
-      for (name, count) in [
-        ("Complete", complete), ("Failed", failed), ("Lost", lost), ("Queued", queued), ("Running", running),
-        ("Starting", starting), ("Unknown", unknown),
-      ] {
-        out.pack(name)
-        out.pack(signed: Int64(count))
-      }
+  /// Children of periodic and parameterized jobs, by status.
+  public struct Children: Record, Hashable, Sendable {
+    public var pending = 0
+    public var running = 0
+    public var dead = 0
+
+    public init() {}
+
+    public mutating func declare(_ field: inout Fields) {
+      field("Dead", &dead)
+      field("Pending", &pending)
+      field("Running", &running)
     }
   }
 
-  public var jobKey: JobKey
+  public var jobKey = JobKey(id: "")
   public var groups: NameMap<Counts> = [:]
-  /// Children of periodic and parameterized jobs, by status.
-  public var children = (pending: 0, running: 0, dead: 0)
+  public var children = Children()
   public var createIndex: UInt64 = 0
   public var modifyIndex: UInt64 = 0
 
@@ -75,28 +73,15 @@ public struct JobSummary: Hashable, Sendable, DecodedRecord {
     for group in job.groups { groups[group.name] = Counts() }
   }
 
-  public init(_ reader: inout MessagePackReader) throws(WireError) {
-    jobKey = JobKey(id: "")
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "JobID": jobKey.id = try value.readString()
-      case "Namespace": jobKey.namespace = try value.readString()
-      case "Summary": groups = try value.readNamed { reader throws(WireError) in try Counts(&reader) }
-      case "Children":
-        if try value.readNil() { return }
-        try value.readFields { part, count throws(WireError) in
-          switch part {
-          case "Pending": children.pending = try count.readInt()
-          case "Running": children.running = try count.readInt()
-          case "Dead": children.dead = try count.readInt()
-          default: try count.skip()
-          }
-        }
-      case "CreateIndex": createIndex = try value.readUInt64()
-      case "ModifyIndex": modifyIndex = try value.readUInt64()
-      default: try value.skip()
-      }
-    }
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Children", &children)
+    field("CreateIndex", &createIndex)
+    field("JobID", &jobKey.id)
+    field("ModifyIndex", &modifyIndex)
+    field("Namespace", &jobKey.namespace)
+    field("Summary", &groups, .neverNil)
   }
 
   public mutating func note(_ new: Allocation, replacing old: Allocation?, at index: UInt64) {
@@ -131,39 +116,5 @@ public struct JobSummary: Hashable, Sendable, DecodedRecord {
     case nil: if old != .dead { children.dead += 1 }
     }
     modifyIndex = index
-  }
-
-  public func pack(into out: inout [UInt8]) {
-    out.packMapHeader(6)
-    out.pack("Children")
-    out.packMapHeader(3)
-    for (name, count) in [("Dead", children.dead), ("Pending", children.pending), ("Running", children.running)] {
-      out.pack(name)
-      out.pack(signed: Int64(count))
-    }
-    out.pack("CreateIndex")
-    out.pack(unsigned: createIndex)
-    out.pack("JobID")
-    out.pack(jobKey.id)
-    out.pack("ModifyIndex")
-    out.pack(unsigned: modifyIndex)
-    out.pack("Namespace")
-    out.pack(jobKey.namespace)
-    out.pack("Summary")
-    out.packMapHeader(groups.count)
-    for (name, counts) in groups {
-      out.pack(name)
-      counts.pack(into: &out)
-    }
-  }
-
-  public static func == (a: JobSummary, b: JobSummary) -> Bool {
-    a.jobKey == b.jobKey && a.groups == b.groups && a.children == b.children && a.createIndex == b.createIndex
-      && a.modifyIndex == b.modifyIndex
-  }
-
-  public func hash(into hasher: inout Hasher) {
-    hasher.combine(jobKey)
-    hasher.combine(modifyIndex)
   }
 }

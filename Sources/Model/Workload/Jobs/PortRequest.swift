@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// A requested or assigned port.
-public struct PortRequest: Hashable, Sendable, DecodedRecord {
+public struct PortRequest: Record, Hashable, Sendable {
   public var label = ""
   /// The host port; 0 for a dynamic port.
   public var value = 0
@@ -19,26 +19,15 @@ public struct PortRequest: Hashable, Sendable, DecodedRecord {
     self.hostNetwork = hostNetwork
   }
 
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, field throws(WireError) in
-      switch key {
-      case "Label": label = try field.readString()
-      case "Value": value = try field.readInt()
-      case "To": to = try field.readInt()
-      case "HostNetwork": hostNetwork = try field.readString()
-      case "IgnoreCollision": ignoresCollision = try field.readBool()
-      default: try field.skip()
-      }
-    }
-  }
+  public init() {}
 
-  func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add("HostNetwork", hostNetwork)
-      fields.add("IgnoreCollision", ignoresCollision)
-      fields.add("Label", label)
-      fields.add("To", signed: to)
-      fields.add("Value", signed: value)
-    }
+  public static var fieldOptions: FieldOptions { .omitEmpty }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("HostNetwork", &hostNetwork)
+    field("IgnoreCollision", &ignoresCollision)
+    field("Label", &label)
+    field("To", &to)
+    field("Value", &value)
   }
 }

@@ -2,8 +2,8 @@ import Base
 import Wire
 
 /// When a task runs, relative to the main tasks of its group.
-public struct TaskLifecycle: Hashable, Sendable, DecodedRecord {
-  public enum Hook: String, Sendable {
+public struct TaskLifecycle: Record, Hashable, Sendable {
+  public enum Hook: String, WireWord, Sendable {
     case prestart, poststart, poststop
     case none = ""
   }
@@ -17,20 +17,12 @@ public struct TaskLifecycle: Hashable, Sendable, DecodedRecord {
     self.isSidecar = isSidecar
   }
 
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "Hook": hook = try value.readWord()
-      case "Sidecar": isSidecar = try value.readBool()
-      default: try value.skip()
-      }
-    }
-  }
+  public init() {}
 
-  func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add("Hook", hook)
-      fields.add("Sidecar", isSidecar)
-    }
+  public static var fieldOptions: FieldOptions { .sparse }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Hook", &hook)
+    field("Sidecar", &isSidecar)
   }
 }

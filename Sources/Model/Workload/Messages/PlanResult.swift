@@ -2,10 +2,10 @@ import Base
 import Wire
 
 /// The result of an evaluation, written as one entry (type 13). The job is included once, not per allocation.
-public struct PlanResult: Sendable {
+public struct PlanResult: Record, Sendable {
   /// An allocation to stop.
-  public struct Ending: Sendable {
-    public var id: AllocationID
+  public struct Ending: Record, Sendable {
+    public var id = AllocationID.zero
     public var description = ""
     public var clientStatus: ClientStatus?
     public var followUpEvaluation: EvaluationID?
@@ -13,6 +13,18 @@ public struct PlanResult: Sendable {
     public var modifyTime = WallTime(unixNanoseconds: 0)
 
     public init(_ id: AllocationID) { self.id = id }
+    public init() {}
+
+    public static var fieldOptions: FieldOptions { .sparse }
+
+    public mutating func declare(_ field: inout Fields) {
+      field("ClientStatus", &clientStatus)
+      field("DesiredDescription", &description)
+      field("FollowupEvalID", &followUpEvaluation)
+      field("ID", &id, .required)
+      field("ModifyTime", &modifyTime)
+      field("PreemptedByAllocation", &preemptedBy)
+    }
   }
 
   /// New and updated allocations, complete except for the job.
@@ -36,7 +48,7 @@ public struct PlanResult: Sendable {
     // A job decides how large its allocations are, and each one of an older version carries a whole job.
     let largest = updated.reduce(1) { largest, one in
       let carried = one.job?.version == job?.version ? nil : one.job?.byteCount
-      return max(largest, one.fields.bytes.count + (one.encodedTaskStates?.count ?? 0) + (carried ?? 0))
+      return max(largest, one.byteCount + one.encodedTaskStates.bytes.count + (carried ?? 0))
     }
     let limit = max(1, min(limit, (4 << 20) / largest))
     var part = self
@@ -56,109 +68,41 @@ public struct PlanResult: Sendable {
     return parts
   }
 
-  public init(_ body: RawSpan) throws(WireError) {
-    var reader = MessagePackReader(body)
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "AllocsUpdated": updated = try value.readRecords()
-      case "AllocsStopped": stopped = try value.readRecords()
-      case "AllocsPreempted": preempted = try value.readRecords()
-      case "Job": job = try value.readOptional { reader throws(WireError) in try Job(&reader) }
-      case "Deployment": deployment = try value.readRecordIfPresent()
-      case "DeploymentUpdates": deploymentUpdates = try value.readRecords()
-      case "EvalID": evaluationID = try value.readID()
-      case "PreemptionEvals": preemptionEvaluations = try value.readRecords()
-      case "UpdatedAt": updatedAt = try value.readWallTime()
-      default: try value.skip()
-      }
-    }
-  }
+  public static var fieldOptions: FieldOptions { .sparse }
 
-  public func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      // An allocation that stays on an older version includes that job, or it would be given the new one.
-      fields.add("AllocsUpdated", updated) { $1.pack(into: &$0, withJob: $1.job?.version != job?.version) }
-      fields.add("AllocsStopped", stopped) { $1.pack(into: &$0) }
-      fields.add("AllocsPreempted", preempted) { $1.pack(into: &$0) }
-      if let job { fields.add("Job") { job.pack(into: &$0) } }
-      if let deployment { fields.add("Deployment") { deployment.pack(into: &$0) } }
-      fields.add("DeploymentUpdates", deploymentUpdates) { $1.pack(into: &$0) }
-      fields.add("EvalID", evaluationID)
-      fields.add("PreemptionEvals", preemptionEvaluations) { $1.pack(into: &$0) }
-      fields.add("UpdatedAt", updatedAt)
+  public mutating func declare(_ field: inout Fields) {
+    field("AllocsPreempted", &preempted)
+    field("AllocsStopped", &stopped)
+    // An allocation that stays on an older version includes that job, or it would be given the new one.
+    field.converted("AllocsUpdated", updated.map { $0.job?.version == job?.version ? $0.withoutJob : $0 }) {
+      updated = $0
     }
-  }
-}
-
-extension PlanResult.Ending: DecodedRecord {
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    self.init(AllocationID(high: 0, low: 0))
-    var hasID = false
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "ID":
-        guard let id: AllocationID = try value.readID() else { throw .malformed }
-        self.id = id
-        hasID = true
-      case "DesiredDescription": description = try value.readString()
-      case "ClientStatus":
-        let word = try value.readString()
-        if !word.isEmpty {
-          guard let status = ClientStatus(rawValue: word) else { throw .malformed }
-          clientStatus = status
-        }
-      case "FollowupEvalID": followUpEvaluation = try value.readID()
-      case "PreemptedByAllocation": preemptedBy = try value.readID()
-      case "ModifyTime": modifyTime = try value.readWallTime()
-      default: try value.skip()
-      }
-    }
-    guard hasID else { throw .malformed }
-  }
-
-  func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add("ID", id)
-      fields.add("DesiredDescription", description)
-      if let clientStatus { fields.add("ClientStatus", clientStatus) }
-      fields.add("FollowupEvalID", followUpEvaluation)
-      fields.add("PreemptedByAllocation", preemptedBy)
-      fields.add("ModifyTime", modifyTime)
-    }
+    field("Deployment", &deployment)
+    field("DeploymentUpdates", &deploymentUpdates)
+    field("EvalID", &evaluationID)
+    field("Job", &job)
+    field("PreemptionEvals", &preemptionEvaluations)
+    field("UpdatedAt", &updatedAt)
   }
 }
 
 /// A deployment status change.
-public struct DeploymentUpdate: Hashable, Sendable, DecodedRecord {
-  public var id: DeploymentID
-  public var status: DeploymentStatus
-  public var description: String
+public struct DeploymentUpdate: Record, Hashable, Sendable {
+  public var id = DeploymentID.zero
+  public var status = DeploymentStatus.running
+  public var description = ""
 
   public init(_ id: DeploymentID, _ status: DeploymentStatus, _ description: String) {
     (self.id, self.status, self.description) = (id, status, description)
   }
 
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    var id: DeploymentID?
-    var status: DeploymentStatus?
-    var description = ""
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "DeploymentID": id = try value.readID()
-      case "Status": status = try value.readWord()
-      case "StatusDescription": description = try value.readString()
-      default: try value.skip()
-      }
-    }
-    guard let id, let status else { throw .malformed }
-    self.init(id, status, description)
-  }
+  public init() {}
 
-  func pack(into out: inout [UInt8]) {
-    FieldWriter.map(into: &out) { fields in
-      fields.add("DeploymentID", id)
-      fields.add("Status", status)
-      fields.add("StatusDescription", description)
-    }
+  public static var fieldOptions: FieldOptions { .sparse }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("DeploymentID", &id, .required)
+    field("Status", &status, .required)
+    field("StatusDescription", &description)
   }
 }

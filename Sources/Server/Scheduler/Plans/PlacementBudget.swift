@@ -16,7 +16,7 @@ struct PlacementBudget {
 
   /// Takes room for `count` allocations as large as this one; false if there is not enough.
   mutating func admit(_ count: Int, like allocation: Allocation) -> Bool {
-    admit(count, bytesEach: 2 * allocation.name.utf8.count + allocation.fields.bytes.count)
+    admit(count, bytesEach: 2 * allocation.name.utf8.count + allocation.byteCount)
   }
 
   private mutating func admit(_ count: Int, bytesEach: Int) -> Bool {

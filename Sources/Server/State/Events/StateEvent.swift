@@ -50,7 +50,7 @@ public indirect enum StateEvent: Sendable {
       payload.set("Job") { job.pack(into: &$0) }
       if isDeleted { payload.set("Deleted", flag: true) }
     case .evaluation(let one): payload.set("Evaluation") { one.pack(into: &$0) }
-    case .allocation(let one): payload.set("Allocation") { one.withoutIdentities.pack(into: &$0, withJob: false) }
+    case .allocation(let one): payload.set("Allocation") { one.withoutIdentities.withoutJob.pack(into: &$0) }
     case .deployment(let one): payload.set("Deployment") { one.pack(into: &$0) }
     case .service(let one): payload.set("Service", map: one.fields)
     case .variable(let one, let isDeleted):

@@ -21,21 +21,15 @@ extension Allocation {
   /// client repeats a refused report for ever, together with those of other jobs.
   mutating func checkReport() throws(RequestError) {
     let (statesBytesMax, descriptionBytesMax) = (1 << 20, 16 << 10)
-    if let states = encodedTaskStates {
-      try FieldType.taskStates.check(states.bytes, named: "TaskStates")
-      if states.count > statesBytesMax {
-        var tasks = taskStates()
-        for name in tasks.names { tasks[name]?.events = nil }
-        var shorter: [UInt8] = []
-        tasks.pack(into: &shorter)
-        try RequestError.checkSize(shorter.count, of: "TaskStates", limit: 8 * statesBytesMax)
-        encodedTaskStates = shorter
-      }
+    try FieldType.taskStates.check(encodedTaskStates.packed.bytes, named: "TaskStates")
+    if encodedTaskStates.bytes.count > statesBytesMax {
+      var tasks = taskStates()
+      for name in tasks.names { tasks[name]?.events = Encoded() }
+      encodedTaskStates = Encoded(tasks)
+      try RequestError.checkSize(encodedTaskStates.bytes.count, of: "TaskStates", limit: 8 * statesBytesMax)
     }
-    if let network = encodedNetworkStatus {
-      try FieldType.networkStatus.check(network.bytes, named: "NetworkStatus")
-      if network.count > statesBytesMax { encodedNetworkStatus = nil }
-    }
+    try FieldType.networkStatus.check(networkStatus.packed.bytes, named: "NetworkStatus")
+    if networkStatus.bytes.count > statesBytesMax { networkStatus = Encoded() }
     if clientDescription.utf8.count > descriptionBytesMax {
       clientDescription = String(decoding: clientDescription.utf8.prefix(descriptionBytesMax), as: UTF8.self)
     }
@@ -59,11 +53,7 @@ extension Allocation {
 }
 
 extension TaskState {
-  fileprivate func encodedEvents() throws(WireError) -> [[UInt8]] {
-    guard let events else { return [] }
-    var reader = MessagePackReader(events.bytes)
-    var list: [[UInt8]] = []
-    for _ in 0..<(try reader.readArrayHeader()) { list.append(try reader.skip().copy()) }
-    return list
+  fileprivate func encodedEvents() throws(WireError) -> [Encoded<TaskEvent>] {
+    try Encoded<[Encoded<TaskEvent>]>(bytes: events.bytes).decoded() ?? []
   }
 }

@@ -13,7 +13,7 @@ struct AllocationService {
   func report(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
     let caller = request.caller
     let message: ClientReport
-    do throws(WireError) { message = try ClientReport(request.body) } catch {
+    do throws(WireError) { message = try ClientReport(decoding: request.body) } catch {
       return core.fail(caller, "msgpack decode error: \(error)", &effects)
     }
     guard !message.allocations.isEmpty else {

@@ -31,28 +31,16 @@ extension PlannerSnapshot {
     guard let job = plan.job,
       let position = plan.followUps.firstIndex(where: { $0.id == plan.evaluation.blockedEvaluation })
     else { return plan }
-    var patch = MessagePackPatch()
-    if let examples = fleet.eligibility(for: job) {
-      var classes = FieldMap()
-      for (id, isEligible) in examples {
-        guard let name = state.node(NodeID(id))?.computedClass else { continue }
-        if isEligible || !classes.has(name) { classes.set(name, flag: isEligible) }
+    var plan = plan
+    let examples = fleet.eligibility(for: job)
+    plan.followUps[position].escapesClasses = examples == nil
+    for (id, isEligible) in examples ?? [] {
+      guard let name = state.node(NodeID(id))?.computedClass else { continue }
+      if isEligible || plan.followUps[position].classEligibility[name] == nil {
+        plan.followUps[position].classEligibility[name] = isEligible
       }
-      if classes.names.isEmpty { return plan }
-      patch.set("ClassEligibility") { $0 += classes.encoded }
-    } else {
-      patch.set("EscapedComputedClass") { $0.pack(true) }
     }
-    var (plan, old, new) = (plan, [UInt8](), [UInt8]())
-    plan.followUps[position].pack(into: &old)
-    do throws(WireError) {
-      try patch.apply(to: old.bytes, into: &new)
-      var reader = MessagePackReader(new.bytes)
-      plan.followUps[position] = try Evaluation(&reader)
-      return plan
-    } catch {
-      return plan  // An evaluation without the note is retried on every change.
-    }
+    return plan
   }
 }
 

@@ -172,11 +172,7 @@ extension PlanningService {
     }
     writeMore(&core, &effects)
     if !garbage.deployments.isEmpty {
-      core.writeOwn(.deploymentDelete, &effects) { _, out in
-        out.packMapHeader(1)
-        out.pack("Deployments")
-        out.pack(garbage.deployments.map { "\($0)" })
-      }
+      core.writeOwn(.deploymentDelete, &effects) { DeploymentDeletion(garbage.deployments).pack($0, into: &$1) }
     }
     // Skip jobs that were registered again in the meantime, or are about to be.
 

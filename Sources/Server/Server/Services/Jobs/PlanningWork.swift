@@ -93,7 +93,7 @@ public struct PlanBatch: Sendable {
 
   private func entry(_ part: PlanResult) -> [UInt8] {
     var data = [MessageType.plan.rawValue]
-    data.reserveCapacity(part.updated.reduce(4096) { $0 + $1.fields.bytes.count + 448 })
+    data.reserveCapacity(part.updated.reduce(4096) { $0 + $1.byteCount + 512 })
     part.pack(into: &data)
     return data
   }

@@ -186,7 +186,7 @@ struct WorkReads {
     case .latestDeployment: pack("Deployment", state.latestDeployment(of: key), into: &out) { $1.pack(into: &$0) }
     case .allocations:
       pack("Allocations", try page(.allocations, allocations { _ in true }), into: &out) {
-        $1.packStub(into: &$0, withResources: extras.resources, withTaskStates: extras.taskStates)
+        AllocationStub($1, withResources: extras.resources, withTaskStates: extras.taskStates).pack(into: &$0)
       }
     case .allocation: pack("Alloc", try allocation().map(encoded), into: &out) { $0 += $1 }
     case .allocationsByID:
@@ -242,12 +242,12 @@ struct WorkReads {
   private func packStubs(_ field: String, _ all: [Allocation], into out: inout [UInt8]) throws(RequestError) {
     let list = try Listing.allocations.filter(all, options)
     pack(field, list.sorted { ($0.createIndex, $0.id) < ($1.createIndex, $1.id) }, into: &out) {
-      $1.packStub(into: &$0)
+      AllocationStub($1).pack(into: &$0)
     }
   }
 
   private func encoded(_ allocation: Allocation) throws(RequestError) -> [UInt8] {
-    do throws(WireError) { return try allocation.forReaders().encoded } catch { throw .undecodable(error) }
+    allocation.forReaders.packed
   }
 
   private func isWanted(_ key: JobKey) -> Bool { namespace == "*" || key.namespace == namespace }

@@ -46,7 +46,8 @@ extension IdentitySigner {
     let keyID = tokens.isEmpty ? "" : state.activeRootKey?.key ?? ""
     for position in positions {
       let tasks = (allocations[position].job ?? job).specification.group(allocations[position].groupName)?.tasks ?? []
-      allocations[position].setIdentities(tasks.map { ($0.name, tokens.popFirst() ?? Self.unsigned) }, signedBy: keyID)
+      allocations[position].identities = Encoded(NameMap(tasks.map { ($0.name, tokens.popFirst() ?? Self.unsigned) }))
+      allocations[position].signingKeyID = keyID
     }
   }
 

@@ -119,7 +119,7 @@ extension Listing<Allocation> {
         ClientDescription DeploymentID DesiredDescription DisplayMessage EvalID FollowupEvalID Message NextAllocation
         NodeName PreemptedByAllocation PreviousAllocation
         """),
-    pack: { $0.withoutIdentities.pack(into: &$2, withJob: $1.reads("Job")) })
+    pack: { ($1.reads("Job") ? $0 : $0.withoutJob).withoutIdentities.pack(into: &$2) })
 }
 
 extension Listing<Evaluation> {
