@@ -90,7 +90,7 @@ import Workload
     #expect(text.contains("TaskStates.t.Events[0].Time must be an integer"))
     _ = try server.call(.nodeUpdateAllocation, report(["Message": .string(String(repeating: "x", count: 2 << 20))]))
     let task = try #require(server.allocation?.taskStates()["t"])
-    #expect(task.state == .running && task.events == nil)
+    #expect(task.state == .running && task.events.isEmptyValue)
   }
 
   @Test func `what describes a node must have its types`() throws {
