@@ -75,8 +75,9 @@ let package = Package(
     module("Model/Wire", ["Records"]),
     module("Model/ACL", ["Wire"]),
     module("Model/ACLRecords", ["ACL"]),
-    module("Model/Workload", ["Wire"]),
-    module("Model/JobRules", ["JSON", "MessagePack"]),
+    module("Model/JobSchema", ["JSON", "Records"]),
+    module("Model/Workload", ["JobSchema", "Wire"]),
+    module("Model/JobRules", ["JobSchema"]),
 
     module("Protocols/Gossip", ["MessagePack", "Metrics"]),
     module("Protocols/Membership", ["Gossip"]),
@@ -86,7 +87,7 @@ let package = Package(
 
     module("Languages/HCL", ["Base"]),
     module("Languages/Policies", ["ACL", "HCL"]),
-    module("Languages/JobFile", ["JSON", "Patterns", "CJobFile"]),
+    module("Languages/JobFile", ["JobSchema", "Patterns", "CJobFile"]),
     module("Languages/Templates", ["Crypto", "JobFile", "MessagePack"]),
 
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
@@ -136,7 +137,7 @@ let package = Package(
     tests("Templates", ["Configuration", "Templates"], excluding: ["Corpus"]),
     tests("Policies", ["Policies"]),
     tests("State", ["State"], excluding: ["Corpus"]),
-    tests("JobRules", ["JSON", "JobRules"], excluding: ["Corpus"]),
+    tests("JobRules", ["JobRules", "Workload"], excluding: ["Corpus"]),
     tests("Archive", ["Archive"]),
     tests("Region", ["Region"]),
     tests("Server", ["JobRules", "Server"], excluding: ["Corpus"]),

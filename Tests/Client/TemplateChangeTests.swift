@@ -65,7 +65,7 @@ import Workload
       player.wait(.seconds(11))
     }
     #expect(player.take() == ["start main", "write f 2", "runScript"])
-    player.report("main", .hook(.scriptEnded(ChangeScript(.null), .success(0))))
+    player.report("main", .hook(.scriptEnded(ChangeScript(ChangeScriptBlock()), .success(0))))
     player.wait(.seconds(5))
     #expect(player.take() == ["write f 3", "runScript"])
   }

@@ -21,7 +21,7 @@ import Testing
       var stored = try Self.admission(for: entry).canonicalize(posted)
       var random = RandomSource(seed: 1)
       ScalingPolicies.identify(in: &stored, like: nil, using: &random)
-      return (entry["name"]?.string ?? "", Corpus.differences(entry["stored"], .object(stored)))
+      return (entry["name"]?.string ?? "", Corpus.differences(entry["stored"], .object(stored.tree)))
     }
     Corpus.check("stored jobs", results)
   }
@@ -38,8 +38,8 @@ import Testing
   @Test func `preparing a job twice changes nothing`() throws {
     let results = try Self.cases.map { entry in
       let admission = Self.admission(for: entry)
-      let once = try admission.canonicalize(try #require(entry["posted"]?.object))
-      let twice = try admission.canonicalize(once)
+      let once = try admission.canonicalize(try #require(entry["posted"]?.object)).tree
+      let twice = try admission.canonicalize(once).tree
       return (entry["name"]?.string ?? "", Corpus.differences(.object(once), .object(twice)))
     }
     for (name, differences) in results { #expect(differences == [], "\(name)") }
@@ -49,8 +49,8 @@ import Testing
     let results = try Self.cases.map { entry in
       let admission = Self.admission(for: entry)
       let posted = try #require(entry["posted"]?.object)
-      let direct = try admission.canonicalize(posted)
-      let passedOn = try admission.canonicalize(try admission.submitted(posted))
+      let direct = try admission.canonicalize(posted).tree
+      let passedOn = try admission.canonicalize(try admission.submitted(posted).tree).tree
       return (entry["name"]?.string ?? "", Corpus.differences(.object(direct), .object(passedOn)))
     }
     for (name, differences) in results { #expect(differences == [], "\(name)") }

@@ -1,6 +1,7 @@
 import Base
 import JSON
 import JobRules
+import JobSchema
 import Testing
 
 @Suite struct ChildrenTests {
@@ -8,14 +9,14 @@ import Testing
 
   @Test func `child jobs match Nomad's`() throws {
     let results = try Corpus.lines("children.jsonl").map { entry in
-      let parent = StoredJob(try #require(entry["parent"]?.object))
+      let parent = StoredJob(JobDefinition(try #require(entry["parent"]?.object)))
       var random = RandomSource(seed: 1)
       var child: JSONObject
       if let body = entry["request"]?.object {
         let request = DispatchRequest(body, idempotencyToken: entry["token"]?.string ?? "")
-        child = try parent.dispatched(request, now: Self.now, using: &random)
+        child = try parent.dispatched(request, now: Self.now, using: &random).tree
       } else {
-        child = parent.launched(at: 1_797_496_692, now: Self.now)
+        child = parent.launched(at: 1_797_496_692, now: Self.now).tree
       }
       #expect(child["ID"] == child["Name"])
       var real = try #require(entry["child"]?.object)
@@ -34,7 +35,7 @@ import Testing
 
   static func dispatch(_ body: JSONObject, to parent: StoredJob) throws -> JSONObject {
     var random = RandomSource(seed: 7)
-    return try parent.dispatched(DispatchRequest(body), now: now, using: &random)
+    return try parent.dispatched(DispatchRequest(body), now: now, using: &random).tree
   }
 
   @Test func `a child's ID consists of its parent, a prefix, the time and a random suffix`() throws {
@@ -42,7 +43,7 @@ import Testing
     let id = try #require(child["ID"]?.string)
     #expect(id.hasPrefix("web/dispatch-nice-1797496693-") && id.utf8.count == 37)
     #expect(child["Priority"] == 70)
-    #expect(try Self.parent([:]).launched(at: 1_797_496_000, now: Self.now)["ID"] == "web/periodic-1797496000")
+    #expect(try Self.parent([:]).launched(at: 1_797_496_000, now: Self.now).id == "web/periodic-1797496000")
   }
 
   @Test func `dispatched values override the parent's`() throws {

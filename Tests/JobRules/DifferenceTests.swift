@@ -1,6 +1,7 @@
 import Base
 import JSON
 import JobRules
+import JobSchema
 import Testing
 
 @Suite struct DifferenceTests {
@@ -29,7 +30,7 @@ import Testing
   }
 
   /// The stored form of a posted job, as a plan compares it.
-  static func prepared(_ posted: JSONValue?, like old: JSONObject?) throws -> JSONObject {
+  static func prepared(_ posted: JSONValue?, like old: JobDefinition?) throws -> JobDefinition {
     var job = try Admission().canonicalize(try #require(posted?.object))
     var random = RandomSource(seed: 1)
     ScalingPolicies.identify(in: &job, like: old, using: &random)
@@ -38,8 +39,8 @@ import Testing
 
   @Test func `the diff of two jobs matches Nomad's`() throws {
     let results = try Corpus.lines("differences.jsonl").map { entry in
-      let old = entry["old"]?.object
-      let new = try entry["new"]?.object ?? Self.prepared(entry["posted"], like: old)
+      let old = entry["old"]?.object.map(JobDefinition.init)
+      let new = try entry["new"]?.object.map(JobDefinition.init) ?? Self.prepared(entry["posted"], like: old)
       var diff = JobDiff(from: old, to: new)
       if let updates = entry["updates"]?.object { diff.annotate(with: updates) }
       let real = Self.ordered(entry["diff"] ?? nil)

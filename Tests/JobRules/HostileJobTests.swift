@@ -1,6 +1,7 @@
 import Base
 import JSON
 import JobRules
+import JobSchema
 import Testing
 
 @Suite struct HostileJobTests {
@@ -33,6 +34,7 @@ import Testing
 
   @Test func `names match case-insensitively, and unknown fields survive`() throws {
     let job = try Admission().canonicalize(["id": "x", "taskGroups": [["NAME": "g", "Novelty": ["a": nil]]], "New": 1])
+      .tree
     #expect(job["ID"] == "x" && job["New"] == 1)
     let group = try #require(job["TaskGroups"]?.array?.first)
     #expect(group["Name"] == "g" && group["Novelty"] == ["a": nil])
@@ -63,7 +65,7 @@ import Testing
       _ = Admission().verdict(on: job, in: ValidationTests.surroundings).errorText
       let old = try Admission().canonicalize(posted)
       _ = JobDiff(from: old, to: job).json
-      _ = PeriodicSchedule(job["Periodic"]?.object ?? [:], zones: PeriodicTests.zones)?.next(after: ChildrenTests.now)
+      _ = PeriodicSchedule(job.periodic ?? PeriodicBlock(), zones: PeriodicTests.zones)?.next(after: ChildrenTests.now)
       _ = StoredJob(job).launched(at: .max, now: ChildrenTests.now)
     }
     #expect(accepted > 50)

@@ -13,7 +13,7 @@ import Testing
     let meta = (0..<20_000).map { JSONObject.Member(name: "key\($0)", value: "v") }
     members.append(.init(name: "Meta", value: .object(JSONObject(members: meta))))
     let start = ContinuousClock.now
-    let job = try Admission().submitted(JSONObject(members: members))
+    let job = try Admission().submitted(JSONObject(members: members)).tree
     #expect(job["Name"] == "n9999")
     #expect(job["Meta"]?.object?.members.count == 20_000)
     // Seconds without optimisation; hours if anything were quadratic.
@@ -22,7 +22,7 @@ import Testing
 
   @Test func `the exact spelling of a field wins`() throws {
     let posted = try JSONValue(parsing: Array(#"{"id":"a","ID":"b","iD":"c","name":"d","NAME":"e"}"#.utf8))
-    let job = try Admission().submitted(try #require(posted.object))
+    let job = try Admission().submitted(try #require(posted.object)).tree
     #expect(job["ID"] == "b" && job["Name"] == "e")
   }
 }

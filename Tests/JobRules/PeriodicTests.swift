@@ -1,6 +1,7 @@
 import Base
 import Foundation
 import JSON
+import JobSchema
 import Testing
 
 @testable import JobRules
@@ -15,7 +16,7 @@ import Testing
     let periodic: JSONObject = [
       "Enabled": true, "SpecType": "cron", "Specs": [.string(cron)], "TimeZone": .string(zone),
     ]
-    return PeriodicSchedule(periodic, zones: zones)
+    return PeriodicSchedule(PeriodicBlock(periodic), zones: zones)
   }
 
   static func moment(_ text: String) throws -> WallTime {
@@ -36,11 +37,15 @@ import Testing
       let periodic: JSONObject = [
         "Enabled": true, "SpecType": "cron", "Specs": .array(specs), "TimeZone": entry["zone"] ?? "",
       ]
-      let mistakes = PeriodicSchedule.errors(in: periodic, zones: Self.zones)
-      let next = try PeriodicSchedule(periodic, zones: Self.zones)?.next(after: Self.moment(entry.text("at")))?.text
+      let mistakes = PeriodicSchedule.errors(in: PeriodicBlock(periodic), zones: Self.zones)
+      let next = try PeriodicSchedule(PeriodicBlock(periodic), zones: Self.zones)?.next(
+        after: Self.moment(entry["at"]?.string ?? ""))?.text
       let ours = mistakes.first ?? next ?? "never"
       let real = entry["error"]?.string ?? entry["next"]?.string ?? "never"
-      return (entry.text("cron") + " " + entry.text("zone"), real.hasSuffix(ours) ? [] : ["\(real) | \(ours)"])
+      return (
+        (entry["cron"]?.string ?? "") + " " + (entry["zone"]?.string ?? ""),
+        real.hasSuffix(ours) ? [] : ["\(real) | \(ours)"]
+      )
     }
     Corpus.check("cron expressions", results)
   }
@@ -79,7 +84,7 @@ import Testing
     for offset in stride(from: 0, to: file.count, by: 7) {
       let damaged = file.enumerated().map { $0 == offset ? $1 ^ 0xFF : $1 }
       let zones = TimeZones { _ in damaged }
-      _ = PeriodicSchedule(["Specs": ["30 2 * * *"], "TimeZone": "x"], zones: zones)?
+      _ = PeriodicSchedule(PeriodicBlock(["Specs": ["30 2 * * *"], "TimeZone": "x"]), zones: zones)?
         .next(after: WallTime(unixNanoseconds: 4_000_000_000_000_000_000))
     }
   }

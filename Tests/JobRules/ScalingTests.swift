@@ -1,6 +1,7 @@
 import Base
 import JSON
 import JobRules
+import JobSchema
 import Testing
 
 @Suite struct ScalingTests {
@@ -45,8 +46,8 @@ import Testing
     #expect(
       try refusal(Self.job("system"), "g", 2) == "400 jobs of type \"system\" can only be scaled between 0 and 1")
     let scaled = try job.scaled(group: "g", to: 3)
-    #expect(scaled["TaskGroups"]?.array?.first?["Count"] == 3)
-    #expect(!job.hasSameSpecification(as: scaled))
+    #expect(scaled.groups.map(\.count) == [3])
+    #expect(!scaled.isEquivalent(to: job.job))
   }
 
   @Test func `autoscaler messages become events`() throws {
@@ -62,10 +63,10 @@ import Testing
   @Test func `a revert turns an old version into a new one`() throws {
     var old = try StoredJobTests.job(["Priority": 70])
     var current = try StoredJobTests.job([:])
-    old["Stable"] = true
-    old["Version"] = 1
-    old["VersionTag"] = ["Name": "golden"]
-    current["Version"] = 5
+    old.tree["Stable"] = true
+    old.tree["Version"] = 1
+    old.tree["VersionTag"] = ["Name": "golden"]
+    current.tree["Version"] = 5
     let job = StoredJob(current)
     #expect(try job.reverted(to: 1, old, enforcing: 5) == StoredJobTests.job(["Priority": 70]))
     #expect(

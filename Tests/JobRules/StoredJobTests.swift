@@ -1,9 +1,10 @@
 import JSON
 import JobRules
 import Testing
+import Workload
 
 @Suite struct StoredJobTests {
-  static func job(_ fields: JSONObject) throws -> JSONObject {
+  static func job(_ fields: JSONObject) throws -> JobDefinition {
     var job: JSONObject = [
       "ID": "web", "TaskGroups": [["Name": "g", "Count": 2, "Tasks": [["Name": "t", "Driver": "exec"]]]],
     ]
@@ -15,7 +16,7 @@ import Testing
     let batch = try Self.job(["Type": "batch"])
     let periodic = try Self.job(["Type": "batch", "Periodic": ["Specs": ["@daily"]]])
     let parameterized = try Self.job(["Type": "batch", "ParameterizedJob": [:]])
-    func refusal(_ old: JSONObject, _ new: JSONObject) -> String? { StoredJob(old).refusal(of: new) }
+    func refusal(_ old: JobDefinition, _ new: JobDefinition) -> String? { StoredJob(old).refusal(of: new) }
     #expect(refusal(batch, batch) == nil)
     #expect(refusal(try Self.job([:]), batch) == #"cannot update job from type "service" to "batch""#)
     #expect(refusal(periodic, batch) == "cannot update periodic job to being non-periodic")
@@ -34,14 +35,12 @@ import Testing
   }
 
   @Test func `server-managed fields do not create a new version`() throws {
-    let job = try Self.job([:])
-    var stored = job
-    stored["Version"] = 4
-    stored["JobModifyIndex"] = 70
-    stored["Status"] = "running"
-    stored["Stable"] = true
-    #expect(StoredJob(stored).hasSameSpecification(as: job))
-    #expect(!StoredJob(stored).hasSameSpecification(as: try Self.job(["Stop": true])))
+    var definition = try Self.job([:])
+    let posted = try Job(definition).specification
+    (definition.version, definition.jobModifyIndex, definition.status, definition.isStable) = (4, 70, "running", true)
+    let stored = try Job(definition).specification
+    #expect(stored.isSame(as: posted))
+    #expect(!stored.isSame(as: try Job(Self.job(["Stop": true])).specification))
   }
 
   @Test func `counts and resources can be preserved`() throws {

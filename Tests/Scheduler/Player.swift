@@ -70,15 +70,10 @@ struct Player {
       regularExpressionError: { _ in nil })
     let verdict = Admission().verdict(on: job, in: surroundings)
     guard verdict.errors.isEmpty else { throw Refusal(status: 500, text: verdict.errorText) }
-    guard let old = cluster.job(try Job(posted).key), let text = try stored(old).refusal(of: job) else { return }
+    guard let old = cluster.job(try Job(posted).key), let text = StoredJob(old.definition).refusal(of: job) else {
+      return
+    }
     throw Refusal(status: 500, text: text)
-  }
-
-  private func stored(_ job: Job) throws -> StoredJob {
-    var bytes: [UInt8] = []
-    job.pack(into: &bytes)
-    var reader = MessagePackReader(bytes.bytes)
-    return StoredJob(try JSONObject(encodedJob: &reader))
   }
 
   private func run(_ given: Job, _ trigger: String) throws {
@@ -103,17 +98,9 @@ struct Player {
     if cluster.latestDeployment(of: job.key)?.status.isFinal == false {
       throw Refusal(status: 400, text: "job scaling blocked due to active deployment")
     }
-    var group: [UInt8] = []
-    var patch = MessagePackPatch()
-    patch.set("Count") { $0.pack(signed: count) }
-    let fields = job.fields
-    try patch.apply(to: fields.bytes.bytes(job.groups[0].place), into: &group)
-    let scaled = try changed(job) { patch in
-      patch.set("TaskGroups") {
-        $0.packArrayHeader(1)
-        $0 += group
-      }
-    }
+    var definition = job.definition
+    definition.groups[0][json: \.count] = .integer(count)
+    let scaled = try Job(definition)
     try run(scaled, Trigger.jobScaling)
   }
 
@@ -134,9 +121,10 @@ struct Player {
     guard let parent = cluster.job(JobKey(id: id)) else { return }
     do {
       var random = RandomSource(seed: 1)
-      _ = try stored(parent).dispatched(DispatchRequest(["Meta": meta ?? .null]), now: cluster.now, using: &random)
-    } catch let refusal as JobRejection {
-      throw Refusal(status: refusal.status, text: refusal.text)
+      _ = try StoredJob(parent.definition).dispatched(
+        DispatchRequest(["Meta": meta ?? .null]), now: cluster.now, using: &random)
+    } catch {
+      throw Refusal(status: error.status, text: error.text)
     }
     let child = try changed(parent) { patch in
       patch.set("ID") { $0.pack(id + "/dispatch-ID") }

@@ -50,8 +50,7 @@ import Workload
       let text = try #require(allocation.identity(of: task.name))
       let token = try #require(WebToken(text))
       #expect(token.isSigned(in: state))
-      let ours = try signer.claims(
-        job.part(at: task.place).map("Identity"), of: task.name, in: allocation, job, &random)
+      let ours = signer.claims(task.identity, of: task.name, in: allocation, job, &random)
       for name in ["sub", "aud", "nomad_job_id", "nomad_namespace"] { #expect(ours[name] == token.claims[name]) }
     }
   }

@@ -78,7 +78,7 @@ import Workload
     let read = try #require(try server.call(.jobGetJob, ["JobID": "web"])["Job"])
     _ = try server.call(.jobRegister, ["Job": read])
     _ = try server.call(.jobScale, ["JobID": "web", "Target": ["Group": "g"], "Count": 2])
-    #expect(server.state.versions(of: web).map(\.specification.tagName) == [nil, "good"])
+    #expect(server.state.versions(of: web).map(\.tagName) == [nil, "good"])
   }
 
   @Test func `a report of the wrong type is refused, and one that is too long loses its events`() throws {

@@ -1,86 +1,87 @@
 import Base
 import JSON
+import JobSchema
 
 /// Consul Connect: implicit proxies.
 extension Admission {
   /// A service with a sidecar gets a port for it and a task that runs Envoy.
-  func addConnectSidecars(_ job: inout JSONObject) {
-    job.changeEach("TaskGroups") { group in
-      for service in group.objects("Services") {
-        guard let connect = service.object("Connect"), connect.has("SidecarService") else { continue }
-        let name = "connect-proxy-" + service.text("Name")
-        guard !Self.tasks(group).contains(where: { $0.text("Name") == name }) else { continue }
+  func addConnectSidecars(_ job: inout JobDefinition) {
+    job.changeEach(\.groups) { group in
+      for service in group.services {
+        guard let connect = service.connect, connect.has(\.sidecarService) else { continue }
+        let name = "connect-proxy-" + service.name
+        guard !group.tasks.contains(where: { $0.name == name }) else { continue }
         Self.addPort(name, to: &group)
-        var task = JSONObject()
-        if let own = connect.object("SidecarTask") { task.fill(from: own) }
-        for name in ["Driver", "KillSignal", "Name", "User"] where task.text(name).isEmpty { task[name] = nil }
-        task.fill(from: Self.proxyTask(named: name, service: service.text("Name")))
-        task.change("Resources") { $0.fill(from: Self.proxyResources) }
-        task.change("LogConfig") { $0.fill(from: Self.proxyLogs) }
-        task.put("RestartPolicy", group["RestartPolicy"] ?? nil)
-        Self.prepareIdentity(&task)
-        group.append(Schema.task.stored(task), to: "Tasks")
+        let proxy = Self.proxyTask(named: name, service: service.name)
+        var task = Self.overrides(connect.sidecarTask).filled(from: proxy)
+        task.resources = task.resources.filled(from: proxy.resources)
+        task.logs = task.logs.filled(from: proxy.logs)
+        task.restartPolicy = group.restartPolicy
+        Self.prepareIdentity(&task.identity)
+        group.tasks.append(task.stored())
       }
     }
   }
 
   /// A check with `expose` reaches its service through the proxy, which needs a path for it.
-  func exposeChecks(_ job: inout JSONObject) {
-    job.changeEach("TaskGroups") { group in
-      let ports = group.objects("Networks").flatMap { $0.objects("DynamicPorts") + $0.objects("ReservedPorts") }
-      group.changeEach("Services") { service in
-        let label = service.text("PortLabel")
-        let port = ports.first { $0.text("Label") == label }
-        let local = port.map { $0.integer("To") > 0 ? $0.integer("To") : $0.integer("Value") } ?? Int64(label) ?? 0
-        let exposed = service.objects("Checks").filter { $0.flag("Expose") }
-        guard !exposed.isEmpty else { return }
-        service.change("Connect") { connect in
-          connect.change("SidecarService") { sidecar in
-            var proxy = sidecar.object("Proxy") ?? Schema.proxy.stored(JSONObject())
-            var expose = proxy.object("Expose") ?? ["Paths": nil]
-            for check in exposed {
-              let path: JSONObject = [
-                "ListenerPort": .string(check.text("PortLabel")), "LocalPathPort": .integer(local),
-                "Path": .string(check.text("Path")), "Protocol": .string(check.text("Protocol")),
-              ]
-              if !expose.objects("Paths").contains(path) { expose.append(path, to: "Paths") }
-            }
-            proxy.put("Expose", .object(expose))
-            sidecar.put("Proxy", .object(proxy))
+  func exposeChecks(_ job: inout JobDefinition) {
+    job.changeEach(\.groups) { group in
+      let networks = group.networks
+      group.changeEach(\.services) { service in
+        let exposed = service.checks.filter(\.isExposed)
+        guard !exposed.isEmpty, let sidecar = service.connect?.sidecarService else { return }
+        let port = networks.flatMap(\.ports).first { $0.label == service.port }
+        let local = port.map { Int64($0.to > 0 ? $0.to : $0.value) } ?? Int64(service.port) ?? 0
+        var proxy = sidecar.proxy ?? JobBlock().stored()
+        var expose = proxy.expose ?? JobBlock()
+        for check in exposed {
+          let path = JobBlock<ExposedPathFields> {
+            ($0.listenerPort, $0.localPort, $0.path, $0.scheme) = (check.port, local, check.path, check.scheme)
           }
+          if !expose.paths.contains(path) { expose.paths.append(path) }
         }
+        proxy.expose = expose
+        service.connect?.sidecarService?.proxy = proxy
       }
     }
   }
 
-  private static func addPort(_ label: String, to group: inout JSONObject) {
-    var networks = group["Networks"]?.array ?? []
-    // Anything but one network is rejected later.
-    guard var network = networks.first?.object else { return }
-    network.append(Schema.port.stored(["Label": .string(label), "To": -1]), to: "DynamicPorts")
-    networks[0] = .object(network.sorted)
-    group.put("Networks", .array(networks))
+  /// What a `sidecar_task` block sets.
+  private static func overrides(_ block: JSONValue) -> JobTask {
+    var task = JobTask(block.object ?? JSONObject())
+    // The other fields of a task were not checked here.
+    task.tree.members.removeAll { TaskFields.schema.has($0.name) && !ConnectFields.sidecarTaskSchema.has($0.name) }
+    for field in [\TaskFields.driver, \.killSignal, \.name, \.user] where task[dynamicMember: field].isEmpty {
+      task[json: field] = .null
+    }
+    return JobTask().filled(from: task)
   }
 
-  private static func proxyTask(named name: String, service: String) -> JSONObject {
-    [
-      "Config": [
+  private static func addPort(_ label: String, to group: inout JobGroup) {
+    // Anything but one network is rejected later.
+    guard var network = group.networks.first else { return }
+    network.dynamicPorts.append(PortBlock { ($0.label, $0.to) = (label, -1) })
+    group.networks[0] = network.stored()
+  }
+
+  private static func proxyTask(named name: String, service: String) -> JobTask {
+    JobTask { task in
+      (task.name, task.driver, task.kind) = (name, "docker", "connect-proxy:" + service)
+      task.config = [
         "args": [
           "-c", "${NOMAD_SECRETS_DIR}/envoy_bootstrap.json", "-l", "${meta.connect.log_level}", "--concurrency",
           "${meta.connect.proxy_concurrency}", "--disable-hot-restart",
         ],
         "image": "${meta.connect.sidecar_image}",
-      ],
-      "Constraints": [
-        ["LTarget": "${attr.consul.version}", "Operand": "semver", "RTarget": ">= 1.8.0"],
-        ["LTarget": "${attr.consul.grpc}", "Operand": ">", "RTarget": "0"],
-      ],
-      "Driver": "docker", "Kind": .string("connect-proxy:" + service),
-      "Lifecycle": ["Hook": "prestart", "Sidecar": true], "LogConfig": .object(proxyLogs), "Name": .string(name),
-      "Resources": .object(proxyResources), "ShutdownDelay": .interval(.seconds(5)),
-    ]
+      ]
+      task.constraints = [
+        Constraint(left: "${attr.consul.version}", operand: "semver", right: ">= 1.8.0"),
+        Constraint(left: "${attr.consul.grpc}", operand: ">", right: "0"),
+      ]
+      task.lifecycle = JobBlock { ($0.hook, $0.isSidecar) = (.prestart, true) }
+      task.logs = JobBlock { ($0.fileMB, $0.files) = (2, 2) }
+      task.resources = RequestedResources { ($0.cpu, $0.memoryMB) = (250, 128) }
+      task.shutdownDelay = .seconds(5)
+    }
   }
-
-  private static let proxyLogs: JSONObject = ["MaxFileSizeMB": 2, "MaxFiles": 2]
-  private static let proxyResources: JSONObject = ["CPU": 250, "MemoryMB": 128]
 }

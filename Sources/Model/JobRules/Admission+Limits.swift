@@ -1,4 +1,5 @@
 import JSON
+import JobSchema
 
 /// Limits on what a job can make servers and clients hold or compute.
 extension Admission {
@@ -8,18 +9,18 @@ extension Admission {
   private static let partBytes = 256
 
   /// The limits that a stored job exceeds. For whoever changes its counts or its size after `verdict(on:)`.
-  public func exceededLimits(of job: JSONObject) -> [String] {
-    let bytes = JSONValue.object(job).byteCount
+  public func exceededLimits(of job: JobDefinition) -> [String] {
+    let bytes = job.byteCount
     var (count, canaries, total): (Int128, Int128, Int128) = (0, 0, 0)
-    for group in job.objects("TaskGroups") {
-      let wanted = Int128(max(0, group.integer("Count")))
+    for group in job.groups {
+      let wanted = Int128(max(0, group[exact: \.count]))
       // For a system job, this is a percentage.
-      let extra = job.text("Type") == "system" ? 0 : Int128(max(0, group.object("Update")?.integer("Canary") ?? 0))
-      let ports = group.objects("Networks").flatMap { $0.objects("DynamicPorts") + $0.objects("ReservedPorts") }
+      let extra = job.typeName == "system" ? 0 : Int128(max(0, group.update?[exact: \.canary] ?? 0))
+      let ports = group.networks.flatMap(\.ports)
       count += wanted
       canaries += extra
       // Snapshots and clients get the whole job with each allocation.
-      total += (wanted + extra) * Int128(bytes + Self.partBytes * (ports.count + group.objects("Tasks").count))
+      total += (wanted + extra) * Int128(bytes + Self.partBytes * (ports.count + group.tasks.count))
     }
     var errors: [String] = []
     if bytes > Self.jobBytesMax {
@@ -38,20 +39,21 @@ extension Admission {
   }
 
   /// The different regular expressions in the constraints and affinities of a stored job, in their order.
-  public static func regularExpressions(in job: JSONObject) -> [String] {
-    let groups = job.objects("TaskGroups")
-    let owners: [JSONObject] = [job] + groups + groups.flatMap(tasks)
+  public static func regularExpressions(in job: JobDefinition) -> [String] {
+    let groups = job.groups
+    var conditions = job.constraints + job.affinities.map(\.condition)
+    for group in groups { conditions += group.constraints + group.affinities.map(\.condition) }
+    for task in groups.flatMap(\.tasks) { conditions += task.constraints + task.affinities.map(\.condition) }
     var seen: Set<String> = []
-    return owners.flatMap { $0.objects("Constraints") + $0.objects("Affinities") }
-      .filter { $0.text("Operand") == "regexp" }.map { $0.text("RTarget") }.filter { seen.insert($0).inserted }
+    return conditions.filter { $0.operand == "regexp" }.map(\.right).filter { seen.insert($0).inserted }
   }
 
-  /// `Schema.read`, and the limits that must hold before names and outer blocks are copied into inner ones.
-  static func read(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
-    let job = try Schema.job.read(posted)
+  /// `BlockSchema.read`, and the limits that must hold before names and outer blocks are copied into inner ones.
+  static func read(_ posted: JSONObject) throws(JobShapeError) -> JobDefinition {
+    let job = try JobFields.schema.read(posted)
     var shape = ShapeLimits()
-    try shape.check(job, .job, at: "Job")
-    return job
+    try shape.check(job, JobFields.schema, at: "Job")
+    return JobDefinition(job)
   }
 }
 
@@ -66,19 +68,19 @@ private struct ShapeLimits {
   /// Groups, tasks, ports, services and everything else that may be repeated.
   private var blocks = 0
 
-  mutating func check(_ object: JSONObject, _ schema: Schema, at path: String) throws(JobShapeError) {
+  mutating func check(_ object: JSONObject, _ schema: BlockSchema, at path: String) throws(JobShapeError) {
     for member in object.members {
-      guard let field = schema.field(member.name) else { continue }
-      var inner: (schema: Schema, values: [JSONValue])?
+      guard let field = schema.field(member.name), !field.isPassedOn else { continue }
+      var inner: (schema: BlockSchema, values: [JSONValue])?
       switch field.kind {
       case .text where Self.names.contains(field.name):
         let bytes = member.value.string?.utf8.count ?? 0
         try Self.limit(bytes, "bytes", to: Self.nameBytesMax, in: "\(path).\(field.name)")
-      case .object(let schema), .part(let schema):
+      case .block(let schema), .part(let schema):
         inner = (schema, [member.value])
         guard Self.inherited.contains(field.name) else { break }
-        try Self.limit(member.value.byteCount, "bytes", to: Self.inheritedBytesMax, in: "\(path).\(field.name)")
-      case .list(let schema):
+        try Self.limit(member.value.encodedByteCount, "bytes", to: Self.inheritedBytesMax, in: "\(path).\(field.name)")
+      case .blocks(let schema):
         inner = (schema, member.value.array ?? [])
         blocks += inner?.values.count ?? 0
       case .table(let schema):
@@ -100,18 +102,5 @@ private struct ShapeLimits {
     _ amount: Int, _ unit: String, to limit: Int, in place: @autoclosure () -> String
   ) throws(JobShapeError) {
     if amount > limit { throw JobShapeError(text: "\(place()) has \(amount) \(unit); the limit is \(limit)") }
-  }
-}
-
-extension JSONValue {
-  /// About the size of its encoded form.
-  fileprivate var byteCount: Int {
-    switch self {
-    case .null, .bool: 1
-    case .integer, .unsigned, .number: 9
-    case .string(let text): 3 + text.utf8.count
-    case .array(let elements): elements.reduce(3) { $0 + $1.byteCount }
-    case .object(let object): object.members.reduce(3) { $0 + 1 + $1.name.utf8.count + $1.value.byteCount }
-    }
   }
 }

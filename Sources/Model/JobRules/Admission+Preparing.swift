@@ -1,76 +1,67 @@
 import JSON
+import JobSchema
+import Records
 
 /// What is added when the API's form becomes the stored one.
 extension Admission {
   /// A draft omits what only the leader sets: service names, service namespaces and identities.
-  func prepared(_ merged: JSONObject, isDraft: Bool = false) -> JSONObject {
+  func prepared(_ merged: JobDefinition, isDraft: Bool = false) -> JobDefinition {
     var job = merged
-    job.change("Update") { update in
-      update = ["MaxParallel": update["MaxParallel"] ?? 0, "Stagger": update["Stagger"] ?? 0]
+    job.update = UpdateStrategy {
+      $0[json: \.maxParallel] = merged.update[json: \.maxParallel]
+      $0.stagger = merged.update.stagger
     }
-    let id = job.text("ID")
-    let namespace = job.text("Namespace")
-    let names = NameParts(job: job.text("Name"))
-    job.changeEach("TaskGroups") { group in
-      var names = names
-      names.group = group.text("Name")
-      let target: JSONObject = [
-        "Group": .string(names.group), "Job": .string(id), "Namespace": .string(namespace),
-      ]
-      let count = group["Count"] ?? 1
-      group.change("Scaling") { Self.prepareScaling(&$0, type: "horizontal", min: count, target: target) }
-      if !isDraft {
-        group.changeEach("Services") { Self.prepareService(&$0, names: names, namespace: namespace) }
-      }
+    let namespace = job.namespace
+    job.changeEach(\.groups) { group in
+      var names = NameParts(job: merged.name, group: group.name)
+      var target: NameMap<String> = ["Group": names.group, "Job": merged.id, "Namespace": namespace]
+      let count = group.has(\.count) ? group[exact: \.count] : 1
+      group.change(\.scaling) { Self.prepareScaling(&$0, type: "horizontal", least: count, target: target) }
+      if !isDraft { group.changeEach(\.services) { Self.prepareService(&$0, names: names, namespace: namespace) } }
       Self.dropUnknownVolumes(&group)
-      group.changeEach("Tasks") { task in
-        names.task = task.text("Name")
-        if !isDraft {
-          task.changeEach("Services") { service in
-            service.put("TaskName", .string(names.task))
-            Self.prepareService(&service, names: names, namespace: namespace)
-          }
+      group.changeEach(\.tasks) { task in
+        names.task = task.name
+        target["Task"] = names.task
+        task.changeEach(\.scalingPolicies) { Self.prepareScaling(&$0, type: "", least: 0, target: target) }
+        guard !isDraft else { return }
+        task.changeEach(\.services) { service in
+          service.task = names.task
+          Self.prepareService(&service, names: names, namespace: namespace)
         }
-        var target = target
-        target["Task"] = .string(names.task)
-        task.changeEach("ScalingPolicies") { Self.prepareScaling(&$0, type: "", min: 0, target: target) }
-        if !isDraft { Self.prepareIdentity(&task) }
+        Self.prepareIdentity(&task.identity)
       }
     }
     return job
   }
 
   private static func prepareScaling(
-    _ scaling: inout JSONObject, type: JSONValue, min: JSONValue, target: JSONObject
+    _ scaling: inout ScalingBlock, type: String, least: Int64, target: NameMap<String>
   ) {
-    if scaling.text("Type").isEmpty { scaling.put("Type", type) }
-    scaling.fill("Min", min)
-    scaling.put("Target", .object(target))
+    if scaling.type.isEmpty { scaling.type = type }
+    scaling.fill(\.least, least)
+    scaling.target = target
   }
 
-  private static func prepareService(_ service: inout JSONObject, names: NameParts, namespace: String) {
-    let name = names.filled(into: service.text("Name"))
-    service.put("Name", .string(name))
-    service.put("Namespace", .string(service.text("Provider") == "nomad" ? namespace : "default"))
-    let task = service.text("TaskName")
-    service.changeEach("Checks") { check in
-      if check.text("Name").isEmpty { check.put("Name", .string("service: \"\(name)\" check")) }
-      if check.text("TaskName").isEmpty { check.put("TaskName", .string(task)) }
+  private static func prepareService(_ service: inout ServiceBlock, names: NameParts, namespace: String) {
+    let (name, task) = (names.filled(into: service.name), service.task)
+    service.name = name
+    service.namespace = service.provider == "nomad" ? namespace : "default"
+    service.changeEach(\.checks) { check in
+      if check.name.isEmpty { check.name = "service: \"\(name)\" check" }
+      if check.task.isEmpty { check.task = task }
     }
   }
 
   /// Volumes of other types are silently dropped; a task that mounts one is then rejected.
-  private static func dropUnknownVolumes(_ group: inout JSONObject) {
-    guard let volumes = group.object("Volumes") else { return }
-    let kept = volumes.members.filter { ["host", "csi"].contains($0.value["Type"]?.string ?? "") }
-    group.put("Volumes", .object(JSONObject(members: kept)))
+  private static func dropUnknownVolumes(_ group: inout JobGroup) {
+    guard var volumes = group[json: \.volumes].object else { return }
+    volumes.members.removeAll { !["host", "csi"].contains(VolumeRequest($0.value.object ?? JSONObject()).type) }
+    group[json: \.volumes] = .object(volumes)
   }
 
-  static func prepareIdentity(_ task: inout JSONObject) {
-    var identity = task.object("Identity") ?? JSONObject()
-    if identity.text("Name").isEmpty { identity.put("Name", "default") }
-    if identity.texts("Audience").isEmpty { identity.put("Audience", ["nomadproject.io"]) }
-    task.put("Identity", .object(identity))
+  static func prepareIdentity(_ identity: inout IdentityBlock) {
+    if identity.name.isEmpty { identity.name = "default" }
+    if identity.audience.isEmpty { identity.audience = ["nomadproject.io"] }
   }
 }
 

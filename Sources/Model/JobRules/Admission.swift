@@ -1,4 +1,5 @@
 import JSON
+import JobSchema
 
 /// What a server does with a submitted job before it stores it. A pure function of the job and the settings.
 ///
@@ -11,21 +12,15 @@ public struct Admission: Sendable {
   /// A posted job with the API's defaults applied and outer blocks merged into inner ones, still in API form: what
   /// `/v1/jobs/parse` returns with `Canonicalize`.
   public func canonical(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
-    var job = Schema.job.posted(merged(try Self.read(posted)))
-    // Nomad's API no longer has the tokens, and omits an unset CSI plugin.
-    job.members.removeAll { $0.value.isNull && ["ConsulToken", "VaultToken"].contains($0.name) }
-    job.changeEach("TaskGroups") { group in
-      group.changeEach("Tasks") { task in task.members.removeAll { $0.value.isNull && $0.name == "CSIPluginConfig" } }
-    }
-    return job
+    JobFields.schema.posted(merged(try Self.read(posted)).tree)
   }
 
   /// The job as it is stored and as `GET /v1/job/:id` returns it, except for what only the state knows: indexes,
   /// version, status and times.
   ///
   /// Idempotent, so it may also be used for jobs that other servers have already prepared.
-  public func canonicalize(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
-    var job = Schema.job.stored(prepared(merged(try Self.read(posted))))
+  public func canonicalize(_ posted: JSONObject) throws(JobShapeError) -> JobDefinition {
+    var job = prepared(merged(try Self.read(posted))).stored()
     addConnectSidecars(&job)
     exposeChecks(&job)
     addImpliedConstraints(&job)
@@ -35,7 +30,7 @@ public struct Admission: Sendable {
 
   /// The job as the receiving server forwards it to the leader, which may run HashiCorp Nomad: complete, but without
   /// what the leader adds.
-  public func submitted(_ posted: JSONObject) throws(JobShapeError) -> JSONObject {
-    Schema.job.stored(prepared(merged(try Self.read(posted)), isDraft: true), isDraft: true)
+  public func submitted(_ posted: JSONObject) throws(JobShapeError) -> JobDefinition {
+    prepared(merged(try Self.read(posted)), isDraft: true).stored(isDraft: true)
   }
 }

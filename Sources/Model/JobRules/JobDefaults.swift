@@ -1,5 +1,5 @@
 import Base
-import JSON
+import JobSchema
 
 /// Job types and their defaults.
 enum JobDefaults: String, Sendable {
@@ -10,41 +10,34 @@ enum JobDefaults: String, Sendable {
   /// Runs once on every node, so there is nothing to reschedule.
   var runsOnEveryNode: Bool { self == .system || self == .sysbatch }
 
-  var restart: JSONObject {
-    [
-      "Attempts": isLongRunning ? 2 : 3, "Delay": .interval(.seconds(15)),
-      "Interval": .interval(isLongRunning ? .minutes(30) : .hours(24)), "Mode": "fail", "RenderTemplates": false,
-    ]
+  var restart: RestartPolicy {
+    RestartPolicy {
+      ($0.attempts, $0.interval) = isLongRunning ? (2, .minutes(30)) : (3, .hours(24))
+      ($0.delay, $0.mode, $0.rendersTemplates) = (.seconds(15), "fail", false)
+    }
   }
 
-  var reschedule: JSONObject? {
+  var reschedule: ReschedulePolicy? {
     switch self {
     case .service:
-      [
-        "Attempts": 0, "Delay": .interval(.seconds(30)), "DelayFunction": "exponential", "Interval": 0,
-        "MaxDelay": .interval(.hours(1)), "Unlimited": true,
-      ]
+      ReschedulePolicy {
+        ($0.attempts, $0.interval, $0.isUnlimited) = (0, .zero, true)
+        ($0.delay, $0.delayFunction, $0.maxDelay) = (.seconds(30), .exponential, .hours(1))
+      }
     case .batch:
-      [
-        "Attempts": 1, "Delay": .interval(.seconds(5)), "DelayFunction": "constant",
-        "Interval": .interval(.hours(24)), "MaxDelay": 0, "Unlimited": false,
-      ]
+      ReschedulePolicy {
+        ($0.attempts, $0.interval, $0.isUnlimited) = (1, .hours(24), false)
+        ($0.delay, $0.delayFunction, $0.maxDelay) = (.seconds(5), .constant, .zero)
+      }
     case .system, .sysbatch: nil
     }
   }
 
-  static let update: JSONObject = [
-    "AutoPromote": false, "AutoRevert": false, "Canary": 0, "HealthCheck": "checks",
-    "HealthyDeadline": .interval(.minutes(5)), "MaxParallel": 1, "MinHealthyTime": .interval(.seconds(10)),
-    "ProgressDeadline": .interval(.minutes(10)), "Stagger": .interval(.seconds(30)),
-  ]
-
-  static let migrate: JSONObject = [
-    "HealthCheck": "checks", "HealthyDeadline": .interval(.minutes(5)), "MaxParallel": 1,
-    "MinHealthyTime": .interval(.seconds(10)),
-  ]
-}
-
-extension JSONValue {
-  static func interval(_ interval: Interval) -> JSONValue { .integer(interval.nanoseconds) }
+  /// Not with the fields, because the job's own block is stored with zeros in their place.
+  static let update = UpdateStrategy {
+    ($0.maxParallel, $0.stagger, $0.canary) = (1, .seconds(30), 0)
+    ($0.healthCheck, $0.minHealthyTime) = ("checks", .seconds(10))
+    ($0.healthyDeadline, $0.progressDeadline) = (.minutes(5), .minutes(10))
+    ($0.autoPromote, $0.autoRevert) = (false, false)
+  }
 }

@@ -1,43 +1,42 @@
 import Base
 import JSON
+import JobSchema
 
 extension StoredJob {
   /// What a revert registers: a copy of an earlier version. The caller looks it up and passes `nil` if it is not
   /// stored. `wanted` is the version that the client expects to be current.
-  public func reverted(to number: UInt64, _ version: JSONObject?, enforcing wanted: UInt64?) throws(JobRejection)
-    -> JSONObject
+  public func reverted(to number: UInt64, _ version: JobDefinition?, enforcing wanted: UInt64?) throws(JobRejection)
+    -> JobDefinition
   {
-    let current = job["Version"]?.unsigned ?? 0
+    let current = job.version
     if let wanted, wanted != current {
       throw JobRejection("Current job has version \(current); enforcing version \(wanted)")
     }
     if number == current { throw JobRejection("can't revert to current version") }
     guard let version else {
       throw JobRejection(
-        "job \(job.text("ID").quoted) in namespace \(job.text("Namespace").quoted) at version \(number) not found")
+        "job \(job.id.quoted) in namespace \(job.namespace.quoted) at version \(number) not found")
     }
     return StoredJob(version).fresh
   }
 
   /// Changes a group's count. The result is registered like any job.
-  public func scaled(group name: String, to count: Int64) throws(JobRejection) -> JSONObject {
+  public func scaled(group name: String, to count: Int64) throws(JobRejection) -> JobDefinition {
     func refusal(_ text: String) -> JobRejection { JobRejection(text, status: 400) }
-    guard let group = job.objects("TaskGroups").first(where: { $0.text("Name") == name }) else {
+    guard let group = job.groups.first(where: { $0.name == name }) else {
       throw refusal("task group \(name.quoted) specified for scaling does not exist in job")
     }
-    let type = job.text("Type")
+    let type = job.typeName
     if ["system", "sysbatch"].contains(type), !(0...1).contains(count) {
       throw refusal("jobs of type \(type.quoted) can only be scaled between 0 and 1")
     }
-    if let policy = group.object("Scaling") {
-      let (least, most) = (policy.integer("Min"), policy.integer("Max"))
+    if let policy = group.scaling {
+      let (least, most) = (policy.least, policy.most)
       if count < least { throw refusal("group count was less than scaling policy minimum: \(count) < \(least)") }
       if count > most { throw refusal("group count was greater than scaling policy maximum: \(count) > \(most)") }
     }
     var scaled = job
-    scaled.changeEach("TaskGroups") { group in
-      if group.text("Name") == name { group.put("Count", .integer(count)) }
-    }
+    scaled.changeEach(\.groups) { if $0.name == name { $0[json: \.count] = .integer(count) } }
     return scaled
   }
 }
@@ -52,23 +51,23 @@ public struct ScalingRequest: Sendable {
   /// The body of `/v1/job/:id/scale`.
   public init(_ body: JSONObject, job id: String) throws(JobRejection) {
     self.body = body
-    let target = body.object("Target")
-    group = target?.text("Group") ?? ""
+    let target = body["Target"]
+    group = target?["Group"]?.string ?? ""
     count = body["Count"]?.integer
     func refusal(_ text: String) -> JobRejection { JobRejection(text, status: 400) }
-    let job = target?.text("Job") ?? ""
+    let job = target?["Job"]?.string ?? ""
     if !job.isEmpty, job != id { throw refusal("job ID in payload did not match URL") }
     if group.isEmpty { throw refusal("missing task group name for scaling action") }
     guard let count else { return }
     if count < 0 { throw refusal("scaling action count can't be negative") }
-    if body.flag("Error") { throw refusal("scaling action should not contain count if error is true") }
+    if body["Error"] == true { throw refusal("scaling action should not contain count if error is true") }
   }
 
   /// The scaling event to store; the state fills in `CreateIndex`.
   public func event(previousCount: Int64, evaluation: String?, now: WallTime) -> JSONObject {
     [
-      "Count": count.map { .integer($0) } ?? nil, "CreateIndex": 0, "Error": .bool(body.flag("Error")),
-      "EvalID": evaluation.map { .string($0) } ?? nil, "Message": .string(body.text("Message")),
+      "Count": count.map { .integer($0) } ?? nil, "CreateIndex": 0, "Error": .bool(body["Error"] == true),
+      "EvalID": evaluation.map { .string($0) } ?? nil, "Message": .string(body["Message"]?.string ?? ""),
       "Meta": (body["Meta"] ?? nil).withFloats, "PreviousCount": .integer(previousCount),
       "Time": .integer(now.unixNanoseconds),
     ]

@@ -1,5 +1,6 @@
 import Base
 import JSON
+import JobSchema
 import MessagePack
 
 /// What a client sends to start a child of a parameterized job.
@@ -21,10 +22,10 @@ public struct DispatchRequest: Sendable {
 
   /// The body of `/v1/job/:id/dispatch`.
   public init(_ body: JSONObject, idempotencyToken: String = "") {
-    payload = body.text("Payload")
-    for member in body.object("Meta")?.members ?? [] { meta[member.name] = member.value.string ?? "" }
-    prefix = body.text("IdPrefixTemplate")
-    priority = body.integer("Priority")
+    payload = body["Payload"]?.string ?? ""
+    for member in body["Meta"]?.object?.members ?? [] { meta[member.name] = member.value.string ?? "" }
+    prefix = body["IdPrefixTemplate"]?.string ?? ""
+    priority = body["Priority"]?.integer ?? 0
     self.idempotencyToken = idempotencyToken
   }
 
@@ -36,44 +37,44 @@ public struct DispatchRequest: Sendable {
 
 extension StoredJob {
   /// The child of a periodic job for the launch at this second. Two launches within one second are the same child.
-  public func launched(at unixSeconds: Int64, now: WallTime) -> JSONObject {
+  public func launched(at unixSeconds: Int64, now: WallTime) -> JobDefinition {
     var child = child(named: "periodic-\(unixSeconds)", now: now)
-    child.put("Periodic", nil)
+    child.periodic = nil
     return child
   }
 
   /// The child of a parameterized job for a dispatch request.
   public func dispatched(
     _ request: DispatchRequest, now: WallTime, using random: inout RandomSource
-  ) throws(JobRejection) -> JSONObject {
-    let id = job.text("ID").quoted
-    guard let rules = job.object("ParameterizedJob"), !job.flag("Dispatched") else {
+  ) throws(JobRejection) -> JobDefinition {
+    let id = job.id.quoted
+    guard let rules = job.parameterized, !job.isDispatched else {
       throw JobRejection("Specified job \(id) is not a parameterized job")
     }
-    if job.flag("Stop") { throw JobRejection("Specified job \(id) is stopped") }
+    if job.isStopped { throw JobRejection("Specified job \(id) is stopped") }
     try check(request, by: rules)
 
     var name = "dispatch-"
     if !request.prefix.isEmpty { name += request.prefix + "-" }
     name += "\(now.unixSeconds)-\(random.uuid().prefix(8))"
     var child = child(named: name, now: now)
-    child.put("Dispatched", true)
-    child.put("DispatchIdempotencyToken", .string(request.idempotencyToken))
+    child.isDispatched = true
+    child.idempotencyToken = request.idempotencyToken
     if !request.payload.isEmpty {
       guard let plain = try? Base64.decode(request.payload) else { throw JobRejection("Payload is not valid base64") }
       let stored = Snappy.wrap(plain)
-      child.put("Payload", .string(Base64.encode(stored.bytes)))
+      child.storedPayload = Base64.encode(stored.bytes)
     }
-    if request.priority != 0 { child.put("Priority", .integer(request.priority)) }
-    var meta = child.object("Meta") ?? JSONObject()
+    if request.priority != 0 { child[json: \.priority] = .integer(request.priority) }
+    var meta = child[json: \.meta].object ?? JSONObject()
     meta.members.removeAll { request.meta[$0.name] != nil }
     meta.members += request.meta.map { JSONObject.Member(name: $0.key, value: .string($0.value)) }
-    child.put("Meta", meta.members.isEmpty ? nil : .object(meta.sorted))
+    child[json: \.meta] = meta.members.isEmpty ? .null : .object(meta.sorted)
     return child
   }
 
-  private func check(_ request: DispatchRequest, by rules: JSONObject) throws(JobRejection) {
-    switch rules.text("Payload") {
+  private func check(_ request: DispatchRequest, by rules: ParameterizedBlock) throws(JobRejection) {
+    switch rules.payload {
     case "required" where request.payload.isEmpty:
       throw JobRejection("Payload is not provided but required by parameterized job")
     case "forbidden" where !request.payload.isEmpty:
@@ -88,9 +89,9 @@ extension StoredJob {
       throw JobRejection("The \(name) is longer than \(DispatchRequest.nameBytesMax) bytes", status: 400)
     }
     if request.prefix.utf8.contains(0) { throw JobRejection("IdPrefixTemplate contains a null character", status: 400) }
-    let required = Set(rules.texts("MetaRequired"))
+    let required = Set(rules.requiredMeta)
     let given = Set(request.meta.keys)
-    let unpermitted = given.subtracting(required).subtracting(rules.texts("MetaOptional")).sorted()
+    let unpermitted = given.subtracting(required).subtracting(rules.optionalMeta).sorted()
     if !unpermitted.isEmpty {
       throw JobRejection("Dispatch request included unpermitted metadata keys: [\(unpermitted.joined(separator: " "))]")
     }
@@ -100,23 +101,18 @@ extension StoredJob {
     }
   }
 
-  private func child(named name: String, now: WallTime) -> JSONObject {
+  private func child(named name: String, now: WallTime) -> JobDefinition {
     var child = fresh
-    let parent = job.text("ID")
-    child.put("ID", .string("\(parent)/\(name)"))
-    child.put("Name", .string("\(parent)/\(name)"))
-    child.put("ParentID", .string(parent))
-    child.put("SubmitTime", .integer(now.unixNanoseconds))
+    let id = "\(job.id)/\(name)"
+    (child.id, child.name, child.parentID, child.submitTime) = (id, id, job.id, now.unixNanoseconds)
     return child
   }
 
   /// A copy with the per-registration fields reset.
-  var fresh: JSONObject {
+  var fresh: JobDefinition {
     var copy = job
-    for name in ["CreateIndex", "JobModifyIndex", "ModifyIndex", "SubmitTime", "Version"] { copy.put(name, 0) }
-    for name in ["Status", "StatusDescription"] { copy.put(name, "") }
-    copy.put("Stable", false)
-    copy.put("VersionTag", nil)
+    (copy.createIndex, copy.jobModifyIndex, copy.modifyIndex, copy.submitTime, copy.version) = (0, 0, 0, 0, 0)
+    (copy.status, copy.statusDescription, copy.isStable, copy.tag) = ("", "", false, nil)
     return copy
   }
 }

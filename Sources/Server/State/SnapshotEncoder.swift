@@ -1,4 +1,5 @@
 import Base
+import JSON
 import Wire
 import Workload
 
@@ -144,9 +145,10 @@ extension WorkTables {
       guard position < jobs.count else { return false }
       out.append(SnapshotRecord.job)
       jobs[at: position].pack(into: &out)
-      // Malformed policies stay in their job, where they do no harm.
-      for policy in (try? jobs[at: position].scalingPolicies()) ?? [] {
-        out += [SnapshotRecord.scalingPolicy] + policy.encoded
+      // Nomad cannot restore a policy that has no ID. It stays in its job, where it does no harm.
+      for policy in jobs[at: position].scalingPolicies where policy.id.utf8.count == 36 {
+        out.append(SnapshotRecord.scalingPolicy)
+        policy.tree.sorted.packJob(into: &out)
       }
     case .evaluation:
       guard position < evaluations.count else { return false }

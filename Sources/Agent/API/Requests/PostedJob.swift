@@ -42,7 +42,7 @@ struct PostedJob {
     posted["Namespace"] = .string(parameters.namespace)
     self.parameters = parameters
     do throws(JobShapeError) {
-      job = try Admission().submitted(posted)
+      job = try Admission().submitted(posted).tree
     } catch {
       throw APIFailure(error.text, status: 400)
     }

@@ -98,7 +98,7 @@ extension AllocationMachine {
       guard tasks[index].isDownloading, let block = tasks[index].artifacts.first else { return }
       tasks[index].isDownloading = false
       guard let failure else { return tasks[index].artifacts.removeFirst(1) }
-      let text = "failed to download artifact \(block["GetterSource"].string.quoted): \(failure)"
+      let text = "failed to download artifact \(block.source.quoted): \(failure)"
       tasks[index].note("Failed Artifact Download", text, ["download_error": text], at: now)
       isChanged = true
       finishRun(index, .failure, at: now, &effects)

@@ -49,7 +49,7 @@ struct AllocationNetwork: Sendable {
 }
 
 extension AllocationMachine {
-  private var ownNetwork: NetworkResource? {
+  private var ownNetwork: NetworkBlock? {
     group.networks.first.flatMap { $0.mode.isEmpty || $0.mode == "host" ? nil : $0 }
   }
 
@@ -69,7 +69,7 @@ extension AllocationMachine {
     return network.phase == .answered
   }
 
-  private func request(_ wanted: NetworkResource, _ host: TaskHost, _ meter: WorkMeter) throws(TaskFailure)
+  private func request(_ wanted: NetworkBlock, _ host: TaskHost, _ meter: WorkMeter) throws(TaskFailure)
     -> NetworkRequest
   {
     var request = NetworkRequest(allocation: id, mode: wanted.mode)
@@ -86,8 +86,8 @@ extension AllocationMachine {
     for name in ["NOMAD_REGION", "NOMAD_NAMESPACE", "NOMAD_JOB_ID", "NOMAD_GROUP_NAME", "NOMAD_ALLOC_ID"] {
       request.arguments[name] = interpolation.variables[name]
     }
-    for (name, value) in try job.blocks("Networks", at: group.place).first?["CNI"]["Args"].members ?? [:] {
-      request.arguments[name] = interpolation.replacing(value.string)
+    for (name, value) in group.networks.first?.cni?.arguments ?? [:] {
+      request.arguments[name] = interpolation.replacing(value)
     }
     try meter.check()
     return request
@@ -125,7 +125,7 @@ extension AllocationMachine {
 extension TaskPreparation {
   /// Docker's `port_map` does for the ports of a task what `to` does for those of a group.
   func mapping(_ ports: [AllocatedPort]) -> [AllocatedPort] {
-    guard let maps = details.config["port_map"] else { return ports }
+    guard let maps = task.config["port_map"].map({ DriverValue($0) }) else { return ports }
     return ports.map { port in
       let inner = ([maps] + maps.elements).compactMap { $0[port.label].wholeNumber }.last
       return AllocatedPort(port.label, value: port.value, to: inner ?? port.to, hostIP: port.hostIP)

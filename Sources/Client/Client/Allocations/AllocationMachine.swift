@@ -108,9 +108,7 @@ struct AllocationMachine: Sendable {
       ending = Ending(cause: .stopped, startsAt: now.instant)
       return
     }
-    for index in tasks.indices {
-      tasks[index].artifacts = try job.blocks("Artifacts", at: tasks[index].task.place)[...]
-    }
+    for index in tasks.indices { tasks[index].artifacts = tasks[index].task.artifacts[...] }
     for index in tasks.indices { tasks[index].note("Received", "Task received by client", at: now) }
     if HealthWatch.isNeeded(job.type, allocation) { health = HealthWatch(allocation, group, at: now.instant) }
     setExpiry(at: now)
@@ -133,7 +131,7 @@ struct AllocationMachine: Sendable {
   }
   /// The work of encoding and writing its record.
   var storingCost: Int {
-    tasks.reduce(job.specification.fields.bytes.count) { $1.rendered.values.reduce($0 + 4096) { $0 + $1.utf8.count } }
+    tasks.reduce(job.byteCount) { $1.rendered.values.reduce($0 + 4096) { $0 + $1.utf8.count } }
   }
   /// No task is running or will run.
   var hasEnded: Bool { tasks.allSatisfy(\.isDead) }

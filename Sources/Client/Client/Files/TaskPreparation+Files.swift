@@ -27,16 +27,16 @@ extension TaskPreparation {
     return prefixes.compactMap { outer, inner in path.path(below: outer).map { inner + $0 } }.first
   }
 
-  func artifact(_ block: DriverValue) -> Artifact {
+  func artifact(_ block: ArtifactBlock) -> Artifact {
     let replacing = interpolation().replacing
-    let destination = block["RelativeDest"].string
+    let destination = block.destination
     var artifact = Artifact(
-      source: replacing(block["GetterSource"].string), destination: destination.isEmpty ? "local" : place(destination))
-    artifact.mode = block["GetterMode"].string
-    for (name, value) in block["GetterOptions"].members { artifact.options[name] = replacing(value.string) }
-    for (name, value) in block["GetterHeaders"].members { artifact.headers[name] = replacing(value.string) }
-    artifact.isInsecure = block["GetterInsecure"].isTrue
-    if block["Chown"].isTrue { artifact.owner = task.user }
+      source: replacing(block.source), destination: destination.isEmpty ? "local" : place(destination))
+    artifact.mode = block.mode
+    for (name, value) in block.options { artifact.options[name] = replacing(value) }
+    for (name, value) in block.headers { artifact.headers[name] = replacing(value) }
+    artifact.isInsecure = block.isInsecure
+    if block.changesOwner { artifact.owner = task.user }
     return artifact
   }
 
@@ -45,23 +45,20 @@ extension TaskPreparation {
     group.tasks.count > 1
       && group.tasks.contains { other in
         let driver = DriverCapabilities(of: other.driver)
-        guard driver.fileSystem != .chroot, let config = (try? job.specification.details(of: other))?.config else {
-          return true
-        }
-        return config.names.contains(where: driver.mountKeys.contains)
+        return driver.fileSystem == .chroot || driver.mountKeys.contains { other.config[$0] != nil }
       }
   }
 
   func mounts() throws(TaskFailure) -> [TaskMount] {
-    guard !details.volumeMounts.isEmpty else { return [] }
+    guard !task.volumeMounts.isEmpty else { return [] }
     guard isIsolated else {
       throw TaskFailure(
         .setup, "volumes: task driver \(task.driver.quoted) for \(task.name.quoted) does not support host volumes")
     }
     let replacing = interpolation().replacing
-    return try details.volumeMounts.map { mount throws(TaskFailure) in
+    return try task.volumeMounts.map { mount throws(TaskFailure) in
       let name = replacing(mount.volume)
-      guard let request = group.volumes.first(where: { $0.name == name }) else {
+      guard let request = group.volumes.values.first(where: { $0.name == name }) else {
         throw TaskFailure(.setup, "volumes: the group has no volume \(name.quoted)")
       }
       guard request.type != "csi" else {

@@ -69,18 +69,18 @@ extension AllocationMachine {
     var scopes: [Int: (preparation: TaskPreparation, variables: TaskPreparation.Variables)] = [:]
     var counts = (services: 0, checks: 0)
     let meter = WorkMeter(limit: 2 * WorkMeter.stepLimit)
-    defer { workLeft -= meter.spent + group.place.count / 4 }
+    defer { workLeft -= meter.spent + group.byteCount / 4 }
     do throws(TaskFailure) {
       for index in [nil] + tasks.indices.map(Optional.some) {
         let task = index.map { tasks[$0].task }
-        for block in try job.blocks("Services", at: task?.place ?? group.place) {
-          counts = (counts.services + 1, counts.checks + block["Checks"].elements.count)
+        for block in task?.services ?? group.services {
+          counts = (counts.services + 1, counts.checks + block.checks.count)
           guard max(counts.services, counts.checks) <= AllocationServices.maximumCount else {
             throw TaskFailure(
               .validation, "a group can have at most \(AllocationServices.maximumCount) services, and as many checks")
           }
           // A group service is prepared with the task that it names, or else the first task.
-          let name = block["TaskName"].string
+          let name = block.task
           guard let position = index ?? tasks.firstIndex(where: { $0.task.name == name }) ?? tasks.indices.first
           else { continue }
           if scopes[position] == nil {

@@ -23,11 +23,7 @@ extension AllocationRequest {
       if command.isEmpty { throw FileFailure(400, "command is not present") }
       return command
     }
-    let actions: [TaskAction]
-    do throws(WireError) { actions = try machine.job.specification.actions(ofTask: task, in: machine.group.name) } catch
-    {
-      throw FileFailure(500, "cannot read the actions of the job: \(error)")
-    }
+    let actions = machine.group.tasks.first { $0.name == task }?.actions ?? []
     guard let found = actions.first(where: { $0.name == action }) else {
       throw FileFailure(400, "action \(action) not found in task \(task)")
     }

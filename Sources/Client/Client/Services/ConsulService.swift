@@ -14,14 +14,14 @@ public struct ConsulService: Hashable, Sendable {
   /// The `Meta` key that distinguishes this client's services from others on the same Consul agent.
   public static let ownerKey = "nomadd-node"
 
-  init(_ service: OfferedService, _ block: DriverValue, _ preparation: TaskPreparation, text: (DriverValue) -> String) {
+  init(_ service: OfferedService, _ block: ServiceBlock, _ preparation: TaskPreparation, text: (String) -> String) {
     id = service.id
-    let isCanary = preparation.allocation.health?.isCanary == true && !block["CanaryMeta"].members.isEmpty
+    let isCanary = preparation.allocation.health?.isCanary == true && !block.canaryMeta.isEmpty
     var meta: JSONObject = ["external-source": "nomad"]
-    for (key, value) in block[isCanary ? "CanaryMeta" : "Meta"].members { meta[key] = .string(text(value)) }
+    for (key, value) in isCanary ? block.canaryMeta : block.meta { meta[key] = .string(text(value)) }
     meta[Self.ownerKey] = .string(preparation.host.nodeID)
     var addresses = JSONObject()
-    for (key, value) in block["TaggedAddresses"].members {
+    for (key, value) in block.taggedAddresses {
       let address = SocketAddress(text(value))
       addresses[key] = [
         "Address": .string(address.map { "\($0.host)" } ?? text(value)),
@@ -29,14 +29,14 @@ public struct ConsulService: Hashable, Sendable {
       ]
     }
     let weights: JSONValue = [
-      "Passing": .integer(block["Weights"]["Passing"].int64 ?? 1),
-      "Warning": .integer(block["Weights"]["Warning"].int64 ?? 1),
+      "Passing": .integer(block.weights?.passing ?? 1),
+      "Warning": .integer(block.weights?.warning ?? 1),
     ]
-    let checks = zip(service.checks, block["Checks"].elements).map(Self.definition)
+    let checks = zip(service.checks, block.checks).map(Self.definition)
     registration = [
       "ID": .string(id), "Name": .string(service.name), "Tags": .array(service.tags.map(JSONValue.string)),
       "Address": .string(service.address), "Port": .integer(Int64(service.port)), "Meta": .object(meta),
-      "EnableTagOverride": .bool(block["EnableTagOverride"].isTrue), "TaggedAddresses": .object(addresses),
+      "EnableTagOverride": .bool(block.allowsTagOverride), "TaggedAddresses": .object(addresses),
       "Weights": weights, "Checks": .array(checks),
     ]
   }
@@ -47,12 +47,12 @@ public struct ConsulService: Hashable, Sendable {
   }
 
   /// Empty fields are omitted, because older agents reject unknown fields.
-  private static func definition(_ check: ServiceCheck, _ block: DriverValue) -> JSONValue {
+  private static func definition(_ check: ServiceCheck, _ block: CheckBlock) -> JSONValue {
     let request = check.request
     var result = JSONObject()
     var texts: NameMap<String> = [
-      "CheckID": "_nomad-check-\(check.id)", "Name": check.name, "Notes": block["Notes"].string,
-      "Status": block["InitialStatus"].string, "Interval": GoDuration.text(check.interval),
+      "CheckID": "_nomad-check-\(check.id)", "Name": check.name, "Notes": block.notes,
+      "Status": block.initialStatus, "Interval": GoDuration.text(check.interval),
       "Timeout": GoDuration.text(request.timeout), "TLSServerName": request.serverName,
     ]
     switch request.kind {
@@ -73,9 +73,11 @@ public struct ConsulService: Hashable, Sendable {
     }
     result["TLSSkipVerify"] = .bool(!request.verifiesCertificate)
     for (key, text) in texts where !text.isEmpty { result[key] = .string(text) }
-    for key in ["SuccessBeforePassing", "FailuresBeforeCritical", "FailuresBeforeWarning"] {
-      if let count = block[key].int64, count > 0 { result[key] = .integer(count) }
-    }
+    let counts = [
+      ("SuccessBeforePassing", block.successesBeforePassing), ("FailuresBeforeCritical", block.failuresBeforeCritical),
+      ("FailuresBeforeWarning", block.failuresBeforeWarning),
+    ]
+    for (key, count) in counts where count > 0 { result[key] = .integer(Int64(count)) }
     return .object(result)
   }
 }

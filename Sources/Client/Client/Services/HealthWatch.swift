@@ -17,7 +17,7 @@ struct HealthWatch: Hashable, Sendable {
 
   /// Nil when the operator sets health manually.
   init?(_ allocation: Allocation, _ group: JobGroup, at now: Instant) {
-    let migrate = group.migrate ?? MigrateStrategy()
+    let migrate = group.migrate ?? .defaults
     var rule = (check: migrate.healthCheck, minimum: migrate.minHealthyTime, limit: migrate.healthyDeadline)
     if allocation.deploymentID != nil, let update = group.update {
       rule = (update.healthCheck, update.minHealthyTime, update.healthyDeadline)

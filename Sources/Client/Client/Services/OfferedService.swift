@@ -20,42 +20,42 @@ struct OfferedService: Hashable, Sendable {
 
   /// `variables` are those of the prepared task, where script checks run even for a group service.
   init(
-    _ block: DriverValue, of task: String, _ preparation: TaskPreparation, variables: TaskPreparation.Variables
+    _ block: ServiceBlock, of task: String, _ preparation: TaskPreparation, variables: TaskPreparation.Variables
   ) throws(TaskFailure) {
     let inTask = preparation.interpolation(variables)
     let interpolation = task.isEmpty ? preparation.interpolation(preparation.groupVariables) : inTask
-    let text = { (value: DriverValue) in interpolation.replacing(value.string) }
-    let label = text(block["PortLabel"])
+    let text = interpolation.replacing
+    let label = text(block.port)
     owner = TaskID(allocation: preparation.allocation.id, task: task)
-    name = text(block["Name"])
+    name = text(block.name)
     id = "_nomad-task-\(owner.allocation)-\(task.isEmpty ? "group-" + preparation.group.name : task)-\(name)-\(label)"
     namespace = preparation.job.specification.key.namespace
     jobID = preparation.job.specification.key.id
-    let usesCanaryTags = preparation.allocation.health?.isCanary == true && !block["CanaryTags"].elements.isEmpty
-    tags = block[usesCanaryTags ? "CanaryTags" : "Tags"].elements.map(text)
-    let custom = text(block["Address"])
-    guard block["Connect"] == .null else {
+    let usesCanaryTags = preparation.allocation.health?.isCanary == true && !block.canaryTags.isEmpty
+    tags = (usesCanaryTags ? block.canaryTags : block.tags).map(text)
+    let custom = text(block.address)
+    guard !block.has(\.connect) else {
       throw TaskFailure(.validation, "service \(name.quoted): this client does not support Consul Connect")
     }
-    var mode = block["AddressMode"].string
+    var mode = block.addressMode
     if mode.isEmpty || mode == "auto" {
       mode = custom.isEmpty && preparation.network.containers[task]?.isAdvertised == true ? "driver" : "host"
     }
     let found = try Self.find(label, mode: mode, preparation, for: name)
     // Consul would fill in the address of the node.
-    let fallback = block["Provider"].string == "nomad" ? nil : preparation.host.attributes["unique.network.ip-address"]
+    let fallback = block.provider == "nomad" ? nil : preparation.host.attributes["unique.network.ip-address"]
     address = [custom, found.host].first { !$0.isEmpty } ?? fallback ?? ""
     port = found.port
-    for check in block["Checks"].elements {
-      let (own, mode) = (text(check["PortLabel"]), check["AddressMode"].string)
+    for check in block.checks {
+      let (own, mode) = (text(check.port), check.addressMode)
       var target = try Self.find(own.isEmpty ? label : own, mode: mode, preparation, for: name)
       if !custom.isEmpty, mode.isEmpty { target.host = custom }
       checks.append(
         try ServiceCheck(
           check, of: self, scope: preparation.task.name, host: target.host, port: target.port,
-          text: check["Type"].string == "script" ? { inTask.replacing($0.string) } : text))
+          text: check.type == "script" ? inTask.replacing : text))
     }
-    if block["Provider"].string != "nomad" { consul = ConsulService(self, block, preparation, text: text) }
+    if block.provider != "nomad" { consul = ConsulService(self, block, preparation, text: text) }
   }
 
   private static func find(

@@ -23,11 +23,11 @@ struct ServiceCheck: Hashable, Sendable {
   var countsForHealth: Bool { onUpdate != "ignore" }
 
   init(
-    _ block: DriverValue, of service: OfferedService, scope: String, host: String, port: UInt16,
-    text: (DriverValue) -> String
+    _ block: CheckBlock, of service: OfferedService, scope: String, host: String, port: UInt16,
+    text: (String) -> String
   ) throws(TaskFailure) {
-    let name = text(block["Name"])
-    guard let kind = CheckRequest.Kind(rawValue: text(block["Type"]).lowercased()) else {
+    let name = text(block.name)
+    guard let kind = CheckRequest.Kind(rawValue: text(block.type).lowercased()) else {
       throw TaskFailure(.validation, "check \(name.quoted): the type must be http, tcp, grpc or script")
     }
     guard let digest = SHA256.digest(Array("\(service.id) \(service.checks.count) \(name)".utf8)) else {
@@ -37,24 +37,24 @@ struct ServiceCheck: Hashable, Sendable {
     self.name = name
     self.service = service.name
     task = service.owner.task
-    scriptTask = block["TaskName"].string.isEmpty ? scope : block["TaskName"].string
-    interval = max(block["Interval"].interval ?? .zero, .seconds(1))
-    onUpdate = block["OnUpdate"].string
-    restartLimit = block["CheckRestart"]["Limit"].int64 ?? 0
-    restartsOnWarnings = !block["CheckRestart"]["IgnoreWarnings"].isTrue
-    grace = block["CheckRestart"]["Grace"].interval ?? .zero
+    scriptTask = block.task.isEmpty ? scope : block.task
+    interval = max(block.interval.bounded, .seconds(1))
+    onUpdate = block.onUpdate
+    restartLimit = block.checkRestart?.limit ?? 0
+    restartsOnWarnings = block.checkRestart?.ignoresWarnings != true
+    grace = block.checkRestart?.grace.bounded ?? .zero
     request = CheckRequest(
       kind: kind, host: host.isEmpty || host == "localhost" ? "127.0.0.1" : host, port: port,
-      timeout: max(block["Timeout"].interval ?? .zero, .seconds(1)))
-    request.usesTLS = kind == .grpc ? block["GRPCUseTLS"].isTrue : kind == .http && text(block["Protocol"]) == "https"
-    request.verifiesCertificate = !block["TLSSkipVerify"].isTrue
-    request.serverName = text(block["TLSServerName"])
-    request.body = block["Body"].string
-    request.grpcService = text(block["GRPCService"])
-    if kind == .script { request.command = ([block["Command"]] + block["Args"].elements).map(text) }
-    if !block["Method"].string.isEmpty { request.method = text(block["Method"]) }
-    request.path += text(block["Path"]).trimmingPrefix("/").replacing(" ", with: "%20")
-    for (name, values) in block["Header"].members { request.headers[name] = values.elements.map(text) }
+      timeout: max(block.timeout.bounded, .seconds(1)))
+    request.usesTLS = kind == .grpc ? block.grpcUsesTLS : kind == .http && text(block.scheme) == "https"
+    request.verifiesCertificate = !block.skipsVerification
+    request.serverName = text(block.serverName)
+    request.body = block.body
+    request.grpcService = text(block.grpcService)
+    if kind == .script { request.command = ([block.command] + block.arguments).map(text) }
+    if !block.method.isEmpty { request.method = text(block.method) }
+    request.path += text(block.path).trimmingPrefix("/").replacing(" ", with: "%20")
+    for (name, values) in block.headers { request.headers[name] = values.map(text) }
     let head = [request.method, request.path, host] + request.headers.flatMap { [$0.name] + $0.value }
     guard head.joined().utf8.allSatisfy({ $0 >= 0x20 }) else {
       throw TaskFailure(.validation, "check \(name.quoted): control character in the method, the path or a header")

@@ -4,26 +4,30 @@ import Templates
 import Wire
 import Workload
 
-extension Job {
-  /// The `template` blocks of a task, plus one for each named identity exposed to it. Identities are awaited, written
-  /// and kept across agent restarts like templates, and have the same `change_mode`.
-  func templates(of task: JobTask) throws(TaskFailure) -> [DriverValue] {
-    let identities = try blocks("Identities", at: task.place).filter { $0["Env"].isTrue || $0["File"].isTrue }
-    return try blocks("Templates", at: task.place) + identities.map(NamedIdentity.template)
+/// A `template` block, or a named identity that is exposed to the task. Identities are awaited, written and kept across
+/// agent restarts like templates, and have the same `change_mode`.
+struct TemplateDefinition: Hashable, Sendable {
+  var block: TemplateBlock
+  /// Set if the output is this identity's token.
+  var identity: IdentityBlock?
+
+  /// The templates of a task, then its identities.
+  static func all(of task: JobTask) -> [TemplateDefinition] {
+    task.templates.map { TemplateDefinition(block: $0) }
+      + task.identities.filter(\.isExposed).map { identity in
+        let block = TemplateBlock {
+          $0.changeMode = identity.changeMode.isEmpty ? "noop" : identity.changeMode
+          $0.changeSignal = identity.changeSignal
+          $0.destination = identity.path.isEmpty ? "secrets/nomad_\(identity.name).jwt" : identity.path
+          $0.wait = JobBlock { $0.least = .zero }
+        }
+        return TemplateDefinition(block: block, identity: identity)
+      }
   }
 }
 
 /// A token that the servers sign on request. It is renewed halfway through its lifetime.
 enum NamedIdentity {
-  static func template(_ identity: DriverValue) -> DriverValue {
-    let (path, mode) = (identity["Filepath"].string, identity["ChangeMode"].string)
-    return .map([
-      "ChangeMode": .text(mode.isEmpty ? "noop" : mode), "ChangeSignal": identity["ChangeSignal"],
-      "DestPath": .text(path.isEmpty ? "secrets/nomad_\(identity["Name"].string).jwt" : path), "Identity": identity,
-      "Wait": .map(["Min": .integer(0)]),
-    ])
-  }
-
   /// Appends one field of `Alloc.SignIdentities`.
   static func packRequest(for name: String, of task: TaskID, into bytes: inout [UInt8]) {
     bytes.pack("Identities")

@@ -66,12 +66,12 @@ public struct ChangeScript: Hashable, Sendable {
   let failsTask: Bool
   let runsAtStart: Bool
 
-  init(_ block: DriverValue) {
-    command = block["Command"].string
-    arguments = block["Args"].elements.map(\.string)
-    timeout = block["Timeout"].interval.flatMap { $0 > .zero ? $0 : nil } ?? .seconds(5)
-    failsTask = block["FailOnError"].isTrue
-    runsAtStart = block["RunOnFirstRender"].isTrue
+  init(_ block: ChangeScriptBlock) {
+    command = block.command
+    arguments = block.arguments
+    timeout = block.timeout > .zero ? block.timeout.bounded : .seconds(5)
+    failsTask = block.failsTask
+    runsAtStart = block.runsAtStart
   }
 }
 

@@ -6,16 +6,16 @@ extension TaskPreparation {
   /// Exposes the default identity to the task, as its `identity` block specifies.
   func addIdentity(to result: inout TaskSpecification) throws(TaskFailure) {
     guard task.seesIdentity else { return }
-    let bytes = job.specification.fields.bytes
-    guard allocation.hasIdentities,
-      let block = try? DriverValue(member: "Identity", of: bytes.bytes(task.place))
-    else { throw TaskFailure(.setup, "the servers have not signed an identity for this allocation") }
+    let block = task.identity
+    guard allocation.hasIdentities else {
+      throw TaskFailure(.setup, "the servers have not signed an identity for this allocation")
+    }
     guard let token = allocation.identity(of: task.name), !token.isEmpty else {
       throw TaskFailure(.setup, "the servers have not signed an identity for this task")
     }
-    if block["Env"].isTrue { result.environment["NOMAD_TOKEN"] = token }
-    guard block["File"].isTrue else { return }
-    let path = block["Filepath"].string
+    if block.isInEnvironment { result.environment["NOMAD_TOKEN"] = token }
+    guard block.isInFile else { return }
+    let path = block.path
     var file = TaskSpecification.File(path: path.isEmpty ? "secrets/nomad_token" : path, bytes: Array(token.utf8))
     file.soleReader = hostUser
     result.files.append(file)

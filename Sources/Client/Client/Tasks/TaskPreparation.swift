@@ -10,7 +10,6 @@ struct TaskPreparation {
   let group: JobGroup
   let task: JobTask
   let host: TaskHost
-  let details: TaskDetails
   let resources: AllocatedResources
   /// The optional keys of a parameterized job are empty unless they were given.
   private let optionalMeta: NameMap<String>
@@ -25,7 +24,7 @@ struct TaskPreparation {
   init(
     _ machine: AllocationMachine, _ task: JobTask, _ host: TaskHost, _ meter: WorkMeter = WorkMeter()
   ) throws(TaskFailure) {
-    if !meter.admits(machine.job.specification.fields.bytes.count / 4) { try meter.check() }
+    if !meter.admits(machine.job.byteCount / 4) { try meter.check() }
     self.meter = meter
     allocation = machine.allocation
     network = machine.network
@@ -33,17 +32,11 @@ struct TaskPreparation {
     group = machine.group
     self.task = task
     self.host = host
-    do throws(WireError) { details = try job.specification.details(of: task) } catch {
-      throw TaskFailure(.validation, "the definition of task \"\(task.name)\" cannot be decoded: \(error)")
-    }
     guard let resources = allocation.resources() else {
       throw TaskFailure(.setup, "no task resources found on allocation")
     }
     self.resources = resources
-    let rules = job.specification.isParameterized ? job.specification.fields.range(of: "ParameterizedJob") : nil
-    var keys: [DriverValue] = []
-    if let rules { keys = try job.blocks("MetaOptional", at: rules) }
-    optionalMeta = NameMap(keys.map { (name: $0.string, value: "") })
+    optionalMeta = NameMap((job.parameterized?.optionalMeta ?? []).sorted().map { (name: $0, value: "") })
     groupVariables = nomadVariables()
     variables = taskVariables()
     try meter.check()
@@ -79,25 +72,24 @@ struct TaskPreparation {
     result.labels = labels
     result.ports = resources.ports
     result.ownPorts = Self.ports(of: given.networks)
-    result.keepsLogs = details.keepsLogs
-    result.logFiles = max(1, details.logFiles)
-    result.logFileMB = max(1, details.logFileMB)
+    result.keepsLogs = !task.logs.isDisabled
+    result.logFiles = max(1, task.logs.files)
+    result.logFileMB = max(1, task.logs.fileMB)
     result.environment = NameMap(
       sorted: try variables(with: rendered).map { (name: $0.key, value: $0.value) }.sorted { $0.name < $1.name })
     try addIdentity(to: &result)
-    if !details.payloadFile.isEmpty {
-      result.files.append(
-        TaskSpecification.File(path: "local/\(details.payloadFile)", bytes: job.specification.payload))
+    if let file = task.dispatchPayload?.file, !file.isEmpty {
+      result.files.append(TaskSpecification.File(path: "local/\(file)", bytes: job.payload))
     }
-    if let resolver = try resolver() { result.files.append(resolver) }
-    let rendersAtRestart = !written.isEmpty && job.rendersAtRestart(task)
-    for (position, block) in try job.templates(of: task).enumerated() {
-      guard var file = rendered[position].flatMap({ file(of: block, $0) }) else { continue }
+    if let resolver = resolver() { result.files.append(resolver) }
+    let rendersAtRestart = !written.isEmpty && task.restartPolicy?.rendersTemplates == true
+    for (position, template) in TemplateDefinition.all(of: task).enumerated() {
+      guard var file = rendered[position].flatMap({ file(of: template, $0) }) else { continue }
       file.overwrites = !written.contains(position) || rendersAtRestart
       result.files.append(file)
     }
     let variables = Variables(uniqueKeysWithValues: result.environment.map { ($0.name, $0.value) })
-    result.config = try interpolation(variables).evaluating(details.config)
+    result.config = try interpolation(variables).evaluating(DriverValue(task.config).members)
     try meter.check()
     return result
   }
@@ -113,24 +105,24 @@ struct TaskPreparation {
   func variables(with rendered: [Int: String]) throws(TaskFailure) -> Variables {
     guard !rendered.isEmpty else { return variables }
     var list = variables
-    for (position, block) in try job.templates(of: task).enumerated() {
+    for (position, template) in TemplateDefinition.all(of: task).enumerated() {
       guard let text = rendered[position] else { continue }
-      if block["Envvars"].isTrue, !meter.admits(8 * text.utf8.count) { try meter.check() }
-      for (name, value) in try TaskTemplate.variables(of: block, in: text) { list[name] = value }
+      if template.block.setsEnvironment, !meter.admits(8 * text.utf8.count) { try meter.check() }
+      for (name, value) in try TaskTemplate.variables(of: template, in: text) { list[name] = value }
     }
     return list
   }
 
   private func taskVariables() -> Variables {
     var list = groupVariables
-    add(meta: [details.meta], to: &list)
+    add(meta: [task.meta], to: &list)
     if driver.runsOnHost {
       for (name, value) in host.environment where list[name] == nil && !TaskHost.privateVariables.contains(name) {
         list[name] = value
       }
     }
     let interpolation = interpolation(list)
-    for (name, value) in details.environment where meter.admits(Self.variableCost) {
+    for (name, value) in task.environment where meter.admits(Self.variableCost) {
       list[name] = interpolation.replacing(value)
     }
     return list
@@ -162,7 +154,7 @@ struct TaskPreparation {
     list["NOMAD_REGION"] = host.region
     list["NOMAD_NAMESPACE"] = job.specification.key.namespace
     addPorts(to: &list)
-    add(meta: [optionalMeta, job.specification.meta(), job.specification.meta(of: group)], to: &list)
+    add(meta: [optionalMeta, job.meta, group.meta], to: &list)
     return list
   }
 
@@ -235,36 +227,26 @@ struct TaskPreparation {
   }
 
   /// The group's own `dns` block as a file for its containers.
-  private func resolver() throws(TaskFailure) -> TaskSpecification.File? {
-    guard group.networks.first?.dns.isEmptyValue == false,
-      let block = try job.blocks("Networks", at: group.place).first?["DNS"]
-    else { return nil }
-    let interpolation = interpolation()
-    let list = { block[$0].elements.map { interpolation.replacing($0.string) } }
-    var text = list("Servers").map { "nameserver \($0)\n" }.joined()
-    for (word, values) in [("search", list("Searches")), ("options", list("Options"))] where !values.isEmpty {
-      text += "\(word) \(values.joined(separator: " "))\n"
+  private func resolver() -> TaskSpecification.File? {
+    guard let block = group.networks.first?.dns else { return nil }
+    let replacing = interpolation().replacing
+    var text = block.servers.map { "nameserver \(replacing($0))\n" }.joined()
+    for (word, values) in [("search", block.searches), ("options", block.options)] where !values.isEmpty {
+      text += "\(word) \(values.map(replacing).joined(separator: " "))\n"
     }
     return text.isEmpty ? nil : TaskSpecification.File(path: TaskSpecification.resolverPath, bytes: Array(text.utf8))
   }
 
   // MARK: Templates
 
-  func file(of template: DriverValue, _ text: String) -> TaskSpecification.File? {
-    guard template["Identity"] == .null || template["Identity"]["File"].isTrue else { return nil }
-    var file = TaskSpecification.File(path: place(template["DestPath"].string), bytes: Array(text.utf8))
-    if let mode = UInt32(template["Perms"].string, radix: 8), mode != 0 { file.permissions = mode & 0o777 }
-    if template["Identity"] != .null { file.soleReader = hostUser }
-    file.user = template["Uid"].int64.flatMap { UInt32(exactly: $0) }
-    file.group = template["Gid"].int64.flatMap { UInt32(exactly: $0) }
+  func file(of template: TemplateDefinition, _ text: String) -> TaskSpecification.File? {
+    guard template.identity?.isInFile ?? true else { return nil }
+    let block = template.block
+    var file = TaskSpecification.File(path: place(block.destination), bytes: Array(text.utf8))
+    if let mode = UInt32(block.permissions, radix: 8), mode != 0 { file.permissions = mode & 0o777 }
+    if template.identity != nil { file.soleReader = hostUser }
+    file.user = block.user.flatMap { UInt32(exactly: $0) }
+    file.group = block.group.flatMap { UInt32(exactly: $0) }
     return file
-  }
-}
-
-extension Job {
-  /// `restart { render_templates = true }`
-  func rendersAtRestart(_ task: JobTask) -> Bool {
-    let bytes = specification.fields.bytes
-    return (try? DriverValue(member: "RestartPolicy", of: bytes.bytes(task.place)))?["RenderTemplates"].isTrue == true
   }
 }

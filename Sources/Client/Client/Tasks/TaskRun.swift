@@ -42,7 +42,7 @@ struct TaskRun: Hashable, Sendable {
   var state = TaskState(.pending)
   var tracker: RestartTracker
   /// The `artifact` blocks that are yet to be downloaded.
-  var artifacts: ArraySlice<DriverValue> = []
+  var artifacts: ArraySlice<ArtifactBlock> = []
   var isDownloading = false
   var counts = TaskCounts()
   /// A manual restart: immediate, and not counted against the policy.

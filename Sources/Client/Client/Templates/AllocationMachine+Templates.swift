@@ -25,8 +25,8 @@ extension AllocationMachine {
       do throws(TaskFailure) {
         if templates[name] == nil {
           guard mayWork() else { continue }
-          workLeft -= tasks[index].task.place.count
-          templates[name] = try TaskTemplates(tasks[index], of: job)
+          workLeft -= tasks[index].task.byteCount
+          templates[name] = try TaskTemplates(tasks[index])
         }
         guard var state = templates[name], !state.list.isEmpty else { continue }
         if let failure = state.failure { throw TaskFailure(.setup, failure) }
@@ -161,7 +161,7 @@ extension AllocationMachine {
     guard !batch.isEmpty else { return }
     let meter = WorkMeter()
     let task = try TaskPreparation(self, tasks[index].task, host, meter)
-    let files = batch.compactMap { task.file(of: state.list[$0].block, state.list[$0].change?.text ?? "") }
+    let files = batch.compactMap { task.file(of: state.list[$0].definition, state.list[$0].change?.text ?? "") }
     workLeft -= files.reduce(meter.spent) { $0 + WorkMeter.connectionCost + $1.bytes.count }
     try meter.check()
     out += files.map { .write(TaskID(allocation: id, task: task.task.name), $0) }

@@ -33,7 +33,7 @@ struct TaskTemplate: Sendable {
     var ownFiles: Set<TemplateQuery> = []
   }
 
-  let block: DriverValue
+  let definition: TemplateDefinition
   /// Nil until its `source` has been read. It is parsed for each evaluation, because that takes far more memory.
   private var source: String?
   let action: Action
@@ -46,22 +46,24 @@ struct TaskTemplate: Sendable {
   /// For each byte, in the units of `Template.maximumWork`.
   private static let parsingCost = 8
 
-  init(_ block: DriverValue) throws(TaskFailure) {
-    self.block = block
-    switch block["ChangeMode"].string {
+  init(_ definition: TemplateDefinition) throws(TaskFailure) {
+    self.definition = definition
+    let block = definition.block
+    switch block.changeMode {
     case "", "restart": action = .restart
     case "noop": action = .none
-    case "signal": action = .signal(block["ChangeSignal"].string.uppercased())
-    case "script": action = .script(ChangeScript(block["ChangeScript"]))
+    case "signal": action = .signal(block.changeSignal.uppercased())
+    case "script": action = .script(ChangeScript(block.changeScript ?? JobBlock()))
     case let mode: throw Self.failure(block, "this client does not support change_mode \"\(mode)\"")
     }
-    if block["SourcePath"].string.isEmpty { source = block["EmbeddedTmpl"].string }
+    if block.source.isEmpty { source = block.data }
   }
 
+  var block: TemplateBlock { definition.block }
   /// Set if the output is the token of a named identity.
-  var identity: TemplateQuery? { block.members["Identity"].map { TemplateQuery(.identity, $0["Name"].string) } }
-  var isOnce: Bool { block["Once"].isTrue }
-  var splay: Interval { action == .none ? .zero : block["Splay"].interval ?? .zero }
+  var identity: TemplateQuery? { definition.identity.map { TemplateQuery(.identity, $0.name) } }
+  var isOnce: Bool { block.isOnce }
+  var splay: Interval { action == .none ? .zero : block.splay.bounded }
 
   /// Slow. `written` is the task's current version.
   func render(_ inputs: TemplateInputs, _ task: TaskPreparation, written: String?) throws(TaskFailure) -> Output {
@@ -73,7 +75,7 @@ struct TaskTemplate: Sendable {
     if let source {
       text = source
     } else {
-      let file = TemplateQuery(.file, task.place(block["SourcePath"].string))
+      let file = TemplateQuery(.file, task.place(block.source))
       guard !file.isHostFile || !task.host.rules.templates.isSandboxed else {
         throw Self.failure(block, "template source path escapes alloc directory")
       }
@@ -84,16 +86,16 @@ struct TaskTemplate: Sendable {
       text = read
     }
     var inputs = inputs
-    inputs.failsOnMissingKey = block["ErrMissingKey"].isTrue
+    inputs.failsOnMissingKey = block.failsOnMissingKey
     try charge(Self.parsingCost * text.utf8.count, to: task.meter)
     let rendering = try Result { () throws(TemplateError) in
-      try Template(text, left: block["LeftDelim"].string, right: block["RightDelim"].string).render(inputs)
+      try Template(text, left: block.leftDelimiter, right: block.rightDelimiter).render(inputs)
     }.mapError(failure).get()
     try charge(rendering.work, to: task.meter)
     var output = Output(source: text, queries: rendering.queries, missing: rendering.missing)
     guard output.missing.isEmpty else { return output }
     let result = try rendering.result.mapError(failure).get()
-    _ = try Self.variables(of: block, in: result)
+    _ = try Self.variables(of: definition, in: result)
     output.text = result
     return output
   }
@@ -109,9 +111,10 @@ struct TaskTemplate: Sendable {
   /// A change is due after `wait.min` without further changes, and at most `wait.max` after the first.
   mutating func schedule(_ text: String, _ rules: TemplateRules, at now: Instant) {
     guard text != change?.text else { return }
-    let bounded = { (wait: Interval) in identity == nil ? max(rules.boundMin, min(wait, rules.boundMax)) : wait }
-    let least = block["Wait"]["Min"].interval.map(bounded) ?? rules.waitMin
-    let most = max(least, block["Wait"]["Max"].interval.map(bounded) ?? rules.waitMax)
+    let bounded = { (wait: Interval) in identity == nil ? max(rules.boundMin, min(wait.bounded, rules.boundMax)) : wait
+    }
+    let least = block.wait?.least.map(bounded) ?? rules.waitMin
+    let most = max(least, block.wait?.most.map(bounded) ?? rules.waitMax)
     let latest = change?.latestAt ?? now + most
     let isDue = change != nil && change?.dueAt == nil
     change = Change(
@@ -129,15 +132,18 @@ struct TaskTemplate: Sendable {
     Self.failure(block, "line \(error.line): \(error.text)\(error.pipeline.isEmpty ? "" : ", at <\(error.pipeline)>")")
   }
 
-  static func variables(of block: DriverValue, in text: String) throws(TaskFailure) -> [(name: String, value: String)] {
-    if block["Identity"]["Env"].isTrue { return [("NOMAD_TOKEN_" + block["Identity"]["Name"].string, text)] }
-    guard block["Envvars"].isTrue else { return [] }
+  static func variables(of template: TemplateDefinition, in text: String) throws(TaskFailure) -> [(
+    name: String, value: String
+  )] {
+    if let identity = template.identity, identity.isInEnvironment { return [("NOMAD_TOKEN_" + identity.name, text)] }
+    let block = template.block
+    guard block.setsEnvironment else { return [] }
     do throws(TemplateError) { return try EnvironmentFile.parse(text) } catch {
       throw failure(block, "cannot read environment variables: line \(error.line): \(error.text)")
     }
   }
 
-  private static func failure(_ block: DriverValue, _ text: String) -> TaskFailure {
-    TaskFailure(.setup, "\(block["DestPath"].string): \(text)")
+  private static func failure(_ block: TemplateBlock, _ text: String) -> TaskFailure {
+    TaskFailure(.setup, "\(block.destination): \(text)")
   }
 }

@@ -48,13 +48,13 @@ struct TaskTemplates: Sendable {
   static let maximumBytes = 16 << 20
   static let maximumAnswerBytes = 32 << 20
 
-  init(_ run: TaskRun, of job: Job) throws(TaskFailure) {
-    let blocks = try job.templates(of: run.task)
+  init(_ run: TaskRun) throws(TaskFailure) {
+    let blocks = TemplateDefinition.all(of: run.task)
     guard blocks.count <= Self.maximumCount else {
       throw TaskFailure(.setup, "a task can have at most \(Self.maximumCount) templates")
     }
     list = try blocks.map(TaskTemplate.init)
-    rendersAtRestart = !blocks.isEmpty && job.rendersAtRestart(run.task)
+    rendersAtRestart = !blocks.isEmpty && run.task.restartPolicy?.rendersTemplates == true
     self.run = run.state.restarts
     if blocks.isEmpty { changed = [] }
   }

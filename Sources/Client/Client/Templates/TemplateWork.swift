@@ -38,7 +38,7 @@ public struct TemplateWork: Hashable, Sendable {
   private func render() throws(TaskFailure) -> [Int: TaskTemplate.Output] {
     let run = machine.tasks[index]
     let task = try TaskPreparation(machine, run.task, host, WorkMeter(limit: Self.maximumWork))
-    let destinations = state.list.map { TemplateQuery(.file, task.place($0.block["DestPath"].string)) }
+    let destinations = state.list.map { TemplateQuery(.file, task.place($0.block.destination)) }
     var texts = state.list.indices.map { state.list[$0].change?.text ?? run.rendered[$0] }
     var (list, answers, inputs) = (state.list, answers(task), inputs(task))
     // Files are read as they are about to be written, so that one change reaches all of them at once.
@@ -88,9 +88,9 @@ public struct TemplateWork: Hashable, Sendable {
   private func answers(_ task: TaskPreparation) -> [TemplateQuery: JSONValue] {
     var answers = state.answers
     // The payload is not written until the task starts.
-    if !task.details.payloadFile.isEmpty {
-      let payload = String(decoding: machine.job.specification.payload, as: UTF8.self)
-      answers[TemplateQuery(.file, "local/\(task.details.payloadFile)")] = .string(payload)
+    if let file = task.task.dispatchPayload?.file, !file.isEmpty {
+      let payload = String(decoding: machine.job.payload, as: UTF8.self)
+      answers[TemplateQuery(.file, "local/\(file)")] = .string(payload)
     }
     // The allocation's services leave the catalogue during a restart and wait for their checks during an update. A
     // template that noticed would restart its task again, perhaps for ever.

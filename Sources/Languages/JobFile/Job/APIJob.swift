@@ -1,4 +1,5 @@
 import JSON
+import JobSchema
 
 /// Reads a job in the API's JSON format and returns exactly the members that the API defines.
 enum APIJob {
@@ -6,7 +7,7 @@ enum APIJob {
     let value: JSONValue
     do { value = try JSONValue(parsing: bytes) } catch { throw failure(error.text) }
     guard let object = value.object else { throw unmarshalError("\(kind(of: value)) into Go value of type api.Job") }
-    return try Self.object(.job, object.member(ignoringCase: "Job")?.object ?? object, path: "Job")
+    return try Self.object(JobFields.schema, object.member(ignoringCase: "Job")?.object ?? object, path: "Job")
   }
 
   private static func failure(_ text: String) -> JobFileError {
@@ -26,28 +27,26 @@ enum APIJob {
     }
   }
 
-  private static func object(_ shape: BlockShape, _ given: JSONObject, path: String) throws(JobFileError) -> JSONObject
+  private static func object(_ schema: BlockSchema, _ given: JSONObject, path: String) throws(JobFileError)
+    -> JSONObject
   {
-    var object = JSONObject(members: shape.emptyMembers)
+    var object = schema.unsetBlock
     // In source order, because the first error is reported.
     for member in given.members where member.value != .null {
-      if let label = shape.label?.member, label.equalsIgnoringCase(member.name) {
-        object.set(label, member.value)
-      } else if let field = shape.fields.first(where: {
-        !$0.isTemporary && $0.member.equalsIgnoringCase(member.name)
-      }) {
-        object.set(
-          field.member, try Self.member(member.value, field, shape, path: "\(path).\(field.member)"))
-      }
+      // What neither job files nor the command's own output have is the servers' business.
+      guard let field = schema.field(member.name), field.fileName != nil || field.unset != .omitted else { continue }
+      object.put(field.postedName, try Self.member(member.value, field, schema, path: "\(path).\(field.postedName)"))
     }
     return object
   }
 
   private static func member(
-    _ value: JSONValue, _ field: BlockShape.Field, _ shape: BlockShape, path: String
+    _ value: JSONValue, _ field: FieldDeclaration, _ schema: BlockSchema, path: String
   ) throws(JobFileError) -> JSONValue {
+    // Go gives the outermost type no name.
+    let owner = schema === JobFields.schema ? "" : schema.name
     func wrong(_ type: String) -> JobFileError {
-      unmarshalError("\(kind(of: value)) into Go struct field \(shape.name).\(path) of type \(type)")
+      unmarshalError("\(kind(of: value)) into Go struct field \(owner).\(path) of type \(type)")
     }
     switch field.kind {
     case .text: guard value.string != nil else { throw wrong("string") }
@@ -56,12 +55,12 @@ enum APIJob {
     case .flag: guard value.bool != nil else { throw wrong("bool") }
     case .texts: guard value.array?.allSatisfy({ $0.string != nil }) == true else { throw wrong("[]string") }
     case .integers: guard value.array?.allSatisfy({ $0.integer != nil }) == true else { throw wrong("[]int") }
-    case .textMap:
+    case .map:
       guard value.object?.members.allSatisfy({ $0.value.string != nil }) == true else {
         throw wrong("map[string]string")
       }
-    case .textLists, .free: break
-    case .block(let inner, _):
+    case .lists, .tree, .any: break
+    case .block(let inner), .part(let inner):
       guard let object = value.object else { throw wrong("api.\(inner.name)") }
       return .object(try Self.object(inner, object, path: path))
     case .blocks(let inner):
@@ -72,12 +71,12 @@ enum APIJob {
         objects.append(.object(try Self.object(inner, object, path: path)))
       }
       return .array(objects)
-    case .blockMap(let inner):
+    case .table(let inner):
       guard let map = value.object else { throw wrong("map[string]*api.\(inner.name)") }
       var objects = JSONObject()
       for member in map.members {
         guard let object = member.value.object else { throw wrong("api.\(inner.name)") }
-        objects.set(member.name, .object(try Self.object(inner, object, path: path)))
+        objects.put(member.name, .object(try Self.object(inner, object, path: path)))
       }
       return .object(objects)
     }

@@ -1,3 +1,5 @@
+import JobSchema
+
 /// A body's arguments and blocks, checked against a schema, with `dynamic` blocks expanded.
 struct BodyContent {
   struct Argument {
@@ -45,21 +47,23 @@ struct BodySchema {
   static let dynamic = BlockType(name: "dynamic", label: "type")
 
   func block(_ name: String) -> BlockType? { blocks.first { $0.name == name } }
+}
 
-  static func of(_ shape: BlockShape) -> BodySchema {
-    var schema = BodySchema()
-    for field in shape.fields where !field.argument.isEmpty {
-      if field.isRequired { schema.required.append(field.argument) }
+extension BodySchema {
+  init(_ block: BlockSchema) {
+    self.init()
+    for field in block.declared {
+      guard let name = field.fileName else { continue }
+      if field.isRequired { required.append(name) }
       switch field.kind {
-      case .text, .integer, .flag, .duration, .texts, .integers: schema.arguments.append(field.argument)
-      case .textMap(let isArgument, let isBlock):
-        if isArgument { schema.arguments.append(field.argument) }
-        if isBlock { schema.blocks.append(.init(name: field.argument)) }
-      case .textLists, .free: schema.blocks.append(.init(name: field.argument))
-      case .block(let inner, _), .blocks(let inner), .blockMap(let inner):
-        schema.blocks.append(.init(name: field.argument, label: inner.label?.word))
+      case .text, .integer, .flag, .duration, .texts, .integers: arguments.append(name)
+      case .map(let syntax):
+        if syntax != .block { arguments.append(name) }
+        if syntax != .argument { blocks.append(.init(name: name)) }
+      case .lists, .tree, .any: blocks.append(.init(name: name))
+      case .block(let inner), .part(let inner), .blocks(let inner), .table(let inner):
+        blocks.append(.init(name: name, label: inner.traits.contains(.labelled) ? "name" : nil))
       }
     }
-    return schema
   }
 }

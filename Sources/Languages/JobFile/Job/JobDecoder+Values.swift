@@ -1,5 +1,6 @@
 import Base
 import JSON
+import JobSchema
 
 extension JobDecoder {
   private mutating func note(unsuitable reason: String, _ range: Range<Int>) {
@@ -7,7 +8,7 @@ extension JobDecoder {
   }
 
   /// `nil` if the value is null (unset) or invalid.
-  mutating func argument(_ expression: Expression, as kind: BlockShape.Kind, in scope: Scope) -> JSONValue? {
+  mutating func argument(_ expression: Expression, as kind: FieldDeclaration.Kind, in scope: Scope) -> JSONValue? {
     let value = evaluator.value(of: expression, in: scope)
     let range = expression.startRange
     guard value.isKnown else {

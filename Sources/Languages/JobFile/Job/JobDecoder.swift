@@ -1,6 +1,7 @@
 import JSON
+import JobSchema
 
-/// Converts blocks to the API's form, using the table of shapes.
+/// Converts blocks to the API's form, as the fields of the job are declared.
 struct JobDecoder {
   var evaluator: Evaluator
   /// The errors of the first free-form block that has any. Nomad checks these blocks only when everything else is
@@ -15,59 +16,56 @@ struct JobDecoder {
     evaluator.note(summary, detail, range)
   }
 
-  mutating func object(_ shape: BlockShape, from block: BodyContent.Block) -> JSONObject {
-    let content = content(of: block.body, .of(shape), in: block.scope)
+  mutating func object(_ schema: BlockSchema, from block: BodyContent.Block) -> JSONObject {
+    let content = content(of: block.body, BodySchema(schema), in: block.scope)
     var object = JSONObject()
-    if let label = shape.label, let text = block.labels.first?.text {
-      object.members.append(.init(name: label.member, value: .string(text)))
-    }
-    for field in shape.fields {
-      let value = field.argument.isEmpty ? nil : value(of: field, in: content, scope: block.scope)
-      if let value = value ?? field.preset ?? field.empty {
-        object.members.append(.init(name: field.member, value: value))
+    for field in schema.declared {
+      let given =
+        field.isLabel ? block.labels.first.map { .string($0.text) } : value(of: field, in: content, scope: block.scope)
+      if let value = given ?? field.preset ?? field.unsetValue {
+        object.members.append(.init(name: field.postedName, value: value))
       }
     }
-    shape.finish?(&self, block, &object)
-    object.members.removeAll { BlockShape.isTemporary($0.name) }
+    expandShorthand(in: &object, schema, of: block)
+    for field in schema.declared where field.stage == .file { object[field.name] = nil }
     return object
   }
 
   /// `nil` if the field is unset or invalid.
-  private mutating func value(
-    of field: BlockShape.Field, in content: BodyContent, scope: Scope
-  ) -> JSONValue? {
-    let blocks = content.blocks.filter { $0.type == field.argument }
+  private mutating func value(of field: FieldDeclaration, in content: BodyContent, scope: Scope) -> JSONValue? {
+    guard let name = field.fileName else { return nil }
+    let blocks = content.blocks.filter { $0.type == name }
     switch field.kind {
     case .text, .integer, .flag, .duration, .texts, .integers:
-      return content.arguments[field.argument].flatMap { argument($0.value, as: field.kind, in: scope) }
-    case .textMap:
-      if let argument = content.arguments[field.argument] {
+      return content.arguments[name].flatMap { argument($0.value, as: field.kind, in: scope) }
+    case .map:
+      if let argument = content.arguments[name] {
         if let block = blocks.first {
           note(
-            "Duplicate \(field.argument) block",
-            "\(field.argument) may not be defined more than once. Another definition is defined at "
+            "Duplicate \(name) block",
+            "\(name) may not be defined more than once. Another definition is defined at "
               + "\(evaluator.source.place(argument.range)).", block.header)
         }
         return textMap(argument.value, in: scope)
       }
       return only(blocks, .rejected).flatMap { texts(in: $0, listed: false) }
-    case .textLists: return only(blocks, .rejected).flatMap { texts(in: $0, listed: true) }
-    case .free: return only(blocks, .rejected).flatMap { free($0) }
-    case .block(let shape, let duplicates):
-      return only(blocks, duplicates).map { .object(object(shape, from: $0)) }
-    case .blocks(let shape):
-      return blocks.isEmpty ? nil : .array(blocks.map { .object(object(shape, from: $0)) })
-    case .blockMap(let shape):
+    case .lists: return only(blocks, .rejected).flatMap { texts(in: $0, listed: true) }
+    case .tree, .any: return only(blocks, .rejected).flatMap { free($0) }
+    case .block(let schema), .part(let schema):
+      return only(blocks, field.duplicates).map { .object(object(schema, from: $0)) }
+    case .blocks(let schema):
+      return blocks.isEmpty ? nil : .array(blocks.map { .object(object(schema, from: $0)) })
+    case .table(let schema):
       guard !blocks.isEmpty else { return nil }
       var map = JSONObject()
-      for block in blocks { map.set(block.labels.first?.text ?? "", .object(object(shape, from: block))) }
+      for block in blocks { map.put(block.labels.first?.text ?? "", .object(object(schema, from: block))) }
       return .object(map)
     }
   }
 
   /// The block to use where at most one is allowed.
   mutating func only(
-    _ blocks: [BodyContent.Block], _ duplicates: BlockShape.Duplicates
+    _ blocks: [BodyContent.Block], _ duplicates: FieldDeclaration.Duplicates
   ) -> BodyContent.Block? {
     guard let first = blocks.first, duplicates != .lastWins else { return blocks.last }
     for block in blocks.dropFirst() {

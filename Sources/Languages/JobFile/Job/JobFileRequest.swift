@@ -1,5 +1,6 @@
 import Base
 import JSON
+import JobSchema
 
 /// A job file and all its inputs. Nothing else is read, so the same request always produces the same job.
 public struct JobFileRequest: Sendable {
@@ -72,7 +73,7 @@ public struct JobFileRequest: Sendable {
       throw JobFileError(decoder.diagnostics + [Diagnostic("Missing job block", "A job block is required")])
     }
     try stop(decoder)
-    let job = decoder.object(.job, from: block)
+    let job = decoder.object(JobFields.schema, from: block)
     try stop(decoder)
     if !decoder.freeFormErrors.isEmpty { throw JobFileError(decoder.freeFormErrors, showsFirstOnly: true) }
     return job

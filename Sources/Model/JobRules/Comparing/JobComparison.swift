@@ -1,51 +1,61 @@
 import JSON
+import JobSchema
 
 extension JobDiff {
   /// Compares two stored jobs. Without an old one everything is new.
-  public init(from old: JSONObject?, to new: JSONObject) {
-    let old = old.map(Schema.job.stored)
-    let new = Schema.job.stored(new)
-    let comparer = ObjectComparer(schema: .job, old: old, new: new)
-    id = new.text("ID")
+  public init(from old: JobDefinition?, to new: JobDefinition) {
+    let (old, new) = (old?.stored(), new.stored())
+    let comparer = ObjectComparer(old, new)
+    id = new.id
     fields = comparer.fields
     objects = comparer.objects
-    groups = Self.pairs(old?.objects("TaskGroups") ?? [], new.objects("TaskGroups")).map(Group.init)
+    groups = Self.pairs(old?.groups, new.groups, by: \.name).map(Group.init)
     let isSame = fields.isEmpty && objects.isEmpty && groups.allSatisfy { $0.change == .none }
     change = old == nil ? .added : isSame ? .none : .edited
   }
 
-  /// Objects of the same name, sorted by name.
-  fileprivate static func pairs(_ old: [JSONObject], _ new: [JSONObject]) -> [(old: JSONObject?, new: JSONObject?)] {
-    let names = Set((old + new).map { $0.text("Name") }).sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
-    let (before, after) = (old.byName, new.byName)
-    return names.map { (before[$0], after[$0]) }
+  /// Blocks of the same name, sorted by name.
+  fileprivate static func pairs<Block>(
+    _ old: [Block]?, _ new: [Block]?, by name: (Block) -> String
+  ) -> [(name: String, old: Block?, new: Block?)] {
+    let (before, after) = ((old ?? []).keyed(by: name), (new ?? []).keyed(by: name))
+    let names = Set(before.keys).union(after.keys).sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
+    return names.map { ($0, before[$0], after[$0]) }
+  }
+}
+
+extension Array {
+  /// The first element for each key.
+  func keyed<Key>(by key: (Element) -> Key) -> [Key: Element] {
+    Dictionary(map { (key($0), $0) }) { first, _ in first }
   }
 }
 
 extension JobDiff.Group {
-  fileprivate init(old: JSONObject?, new: JSONObject?) {
-    let comparer = ObjectComparer(schema: .group, old: old, new: new)
-    name = (new ?? old)?.text("Name") ?? ""
-    change = comparer.change
-    fields = comparer.fields
-    objects = comparer.objects
-    tasks = JobDiff.pairs(old?.objects("Tasks") ?? [], new?.objects("Tasks") ?? []).map(JobDiff.Task.init)
+  fileprivate init(name: String, old: JobGroup?, new: JobGroup?) {
+    let comparer = ObjectComparer(old, new)
+    self.init(
+      name: name, change: comparer.change, fields: comparer.fields, objects: comparer.objects,
+      tasks: JobDiff.pairs(old?.tasks, new?.tasks, by: \.name).map(JobDiff.Task.init))
   }
 }
 
 extension JobDiff.Task {
-  fileprivate init(old: JSONObject?, new: JSONObject?) {
-    let comparer = ObjectComparer(schema: .task, old: old, new: new)
-    name = (new ?? old)?.text("Name") ?? ""
-    change = comparer.change
-    fields = comparer.fields
-    objects = comparer.objects
+  fileprivate init(name: String, old: JobTask?, new: JobTask?) {
+    let comparer = ObjectComparer(old, new)
+    self.init(name: name, change: comparer.change, fields: comparer.fields, objects: comparer.objects)
+  }
+}
+
+extension ObjectComparer {
+  fileprivate init<Declared>(_ old: JobBlock<Declared>?, _ new: JobBlock<Declared>?) {
+    self.init(schema: Declared.schema, old: old?.tree, new: new?.tree)
   }
 }
 
 /// Compares two objects of one kind, either of which may be missing.
 struct ObjectComparer {
-  let schema: Schema
+  let schema: BlockSchema
   let old: JSONObject?
   let new: JSONObject?
 
@@ -53,58 +63,54 @@ struct ObjectComparer {
 
   /// Plain values, and strings by name as `Env[A]`.
   var fields: [JobDiff.Field] {
-    let comparison = schema.comparison
     var fields: [JobDiff.Field] = []
-    for field in schema.fields where !comparison.hidden.contains(field.name) {
+    for field in schema.fields where !field.display.isHidden {
       switch field.kind {
       case .text, .integer, .duration, .flag:
         let (before, after) = (value(of: field, in: old), value(of: field, in: new))
         if before.isNull, after.isNull { continue }
         fields.append(.init(name: field.name, old: before.comparedText, new: after.comparedText))
-      case .map:
+      case .map where !field.isPassedOn:
         fields += Self.flat(old?[field.name], new?[field.name], named: field.name)
       default: break
       }
     }
-    return Self.sorted(comparison.showsContext ? fields : fields.filter { $0.change != .none })
+    return Self.sorted(isBrief ? fields.filter { $0.change != .none } : fields)
   }
 
   var objects: [JobDiff.Object] {
-    let comparison = schema.comparison
-    let named = Set(comparison.parts.map(\.field)).union(comparison.hidden)
-    let others = schema.fields.map(\.name).filter { !named.contains($0) }.map { Comparison.Part($0) }
-    return (comparison.parts + others).flatMap { part in
-      schema.field(part.field).map { objects(of: $0, as: part) } ?? []
-    }
+    schema.fields.filter { !$0.display.isHidden }.sorted { $0.display.rank ?? .max < $1.display.rank ?? .max }
+      .flatMap(objects)
   }
 
-  private func objects(of field: Field, as part: Comparison.Part) -> [JobDiff.Object] {
-    let (before, after) = (old?[part.field] ?? nil, new?[part.field] ?? nil)
-    switch field.kind {
+  private var isBrief: Bool { schema.traits.contains(.briefInDiffs) }
+
+  private func objects(of field: FieldDeclaration) -> [JobDiff.Object] {
+    let (before, after) = (old?[field.name] ?? nil, new?[field.name] ?? nil)
+    let name = field.display.name ?? field.name
+    switch field.isPassedOn ? .any : field.kind {
     case .text, .integer, .duration, .flag, .map: return []
-    case .texts:
-      let texts = Self.texts(before, after, as: part.name)
-      return before == after && !schema.comparison.showsContext ? [] : texts
-    case .lists, .tree, .any:
+    case .texts: return before == after && isBrief ? [] : Self.texts(before, after, as: name)
+    case .integers, .lists, .tree, .any:
       guard before != after else { return [] }
       let fields = Self.flat(before, after, named: nil)
-      return [.init(name: part.name, change: Self.change(before, after), fields: Self.sorted(fields))]
-    case .object(let schema), .part(let schema):
-      return Self.object(schema, before.object, after.object, as: part.name).map { [$0] } ?? []
-    case .list(let schema):
-      return Self.elements(before.array ?? [], after.array ?? [], by: part.key).compactMap { before, after in
-        Self.object(schema, before, after, as: part.name)
+      return [.init(name: name, change: Self.change(before, after), fields: Self.sorted(fields))]
+    case .block(let schema), .part(let schema):
+      return Self.object(schema, before.object, after.object, as: name).map { [$0] } ?? []
+    case .blocks(let schema):
+      return Self.elements(before.array ?? [], after.array ?? [], by: field.display.key).compactMap { before, after in
+        Self.object(schema, before, after, as: name)
       }
     case .table(let schema):
       let names = Set((before.object?.members ?? []).map(\.name) + (after.object?.members ?? []).map(\.name))
-      return names.sorted().compactMap { name in
-        Self.object(schema, before.object?.object(name), after.object?.object(name), as: part.name)
+      return names.sorted().compactMap { label in
+        Self.object(schema, before[label]?.object, after[label]?.object, as: name)
       }
     }
   }
 
   private static func object(
-    _ schema: Schema, _ old: JSONObject?, _ new: JSONObject?, as name: String
+    _ schema: BlockSchema, _ old: JSONObject?, _ new: JSONObject?, as name: String
   ) -> JobDiff.Object? {
     let comparer = ObjectComparer(schema: schema, old: old, new: new)
     guard comparer.change != .none else { return nil }
@@ -162,9 +168,9 @@ struct ObjectComparer {
   }
 
   /// Where empty fields are omitted, a missing one has its initial value.
-  private func value(of field: Field, in object: JSONObject?) -> JSONValue {
+  private func value(of field: FieldDeclaration, in object: JSONObject?) -> JSONValue {
     guard let object else { return nil }
-    return object[field.name] ?? (schema.omitsEmpty ? field.initial : nil)
+    return object[field.name] ?? (schema.traits.contains(.omitsEmpty) ? field.initial : nil)
   }
 }
 

@@ -4,7 +4,7 @@ extension JobDiff {
   /// Annotates the changes with their effect on running allocations. `updates` is `DesiredTGUpdates` of the scheduler's
   /// dry run: for each group, how many allocations are placed, stopped and so on.
   public mutating func annotate(with updates: JSONObject) {
-    for index in groups.indices { groups[index].annotate(with: updates.object(groups[index].name) ?? JSONObject()) }
+    for index in groups.indices { groups[index].annotate(with: updates[groups[index].name]?.object ?? JSONObject()) }
   }
 }
 
@@ -16,7 +16,7 @@ extension JobDiff.Group {
 
   fileprivate mutating func annotate(with counts: JSONObject) {
     updates = Self.labels.compactMap { name, label in
-      counts.integer(name) > 0 ? .init(label: label, count: counts.integer(name)) : nil
+      counts[name]?.integer.flatMap { $0 > 0 ? .init(label: label, count: $0) : nil }
     }
     if let index = fields.firstIndex(where: { $0.name == "Count" }) {
       let isGrowing = Int64(fields[index].new) ?? 0 > Int64(fields[index].old) ?? 0

@@ -1,5 +1,5 @@
 import Base
-import JSON
+import JobSchema
 
 /// Finds time zones by name. `read` returns a zone's file, or the host's for `Local`.
 public struct TimeZones: Sendable {
@@ -45,8 +45,8 @@ public struct PeriodicSchedule: Sendable {
   private let zone: ZoneRules
 
   /// The schedule of a stored job's `Periodic`; `nil` if it is invalid, see `errors`.
-  public init?(_ periodic: JSONObject, zones: TimeZones) {
-    guard let zone = zones.rules(periodic.text("TimeZone")) else { return nil }
+  public init?(_ periodic: PeriodicBlock, zones: TimeZones) {
+    guard let zone = zones.rules(periodic.timeZone) else { return nil }
     let texts = Self.texts(periodic)
     expressions = texts.compactMap { try? CronExpression($0) }
     self.zone = zone
@@ -72,21 +72,21 @@ public struct PeriodicSchedule: Sendable {
     return nil
   }
 
-  private static func texts(_ periodic: JSONObject) -> [String] {
-    let several = periodic.texts("Specs")
-    return several.isEmpty && periodic.has("Spec") && !periodic.text("Spec").isEmpty ? [periodic.text("Spec")] : several
+  private static func texts(_ periodic: PeriodicBlock) -> [String] {
+    let several = periodic.expressions
+    return several.isEmpty && !periodic.expression.isEmpty ? [periodic.expression] : several
   }
 
   /// Validation errors in a stored job's `Periodic`, worded as in Nomad.
-  public static func errors(in periodic: JSONObject, zones: TimeZones) -> [String] {
-    guard periodic.flag("Enabled") else { return [] }
+  public static func errors(in periodic: PeriodicBlock, zones: TimeZones) -> [String] {
+    guard periodic.isEnabled else { return [] }
     var errors: [String] = []
-    let name = periodic.text("TimeZone")
+    let name = periodic.timeZone
     if zones.rules(name) == nil { errors.append("Invalid time zone \(name.quoted): unknown time zone \(name)") }
-    guard periodic.text("SpecType") == "cron" else {
-      return errors + ["Unknown periodic specification type \(periodic.text("SpecType").quoted)"]
+    guard periodic.expressionType == "cron" else {
+      return errors + ["Unknown periodic specification type \(periodic.expressionType.quoted)"]
     }
-    if !periodic.text("Spec").isEmpty, !periodic.texts("Specs").isEmpty {
+    if !periodic.expression.isEmpty, !periodic.expressions.isEmpty {
       return errors + ["Only cron or crons may be used"]
     }
     let texts = texts(periodic)

@@ -1,11 +1,11 @@
 import Base
-import JSON
+import JobSchema
 
 extension Validation {
-  func errors(inConstraint constraint: JSONObject) -> ErrorList {
-    let operand = constraint.text("Operand")
-    let attribute = constraint.text("LTarget")
-    let value = constraint.text("RTarget")
+  func errors(inConstraint constraint: Constraint) -> ErrorList {
+    let operand = constraint.operand
+    let attribute = constraint.left
+    let value = constraint.right
     var list = ErrorList()
     if operand.isEmpty { return ErrorList(["Missing constraint operand"]) }
     var needsAttribute = true
@@ -30,33 +30,33 @@ extension Validation {
     return list
   }
 
-  func errors(inAffinity affinity: JSONObject) -> ErrorList {
-    let operand = affinity.text("Operand")
+  func errors(inAffinity affinity: Affinity) -> ErrorList {
+    let operand = affinity.operand
     var list = ErrorList()
     if operand.isEmpty {
       list.add("Missing affinity operand")
     } else {
-      let errors = errors(comparing: affinity.text("RTarget"), by: operand)
+      let errors = errors(comparing: affinity.right, by: operand)
       list.add(errors ?? ["Unknown affinity operator \(operand.quoted)"])
     }
-    list.add("No LTarget provided but is required", if: affinity.text("LTarget").isEmpty)
-    let weight = affinity.integer("Weight")
+    list.add("No LTarget provided but is required", if: affinity.left.isEmpty)
+    let weight = affinity.weight
     list.add("Affinity weight cannot be zero", if: weight == 0)
     list.add("Affinity weight must be within the range [-100,100]", if: !(-100...100).contains(weight))
     return list
   }
 
-  static func errors(inSpread spread: JSONObject) -> ErrorList {
+  static func errors(inSpread spread: Spread) -> ErrorList {
     var list = ErrorList()
-    list.add("Missing spread attribute", if: spread.text("Attribute").isEmpty)
+    list.add("Missing spread attribute", if: spread.attribute.isEmpty)
     list.add(
-      "Spread block must have a positive weight from 0 to 100", if: !(1...100).contains(spread.integer("Weight")))
+      "Spread block must have a positive weight from 0 to 100", if: !(1...100).contains(spread.weight))
     var values: Set<String> = []
     var sum: Int64 = 0
-    for target in spread.objects("SpreadTarget") {
-      let value = target.text("Value")
+    for target in spread.targets {
+      let value = target.value
       list.add("Spread target value \(value.quoted) already defined", if: !values.insert(value).inserted)
-      let percent = target.integer("Percent")
+      let percent = target[exact: \.percent]
       list.add(
         "Spread target \(value.quoted) asks for \(percent)%; must be 0 to 100", if: !(0...100).contains(percent))
       sum += min(max(percent, 0), 1_000)

@@ -1,52 +1,53 @@
 import Base
 import JSON
+import JobSchema
 
 extension Validation {
-  func errors(inGroup group: JSONObject) -> ErrorList {
+  func errors(inGroup group: JobGroup) -> ErrorList {
     var list = ErrorList()
-    let name = group.text("Name")
+    let name = group.name
     list.add("Missing task group name", if: name.isEmpty)
     list.add("Task group name contains null character", if: name.utf8.contains(0))
-    list.add("Task group count can't be negative", if: group.integer("Count") < 0)
-    let tasks = Admission.tasks(group)
+    list.add("Task group count can't be negative", if: group[exact: \.count] < 0)
+    let tasks = group.tasks
     list.add("Missing tasks for task group", if: tasks.isEmpty)
-    if group.has("MaxRunDuration") {
+    if let duration = group.maxRunDuration {
       list.add("Job type \(type.quoted) does not allow max_run_duration", if: !isBatch)
-      list.add("MaxRunDuration must be greater than zero", if: group.integer("MaxRunDuration") <= 0)
+      list.add("MaxRunDuration must be greater than zero", if: duration <= .zero)
     }
-    list.add(placement(of: group).texts)
-    if let restart = group.object("RestartPolicy") { list.add(Self.errors(inRestart: restart).texts) }
-    list.add(errors(inReschedule: group.object("ReschedulePolicy")).texts)
-    let disk = group.object("EphemeralDisk")?.integer("SizeMB") ?? 0
+    list.add(placement(group.constraints, group.affinities, group.spreads).texts)
+    if let restart = group.restartPolicy { list.add(Self.errors(inRestart: restart).texts) }
+    list.add(errors(inReschedule: group.reschedulePolicy).texts)
+    let disk = group.disk[exact: \.megabytes]
     list.add("minimum DiskMB value is 10; got \(disk)", if: disk < 10)
-    list.add(errors(inUpdate: group.object("Update")).texts)
-    list.add(errors(inMigrate: group.object("Migrate")).texts)
-    list.add(errors(inDisconnect: group.object("Disconnect")).texts)
-    list.add("Task group network validation failed", Self.errors(inNetworks: group.objects("Networks")))
+    list.add(errors(inUpdate: group.update).texts)
+    list.add(errors(inMigrate: group.migrate).texts)
+    list.add(errors(inDisconnect: group.disconnectBlock).texts)
+    list.add("Task group network validation failed", Self.errors(inNetworks: group.networks))
     list.add(Self.names(of: tasks).texts)
-    for volume in group.object("Volumes")?.sorted.members ?? [] {
-      let hasCanaries = group.object("Update")?.integer("Canary") ?? 0 > 0
+    for volume in group.volumes {
+      let hasCanaries = group.update?[exact: \.canary] ?? 0 > 0
       list.add(
         "Task group volume validation for \(volume.name) failed",
-        Self.errors(inVolume: volume.value.object ?? JSONObject(), hasCanaries: hasCanaries))
+        Self.errors(inVolume: volume.value, hasCanaries: hasCanaries))
     }
     list.add("Task group service validation failed", errors(inServicesOf: group))
     list.add("Task group service check validation failed", Self.errors(inScriptChecksOf: group))
-    if let scaling = group.object("Scaling") {
+    if let scaling = group.scaling {
       list.add(
-        "Task group scaling policy validation failed", Self.errors(inScaling: scaling, count: group.integer("Count")))
+        "Task group scaling policy validation failed", Self.errors(inScaling: scaling, count: group[exact: \.count]))
     }
     for task in tasks {
-      list.add("Task \(task.text("Name")) validation failed", errors(inTask: task, of: group, disk: disk))
+      list.add("Task \(task.name) validation failed", errors(inTask: task, of: group, disk: disk))
     }
     return list
   }
 
-  private static func names(of tasks: [JSONObject]) -> ErrorList {
+  private static func names(of tasks: [JobTask]) -> ErrorList {
     var list = ErrorList()
     var numbers: [String: Int] = [:]
     for (index, task) in tasks.enumerated() {
-      let name = task.text("Name")
+      let name = task.name
       if name.isEmpty {
         list.add("Task \(index + 1) missing name")
       } else if let earlier = numbers[name] {
@@ -55,21 +56,21 @@ extension Validation {
         numbers[name] = index + 1
       }
     }
-    list.add("Only one task may be marked as leader", if: tasks.count { $0.flag("Leader") } > 1)
+    list.add("Only one task may be marked as leader", if: tasks.count { $0.isLeader } > 1)
     return list
   }
 
-  private static func errors(inRestart policy: JSONObject) -> ErrorList {
+  private static func errors(inRestart policy: RestartPolicy) -> ErrorList {
     var list = ErrorList()
-    let mode = policy.text("Mode")
+    let mode = policy.mode
     guard ["fail", "delay"].contains(mode) else { return ErrorList(["Unsupported restart mode: \(mode.quoted)"]) }
-    let attempts = policy.integer("Attempts")
+    let attempts = policy[exact: \.attempts]
     guard attempts != 0 else {
       list.add("Restart policy \"delay\" with 0 attempts is ambiguous", if: mode == "delay")
       return list
     }
-    let interval = policy.interval("Interval")
-    let delay = policy.interval("Delay")
+    let interval = policy.interval
+    let delay = policy.delay
     list.add("Interval can not be less than 5s (got \(GoDuration.text(interval)))", if: interval < .seconds(5))
     list.add(
       "Nomad can't restart the TaskGroup \(attempts) times in an interval of \(GoDuration.text(interval)) "
@@ -77,23 +78,23 @@ extension Validation {
     return list
   }
 
-  private func errors(inUpdate update: JSONObject?) -> ErrorList {
+  private func errors(inUpdate update: UpdateStrategy?) -> ErrorList {
     guard let update else { return ErrorList() }
     if isBatch { return ErrorList(["Job type \(type.quoted) does not allow update block"]) }
     var list = ErrorList()
-    let check = update.text("HealthCheck")
+    let check = update.healthCheck
     list.add(
       "Invalid health check given: \(check.quoted)", if: !["checks", "task_states", "manual"].contains(check))
-    let parallel = update.integer("MaxParallel")
+    let parallel = update[exact: \.maxParallel]
     list.add("Max parallel can not be less than zero: \(parallel) < 0", if: parallel < 0)
-    let canaries = update.integer("Canary")
+    let canaries = update[exact: \.canary]
     list.add("Canary count can not be less than zero: \(canaries) < 0", if: canaries < 0)
     list.add(
-      "Auto Promote requires a Canary count greater than zero", if: canaries == 0 && update.flag("AutoPromote"))
-    let healthy = update.interval("HealthyDeadline")
-    let least = update.interval("MinHealthyTime")
-    let progress = update.interval("ProgressDeadline")
-    let stagger = update.interval("Stagger")
+      "Auto Promote requires a Canary count greater than zero", if: canaries == 0 && update.autoPromote)
+    let healthy = update.healthyDeadline
+    let least = update.minHealthyTime
+    let progress = update.progressDeadline
+    let stagger = update.stagger
     func text(_ interval: Interval) -> String { GoDuration.text(interval) }
     list.add("min_healthy_time is negative (\(text(least))); must be 0s or more", if: least < .zero)
     list.add("Healthy deadline must be greater than zero: \(text(healthy))", if: healthy <= .zero)
@@ -108,13 +109,13 @@ extension Validation {
     return list
   }
 
-  private func errors(inMigrate migrate: JSONObject?) -> ErrorList {
+  private func errors(inMigrate migrate: MigrateStrategy?) -> ErrorList {
     guard let migrate else { return ErrorList() }
     if isBatch || runsOnEveryNode { return ErrorList(["Job type \(type.quoted) does not allow migrate block"]) }
     var list = ErrorList()
-    let parallel = migrate.integer("MaxParallel")
+    let parallel = migrate[exact: \.maxParallel]
     list.add("MaxParallel must be >= 0 but found \(parallel)", if: parallel < 0)
-    let check = migrate.text("HealthCheck")
+    let check = migrate.healthCheck
     if check.isEmpty {
       list.add("Missing HealthCheck")
     } else if !["checks", "task_states"].contains(check) {
@@ -122,44 +123,44 @@ extension Validation {
     }
     list.add(
       "MinHealthyTime must be less than HealthyDeadline",
-      if: migrate.interval("MinHealthyTime") > migrate.interval("HealthyDeadline"))
+      if: migrate.minHealthyTime > migrate.healthyDeadline)
     return list
   }
 
-  private func errors(inDisconnect disconnect: JSONObject?) -> ErrorList {
+  private func errors(inDisconnect disconnect: DisconnectStrategy?) -> ErrorList {
     guard let disconnect else { return ErrorList() }
     var list = ErrorList()
-    let lost = disconnect.integer("LostAfter")
-    let stop = disconnect.integer("StopOnClientAfter")
-    list.add("Disconnect cannot be configured with both lost_after and stop_after", if: lost > 0 && stop > 0)
-    list.add("lost_after cannot be a negative duration", if: lost < 0)
-    list.add("stop_after cannot be a negative duration", if: stop < 0)
+    let lost = disconnect.lostAfter
+    let stop = disconnect.stopOnClientAfter ?? .zero
+    list.add("Disconnect cannot be configured with both lost_after and stop_after", if: lost > .zero && stop > .zero)
+    list.add("lost_after cannot be a negative duration", if: lost < .zero)
+    list.add("stop_after cannot be a negative duration", if: stop < .zero)
     list.add(
       "stop_after can only be used with service or batch job types",
-      if: disconnect.has("StopOnClientAfter") && runsOnEveryNode)
-    let reconcile = disconnect.text("Reconcile")
+      if: disconnect.has(\.stopOnClientAfter) && runsOnEveryNode)
+    let reconcile = disconnect[json: \.reconcile].string ?? ""
     list.add(
       "reconcile option is invalid: \(reconcile)",
-      if: !["best_score", "longest_running", "keep_original", "keep_replacement"].contains(reconcile))
+      if: DisconnectFields.Reconcile(rawValue: reconcile) == nil)
     return list
   }
 
-  private static func errors(inNetworks networks: [JSONObject]) -> ErrorList {
+  private static func errors(inNetworks networks: [NetworkBlock]) -> ErrorList {
     var list = ErrorList()
     var labels: Set<String> = []
     var statics: [String: String] = [:]
     for network in networks {
-      let mode = network.text("Mode")
+      let mode = network.mode
       let isHost = ["", "host"].contains(mode)
-      for port in network.objects("ReservedPorts") + network.objects("DynamicPorts") {
-        let label = port.text("Label")
-        let value = port.integer("Value")
-        let target = port.integer("To")
+      for port in network.ports {
+        let label = port.label
+        let value = port[exact: \.value]
+        let target = port[exact: \.to]
         list.add("Port label \(label) already in use by taskgroup network", if: !labels.insert(label).inserted)
         if value > 65_535 {
           list.add("Port \(label) (\(value)) cannot be greater than 65535")
-        } else if value > 0, !port.flag("IgnoreCollision") {
-          let key = "\(value) \(port.text("HostNetwork"))"
+        } else if value > 0, !port.ignoresCollision {
+          let key = "\(value) \(port.hostNetwork)"
           if let other = statics[key] {
             list.add("Static port \(value) already reserved by \(other)")
           } else {
@@ -171,42 +172,38 @@ extension Validation {
           "Port \(label.quoted) cannot be mapped to a port (\(target)) greater than 65535", if: target > 65_535)
         list.add(
           "Port \(label.quoted) collision may not be ignored on non-host network mode \(mode.quoted)",
-          if: port.flag("IgnoreCollision") && !isHost)
+          if: port.ignoresCollision && !isHost)
       }
     }
     return list
   }
 
-  private static func errors(inVolume volume: JSONObject, hasCanaries: Bool) -> ErrorList {
+  private static func errors(inVolume volume: VolumeRequest, hasCanaries: Bool) -> ErrorList {
     var list = ErrorList()
-    list.add("volume has an empty source", if: volume.text("Source").isEmpty)
-    let isPerAlloc = volume.flag("PerAlloc")
+    list.add("volume has an empty source", if: volume.source.isEmpty)
+    let isPerAlloc = volume.isPerAllocation
     list.add("volume cannot be per_alloc when canaries are in use", if: isPerAlloc && hasCanaries)
-    list.add("volume cannot be per_alloc and sticky at the same time", if: isPerAlloc && volume.flag("Sticky"))
-    if volume.text("Type") == "host" {
-      list.add("host volumes cannot have mount options", if: volume.has("MountOptions"))
+    list.add("volume cannot be per_alloc and sticky at the same time", if: isPerAlloc && volume.isSticky)
+    if volume.type == "host" {
+      list.add("host volumes cannot have mount options", if: volume.has(\.mountOptions))
     } else {
-      list.add("CSI volumes must have an attachment mode", if: volume.text("AttachmentMode").isEmpty)
-      list.add("CSI volumes must have an access mode", if: volume.text("AccessMode").isEmpty)
+      list.add("CSI volumes must have an attachment mode", if: volume.attachmentMode.isEmpty)
+      list.add("CSI volumes must have an access mode", if: volume.accessMode.isEmpty)
     }
     return list
   }
 
-  private static func errors(inScaling scaling: JSONObject, count: Int64) -> ErrorList {
-    let largest = scaling.integer("Max")
+  private static func errors(inScaling scaling: ScalingBlock, count: Int64) -> ErrorList {
+    let largest = scaling.most
     guard largest >= 0 else {
       return ErrorList(["Scaling policy invalid: maximum count must be specified and non-negative"])
     }
     var list = ErrorList()
     list.add(
-      "Scaling policy invalid: maximum count must not be less than minimum count", if: largest < scaling.integer("Min"))
+      "Scaling policy invalid: maximum count must not be less than minimum count", if: largest < scaling.least)
     list.add(
       "Scaling policy invalid: task group count must not be greater than maximum count in scaling policy",
       if: count > largest)
     return list
   }
-}
-
-extension JSONObject {
-  func interval(_ name: String) -> Interval { .nanoseconds(integer(name)) }
 }

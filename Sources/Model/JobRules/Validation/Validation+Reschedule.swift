@@ -1,16 +1,17 @@
 import Base
 import JSON
+import JobSchema
 
 extension Validation {
-  func errors(inReschedule policy: JSONObject?) -> ErrorList {
+  func errors(inReschedule policy: ReschedulePolicy?) -> ErrorList {
     guard let policy else { return ErrorList() }
     if runsOnEveryNode { return ErrorList(["System or sysbatch jobs should not have a reschedule policy"]) }
     let delays = RescheduleDelays(policy)
-    guard delays.attempts > 0 || policy.flag("Unlimited") else { return ErrorList() }
+    guard delays.attempts > 0 || policy.isUnlimited else { return ErrorList() }
     var list = ErrorList()
-    let interval = policy.interval("Interval")
+    let interval = policy.interval
     func text(_ interval: Interval) -> String { GoDuration.text(interval) }
-    if delays.attempts > 0, policy.flag("Unlimited") {
+    if delays.attempts > 0, policy.isUnlimited {
       list.add(
         "Reschedule Policy with Attempts = \(delays.attempts), Interval = \(text(interval)), "
           + "and Unlimited = true is ambiguous")
@@ -25,7 +26,7 @@ extension Validation {
     list.add(
       "Max Delay cannot be less than Delay \(text(delays.first)) (got \(text(delays.ceiling)))",
       if: delays.function != "constant" && delays.ceiling < delays.first)
-    guard !policy.flag("Unlimited"), list.isEmpty else { return list }
+    guard !policy.isUnlimited, list.isEmpty else { return list }
     list.add("Interval must be a non zero value if Attempts > 0", if: interval == .zero)
     list.add("Interval cannot be less than 15s (got \(text(interval)))", if: interval < .seconds(15))
     let needed = delays.needed(for: delays.attempts)
@@ -47,11 +48,11 @@ private struct RescheduleDelays {
   let first: Interval
   let ceiling: Interval
 
-  init(_ policy: JSONObject) {
-    attempts = policy.integer("Attempts")
-    function = policy.text("DelayFunction")
-    first = policy.interval("Delay")
-    ceiling = policy.interval("MaxDelay")
+  init(_ policy: ReschedulePolicy) {
+    attempts = policy[exact: \.attempts]
+    function = policy[json: \.delayFunction].string ?? ""
+    first = policy.delay
+    ceiling = policy.maxDelay
   }
 
   /// The interval needed for this many attempts: the delay before the last one while delays grow, and the ceiling for

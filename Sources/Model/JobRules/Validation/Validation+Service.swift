@@ -1,73 +1,73 @@
 import Base
-import JSON
+import JobSchema
 
 extension Validation {
   /// Validates a group's services, and their consistency with its tasks' services.
-  func errors(inServicesOf group: JSONObject) -> ErrorList {
+  func errors(inServicesOf group: JobGroup) -> ErrorList {
     var list = ErrorList()
-    let tasks = Admission.tasks(group)
-    let names = Set(tasks.map { $0.text("Name") })
-    for (number, service) in group.objects("Services").enumerated() {
-      list.add("Service[\(number)] \(service.text("Name")) validation failed", Self.errors(inService: service))
-      for check in service.objects("Checks") {
-        let task = check.text("TaskName")
+    let tasks = group.tasks
+    let names = Set(tasks.map { $0.name })
+    for (number, service) in group.services.enumerated() {
+      list.add("Service[\(number)] \(service.name) validation failed", Self.errors(inService: service))
+      for check in service.checks {
+        let task = check.task
         list.add(
-          "Check \(check.text("Name")) invalid: refers to non-existent task \(task)",
+          "Check \(check.name) invalid: refers to non-existent task \(task)",
           if: !task.isEmpty && !names.contains(task))
       }
     }
     var known: Set<String> = []
     var duplicates: [String] = []
-    for (owner, services) in [("group", group)] + tasks.map({ ($0.text("Name"), $0) }) {
-      for service in services.objects("Services") {
-        let port = service.text("PortLabel")
-        let key = "\(owner)->\(service.text("Name"))" + (port.isEmpty ? "" : ":\(port)")
+    for (owner, services) in [("group", group.services)] + tasks.map({ ($0.name, $0.services) }) {
+      for service in services {
+        let port = service.port
+        let key = "\(owner)->\(service.name)" + (port.isEmpty ? "" : ":\(port)")
         if !known.insert(key).inserted, !duplicates.contains(key) { duplicates.append(key) }
       }
     }
     list.add("Services are not unique: [\(duplicates.sorted().joined(separator: " "))]", if: !duplicates.isEmpty)
-    let providers = Set((tasks + [group]).flatMap { $0.objects("Services") }.map { $0.text("Provider") })
+    let providers = Set(group.allServices.map { $0.provider })
     list.add(
       "Multiple service providers used: task group services must use the same provider", if: providers.count > 1)
     return list
   }
 
   /// A check that runs a program needs a task to run it in.
-  static func errors(inScriptChecksOf group: JSONObject) -> ErrorList {
+  static func errors(inScriptChecksOf group: JobGroup) -> ErrorList {
     var list = ErrorList()
-    for service in group.objects("Services") {
-      for check in service.objects("Checks") where check.text("Type") == "script" && check.text("TaskName").isEmpty {
+    for service in group.services {
+      for check in service.checks where check.type == "script" && check.task.isEmpty {
         list.add(
-          "Service [\(group.text("Name"))]->\(service.text("Name")) or Check \(check.text("Name")) "
+          "Service [\(group.name)]->\(service.name) or Check \(check.name) "
             + "must specify task parameter")
       }
     }
     return list
   }
 
-  func errors(inServicesOf task: JSONObject, of group: JSONObject) -> ErrorList {
+  func errors(inServicesOf task: JobTask, of group: JobGroup) -> ErrorList {
     var list = ErrorList()
     var known: Set<String> = []
     var wanted: [(label: String, service: String)] = []
-    for (number, service) in task.objects("Services").enumerated() {
-      let name = service.text("Name")
-      let port = service.text("PortLabel")
+    for (number, service) in task.services.enumerated() {
+      let name = service.name
+      let port = service.port
       list.add("service[\(number)] \(name.quoted) validation failed", Self.errors(inService: service))
       list.add("service \(name.quoted) is duplicate", if: !known.insert("\(name):\(port)").inserted)
-      if !port.isEmpty, service.text("AddressMode") != "driver" { wanted.append((port, name)) }
+      if !port.isEmpty, service.addressMode != "driver" { wanted.append((port, name)) }
       var checks: Set<String> = []
-      for check in service.objects("Checks") {
-        let name = check.text("Name")
+      for check in service.checks {
+        let name = check.name
         list.add("check \(name.quoted) is duplicate", if: !checks.insert(name).inserted)
-        guard ["http", "tcp", "grpc"].contains(check.text("Type")) else { continue }
-        let own = check.text("PortLabel")
+        guard ["http", "tcp", "grpc"].contains(check.type) else { continue }
+        let own = check.port
         list.add("check \(name.quoted) is missing a port", if: own.isEmpty && port.isEmpty)
-        if !own.isEmpty, check.text("AddressMode") != "driver" { wanted.append((own, service.text("Name"))) }
+        if !own.isEmpty, check.addressMode != "driver" { wanted.append((own, service.name)) }
       }
     }
-    let networks = group.objects("Networks") + (task.object("Resources")?.objects("Networks") ?? [])
-    let ports = networks.flatMap { $0.objects("DynamicPorts") + $0.objects("ReservedPorts") }
-    let labels = Set(ports.map { $0.text("Label") })
+    let networks = group.networks + task.resources.networks
+    let ports = networks.flatMap(\.ports)
+    let labels = Set(ports.map { $0.label })
     let missing = wanted.filter { !labels.contains($0.label) && Int($0.label) == nil }
     for label in Set(missing.map(\.label)).sorted() {
       let services = Set(missing.filter { $0.label == label }.map(\.service)).sorted().joined(separator: ", ")
@@ -76,27 +76,27 @@ extension Validation {
     return list
   }
 
-  private static func errors(inService service: JSONObject) -> ErrorList {
+  private static func errors(inService service: ServiceBlock) -> ErrorList {
     var list = ErrorList()
-    let name = service.text("Name")
+    let name = service.name
     list.add(
       "Service name must be valid per RFC 1123 and can contain only alphanumeric characters or dashes and must be "
         + "no longer than 63 characters: \(name.quoted)", if: !isHostName(name))
-    let mode = service.text("AddressMode")
+    let mode = service.addressMode
     list.add(
       "Service address_mode must be \"auto\", \"host\", or \"driver\"; not \(mode.quoted)",
       if: !["", "auto", "host", "driver", "alloc", "alloc_ipv6"].contains(mode))
-    let provider = service.text("Provider")
+    let provider = service.provider
     guard ["consul", "nomad"].contains(provider) else {
       list.add("Service provider must be \"consul\", or \"nomad\"; not \(provider.quoted)")
       return list
     }
-    for check in service.objects("Checks") {
-      let subject = "Check \(check.text("Name")) invalid: "
+    for check in service.checks {
+      let subject = "Check \(check.name) invalid: "
       let types = provider == "nomad" ? ["tcp", "http"] : ["grpc", "tcp", "http", "script"]
       if let error = firstError(inCheck: check, types: types) {
         list.add(provider == "nomad" ? error : subject + error)
-      } else if check.text("Type") != "script", check.text("PortLabel").isEmpty, service.text("PortLabel").isEmpty {
+      } else if check.type != "script", check.port.isEmpty, service.port.isEmpty {
         list.add(subject + "check requires a port but neither check nor service \(name.quoted) have a port")
       }
     }
@@ -104,28 +104,27 @@ extension Validation {
   }
 
   /// Returns only the first error.
-  private static func firstError(inCheck check: JSONObject, types: [String]) -> String? {
-    let type = check.text("Type")
+  private static func firstError(inCheck check: CheckBlock, types: [String]) -> String? {
+    let type = check.type
     guard types.contains(type) else {
       return "invalid check type (\(type.quoted)), must be one of \(types.joined(separator: ", "))"
     }
-    if type == "http", check.text("Path").isEmpty { return "http type must have http path" }
-    if type == "script", check.text("Command").isEmpty { return "a check of type script needs a command" }
-    for name in ["Interval", "Timeout"] {
-      let value = check.interval(name)
+    if type == "http", check.path.isEmpty { return "http type must have http path" }
+    if type == "script", check.command.isEmpty { return "a check of type script needs a command" }
+    for (name, value) in [("Interval", check.interval), ("Timeout", check.timeout)] {
       let lower = name.lowercased()
       if value == .zero { return "missing required value \(lower). \(name) cannot be less than 1s" }
       if value < .seconds(1) { return "\(lower) (\(GoDuration.text(value))) cannot be lower than 1s" }
     }
-    let status = check.text("InitialStatus")
+    let status = check.initialStatus
     if !["", "passing", "warning", "critical"].contains(status) {
       return "invalid initial check state (\(status)), must be one of \"passing\", \"warning\", \"critical\" or empty"
     }
-    let onUpdate = check.text("OnUpdate")
+    let onUpdate = check.onUpdate
     if !["", "require_healthy", "ignore_warnings", "ignore"].contains(onUpdate) {
       return "unknown on_update \(onUpdate.quoted); use require_healthy, ignore_warnings or ignore"
     }
-    if onUpdate == "ignore", check.has("CheckRestart") {
+    if onUpdate == "ignore", check.has(\.checkRestart) {
       return "on_update value \(onUpdate.quoted) is not compatible with check_restart"
     }
     return nil
@@ -145,18 +144,18 @@ extension Validation {
       && bytes.allSatisfy { $0.isLetterOrDigit || $0 == 0x2D }
   }
 
-  static func connectErrors(_ group: JSONObject) -> [String] {
-    let isUsed = group.objects("Services").contains { $0.object("Connect")?.has("SidecarService") == true }
+  static func connectErrors(_ group: JobGroup) -> [String] {
+    let isUsed = group.services.contains { $0.connect?.has(\.sidecarService) == true }
     guard isUsed else { return [] }
-    let name = group.text("Name").quoted
-    let networks = group.objects("Networks")
+    let name = group.name.quoted
+    let networks = group.networks
     guard networks.count == 1 else {
       return [
         "connect sidecar: must have exactly one network for Consul Connect: group \(name) has "
           + "\(networks.count) networks"
       ]
     }
-    let mode = networks.first?.text("Mode") ?? ""
+    let mode = networks.first?.mode ?? ""
     if mode == "bridge" || mode.hasPrefix("cni/") { return [] }
     return [
       "connect sidecar: invalid network mode for Consul Connect: group \(name) uses network mode \(mode.quoted); "

@@ -1,82 +1,83 @@
 import Base
 import JSON
+import JobSchema
 
 extension Validation {
   /// What clients decode.
   private static let configDepthMax = 16
 
   /// `disk` is the group's ephemeral disk size in MB.
-  func errors(inTask task: JSONObject, of group: JSONObject, disk: Int64) -> ErrorList {
+  func errors(inTask task: JobTask, of group: JobGroup, disk: Int64) -> ErrorList {
     var list = ErrorList()
-    let name = task.text("Name")
+    let name = task.name
     list.add("Missing task name", if: name.isEmpty)
     list.add("Task name cannot include slashes", if: name.utf8.contains { $0 == 0x2F || $0 == 0x5C })
     list.add("Task cannot be named \(name.quoted)", if: name == "." || name == "..")
     list.add("Task name cannot include null characters", if: name.utf8.contains(0))
     list.add("Task cannot be named \"alloc\"", if: name == "alloc")
-    list.add("Missing task driver", if: task.text("Driver").isEmpty)
-    list.add("KillTimeout must be a positive value", if: task.integer("KillTimeout") < 0)
-    list.add("ShutdownDelay must be a positive value", if: task.integer("ShutdownDelay") < 0)
+    list.add("Missing task driver", if: task.driver.isEmpty)
+    list.add("KillTimeout must be a positive value", if: task.killTimeout < .zero)
+    list.add("ShutdownDelay must be a positive value", if: task.shutdownDelay < .zero)
     list.add(
       "Task config is nested more than \(Self.configDepthMax) levels deep",
-      if: task["Config"]?.depth ?? 0 > Self.configDepthMax)
-    if let resources = task.object("Resources") { list.nest(Self.errors(inResources: resources)) }
-    if let logs = task.object("LogConfig") { list.nest(Self.errors(inLogs: logs, disk: disk)) }
-    for (number, constraint) in task.objects("Constraints").enumerated() {
-      let operand = constraint.text("Operand")
+      if: task.config.depth > Self.configDepthMax)
+    list.nest(Self.errors(inResources: task.resources))
+    list.nest(Self.errors(inLogs: task.logs, disk: disk))
+    for (number, constraint) in task.constraints.enumerated() {
+      let operand = constraint.operand
       if ["distinct_hosts", "distinct_property"].contains(operand) {
         list.add("Constraint \(number + 1) has disallowed Operand at task level: \(operand)")
       } else {
         list.add("Constraint \(number + 1) validation failed", errors(inConstraint: constraint))
       }
     }
-    for (number, affinity) in task.objects("Affinities").enumerated() {
+    for (number, affinity) in task.affinities.enumerated() {
       list.add("Affinity \(number + 1) validation failed", errors(inAffinity: affinity))
     }
     list.nest(errors(inServicesOf: task, of: group))
-    for (number, artifact) in task.objects("Artifacts").enumerated() {
+    for (number, artifact) in task.artifacts.enumerated() {
       list.add("Artifact \(number + 1) validation failed", Self.errors(inArtifact: artifact))
     }
-    list.add(Self.errors(inTemplates: task.objects("Templates")).texts)
-    if let file = task.object("DispatchPayload")?.text("File"), Self.escapes(file, depth: 2) {
+    list.add(Self.errors(inTemplates: task.templates).texts)
+    if let file = task.dispatchPayload?.file, Self.escapes(file, depth: 2) {
       list.add("Dispatch Payload validation failed: destination escapes allocation directory")
     }
-    if let hook = task.object("Lifecycle")?.text("Hook") {
+    if let hook = task.lifecycle?[json: \.hook].string {
       list.add("Lifecycle validation failed: no lifecycle hook provided", if: hook.isEmpty)
       list.add(
         "Lifecycle validation failed: invalid hook: \(hook)",
-        if: !["", "prestart", "poststart", "poststop"].contains(hook))
+        if: LifecycleFields.Hook(rawValue: hook) == nil)
     }
-    list.add(Self.errors(inMounts: task.objects("VolumeMounts"), volumes: group.object("Volumes")).texts)
-    for identity in task.objects("Identities") {
+    list.add(Self.errors(inMounts: task.volumeMounts, of: group).texts)
+    for identity in task.identities {
       var errors = ErrorList()
-      errors.add("ttl must be >= 0", if: identity.integer("TTL") < 0)
+      errors.add("ttl must be >= 0", if: identity.lifetime < .zero)
       errors.add(
         "file parameter must be true in order to specify filepath",
-        if: !identity.text("Filepath").isEmpty && !identity.flag("File"))
-      list.add("Identity \(identity.text("Name").quoted) is invalid", errors)
+        if: !identity.path.isEmpty && !identity.isInFile)
+      list.add("Identity \(identity.name.quoted) is invalid", errors)
     }
-    for action in task.objects("Actions") {
+    for action in task.actions {
       var errors = ErrorList()
-      let name = action.text("Name")
+      let name = action.name
       let isPlain = name.utf8.allSatisfy { $0.isLetterOrDigit || $0 == 0x2D || $0 == 0x5F }
       errors.add("invalid name '\(name)'", if: name.isEmpty || !isPlain)
-      errors.add("command cannot be empty", if: action.text("Command").isEmpty)
+      errors.add("command cannot be empty", if: action.command.isEmpty)
       list.add("Action \(name) validation failed", errors)
     }
     var secrets: Set<String> = []
-    for secret in task.objects("Secrets").map({ $0.text("Name") }) {
+    for secret in task.secrets.map({ $0.name }) {
       list.add("Duplicate secret \(secret.quoted) found", if: !secrets.insert(secret).inserted)
     }
     return list
   }
 
-  private static func errors(inResources resources: JSONObject) -> ErrorList {
+  private static func errors(inResources resources: RequestedResources) -> ErrorList {
     var list = ErrorList()
-    let cpu = resources.integer("CPU")
-    let cores = resources.integer("Cores")
-    let memory = resources.integer("MemoryMB")
-    let memoryMax = resources.integer("MemoryMaxMB")
+    let cpu = resources[exact: \.cpu]
+    let cores = resources[exact: \.cores]
+    let memory = resources[exact: \.memoryMB]
+    let memoryMax = resources[exact: \.memoryMaxMB]
     list.add("Task can only ask for 'cpu' or 'cores' resource, not both.", if: cpu > 0 && cores > 0)
     var least = ErrorList()
     least.add("minimum CPU value is 1; got \(cpu)", if: cores == 0 && cpu < 1)
@@ -86,12 +87,12 @@ extension Validation {
     list.add(
       "MemoryMaxMB value (\(memoryMax)) should be larger than MemoryMB value (\(memory))",
       if: memoryMax != 0 && memoryMax != -1 && memoryMax < memory)
-    let secrets = resources.integer("SecretsMB")
+    let secrets = resources[exact: \.secretsMB]
     list.add(
       "SecretsMB value (\(secrets)) cannot be larger than MemoryMB value (\(memory))", if: secrets > max(0, memory))
     list.add("SecretsMB value (\(secrets)) cannot be negative", if: secrets < 0)
     list.add("Cores value (\(cores)) cannot be negative", if: cores < 0)
-    if let affinity = resources.object("NUMA")?.text("Affinity") {
+    if let affinity = resources.numa?.affinity {
       list.add(
         "numa affinity must be one of none, prefer, or require",
         if: !["", "none", "prefer", "require"].contains(affinity))
@@ -99,11 +100,11 @@ extension Validation {
     return list
   }
 
-  private static func errors(inLogs logs: JSONObject, disk: Int64) -> ErrorList {
+  private static func errors(inLogs logs: JobBlock<LogFields>, disk: Int64) -> ErrorList {
     var list = ErrorList()
-    guard !logs.flag("Disabled") else { return list }
-    let files = logs.integer("MaxFiles")
-    let size = logs.integer("MaxFileSizeMB")
+    guard !logs.isDisabled else { return list }
+    let files = logs[exact: \.files]
+    let size = logs[exact: \.fileMB]
     list.add("minimum number of files is 1; got \(files)", if: files < 1)
     list.add("minimum file size is 1MB; got \(size)", if: size < 1)
     let (all, overflow) = files.multipliedReportingOverflow(by: size)
@@ -113,15 +114,15 @@ extension Validation {
     return list
   }
 
-  private static func errors(inArtifact artifact: JSONObject) -> ErrorList {
+  private static func errors(inArtifact artifact: ArtifactBlock) -> ErrorList {
     var list = ErrorList()
-    list.add("source must be specified", if: artifact.text("GetterSource").isEmpty)
-    let mode = artifact.text("GetterMode")
+    list.add("source must be specified", if: artifact.source.isEmpty)
+    let mode = artifact.mode
     list.add(
       "invalid artifact mode \(mode.quoted); must be one of: any, file, dir",
       if: !["any", "file", "dir"].contains(mode))
-    list.add("destination escapes allocation directory", if: escapes(artifact.text("RelativeDest"), depth: 1))
-    if let checksum = artifact.object("GetterOptions")?["checksum"]?.string {
+    list.add("destination escapes allocation directory", if: escapes(artifact.destination, depth: 1))
+    if let checksum = artifact.options["checksum"] {
       list.add(firstError(inChecksum: checksum).map { [$0] } ?? [])
     }
     return list
@@ -142,12 +143,12 @@ extension Validation {
     return given == length ? nil : "invalid \(parts[0]) checksum: \(given) bytes instead of \(length)"
   }
 
-  private static func errors(inTemplates templates: [JSONObject]) -> ErrorList {
+  private static func errors(inTemplates templates: [TemplateBlock]) -> ErrorList {
     var list = ErrorList()
     var numbers: [String: Int] = [:]
     for (index, template) in templates.enumerated() {
       list.add("Template \(index + 1) validation failed", errors(inTemplate: template))
-      let destination = template.text("DestPath")
+      let destination = template.destination
       if let earlier = numbers[destination] {
         list.add("Template \(index + 1) has same destination as \(earlier)")
       } else {
@@ -157,48 +158,47 @@ extension Validation {
     return list
   }
 
-  private static func errors(inTemplate template: JSONObject) -> ErrorList {
+  private static func errors(inTemplate template: TemplateBlock) -> ErrorList {
     var list = ErrorList()
     list.add(
       "Must specify a source path or have an embedded template",
-      if: template.text("SourcePath").isEmpty && template.text("EmbeddedTmpl").isEmpty)
-    let destination = template.text("DestPath")
+      if: template.source.isEmpty && template.data.isEmpty)
+    let destination = template.destination
     list.add("Must specify a destination for the template", if: destination.isEmpty)
     list.add("destination escapes allocation directory", if: escapes(destination, depth: 1))
-    switch template.text("ChangeMode") {
+    switch template.changeMode {
     case "noop", "restart": break
     case "signal":
-      list.add("Must specify signal value when change mode is signal", if: template.text("ChangeSignal").isEmpty)
-      list.add("cannot use signals with env var templates", if: template.flag("Envvars"))
+      list.add("Must specify signal value when change mode is signal", if: template.changeSignal.isEmpty)
+      list.add("cannot use signals with env var templates", if: template.setsEnvironment)
     case "script":
       list.add(
-        "must specify change script configuration value when change mode is script", if: !template.has("ChangeScript"))
+        "must specify change script configuration value when change mode is script", if: !template.has(\.changeScript))
     default: list.add("Invalid change mode. Must be one of the following: noop, signal, script, restart")
     }
-    list.add("Must specify positive splay value", if: template.integer("Splay") < 0)
-    let permissions = template.text("Perms")
+    list.add("Must specify positive splay value", if: template.splay < .zero)
+    let permissions = template.permissions
     list.add(
       "Failed to parse \(permissions.quoted) as octal: strconv.ParseUint: parsing \(permissions.quoted): "
         + "invalid syntax", if: !permissions.isEmpty && UInt16(permissions, radix: 8) == nil)
-    if let wait = template.object("Wait"), wait.has("Min"), wait.has("Max") {
-      let (least, most) = (wait.interval("Min"), wait.interval("Max"))
+    if let wait = template.wait, let least = wait.least, let most = wait.most {
       list.add("wait min \(GoDuration.text(least)) is greater than max \(GoDuration.text(most))", if: least > most)
     }
     return list
   }
 
-  private static func errors(inMounts mounts: [JSONObject], volumes: JSONObject?) -> ErrorList {
+  private static func errors(inMounts mounts: [MountBlock], of group: JobGroup) -> ErrorList {
     var list = ErrorList()
     for (number, mount) in mounts.enumerated() {
-      let volume = mount.text("Volume")
+      let volume = mount.volume
       list.add(
-        "Volume Mount (\(number)) references undefined volume \(volume)", if: volumes?.object(volume) == nil)
+        "Volume Mount (\(number)) references undefined volume \(volume)", if: group[json: \.volumes][volume] == nil)
       var errors = ErrorList()
-      let mode = mount.text("PropagationMode")
+      let mode = mount.propagation
       errors.add(
         "volume mount has an invalid propagation mode: \(mode.quoted)",
         if: !["", "private", "host-to-task", "bidirectional"].contains(mode))
-      errors.add("the volume mount needs a destination", if: mount.text("Destination").isEmpty)
+      errors.add("the volume mount needs a destination", if: mount.destination.isEmpty)
       if !errors.isEmpty { list.add("Volume Mount (\(number)) is invalid: \"\(errors.text)\"") }
     }
     return list

@@ -1,10 +1,10 @@
 import Base
-import JSON
+import JobSchema
 
 extension Admission {
   /// Validates a job that `canonicalize` has prepared. All rules run; nothing stops at the first error.
-  public func verdict(on job: JSONObject, in context: ValidationContext) -> ValidationResult {
-    let validation = Validation(settings: settings, context: context, type: job.text("Type"))
+  public func verdict(on job: JobDefinition, in context: ValidationContext) -> ValidationResult {
+    let validation = Validation(settings: settings, context: context, type: job.typeName)
     return ValidationResult(errors: validation.errors(in: job).texts, warnings: validation.warnings(about: job))
   }
 }
@@ -20,28 +20,28 @@ struct Validation {
   var isBatch: Bool { type == "batch" || type == "sysbatch" }
   var runsOnEveryNode: Bool { type == "system" || type == "sysbatch" }
 
-  func errors(in job: JSONObject) -> ErrorList {
+  func errors(in job: JobDefinition) -> ErrorList {
     var list = ErrorList()
-    list.add(Self.name(job.text("ID"), called: "job ID", "Job ID", rejectsSpaces: true))
-    list.add(Self.name(job.text("Name"), called: "job name", "Job Name"))
+    list.add(Self.name(job.id, called: "job ID", "Job ID", rejectsSpaces: true))
+    list.add(Self.name(job.name, called: "job name", "Job Name"))
     if type.isEmpty {
       list.add("Missing job type")
     } else if !isService, !isBatch, !runsOnEveryNode {
       list.add("Invalid job type: \(type.quoted)")
     }
-    let datacenters = job.texts("Datacenters")
+    let datacenters = job.datacenters
     list.add("Missing job datacenters", if: datacenters.isEmpty)
     list.add("Job datacenter must be non-empty string", if: datacenters.contains(""))
-    let groups = job.objects("TaskGroups")
+    let groups = job.groups
     list.add("Missing job task groups", if: groups.isEmpty)
     // Every list of jobs repeats them.
     list.add(
       "Job datacenters are limited to 65536 bytes in total", if: datacenters.reduce(0) { $0 + $1.utf8.count } > 65_536)
-    list.add(placement(of: job).texts)
+    list.add(placement(job.constraints, job.affinities, job.spreads).texts)
     list.add(names(of: groups).texts)
-    for group in groups { list.add("Task group \(group.text("Name")) validation failed", errors(inGroup: group)) }
+    for group in groups { list.add("Task group \(group.name) validation failed", errors(inGroup: group)) }
     list.add(launching(of: job).texts)
-    let description = job.object("UI")?.text("Description").count ?? 0
+    let description = job.userInterface?.description.count ?? 0
     list.add("UI description must be under 1000 characters, currently \(description)", if: description > 1_000)
     list.add(contextErrors(in: job).texts)
     return list
@@ -56,13 +56,11 @@ struct Validation {
   }
 
   /// Constraints, affinities and spreads of a job or a group.
-  func placement(of owner: JSONObject) -> ErrorList {
+  func placement(_ constraints: [Constraint], _ affinities: [Affinity], _ spreads: [Spread]) -> ErrorList {
     var list = ErrorList()
-    for (number, constraint) in owner.objects("Constraints").enumerated() {
+    for (number, constraint) in constraints.enumerated() {
       list.add("Constraint \(number + 1) validation failed", errors(inConstraint: constraint))
     }
-    let affinities = owner.objects("Affinities")
-    let spreads = owner.objects("Spreads")
     if type == "system" {
       list.add("System jobs may not have an affinity block", if: !affinities.isEmpty)
       list.add("System jobs may not have a spread block", if: !spreads.isEmpty)
@@ -78,11 +76,11 @@ struct Validation {
   }
 
   /// Checks that span groups, and group counts.
-  private func names(of groups: [JSONObject]) -> ErrorList {
+  private func names(of groups: [JobGroup]) -> ErrorList {
     var list = ErrorList()
     var numbers: [String: Int] = [:]
     for (index, group) in groups.enumerated() {
-      let name = group.text("Name")
+      let name = group.name
       let number = index + 1
       if name.isEmpty {
         list.add("Job task group \(number) missing name")
@@ -91,68 +89,68 @@ struct Validation {
       } else {
         numbers[name] = number
       }
-      let count = group.integer("Count")
+      let count = group[exact: \.count]
       list.add(
         "Job task group \(name) has count \(count). Count cannot exceed 1 with system scheduler",
         if: runsOnEveryNode && count > 1)
-      list.add("ShutdownDelay must be a positive value", if: group.integer("ShutdownDelay") < 0)
+      list.add("ShutdownDelay must be a positive value", if: group.shutdownDelay ?? .zero < .zero)
     }
     return list
   }
 
-  private func launching(of job: JSONObject) -> ErrorList {
+  private func launching(of job: JobDefinition) -> ErrorList {
     var list = ErrorList()
-    if let periodic = job.object("Periodic") {
+    if let periodic = job.periodic {
       list.add("Periodic can only be used with \"batch\" or \"sysbatch\" scheduler", if: !isBatch)
       list.nest(ErrorList(PeriodicSchedule.errors(in: periodic, zones: context.zones)))
     }
-    if let parameterized = job.object("ParameterizedJob") {
+    if let parameterized = job.parameterized {
       list.add("Parameterized job can only be used with \"batch\" or \"sysbatch\" scheduler", if: !isBatch)
       var errors = ErrorList()
-      let payload = parameterized.text("Payload")
+      let payload = parameterized.payload
       errors.add(
         "Unknown payload requirement: \(payload.quoted)",
         if: !["optional", "required", "forbidden"].contains(payload))
-      let required = Set(parameterized.texts("MetaRequired"))
-      let both = parameterized.texts("MetaOptional").filter(required.contains).sorted()
+      let required = Set(parameterized.requiredMeta)
+      let both = parameterized.optionalMeta.filter(required.contains).sorted()
       errors.add(
         "Required and optional meta keys should be disjoint. Following keys exist in both: "
           + "[\(both.joined(separator: " "))]", if: !both.isEmpty)
       list.nest(errors)
     }
-    list.add("job can't be submitted with a payload, only dispatched", if: !job.text("Payload").isEmpty)
+    list.add("job can't be submitted with a payload, only dispatched", if: !job.storedPayload.isEmpty)
     return list
   }
 
   /// Checks that depend on the configuration, the state or an Enterprise licence.
-  private func contextErrors(in job: JSONObject) -> ErrorList {
+  private func contextErrors(in job: JobDefinition) -> ErrorList {
     var list = ErrorList()
-    let id = job.text("ID").quoted
-    let groups = job.objects("TaskGroups")
-    let tasks = groups.flatMap(Admission.tasks)
+    let id = job.id.quoted
+    let groups = job.groups
+    let tasks = groups.flatMap(\.tasks)
     list.add(groups.flatMap(Self.connectErrors))
     list.add(
       "job priority must be between [1, \(settings.priorityMax)]",
-      if: !(1...max(1, settings.priorityMax)).contains(job.integer("Priority")))
-    let namespace = job.text("Namespace")
+      if: !(1...max(1, settings.priorityMax)).contains(job[exact: \.priority]))
+    let namespace = job.namespace
     list.add(
       "job \(id) is in nonexistent namespace \(namespace.quoted)", if: !context.hasNamespace(namespace))
-    let pool = job.text("NodePool")
+    let pool = job.nodePool
     list.add("job \(id) is in nonexistent node pool \(pool.quoted)", if: !context.hasNodePool(pool))
     list.add(Admission(settings: settings).exceededLimits(of: job))
     if !settings.isVaultEnabled {
-      let clusters = Set(tasks.compactMap { $0.object("Vault")?.text("Cluster") }).sorted()
+      let clusters = Set(tasks.compactMap { $0.vault?.cluster }).sorted()
       for cluster in clusters { list.add("Vault \(cluster.quoted) not enabled but used in the job") }
     }
-    list.add("Multiregion jobs are unlicensed.", if: job.has("Multiregion"))
-    list.add("task schedules requires Nomad Enterprise", if: tasks.contains { $0.has("Schedule") })
+    list.add("Multiregion jobs are unlicensed.", if: job.has(\.multiregion))
+    list.add("task schedules requires Nomad Enterprise", if: tasks.contains { $0.has(\.schedule) })
     list.add(
       "numa scheduling requires Nomad Enterprise",
-      if: tasks.contains { !["", "none"].contains($0.object("Resources")?.object("NUMA")?.text("Affinity") ?? "") })
-    let services = (groups + tasks).flatMap { $0.objects("Services") }
+      if: tasks.contains { !["", "none"].contains($0.resources.numa?.affinity ?? "") })
+    let services = groups.flatMap(\.allServices)
     list.add(
       "non-default Consul cluster requires Nomad Enterprise",
-      if: services.contains { $0.text("Provider") == "consul" && $0.text("Cluster") != "default" })
+      if: services.contains { $0.provider == "consul" && $0.cluster != "default" })
     return list
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import JSON
 import Wire
 
 /// A value of a task's `config` block, which only the task's driver understands.
@@ -13,6 +14,20 @@ public indirect enum DriverValue: Hashable, Sendable {
 
   /// Deeper values are rejected: they come from untrusted sources, and no driver has any.
   static let maximumDepth = 16
+
+  /// Recursion depth is bounded by the nesting limit of MessagePack.
+  public init(_ value: JSONValue) {
+    switch value {
+    case .null: self = .null
+    case .bool(let flag): self = .bool(flag)
+    case .integer(let number): self = .integer(number)
+    case .unsigned(let number): self = .number(Double(number))
+    case .number(let number): self = .number(number)
+    case .string(let text): self = .text(text)
+    case .array(let elements): self = .list(elements.map { DriverValue($0) })
+    case .object: self = .map(value.named { DriverValue($0) })
+    }
+  }
 
   public init(_ reader: inout MessagePackReader) throws(WireError) { try self.init(&reader, depth: 0) }
 

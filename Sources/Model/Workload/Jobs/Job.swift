@@ -1,9 +1,11 @@
 import Base
+import JSON
 import Wire
 
 /// One version of a job: its specification, and the state that servers maintain.
 ///
-/// The specification is shared by all copies of this value, so that every allocation can carry its job.
+/// The specification is shared by all copies of this value, so that every allocation can carry its job. The fields of
+/// `JobFields` are its properties.
 @dynamicMemberLookup
 public struct Job: Sendable {
   /// As shown by the CLI; computed by every server from allocations and evaluations (`JobStatus`).
@@ -18,60 +20,101 @@ public struct Job: Sendable {
   /// The index of the last specification change; status and stability do not affect it.
   public var jobModifyIndex: UInt64 = 0
 
-  private var body: Body
+  public private(set) var specification: JobSpecification
 
-  private final class Body: Sendable {
-    let specification: JobSpecification
-    init(_ specification: JobSpecification) { self.specification = specification }
+  @inlinable public subscript<Value>(dynamicMember path: KeyPath<JobFields, JobField<Value>>) -> Value {
+    specification.definition[dynamicMember: path]
   }
 
-  public var specification: JobSpecification { body.specification }
-
-  public subscript<T>(dynamicMember path: KeyPath<JobSpecification, T>) -> T { body.specification[keyPath: path] }
+  /// Its namespace and ID.
+  public var key: JobKey { specification.key }
+  public var type: JobType { specification.type }
+  public var groups: [JobGroup] { specification.groups }
+  public var isPeriodic: Bool { specification.definition.has(\.periodic) }
+  public var isParameterized: Bool { specification.definition.has(\.parameterized) }
+  /// Launches or dispatches children instead of running itself.
+  public var isParent: Bool { isPeriodic || (isParameterized && !self.isDispatched) }
+  /// A tagged version is never deleted.
+  public var tagName: String? { self.tag?.name }
 
   /// The size of the encoded specification.
-  public var byteCount: Int { body.specification.fields.bytes.count }
+  public var byteCount: Int { specification.encoded.count }
 
-  public init(_ specification: JobSpecification) { body = Body(specification) }
+  /// The payload of a dispatched job.
+  public var payload: [UInt8] {
+    // It was encoded from bytes, or checked when the job was dispatched.
+    let stored = (try? Base64.decode(self.storedPayload)) ?? []
+    return Snappy.expand(stored.bytes) ?? stored
+  }
+
+  /// The specification and the state together, as the rules and the API see a job.
+  public var definition: JobDefinition {
+    var whole = specification.definition
+    (whole.status, whole.statusDescription, whole.isStable) = (status, statusDescription, isStable)
+    (whole.version, whole.submitTime) = (version, submitTime.unixNanoseconds)
+    (whole.createIndex, whole.modifyIndex, whole.jobModifyIndex) = (createIndex, modifyIndex, jobModifyIndex)
+    return whole
+  }
+
+  /// The job that the definition describes. Throws if its type is unknown.
+  public init(_ definition: JobDefinition) throws(WireError) {
+    var own = definition
+    own.tree.members.removeAll { Self.stateFields.contains($0.name) }
+    var encoded: [UInt8] = []
+    own.tree.packJobMembers(into: &encoded)
+    specification = try JobSpecification(own, encoded: encoded)
+    (status, statusDescription, isStable) = (definition.status, definition.statusDescription, definition.isStable)
+    (version, submitTime) = (definition.version, WallTime(unixNanoseconds: definition.submitTime))
+    (createIndex, modifyIndex) = (definition.createIndex, definition.modifyIndex)
+    jobModifyIndex = definition.jobModifyIndex
+  }
 
   /// Shares the other job's specification if it is identical. Returns whether it did.
   @discardableResult
   public mutating func shareSpecification(with other: Job?) -> Bool {
-    guard let other, other.version == version, other.body.specification.fields == body.specification.fields else {
+    guard let other, other.version == version, other.specification.encoded == specification.encoded else {
       return false
     }
-    body = other.body
+    specification = other.specification
     return true
   }
 
   /// Reads one encoded map; its bytes are kept.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     let map = try reader.skip()
-    self.init(try JobSpecification(EncodedFields(of: map, without: Self.managedFields)))
-    var again = MessagePackReader(map)
-    try again.readFields { key, value throws(WireError) in
+    var value = MessagePackReader(map)
+    var (tree, encoded) = (JSONObject(), [UInt8]())
+    let count = try value.readMapHeader()
+    tree.members.reserveCapacity(min(count, 64))
+    encoded.reserveCapacity(map.byteCount)
+    for _ in 0..<count {
+      let start = value.offset
+      let key = try value.readRaw()
       switch key {
       case "Status": status = try value.readString()
       case "StatusDescription": statusDescription = try value.readString()
       case "Stable": isStable = try value.readBool()
       case "Version": version = try value.readUInt64()
-      case "SubmitTime": submitTime = try value.readWallTime()
+      case "SubmitTime": submitTime = WallTime(unixNanoseconds: try value.readInt64())
       case "CreateIndex": createIndex = try value.readUInt64()
       case "ModifyIndex": modifyIndex = try value.readUInt64()
       case "JobModifyIndex": jobModifyIndex = try value.readUInt64()
-      default: try value.skip()
+      default:
+        tree.members.append(try JSONObject.Member(ofJob: key.text(), &value))
+        encoded.append(contentsOf: map.extracting(start..<value.offset))
       }
     }
+    specification = try JobSpecification(JobDefinition(tree), encoded: encoded)
   }
 
-  private static let managedFields: [StaticString] = [
+  private static let stateFields: Set<String> = [
     "CreateIndex", "JobModifyIndex", "ModifyIndex", "Stable", "Status", "StatusDescription", "SubmitTime", "Version",
   ]
 
   /// Appends the complete encoded job.
   public func pack(into out: inout [UInt8]) {
-    out.packMapHeader(body.specification.fields.count + 8)
-    out.append(contentsOf: body.specification.fields.bytes)
+    out.packMapHeader(specification.definition.tree.members.count + Self.stateFields.count)
+    out.append(contentsOf: specification.encoded)
     out.pack("CreateIndex")
     out.pack(unsigned: createIndex)
     out.pack("JobModifyIndex")
@@ -89,7 +132,6 @@ public struct Job: Sendable {
     out.pack("Version")
     out.pack(unsigned: version)
   }
-
 }
 
 extension Job: Hashable {
@@ -97,11 +139,11 @@ extension Job: Hashable {
     a.version == b.version && a.createIndex == b.createIndex && a.modifyIndex == b.modifyIndex
       && a.jobModifyIndex == b.jobModifyIndex && a.status == b.status && a.isStable == b.isStable
       && a.statusDescription == b.statusDescription && a.submitTime == b.submitTime
-      && (a.body === b.body || a.body.specification == b.body.specification)
+      && (a.specification === b.specification || a.specification.encoded == b.specification.encoded)
   }
 
   public func hash(into hasher: inout Hasher) {
-    hasher.combine(body.specification.key)
+    hasher.combine(key)
     hasher.combine(version)
     hasher.combine(modifyIndex)
   }

@@ -1,4 +1,7 @@
 import Base
+import JSON
+// Whoever reads a job needs its fields.
+@_exported import JobSchema
 import Wire
 
 public enum JobType: String, WireWord, Sendable {
@@ -12,74 +15,64 @@ public enum JobType: String, WireWord, Sendable {
   public var ends: Bool { self == .batch || self == .sysbatch }
 }
 
-/// One version of a job as submitted, without the state that servers maintain.
-public struct JobSpecification: Hashable, Sendable {
-  public var key = JobKey(id: "")
-  public var name = ""
-  public var parentID = ""
-  public var region = ""
-  public var type = JobType.service
-  public var priority = 50
-  public var isStopped = false
-  public var isPeriodic = false
-  public var isParameterized = false
-  public var isDispatched = false
-  /// Of the dispatch that created it; empty if there was none.
-  public var idempotencyToken = ""
-  /// Glob patterns: `*` matches any string.
-  public var datacenters: [String] = []
-  public var nodePool = ""
-  public var constraints: [Constraint] = []
-  public var affinities: [Affinity] = []
-  public var spreads: [Spread] = []
-  public var groups: [JobGroup] = []
-  /// A tagged version is never deleted.
-  public var tagName: String?
-  /// The complete encoded form, fields of other versions included.
-  public let fields: EncodedFields
+/// One version of a job as submitted, without the state that servers maintain. The fields of `JobFields` are its
+/// properties.
+@dynamicMemberLookup
+public final class JobSpecification: Sendable {
+  /// All members, those of other versions included.
+  public let definition: JobDefinition
+  /// The same as MessagePack, without the map header and exactly as it came: every allocation is sent with its job.
+  public let encoded: [UInt8]
 
-  public init(_ fields: EncodedFields) throws(WireError) {
-    self.fields = fields
-    var reader = MessagePackReader(fields.bytes.bytes)
-    for _ in 0..<fields.count {
-      let name = try reader.readRaw()
-      try read(name, &reader)
+  // What is asked for each allocation is looked up once.
+  public let key: JobKey
+  public let type: JobType
+  public let groups: [JobGroup]
+  private let groupNames: [String]
+
+  /// Throws if the type of the job is unknown.
+  init(_ definition: JobDefinition, encoded: [UInt8]) throws(WireError) {
+    guard let type = definition.typeName.isEmpty ? .service : JobType(rawValue: definition.typeName) else {
+      throw .malformed
     }
+    self.definition = definition
+    self.encoded = encoded
+    self.type = type
+    key = definition.key
+    groups = definition.groups
+    groupNames = groups.map(\.name)
   }
 
-  private mutating func read(_ field: RawSpan, _ value: inout MessagePackReader) throws(WireError) {
-    switch field {
-    case "ID": key.id = try value.readString()
-    case "Namespace": key.namespace = try value.readString()
-    case "Name": name = try value.readString()
-    case "ParentID": parentID = try value.readString()
-    case "Region": region = try value.readString()
-    case "Type":
-      let word = try value.readString()
-      guard let known = JobType(rawValue: word.isEmpty ? "service" : word) else { throw .malformed }
-      type = known
-    case "Priority": priority = try value.readInt()
-    case "Stop": isStopped = try value.readBool()
-    case "Periodic": isPeriodic = try !value.skip().equals([0xC0])
-    case "ParameterizedJob": isParameterized = try !value.skip().equals([0xC0])
-    case "Dispatched": isDispatched = try value.readBool()
-    case "DispatchIdempotencyToken": idempotencyToken = try value.readString()
-    case "Datacenters": datacenters = try value.readTexts()
-    case "NodePool": nodePool = try value.readString()
-    case "Constraints": constraints = try value.readRecords()
-    case "Affinities": affinities = try value.readRecords()
-    case "Spreads": spreads = try value.readRecords()
-    case "TaskGroups": groups = try value.readRecords()
-    case "VersionTag":
-      try value.readFields { key, text throws(WireError) in
-        if key.equals("Name") { tagName = try text.readString() } else { try text.skip() }
-      }
-    default: try value.skip()
-    }
+  @inlinable public subscript<Value>(dynamicMember path: KeyPath<JobFields, JobField<Value>>) -> Value {
+    definition[dynamicMember: path]
   }
 
-  /// Launches or dispatches children instead of running itself.
-  public var isParent: Bool { isPeriodic || (isParameterized && !isDispatched) }
+  /// The first group of this name.
+  public func group(_ name: String) -> JobGroup? { groupNames.firstIndex(of: name).map { groups[$0] } }
 
-  public func group(_ name: String) -> JobGroup? { groups.first { $0.name == name } }
+  /// How a group's allocations are updated to another job version.
+  public enum Change: Sendable {
+    /// The allocation keeps running and is updated in place.
+    case inPlace
+    /// A destructive update: the allocation is replaced.
+    case replacement
+  }
+
+  /// The change needed to bring allocations of `group` from `old` to this version, as the fields declare it.
+  public func change(of group: String, since old: JobSpecification) -> Change {
+    guard let new = self.group(group), let previous = old.group(group) else { return .replacement }
+    var (after, before) = (definition, old.definition)
+    (after.groups, before.groups) = ([new], [previous])
+    return after.replaces(before) ? .replacement : .inPlace
+  }
+
+  /// Whether the specifications are equivalent. Registering an unchanged job creates no new version.
+  public func isSame(as other: JobSpecification) -> Bool {
+    encoded == other.encoded || definition.isEquivalent(to: other.definition)
+  }
+}
+
+extension JobDefinition {
+  /// Its namespace and ID.
+  public var key: JobKey { JobKey(namespace: has(\.namespace) ? self.namespace : "default", id: self.id) }
 }

@@ -3,10 +3,7 @@ import Wire
 
 /// When a task runs, relative to the main tasks of its group.
 public struct TaskLifecycle: Record, Hashable, Sendable {
-  public enum Hook: String, WireWord, Sendable {
-    case prestart, poststart, poststop
-    case none = ""
-  }
+  public typealias Hook = LifecycleFields.Hook
 
   public var hook = Hook.none
   /// A prestart task that keeps running alongside the main tasks.

@@ -12,19 +12,12 @@ public enum ConsulSubstitute {
   }
 
   /// Whether the group has Consul services and the native provider supports everything they use.
-  public static func serves(_ group: JobGroup, of job: Job) -> Bool {
+  public static func serves(_ group: JobGroup) -> Bool {
     let constraints = group.constraints + group.tasks.flatMap(\.constraints)
-    let bytes = job.specification.fields.bytes
-    guard constraints.contains(where: { $0.left == "${attr.consul.version}" }), group.place.upperBound <= bytes.count
-    else { return false }
-    var reader = MessagePackReader(bytes.bytes(group.place))
-    guard let value = try? DriverValue(&reader) else { return false }
-    let services = ([value] + value.blocks("Tasks")).flatMap { $0.blocks("Services") }
-    return services.contains { $0.member("Provider") == .text("consul") }
-      && services.allSatisfy { service in
-        service.member("Connect") == .null
-          && service.blocks("Checks").allSatisfy { [.text("http"), .text("tcp")].contains($0.member("Type")) }
-      }
+    guard constraints.contains(where: { $0.left == "${attr.consul.version}" }) else { return false }
+    let services = group.allServices
+    return services.contains { $0.provider == "consul" }
+      && services.allSatisfy { !$0.has(\.connect) && $0.checks.allSatisfy { ["http", "tcp"].contains($0.type) } }
   }
 
   /// Rewrites an encoded allocation so that all its services use the native provider.
@@ -55,15 +48,5 @@ public enum ConsulSubstitute {
       default: out.append(contentsOf: try reader.skip())
       }
     }
-  }
-}
-
-extension DriverValue {
-  fileprivate func member(_ name: String) -> DriverValue {
-    if case .map(let map) = self { map[name] ?? .null } else { .null }
-  }
-
-  fileprivate func blocks(_ name: String) -> [DriverValue] {
-    if case .list(let list) = member(name) { list } else { [] }
   }
 }

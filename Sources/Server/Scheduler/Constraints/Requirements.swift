@@ -25,14 +25,14 @@ struct Requirements {
     conditions = all.filter { !$0.isUnique }
     uniqueConditions = all.filter(\.isUnique)
     drivers = Set(group.tasks.map(\.driver)).sorted()
-    volumes = group.volumes
+    volumes = group.volumes.values
     dependsOnNameIndex = volumes.contains(where: \.isPerAllocation)
     let network = group.networks.first
     networkMode = network.map { $0.mode.isEmpty ? "host" : $0.mode } ?? ""
-    ports = network.map { $0.reservedPorts + $0.dynamicPorts } ?? []
+    ports = network?.ports.map(PortRequest.init) ?? []
     devices = group.tasks.flatMap(\.resources.devices).map(DeviceDemand.init)
     datacenters = job.datacenters
-    canLackConsul = ConsulSubstitute.serves(group, of: job)
+    canLackConsul = ConsulSubstitute.serves(group)
     pool = job.nodePool.isEmpty ? "default" : job.nodePool
   }
 

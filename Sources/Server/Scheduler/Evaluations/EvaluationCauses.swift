@@ -31,7 +31,7 @@ public enum EvaluationCauses {
     }
     let kind = NodeKind(node)
     for job in systemJobs where job.type == .system && !job.isStopped && node.status == .ready {
-      if Requirements(JobGroup(name: ""), of: job).isInScope(kind) { jobs[job.key] = job }
+      if Requirements(JobGroup(), of: job).isInScope(kind) { jobs[job.key] = job }
     }
     return jobs.sorted { $0.key < $1.key }.map { _, job in
       var evaluation = evaluation(of: job, Trigger.nodeUpdate, at: now, using: &random)
@@ -63,6 +63,7 @@ public enum EvaluationCauses {
 extension JobGroup {
   /// Whether the group exits on its own even in a service job, as every replacement would.
   fileprivate var exitsOnItsOwn: Bool {
+    let tasks = self.tasks
     let steps = tasks.filter { ($0.lifecycle?.hook ?? .none) != .none }
     return steps.count == tasks.count || steps.contains(where: \.isLeader)
   }

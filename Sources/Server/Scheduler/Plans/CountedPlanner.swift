@@ -60,7 +60,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
   /// The job's groups, plus removed groups that still have allocations, with a count of 0.
   private func allGroups(_ groups: [JobGroup]) -> [JobGroup] {
     let names = Set(allocations.map(\.groupName)).subtracting(groups.map(\.name))
-    return groups + names.sorted().map { JobGroup(name: $0, count: 0) }
+    return groups + names.sorted().map { name in JobGroup { $0.name = name } }
   }
 
   private mutating func apply(

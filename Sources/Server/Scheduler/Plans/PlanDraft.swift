@@ -37,7 +37,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
 
     init(_ request: PlacementRequest, _ group: JobGroup) {
       version = request.job.version
-      allocation = group.volumes.contains(where: \.isPerAllocation) ? Allocation.index(in: request.name) ?? 0 : 0
+      allocation = group.volumes.contains(where: \.value.isPerAllocation) ? Allocation.index(in: request.name) ?? 0 : 0
     }
   }
 

@@ -9,9 +9,33 @@ struct Demand {
     var devicePreference = 0.0
   }
 
-  private let group: JobGroup
-  private let allowsOversubscription: Bool
-  private let devices: [[DeviceDemand]]
+  /// What one task needs, read from the job once for all placements.
+  private struct TaskDemand {
+    let name: String
+    let lifecycle: TaskLifecycle?
+    let networks: [NetworkResource]
+    let devices: [DeviceDemand]
+    let cores: Int
+    /// The processor and the memory.
+    var scalars = AllocatedResources.Task()
+
+    init(_ task: JobTask, _ settings: SchedulerSettings) {
+      let resources = task.resources
+      (name, lifecycle, cores) = (task.name, TaskLifecycle(of: task), resources.cores)
+      networks = resources.networks.map(NetworkResource.init)
+      devices = resources.devices.map(DeviceDemand.init)
+      scalars.cpu = cores > 0 ? 0 : Int64(resources.cpu)
+      scalars.memoryMB = Int64(resources.reservedMemoryMB)
+      guard settings.allowsMemoryOversubscription else { return }
+      let limit = resources.memoryMaxMB
+      scalars.memoryMaxMB = Int64(limit > 0 ? resources.addingSecrets(to: limit) : limit)
+    }
+  }
+
+  private let tasks: [TaskDemand]
+  /// The group's own.
+  private let network: NetworkResource?
+  private let reservedPorts: [PortRequest]
   /// Excludes reserved cores, whose MHz depend on the node.
   private let amounts: Amounts
   private let cores: Int
@@ -24,21 +48,19 @@ struct Demand {
   let hasDeviceAffinities: Bool
 
   init(_ group: JobGroup, _ settings: SchedulerSettings) {
-    self.group = group
-    allowsOversubscription = settings.allowsMemoryOversubscription
-    devices = group.tasks.map { $0.resources.devices.map(DeviceDemand.init) }
-    hasDeviceAffinities = devices.contains { $0.contains(where: \.hasAffinities) }
+    tasks = group.tasks.map { TaskDemand($0, settings) }
+    network = group.networks.first.map(NetworkResource.init)
+    hasDeviceAffinities = tasks.contains { $0.devices.contains(where: \.hasAffinities) }
     var sum = PhaseSum()
-    for task in group.tasks {
-      let cpu = task.resources.cores > 0 ? 0 : task.resources.cpu
-      sum.add(cpu: Int64(cpu), memoryMB: Int64(task.resources.reservedMemoryMB), in: task.lifecycle)
-    }
+    for task in tasks { sum.add(cpu: task.scalars.cpu, memoryMB: task.scalars.memoryMB, in: task.lifecycle) }
     amounts = Amounts(cpu: sum.cpu, memory: sum.memoryMB, disk: Int64(group.disk.megabytes))
-    cores = group.tasks.reduce(0) { $0 &+ max(0, $1.resources.cores) }
-    let networks = group.networks.prefix(1) + group.tasks.flatMap(\.resources.networks)
-    staticPorts = networks.flatMap(\.reservedPorts).map(\.value)
+    cores = tasks.reduce(0) { $0 &+ max(0, $1.cores) }
+    let networks = [network].compactMap(\.self) + tasks.flatMap(\.networks)
+    reservedPorts = networks.flatMap(\.reservedPorts)
+    staticPorts = reservedPorts.map(\.value)
     dynamicPorts = networks.reduce(0) { $0 + $1.dynamicPorts.count }
-    let needsMoreThanPorts = cores > 0 || !devices.allSatisfy(\.isEmpty) || networks.contains { $0.megabits > 0 }
+    let needsMoreThanPorts =
+      cores > 0 || tasks.contains { !$0.devices.isEmpty } || networks.contains { $0.megabits > 0 }
     isScalarOnly = !needsMoreThanPorts && staticPorts.isEmpty && dynamicPorts == 0
     needsOnlyPorts =
       !needsMoreThanPorts
@@ -91,11 +113,10 @@ struct Demand {
     let node = draft.fleet.details(at: slot)
     let occupancy = draft.occupancy(at: slot)
     var grant = Grant(resources: AllocatedResources())
-    grant.resources.diskMB = Int64(group.disk.megabytes)
-    let taskNetworks = group.tasks.flatMap(\.resources.networks)
-    let wanted = (group.networks.prefix(1) + taskNetworks).flatMap(\.reservedPorts)
-    var portAllocator = PortAllocator(node, draft.fleet.kind(at: slot), occupancy, wanted: wanted)
-    if let network = group.networks.first {
+    grant.resources.diskMB = amounts.disk
+    let taskNetworks = tasks.flatMap(\.networks)
+    var portAllocator = PortAllocator(node, draft.fleet.kind(at: slot), occupancy, wanted: reservedPorts)
+    if let network {
       let ports = try grantPorts(of: network, from: &portAllocator, using: &random)
       grant.resources.ports = ports.reserved + ports.dynamic
       grant.resources.networks = [Self.network(network, ports, on: node)]
@@ -106,24 +127,18 @@ struct Demand {
     }
     var deviceAllocator = DeviceAllocator(node, occupancy)
     var freeCores = node.cores.filter { !occupancy.cores.contains($0) }
-    for (task, devices) in zip(group.tasks, devices) {
-      var assigned = AllocatedResources.Task()
-      for network in task.resources.networks {
+    for task in tasks {
+      var assigned = task.scalars
+      for network in task.networks {
         let ports = try grantPorts(of: network, from: &portAllocator, using: &random)
         assigned.networks.append(Self.network(network, ports, on: node))
       }
-      for device in devices { assigned.devices.append(try deviceAllocator.take(device)) }
-      assigned.cpu = Int64(task.resources.cpu)
-      assigned.memoryMB = Int64(task.resources.reservedMemoryMB)
-      if allowsOversubscription {
-        let limit = task.resources.memoryMaxMB
-        assigned.memoryMaxMB = Int64(limit > 0 ? task.resources.addingSecrets(to: limit) : limit)
-      }
-      if task.resources.cores > 0 {
-        guard task.resources.cores <= freeCores.count else { throw .cores }
-        assigned.cores = Array(freeCores.prefix(task.resources.cores))
-        freeCores.removeFirst(task.resources.cores)
-        assigned.cpu = Int64(task.resources.cores) &* (draft.fleet.kind(at: slot)?.megahertzPerCore ?? 0)
+      for device in task.devices { assigned.devices.append(try deviceAllocator.take(device)) }
+      if task.cores > 0 {
+        guard task.cores <= freeCores.count else { throw .cores }
+        assigned.cores = Array(freeCores.prefix(task.cores))
+        freeCores.removeFirst(task.cores)
+        assigned.cpu = Int64(task.cores) &* (draft.fleet.kind(at: slot)?.megahertzPerCore ?? 0)
       }
       grant.resources.tasks[task.name] = assigned
       grant.resources.lifecycles[task.name] = task.lifecycle
@@ -161,11 +176,11 @@ struct Demand {
 
 extension RequestedResources {
   /// The memory that the task takes on its node.
-  var reservedMemoryMB: Int { addingSecrets(to: memoryMB) }
+  var reservedMemoryMB: Int { addingSecrets(to: self.memoryMB) }
 
   /// Files in the secrets directory are in memory. The sum is capped far above any node's size, so that no sum of
   /// tasks wraps around to something that fits.
   fileprivate func addingSecrets(to megabytes: Int) -> Int {
-    min(megabytes, 1 << 40) + min(max(0, secretsMB), 1 << 40)
+    min(megabytes, 1 << 40) + min(max(0, self.secretsMB), 1 << 40)
   }
 }

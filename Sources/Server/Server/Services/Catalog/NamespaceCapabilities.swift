@@ -1,7 +1,7 @@
 import Base
-import JSON
 import State
 import Wire
+import Workload
 
 /// The drivers and network modes that the jobs of a namespace may use.
 struct NamespaceCapabilities {
@@ -20,13 +20,10 @@ struct NamespaceCapabilities {
     return fields
   }
 
-  func violations(to job: JSONObject, in namespace: String) -> [String] {
-    func used(_ block: String, _ field: String) -> [String] {
-      let blocks: [JSONValue] = (job["TaskGroups"]?.array ?? []).flatMap { $0[block]?.array ?? [] }
-      return blocks.map { $0[field]?.string ?? "" }
-    }
-    let drivers = forbidden(used("Tasks", "Driver"), "TaskDrivers").map { "task driver \($0.quoted)" }
-    let modes = forbidden(used("Networks", "Mode").map { $0.isEmpty ? "host" : $0 }, "NetworkModes")
+  func violations(to job: JobDefinition, in namespace: String) -> [String] {
+    let (tasks, networks) = (job.groups.flatMap(\.tasks), job.groups.flatMap(\.networks))
+    let drivers = forbidden(tasks.map(\.driver), "TaskDrivers").map { "task driver \($0.quoted)" }
+    let modes = forbidden(networks.map { $0.mode.isEmpty ? "host" : $0.mode }, "NetworkModes")
     return (drivers + modes.map { "group network mode \($0.quoted)" }).map {
       "used \($0) is not allowed in namespace \(namespace.quoted)"
     }

@@ -1,11 +1,10 @@
 import Base
 import JSON
-import JobRules
 import State
 import Wire
 import Workload
 
-/// Read endpoints for autoscalers. Policies have no table of their own: listing them decodes every job of the
+/// Read endpoints for autoscalers. Policies have no table of their own: listing them visits every job of the
 /// namespace.
 struct ScalingService {
   let query: CatalogQuery
@@ -56,16 +55,7 @@ struct ScalingService {
   func policies(where isWanted: (JobKey) -> Bool) throws -> [FieldMap] {
     var jobs: [Job] = []
     query.state.forEachJob { if isWanted($0.key) { jobs.append($0) } }
-    return try jobs.flatMap { job in
-      try ScalingPolicies.policies(of: job.json ?? JSONObject()).map { object in
-        var policy = try FieldMap(json: object)
-        policy.set("CreateIndex", unsigned: job.createIndex)
-        policy.set("ModifyIndex", unsigned: job.jobModifyIndex)
-        // Otherwise an autoscaler would keep acting on a stopped job.
-        if job.isStopped { policy.set("Enabled", flag: false) }
-        return policy
-      }
-    }
+    return try jobs.flatMap(\.scalingPolicies).map { try FieldMap(json: $0.tree) }
   }
 }
 
@@ -74,12 +64,5 @@ extension FieldMap {
     var bytes: [UInt8] = []
     json.packJob(into: &bytes)
     try self.init(bytes.bytes)
-  }
-}
-
-extension Job {
-  func decoded() throws(RequestError) -> JSONObject {
-    guard let json else { throw .refused("the stored job \(specification.key.id.quoted) cannot be decoded") }
-    return json
   }
 }

@@ -147,21 +147,20 @@ struct SearchService {
 
   private func forEachJobComponent(_ body: (_ kind: String, _ name: String, _ scope: [String]) -> Void) {
     /// Reports a group or task and its services, and returns the scope of what is inside it.
-    func visit(_ kind: String, _ part: JSONValue, _ scope: [String]) -> [String] {
-      let name = part["Name"]?.string ?? ""
+    func visit(_ kind: String, _ name: String, _ services: [ServiceBlock], _ scope: [String]) -> [String] {
       body(kind, name, scope)
-      for service in part["Services"]?.array ?? [] { body("services", service["Name"]?.string ?? "", scope + [name]) }
+      for service in services { body("services", service.name, scope + [name]) }
       return scope + [name]
     }
     var jobs: [Job] = []
     query.state.forEachJob { if query.covers($0.key.namespace) { jobs.append($0) } }
     for job in jobs {
-      for group in job.json?["TaskGroups"]?.array ?? [] {
-        let groupScope = visit("groups", group, [job.key.namespace, job.key.id])
-        for task in group["Tasks"]?.array ?? [] {
-          let scope = visit("tasks", task, groupScope)
+      for group in job.groups {
+        let groupScope = visit("groups", group.name, group.services, [job.key.namespace, job.key.id])
+        for task in group.tasks {
+          let scope = visit("tasks", task.name, task.services, groupScope)
           for (kind, setting) in [("images", "image"), ("commands", "command"), ("classes", "class")] {
-            if let value = task["Config"]?[setting]?.string { body(kind, value, scope) }
+            if let value = task.config[setting]?.string { body(kind, value, scope) }
           }
         }
       }

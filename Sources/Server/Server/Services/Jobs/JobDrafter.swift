@@ -71,7 +71,7 @@ struct JobDrafter: Sendable {
     var (job, stored, warnings) = try admit(posted)
     if request.flag("EnforceIndex"),
       let text = StoredJob.refusal(
-        of: request.unsigned("JobModifyIndex"), stored: state.job(Self.key(of: job))?.jobModifyIndex)
+        of: request.unsigned("JobModifyIndex"), stored: state.job(job.key)?.jobModifyIndex)
     {
       throw JobRejection(text)
     }
@@ -93,7 +93,7 @@ struct JobDrafter: Sendable {
     var draft = try draft(job)
     draft.warnings = warnings
     draft.wantsDiff = request.flag("Diff")
-    if let periodic = job["Periodic"]?.object, periodic["Enabled"]?.bool ?? true,
+    if let periodic = job.periodic, periodic.isEnabled,
       let launch = PeriodicSchedule(periodic, zones: zones)?.next(after: now)
     {
       draft.nextLaunch = GoTime(unixSeconds: launch.unixSeconds)
@@ -113,12 +113,12 @@ struct JobDrafter: Sendable {
   mutating func revert(_ request: JobRequest) throws(JobRejection) -> Result {
     let job = try stored(request.key, orElse: "job \"\(request.key.id)\" not found")
     let number = request.unsigned("JobVersion")
-    let version = state.versions(of: request.key).first { $0.version == number }?.json
+    let version = state.versions(of: request.key).first { $0.version == number }?.definition
     var reverted = try job.reverted(to: number, version, enforcing: request.fields["EnforcePriorVersion"]?.unsigned)
     // The new version gets the job file of this one.
-    reverted["Version"] = .unsigned(number)
+    reverted.version = number
     // Its namespace or pool may be gone, or a limit lower. A dispatched job could never be submitted as it is.
-    let (_, errors, warnings) = try judge(reverted)
+    let (_, errors, warnings) = try judge(reverted.tree)
     if !errors.isEmpty, state.job(request.key)?.isDispatched != true { throw JobRejection(RequestError.list(errors)) }
     var draft = try draft(reverted, isCopy: true)
     draft.warnings = warnings
@@ -152,13 +152,14 @@ struct JobDrafter: Sendable {
   // MARK: Steps
 
   /// The job as the state would keep it. A copy keeps the version number of its original, whose job file it gets.
-  mutating func draft(_ object: JSONObject, isCopy: Bool = false) throws(JobRejection) -> JobDraft {
-    var object = object
-    let stored = state.job(Self.key(of: object))
-    if !ScalingPolicies.policies(of: object).isEmpty {
-      ScalingPolicies.identify(in: &object, like: stored?.json, using: &random)
+  mutating func draft(_ definition: JobDefinition, isCopy: Bool = false) throws(JobRejection) -> JobDraft {
+    var definition = definition
+    let stored = state.job(definition.key)
+    if !definition.scalingPolicies.isEmpty {
+      ScalingPolicies.identify(in: &definition, like: stored?.definition, using: &random)
     }
-    guard var job = Job(object) else { throw JobRejection("the job cannot be encoded") }
+    var job: Job
+    do throws(WireError) { job = try Job(definition) } catch { throw JobRejection("the job cannot be encoded") }
     var isUnchanged: Bool { stored?.specification.isSame(as: job.specification) ?? false }
     if job.tagName != nil, !isUnchanged { job = job.untagged }
     // A scaled or reverted job is copied from a version that may be stable, and Nomad servers would keep the mark.
@@ -167,31 +168,29 @@ struct JobDrafter: Sendable {
     return JobDraft(job: job, isUnchanged: isUnchanged)
   }
 
-  private static func key(of job: JSONObject) -> JobKey {
-    JobKey(namespace: job["Namespace"]?.string ?? "default", id: job["ID"]?.string ?? "")
-  }
-
   private func stored(_ key: JobKey, orElse text: String) throws(JobRejection) -> StoredJob {
-    guard let object = state.job(key)?.json else { throw JobRejection(text) }
-    return StoredJob(object)
+    guard let job = state.job(key) else { throw JobRejection(text) }
+    return StoredJob(job.definition)
   }
 
   /// A valid job with its defaults applied, and the job that it would replace.
-  private func admit(_ posted: JSONObject) throws(JobRejection) -> (JSONObject, stored: JSONObject?, warnings: String) {
+  private func admit(_ posted: JSONObject) throws(JobRejection) -> (
+    JobDefinition, stored: JobDefinition?, warnings: String
+  ) {
     var (job, errors, warnings) = try judge(posted)
     if !errors.isEmpty { throw JobRejection(RequestError.list(errors)) }
-    let stored = state.job(Self.key(of: job))?.json
+    let stored = state.job(job.key)?.definition
     StoredJob.setServerFields(of: &job, like: stored)
     return (job, stored, warnings)
   }
 
   /// For a job that has changed since its admission.
-  private func checkLimits(of job: JSONObject) throws(JobRejection) {
+  private func checkLimits(of job: JobDefinition) throws(JobRejection) {
     if let text = admission.exceededLimits(of: job).first { throw JobRejection(text, status: 400) }
   }
 
-  private func judge(_ posted: JSONObject) throws(JobRejection) -> (JSONObject, errors: [String], warnings: String) {
-    let job: JSONObject
+  private func judge(_ posted: JSONObject) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
+    let job: JobDefinition
     do throws(JobShapeError) { job = try admission.canonicalize(posted) } catch {
       throw JobRejection(error.text, status: 400)
     }
@@ -202,7 +201,7 @@ struct JobDrafter: Sendable {
       regularExpressionError: { patternErrors[$0] })
     let verdict = admission.verdict(on: job, in: surroundings)
     var errors = verdict.errors
-    if let namespace = state.namespace(Self.key(of: job).namespace) {
+    if let namespace = state.namespace(job.key.namespace) {
       do throws(WireError) {
         errors += try NamespaceCapabilities(of: namespace.fields).violations(to: job, in: namespace.key)
       } catch {

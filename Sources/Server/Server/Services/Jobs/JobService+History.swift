@@ -32,14 +32,12 @@ extension JobService {
   func forceLaunch(
     _ request: JobRequest, _ caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) {
-    guard let job = core.replica.state.job(request.key), let object = job.json else {
-      throw JobRejection("job not found")
-    }
+    guard let job = core.replica.state.job(request.key) else { throw JobRejection("job not found") }
     guard job.isPeriodic else { throw JobRejection("can't force launch non-periodic job") }
-    guard !job.isStopped, !job.isParameterized || job.isDispatched, object["Periodic"]?["Enabled"]?.bool ?? true else {
+    guard !job.isStopped, !job.isParameterized || job.isDispatched, job.periodic?.isEnabled == true else {
       throw JobRejection("can't force launch a periodic job that is stopped, disabled or not yet dispatched")
     }
-    let child = StoredJob(object).launched(at: core.now.wall.unixSeconds, now: core.now.wall)
+    let child = StoredJob(job.definition).launched(at: core.now.wall.unixSeconds, now: core.now.wall)
     try launch(child, for: caller, &core, &effects)
     core.noteChange(to: [.job(job.key)])
   }
@@ -80,6 +78,6 @@ extension JobService {
       bases = versions.map { _ in base }
     }
     if bases.isEmpty { return nil }
-    return try zip(bases, versions).map { try FieldMap(json: JobDiff(from: $0.decoded(), to: $1.decoded()).json) }
+    return try zip(bases, versions).map { try FieldMap(json: JobDiff(from: $0.definition, to: $1.definition).json) }
   }
 }

@@ -61,7 +61,7 @@ struct JobService {
 
   /// Writes the child of a periodic job.
   func launch(
-    _ child: JSONObject, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects
+    _ child: JobDefinition, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) {
     var drafter = JobDrafter(core, &effects)
     store(try drafter.draft(child), Trigger.periodicJob, for: caller, &core, &effects)
@@ -238,23 +238,6 @@ struct JobRequest {
   func flag(_ name: String) -> Bool { fields[name]?.bool ?? false }
   func unsigned(_ name: String) -> UInt64 { fields[name]?.unsigned ?? 0 }
   func integer(_ name: String) -> Int64 { fields[name]?.integer ?? 0 }
-}
-
-extension Job {
-  init?(_ object: JSONObject) {
-    var bytes: [UInt8] = []
-    object.packJob(into: &bytes)
-    var reader = MessagePackReader(bytes.bytes)
-    do throws(WireError) { try self.init(&reader) } catch { return nil }
-  }
-
-  /// The job as the rules read it; nil only if its stored form is corrupt.
-  var json: JSONObject? {
-    var bytes: [UInt8] = []
-    pack(into: &bytes)
-    var reader = MessagePackReader(bytes.bytes)
-    do throws(WireError) { return try JSONObject(encodedJob: &reader) } catch { return nil }
-  }
 }
 
 /// The reply to a job write.

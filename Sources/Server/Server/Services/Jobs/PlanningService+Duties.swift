@@ -109,7 +109,7 @@ extension PlanningService {
     // Of a job that is parameterized too, only the dispatched children are launched.
     let launchesParents = core.rehearses(.parentsLaunch)
     guard job.isPeriodic, !job.isStopped, !job.isParameterized || job.isDispatched || launchesParents,
-      let periodic = job.json?["Periodic"]?.object, periodic["Enabled"]?.bool ?? true,
+      let periodic = job.periodic, periodic.isEnabled,
       let schedule = PeriodicSchedule(periodic, zones: core.configuration.timeZones)
     else { return }
     // A launch that was missed while there was no leader is run late, once.
@@ -130,14 +130,14 @@ extension PlanningService {
     // A late launch counts as now, so that it covers all missed launches.
     let time = now - next.time > .seconds(1) ? now : next.time
     launches[key] = NextLaunch(next.schedule, after: time)
-    guard let object = core.replica.state.job(key)?.json else { return true }
-    if object["Periodic"]?["ProhibitOverlap"]?.bool == true,
+    guard let job = core.replica.state.job(key) else { return true }
+    if job.periodic?.prohibitsOverlap == true,
       core.replica.state.children(of: key).contains(where: { $0.status != JobStatus.dead.rawValue })
     {
       effects.log.log(.info, "nomad.periodic", "not launching, the last child is still running", ["job": key.id])
       return true
     }
-    let child = StoredJob(object).launched(at: time.unixSeconds, now: now)
+    let child = StoredJob(job.definition).launched(at: time.unixSeconds, now: now)
     do throws(JobRejection) {
       try JobService().launch(child, for: nil, &core, &effects)
     } catch {

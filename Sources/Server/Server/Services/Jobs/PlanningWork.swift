@@ -33,7 +33,7 @@ public struct PlanningWork: Sendable {
     case .sweep(let sweep): return .sweep(sweep.carryOut(on: snapshot.state, at: now), seed: seed)
     case .dryRun(let number, let evaluation, let job, let wantsDiff):
       let plan = Scheduler.plan(evaluation, on: DryRunSnapshot(base: snapshot, job: job), at: now, using: &random)
-      let diff = wantsDiff ? job.json.map { JobDiff(from: snapshot.state.job(job.key)?.json, to: $0) } : nil
+      let diff = wantsDiff ? JobDiff(from: snapshot.state.job(job.key)?.definition, to: job.definition) : nil
       return .dryRun(number, snapshot.addingClassEligibility(plan), diff)
     case .evaluations(let evaluations, let limit, let region):
       var batch = PlanBatch(unplanned: evaluations[...], limit: limit, request: WriteRequest(region: region))

@@ -285,7 +285,7 @@ struct WorkReads {
 
 extension Job {
   var encodedMeta: [UInt8] {
-    specification.fields.range(of: "Meta").map { Array(specification.fields.bytes[$0]) } ?? [0xC0]
+    specification.definition.has(\.meta) ? self.meta.packed : [0xC0]
   }
 
   /// The entry of `Job.List`.
@@ -314,11 +314,11 @@ extension Job {
     out.pack("NodePool")
     out.pack(specification.nodePool)
     out.pack("ParameterizedJob")
-    out.pack(specification.isParameterized && !specification.isDispatched)
+    out.pack(isParameterized && !specification.isDispatched)
     out.pack("ParentID")
     out.pack(specification.parentID)
     out.pack("Periodic")
-    out.pack(specification.isPeriodic)
+    out.pack(isPeriodic)
     out.pack("Priority")
     out.pack(signed: Int64(specification.priority))
     out.pack("Status")

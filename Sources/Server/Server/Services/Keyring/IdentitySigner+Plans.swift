@@ -56,10 +56,10 @@ extension IdentitySigner {
     for allocation in allocations {
       let version = allocation.job ?? job
       for task in version.specification.group(allocation.groupName)?.tasks ?? [] {
-        var identity = try version.part(at: task.place).map("Identity")
+        var identity = task.identity
         // No client renews a default identity.
-        identity.remove("TTL")
-        var one = try claims(identity, of: task.name, in: allocation, version, &random)
+        identity.lifetime = .zero
+        var one = claims(identity, of: task.name, in: allocation, version, &random)
         one.claim("nomad_task", task.name)
         all.append(one)
       }

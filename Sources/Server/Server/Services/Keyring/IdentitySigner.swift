@@ -70,43 +70,39 @@ struct IdentitySigner: Sendable {
     else { throw Rejection.allocation }
     try state.authenticate(token, as: allocation.nodeID.map { NodeID($0) })
     let (workload, name) = (try request.text("WorkloadIdentifier"), try request.text("IdentityName"))
-    let groupFields = try job.part(at: group.place)
     var result: JSONObject
     if try request.signed("WorkloadType") == 0 {
       guard let task = group.tasks.first(where: { $0.name == workload }) else { throw Rejection.task }
-      let fields = try job.part(at: task.place)
-      guard let identity = try fields.maps("Identities").first(where: { try $0.text("Name") == name }) else {
+      guard let identity = task.identities.first(where: { $0.name == name }) else {
         throw Rejection.identity
       }
-      result = try claims(identity, of: workload, in: allocation, job, &random)
+      result = claims(identity, of: workload, in: allocation, job, &random)
       result.claim("nomad_task", workload)
       if name.hasPrefix("vault_") {
-        result.claim("vault_namespace", try fields.map("Vault").text("Namespace"))
-        result.claim("vault_role", try fields.map("Vault").text("Role"))
+        result.claim("vault_namespace", task.vault?.namespace ?? "")
+        result.claim("vault_role", task.vault?.role ?? "")
       }
     } else {
-      let owners = try [groupFields] + group.tasks.map { try job.part(at: $0.place) }
-      let services = try owners.flatMap { try $0.maps("Services") }.filter { try $0.text("Name") == workload }
-      let identities = try services.filter { $0.has("Identity") }.map { try $0.map("Identity") }
-      guard let identity = try identities.first(where: { try $0.text("Name") == name }) else {
+      let identities = group.allServices.filter { $0.name == workload }.compactMap(\.identity)
+      guard let identity = identities.first(where: { $0.name == name }) else {
         throw Rejection.identity
       }
-      result = try claims(identity, of: workload, in: allocation, job, &random)
+      result = claims(identity, of: workload, in: allocation, job, &random)
       let interpolated = try request.text("InterpolatedWorkloadIdentifier")
       result.claim("nomad_service", interpolated.isEmpty ? workload : interpolated)
     }
-    if name.hasPrefix("consul") { result.claim("consul_namespace", try groupFields.map("Consul").text("Namespace")) }
+    if name.hasPrefix("consul") { result.claim("consul_namespace", group.consul?.namespace ?? "") }
     return result
   }
 
   /// `identity` is the job's identity block, `workload` the name of its task or service.
   func claims(
-    _ identity: FieldMap, of workload: String, in allocation: Allocation, _ job: Job, _ random: inout RandomSource
-  ) throws(WireError) -> JSONObject {
+    _ identity: IdentityBlock, of workload: String, in allocation: Allocation, _ job: Job, _ random: inout RandomSource
+  ) -> JSONObject {
     let key = job.parentKey ?? allocation.jobKey
     var claims = common(
-      subject: [job.region, key.namespace, key.id, allocation.groupName, workload, try identity.text("Name")],
-      audience: try identity.texts("Audience"), lifetime: .nanoseconds(try identity.signed("TTL")), &random)
+      subject: [job.region, key.namespace, key.id, allocation.groupName, workload, identity.name],
+      audience: identity.audience, lifetime: identity.lifetime, &random)
     claims.claim("nomad_namespace", key.namespace)
     claims.claim("nomad_job_id", key.id)
     claims.claim("nomad_allocation_id", "\(allocation.id)")

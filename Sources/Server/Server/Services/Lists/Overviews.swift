@@ -99,7 +99,7 @@ struct Overviews {
     var entries: [FieldMap] = []
     for group in job.groups {
       for task in group.tasks {
-        for action in try job.specification.actions(ofTask: task.name, in: group.name) {
+        for action in task.actions {
           var entry = FieldMap(texts: [
             "Name": action.name, "Command": action.command, "TaskName": task.name, "TaskGroupName": group.name,
           ])

@@ -1,4 +1,5 @@
 import JSON
+import JobSchema
 
 /// Why a posted object cannot be decoded as a job. Worded as in Go's decoder, since clients show it.
 public struct JobShapeError: Error, Hashable, Sendable {
@@ -7,7 +8,7 @@ public struct JobShapeError: Error, Hashable, Sendable {
   public init(text: String) { self.text = text }
 }
 
-extension Schema {
+extension BlockSchema {
   /// A posted object with canonical field names and without nulls, so that unset fields look the same everywhere.
   /// Unknown members are kept unchanged.
   ///
@@ -29,7 +30,8 @@ extension Schema {
       // Earlier releases stored any version that was posted, and such a job must still be accepted when it comes back.
       if field.stage == .managed, case .unsigned = member.value { continue }
       let place = Place(schema: name, path: "\(path).\(field.name)")
-      let value = try field.kind.read(member.value, at: place)
+      let checked = try field.kind.read(member.value, at: place)
+      let value = field.isPassedOn ? field.kind.respelled(member.value) : checked
       if let known = places[index] {
         result.members[known].value = value
       } else {
@@ -60,7 +62,7 @@ struct Place {
   }
 }
 
-extension Field.Kind {
+extension FieldDeclaration.Kind {
   fileprivate func read(_ value: JSONValue, at place: Place) throws(JobShapeError) -> JSONValue {
     switch self {
     case .text:
@@ -86,11 +88,13 @@ extension Field.Kind {
           value.isNull ? .array([]) : .array(try Self.texts(value, at: place))
         })
     case .tree: return value.withFloats
-    case .any:
-      _ = try OpaqueBlock.kind(at: place.path)?.read(value, at: place)
-      return place.path.hasSuffix(".ExtraClaims") ? value : OpaqueBlock.respelled(value)
-    case .object(let schema), .part(let schema): return .object(try Self.object(value, schema, at: place))
-    case .list(let schema):
+    case .any: return value
+    case .integers:
+      guard let elements = value.array else { throw place.refusal(of: value, wanted: "[]int") }
+      if let wrong = elements.first(where: { $0.integer == nil }) { throw place.refusal(of: wrong, wanted: "int") }
+      return value
+    case .block(let schema), .part(let schema): return .object(try Self.object(value, schema, at: place))
+    case .blocks(let schema):
       guard case .array(let elements) = value else { throw place.refusal(of: value, wanted: "[]*api.\(schema.name)") }
       var result: [JSONValue] = []
       result.reserveCapacity(elements.count)
@@ -100,6 +104,17 @@ extension Field.Kind {
       return .object(
         try Self.members(value, at: place) { value throws(JobShapeError) in
           .object(try Self.object(value, schema, at: place))
+        })
+    }
+  }
+
+  /// The same value with the declared spelling of its names. Callers may write them in any case, but those who read the
+  /// stored job match them exactly.
+  fileprivate func respelled(_ value: JSONValue) -> JSONValue {
+    mapBlocks(in: value) { schema, block in
+      JSONObject(
+        members: block.members.map { member in
+          schema.field(member.name).map { .init(name: $0.name, value: $0.kind.respelled(member.value)) } ?? member
         })
     }
   }
@@ -122,7 +137,7 @@ extension Field.Kind {
   }
 
   private static func object(
-    _ value: JSONValue, _ schema: Schema, at place: Place
+    _ value: JSONValue, _ schema: BlockSchema, at place: Place
   ) throws(JobShapeError) -> JSONObject {
     guard case .object(let object) = value else { throw place.refusal(of: value, wanted: "api.\(schema.name)") }
     return try schema.read(object, at: place.path)

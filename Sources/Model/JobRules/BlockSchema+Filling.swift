@@ -1,27 +1,27 @@
 import JSON
+import JobSchema
 
-extension Schema {
+extension BlockSchema {
   /// The object in a posted job after defaults are applied: everything that was set, and the initial values of the
   /// fields that are filled in early. `/v1/jobs/parse` returns this form.
   func posted(_ object: JSONObject) -> JSONObject {
     var members: [JSONObject.Member] = []
     members.reserveCapacity(fields.count)
     for field in fields {
-      members.append(.init(name: field.name, value: field.posted(object[field.name])))
+      let value = field.posted(object[field.name])
+      if field.unset != .omitted || !value.isNull { members.append(.init(name: field.name, value: value)) }
     }
     return finished(members, object)
   }
 
-  /// The object as it is stored: every field is present, sorted by name; empty lists and maps are null.
-  func stored(_ object: JSONObject) -> JSONObject { stored(object, isDraft: false) }
-
-  /// A draft lacks the values that only the leader fills in.
+  /// The object as it is stored: every field is present, sorted by name; empty lists and maps are null. A draft
+  /// lacks the values that only the leader fills in.
   func stored(_ object: JSONObject, isDraft: Bool) -> JSONObject {
     var members: [JSONObject.Member] = []
     members.reserveCapacity(fields.count)
     for field in fields where field.stage != .posted {
       let value = field.stored(object[field.name], isDraft: isDraft)
-      if omitsEmpty, value.isZero { continue }
+      if traits.contains(.omitsEmpty), value.isZero { continue }
       members.append(.init(name: field.name, value: value))
     }
     return finished(members, object)
@@ -35,11 +35,11 @@ extension Schema {
   }
 }
 
-extension Field {
+extension FieldDeclaration {
   fileprivate func posted(_ given: JSONValue?) -> JSONValue {
     if stage == .posted { return given ?? nil }
     let isEarly = stage == .always || stage == .managed
-    if let given, !given.isNull, !isEarly || !isEmpty(given) { return kind.mapObjects(given) { $0.posted($1) } }
+    if let given, !given.isNull, !isEarly || !isEmpty(given) { return filled(given) { $0.posted($1) } }
     guard isEarly else { return nil }
     if case .part(let schema) = kind { return .object(schema.posted(JSONObject())) }
     return initial
@@ -47,33 +47,34 @@ extension Field {
 
   fileprivate func stored(_ given: JSONValue?, isDraft: Bool) -> JSONValue {
     if stage != .managed, stage != .obsolete, let given, !given.isNull, !isEmpty(given) {
-      return kind.mapObjects(given) { $0.stored($1, isDraft: isDraft) }
+      return filled(given) { $0.stored($1, isDraft: isDraft) }
     }
-    if isDraft, stage == .late {
-      if case .text = kind { return "" }
-      if case .texts = kind { return nil }
-      if name == "Identity" { return nil }
-    }
+    if isDraft, stage == .leader { return kind.zero }
     if case .part(let schema) = kind { return .object(schema.stored(JSONObject(), isDraft: isDraft)) }
     return initial
   }
 
-  fileprivate func isEmpty(_ value: JSONValue) -> Bool {
+  private func filled(_ value: JSONValue, _ fill: (BlockSchema, JSONObject) -> JSONObject) -> JSONValue {
+    if case .tree = kind { return value.withFloats }
+    return isPassedOn ? value : kind.mapBlocks(in: value, fill)
+  }
+
+  private func isEmpty(_ value: JSONValue) -> Bool {
     switch kind {
     case .text, .integer, .duration: replacesEmpty && value.isZero
-    case .texts, .map, .lists, .list, .table: value.isZero
-    case .flag, .tree, .any, .object, .part: false
+    case .texts, .integers, .map, .lists, .blocks, .table: !isPassedOn && value.isZero
+    case .flag, .tree, .any, .block, .part: false
     }
   }
 }
 
-extension Field.Kind {
-  /// Transforms every object in this value that has a schema; numbers in free-form trees become floats.
-  fileprivate func mapObjects(_ value: JSONValue, _ change: (Schema, JSONObject) -> JSONObject) -> JSONValue {
+extension FieldDeclaration.Kind {
+  /// Transforms every block that a value of this kind holds directly.
+  func mapBlocks(in value: JSONValue, _ change: (BlockSchema, JSONObject) -> JSONObject) -> JSONValue {
     switch (self, value) {
-    case (.object(let schema), .object(let object)), (.part(let schema), .object(let object)):
+    case (.block(let schema), .object(let object)), (.part(let schema), .object(let object)):
       .object(change(schema, object))
-    case (.list(let schema), .array(let elements)):
+    case (.blocks(let schema), .array(let elements)):
       .array(elements.map { $0.object.map { .object(change(schema, $0)) } ?? $0 })
     case (.table(let schema), .object(let object)):
       .object(
@@ -81,24 +82,12 @@ extension Field.Kind {
           members: object.members.map { member in
             .init(name: member.name, value: member.value.object.map { .object(change(schema, $0)) } ?? member.value)
           }))
-    case (.tree, _): value.withFloats
     default: value
     }
   }
 }
 
-extension JSONValue {
-  /// Whether this is a Go zero value.
-  var isZero: Bool {
-    switch self {
-    case .null: true
-    case .bool(let flag): !flag
-    case .integer(let value): value == 0
-    case .unsigned(let value): value == 0
-    case .number(let value): value == 0
-    case .string(let text): text.isEmpty
-    case .array(let elements): elements.isEmpty
-    case .object(let object): object.members.isEmpty
-    }
-  }
+extension JobBlock {
+  /// The block as it is stored; see `BlockSchema.stored(_:isDraft:)`.
+  func stored(isDraft: Bool = false) -> JobBlock { JobBlock(Declared.schema.stored(tree, isDraft: isDraft)) }
 }

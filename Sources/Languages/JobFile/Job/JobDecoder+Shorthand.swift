@@ -1,0 +1,127 @@
+import JSON
+import JobSchema
+
+/// What a job file may say more briefly than the API.
+extension JobDecoder {
+  /// Turns the label, and the fields that only job files have, into those of the API.
+  mutating func expandShorthand(in object: inout JSONObject, _ schema: BlockSchema, of block: BodyContent.Block) {
+    func change<Declared>(_ body: (inout JobBlock<Declared>) -> Void) {
+      guard schema === Declared.schema else { return }
+      var typed = JobBlock<Declared>(object)
+      body(&typed)
+      object = typed.tree
+    }
+    change { (job: inout JobDefinition) in job.expand(label: block.labels.first?.text ?? "") }
+    change { (group: inout JobGroup) in group.expand() }
+    change { (task: inout JobTask) in task.expand() }
+    change { (network: inout NetworkBlock) in network.expand() }
+    change { (constraint: inout Constraint) in constraint.expand() }
+    change { (affinity: inout Affinity) in affinity.expand() }
+    change { (periodic: inout PeriodicBlock) in
+      if periodic.has(\.expression) || periodic.has(\.expressions) { periodic.expressionType = "cron" }
+    }
+    if schema.name == ScalingFields.schema.name { object = scaling(ScalingBlock(object), of: block).tree }
+  }
+
+  /// The policy of a task has a label, that of a group has none.
+  private mutating func scaling(_ policy: ScalingBlock, of block: BodyContent.Block) -> ScalingBlock {
+    var policy = policy
+    guard let label = block.labels.first else {
+      if policy.has(\.type), policy.type != "horizontal" {
+        note(
+          "Invalid group scaling type", "task group scaling policy had invalid type: \"\(policy.type)\"",
+          block.range(of: "type"))
+      }
+      policy.type = "horizontal"
+      return policy
+    }
+    if ["cpu", "mem"].contains(label.text) {
+      policy.type = "vertical_" + label.text
+    } else {
+      note("Invalid scaling policy name", "scaling policy name must be \"cpu\" or \"mem\"", label.range)
+    }
+    return policy
+  }
+}
+
+extension JobDefinition {
+  fileprivate mutating func expand(label: String) {
+    fill(\.id, label)
+    fill(\.name, label)
+    let own = self.looseTasks.map { task in
+      var group = JobGroup(GroupFields.schema.unsetBlock)
+      (group.name, group.tasks) = (task.name, [task])
+      return group
+    }
+    if !own.isEmpty { self.groups = own + self.groups }
+    let (vault, secrets) = (self.vault, self.secrets)
+    changeEach(\.groups) { group in
+      group.changeEach(\.tasks) { task in
+        task.fill(\.vault, vault)
+        if !secrets.isEmpty { task.secrets += secrets }
+      }
+    }
+  }
+}
+
+extension JobGroup {
+  fileprivate mutating func expand() {
+    let (vault, secrets) = (self.vault, self.secrets)
+    changeEach(\.tasks) { task in
+      task.fill(\.vault, vault)
+      // As in Nomad, a task with its own secrets gets them twice instead of the group's.
+      if !secrets.isEmpty { task.secrets = task.secrets.isEmpty ? secrets : task.secrets + task.secrets }
+    }
+  }
+}
+
+extension JobTask {
+  fileprivate mutating func expand() {
+    var identities = self.identityBlocks
+    guard !identities.isEmpty else { return }
+    if let first = identities.firstIndex(where: { ["", "default"].contains($0.name) }) {
+      self.identity = identities.remove(at: first)
+    }
+    self.identities = identities
+  }
+}
+
+extension NetworkBlock {
+  fileprivate mutating func expand() {
+    let (reserved, dynamic) = (self.portBlocks.filter { $0.value > 0 }, self.portBlocks.filter { $0.value <= 0 })
+    if !reserved.isEmpty { self.reservedPorts = reserved }
+    if !dynamic.isEmpty { self.dynamicPorts = dynamic }
+  }
+}
+
+extension Constraint {
+  /// `version = ">= 1"` is short for an operator and a value; the last one wins.
+  fileprivate mutating func expand() {
+    for case (let operand, let value?) in [
+      ("version", self.version), ("semver", self.semver), ("regexp", self.regexp), ("set_contains", self.setContains),
+    ] { (self.operand, self.right) = (operand, value) }
+    if let property = self.distinctProperty { (self.operand, self.left) = ("distinct_property", property) }
+    if let flag = self.distinctHosts { (self.operand, self.right) = ("distinct_hosts", "\(flag)") }
+    fill(\.operand, "=")
+  }
+}
+
+extension Affinity {
+  fileprivate mutating func expand() {
+    for case (let operand, let value?) in [
+      ("version", self.version), ("semver", self.semver), ("regexp", self.regexp), ("set_contains", self.setContains),
+      ("set_contains_any", self.setContainsAny), ("set_contains_all", self.setContainsAll),
+    ] { (self.operand, self.right) = (operand, value) }
+    fill(\.operand, "=")
+  }
+}
+
+extension BlockSchema {
+  /// What the command posts for a block that sets nothing.
+  var unsetBlock: JSONObject {
+    JSONObject(
+      members: declared.compactMap { field in
+        field.stage == .file ? nil : field.unsetValue.map { .init(name: field.postedName, value: $0) }
+      })
+  }
+}

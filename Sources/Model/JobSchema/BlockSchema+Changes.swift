@@ -1,0 +1,100 @@
+import JSON
+
+extension JobBlock {
+  /// Whether allocations that run `old` must be replaced to run this. Only declared fields count: a client acts on no
+  /// others.
+  public func replaces(_ old: JobBlock) -> Bool { Declared.schema.replaces(old.tree, by: tree) }
+
+  /// Whether two blocks say the same, however each peer wrote them: null, zero, empty and absent are alike.
+  public func isEquivalent(to other: JobBlock) -> Bool {
+    JSONValue.object(tree).isEquivalent(to: .object(other.tree), isFreeForm: false)
+  }
+}
+
+extension BlockSchema {
+  fileprivate func replaces(_ old: JSONObject, by new: JSONObject) -> Bool {
+    fields.contains { $0.effect != .inPlace && $0.replaces(old.field($0.name), by: new.field($0.name)) }
+  }
+
+  /// Whether the block sets anything that a change could replace an allocation for.
+  fileprivate func matters(_ block: JSONObject) -> Bool {
+    fields.contains { $0.effect != .inPlace && !block.field($0.name).isNull }
+  }
+}
+
+extension FieldDeclaration {
+  fileprivate func replaces(_ old: JSONValue, by new: JSONValue) -> Bool {
+    switch kind {
+    case .block(let schema) where effect == .byField, .part(let schema) where effect == .byField:
+      return schema.replaces(old.object ?? JSONObject(), by: new.object ?? JSONObject())
+    case .blocks(let schema) where effect == .byField:
+      // Blocks with a label may change their order.
+      let label = schema.fields.first(where: \.isLabel)?.name
+      func blocks(_ list: JSONValue) -> [JSONObject] {
+        let blocks = (list.array ?? []).compactMap(\.object).filter(schema.matters)
+        guard let label else { return blocks }
+        return blocks.sorted { $0.field(label).string ?? "" < $1.field(label).string ?? "" }
+      }
+      let (before, after) = (blocks(old), blocks(new))
+      return before.count != after.count || zip(before, after).contains { schema.replaces($0, by: $1) }
+    case .map, .tree: return !old.isEquivalent(to: new, isFreeForm: true)
+    default: return !old.isEquivalent(to: new, isFreeForm: false)
+    }
+  }
+}
+
+extension JSONValue {
+  /// In free-form values, such as a driver's configuration, every key counts, and only null and an empty list or map
+  /// are alike. Recursion depth is bounded by the nesting limits of the readers.
+  fileprivate func isEquivalent(to other: JSONValue, isFreeForm: Bool) -> Bool {
+    switch (self, other) {
+    case (.object(let a), .object(let b)): return a.isEquivalent(to: b, isFreeForm: isFreeForm)
+    case (.array(let a), .array(let b)):
+      return a.count == b.count && zip(a, b).allSatisfy { $0.isEquivalent(to: $1, isFreeForm: isFreeForm) }
+    // As bytes: a task can tell apart what Unicode calls equal.
+    case (.string(let a), .string(let b)): return a.utf8.elementsEqual(b.utf8)
+    case (.bool(let a), .bool(let b)): return a == b
+    default:
+      if let a = number, let b = other.number { return a == b }
+      return isLikeAbsent(isFreeForm) && other.isLikeAbsent(isFreeForm)
+    }
+  }
+
+  fileprivate func isLikeAbsent(_ isFreeForm: Bool) -> Bool {
+    switch self {
+    case .null, .array: isZero
+    case .object(let object): isFreeForm ? isZero : object.members.allSatisfy { $0.value.isLikeAbsent(false) }
+    case .bool, .integer, .unsigned, .number, .string: !isFreeForm && isZero
+    }
+  }
+
+  /// Whether this is a Go zero value.
+  public var isZero: Bool {
+    switch self {
+    case .null: true
+    case .bool(let flag): !flag
+    case .integer(let value): value == 0
+    case .unsigned(let value): value == 0
+    case .number(let value): value == 0
+    case .string(let text): text.isEmpty
+    case .array(let elements): elements.isEmpty
+    case .object(let object): object.members.isEmpty
+    }
+  }
+}
+
+extension JSONObject {
+  fileprivate func isEquivalent(to other: JSONObject, isFreeForm: Bool) -> Bool {
+    if members.elementsEqual(other.members, by: { $0.name == $1.name }) {
+      return zip(members, other.members).allSatisfy { $0.value.isEquivalent(to: $1.value, isFreeForm: isFreeForm) }
+    }
+    // A job decides how many keys a map has, so none is searched for.
+    var others = Dictionary(other.members.map { ($0.name, $0.value) }) { _, last in last }
+    for member in members {
+      let value = others.removeValue(forKey: member.name)
+      if value == nil, isFreeForm { return false }
+      if !member.value.isEquivalent(to: value ?? .null, isFreeForm: isFreeForm) { return false }
+    }
+    return isFreeForm ? others.isEmpty : others.values.allSatisfy { $0.isLikeAbsent(false) }
+  }
+}

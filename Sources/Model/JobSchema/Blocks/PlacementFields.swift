@@ -1,0 +1,235 @@
+import Base
+import JSON
+import Records
+
+/// A `constraint` block.
+public typealias Constraint = JobBlock<ConstraintFields>
+
+/// A condition that a node must satisfy: two strings, in which `${...}` interpolates a node value, and an operator.
+public final class ConstraintFields: BlockFields {
+  public static let declaration = BlockDeclaration(ConstraintFields(), "Constraint")
+
+  /// The left side, such as `${attr.kernel.name}`.
+  public let left = text("LTarget", "attribute").zero
+  /// The right side.
+  public let right = text("RTarget", "value").zero
+  /// How they are compared; `=` if a job file does not say.
+  public let operand = text("Operand", "operator")
+  /// Short for this operator and a value.
+  public let version = text("version", "version").optional.stage(.file)
+  /// Short for this operator and a value.
+  public let semver = text("semver", "semver").optional.stage(.file)
+  /// Short for this operator and a value.
+  public let regexp = text("regexp", "regexp").optional.stage(.file)
+  /// Short for this operator and a value.
+  public let setContains = text("set_contains", "set_contains").optional.stage(.file)
+  /// Short for this operator and an attribute.
+  public let distinctProperty = text("distinct_property", "distinct_property").optional.stage(.file)
+  /// Short for this operator and a value.
+  public let distinctHosts = flag("distinct_hosts", "distinct_hosts").optional.stage(.file)
+  /// Ignored, as in Nomad.
+  let setContainsAny = text("set_contains_any", "set_contains_any").stage(.file)
+  /// Ignored, as in Nomad.
+  let setContainsAll = text("set_contains_all", "set_contains_all").stage(.file)
+  /// Ignored, as in Nomad.
+  let isSet = text("is_set", "is_set").stage(.file)
+  /// Ignored, as in Nomad.
+  let isNotSet = text("is_not_set", "is_not_set").stage(.file)
+}
+
+extension Constraint {
+  /// In the stored form.
+  public init(left: String = "", operand: String, right: String = "") {
+    self.init { ($0.left, $0.operand, $0.right) = (left, operand, right) }
+  }
+}
+
+/// An `affinity` block.
+public typealias Affinity = JobBlock<AffinityFields>
+
+/// A node preference: a condition and its weight.
+public final class AffinityFields: BlockFields {
+  public static let declaration = BlockDeclaration(AffinityFields(), "Affinity")
+
+  /// The left side, such as `${node.datacenter}`.
+  public let left = text("LTarget", "attribute").zero
+  /// The right side.
+  public let right = text("RTarget", "value").zero
+  /// How they are compared; `=` if a job file does not say.
+  public let operand = text("Operand", "operator")
+  /// From -100 to 100. A negative weight avoids matching nodes.
+  public let weight = integer("Weight", "weight").or(50)
+  /// Short for this operator and a value.
+  public let version = text("version", "version").optional.stage(.file)
+  /// Short for this operator and a value.
+  public let semver = text("semver", "semver").optional.stage(.file)
+  /// Short for this operator and a value.
+  public let regexp = text("regexp", "regexp").optional.stage(.file)
+  /// Short for this operator and a value.
+  public let setContains = text("set_contains", "set_contains").optional.stage(.file)
+  /// Short for this operator and a value.
+  public let setContainsAny = text("set_contains_any", "set_contains_any").optional.stage(.file)
+  /// Short for this operator and a value.
+  public let setContainsAll = text("set_contains_all", "set_contains_all").optional.stage(.file)
+}
+
+extension Affinity {
+  /// What a node must satisfy to get the weight.
+  public var condition: Constraint { Constraint(left: self.left, operand: self.operand, right: self.right) }
+}
+
+/// A `spread` block.
+public typealias Spread = JobBlock<SpreadFields>
+
+/// A preference for distributing allocations over the values of an attribute, evenly or by percentages.
+public final class SpreadFields: BlockFields {
+  public static let declaration = BlockDeclaration(SpreadFields(), "Spread")
+
+  /// Such as `${node.datacenter}`.
+  public let attribute = text("Attribute", "attribute").zero
+  /// From 1 to 100, relative to other spreads and to affinities.
+  public let weight = integer("Weight", "weight").or(50)
+  /// Without any, all values get the same share.
+  public let targets = blocks("SpreadTarget", "target", SpreadTargetFields.self)
+}
+
+/// The share of one value of a spread.
+public final class SpreadTargetFields: BlockFields {
+  public static let declaration = BlockDeclaration(SpreadTargetFields(), "SpreadTarget")
+
+  /// A value of the attribute.
+  public let value = blockLabel("Value")
+  /// Of the allocations.
+  public let percent = integer("Percent", "percent").zero
+}
+
+/// A task's `resources` block.
+public typealias RequestedResources = JobBlock<ResourcesFields>
+
+/// The resources that one task requests.
+public final class ResourcesFields: BlockFields {
+  public static let declaration = BlockDeclaration(ResourcesFields(), "Resources")
+
+  /// In MHz; not together with `cores`.
+  public let cpu = integer("CPU", "cpu").or(100)
+  /// Whole cores, for this task alone.
+  public let cores = integer("Cores", "cores")
+  /// In MB.
+  public let memoryMB = integer("MemoryMB", "memory").or(300)
+  /// The limit with memory oversubscription, in MB; -1 for none. Not counted for placement.
+  public let memoryMaxMB = integer("MemoryMaxMB", "memory_max").stage(.late)
+  /// Replaced by the group's `ephemeral_disk`.
+  public let diskMB = integer("DiskMB", "disk").stage(.obsolete)
+  /// The form before Nomad 0.12; use the group's.
+  public let networks = blocks("Networks", "network", NetworkFields.self).diff(2, as: "Network")
+  /// Such as graphics cards.
+  public let devices = blocks("Devices", "device", DeviceFields.self).diff(1, as: "Device", by: "Name")
+  /// Anything but the affinity `none` needs Nomad Enterprise.
+  public let numa = block("NUMA", "numa", NUMAFields.self).passedOn
+  /// The size of the secrets directory in MB, which is added to the memory.
+  public let secretsMB = integer("SecretsMB", "secrets").stage(.late)
+  /// Without a replacement.
+  public let iops = integer("IOPS", "iops").stage(.obsolete)
+}
+
+/// Which cores and memory belong together.
+public final class NUMAFields: BlockFields {
+  public static let declaration = BlockDeclaration(NUMAFields(), "NUMAResource")
+
+  /// `none`, `prefer` or `require`.
+  public let affinity = text("Affinity", "affinity").zero
+  /// The devices that must be near.
+  public let devices = texts("Devices", "devices")
+}
+
+/// A `device` block.
+public typealias RequestedDevice = JobBlock<DeviceFields>
+
+/// A task's request for devices.
+public final class DeviceFields: BlockFields {
+  public static let declaration = BlockDeclaration(DeviceFields(), "RequestedDevice")
+
+  /// `type`, `vendor/type` or `vendor/type/name`.
+  public let name = blockLabel("Name")
+  /// How many.
+  public let count = integer("Count", "count").or(1)
+  /// Conditions on the devices.
+  public let constraints = blocks("Constraints", "constraint", ConstraintFields.self)
+  /// Preferences for devices.
+  public let affinities = blocks("Affinities", "affinity", AffinityFields.self)
+}
+
+/// A `network` block.
+public typealias NetworkBlock = JobBlock<NetworkFields>
+
+/// The network that a group requests.
+public final class NetworkFields: BlockFields {
+  public static let declaration = BlockDeclaration(NetworkFields(), "NetworkResource", .omitsEmpty)
+
+  /// `host` (also when empty), `bridge`, `none` or `cni/NAME`.
+  public let mode = text("Mode", "mode").zero
+  /// The scheduler chooses it.
+  public let device = text("Device", "device").zero.orNull.stage(.obsolete)
+  /// Describes the networks of nodes, not requests.
+  public let cidr = text("CIDR", "cidr").zero.orNull
+  /// Describes the networks of nodes, not requests.
+  public let ip = text("IP").zero.orNull
+  /// The resolver of its containers.
+  public let dns = block("DNS", "dns", ResolverFields.self).diff(3)
+  /// The ports with a `static` number.
+  public let reservedPorts = blocks("ReservedPorts", nil, PortFields.self).diff(1, as: "Static Port", by: "Label")
+  /// The other ports.
+  public let dynamicPorts = blocks("DynamicPorts", nil, PortFields.self).diff(2, as: "Dynamic Port", by: "Label")
+  /// The host name inside a network of its own.
+  public let hostname = text("Hostname", "hostname").zero
+  /// Deprecated.
+  public let megabits = integer("MBits", "mbits").orNull.stage(.late)
+  /// What CNI plugins are told.
+  public let cni = block("CNI", "cni", CNIFields.self).diff(4)
+  /// The ports, static or dynamic.
+  public let portBlocks = blocks("ports", "port", PortFields.self).stage(.file)
+}
+
+extension NetworkBlock {
+  /// The static ports, then the dynamic ones.
+  public var ports: [PortBlock] { self.reservedPorts + self.dynamicPorts }
+}
+
+/// A `port` block.
+public typealias PortBlock = JobBlock<PortFields>
+
+/// A port that a group requests.
+public final class PortFields: BlockFields {
+  public static let declaration = BlockDeclaration(PortFields(), "Port", .omitsEmpty)
+
+  /// What services and `NOMAD_PORT_...` call it.
+  public let label = blockLabel("Label")
+  /// The port of the host; without it the scheduler chooses one.
+  public let value = integer("Value", "static").zero.orNull
+  /// The port inside the network namespace; 0: not mapped, -1: the same as the host's.
+  public let to = integer("To", "to").zero
+  /// One of the node's `host_network` blocks.
+  public let hostNetwork = text("HostNetwork", "host_network").zero.orIfEmpty("default").stage(.leader)
+  /// Other allocations may have the same static port.
+  public let ignoresCollision = flag("IgnoreCollision", "ignore_collision").zero.orNull
+}
+
+/// The `resolv.conf` of a group's containers.
+public final class ResolverFields: BlockFields {
+  public static let declaration = BlockDeclaration(ResolverFields(), "DNSConfig")
+
+  /// The addresses of name servers.
+  public let servers = texts("Servers", "servers")
+  /// The domains that are searched.
+  public let searches = texts("Searches", "searches")
+  /// Such as `ndots:2`.
+  public let options = texts("Options", "options")
+}
+
+/// What CNI plugins are told.
+public final class CNIFields: BlockFields {
+  public static let declaration = BlockDeclaration(CNIFields(), "CNIConfig")
+
+  /// Added to `CNI_ARGS`.
+  public let arguments = textMap("Args", "args", .argument)
+}

@@ -1,0 +1,139 @@
+import Base
+import JSON
+import Records
+
+/// A `service` block.
+public typealias ServiceBlock = JobBlock<ServiceFields>
+
+/// An address that others can look up while the allocation runs.
+public final class ServiceFields: BlockFields {
+  public static let declaration = BlockDeclaration(ServiceFields(), "Service")
+
+  /// A DNS label; by default the names of job, group and task.
+  public let name = text("Name", "name").zero.inPlace
+  /// For those who look it up.
+  public let tags = texts("Tags", "tags").inPlace.diff(1)
+  /// Replace `tags` while the allocation is a canary.
+  public let canaryTags = texts("CanaryTags", "canary_tags").inPlace.diff(2)
+  /// Others may change its tags in Consul.
+  public let allowsTagOverride = flag("EnableTagOverride", "enable_tag_override").zero.inPlace
+  /// The label of a port, or a number.
+  public let port = text("PortLabel", "port").zero.inPlace
+  /// Whose address is published: `auto`, `host`, `driver`, `alloc` or `alloc_ipv6`.
+  public let addressMode = text("AddressMode", "address_mode").zero.orIfEmpty("auto").inPlace
+  /// Published instead.
+  public let address = text("Address", "address").zero.inPlace
+  /// What says whether it is healthy.
+  public let checks = blocks("Checks", "check", CheckFields.self).inPlace.diff(3, as: "Check", by: "Name")
+  /// Inherited by the checks, field by field.
+  public let checkRestart = block("CheckRestart", "check_restart", CheckRestartFields.self).stage(.posted).inPlace
+  /// Its part in Consul's service mesh.
+  public let connect = block("Connect", "connect", ConnectFields.self)
+  /// Published in Consul.
+  public let meta = textMap("Meta", "meta").inPlace
+  /// Replaces `meta` while the allocation is a canary.
+  public let canaryMeta = textMap("CanaryMeta", "canary_meta").inPlace
+  /// Further addresses, published in Consul.
+  public let taggedAddresses = textMap("TaggedAddresses", "tagged_addresses").inPlace
+  /// The task that a group's service belongs to.
+  public let task = text("TaskName", "task").zero.inPlace
+  /// Inherited by the checks.
+  public let onUpdate = text("OnUpdate", "on_update").zero.orIfEmpty("require_healthy").inPlace
+  /// The token with which Nomad's clients register it in Consul.
+  public let identity = block("Identity", "identity", IdentityFields.self).inPlace
+  /// Its weights in Consul's DNS.
+  public let weights = block("Weights", "weights", WeightsFields.self).inPlace
+  /// Where it is registered: `consul` or `nomad`.
+  public let provider = text("Provider", "provider").zero.orIfEmpty("consul").inPlace
+  /// Any other than `default` needs Nomad Enterprise.
+  public let cluster = text("Cluster", "cluster").zero.orIfEmpty("default").inPlace
+  /// Its kind in Consul.
+  public let kind = text("Kind", "kind").zero.inPlace
+  /// Set by the server.
+  public let namespace = text("Namespace").omitted.stage(.leader).inPlace
+}
+
+/// The weights of a service in Consul's DNS.
+public final class WeightsFields: BlockFields {
+  public static let declaration = BlockDeclaration(WeightsFields(), "ServiceWeights")
+
+  /// While its checks pass.
+  public let passing = integer64("Passing", "passing").zero.or(1)
+  /// While one of them warns.
+  public let warning = integer64("Warning", "warning").zero.or(1)
+}
+
+/// A `check` block.
+public typealias CheckBlock = JobBlock<CheckFields>
+
+/// A repeated test of a service.
+public final class CheckFields: BlockFields {
+  public static let declaration = BlockDeclaration(CheckFields(), "ServiceCheck")
+
+  /// By default made from the name of the service.
+  public let name = text("Name", "name").zero
+  /// `http` or `tcp`; with Consul also `grpc` or `script`.
+  public let type = text("Type", "type").zero
+  /// The program of a script check.
+  public let command = text("Command", "command").zero
+  /// Its arguments.
+  public let arguments = texts("Args", "args")
+  /// Of an HTTP request.
+  public let path = text("Path", "path").zero
+  /// `http` or `https`.
+  public let scheme = text("Protocol", "protocol").zero
+  /// By default that of the service.
+  public let port = text("PortLabel", "port").zero
+  /// It reaches the service through the Connect proxy.
+  public let isExposed = flag("Expose", "expose").zero
+  /// Whose address is tested: `host`, `driver` or `alloc`.
+  public let addressMode = text("AddressMode", "address_mode").zero
+  /// Ignored.
+  public let advertise = text("Advertise").zero.stage(.posted)
+  /// Between two tests; at least a second.
+  public let interval = duration("Interval", "interval").zero
+  /// Of one test; at least a second.
+  public let timeout = duration("Timeout", "timeout").zero
+  /// In Consul, before the first test: `passing`, `warning` or `critical`.
+  public let initialStatus = text("InitialStatus", "initial_status").zero
+  /// For people.
+  public let notes = text("Notes", "notes").zero
+  /// The name that the certificate must have.
+  public let serverName = text("TLSServerName", "tls_server_name").zero
+  /// The certificate is not verified.
+  public let skipsVerification = flag("TLSSkipVerify", "tls_skip_verify").zero
+  /// Of an HTTP request.
+  public let headers = textLists("Header", "header")
+  /// Of an HTTP request; `GET` if empty.
+  public let method = text("Method", "method").zero
+  /// When failures restart the task.
+  public let checkRestart = block("CheckRestart", "check_restart", CheckRestartFields.self)
+  /// The service that a gRPC check asks about.
+  public let grpcService = text("GRPCService", "grpc_service").zero
+  /// A gRPC check uses TLS.
+  public let grpcUsesTLS = flag("GRPCUseTLS", "grpc_use_tls").zero
+  /// The task that a script runs in, or that is restarted.
+  public let task = text("TaskName", "task").zero
+  /// How many successes in a row Consul waits for.
+  public let successesBeforePassing = integer("SuccessBeforePassing", "success_before_passing").zero
+  /// After how many failures in a row Consul calls it critical.
+  public let failuresBeforeCritical = integer("FailuresBeforeCritical", "failures_before_critical").zero
+  /// After how many failures in a row Consul warns.
+  public let failuresBeforeWarning = integer("FailuresBeforeWarning", "failures_before_warning").zero
+  /// Of an HTTP request.
+  public let body = text("Body", "body").zero
+  /// What it means for a deployment: `require_healthy`, `ignore_warnings` or `ignore`.
+  public let onUpdate = text("OnUpdate", "on_update").zero.orIfEmpty("require_healthy")
+}
+
+/// When a failing check restarts its task.
+public final class CheckRestartFields: BlockFields {
+  public static let declaration = BlockDeclaration(CheckRestartFields(), "CheckRestart")
+
+  /// After this many failures in a row; 0: never.
+  public let limit = integer64("Limit", "limit").zero
+  /// How long after a start failures do not count.
+  public let grace = duration("Grace", "grace").or(.seconds(1))
+  /// A warning is not a failure.
+  public let ignoresWarnings = flag("IgnoreWarnings", "ignore_warnings").zero
+}

@@ -1,0 +1,341 @@
+import Base
+import JSON
+import Records
+
+/// A `task` block.
+public typealias JobTask = JobBlock<TaskFields>
+
+/// One program or container of a group.
+public final class TaskFields: BlockFields {
+  public static let declaration = BlockDeclaration(TaskFields(), "Task", .briefInDiffs)
+
+  /// Unique within the group.
+  public let name = blockLabel("Name").hiddenInDiffs
+  /// What runs it, such as `docker` or `exec`.
+  public let driver = text("Driver", "driver").zero
+  /// Who runs it.
+  public let user = text("User", "user").zero
+  /// When it runs, if it is not a main task.
+  public let lifecycle = block("Lifecycle", "lifecycle", LifecycleFields.self).inPlace.hiddenInDiffs
+  /// Only the driver reads it.
+  public let config = tree("Config", "config").diff(3)
+  /// Conditions on the nodes.
+  public let constraints = blocks("Constraints", "constraint", ConstraintFields.self).inPlace.diff(1, as: "Constraint")
+  /// Preferences for nodes.
+  public let affinities = blocks("Affinities", "affinity", AffinityFields.self).inPlace.diff(2, as: "Affinity")
+  /// Environment variables.
+  public let environment = textMap("Env", "env", .either)
+  /// What the task offers to others.
+  public let services = blocks("Services", "service", ServiceFields.self).inPlace.diff(8, as: "Service", by: "Name")
+  /// What is reserved for it.
+  public let resources = part("Resources", "resources", ResourcesFields.self).diff(4)
+  /// Overrides the group's, field by field.
+  public let restartPolicy = block("RestartPolicy", "restart", RestartFields.self).byField.hiddenInDiffs
+  /// Given to it as `NOMAD_META_...`.
+  public let meta = textMap("Meta", "meta", .either)
+  /// The time between `kill_signal` and SIGKILL.
+  public let killTimeout = duration("KillTimeout", "kill_timeout").or(.seconds(5)).inPlace
+  /// How much of its output is kept.
+  public let logs = part("LogConfig", "logs", LogFields.self).byField.diff(5)
+  /// What is downloaded before it starts.
+  public let artifacts = blocks("Artifacts", "artifact", ArtifactFields.self).diff(7, as: "Artifact")
+  /// Its access to Vault.
+  public let vault = block("Vault", "vault", VaultFields.self).diff(9)
+  /// Which Consul its services use.
+  public let consul = block("Consul", "consul", ConsulFields.self).passedOn.diff(11)
+  /// Files and variables that are rendered for it.
+  public let templates = blocks("Templates", "template", TemplateFields.self).diff(12, as: "Template", by: "DestPath")
+  /// Where it finds the payload of a dispatch.
+  public let dispatchPayload = block("DispatchPayload", "dispatch_payload", PayloadFields.self).inPlace.diff(6)
+  /// Where it finds the group's volumes.
+  public let volumeMounts = blocks("VolumeMounts", "volume_mount", MountFields.self).diff(16, as: "VolumeMount")
+  /// Makes it a storage plugin of Nomad's clients.
+  public let storagePlugin = value("CSIPluginConfig", "csi_plugin", .block(storagePluginSchema)).omitted
+  /// When it ends, the other tasks are stopped.
+  public let isLeader = flag("Leader", "leader").zero.inPlace
+  /// The time between withdrawing its services and stopping it.
+  public let shutdownDelay = duration("ShutdownDelay", "shutdown_delay").zero.inPlace
+  /// The signal that asks it to stop; by default the driver's.
+  public let killSignal = text("KillSignal", "kill_signal").zero.inPlace
+  /// `connect-proxy:NAME` and the like.
+  public let kind = text("Kind", "kind").zero.inPlace
+  /// Policies for an autoscaler.
+  public let scalingPolicies = blocks(
+    "ScalingPolicies", "scaling", ScalingFields.self, schema: ScalingFields.ofTask.schema
+  ).inPlace.hiddenInDiffs
+  /// The `identity` block without a name, or named `default`.
+  public let identity = part("Identity", nil, IdentityFields.self).stage(.leader).diff(13)
+  /// The other `identity` blocks.
+  public let identities = blocks("Identities", nil, IdentityFields.self).diff(14, as: "Identity", by: "Name")
+  /// Tokens that say who the task is.
+  public let identityBlocks = blocks("identities", "identity", IdentityFields.self).stage(.file)
+  /// Commands for `nomad job action`.
+  public let actions = blocks("Actions", "action", ActionFields.self).inPlace.diff(15, as: "Action", by: "Name")
+  /// Values that a provider fetches for it.
+  public let secrets = blocks("Secrets", "secret", SecretFields.self).diff(10, as: "Secret", by: "Name")
+  /// Refused: it needs Nomad Enterprise.
+  public let schedule = value("Schedule", "schedule", .block(scheduleSchema)).passedOn.inPlace.diff(17)
+
+  private static let storagePluginSchema = BlockSchema(
+    "TaskCSIPluginConfig",
+    [
+      text("ID", "id").zero, text("Type", "type").zero, text("MountDir", "mount_dir").zero,
+      text("StagePublishBaseDir", "stage_publish_base_dir").zero.orIfEmpty("/local/csi"),
+      duration("HealthTimeout", "health_timeout").zero.orIfEmpty(.seconds(30)),
+    ])
+  private static let scheduleSchema = BlockSchema("TaskSchedule", [value("Cron", "cron", .block(cronSchema))])
+  private static let cronSchema = BlockSchema(
+    "TaskScheduleCron", [text("Start", "start").zero, text("End", "end").zero, text("Timezone", "timezone").zero])
+}
+
+extension JobTask {
+  /// Its default identity is exposed in its environment or in a file.
+  public var seesIdentity: Bool { self.identity.isExposed }
+
+  /// It has templates or secrets, for which its client may read variables and services.
+  public var readsCluster: Bool { !self[json: \.templates].isZero || !self[json: \.secrets].isZero }
+}
+
+/// When a task runs, relative to the main tasks of its group.
+public final class LifecycleFields: BlockFields {
+  public static let declaration = BlockDeclaration(LifecycleFields(), "TaskLifecycle")
+
+  /// The moments at which tasks start.
+  public enum Hook: String, WireWord, Sendable {
+    case prestart, poststart, poststop
+    case none = ""
+  }
+
+  /// `prestart`, `poststart` or `poststop`.
+  public let hook = word("Hook", "hook", other: Hook.none).zero.required
+  /// It keeps running alongside the main tasks.
+  public let isSidecar = flag("Sidecar", "sidecar").zero
+}
+
+/// How much of a task's output is kept.
+public final class LogFields: BlockFields {
+  public static let declaration = BlockDeclaration(LogFields(), "LogConfig")
+
+  /// For each of standard output and standard error.
+  public let files = integer("MaxFiles", "max_files").or(10).inPlace
+  /// In MB.
+  public let fileMB = integer("MaxFileSizeMB", "max_file_size").or(10).inPlace
+  /// Ignored; use `disabled`.
+  public let isEnabled = flag("Enabled", "enabled").orNull.stage(.posted).inPlace
+  /// Nothing is kept.
+  public let isDisabled = flag("Disabled", "disabled")
+}
+
+/// An `artifact` block.
+public typealias ArtifactBlock = JobBlock<ArtifactFields>
+
+/// Something that is downloaded before a task starts.
+public final class ArtifactFields: BlockFields {
+  public static let declaration = BlockDeclaration(ArtifactFields(), "TaskArtifact")
+
+  /// Its URL.
+  public let source = text("GetterSource", "source")
+  /// Such as `checksum` and `archive`.
+  public let options = textMap("GetterOptions", "options")
+  /// Sent with an HTTP request.
+  public let headers = textMap("GetterHeaders", "headers")
+  /// `any`, `file` or `dir`.
+  public let mode = text("GetterMode", "mode").orIfEmpty("any")
+  /// The server's certificate is not verified.
+  public let isInsecure = flag("GetterInsecure", "insecure")
+  /// Relative to the task's directory.
+  public let destination = text("RelativeDest", "destination").or("local/")
+  /// The files belong to the task's `user`.
+  public let changesOwner = flag("Chown", "chown").zero
+}
+
+/// A `vault` block.
+public typealias VaultBlock = JobBlock<VaultFields>
+
+/// A task's access to Vault.
+public final class VaultFields: BlockFields {
+  public static let declaration = BlockDeclaration(VaultFields(), "Vault")
+
+  /// Ignored; the role decides.
+  public let policies = texts("Policies", "policies").stage(.posted)
+  /// The role that it logs in with.
+  public let role = text("Role", "role").zero
+  /// A namespace of Vault Enterprise.
+  public let namespace = text("Namespace", "namespace")
+  /// One of the agent's `vault` blocks.
+  public let cluster = text("Cluster", "cluster").zero.orIfEmpty("default")
+  /// The token is in `VAULT_TOKEN`.
+  public let isInEnvironment = flag("Env", "env").or(true).preset(true)
+  /// The token is not written to a file.
+  public let disablesFile = flag("DisableFile", "disable_file").preset(false)
+  /// What a new token causes: `noop`, `restart` or `signal`.
+  public let changeMode = text("ChangeMode", "change_mode").or("restart").preset("restart")
+  /// For the mode `signal`.
+  public let changeSignal = text("ChangeSignal", "change_signal").or("SIGHUP")
+  /// The token is not renewed.
+  public let allowsExpiration = flag("AllowTokenExpiration", "allow_token_expiration")
+}
+
+/// A `template` block.
+public typealias TemplateBlock = JobBlock<TemplateFields>
+
+/// A file that is rendered for a task, and again when its inputs change.
+public final class TemplateFields: BlockFields {
+  public static let declaration = BlockDeclaration(TemplateFields(), "Template")
+
+  /// The file that holds the template, if there is no `data`.
+  public let source = text("SourcePath", "source")
+  /// Relative to the task's directory.
+  public let destination = text("DestPath", "destination")
+  /// The template.
+  public let data = text("EmbeddedTmpl", "data")
+  /// What a change causes: `noop`, `restart`, `signal` or `script`.
+  public let changeMode = text("ChangeMode", "change_mode").or("restart").preset("restart")
+  /// For the mode `script`.
+  public let changeScript = block("ChangeScript", "change_script", ChangeScriptFields.self)
+  /// For the mode `signal`.
+  public let changeSignal = text("ChangeSignal", "change_signal")
+  /// It is not rendered again.
+  public let isOnce = flag("Once", "once")
+  /// The longest random wait before a change is acted on.
+  public let splay = duration("Splay", "splay").or(.seconds(5)).preset(.seconds(5))
+  /// Of the file, in octal.
+  public let permissions = text("Perms", "perms").or("0644").preset("0644")
+  /// The number of the file's owner.
+  public let user = integer64("Uid", "uid").optional
+  /// The number of the file's group.
+  public let group = integer64("Gid", "gid").optional
+  /// Begins an action.
+  public let leftDelimiter = text("LeftDelim", "left_delimiter").or("{{")
+  /// Ends an action.
+  public let rightDelimiter = text("RightDelim", "right_delimiter").or("}}")
+  /// Its lines `NAME=value` become environment variables.
+  public let setsEnvironment = flag("Envvars", "env")
+  /// Stored and not used.
+  public let vaultGrace = duration("VaultGrace", "vault_grace")
+  /// How long changes are collected; by default as the client is configured.
+  public let wait = block("Wait", "wait", WaitFields.self)
+  /// A key that a map lacks is an error.
+  public let failsOnMissingKey = flag("ErrMissingKey", "error_on_missing_key").zero
+}
+
+/// How long the changes of a template's inputs are collected.
+public final class WaitFields: BlockFields {
+  public static let declaration = BlockDeclaration(WaitFields(), "WaitConfig")
+
+  /// After the latest change.
+  public let least = duration("Min", "min").optional
+  /// After the first change.
+  public let most = duration("Max", "max").optional
+}
+
+/// A `change_script` block.
+public typealias ChangeScriptBlock = JobBlock<ChangeScriptFields>
+
+/// What runs in a task when its template has changed.
+public final class ChangeScriptFields: BlockFields {
+  public static let declaration = BlockDeclaration(ChangeScriptFields(), "ChangeScript")
+
+  /// The program.
+  public let command = text("Command", "command")
+  /// Its arguments.
+  public let arguments = texts("Args", "args").preset([])
+  /// When it is killed.
+  public let timeout = duration("Timeout", "timeout").or(.seconds(5)).preset(.seconds(5))
+  /// If it fails, so does the task.
+  public let failsTask = flag("FailOnError", "fail_on_error").zero
+  /// It also runs when the task has started.
+  public let runsAtStart = flag("RunOnFirstRender", "run_on_first_render").zero
+}
+
+/// Where a task finds the payload of a dispatch.
+public final class PayloadFields: BlockFields {
+  public static let declaration = BlockDeclaration(PayloadFields(), "DispatchPayloadConfig")
+
+  /// Relative to the task's `local` directory.
+  public let file = text("File", "file").zero
+}
+
+/// A `volume_mount` block.
+public typealias MountBlock = JobBlock<MountFields>
+
+/// Where a task finds one of its group's volumes.
+public final class MountFields: BlockFields {
+  public static let declaration = BlockDeclaration(MountFields(), "VolumeMount")
+
+  /// The label of the group's `volume` block.
+  public let volume = text("Volume", "volume")
+  /// The path inside the task.
+  public let destination = text("Destination", "destination")
+  /// The task may not write to it.
+  public let isReadOnly = flag("ReadOnly", "read_only")
+  /// `private`, `host-to-task` or `bidirectional`.
+  public let propagation = text("PropagationMode", "propagation_mode").or("private")
+  /// `z` or `Z`.
+  public let selinuxLabel = text("SELinuxLabel", "selinux_label")
+}
+
+/// An `identity` block.
+public typealias IdentityBlock = JobBlock<IdentityFields>
+
+/// A token, signed by the servers, that says who a task or a service is.
+public final class IdentityFields: BlockFields {
+  public static let declaration = BlockDeclaration(IdentityFields(), "WorkloadIdentity")
+
+  /// Without one it is the default identity, which the servers accept.
+  public let name = text("Name", "name").zero
+  /// Who should accept it.
+  public let audience = texts("Audience", "aud")
+  /// What a new token causes: `noop`, `restart` or `signal`.
+  public let changeMode = text("ChangeMode", "change_mode").zero
+  /// For the mode `signal`.
+  public let changeSignal = text("ChangeSignal", "change_signal").zero
+  /// It is in `NOMAD_TOKEN`, or `NOMAD_TOKEN_NAME`.
+  public let isInEnvironment = flag("Env", "env").zero
+  /// It is written to a file.
+  public let isInFile = flag("File", "file").zero
+  /// Of that file; by default in the `secrets` directory.
+  public let path = text("Filepath", "filepath").zero
+  /// The service that it is for.
+  public let serviceName = text("ServiceName", "service_name").zero
+  /// How long a token is valid; 0: for ever.
+  public let lifetime = duration("TTL", "ttl").zero
+  /// Stored for Nomad's servers.
+  public let extraClaims = textMap("ExtraClaims", "extra_claims", .argument).passedOn
+}
+
+extension IdentityBlock {
+  /// The task gets the token.
+  public var isExposed: Bool { self.isInEnvironment || self.isInFile }
+}
+
+/// An `action` block.
+public typealias TaskAction = JobBlock<ActionFields>
+
+/// A named command that users may run in a task.
+public final class ActionFields: BlockFields {
+  public static let declaration = BlockDeclaration(ActionFields(), "Action")
+
+  /// Letters, digits, `-` and `_`.
+  public let name = blockLabel("Name")
+  /// The program.
+  public let command = text("Command", "command").zero
+  /// Its arguments.
+  public let arguments = texts("Args", "args")
+}
+
+/// Values that a provider fetches for a task.
+public final class SecretFields: BlockFields {
+  public static let declaration = BlockDeclaration(SecretFields(), "Secret")
+
+  /// What `${secret.NAME.KEY}` calls it.
+  public let name = blockLabel("Name")
+  /// `nomad`, `vault` or a plugin.
+  public let provider = text("Provider", "provider").zero
+  /// Where the provider keeps it.
+  public let path = text("Path", "path").zero
+  /// Only the provider reads it.
+  public let config = tree("Config", "config")
+  /// The environment of a plugin.
+  public let environment = textMap("Env", "env")
+}

@@ -1,0 +1,149 @@
+import JSON
+
+/// All that is known about one field of a job. Reading job files and JSON, defaults, diffs, updates and the reference
+/// page work from it. It is made by the functions of `BlockFields` and the modifiers of `JobField`.
+public struct FieldDeclaration: Sendable {
+  /// The type of the value.
+  public enum Kind: Sendable {
+    case text, integer, flag
+    /// Nanoseconds; a job file may write `"1h30m"`.
+    case duration
+    /// Lists.
+    case texts, integers
+    /// A map of strings.
+    case map(MapSyntax)
+    /// A map of string lists.
+    case lists
+    /// Anything. Its numbers are stored as floats, as by Go's decoder: jobs are compared by value, so a 7 that changed
+    /// from integer to float would create a new job version.
+    case tree
+    /// Anything, passed on unchanged.
+    case any
+    /// A block that is null unless set.
+    case block(BlockSchema)
+    /// A block that is always stored, with its defaults if unset.
+    case part(BlockSchema)
+    /// A list of blocks.
+    case blocks(BlockSchema)
+    /// A map of blocks, by label.
+    case table(BlockSchema)
+
+    /// The schema of the blocks that the value holds, if any.
+    public var schema: BlockSchema? {
+      switch self {
+      case .block(let schema), .part(let schema), .blocks(let schema), .table(let schema): schema
+      case .text, .integer, .flag, .duration, .texts, .integers, .map, .lists, .tree, .any: nil
+      }
+    }
+  }
+
+  /// How a job file writes a map: `name { ... }`, `name = { ... }`, or either way.
+  public enum MapSyntax: Sendable { case block, argument, either }
+
+  /// Which forms of a job have the field, and who fills in its default.
+  public enum Stage: Sendable {
+    case always
+    /// Filled in when the job is stored; left unchanged in a posted job.
+    case late
+    /// The same, but empty until the job has reached the leader.
+    case leader
+    /// Only in job files: it is shorthand for other fields.
+    case file
+    /// Only in job files and posted jobs: it is merged into other fields, or dropped.
+    case posted
+    /// Set by the server; the posted value is discarded.
+    case managed
+    /// Accepted and ignored, for legacy jobs.
+    case obsolete
+  }
+
+  /// What the command posts for a field that the job file does not set. It follows the types of Nomad's Go API.
+  public enum Unset: Sendable {
+    case null
+    /// An empty string, 0 or false.
+    case zero
+    case omitted
+  }
+
+  /// What a job file's second block of a kind means where there is room for one.
+  public enum Duplicates: Sendable {
+    case rejected
+    /// Also an error, with a different message.
+    case rejectedByType
+    case lastWins
+  }
+
+  /// What a change of the value does to running allocations.
+  public enum Effect: Sendable {
+    case replaces
+    case inPlace
+    /// The fields of the block decide.
+    case byField
+  }
+
+  /// How a diff shows the field.
+  public struct Display: Sendable {
+    public var isHidden = false
+    /// Of a block or a list: its position among those of its owner. Those without one follow, sorted by name.
+    public var rank: Int?
+    /// Replaces the field's name.
+    public var name: String?
+    /// The member that pairs old and new blocks. Without it, a change appears as a deletion and an addition.
+    public var key: String?
+  }
+
+  /// In JSON and MessagePack.
+  public let name: String
+  /// In job files; nil if only the API has it, or if it is the label.
+  public let fileName: String?
+  public let kind: Kind
+  /// What the command posts it as: `name`, unless Nomad's API and its servers disagree about the case.
+  public internal(set) var postedName: String
+  /// The stored value when the field is unset.
+  public internal(set) var initial: JSONValue
+  /// An empty string or a 0 counts as unset.
+  public internal(set) var replacesEmpty = false
+  /// What a job file that does not set it posts. It does not apply to JSON for the API.
+  public internal(set) var preset: JSONValue?
+  public internal(set) var stage = Stage.always
+  public internal(set) var unset = Unset.null
+  public internal(set) var duplicates = Duplicates.rejected
+  /// The safe answer, unless the declaration gives another.
+  public internal(set) var effect = Effect.replaces
+  public internal(set) var display = Display()
+  /// A job file writes it as the label of the block.
+  public internal(set) var isLabel = false
+  /// A job file must set it.
+  public internal(set) var isRequired = false
+  /// Servers check its types and correct the case of its names, but fill in nothing.
+  public internal(set) var isPassedOn = false
+
+  init(_ name: String, _ fileName: String?, _ kind: Kind) {
+    self.name = name
+    self.fileName = fileName
+    self.kind = kind
+    postedName = name
+    initial = kind.zero
+  }
+
+  /// What the command posts when nothing sets the field; nil if it omits the member.
+  public var unsetValue: JSONValue? {
+    switch unset {
+    case .null: .some(.null)
+    case .zero: kind.zero
+    case .omitted: .none
+    }
+  }
+}
+
+extension FieldDeclaration.Kind {
+  /// As in Go.
+  public var zero: JSONValue {
+    switch self {
+    case .text: ""
+    case .integer, .duration: 0
+    case .flag: false
+    case .texts, .integers, .map, .lists, .tree, .any, .block, .part, .blocks, .table: .null
+    }
+  }
+}

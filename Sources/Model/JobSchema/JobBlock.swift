@@ -1,0 +1,125 @@
+import JSON
+
+/// A job or one of its blocks, with the fields of `Declared` as properties: `task.killTimeout`.
+///
+/// It holds the members as they were posted or stored, so unknown ones survive, "unset" differs from zero, and nothing
+/// is converted on the way between the API, the rules, the state and the client. A field that is unset reads as Go's
+/// zero value; a stored job has its defaults written out. Reading a field is a search among a few dozen names, and
+/// reading a list or a map builds it: take what a hot loop needs before the loop.
+@dynamicMemberLookup @frozen
+public struct JobBlock<Declared: BlockFields>: Hashable, Sendable {
+  /// The members under their names in the API.
+  public var tree: JSONObject
+
+  /// A view of these members, which are not checked.
+  @inlinable public init(_ tree: JSONObject) { self.tree = tree }
+
+  /// A block in which only the fields that `set` assigns are set.
+  public init(setting set: (inout JobBlock) -> Void = { _ in }) {
+    tree = JSONObject()
+    set(&self)
+  }
+
+  /// A block with nothing but the declared defaults.
+  public static var defaults: JobBlock {
+    JobBlock(JSONObject(members: Declared.schema.fields.map { .init(name: $0.name, value: $0.initial) }))
+  }
+
+  @Sendable init(value: JSONValue) { tree = value.object ?? JSONObject() }
+
+  @inlinable public subscript<Value>(dynamicMember path: KeyPath<Declared, JobField<Value>>) -> Value {
+    get {
+      let field = Declared.declaration.fields[keyPath: path]
+      return field.read(tree.field(field.name))
+    }
+    set { set(path, to: newValue) }
+  }
+
+  @usableFromInline mutating func set<Value>(_ path: KeyPath<Declared, JobField<Value>>, to value: Value) {
+    self[json: path] = Declared.declaration.fields[keyPath: path].write(value)
+  }
+
+  /// A field as it is written; null if it is unset.
+  public subscript<Value>(json path: KeyPath<Declared, JobField<Value>>) -> JSONValue {
+    get { tree.field(Declared.declaration.fields[keyPath: path].name) }
+    set { tree.put(Declared.declaration.fields[keyPath: path].name, newValue) }
+  }
+
+  /// A number with all its 64 bits, for the rules that refuse what is too large.
+  public subscript(exact path: KeyPath<Declared, JobField<Int>>) -> Int64 { self[json: path].integer ?? 0 }
+
+  /// Whether the field is neither absent nor null.
+  public func has<Value>(_ path: KeyPath<Declared, JobField<Value>>) -> Bool { !self[json: path].isNull }
+
+  /// Sets a field if it is unset.
+  public mutating func fill<Value>(_ path: KeyPath<Declared, JobField<Value>>, _ value: Value) {
+    if !has(path) { set(path, to: value) }
+  }
+
+  /// This block with its unset members, known or not, taken from `other`.
+  public func filled(from other: JobBlock?) -> JobBlock {
+    var result = self
+    for member in other?.tree.members ?? [] where !member.value.isNull && result.tree.field(member.name).isNull {
+      result.tree.put(member.name, member.value)
+    }
+    return result
+  }
+
+  /// Changes an inner block if it is set.
+  public mutating func change<Inner>(
+    _ path: KeyPath<Declared, JobField<JobBlock<Inner>?>>, _ change: (inout JobBlock<Inner>) -> Void
+  ) {
+    guard var block = self[dynamicMember: path] else { return }
+    change(&block)
+    set(path, to: block)
+  }
+
+  /// Changes every block of a list; a list that is unset stays so.
+  public mutating func changeEach<Inner>(
+    _ path: KeyPath<Declared, JobField<[JobBlock<Inner>]>>, _ change: (inout JobBlock<Inner>) -> Void
+  ) {
+    var blocks = self[dynamicMember: path]
+    guard !blocks.isEmpty else { return }
+    for index in blocks.indices { change(&blocks[index]) }
+    set(path, to: blocks)
+  }
+
+  /// About the size of its encoded form. O(size of the tree).
+  public var byteCount: Int { JSONValue.object(tree).encodedByteCount }
+}
+
+extension JSONObject {
+  /// The last member with exactly this name; null if there is none.
+  @usableFromInline func field(_ name: String) -> JSONValue {
+    // Most names are told apart by their length, which needs no call.
+    let length = name.utf8.count
+    var index = members.count
+    while index > 0 {
+      index -= 1
+      if members[index].name.utf8.count == length, members[index].name == name { return members[index].value }
+    }
+    return .null
+  }
+
+  /// Replaces a member in place, or appends it.
+  public mutating func put(_ name: String, _ value: JSONValue) {
+    if let index = members.lastIndex(where: { $0.name == name }) {
+      members[index].value = value
+    } else {
+      members.append(Member(name: name, value: value))
+    }
+  }
+}
+
+extension JSONValue {
+  /// About the size of its MessagePack.
+  public var encodedByteCount: Int {
+    switch self {
+    case .null, .bool: 1
+    case .integer, .unsigned, .number: 9
+    case .string(let text): 3 + text.utf8.count
+    case .array(let elements): elements.reduce(3) { $0 + $1.encodedByteCount }
+    case .object(let object): object.members.reduce(3) { $0 + 1 + $1.name.utf8.count + $1.value.encodedByteCount }
+    }
+  }
+}

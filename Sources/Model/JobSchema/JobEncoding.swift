@@ -1,0 +1,106 @@
+import Base
+import JSON
+import MessagePack
+
+/// Jobs and the requests about them travel between servers as MessagePack with the same names as in JSON. Only the
+/// `Payload` of a job or a request differs: bytes there, base64 here.
+extension JSONObject {
+  /// Reads an encoded job, or a message that may have one under `Job`.
+  public init(encodedJob reader: inout MessagePackReader) throws(WireError) {
+    guard try reader.peekKind() == .map else { throw .typeMismatch }
+    self = try JSONObject(&reader, depth: 0, mayHavePayload: true)
+  }
+
+  /// The reverse of `init(encodedJob:)`.
+  public func packJob(into out: inout [UInt8]) {
+    out.packMapHeader(members.count)
+    packMembers(into: &out, depth: 0, mayHavePayload: true)
+  }
+
+  /// The same without the map header.
+  public func packJobMembers(into out: inout [UInt8]) { packMembers(into: &out, depth: 0, mayHavePayload: true) }
+
+  fileprivate init(_ reader: inout MessagePackReader, depth: Int, mayHavePayload: Bool) throws(WireError) {
+    self.init()
+    let count = try reader.readMapHeader()
+    members.reserveCapacity(min(count, 256))
+    for _ in 0..<count {
+      members.append(try Member(try reader.readString(), &reader, depth: depth, mayBePayload: mayHavePayload))
+    }
+  }
+
+  fileprivate func packMembers(into out: inout [UInt8], depth: Int, mayHavePayload: Bool) {
+    for member in members {
+      out.pack(member.name)
+      if mayHavePayload, member.name == "Payload", let text = member.value.string, let bytes = try? Base64.decode(text)
+      {
+        out.pack(raw: bytes)
+      } else {
+        member.value.pack(into: &out, depth: depth + 1, mayHavePayload: depth == 0 && member.name == "Job")
+      }
+    }
+  }
+}
+
+extension JSONObject.Member {
+  /// Reads the value of the job's member with this name.
+  public init(ofJob name: String, _ reader: inout MessagePackReader) throws(WireError) {
+    try self.init(name, &reader, depth: 0, mayBePayload: true)
+  }
+
+  fileprivate init(_ name: String, _ reader: inout MessagePackReader, depth: Int, mayBePayload: Bool) throws(WireError)
+  {
+    if mayBePayload, name == "Payload", try reader.peekKind() == .raw {
+      self.init(name: name, value: .string(Base64.encode(try reader.readRaw())))
+    } else {
+      self.init(
+        name: name, value: try JSONValue(&reader, depth: depth + 1, mayHavePayload: depth == 0 && name == "Job"))
+    }
+  }
+}
+
+extension JSONValue {
+  fileprivate init(_ reader: inout MessagePackReader, depth: Int, mayHavePayload: Bool = false) throws(WireError) {
+    guard depth < MessagePack.maximumDepth else { throw .tooDeep }
+    switch try reader.peekKind() {
+    case .nil:
+      _ = try reader.readNil()
+      self = .null
+    case .bool: self = .bool(try reader.readBool())
+    case .integer: self = try Self.integer(&reader)
+    case .float: self = .number(try reader.readDouble())
+    case .raw: self = .string(try reader.readString())
+    case .array:
+      var elements: [JSONValue] = []
+      for _ in 0..<(try reader.readArrayHeader()) { elements.append(try JSONValue(&reader, depth: depth + 1)) }
+      self = .array(elements)
+    case .map: self = .object(try JSONObject(&reader, depth: depth, mayHavePayload: mayHavePayload))
+    case .ext: throw .typeMismatch
+    }
+  }
+
+  private static func integer(_ reader: inout MessagePackReader) throws(WireError) -> JSONValue {
+    var copy = MessagePackReader(try reader.skip())
+    do throws(WireError) { return .integer(try copy.readInt64()) } catch {
+      guard error == .outOfRange else { throw error }
+      return .unsigned(try copy.readUInt64())
+    }
+  }
+
+  fileprivate func pack(into out: inout [UInt8], depth: Int, mayHavePayload: Bool = false) {
+    switch self {
+    case .null: out.packNil()
+    case .bool(let value): out.pack(value)
+    case .integer(let value): out.pack(signed: value)
+    case .unsigned(let value): out.pack(unsigned: value)
+    case .number(let value): out.pack(value)
+    case .string(let text): out.pack(text)
+    case .array(let elements):
+      out.packArrayHeader(elements.count)
+      for element in elements { element.pack(into: &out, depth: depth + 1) }
+    case .object(let object):
+      out.packMapHeader(object.members.count)
+      object.packMembers(into: &out, depth: depth, mayHavePayload: mayHavePayload)
+    }
+  }
+}

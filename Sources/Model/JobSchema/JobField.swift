@@ -1,0 +1,86 @@
+import JSON
+
+/// A field of any type.
+protocol DeclaredField: Sendable {
+  var declaration: FieldDeclaration { get }
+}
+
+/// One field of a job, and the Swift type that code reads it as. Each modifier returns a changed copy.
+public final class JobField<Value>: DeclaredField {
+  /// In JSON and MessagePack.
+  public let name: String
+  let declaration: FieldDeclaration
+  /// What is null or of another type reads as Go's zero value.
+  @usableFromInline let read: @Sendable (JSONValue) -> Value
+  let write: @Sendable (Value) -> JSONValue
+
+  init(
+    _ declaration: FieldDeclaration, read: @escaping @Sendable (JSONValue) -> Value,
+    write: @escaping @Sendable (Value) -> JSONValue
+  ) {
+    name = declaration.name
+    self.declaration = declaration
+    self.read = read
+    self.write = write
+  }
+
+  func with(_ change: (inout FieldDeclaration) -> Void) -> JobField {
+    var changed = declaration
+    change(&changed)
+    return JobField(changed, read: read, write: write)
+  }
+
+  // MARK: Defaults
+
+  /// What is stored when the field is unset, instead of zero.
+  func or(_ value: Value) -> JobField { with { $0.initial = write(value) } }
+
+  /// What is stored when the field is unset, an empty string or 0.
+  func orIfEmpty(_ value: Value) -> JobField { or(value).with { $0.replacesEmpty = true } }
+
+  /// Null is stored when the field is unset.
+  var orNull: JobField { with { $0.initial = .null } }
+
+  /// The same, and code reads it as nil.
+  var optional: JobField<Value?> {
+    JobField<Value?>(
+      orNull.declaration, read: { [read] in $0.isNull ? .none : read($0) }, write: { [write] in $0.map(write) ?? .null }
+    )
+  }
+
+  func stage(_ stage: FieldDeclaration.Stage) -> JobField { with { $0.stage = stage } }
+
+  /// For blocks that only clients, Consul or Vault understand: servers fill in nothing.
+  var passedOn: JobField { with { $0.isPassedOn = true } }
+
+  // MARK: Job files
+
+  /// The command posts an empty string, 0 or false when the field is unset, instead of null.
+  var zero: JobField { with { $0.unset = .zero } }
+
+  /// The command omits the member when the field is unset.
+  var omitted: JobField { with { $0.unset = .omitted } }
+
+  /// What a job file that does not set the field posts.
+  func preset(_ value: Value) -> JobField { with { $0.preset = write(value) } }
+
+  var required: JobField { with { $0.isRequired = true } }
+  func posted(as name: String) -> JobField { with { $0.postedName = name } }
+  func duplicates(_ rule: FieldDeclaration.Duplicates) -> JobField { with { $0.duplicates = rule } }
+
+  // MARK: Changes
+
+  /// A change leaves the allocations running. Without this modifier it replaces them.
+  var inPlace: JobField { with { $0.effect = .inPlace } }
+
+  /// The fields of the block say whether a change replaces the allocations.
+  var byField: JobField { with { $0.effect = .byField } }
+
+  /// See `FieldDeclaration.Display`. The ranks give Nomad's order.
+  func diff(_ rank: Int, as name: String? = nil, by key: String? = nil) -> JobField {
+    with { $0.display = FieldDeclaration.Display(rank: rank, name: name, key: key) }
+  }
+
+  /// A change counts but, as in Nomad, a diff does not show it.
+  var hiddenInDiffs: JobField { with { $0.display.isHidden = true } }
+}
