@@ -102,7 +102,7 @@ let package = Package(
     module("Client/Client", ["Gossip", "JobFile", "RPC", "Templates", "Workload"]),
     module("Client/Runner", ["Client", "HTTP", "Reactor"]),
 
-    module("Agent/API", ["ACL", "HTTP", "JobRules", "Wire"]),
+    module("Agent/API", ["ACLRecords", "HTTP", "JobRules", "Wire"]),
     module("Agent/Agent", ["API", "Archive", "Client", "Logging", "Server"]),
     module("Agent/Configuration", ["Agent", "Flags", "HCL"]),
 

@@ -34,6 +34,8 @@ enum Projection: Sendable {
   case member(StaticString, Shape, MetaHeaders, missing: String?)
   /// The whole RPC reply, or 404 with this text when the member is missing or empty.
   case wholeWith(StaticString, Shape, MetaHeaders, missing: String)
+  /// The encoded value that a function finds in the RPC reply. Where it finds none: null, or 404 with this text.
+  case picked(Shape, MetaHeaders, missing: String?, @Sendable ([UInt8]) throws(WireError) -> [UInt8]?)
   /// A written variable: 409 with the current one after a conflict, 204 after a deletion.
   case variable(isDeletion: Bool)
   /// A parsed job file, with the defaults of the API if they were asked for.

@@ -169,6 +169,12 @@ public struct APIMachine: Sendable {
         converter.writeZero(shape)
       }
       return jsonResponse(converter.finish(), meta)
+    case .picked(let shape, let headers, let missing, let pick):
+      let (meta, value) = (try ReplyMeta(span, headers).headers, try pick(span.copy()))
+      if value == nil, let missing { return notFound(missing, meta) }
+      let bytes = value ?? Untyped().packed
+      try converter.convert(bytes.bytes, at: 0, as: shape)
+      return jsonResponse(converter.finish(), meta)
     case .wholeWith(let name, let shape, let headers, let missing):
       let meta = try ReplyMeta(span, headers).headers
       guard let offset = try offset(of: name, in: span), try !isEmptyList(span, at: offset) else {

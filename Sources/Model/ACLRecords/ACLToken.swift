@@ -61,7 +61,7 @@ public struct ACLToken: ACLObject {
 
   public mutating func declare(_ field: inout Fields) {
     declareListed(&field)
-    field("ExpirationTTL", &expirationTTL, json: .duration)
+    field("ExpirationTTL", &expirationTTL, json: .durationOrEmpty)
     field("SecretID", &secretID)
     field.rest(&rest)
   }

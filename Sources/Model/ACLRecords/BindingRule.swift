@@ -49,3 +49,21 @@ public struct BindingRule: ACLObject {
   public var key: String { id }
   public var computedHash: [UInt8] { contentHash([id, description, authMethod, selector, bindType, bindName]) }
 }
+
+/// The request `ACL.Login`.
+public struct LoginRequest: Record, Sendable {
+  /// The answer to every attempt to log in by OIDC.
+  public static let withoutOIDC = "nomadd has no login by OIDC; use an auth method of type JWT, or a token"
+
+  /// The name of an auth method; the default one is not assumed.
+  public var method = ""
+  /// A JWT of the method's issuer.
+  public var token = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("AuthMethodName", &method)
+    field("LoginToken", &token)
+  }
+}

@@ -18,6 +18,8 @@ public indirect enum Shape: Sendable {
   case compressed
   /// Nanoseconds, shown as a Go duration.
   case duration
+  /// The same, but zero is the empty string.
+  case durationOrEmpty
   /// The 4 or 16 bytes of an IP address, shown as text.
   case address
   /// Serf's number for a member status, shown as a word.

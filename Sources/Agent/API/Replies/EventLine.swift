@@ -1,3 +1,4 @@
+import ACLRecords
 import Base
 import Wire
 
@@ -13,6 +14,7 @@ public enum EventLine {
   private static let shape = Shape.record(["Events": .list(.record(["Payload": payload]))])
   private static let payload = Shape.record([
     "Allocation": Shapes.embeddedAllocation, "Job": Shapes.embeddedJob, "Node": Shapes.node,
-    "NodePool": Shapes.nodePool,
+    "NodePool": Shapes.nodePool, "ACLToken": ACLToken.shape, "ACLPolicy": ACLPolicy.shape, "ACLRole": ACLRole.shape,
+    "AuthMethod": AuthMethod.shape, "ACLBindingRule": BindingRule.shape,
   ])
 }

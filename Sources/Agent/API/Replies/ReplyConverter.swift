@@ -53,6 +53,9 @@ struct ReplyConverter {
       let expanded = Snappy.expand(raw) ?? raw.copy()
       json.write(Base64.encode(expanded.bytes))
     case .duration: json.write(GoDuration.text(.nanoseconds(try reader.readInt64())))
+    case .durationOrEmpty:
+      let nanoseconds = try reader.readInt64()
+      json.write(nanoseconds == 0 ? "" : GoDuration.text(.nanoseconds(nanoseconds)))
     case .address: json.write(addressText(try reader.readRaw()))
     case .serfStatus: json.write(serfStatus(try reader.readInt64()))
     case .blank, .hidden:
@@ -77,7 +80,7 @@ struct ReplyConverter {
   mutating func writeZero(_ shape: Shape) {
     switch shape {
     case .any, .timeOrNull, .base64, .compressed, .list, .map, .record, .optional: json.null()
-    case .string, .blank, .hidden, .address: json.write("")
+    case .string, .blank, .hidden, .address, .durationOrEmpty: json.write("")
     case .bool, .presence: json.write(false)
     case .integer, .unsigned: json.write(0)
     case .float: json.write(0.0)

@@ -1,24 +1,203 @@
 import ACL
+import ACLRecords
+import Base
 import HTTP
+import Wire
 
-/// Tokens and policies.
+/// Tokens, policies, roles, and logging in.
 extension APIRequest {
-  static let aclRoutes: [Route] = [
-    Route(.get, "/v1/acl/token/self", .agent(.anyone, ownToken), "Shows the caller's token."),
-    Route(refusing: "/v1/acl/*rest", with: APIFailure("ACL support disabled", status: 400)),
+  static let aclRoutes: [Route] =
+    tokenRoutes + policyRoutes + roleRoutes + loginRoutes + [
+      Route(.any, "/v1/acl/*rest", .agent(.anyone, unknownACLPath), "")
+    ]
+
+  private static let tokenRoutes: [Route] = [
+    Route(.write, "/v1/acl/bootstrap", .rpc(.aclBootstrap, bootstrapACLs), "Makes the first management token, once."),
+    Route(.get, "/v1/acl/tokens", .rpc(.aclListTokens, aclTokens.list), "Lists tokens, without their secrets."),
+    Route(.write, "/v1/acl/token", .rpc(.aclUpsertTokens, aclTokens.set), "Creates a token."),
+    Route(.any, "/v1/acl/token/", .agent(.anyone, missing("Missing Token Accessor")), ""),
+    Route(.get, "/v1/acl/token/self", .rpc(.aclWhoAmI, ownToken), "Shows the caller's token."),
+    Route(
+      .write, "/v1/acl/token/onetime", .rpc(.aclUpsertOneTimeToken, oneTimeToken),
+      "Makes a secret that can be exchanged for the caller's token, once and within ten minutes."),
+    Route(.write, "/v1/acl/token/onetime/exchange", .rpc(.aclExchangeOneTimeToken, exchange), "Exchanges it."),
+    Route(.get, "/v1/acl/token/:id", .rpc(.aclGetToken, aclTokens.show), "Shows a token, by its accessor."),
+    Route(.write, "/v1/acl/token/:id", .rpc(.aclUpsertTokens, aclTokens.set), "Changes it."),
+    Route(.delete, "/v1/acl/token/:id", .rpc(.aclDeleteTokens, aclTokens.delete), "Deletes it."),
   ]
 
-  private func ownToken() throws(APIFailure) -> RouteAction {
-    var reply = RPCBody()
-    reply.add("Token", Self.tokenWithoutACLs)
-    reply.add("KnownLeader", true)
-    return RouteAction(action: .answer(.reply(reply.bytes)), projection: .member("Token", .any, .all, missing: nil))
+  private static let policyRoutes: [Route] = [
+    Route(.get, "/v1/acl/policies", .rpc(.aclListPolicies, aclPolicies.list), "Lists policies."),
+    Route(.any, "/v1/acl/policy/", .agent(.anyone, missing("Missing Policy Name")), ""),
+    Route(.get, "/v1/acl/policy/self", .rpc(.aclListPolicies, ownPolicies), "Lists the caller's policies."),
+    Route(.get, "/v1/acl/policy/:id", .rpc(.aclGetPolicy, aclPolicies.show), "Shows a policy, by its name."),
+    Route(.write, "/v1/acl/policy/:id", .rpc(.aclUpsertPolicies, aclPolicies.set), "Creates or changes it."),
+    Route(.delete, "/v1/acl/policy/:id", .rpc(.aclDeletePolicies, aclPolicies.delete), "Deletes it."),
+  ]
+
+  private static let roleRoutes: [Route] = [
+    Route(.get, "/v1/acl/roles", .rpc(.aclListRoles, aclRoles.list), "Lists roles."),
+    Route(.write, "/v1/acl/role", .rpc(.aclUpsertRoles, aclRoles.set), "Creates a role."),
+    Route(.any, "/v1/acl/role/", .agent(.anyone, missing("missing ACL role ID")), ""),
+    Route(.any, "/v1/acl/role/name/", .agent(.anyone, missing("missing ACL role name")), ""),
+    Route(.get, "/v1/acl/role/name/:name", .rpc(.aclGetRoleByName, aclRoles.show), "Shows a role, by its name."),
+    Route(.get, "/v1/acl/role/:id", .rpc(.aclGetRoleByID, aclRoles.show), "Shows a role."),
+    Route(.write, "/v1/acl/role/:id", .rpc(.aclUpsertRoles, aclRoles.set), "Changes it."),
+    Route(.delete, "/v1/acl/role/:id", .rpc(.aclDeleteRolesByID, aclRoles.delete), "Deletes it."),
+  ]
+
+  private static let loginRoutes: [Route] = [
+    Route(.get, "/v1/acl/auth-methods", .rpc(.aclListAuthMethods, aclMethods.list), "Lists auth methods."),
+    Route(.write, "/v1/acl/auth-method", .rpc(.aclUpsertAuthMethods, aclMethods.set), "Creates an auth method."),
+    Route(.any, "/v1/acl/auth-method/", .agent(.anyone, missing("missing ACL auth-method name")), ""),
+    Route(.get, "/v1/acl/auth-method/:id", .rpc(.aclGetAuthMethod, aclMethods.show), "Shows one, by its name."),
+    Route(.write, "/v1/acl/auth-method/:id", .rpc(.aclUpsertAuthMethods, aclMethods.set), "Changes it."),
+    Route(.delete, "/v1/acl/auth-method/:id", .rpc(.aclDeleteAuthMethods, aclMethods.delete), "Deletes it."),
+    Route(.get, "/v1/acl/binding-rules", .rpc(.aclListBindingRules, aclRules.list), "Lists binding rules."),
+    Route(.write, "/v1/acl/binding-rule", .rpc(.aclUpsertBindingRules, aclRules.set), "Creates a binding rule."),
+    Route(.any, "/v1/acl/binding-rule/", .agent(.anyone, missing("missing ACL binding rule ID")), ""),
+    Route(.get, "/v1/acl/binding-rule/:id", .rpc(.aclGetBindingRule, aclRules.show), "Shows a binding rule."),
+    Route(.write, "/v1/acl/binding-rule/:id", .rpc(.aclUpsertBindingRules, aclRules.set), "Changes it."),
+    Route(.delete, "/v1/acl/binding-rule/:id", .rpc(.aclDeleteBindingRules, aclRules.delete), "Deletes it."),
+    Route(.write, "/v1/acl/login", .rpc(.aclLogin, login), "Exchanges somebody else's JWT for a token."),
+    Route(.any, "/v1/acl/oidc/*rest", .agent(.anyone, missing(LoginRequest.withoutOIDC, status: 501)), ""),
+  ]
+
+  private static let aclTokens = ACLEndpoints<ACLToken>(noun: "token", keyNoun: "accessor")
+  private static let aclPolicies = ACLEndpoints<ACLPolicy>(noun: "policy", keyNoun: "name")
+  private static let aclRoles = ACLEndpoints<ACLRole>(noun: "role", keyNoun: "ID")
+  private static let aclMethods = ACLEndpoints<AuthMethod>(noun: "auth-method", keyNoun: "name")
+  private static let aclRules = ACLEndpoints<BindingRule>(noun: "binding rule", keyNoun: "ID")
+
+  fileprivate func requireACLs() throws(APIFailure) {
+    guard settings.hasACLs else { throw APIFailure("ACL support disabled", status: 400) }
   }
 
-  /// Tools ask for their own token to learn whether ACLs are on.
-  private static let tokenWithoutACLs: JSONValue = [
-    "AccessorID": "acls-disabled", "CreateIndex": 0, "CreateTime": "0001-01-01T00:00:00Z", "ExpirationTTL": "",
-    "ExpirationTime": nil, "Global": false, "Hash": nil, "ModifyIndex": 0, "Name": "ACLs disabled token",
-    "Policies": nil, "Roles": nil, "SecretID": "", "Type": "client",
-  ]
+  private static func missing(_ text: String, status: Int = 400) -> Route.Handler {
+    handler { request throws(APIFailure) in throw APIFailure(text, status: status) }
+  }
+
+  private func unknownACLPath() throws(APIFailure) -> RouteAction {
+    try requireACLs()
+    throw .notFound
+  }
+
+  private func bootstrapACLs() throws(APIFailure) -> RouteAction {
+    try requireACLs()
+    let secret = http.body.isEmpty ? "" : try ACLBootstrap(posted: http.body).secret
+    return try write(.first(of: ACLToken.self)) { $0.add("BootstrapSecret", secret) }
+  }
+
+  /// Tools also ask for it to learn whether ACLs are on.
+  private func ownToken() throws(APIFailure) -> RouteAction {
+    guard settings.hasACLs else {
+      var reply = RPCBody()
+      reply.add("Token") { ACLToken.disabled.pack(into: &$0) }
+      reply.add("KnownLeader", true)
+      return RouteAction(
+        action: .answer(.reply(reply.bytes)), projection: .member("Token", ACLToken.shape, .all, missing: nil))
+    }
+    return try read(
+      .picked(ACLToken.shape, .all, missing: "ACL token not found") { reply throws(WireError) in
+        var token: ACLToken?
+        var reader = MessagePackReader(reply.bytes)
+        try Fields.read(&reader) { $0.group("Identity") { $0("ACLToken", &token) } }
+        return token?.packed
+      })
+  }
+
+  private func ownPolicies() throws(APIFailure) -> RouteAction {
+    guard settings.hasACLs, !token.isEmpty else { throw .permissionDenied }
+    guard token.contains(".") else { return try Self.aclPolicies.list(self)() }
+    // Only this method tells the holder of a workload identity its policies, also if a Nomad server answers.
+    var body = RPCBody()
+    body.addQuery(try parameters())
+    return .call(
+      .rpc(APIRPC(method: .aclGetClaimPolicies, body: body.bytes)),
+      .picked([ACLStub<ACLPolicy>].shape, .all, missing: nil) { reply throws(WireError) in
+        let policies = try ACLReply<ACLPolicy, NameMap<ACLPolicy>>(decoding: reply.bytes).content?.values ?? []
+        return policies.isEmpty ? nil : policies.map(ACLStub.init).packed
+      })
+  }
+
+  private func oneTimeToken() throws(APIFailure) -> RouteAction {
+    try requireACLs()
+    return try write(.whole(.fields(["Index": .unsigned, "OneTimeToken": OneTimeToken.shape]), .index))
+  }
+
+  private func exchange() throws(APIFailure) -> RouteAction {
+    try requireACLs()
+    let secret = try OneTimeToken(posted: http.body).secretID
+    return try write(.whole(.fields(["Index": .unsigned, "Token": ACLToken.shape]), .index)) {
+      $0.add("OneTimeSecretID", secret)
+    }
+  }
+
+  private func login() throws(APIFailure) -> RouteAction {
+    try requireACLs()
+    let login = try LoginRequest(posted: http.body)
+    return try write(.member("ACLToken", ACLToken.shape, .index, missing: nil)) {
+      $0.add("AuthMethodName", login.method)
+      $0.add("LoginToken", login.token)
+    }
+  }
+}
+
+/// The four endpoints that each kind of ACL object has.
+private struct ACLEndpoints<Object: ACLObject> {
+  /// As errors call an object, and its key.
+  let noun: String, keyNoun: String
+
+  var list: Route.Handler {
+    handler { request throws(APIFailure) in try request.list(Object.names.many, of: ACLStub<Object>.shape) }
+  }
+
+  var show: Route.Handler {
+    handler { request throws(APIFailure) in
+      try request.read(.member(Object.names.one, Object.shape, .all, missing: "ACL \(noun) not found")) {
+        if request.id.isEmpty { $0.add("RoleName", request["name"]) } else { $0.add(Object.names.key, request.id) }
+      }
+    }
+  }
+
+  var set: Route.Handler {
+    handler { request throws(APIFailure) in
+      var object = try Object(posted: request.http.body)
+      if var rule = object as? BindingRule, rule.id.isEmpty {
+        rule.id = request.id
+        object = rule as? Object ?? object
+      }
+      guard request.id.isEmpty || request.id == object.key else {
+        throw APIFailure("ACL \(noun) \(keyNoun) does not match request path", status: 400)
+      }
+      return try request.write(object is ACLPolicy ? .nothing(.index) : .first(of: Object.self)) {
+        $0.add(Object.names.many) { [object].pack(into: &$0) }
+      }
+    }
+  }
+
+  var delete: Route.Handler {
+    handler { request throws(APIFailure) in
+      try request.write(.nothing(.index)) { $0.add(Object.names.deletedKeys) { $0.pack([request.id]) } }
+    }
+  }
+}
+
+/// Runs `body` if ACLs are on.
+private func handler(_ body: @escaping @Sendable (APIRequest) throws(APIFailure) -> RouteAction) -> Route.Handler {
+  { request in
+    { () throws(APIFailure) in
+      try request.requireACLs()
+      return try body(request)
+    }
+  }
+}
+
+extension Projection {
+  /// The object that a write has stored.
+  fileprivate static func first<Object: ACLObject>(of _: Object.Type) -> Projection {
+    .picked(Object.shape, .index, missing: nil) { reply throws(WireError) in
+      try ACLReply<Object, [Encoded<Object>]>(decoding: reply.bytes).content?.first?.bytes
+    }
+  }
 }

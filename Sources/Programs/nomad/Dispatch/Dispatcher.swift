@@ -15,6 +15,7 @@ struct Dispatcher {
     ServerCommands.all + NodeCommands.all + OperatorCommands.all + SnapshotCommands.all + OtherCommands.all
       + JobCommands.all + AllocationCommands.all + EvaluationCommands.all + DeploymentCommands.all
       + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all + VolumeCommands.all
+      + TokenCommands.all + PolicyCommands.all + RoleCommands.all + AuthMethodCommands.all + BindingRuleCommands.all
   }
 
   /// Runs the command and returns the exit code: 0, 1, 2 (`check`), 127 (unknown command).
@@ -138,7 +139,7 @@ struct Dispatcher {
 
   /// Nomad's commands that are not implemented here, each with what to use instead.
   private static let unavailable: KeyValuePairs<String, String> = [
-    "plugin": "", "acl": "", "quota": "", "recommendation": "", "sentinel": "", "license": "", "login": "",
+    "plugin": "", "quota": "", "recommendation": "", "sentinel": "", "license": "",
     "setup": "", "tls": "", "node identity": "", "node intro": "", "operator client-state": "",
     "operator utilization": "", "operator snapshot redact": "", "volume init": "", "volume claim": "",
     "volume deregister": "", "volume detach": "", "volume snapshot": "",
@@ -196,5 +197,8 @@ struct Dispatcher {
     "operator gossip": "Manages gossip encryption keys",
     "operator gossip keyring": "Manages gossip encryption keys",
     "operator scheduler": "Provides access to the scheduler configuration",
+    "acl": "Interact with ACL policies and tokens", "acl token": "Interact with ACL tokens",
+    "acl policy": "Interact with ACL policies", "acl role": "Interact with ACL roles",
+    "acl auth-method": "Interact with ACL auth methods", "acl binding-rule": "Interact with ACL binding rules",
   ]
 }

@@ -2,6 +2,7 @@
 import Base
 import Glibc
 import HTTP
+import MessagePack
 import Synchronization
 
 enum StandardStream: Int32 {
@@ -232,32 +233,11 @@ func localTime(_ unixSeconds: Int) -> String {
 }
 
 /// Reads an RFC 3339 time as seconds since 1970; `nil` for anything else.
-func unixSeconds(_ text: String) -> Int? {
-  let bytes = Array(text.utf8)
-  guard bytes.count >= 20 else { return nil }
-  func number(_ range: Range<Int>) -> Int? { Int(String(decoding: bytes[range], as: UTF8.self)) }
-  var offset = 0
-  if bytes.last != UInt8(ascii: "Z") {
-    let sign = bytes.count - 6
-    guard sign >= 19, "+-".utf8.contains(bytes[sign]), let hours = number(sign + 1..<sign + 3),
-      let minutes = number(sign + 4..<sign + 6)
-    else { return nil }
-    offset = (hours * 3600 + minutes * 60) * (bytes[sign] == UInt8(ascii: "-") ? -1 : 1)
-  }
-  guard let year = number(0..<4), let month = number(5..<7), let day = number(8..<10), let hour = number(11..<13),
-    let minute = number(14..<16), let second = number(17..<19)
-  else { return nil }
-  let time = CalendarTime(year: year, month: month, day: day, hour: hour, minute: minute, second: second)
-  return time.isValid && year > 0 ? Int(time.seconds) - offset : nil
-}
+func unixSeconds(_ text: String) -> Int? { GoTime(text: text).map { Int($0.unixSeconds) } }
 
 /// Like `unixSeconds`, but in nanoseconds, including the fraction.
 func unixNanoseconds(_ text: String) -> Int64? {
-  guard let seconds = unixSeconds(text) else { return nil }
-  let digits = text.utf8.dropFirst(19).drop { $0 == UInt8(ascii: ".") }.prefix { (0x30...0x39).contains($0) }.prefix(9)
-  let fraction = Int64(String(decoding: digits, as: UTF8.self) + String(repeating: "0", count: 9 - digits.count)) ?? 0
-  let (whole, overflow) = Int64(seconds).multipliedReportingOverflow(by: 1_000_000_000)
-  return overflow ? nil : whole &+ fraction
+  GoTime(text: text).map(\.wall.unixNanoseconds).flatMap { $0 == .min || $0 == .max ? nil : $0 }
 }
 
 /// Exits with 0 on an interrupt, the usual way to end an endless stream.

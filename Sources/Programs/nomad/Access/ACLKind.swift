@@ -1,0 +1,145 @@
+import Base
+import Flags
+import HTTP
+
+/// One kind of ACL object, with the commands that all kinds share. The texts are Nomad's.
+struct ACLKind {
+  /// After `nomad acl`, and after `/v1/acl/`.
+  let word: String
+  /// `ACL role`
+  let noun: String
+  /// `<acl_role_id>`
+  let argument: String
+  /// The headings of a list, and one row of it.
+  let columns: [String]
+  let row: (JSONValue, Invocation) -> [String]
+  /// One object as text.
+  let details: (JSONValue) -> String
+
+  private var plural: String { noun.hasSuffix("y") ? noun.dropLast() + "ies" : noun + "s" }
+  /// The texts about tokens and policies are older than the others, and follow no pattern.
+  private var isOld: Bool { word == "token" || word == "policy" }
+
+  func path(_ key: String = "") -> String { "/v1/acl/" + word + (key.isEmpty ? "" : "/" + key.percentEncoded()) }
+
+  /// A subcommand that takes the object's key if `takesKey`, and no arguments otherwise.
+  func command(
+    _ verb: String, _ synopsis: String, help: String, takesKey: Bool, options: [Option] = [],
+    run: @escaping (Invocation, APIClient) throws(ClientError) -> Int32
+  ) -> Subcommand {
+    Subcommand(
+      words: ["acl", word, verb], synopsis: synopsis, usage: takesKey ? "[options] " + argument : "[options]",
+      help: help, options: options
+    ) { call in
+      guard call.arguments.count == (takesKey ? 1 : 0) else {
+        return call.misuse(
+          takesKey ? "This command takes one argument: \(argument)" : "This command takes no arguments")
+      }
+      return call.withClient(run)
+    }
+  }
+
+  var list: Subcommand {
+    command("list", "List \(plural)", help: "Lists \(plural).", takesKey: false, options: [JobCommands.json]) {
+      call, client throws(ClientError) in
+      let path = "/v1/acl/" + (word == "policy" ? "policies" : word + "s")
+      let found = try client.ask("GET", path, failing: "Error listing \(plural)")
+      if call.wantsData { return call.printACLData(found) }
+      let rows = (found.array ?? []).map { row($0, call) }
+      call.console.print(rows.isEmpty ? "No \(plural.dropFirst(isOld ? 4 : 0)) found" : table([columns] + rows))
+      return 0
+    }
+  }
+
+  func info(failing: String? = nil, options: [Option] = [JobCommands.json]) -> Subcommand {
+    command("info", "Fetch information on an existing \(noun)", help: "Shows it.", takesKey: true, options: options) {
+      call, client throws(ClientError) in
+      let key = call.arguments[0]
+      let path = call.flags.bool("by-name") ? path("name") + "/" + key.percentEncoded() : path(key)
+      return show(try client.ask("GET", path, failing: failing ?? "Error reading \(noun)"), call)
+    }
+  }
+
+  func delete(failing: String? = nil, done: ((String) -> String)? = nil) -> Subcommand {
+    command("delete", "Delete an existing \(noun)", help: "Deletes it.", takesKey: true) {
+      call, client throws(ClientError) in
+      let key = call.arguments[0]
+      try client.ask("DELETE", path(key), failing: failing ?? "Error deleting \(noun)")
+      call.console.print(done?(key) ?? "\(noun) \(key) successfully deleted")
+      return 0
+    }
+  }
+
+  /// The object that an `update` is about.
+  func current(_ call: Invocation, _ client: APIClient) throws(ClientError) -> JSONObject {
+    let failing = isOld ? "Error fetching \(word)" : "Error when retrieving \(noun)"
+    return try client.ask("GET", path(call.arguments[0]), failing: failing).object ?? [:]
+  }
+
+  /// Ends a `create` or an `update`.
+  func save(_ object: JSONObject, _ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    let failing = "Error \(call.arguments.isEmpty ? "creating" : "updating") \(isOld ? word : noun)"
+    return show(try client.ask("PUT", path(call.arguments.first ?? ""), .object(object), failing: failing), call)
+  }
+
+  func show(_ object: JSONValue, _ call: Invocation) -> Int32 {
+    if call.wantsData { return call.printACLData(object) }
+    call.console.print(details(object))
+    return 0
+  }
+}
+
+extension APIClient {
+  /// A request whose error begins with `failing`. An empty response is null.
+  @discardableResult
+  func ask(_ method: String, _ path: String, _ body: JSONValue? = nil, failing: String) throws(ClientError) -> JSONValue
+  {
+    do throws(ClientError) {
+      let response = try send(method, path, body: body.map { Array($0.text().utf8) })
+      return response.body.isEmpty ? .null : try json(response)
+    } catch {
+      throw ClientError(text: "\(failing): \(error.text)")
+    }
+  }
+}
+
+extension Invocation {
+  /// Runs `body`, and prints its error.
+  func withClient(_ body: (Invocation, APIClient) throws(ClientError) -> Int32) -> Int32 {
+    guard let client = client() else { return 1 }
+    do { return try body(self, client) } catch { return fail(error.text) }
+  }
+
+  /// The text of a file, or of standard input for `-`.
+  func text(ofFile path: String, failing: String) throws(ClientError) -> String {
+    do throws(SystemError) {
+      return String(decoding: path == "-" ? system.standardInput() : try system.read(path), as: UTF8.self)
+    } catch {
+      throw ClientError(text: "\(failing): \(error.text)")
+    }
+  }
+
+  /// Nomad's command shows no hashes, and no expiry where there is none. It prints a token or an auth method on one
+  /// line.
+  func printACLData(_ value: JSONValue) -> Int32 {
+    func shown(_ one: JSONValue) -> JSONValue {
+      one["ExpirationTime"] == .null ? one.without("Hash", "ExpirationTime") : one.without("Hash")
+    }
+    let value = value.array.map { .array($0.map(shown)) } ?? shown(value)
+    guard !flags.isGiven("t"), value["SecretID"] != nil || value["MaxTokenTTL"] != nil else { return printData(value) }
+    console.print(value.text())
+    return 0
+  }
+}
+
+extension JSONValue {
+  /// A time as Go prints it: `2026-12-17 08:42:15.5 +0000 UTC`. ACL objects have all theirs in UTC.
+  func goTime(_ name: String) -> String {
+    let text = text(name)
+    return text.hasSuffix("Z") ? text.dropLast().replacing("T", with: " ") + " +0000 UTC" : text
+  }
+
+  var indexPairs: [(key: String, value: String)] {
+    [("Create Index", text("CreateIndex")), ("Modify Index", text("ModifyIndex"))]
+  }
+}

@@ -1,0 +1,184 @@
+import Base
+import Flags
+import HTTP
+
+/// `nomad acl auth-method`.
+enum AuthMethodCommands {
+  static var all: [Subcommand] {
+    [
+      kind.command(
+        "create", "Create a new ACL auth method", help: "Says whose JWTs 'nomad login' accepts.", takesKey: false,
+        options: [Option("name", .string, "<name>", "Its name."), JobCommands.json] + options, run: create),
+      kind.command(
+        "update", "Update an existing ACL auth method", help: "Changes an auth method.", takesKey: true,
+        options: options + [JobCommands.json], run: update),
+      kind.list, kind.info(), kind.delete(),
+    ]
+  }
+
+  private static let options = [
+    Option("type", .string, "<type>", "JWT. Only Nomad's servers can use OIDC."),
+    Option("max-token-ttl", .duration, "<duration>", "How long the token of a login lives."),
+    Option("token-locality", .string, "<locality>", "Whether such a token is local or global."),
+    Option("token-name-format", .string, "<format>", "Its name. Default: ${auth_method_type}-${auth_method_name}"),
+    Option("default", help: "Use this method when a login names none."),
+    Option("config", .string, "<json>", "Keys, issuers and claims, as JSON, @file, or - for standard input."),
+  ]
+
+  private static var kind: ACLKind {
+    let columns = ["Name", "Type", "Default"]
+    return ACLKind(
+      word: "auth-method", noun: "ACL auth method", argument: "<acl_auth_method_name>", columns: columns,
+      row: { method, _ in columns.map(method.text) }, details: details)
+  }
+
+  private static func details(_ method: JSONValue) -> String {
+    let own: KeyValuePairs = [
+      "Name": "Name", "Type": "Type", "Locality": "TokenLocality", "Max Token TTL": "MaxTokenTTL",
+      "Token Name Format": "TokenNameFormat", "Default": "Default",
+    ]
+    let settings: KeyValuePairs = [
+      "JWT Validation Public Keys": "JWTValidationPubKeys", "JWKS URL": "JWKSURL",
+      "OIDC Discovery URL": "OIDCDiscoveryURL", "OIDC Client ID": "OIDCClientID",
+      "OIDC Client Secret": "OIDCClientSecret", "OIDC Enable PKCE": "OIDCEnablePKCE",
+      "OIDC Disable UserInfo": "OIDCDisableUserInfo", "OIDC Scopes": "OIDCScopes", "Bound audiences": "BoundAudiences",
+      "Bound issuer": "BoundIssuer", "Allowed redirects URIs": "AllowedRedirectURIs",
+      "Discovery CA pem": "DiscoveryCaPem", "JWKS CA cert": "JWKSCACert", "Signing algorithms": "SigningAlgs",
+      "Expiration Leeway": "ExpirationLeeway", "NotBefore Leeway": "NotBeforeLeeway",
+      "ClockSkew Leeway": "ClockSkewLeeway", "Claim mappings": "ClaimMappings",
+      "List claim mappings": "ListClaimMappings",
+    ]
+    let config = method["Config"] ?? .null
+    func shown(_ name: String) -> String {
+      switch config[name] {
+      case .array: config.texts(name).joined(separator: ",").trimmed
+      case .object: config.members(name).map { "{\($0.name): \($0.value.string ?? "")}" }.joined(separator: "; ")
+      case .string("") where name.hasSuffix("Leeway"): "0s"
+      default: config.text(name).trimmed
+      }
+    }
+    return keyValues(own.map { ($0.key, method.text($0.value)) } + method.indexPairs) + "\n\nAuth Method Config\n\n"
+      + keyValues(settings.map { ($0.key, shown($0.value)) })
+  }
+
+  private static func create(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    let name = call.flags.string("name")
+    guard !name.isEmpty else { return call.fail("ACL auth method name must be specified using the -name flag") }
+    return try kind.save(try changed(["Name": .string(name)], call) { _ in true }, call, client)
+  }
+
+  private static func update(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    var method = try kind.current(call, client)
+    guard options.contains(where: { call.flags.isGiven($0.name) }) else {
+      return call.fail("Please provide at least one flag to update the ACL auth method")
+    }
+    // Servers keep the old one, and with it the secrets that they do not show.
+    method["Config"] = nil
+    return try kind.save(try changed(method, call, sets: call.flags.isGiven), call, client)
+  }
+
+  private static func changed(
+    _ old: JSONObject, _ call: Invocation, sets: (String) -> Bool
+  ) throws(ClientError) -> JSONObject {
+    var method = old
+    let flags = call.flags
+    func set(_ option: String, _ field: String, _ value: JSONValue, if isValid: Bool = true, else text: String = "")
+      throws(ClientError)
+    {
+      guard sets(option) else { return }
+      guard isValid else { throw ClientError(text: text) }
+      method[field] = value
+    }
+    let (locality, type) = (flags.string("token-locality"), flags.string("type").uppercased())
+    try set(
+      "token-locality", "TokenLocality", .string(locality), if: ["local", "global"].contains(locality),
+      else: "Token locality must be set to either 'local' or 'global'")
+    try set(
+      "max-token-ttl", "MaxTokenTTL", .string(flags.string("max-token-ttl")),
+      if: flags.duration("max-token-ttl") > .zero,
+      else: "Max token TTL must be set to a value between min and max TTL configured for the server.")
+    try set(
+      "type", "Type", .string(type), if: ["OIDC", "JWT"].contains(type),
+      else: "ACL auth method type must be set to 'OIDC' or 'JWT'")
+    try set("token-name-format", "TokenNameFormat", .string(flags.string("token-name-format")))
+    try set("default", "Default", .bool(flags.bool("default")))
+    guard sets("config") else { return method }
+    var text = flags.string("config")
+    guard !text.isEmpty else { throw ClientError(text: "Must provide ACL auth method config in JSON format") }
+    if text == "-" || text.hasPrefix("@") {
+      let path = text == "-" ? text : String(text.dropFirst())
+      text = try call.text(ofFile: path, failing: "Error loading configuration: Failed to read file")
+    }
+    do { method["Config"] = try JSONValue(parsing: Array(text.utf8)) } catch {
+      throw ClientError(text: "Unable to parse config: \(error.text)")
+    }
+    return method
+  }
+}
+
+/// `nomad acl binding-rule`.
+enum BindingRuleCommands {
+  static var all: [Subcommand] {
+    let options = [
+      Option("description", .string, "<text>", "A description for people."),
+      Option("selector", .string, "<expression>", "Which logins it applies to, by value.<name> and list.<name>."),
+      Option("bind-type", .string, "<type>", "What they get: role, policy or management."),
+      Option("bind-name", .string, "<name>", "The role or policy. May contain ${value.<name>}."), JobCommands.json,
+    ]
+    return [
+      kind.command(
+        "create", "Create a new ACL binding rule", help: "Says what a login by an auth method gives.", takesKey: false,
+        options: [Option("auth-method", .string, "<name>", "The auth method.")] + options, run: create),
+      kind.command(
+        "update", "Update an existing ACL binding rule", help: "Changes a binding rule.", takesKey: true,
+        options: options + [Option("no-merge", help: "Replace all of the rule.")], run: update),
+      kind.list, kind.info(), kind.delete(),
+    ]
+  }
+
+  private static var kind: ACLKind {
+    ACLKind(
+      word: "binding-rule", noun: "ACL binding rule", argument: "<acl_binding_rule_id>",
+      columns: ["ID", "Description", "Auth Method"],
+      row: { rule, _ in ["ID", "Description", "AuthMethod"].map(rule.text) },
+      details: { rule in
+        let pairs: [(key: String, value: String)] = [
+          ("ID", rule.text("ID")), ("Description", rule.text("Description")), ("Auth Method", rule.text("AuthMethod")),
+          ("Selector", rule.text("Selector").goQuoted), ("Bind Type", rule.text("BindType")),
+          ("Bind Name", rule.text("BindName")), ("Create Time", rule.goTime("CreateTime")),
+          ("Modify Time", rule.goTime("ModifyTime")),
+        ]
+        return keyValues(pairs + rule.indexPairs)
+      })
+  }
+
+  private static let fields: [(option: String, name: String)] = [
+    ("description", "Description"), ("selector", "Selector"), ("bind-type", "BindType"),
+    ("bind-name", "BindName"),
+  ]
+
+  private static func create(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    let method = call.flags.string("auth-method")
+    guard !method.isEmpty else {
+      return call.fail("ACL binding rule auth method must be specified using the -auth-method flag")
+    }
+    return try save(["AuthMethod": .string(method)], merging: false, call, client)
+  }
+
+  private static func update(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    try save(try kind.current(call, client), merging: !call.flags.bool("no-merge"), call, client)
+  }
+
+  private static func save(
+    _ old: JSONObject, merging: Bool, _ call: Invocation, _ client: APIClient
+  ) throws(ClientError) -> Int32 {
+    let changed = fields.filter { !merging || !call.flags.string($0.option).isEmpty }
+    guard !changed.isEmpty else { return call.misuse("Please provide at least one update for the ACL binding rule") }
+    guard merging || !call.flags.string("bind-type").isEmpty else {
+      return call.fail("ACL binding rule bind type must be specified using the -bind-type flag")
+    }
+    var rule = old
+    for field in changed { rule[field.name] = .string(call.flags.string(field.option)) }
+    return try kind.save(rule, call, client)
+  }
+}

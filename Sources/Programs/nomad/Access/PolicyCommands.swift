@@ -1,0 +1,149 @@
+import Flags
+import HTTP
+
+/// `nomad acl policy`.
+enum PolicyCommands {
+  static var all: [Subcommand] {
+    [
+      Subcommand(
+        words: ["acl", "policy", "apply"], synopsis: "Create or update an ACL policy", usage: "[options] <name> <path>",
+        help: "Creates or replaces a policy. Its rules are in the file, or in standard input for -. With -namespace, "
+          + "the tasks there have the policy without any token.",
+        options: [
+          Option("description", .string, "<text>", "A description for people."),
+          Option("job", .string, "<id>", "Only the tasks of this job have it. Needs -namespace."),
+          Option("group", .string, "<name>", "Only the tasks of this group have it. Needs -job."),
+          Option("task", .string, "<name>", "Only this task has it. Needs -group."),
+        ], run: apply),
+      kind.command(
+        "self", "Lookup self ACL policy assigned to the workload identity or ACL token",
+        help: "Lists the policies of the token or identity in use.", takesKey: false, options: [JobCommands.json],
+        run: own),
+      kind.list, kind.info(failing: "Error fetching info on ACL policy", options: []),
+      kind.delete { "Successfully deleted \($0) policy!" },
+    ]
+  }
+
+  private static var kind: ACLKind {
+    ACLKind(
+      word: "policy", noun: "ACL policy", argument: "<name>", columns: ["Name", "Description"],
+      row: { policy, _ in ["Name", "Description"].map(policy.text) },
+      details: { policy in
+        var text = keyValues(["Name", "Description", "CreateIndex", "ModifyIndex"].map { ($0, policy.text($0)) })
+        if let job = policy["JobACL"], !job.isNull {
+          text += "\n\nAssociated Workload\n" + keyValues(binding.map { ($0.field, job.text($0.field)) })
+        }
+        return text + "\n\nRules\n\n" + policy.text("Rules")
+      })
+  }
+
+  private static let binding: [(option: String, field: String)] = [
+    ("namespace", "Namespace"), ("job", "JobID"), ("group", "Group"), ("task", "Task"),
+  ]
+
+  private static func apply(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count == 2 else { return call.misuse("This command takes two arguments: <name> and <path>") }
+    return call.withClient { call, client throws(ClientError) in
+      let (name, flags) = (call.arguments[0], call.flags)
+      var policy: JSONObject = [
+        "Name": .string(name), "Description": .string(flags.string("description")),
+        "Rules": .string(try call.text(ofFile: call.arguments[1], failing: "Failed to read file")),
+      ]
+      for (outer, inner) in zip(binding, binding.dropFirst())
+      where flags.string(outer.option).isEmpty && !flags.string(inner.option).isEmpty {
+        return call.fail("-\(outer.option) is required if -\(inner.option) is set")
+      }
+      if !flags.string("namespace").isEmpty {
+        let members = binding.map { JSONObject.Member(name: $0.field, value: .string(flags.string($0.option))) }
+        policy["JobACL"] = .object(JSONObject(members: members))
+      }
+      try client.ask("PUT", kind.path(name), .object(policy), failing: "Error writing ACL policy")
+      call.console.print("Successfully wrote \(name.goQuoted) ACL policy!")
+      return 0
+    }
+  }
+
+  private static func own(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    let policies = try client.ask("GET", kind.path("self"), failing: "Error fetching WI policies").array ?? []
+    // A workload identity has no token to ask for.
+    if !client.token.contains("."),
+      try client.ask("GET", "/v1/acl/token/self", failing: "Error fetching self token").text("Type") == "management"
+    {
+      call.console.print("This is a management token. No individual policies are assigned.")
+      return 0
+    }
+    if call.wantsData, !policies.isEmpty { return call.printACLData(.array(policies)) }
+    let rows = policies.map { policy in
+      let job = policy["JobACL"] ?? .null
+      return [policy.text("Name")] + binding.dropFirst().map { job.isNull ? "<unavailable>" : job.text($0.field) }
+    }
+    let head = ["Name", "Job ID", "Group Name", "Task Name"]
+    call.console.print(
+      rows.isEmpty ? "No policies found for this identity." : table([head] + rows, emptyCell: "<not specified>"))
+    return 0
+  }
+}
+
+/// `nomad acl role`.
+enum RoleCommands {
+  static var all: [Subcommand] {
+    let options = [
+      Option("name", .string, "<name>", "Its name: letters, digits and hyphens."),
+      Option("description", .string, "<text>", "A description for people."),
+      Option("policy", .strings, "<name>", "A policy of the role. May be repeated."), JobCommands.json,
+    ]
+    return [
+      kind.command(
+        "create", "Create a new ACL role", help: "Creates a named set of policies for tokens.", takesKey: false,
+        options: options
+      ) { call, client throws(ClientError) in try replace([:], call, client) },
+      kind.command(
+        "update", "Update an existing ACL role", help: "Changes a role. Policies are added to the old ones.",
+        takesKey: true, options: options + [Option("no-merge", help: "Replace all of the role.")], run: update),
+      kind.list, kind.info(options: [Option("by-name", help: "The argument is a name."), JobCommands.json]),
+      kind.delete(),
+    ]
+  }
+
+  private static var kind: ACLKind {
+    func cells(_ role: JSONValue) -> [String] {
+      ["ID", "Name", "Description"].map(role.text) + [policies(of: role).sorted().joined(separator: ",")]
+    }
+    let columns = ["ID", "Name", "Description", "Policies"]
+    return ACLKind(
+      word: "role", noun: "ACL role", argument: "<acl_role_id>", columns: columns, row: { role, _ in cells(role) },
+      details: { keyValues(zip(columns, cells($0)).map { ($0, $1) } + $0.indexPairs) })
+  }
+
+  private static func policies(of role: JSONValue) -> [String] { role.rows("Policies").map { $0.text("Name") } }
+  private static func links(_ names: [String]) -> JSONValue { .array(names.map { ["Name": .string($0)] }) }
+
+  private static func replace(_ old: JSONObject, _ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    let flags = call.flags
+    guard !flags.string("name").isEmpty else {
+      return call.fail("ACL role name must be specified using the -name flag")
+    }
+    guard flags.isGiven("policy") else {
+      return call.fail("At least one policy name must be specified using the -policy flag")
+    }
+    let role: JSONObject = [
+      "ID": old["ID"] ?? "", "Name": .string(flags.string("name")), "Description": .string(flags.string("description")),
+      "Policies": links(flags.strings("policy")),
+    ]
+    return try kind.save(role, call, client)
+  }
+
+  private static func update(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    var role = try kind.current(call, client)
+    if call.flags.bool("no-merge") { return try replace(role, call, client) }
+    guard ["name", "description", "policy"].contains(where: call.flags.isGiven) else {
+      return call.misuse("Please provide at least one flag to update the ACL role")
+    }
+    for (option, field) in [("name", "Name"), ("description", "Description")] where !call.flags.string(option).isEmpty {
+      role[field] = .string(call.flags.string(option))
+    }
+    let old = policies(of: .object(role))
+    role["Policies"] = links(old + call.flags.strings("policy").filter { !old.contains($0) })
+    return try kind.save(role, call, client)
+  }
+}

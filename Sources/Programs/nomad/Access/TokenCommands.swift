@@ -1,0 +1,135 @@
+import Base
+import Flags
+import HTTP
+
+/// `nomad acl bootstrap`, `nomad acl token` and `nomad login`.
+enum TokenCommands {
+  static var all: [Subcommand] {
+    let contents = [
+      Option("name", .string, "<name>", "A name for people."),
+      Option("type", .string, "<type>", "client, which is the default, or management."),
+      Option("policy", .strings, "<name>", "A policy of the token. May be repeated."),
+      Option("role-id", .strings, "<id>", "A role of the token. May be repeated."),
+      Option("role-name", .strings, "<name>", "The same, by its name."),
+    ]
+    let fixed = [
+      Option("global", help: "Make it valid in all regions."),
+      Option("ttl", .string, "<duration>", "Let it expire after this time."), JobCommands.json,
+    ]
+    return [
+      Subcommand(
+        words: ["acl", "bootstrap"], synopsis: "Bootstrap the ACL system for initial token",
+        usage: "[options] [<path>]",
+        help: "Makes the first management token. Its secret is the UUID in the file, or in standard input for -, or "
+          + "else a random one.", options: [JobCommands.json], run: bootstrap),
+      kind.command(
+        "create", "Create a new ACL token", help: "Creates a token and shows its secret.", takesKey: false,
+        options: contents + fixed, run: create),
+      kind.command(
+        "update", "Update an existing ACL token", help: "Changes a token. Policies and roles replace the old ones.",
+        takesKey: true, options: contents, run: update),
+      kind.command("self", "Lookup self ACL token", help: "Shows the token in use.", takesKey: false, run: own),
+      kind.list, kind.info(failing: "Error fetching token", options: []),
+      kind.delete(failing: "Error deleting token") { "Token \($0) successfully deleted" },
+      Subcommand(
+        words: ["login"], synopsis: "Login to Nomad using an auth method", usage: "[options]",
+        help: "Exchanges a JWT of another issuer, such as a CI system, for a token.",
+        options: [
+          Option("method", .string, "<name>", "The auth method, if it is not the default one."),
+          Option("login-token", .string, "<jwt>", "The JWT."),
+          Option("oidc-callback-addr", .string, "", "", use: .ignored("there is no login by OIDC")), JobCommands.json,
+        ],
+        run: { $0.arguments.isEmpty ? $0.withClient(login) : $0.misuse("This command takes no arguments") }),
+    ]
+  }
+
+  private static var kind: ACLKind {
+    ACLKind(
+      word: "token", noun: "ACL token", argument: "<token_accessor_id>",
+      columns: ["Name", "Type", "Global", "Accessor ID", "Expired"],
+      row: { token, call in
+        let isExpired = token.timestamp("ExpirationTime").map { $0.nanoseconds < call.system.now() } ?? false
+        return ["Name", "Type", "Global", "AccessorID"].map(token.text) + ["\(isExpired)"]
+      }, details: details)
+  }
+
+  private static func details(_ token: JSONValue) -> String {
+    var pairs: [(key: String, value: String)] = [
+      ("Accessor ID", token.text("AccessorID")), ("Secret ID", token.text("SecretID")), ("Name", token.text("Name")),
+      ("Type", token.text("Type")), ("Global", token.text("Global")), ("Create Time", token.goTime("CreateTime")),
+      ("Expiry Time", token.goTime("ExpirationTime")),
+    ]
+    pairs += token.indexPairs
+    if token.text("Type") == "management" { return keyValues(pairs + [("Policies", "n/a"), ("Roles", "n/a")]) }
+    pairs.append(("Policies", "[\(token.texts("Policies").joined(separator: " "))]"))
+    let roles = token.rows("Roles").map { [$0.text("ID"), $0.text("Name")] }
+    return keyValues(pairs) + "\n\nRoles\n" + (roles.isEmpty ? "<none>" : table([["ID", "Name"]] + roles))
+  }
+
+  private static func bootstrap(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.count <= 1 else { return call.misuse("This command takes up to one argument") }
+    return call.withClient { call, client throws(ClientError) in
+      var secret = ""
+      if let path = call.arguments.first {
+        secret = try call.text(ofFile: path, failing: "Error reading provided token")
+      }
+      let body: JSONValue = ["BootstrapSecret": .string(secret.trimmed)]
+      return kind.show(try client.ask("PUT", "/v1/acl/bootstrap", body, failing: "Error bootstrapping"), call)
+    }
+  }
+
+  /// `token` with what the options say.
+  private static func changed(_ token: JSONObject, by flags: Flags) -> JSONObject {
+    var token = token
+    for (option, field) in [("name", "Name"), ("type", "Type")] where !flags.string(option).isEmpty {
+      token[field] = .string(flags.string(option))
+    }
+    if flags.isGiven("policy") { token["Policies"] = .array(flags.strings("policy").map(JSONValue.string)) }
+    let roles: [JSONValue] =
+      flags.strings("role-name").map { ["Name": .string($0)] } + flags.strings("role-id").map { ["ID": .string($0)] }
+    if !roles.isEmpty { token["Roles"] = .array(roles) }
+    return token
+  }
+
+  private static func create(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    let lifetime = call.flags.string("ttl")
+    guard lifetime.isEmpty || GoDuration.parse(lifetime) != nil else {
+      return call.fail("Failed to parse TTL as time duration: time: invalid duration \(lifetime.goQuoted)")
+    }
+    let token: JSONObject = [
+      "Type": "client", "Global": .bool(call.flags.bool("global")), "ExpirationTTL": .string(lifetime),
+    ]
+    return try kind.save(changed(token, by: call.flags), call, client)
+  }
+
+  private static func update(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    try kind.save(changed(try kind.current(call, client), by: call.flags), call, client)
+  }
+
+  private static func own(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    guard !client.token.isEmpty else { return call.fail("No token present in the environment or set via the CLI flag") }
+    return kind.show(try client.ask("GET", kind.path("self"), failing: "Error fetching self token"), call)
+  }
+
+  private static func login(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    let name = call.flags.string("method")
+    let methods = try client.ask("GET", "/v1/acl/auth-methods", failing: "Error listing ACL auth methods").array ?? []
+    guard let method = methods.first(where: { name.isEmpty ? $0.flag("Default") : $0.text("Name") == name }) else {
+      return call.fail(
+        name.isEmpty
+          ? "Must specify an auth method name, no default found"
+          : "Error: method \(name) not found in the state store. "
+      )
+    }
+    guard method.text("Type") == "JWT" else {
+      return call.fail("This program has no login by OIDC; use an auth method of type JWT, or a token.")
+    }
+    guard !call.flags.string("login-token").isEmpty else { return call.fail("You need to provide a login token.") }
+    let body: JSONValue = [
+      "AuthMethodName": .string(method.text("Name")), "LoginToken": .string(call.flags.string("login-token")),
+    ]
+    let token = try client.ask("PUT", "/v1/acl/login", body, failing: "Error performing login")
+    if !call.wantsData { call.console.print("Successfully logged in via JWT and \(method.text("Name"))\n") }
+    return kind.show(token, call)
+  }
+}
