@@ -95,7 +95,7 @@ let package = Package(
     module("Server/Scheduler", ["Patterns", "Workload"]),
     module("Server/Server", ["ACL", "JobRules", "RPC", "Region", "Scheduler", "State"]),
 
-    module("System/Reactor", ["Base", "CLibUV", "CSystem"]),
+    module("System/Reactor", ["CLibUV", "CSystem", "Crypto"]),
     module("System/Durable", ["Base", "CLMDB"]),
     module("System/Archive", ["Crypto", "JSON", "Raft", "CZlib"]),
 

@@ -162,7 +162,7 @@ final class World {
       case .close(let id), .abort(let id):
         if let link = links.first(where: { $0.client == id }) { after(Self.latency, .serverEnd(link)) }
       case .datagram, .pauseReading, .resumeReading: break
-      case .sendLarge: preconditionFailure("this network carries small messages only")
+      case .sendLarge, .secure: preconditionFailure("this network carries small, plain messages only")
       }
     }
   }
@@ -184,7 +184,7 @@ final class World {
           after(Self.latency, .clientEnd(link, .finished))
         }
       case .connect, .datagram, .pauseReading, .resumeReading: break
-      case .sendLarge: preconditionFailure("this network carries small messages only")
+      case .sendLarge, .secure: preconditionFailure("this network carries small, plain messages only")
       }
     }
   }

@@ -270,7 +270,7 @@ import Testing
   @Test func `unsupported security settings are refused`() {
     #expect(
       refusal(minimal + "tls { rpc = true ca_file = \"/x\" }")
-        == "a.hcl:2:13: tls.rpc = true asks for TLS, which nomadd does not support yet; remove it to run without TLS")
+        == "a.hcl:2:13: tls.rpc = true needs tls.cert_file; `nomadd init` or `nomad tls cert create` makes the files")
     #expect(
       resolve(["-acl-enabled"], hcl: minimal).text
         == "--acl-enabled: acl.enabled = true asks for access control lists, which nomadd does not support; "

@@ -183,7 +183,7 @@ struct TestNetwork {
         links[other] = nil
         schedule(.ended(other.id), to: other.node, after: latency, stream: other)
       case .pauseReading, .resumeReading: break
-      case .sendLarge: preconditionFailure("this network carries small messages only")
+      case .sendLarge, .secure: preconditionFailure("this network carries small, plain messages only")
       }
     }
     let events = nodes[node].machine.takeEvents()

@@ -33,6 +33,7 @@ struct Driver {
   var now = Instant.start
   var id = ConnectionID(number: 1000)
   var isClosed = false
+  var handshakes: [TLSHandshake] = []
   var pauses = 0
   var resumes = 0
   private var sent: [UInt8] = []
@@ -85,6 +86,7 @@ struct Driver {
       case .send(id, let range): sent += effects.outbox.arena[range]
       case .close(id), .abort(id): isClosed = true
       case .connect(let dialed, _, _): id = dialed
+      case .secure(_, let handshake, _, _): handshakes.append(handshake)
       case .pauseReading: pauses += 1
       case .resumeReading: resumes += 1
       default: Issue.record("unexpected \(directive)")
@@ -202,7 +204,7 @@ struct Pair {
           client.handleDisconnected(other, .finished, at: now, effects: &clientEffects)
         }
       case .pauseReading, .resumeReading: break
-      case .sendLarge: preconditionFailure("this network carries small messages only")
+      case .sendLarge, .secure: preconditionFailure("this network carries small, plain messages only")
       case .datagram: Issue.record("a datagram")
       }
     }

@@ -57,7 +57,7 @@ extension VirtualCluster {
         let byDialer = connections[index].dialer == number && connections[index].dialerID == id
         end(index, toDialer: !byDialer, .finished)
       case .datagram, .pauseReading, .resumeReading: break
-      case .sendLarge: preconditionFailure("this network carries small messages only")
+      case .sendLarge, .secure: preconditionFailure("this network carries small, plain messages only")
       }
     }
   }

@@ -2,6 +2,7 @@ import API
 import Agent
 import Base
 import Client
+import RPC
 import Raft
 import Region
 import Server
@@ -17,6 +18,10 @@ public struct AgentPlan: Sendable {
   public var client: ClientPlan?
   /// Distinguishes the machine from its clones; may be empty.
   public var machineID = ""
+  /// Turns on `tls.rpc` with `verify_server_hostname`.
+  public var certificate: VirtualCertificate?
+  /// `rpc_upgrade_mode`
+  public var isUpgradingToTLS = false
 
   public struct ServerPlan: Sendable {
     public var bootstrapExpect: Int
@@ -82,6 +87,11 @@ public struct AgentPlan: Sendable {
   public var gossipAddress: SocketAddress { SocketAddress(host, port: Self.gossipPort) }
   public var rpcAddress: SocketAddress { SocketAddress(host, port: Self.rpcPort) }
 
+  /// What the agent makes of its certificate.
+  public var security: RPCSecurity? {
+    certificate == nil ? nil : RPCSecurity(region: region, isUpgrading: isUpgradingToTLS)
+  }
+
   var settings: AgentSettings {
     AgentSettings(
       name: name, region: region, datacenter: datacenter,
@@ -108,6 +118,7 @@ public struct AgentPlan: Sendable {
     var result = ServerConfiguration(region: server)
     result.heartbeatFailoverTTL = plan.heartbeatFailoverTTL
     result.snapshotInterval = plan.snapshotInterval
+    result.rpc.tls = security
     plan.adjust?(&result)
     result.region.join.remembered = RegionConfiguration.rememberedMembers(
       in: result.region.federated(restored.region.gossipSnapshot),
@@ -126,6 +137,7 @@ public struct AgentPlan: Sendable {
     (node.cpuShares, node.cores, node.memoryMB, node.diskMB) = (4000, 4, 4096, 100_000)
     var result = ClientConfiguration(node: node)
     result.region = region
+    result.rpc.tls = security
     result.machineID = machineID
     result.servesStatistics = true
     result.serverNames = plan.names.keys.sorted()

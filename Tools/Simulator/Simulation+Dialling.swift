@@ -51,6 +51,7 @@ extension Simulation {
       let early = stream.early
       stream.early = []
       for item in early { send(item, from: VirtualStream.Handle(stream: stream, side: .dialer)) }
+      guard stream.handshake == nil else { return }
       return turn(agent) { $0.handleConnected(id, at: $1) }
     }
     stream.dialer.state = .closed

@@ -26,6 +26,7 @@ extension Simulation {
       switch directive {
       case .datagram(let address, let payload): sendDatagram(Array(outbox.arena[payload]), agent, to: address)
       case .connect(let id, let address, let within): connect(agent, id, to: address, within)
+      case .secure(let id, let handshake, _, let limit): secure(agent, id, handshake, within: limit)
       case .send(let id, let payload):
         if payload.count > Outbox.maximumQueuedBytes {
           checker.violation("\(payload.count) bytes are sent at once, which a real connection refuses")
@@ -95,7 +96,7 @@ extension Simulation {
   }
 
   /// The owner is done with a stream.
-  private func release(_ agent: VirtualAgent, _ id: ConnectionID, _ end: StreamEnd) {
+  func release(_ agent: VirtualAgent, _ id: ConnectionID, _ end: StreamEnd) {
     guard let handle = agent.streams.removeValue(forKey: id) else { return }
     handle.stream[handle.side].state = end == .reset ? .reset : .closed
     if handle.stream.acceptor != nil { enqueue(.end(end), handle.stream, to: handle.side.other) }
@@ -145,12 +146,23 @@ extension Simulation {
     switch item {
     case .bytes(let bytes):
       turn(agent) { $0.handleReceived(id, bytes.bytes, at: $1) }
-    case .end(let end):
+    case .secured(let peer):
+      turn(agent) { $0.handleSecured(id, peer, at: $1) }
+      guard side == .dialer else { return }
+      stream.handshake = nil
+      turn(agent) { $0.handleConnected(id, at: $1) }
+    case .end(var end):
       agent.streams[id] = nil
       stream[side].state = end == .finished ? .closed : .reset
       // The real shell finishes its side too when the peer has finished.
       if end == .finished, isOpen(stream, side.other) { enqueue(.end(.finished), stream, to: side.other) }
       if side == .dialer { stream.isDialing = false }
+      if side == .dialer, let handshake = stream.handshake, end == .finished || end == .reset {
+        if case .dialServer(_, orPlain: true) = handshake {
+          return connect(agent, id, to: stream.target, stream.dialUntil - now)
+        }
+        end = .tls(.hungUp, peer: stream.target)
+      }
       turn(agent) { $0.handleDisconnected(id, end, at: $1) }
     }
   }

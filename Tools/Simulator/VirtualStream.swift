@@ -11,6 +11,8 @@ final class VirtualStream {
 
   enum Item {
     case bytes([UInt8])
+    /// The handshake has succeeded.
+    case secured(TLSPeer)
     case end(StreamEnd)
   }
 
@@ -65,6 +67,8 @@ final class VirtualStream {
   var dialAttempts = 0
   /// Until the dialer knows the result of its dial.
   var isDialing = true
+  /// What the dialer has asked for, until it has succeeded.
+  var handshake: TLSHandshake?
   /// Sent before the dial succeeded.
   var early: [Item] = []
   var dialer: Half

@@ -111,7 +111,7 @@ public struct AgentMachine: ~Copyable {
     switch listener {
     case .gossip: server?.handleAccepted(id, from: from, on: .gossip, at: now, effects: &effects)
     case .rpc: server?.handleAccepted(id, from: from, on: .rpc, at: now, effects: &effects)
-    case .http: http.handleAccepted(id, from: from, at: now.instant, effects: &effects)
+    case .http: http.handleAccepted(id, from: from, securing: settings.https, at: now.instant, effects: &effects)
     }
   }
 
@@ -137,6 +137,10 @@ public struct AgentMachine: ~Copyable {
 
   public mutating func handleDisconnected(_ id: ConnectionID, _ end: StreamEnd, at now: Moment) {
     self.now = now
+    // A client says itself why it cannot reach a server.
+    if case .tls(let failure, let peer) = end, client?.owns(id) != true {
+      report(failure, with: peer, isHTTP: http.isOpen(id))
+    }
     backlogs[id] = nil
     fedConnections.remove(id)
     if http.isOpen(id) {

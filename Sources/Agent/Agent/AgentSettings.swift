@@ -11,6 +11,8 @@ public struct AgentSettings: Sendable {
   public var datacenter: String
   public var api: APISettings
   public var http = HTTPLimits()
+  /// How the HTTP port is secured; nil for plain HTTP.
+  public var https: TLSHandshake?
   public var streams = StreamLimits()
   /// Answers `/v1/agent/host`; nil refuses it.
   public var hostReport: HostReport?

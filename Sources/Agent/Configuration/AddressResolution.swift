@@ -150,7 +150,7 @@ struct AddressResolution {
       return .address(.loopback)
     }
     if case .v6 = address { bind = .address(.any6) }
-    if !address.isPrivate {
+    if !address.isPrivate, settings.boolean("tls.rpc") != true {
       settings.warn(
         "this machine has no private address, so the agent advertises the public address \(address); there is no TLS "
           + "or access control, so let a firewall admit only your own machines to its ports, or choose another "

@@ -33,7 +33,31 @@ extension AgentConfiguration {
     completeAgent(host)
     if isServer { try completeServer(&settings) }
     if isClient { try completeClient(&settings) }
+    try checkTLS(settings)
+    adopt(tls)
+  }
+
+  /// Takes a `tls` block, at the start or on a reload, and tells the machines' settings what follows from it.
+  public mutating func adopt(_ tls: TLSSettings) {
+    self.tls = tls
+    var security = RPCSecurity(
+      region: region, verifiesNames: tls.verifiesServerHostname, isUpgrading: tls.isUpgradeMode)
+    security.acceptsJoiners = server.rpc.tls?.acceptsJoiners ?? false
+    server.rpc.tls = tls.rpc ? security : nil
+    client.rpc.tls = server.rpc.tls
+    agent.https = tls.http ? .acceptHTTPS(verifiesClient: tls.verifiesHTTPSClient) : nil
+    client.node.isTLSEnabled = tls.http
     agent.description = answer
+  }
+
+  private func checkTLS(_ settings: Settings) throws(ConfigurationError) {
+    guard tls.rpc || tls.http else { return }
+    var files = [("cert_file", tls.certFile), ("key_file", tls.keyFile)]
+    if tls.rpc || tls.verifiesHTTPSClient { files.insert(("ca_file", tls.caFile), at: 0) }
+    guard let (missing, _) = files.first(where: { $0.1.isEmpty }) else { return }
+    let path = tls.rpc ? "tls.rpc" : "tls.http"
+    throw settings.refused(
+      "\(path) = true needs tls.\(missing); `nomadd init` or `nomad tls cert create` makes the files", path)
   }
 
   private mutating func readRoles(_ settings: inout Settings) throws(ConfigurationError) {
@@ -57,11 +81,6 @@ extension AgentConfiguration {
 
   /// Refuses what would be unsafe to ignore: an operator who asks for protection must not run without it.
   private func refuseUnsupported(_ settings: Settings) throws(ConfigurationError) {
-    for path in ["tls.http", "tls.rpc"] where settings.boolean(path) == true {
-      throw settings.refused(
-        "\(path) = true asks for TLS, which nomadd does not support yet; remove it to run without TLS", path)
-    }
-
     if acl.isEnabled {
       throw settings.refused(
         "acl.enabled = true asks for access control lists, which nomadd does not support; remove it to run "

@@ -82,6 +82,11 @@ public struct ClientMachine: Sendable {
     takeRPCEvents(at: now, effects: &effects)
   }
 
+  /// The handshake with a server has succeeded; `handleConnected` follows.
+  public mutating func handleSecured(_ id: ConnectionID, _ peer: TLSPeer, at now: Instant) {
+    core.rpc.handleSecured(id, peer, at: now)
+  }
+
   /// Bytes have arrived on one of its connections.
   public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {
     if heartbeats.probes.owns(id) {
@@ -385,7 +390,7 @@ public struct ClientMachine: Sendable {
     case .streamingRequest, .streamingAnswer, .streamBytes, .streamFinished, .streamDrained, .streamEnded:
       handleStream(event, batch, at: now, effects: &effects)
     case .requestAbandoned(let request): restarts.abandon(request)
-    case .raftConnection: break
+    case .raftConnection, .joinConnection: break
     }
   }
 }

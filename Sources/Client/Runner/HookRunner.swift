@@ -7,6 +7,7 @@ import Workload
 /// Runs the hooks of tasks, in other processes or on the loop's thread pool.
 final class HookRunner {
   private let loop: Loop
+  var nodeCredentials: NodeCredentials?
   private let settings: RunnerSettings
   private let removal: AllocationRemoval
   private let report: (TaskID, HookOutcome) -> Void
@@ -42,7 +43,7 @@ final class HookRunner {
     case .fetchDisk(let url, let token, let tasks):
       var request = FetchRequest(id, Artifact(source: url, destination: ""), settings)
       if !token.isEmpty { request.artifact.headers["X-Nomad-Token"] = token }
-      request.diskTasks = tasks
+      (request.diskTasks, request.credentials) = (tasks, nodeCredentials)
       queue.append(request)
     case .cancelFetch:
       queue.removeAll { $0.task == id }

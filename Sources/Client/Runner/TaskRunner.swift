@@ -72,6 +72,12 @@ protocol DriverTask: AnyObject {
 public final class TaskRunner {
   private let loop: Loop
   private let settings: RunnerSettings
+  private let checkContexts = CheckContexts()
+  /// For the ephemeral disks that are fetched from now on.
+  public var nodeCredentials: NodeCredentials? {
+    get { hooks.nodeCredentials }
+    set { hooks.nodeCredentials = newValue }
+  }
   private let report: (TaskID, TaskReport) -> Void
   private let hooks: HookRunner
   /// A task starts only if the record of its allocation could be written.
@@ -157,7 +163,7 @@ public final class TaskRunner {
     case .announce(let services): consul?.announce(services)
     case .check(let id, let number, let request):
       checkCount += 1
-      let check = CheckProbe(request, on: loop) { [weak self, checkCount] in
+      let check = CheckProbe(request, on: loop, contexts: checkContexts) { [weak self, checkCount] in
         self?.checks[checkCount] = nil
         self?.report(id, .checked(number: number, $0))
       }

@@ -15,8 +15,8 @@ extension AgentShell {
     for call in callers { agent.reloaded(call, failure: failure, at: loop.moment) }
   }
 
-  /// Reopens the log file and applies the log level; other changes are logged as needing a restart. An invalid
-  /// configuration changes nothing, and the error is returned.
+  /// Reopens the log file and applies the log level and the `tls` block; other changes are logged as needing a
+  /// restart. An invalid configuration changes nothing, and the error is returned.
   private func readAgain() -> String? {
     reopenLog()
     reloadDue = nil
@@ -34,10 +34,11 @@ extension AgentShell {
         agent.effects.log.log(
           .info, "agent", "log level changed", ["from": former, "to": configuration.log.levelText])
       }
+      if let failure = applyTLS(fresh.tls) { return failure }
       let changed = fresh.differences(from: configuration)
       if !changed.isEmpty {
         agent.effects.log.log(
-          .warn, "agent", "settings other than log_level have changed; they take effect after a restart",
+          .warn, "agent", "settings other than log_level and tls have changed; they take effect after a restart",
           ["settings": changed.joined(separator: ",")])
       }
       return nil

@@ -40,6 +40,7 @@ extension AgentShell {
         agent.handleTask(id, report, at: loop.moment)
       }
       self.runner = runner
+      runner.nodeCredentials = configuration.nodeCredentials
       runner.unclaimed = agent.client?.unclaimedAllocations ?? []
       files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
       runner.watchDrivers { [unowned self] in agent.setDrivers($0, at: loop.moment) }

@@ -96,6 +96,8 @@ final class AgentShell: LoopDelegate {
 
   func connected(_ id: ConnectionID) { agent.handleConnected(id, at: loop.moment) }
 
+  func secured(_ id: ConnectionID, _ peer: TLSPeer) { agent.handleSecured(id, peer, at: loop.moment) }
+
   func received(_ id: ConnectionID, _ bytes: RawSpan) { agent.handleReceived(id, bytes, at: loop.moment) }
 
   func disconnected(_ id: ConnectionID, _ end: StreamEnd) { agent.handleDisconnected(id, end, at: loop.moment) }

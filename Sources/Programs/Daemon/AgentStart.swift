@@ -96,6 +96,8 @@ private struct AgentStart {
     network.maximumStreams = HostSystem.raiseDescriptorLimit()
     network.maximumTotalQueuedBytes += configuration.agent.streams.snapshotBytes
     let resolved = try ResolvedAddresses(configuration)
+    let certificates = try AgentCertificates(configuration, at: loop.wall)
+    network.tls = certificates?.context
     // Before the ports: the same command typed twice has both in use, and other ports would not help.
     let directory = try DataDirectory(configuration)
     defer { withExtendedLifetime(directory) {} }
@@ -126,6 +128,7 @@ private struct AgentStart {
     if let clientStorage { try shell.runTasks(clientStorage) }
     try shell.publishServices(at: resolved.bindHTTP.first?.host ?? .loopback)
     greet(resolved, &shell.agent.effects.log)
+    if let certificates { shell.announce(certificates) }
     let trusted =
       ["this machine", "the cluster's servers"] + configuration.agent.api.trustedNetworks.map(\.description)
     let operators = configuration.agent.api.operatorToken.isEmpty ? trusted : ["callers with the operator_token"]

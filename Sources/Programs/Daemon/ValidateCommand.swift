@@ -1,6 +1,7 @@
 import Configuration
 import Flags
 import Glibc
+import Reactor
 
 extension Command {
   static let validate = Command(
@@ -21,8 +22,9 @@ public func runValidate(arguments: some Sequence<String>) -> Int32 {
     case .printAndExit(let text, let status):
       printText(text, to: STDERR_FILENO)
       return status
-    case .run(_, let warnings):
-      for warning in warnings { printText("Warning: " + warning, to: STDERR_FILENO) }
+    case .run(let configuration, let warnings):
+      let flaw = try AgentCertificates(configuration, at: Loop.wallNow())?.flaw
+      for warning in warnings + (flaw.map { [$0] } ?? []) { printText("Warning: " + warning, to: STDERR_FILENO) }
       printText("Configuration is valid!", to: STDOUT_FILENO)
       return 0
     }

@@ -28,6 +28,10 @@ struct HTTPConnection {
   var counted = 0
 
   enum Awaited: Hashable {
+    /// The first byte of this handshake.
+    case hello(TLSHandshake)
+    /// The rest of the handshake, which the shell times.
+    case handshake
     /// The rest of a request's head; for the first request also its first byte.
     case head
     case body
@@ -75,7 +79,10 @@ struct HTTPConnection {
     case streaming([UInt8], ended: Bool)
   }
 
-  init(id: ConnectionID, remote: SocketAddress, limits: HTTPBodyLimits, at now: Instant) {
+  init(
+    id: ConnectionID, remote: SocketAddress, limits: HTTPBodyLimits, securing handshake: TLSHandshake?, at now: Instant
+  ) {
+    if let handshake { awaited = .hello(handshake) }
     awaitedSince = now
     self.id = id
     self.remote = remote
@@ -104,10 +111,46 @@ struct HTTPConnection {
     }
   }
 
+  // MARK: TLS
+
+  /// Whether received bytes are those of requests.
+  var isReadable: Bool {
+    switch awaited {
+    case .hello, .handshake: false
+    case .head, .body, .request, .nothing: true
+    }
+  }
+
+  /// Passes the first bytes back to the shell, unless they are plain HTTP, which gets the answer of Go's server.
+  mutating func beginHandshake(_ bytes: RawSpan, within limit: Interval, at now: Instant, effects: inout Effects) {
+    guard bytes.byteCount > 0 else { return }
+    guard case .hello(let handshake) = awaited else {
+      isClosed = true
+      return effects.outbox.abort(id)
+    }
+    guard bytes.byte(at: 0) == TLSHandshake.recordByte else {
+      effects.log.logSparingly(
+        .warn, "http", "plain HTTP on the HTTPS port", ["from": "\(remote)", "remedy": "use https://"], at: now)
+      effects.outbox.send(id) {
+        $0.append("HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n")
+      }
+      isClosed = true
+      return effects.outbox.close(id)
+    }
+    awaited = .handshake
+    effects.outbox.secure(id, handshake, received: bytes, within: limit)
+  }
+
+  mutating func handleSecured(at now: Instant) {
+    guard awaited == .handshake else { return }
+    (awaited, awaitedSince) = (.head, now)
+  }
+
   // MARK: Deadlines
 
   /// Updates what we are waiting for, after the peer has sent something or was answered.
   mutating func updateAwaited(at now: Instant) {
+    guard isReadable else { return }
     let awaited: Awaited
     if upgraded?.awaitsMessage == true {
       awaited = .head
@@ -125,11 +168,12 @@ struct HTTPConnection {
 
   func isOverdue(at now: Instant, _ limits: HTTPLimits) -> Bool {
     switch awaited {
+    case .hello: now >= awaitedSince + limits.handshakeLimit
     case .head: now >= awaitedSince + limits.headerTimeout
     case .request: now >= awaitedSince + limits.idleTimeout + .seconds(Int64(sentBytes / limits.answerBytesPerSecond))
     case .body:
       now >= awaitedSince + limits.bodyGrace + .seconds(Int64(parser.message.body.count / limits.bodyBytesPerSecond))
-    case .nothing: false
+    case .handshake, .nothing: false
     }
   }
 

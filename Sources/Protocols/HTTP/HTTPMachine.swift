@@ -23,6 +23,9 @@ public struct HTTPLimits: Hashable, Sendable {
   public var heldBytes = 768 << 20
   /// Time for a complete request head after its first byte; for the first request, after the connection was accepted.
   public var headerTimeout = Interval.seconds(60)
+  /// `limits.https_handshake_timeout`: time for the first byte on an HTTPS connection, and again for the handshake.
+  /// Zero means `headerTimeout`.
+  public var handshakeTimeout = Interval.seconds(5)
   /// Time between requests. Go's client keeps connections for 90 seconds, and retries if one has been closed.
   public var idleTimeout = Interval.minutes(2)
   /// A peer that reads a long answer slowly is not idle; it gets the time needed to read at this rate.
@@ -32,6 +35,8 @@ public struct HTTPLimits: Hashable, Sendable {
   public var bodyBytesPerSecond = 1024
 
   public init() {}
+
+  var handshakeLimit: Interval { handshakeTimeout > .zero ? handshakeTimeout : headerTimeout }
 }
 
 /// The HTTP/1.1 server on top of byte streams: reads requests and sends the answers in the order of the requests.
@@ -66,10 +71,6 @@ public struct HTTPMachine {
       + "limits.http_max_conns_per_client is \(limits.connectionsPerAddress)\n"
   }
 
-  /// Sent unencrypted by a TLS listener when a client speaks plain HTTP to it.
-  public static let plainTextToTLS: StaticString =
-    "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
-
   /// Events since the last call, in order.
   public mutating func takeEvents() -> [HTTPEvent] {
     guard !events.isEmpty else { return [] }
@@ -79,8 +80,10 @@ public struct HTTPMachine {
 
   // MARK: External events
 
+  /// With a handshake, the connection is one of HTTPS: no request is read before `handleSecured`.
   public mutating func handleAccepted(
-    _ id: ConnectionID, from remote: SocketAddress, at now: Instant, effects: inout Effects
+    _ id: ConnectionID, from remote: SocketAddress, securing handshake: TLSHandshake? = nil, at now: Instant,
+    effects: inout Effects
   ) {
     if connections.count >= limits.connections {
       effects.log.logSparingly(
@@ -101,6 +104,7 @@ public struct HTTPMachine {
       effects.log.logSparingly(
         .warn, "http", "too many connections from one address",
         ["address": "\(remote.host)", "limits.http_max_conns_per_client": "\(open)"], at: now)
+      guard handshake == nil else { return effects.outbox.abort(id) }
       let text = tooManyConnections
       effects.outbox.send(id) {
         $0.appendHead(
@@ -112,9 +116,12 @@ public struct HTTPMachine {
     }
     perAddress[remote.host] = open + 1
     networks.add(1, to: remote.host)
-    connections[id] = HTTPConnection(id: id, remote: remote, limits: limits.bodies, at: now)
+    connections[id] = HTTPConnection(id: id, remote: remote, limits: limits.bodies, securing: handshake, at: now)
     if sweepDue == nil { sweepDue = now + Self.sweepInterval }
   }
+
+  /// The handshake has succeeded; ignored if the connection is unknown.
+  public mutating func handleSecured(_ id: ConnectionID, at now: Instant) { connections[id]?.handleSecured(at: now) }
 
   /// Handles bytes of a connection; ignored if it is unknown.
   public mutating func handleReceived(
@@ -122,7 +129,11 @@ public struct HTTPMachine {
   ) {
     guard var connection = connections[id] else { return }
     connections[id] = nil
-    connection.receive(bytes, events: &events, effects: &effects)
+    if connection.isReadable {
+      connection.receive(bytes, events: &events, effects: &effects)
+    } else {
+      connection.beginHandshake(bytes, within: limits.handshakeLimit, at: now, effects: &effects)
+    }
     putBack(connection, at: now, effects: &effects)
   }
 

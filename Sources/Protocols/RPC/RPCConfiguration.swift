@@ -38,6 +38,8 @@ public struct RPCConfiguration: Hashable, Sendable {
   public var maximumCalls = 200_000
   /// Accept connections and streams that start a streaming RPC.
   public var servesStreaming = true
+  /// Nil without TLS.
+  public var tls: RPCSecurity?
 
   public init() {}
 }

@@ -3,8 +3,12 @@ import Base
 /// One TCP connection that this machine owns.
 struct RPCConnection: Sendable {
   enum Stage: UInt8, Sendable {
-    /// Accepted; waiting for the first byte. Next: plain, multiplexed, or gone.
+    /// Accepted; waiting for the first byte, also inside TLS. Next: securing, securingJoiner, plain, multiplexed, gone.
     case accepted
+    /// The shell is shaking hands. Next: accepted, or gone.
+    case securing
+    /// The same with a machine that has no certificate yet. Next: gone.
+    case securingJoiner
     /// We are dialing. Next: multiplexed, or gone.
     case dialing
     /// A single stream of messages without yamux: first byte 01 or 05.
@@ -16,6 +20,9 @@ struct RPCConnection: Sendable {
   let peer: SocketAddress
   let isDialer: Bool
   var stage: Stage
+  /// Nil without TLS.
+  var certificate: TLSPeer?
+  var standing = PeerStanding.unchecked
   /// Streams start with a mode byte: first byte 06, not 03.
   var hasModes = true
   /// Counted against the streaming limit of its address.

@@ -38,6 +38,9 @@ public enum RPCEvent: Hashable, Sendable {
   /// The peer chose the Raft transport, so the connection no longer belongs to this machine. The leftover bytes arrived
   /// after the first byte.
   case raftConnection(ConnectionID, from: SocketAddress, leftover: Range<Int>)
+  /// A machine without a certificate wants to join, and its handshake is done. The connection no longer belongs to this
+  /// machine; bytes follow through the shell.
+  indirect case joinConnection(ConnectionID, from: SocketAddress, TLSPeer)
 
   /// The peer opens a streaming RPC. Answer with `acceptStream` or `rejectStream`.
   case streamingRequest(StreamHandle, session: SessionID, method: RPCMethod, name: Range<Int>)
@@ -96,6 +99,7 @@ public enum RPCFailure: Error, Hashable, Sendable {
     case .reset: "connect: connection reset by peer"
     case .finished: "EOF"
     case .local: "connect: resource temporarily unavailable"
+    case .tls(let failure, _): "\(failure)"
     }
   }
 }

@@ -34,6 +34,7 @@ extension RPCMachine {
       }
     case .multiplexed:
       receiveFrames(slot, bytes, from: offset, at: now, effects: &effects)
+    case .securing, .securingJoiner: close(slot, .ended, effects: &effects)
     case .accepted, .dialing: break
     }
     if connections.find(name) != nil {

@@ -10,7 +10,7 @@ import Wire
 /// Requests of one stream are handed out one at a time, so that answers keep their order, as peers require. Requests of
 /// different streams are independent.
 public struct RPCMachine: Sendable {
-  public let configuration: RPCConfiguration
+  public internal(set) var configuration: RPCConfiguration
 
   var connections = SlotMap(vacant: RPCConnection.vacant)
   var streams = SlotMap(vacant: RPCStream.vacant)
@@ -22,6 +22,8 @@ public struct RPCMachine: Sendable {
   private(set) var slots: [ConnectionID: Int] = [:]
   /// The connection that new calls to an address use.
   var pool: [SocketAddress: Int] = [:]
+  /// The regions of addresses that are not in ours.
+  var otherRegions: [SocketAddress: String] = [:]
   private var accepted: [IPAddress: AddressCount] = [:]
   /// Bytes received and not handed out, or written and not allowed by the peer's window, on all connections.
   private(set) var heldBytes = 0
@@ -74,12 +76,12 @@ public struct RPCMachine: Sendable {
       return effects.outbox.abort(id)
     }
     accepted[peer.host, default: AddressCount()].connections += 1
-    var connection = RPCConnection(
+    let connection = RPCConnection(
       id: id, peer: peer, isDialer: false, stage: .accepted, streams: configuration.streamsPerSession, at: now)
-    if configuration.handshakeTimeout > .zero { connection.handshakeDeadline = now + configuration.handshakeTimeout }
     let slot = connections.insert(connection)
     slots[id] = slot
-    arm(slot)
+    judge(slot)
+    awaitFirstByte(slot, at: now)
   }
 
   /// One of our dials succeeded: sends the mode byte at once, with the requests that were waiting.
@@ -102,8 +104,10 @@ public struct RPCMachine: Sendable {
     _ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects
   ) {
     guard let slot = slots[id] else { return }
-    let failure: RPCFailure = connections[slot].stage == .dialing ? .dial(end) : .ended
-    remove(slot, failure: failure)
+    var isDial = connections[slot].stage == .dialing
+    // It comes after the handshake, but the peer has read nothing.
+    if case .tls(.refused, _) = end { isDial = connections[slot].isDialer }
+    remove(slot, failure: isDial ? .dial(end) : .ended)
   }
 
   // MARK: Commands for connections
@@ -131,19 +135,28 @@ public struct RPCMachine: Sendable {
 
   /// Dials `address` and adds the connection to the pool.
   mutating func dial(_ address: SocketAddress, at now: Instant, effects: inout Effects) -> Int {
-    let id = effects.outbox.connect(to: address, within: configuration.dialTimeout)
+    let handshake = configuration.tls?.dial(into: otherRegions[address])
+    let id = effects.outbox.connect(to: address, within: configuration.dialTimeout, securing: handshake)
     let slot = connections.insert(
       RPCConnection(
         id: id, peer: address, isDialer: true, stage: .dialing, streams: configuration.streamsPerSession, at: now))
     slots[id] = slot
     pool[address] = slot
+    judge(slot)
     return slot
+  }
+
+  mutating func awaitFirstByte(_ slot: Int, at now: Instant) {
+    guard configuration.handshakeTimeout > .zero else { return }
+    connections[slot].handshakeDeadline = now + configuration.handshakeTimeout
+    arm(slot)
   }
 
   mutating func handleFirstByte(
     _ slot: Int, _ bytes: RawSpan, at now: Instant, effects: inout Effects
   ) -> Bool {
     connections[slot].handshakeDeadline = nil
+    guard admit(slot, bytes, at: now, effects: &effects) else { return false }
     let peer = connections[slot].peer
     switch FirstByte(rawValue: bytes.byte(at: 0)) {
     case .plain:
@@ -174,11 +187,6 @@ public struct RPCMachine: Sendable {
       let leftover = pending.append(bytes.extracting(1..<bytes.byteCount))
       pending.events.append(.raftConnection(connections[slot].id, from: peer, leftover: leftover))
       forget(slot)
-      return false
-    case .tls:
-      effects.log.logSparingly(
-        .error, Self.logModule, "TLS connection attempted, server not configured for TLS", ["from": "\(peer)"], at: now)
-      close(slot, .ended, effects: &effects)
       return false
     case nil:
       let byte = bytes.byte(at: 0)
@@ -214,7 +222,7 @@ public struct RPCMachine: Sendable {
     forget(slot)
   }
 
-  private mutating func forget(_ slot: Int) {
+  mutating func forget(_ slot: Int) {
     let connection = connections[slot]
     heldBytes -= connection.counted
     slots[connection.id] = nil
@@ -283,13 +291,12 @@ public struct RPCMachine: Sendable {
   }
 }
 
-/// The first byte of every connection. In a version 2 session, the first byte of every stream is `plain` or
-/// `streaming`.
+/// The first byte of every connection, unless one of `TLSHandshake` comes before it. In a version 2 session, the first
+/// byte of every stream is `plain` or `streaming`.
 enum FirstByte: UInt8 {
   case plain = 1
   case raft = 2
   case multiplexed = 3
-  case tls = 4
   case streaming = 5
   case multiplexed2 = 6
 }

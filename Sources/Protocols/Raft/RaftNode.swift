@@ -34,6 +34,12 @@ public struct RaftNode {
     transport = RaftTransport(timings: configuration.timings, limits: configuration.limits)
   }
 
+  /// How new connections to peers are secured; nil for plain ones. The owner secures those that it accepts.
+  public var handshake: TLSHandshake? {
+    get { transport.handshake }
+    set { transport.handshake = newValue }
+  }
+
   // MARK: External events
 
   /// True if events of this stream belong to this node.

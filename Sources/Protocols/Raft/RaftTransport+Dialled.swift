@@ -75,7 +75,7 @@ extension RaftTransport {
 
   private mutating func dial(_ server: RaftServer, _ kind: RaftChannel, effects: inout Effects) -> Int? {
     guard let address = SocketAddress(server.address) else { return nil }
-    let connection = effects.outbox.connect(to: address, within: timings.heartbeatTimeout)
+    let connection = effects.outbox.connect(to: address, within: timings.heartbeatTimeout, securing: handshake)
     channels.append(DialledChannel(server: server, kind: kind, connection: connection))
     return channels.count - 1
   }

@@ -27,6 +27,7 @@ struct RaftTransport {
   var arrivals: [Arrival] = []
   /// Current addresses of servers that are not where the configuration says, by ID.
   var movedTo: [String: String] = [:]
+  var handshake: TLSHandshake?
   var probe: (connection: ConnectionID, address: String)?
 
   /// Maximum number of accepted connections; each peer opens about three.

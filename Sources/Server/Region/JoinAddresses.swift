@@ -119,7 +119,7 @@ extension JoinOutcome {
       "dial tcp \(address): connect: connection refused; no server listens there: start it, or correct the address"
     case .failed(.timedOut): "dial tcp \(address): i/o timeout; \(check)"
     case .failed(.unreachable): "dial tcp \(address): connect: no route to host; \(check)"
-    case .failed(.reset), .failed(.finished):
+    case .failed(.reset), .failed(.finished), .failed(.tls):
       "read tcp \(address): connection closed by the peer, as an RPC port does; \(useGossipPort)"
     case .failed(.local):
       "dial tcp \(address): this machine cannot open the connection; check that bind_addr is of the same address "

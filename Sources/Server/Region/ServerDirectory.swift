@@ -11,6 +11,8 @@ public struct ServerDirectory: Sendable {
   public private(set) var localAlive: [ServerEntry] = []
   /// Servers of our own region that belong to another cluster.
   public private(set) var foreign: [ServerEntry] = []
+  /// The regions of the alive servers that are not in ours, by RPC address. They cannot claim one of our addresses.
+  public private(set) var otherRegions: [SocketAddress: String] = [:]
   private var foreignNames: Set<String> = []
   let ownRegion: String
 
@@ -65,6 +67,11 @@ public struct ServerDirectory: Sendable {
     foreign = all.filter { foreignNames.contains($0.gossipName) }
     local = all.filter { $0.region == ownRegion && !foreignNames.contains($0.gossipName) }
     localAlive = local.filter { $0.status == .alive }
+    otherRegions = [:]
+    for server in all where server.region != ownRegion && server.status == .alive {
+      otherRegions[server.address] = server.region
+    }
+    for server in localAlive { otherRegions[server.address] = nil }
   }
 
   /// The list that clients get: the alive members, without witnesses unless there are only witnesses.

@@ -44,6 +44,7 @@ struct ServerCore: ~Copyable {
     self.now = now
     replica = Replica(state)
     rpc = RPCMachine(configuration: configuration.rpc)
+    self.region.raft.handshake = configuration.rpc.tls?.dial()
     replica.watches.journal.capacity = configuration.eventBufferSize
     activity.stopwatch = configuration.region.stopwatch
   }

@@ -75,6 +75,19 @@ public struct ServerMachine: ~Copyable {
     settle(&effects)
   }
 
+  /// A handshake has succeeded. Raft need not know: it gets no connection whose peer is not a server of the region.
+  public mutating func handleSecured(_ id: ConnectionID, _ peer: TLSPeer, at now: Moment, effects: inout Effects) {
+    core.advance(to: now)
+    core.rpc.handleSecured(id, peer, at: now.instant)
+    settle(&effects)
+  }
+
+  /// Applies a changed `tls` block to new connections.
+  public mutating func setSecurity(_ security: RPCSecurity?) {
+    core.rpc.setSecurity(security)
+    core.region.raft.handshake = security?.dial()
+  }
+
   public mutating func handleReceived(
     _ id: ConnectionID, _ bytes: RawSpan, at now: Moment, effects: inout Effects
   ) {
@@ -217,6 +230,7 @@ public struct ServerMachine: ~Copyable {
   }
 
   private mutating func drainRegion(_ effects: inout Effects) -> Bool {
+    core.rpc.setOtherRegions(core.region.directory.otherRegions)
     let queries = core.region.takeQueries()
     for query in queries {
       let call = core.rpc.call(
@@ -266,6 +280,7 @@ public struct ServerMachine: ~Copyable {
     case .sessionEnded(let session): core.clients.sessionEnded(session)
     case .raftConnection(let id, let from, let leftover):
       core.region.acceptRaft(id, from: from, batch.bytes(leftover), &effects)
+    case .joinConnection(let id, _, _): effects.outbox.close(id)
     case .streamingRequest, .streamingAnswer, .streamBytes, .streamFinished, .streamDrained, .streamEnded:
       streams.handle(event, in: batch, &core, &effects)
     }

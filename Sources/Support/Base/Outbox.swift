@@ -16,6 +16,7 @@ public enum StreamEnd: Hashable, Sendable, Error {
   case reset
   /// A local reason: no file descriptors left, a limit, or the agent is shutting down.
   case local
+  indirect case tls(TLSFailure, peer: SocketAddress)
 }
 
 /// The network directives a machine gives its shell, in the order given. One outbox is reused for as long as the loop
@@ -28,6 +29,9 @@ public struct Outbox: Sendable {
     case datagram(to: SocketAddress, payload: Range<Int>)
     /// Dial; answered by `connected` or `disconnected` with this ID. `within` limits the dial, not the stream.
     case connect(ConnectionID, to: SocketAddress, within: Interval)
+    /// Speak TLS from here on. `received` is the start of the handshake, which the machine was given as plain bytes.
+    /// Answered by `secured` or `disconnected`; a dial reports `connected` only after that.
+    indirect case secure(ConnectionID, TLSHandshake, received: Range<Int>, within: Interval)
     case send(ConnectionID, payload: Range<Int>)
     /// A snapshot or a long list. The shell keeps the array and sends it piece by piece as the peer reads.
     case sendLarge(ConnectionID, [UInt8])
@@ -54,11 +58,22 @@ public struct Outbox: Sendable {
     return ConnectionID(number: nextConnection)
   }
 
-  /// Dials and returns the ID that the answer will carry.
-  public mutating func connect(to address: SocketAddress, within: Interval) -> ConnectionID {
+  /// Dials and returns the ID that the answer will carry. The time limit includes the handshake.
+  public mutating func connect(
+    to address: SocketAddress, within: Interval, securing handshake: TLSHandshake? = nil
+  ) -> ConnectionID {
     let id = makeConnectionID()
     directives.append(.connect(id, to: address, within: within))
+    if let handshake { directives.append(.secure(id, handshake, received: 0..<0, within: within)) }
     return id
+  }
+
+  /// Answers the handshake that begins with `received` on an accepted stream. Bytes that are delivered between now and
+  /// `secured` are still ciphertext, and more than any honest peer sends.
+  public mutating func secure(_ id: ConnectionID, _ handshake: TLSHandshake, received: RawSpan, within: Interval) {
+    let start = arena.count
+    arena.append(contentsOf: received)
+    directives.append(.secure(id, handshake, received: start..<arena.count, within: within))
   }
 
   /// Appends one datagram. `body` writes the payload at the end of the arena it is given; nothing is sent when it

@@ -13,6 +13,8 @@ public protocol LoopDelegate: AnyObject {
   func accepted(_ id: ConnectionID, from: SocketAddress, on: ListenerTag)
   /// Our own dial succeeded.
   func connected(_ id: ConnectionID)
+  /// The handshake of a `secure` directive succeeded. For a dial, `connected` follows.
+  func secured(_ id: ConnectionID, _ peer: TLSPeer)
   func received(_ id: ConnectionID, _ bytes: RawSpan)
   /// The queue of a stream was longer than `NetworkShell.congestedBytes` and is now empty.
   func drained(_ id: ConnectionID)
@@ -27,6 +29,7 @@ public protocol LoopDelegate: AnyObject {
 }
 
 extension LoopDelegate {
+  public func secured(_ id: ConnectionID, _ peer: TLSPeer) {}
   public func drained(_ id: ConnectionID) {}
 }
 

@@ -29,6 +29,11 @@ extension NetworkShell {
       unsafe endpoint.stage(to: destination, UnsafeRawBufferPointer(rebasing: arena[payload]))
     case .connect(let id, let address, let limit):
       dial(id, address, within: limit)
+    case .secure(let id, let handshake, let received, let limit):
+      guard let stream = streams[id] else { return }
+      unsafe sendChain(of: stream, arena)
+      let bytes = unsafe UnsafeRawBufferPointer(rebasing: arena[received])
+      unsafe secure(stream, handshake, received: bytes.bytes, within: limit)
     case .send(let id, let payload):
       if let stream = streams[id] { link(payload, to: stream) }
     case .sendLarge(let id, let bytes):
@@ -78,12 +83,16 @@ extension NetworkShell {
   private func sendChain(of stream: StreamEndpoint, _ arena: UnsafeRawBufferPointer) {
     guard stream.chainHead >= 0 else { return }
     var index = stream.chainHead
+    stream.chainHead = -1
+    let tls = stream.tls
     while index >= 0 {
-      unsafe gather.append(UnsafeRawBufferPointer(rebasing: arena[chain[index].payload]))
+      let payload = unsafe UnsafeRawBufferPointer(rebasing: arena[chain[index].payload])
+      if tls == nil { unsafe gather.append(payload) } else { unsafe plain.append(contentsOf: payload) }
       index = chain[index].next
     }
-    stream.chainHead = -1
-    unsafe gather.drain { unsafe stream.send($0) }
+    guard let tls else { return unsafe gather.drain { unsafe stream.send($0) } }
+    stream.send(plain: plain.bytes, tls)
+    plain.removeAll(keepingCapacity: plain.capacity <= Self.keptScratchBytes)
   }
 }
 
@@ -91,14 +100,18 @@ extension NetworkShell {
 @safe struct GatherList {
   private var buffers: [uv_buf_t] = unsafe []
 
-  mutating func append(_ bytes: UnsafeRawBufferPointer) {
-    // libuv's type has no const, but a write only reads.
-    let base = unsafe UnsafeMutableRawPointer(mutating: bytes.baseAddress)
-    unsafe buffers.append(uv_buf_init(base?.assumingMemoryBound(to: CChar.self), UInt32(bytes.count)))
-  }
+  mutating func append(_ bytes: UnsafeRawBufferPointer) { unsafe buffers.append(uv_buf_t(bytes)) }
 
   mutating func drain(_ body: (UnsafeMutableBufferPointer<uv_buf_t>) -> Void) {
     unsafe buffers.withUnsafeMutableBufferPointer { unsafe body($0) }
     unsafe buffers.removeAll(keepingCapacity: true)
+  }
+}
+
+extension uv_buf_t {
+  /// For a write, which only reads, although libuv's type has no const.
+  init(_ bytes: UnsafeRawBufferPointer) {
+    let base = unsafe UnsafeMutableRawPointer(mutating: bytes.baseAddress)
+    unsafe self = uv_buf_init(base?.assumingMemoryBound(to: CChar.self), UInt32(bytes.count))
   }
 }

@@ -1,5 +1,6 @@
 import Base
 import CSystem
+import Crypto
 import Glibc
 
 /// Carries out an `Outbox` on real sockets: the listeners, datagrams and streams of one loop.
@@ -32,6 +33,15 @@ import Glibc
   static let streamsEndedTogether = 64
   /// Local addresses for dials, at most one per family; without one, the system chooses.
   public var dialFrom: [IPAddress] = []
+
+  /// Certificates for the handshakes that begin from now on. Running streams keep theirs.
+  public var tls: TLSContext?
+
+  var handshakes = HandshakeQueue()
+  var areHandshakesScheduled = false
+  /// Scratch space of all TLS streams; empty between calls.
+  var plain: [UInt8] = []
+  var ciphertext: [UInt8] = []
 
   let slab: ReceiveSlab
   var pool = SendBlockPool()
@@ -104,8 +114,7 @@ import Glibc
       Glibc.close(descriptor)
       return
     }
-    let stream = StreamEndpoint(delegate.makeConnectionID(), acceptedFrom: from.host, shell: self)
-    stream.mustRead = tag == .http
+    let stream = StreamEndpoint(delegate.makeConnectionID(), peer: from, acceptedOn: tag, shell: self)
     guard stream.adopt(descriptor) else {
       counters.streamsShed += 1
       Glibc.close(descriptor)
@@ -151,7 +160,7 @@ import Glibc
   }
 
   func dial(_ id: ConnectionID, _ address: SocketAddress, within limit: Interval) {
-    let stream = StreamEndpoint(id, acceptedFrom: nil, shell: self)
+    let stream = StreamEndpoint(id, peer: address, acceptedOn: nil, shell: self)
     precondition(streams[id] == nil, "connection IDs must not be reused")
     streams[id] = stream
     guard !isClosed, streams.count + closing.count <= maximumStreams else { return stream.endLater(.local) }
@@ -197,7 +206,16 @@ import Glibc
 
   /// A stream ended by itself: releases it, then reports that to the owner.
   func ended(_ stream: StreamEndpoint, _ end: StreamEnd) {
-    if case .finished = end { finish(stream) } else { stream.closeNow() }
+    var end = end
+    if hasHungUp(stream, end), let tls = stream.tls {
+      if case .dialServer(_, orPlain: true) = tls.handshake { return redial(stream, tls) }
+      end = .tls(.hungUp, peer: stream.peer)
+    }
+    switch end {
+    // A reset could overtake the alert that tells the peer why.
+    case .finished, .tls: finish(stream)
+    default: stream.closeNow()
+    }
     loop.delegate?.disconnected(stream.id, end)
   }
 
@@ -205,13 +223,14 @@ import Glibc
   func forget(_ stream: StreamEndpoint) {
     let isKnown = streams[stream.id] != nil || closing[stream.id] != nil
     if isKnown, let host = stream.acceptedFrom { tally.add(-1, to: host) }
+    if isKnown { forgetHandshake(of: stream) }
     streams[stream.id] = nil
     closing[stream.id] = nil
   }
 
   // MARK: Deadlines
 
-  private func expect(_ id: ConnectionID, within limit: Interval) {
+  func expect(_ id: ConnectionID, within limit: Interval) {
     // Not from the start of the turn: after a long one, the reply that it made would be reset before it is sent.
     deadlines.set(id, at: Loop.monotonicNow() + limit)
     deadlineTimer?.arm(deadlines.next)
@@ -225,6 +244,8 @@ import Glibc
         if stream.hasSent { awaitEnd(of: stream) } else { stream.closeNow(reset: stream.heldBytes > 0) }
       } else if let stream = streams[id], case .connecting = stream.state {
         ended(stream, .timedOut)
+      } else if let stream = streams[id], case .open = stream.state, stream.isShakingHands {
+        ended(stream, .tls(.timedOut, peer: stream.peer))
       }
     }
     deadlineTimer?.arm(deadlines.next)

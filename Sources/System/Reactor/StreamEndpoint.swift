@@ -20,10 +20,14 @@ import CSystem
 
   let id: ConnectionID
   let handle: UnsafeMutablePointer<uv_tcp_t>
-  private unowned let shell: NetworkShell
+  let peer: SocketAddress
+  /// Nil for a stream that we dialed.
+  let listener: ListenerTag?
+  var tls: SecureLayer?
+  unowned let shell: NetworkShell
   private(set) var state: State
   private var isPaused = false
-  private var isPeerFinished = false
+  var isPeerFinished = false
   /// After a full buffer libuv reads again, up to 2 MB in a row. Callers get one buffer in each turn.
   private var skipsRead = false
 
@@ -32,29 +36,30 @@ import CSystem
   private var isWriting = false
   /// A write has completed since the shell last cleared this.
   var hasSent = false
-  private(set) var queuedBytes = 0 {
+  var queuedBytes = 0 {
     didSet { shell.totalQueuedBytes += queuedBytes - oldValue }
   }
   /// Large payloads that are being sent. Those for peers that we dialed must not push out callers.
-  private var largeBytes = 0 {
+  var largeBytes = 0 {
     didSet { if acceptedFrom != nil { shell.totalQueuedBytes += largeBytes - oldValue } }
   }
   var heldBytes: Int { queuedBytes + largeBytes }
   /// The host of an accepted stream; nil for a dialed one.
-  let acceptedFrom: IPAddress?
+  var acceptedFrom: IPAddress? { listener == nil ? nil : peer.host }
   /// If set, we stop reading from a peer that does not read our answers. Only for protocols whose peers never wait for
   /// us to read before they read themselves: if both sides stopped, they would wait forever.
-  var mustRead = false
+  private var mustRead: Bool { listener == .http }
   private var wasCongested = false
   /// Payloads of this turn in the shell's chain: index of the first and the last, -1 if there are none.
   var chainHead = -1
   var chainTail = -1
 
-  init(_ id: ConnectionID, acceptedFrom host: IPAddress?, shell: NetworkShell) {
+  init(_ id: ConnectionID, peer: SocketAddress, acceptedOn listener: ListenerTag?, shell: NetworkShell) {
     self.id = id
     self.shell = shell
-    acceptedFrom = host
-    state = host == nil ? .connecting : .open
+    self.peer = peer
+    self.listener = listener
+    state = listener == nil ? .connecting : .open
     unsafe handle = allocateHandle(uv_tcp_t.self)
     // Cannot fail without flags, because no socket is created yet.
     unsafe uv_tcp_init(shell.loop.raw, handle)
@@ -92,6 +97,7 @@ import CSystem
     guard status == 0 else { return shell.ended(self, StreamEnd(code: status)) }
     state = .open
     startReading()
+    if let tls { return shell.queueHandshake(of: self, tls) }
     shell.loop.delegate?.connected(id)
     flush()
   }
@@ -127,14 +133,20 @@ import CSystem
     }
     // While draining and lingering, nobody uses the bytes; they are read only to reach the end of the stream.
     guard case .open = state else { return }
+    if let tls { return unsafe receive(ciphertext: bytes.bytes, tls) }
     shell.loop.delegate?.received(id, unsafe bytes.bytes)
   }
+
+  func stopReading() { unsafe uv_read_stop(asStream) }
 
   private func readingEnded(_ code: Int32) {
     unsafe uv_read_stop(asStream)
     isPeerFinished = code == UV_EOF.rawValue
     switch state {
-    case .open: endLater(StreamEnd(code: code))
+    case .open:
+      // What came before the end may be an alert that says why, or the rest of the handshake and a request.
+      if let tls, tls.session != nil, tls.isQueued { return tls.end = StreamEnd(code: code) }
+      endLater(StreamEnd(code: code))
     case .draining where isPeerFinished: break
     case .draining, .lingering: closeNow()
     case .connecting, .ending, .closed: break
@@ -169,12 +181,12 @@ import CSystem
   func drain() {
     switch state {
     case .open: break
-    case .ending(.finished): break
+    case .ending(.finished), .ending(.tls): break
     case .connecting, .ending: return closeNow()
     case .draining, .lingering, .closed: return
     }
     state = .draining
-    if isPaused {
+    if isPaused || (tls != nil && !isPeerFinished) {
       isPaused = false
       startReading()
     }
@@ -203,6 +215,7 @@ import CSystem
     let wasConnecting = if case .connecting = state { true } else { false }
     state = .closed
     shell.forget(self)
+    tls = nil
     (queuedBytes, largeBytes) = (0, 0)
     first = isWriting ? first : nil
     last = nil
@@ -216,6 +229,19 @@ import CSystem
   }
 
   // MARK: Sending
+
+  /// Whether the owner may still send.
+  var acceptsBytes: Bool {
+    switch state {
+    case .connecting, .open, .ending(.finished): true
+    case .ending, .draining, .lingering, .closed: false
+    }
+  }
+
+  @unsafe func send(bytes: UnsafeRawBufferPointer) {
+    var buffer = unsafe uv_buf_t(bytes)
+    unsafe withUnsafeMutablePointer(to: &buffer) { unsafe send(UnsafeMutableBufferPointer(start: $0, count: 1)) }
+  }
 
   /// Writes the payloads at once if nothing is queued before them, and queues the rest. The bytes are not used after
   /// this returns.
@@ -239,27 +265,29 @@ import CSystem
       let rest = unsafe UnsafeRawBufferPointer(start: payload.base, count: payload.len).dropFirst(skipped)
       unsafe enqueue(UnsafeRawBufferPointer(rebasing: rest))
     }
-    guard queuedBytes <= shell.maximumQueuedBytes else {
-      shell.counters.streamsOverflowed += 1
-      return endLater(.local)
-    }
     startWriting()
   }
 
   func send(large bytes: [UInt8]) {
-    switch state {
-    case .open, .ending(.finished), .connecting: break
-    case .ending, .draining, .lingering, .closed: return
-    }
-    let block = SendBlock(source: bytes)
-    if let last { last.next = block } else { first = block }
-    last = block
+    guard acceptsBytes else { return }
     largeBytes += bytes.count
-    queuedBytes += block.refill()
+    if let tls {
+      tls.backlog.append((bytes, true))
+      if first == nil { _ = refill(from: tls) }
+    } else {
+      let block = SendBlock(source: bytes)
+      if let last { last.next = block } else { first = block }
+      last = block
+      queuedBytes += block.refill()
+    }
     startWriting()
   }
 
-  private func startWriting() {
+  func startWriting() {
+    guard queuedBytes <= shell.maximumQueuedBytes else {
+      shell.counters.streamsOverflowed += 1
+      return endLater(.local)
+    }
     if !wasCongested, heldBytes > NetworkShell.congestedBytes {
       wasCongested = true
       if mustRead, case .open = state { unsafe uv_read_stop(asStream) }
@@ -268,7 +296,7 @@ import CSystem
     if first != nil, !isWriting { submit() }
   }
 
-  private func enqueue(_ bytes: UnsafeRawBufferPointer) {
+  func enqueue(_ bytes: UnsafeRawBufferPointer) {
     var rest = unsafe bytes
     while unsafe !rest.isEmpty {
       // The kernel may be reading the first block, but only up to the size it had when it was submitted. New bytes go
@@ -286,7 +314,7 @@ import CSystem
   }
 
   /// Writes blocks until the socket is full, then passes the next one to libuv.
-  private func flush() {
+  func flush() {
     guard !isWriting else { return }
     while let block = first {
       // One piece in each turn, however fast the peer reads.
@@ -301,6 +329,7 @@ import CSystem
       if block.count > 0 { return submit() }
       removeFirst()
     }
+    if let tls, refill(from: tls) { return submit() }
     if case .draining = state { return finish() }
     if wasCongested, case .open = state {
       wasCongested = false

@@ -13,6 +13,7 @@ final class Station: LoopDelegate {
   var datagrams: [(bytes: [UInt8], from: SocketAddress)] = []
   var accepted: [ConnectionID] = []
   var connected: [ConnectionID] = []
+  var peers: [ConnectionID: TLSPeer] = [:]
   var received: [ConnectionID: [UInt8]] = [:]
   var drained: [ConnectionID] = []
   var ends: [ConnectionID: StreamEnd] = [:]
@@ -105,6 +106,7 @@ final class Station: LoopDelegate {
     if keepsBytes { received[id, default: []].append(contentsOf: bytes) }
     onReceived(id)
   }
+  func secured(_ id: ConnectionID, _ peer: TLSPeer) { peers[id] = peer }
   func drained(_ id: ConnectionID) { drained.append(id) }
   func disconnected(_ id: ConnectionID, _ end: StreamEnd) {
     ends[id] = end

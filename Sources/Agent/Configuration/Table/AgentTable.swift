@@ -96,7 +96,8 @@ extension SettingBlock {
   ])
 
   private static let limits = SettingBlock([
-    Setting("https_handshake_timeout", .durationText, \.tls.httpsHandshakeTimeout, "Time for a handshake; 0: any."),
+    Setting(
+      "https_handshake_timeout", .durationText, \.agent.http.handshakeTimeout, "Time for a handshake; 0: a minute."),
     Setting(
       "http_max_conns_per_client", .explicitInteger, \.agent.http.connectionsPerAddress,
       "HTTP connections from one address; 0: no limit."),

@@ -15,8 +15,9 @@ public struct TLSSettings: Hashable, Sendable {
   public var minVersion = "tls12"
   /// Go's names, separated by commas; empty for the usual ones.
   public var cipherSuites = ""
-  /// Zero: no limit.
-  public var httpsHandshakeTimeout = Interval.seconds(5)
+
+  /// Whether the RPC port takes connections without TLS.
+  public var admitsPlainRPC: Bool { !rpc || isUpgradeMode }
 }
 
 extension SettingBlock {
@@ -32,7 +33,9 @@ extension SettingBlock {
         "verify_server_hostname", .boolean, \.tls.verifiesServerHostname,
         "Certificates must name `server.REGION.nomad` or `client.REGION.nomad`, so that no client can play a server."),
       Setting("verify_https_client", .boolean, \.tls.verifiesHTTPSClient, "Callers of the API need a certificate."),
-      Setting("rpc_upgrade_mode", .boolean, \.tls.isUpgradeMode, "Also accept RPC without TLS."),
+      Setting(
+        "rpc_upgrade_mode", .boolean, \.tls.isUpgradeMode,
+        "Also accept RPC without TLS, and use it with servers that have none."),
       Setting("tls_min_version", .oneOf("tls10", "tls11", "tls12", "tls13"), \.tls.minVersion, "For RPC and HTTP."),
       Setting("tls_cipher_suites", .text, \.tls.cipherSuites, "For TLS 1.2 and older, separated by commas."),
     ],

@@ -117,6 +117,7 @@ private struct PeerQueryReply {
   var meta = QueryMeta()
   var allocations: [Allocation] = []
   var httpAddress = ""
+  var servesHTTPS = false
 
   init(_ bytes: RawSpan) throws(WireError) {
     var reader = MessagePackReader(bytes)
@@ -127,7 +128,10 @@ private struct PeerQueryReply {
       switch key {
       case "Alloc": allocations = [try Allocation(&reader)]
       case "Allocations": for _ in 0..<(try reader.readArrayHeader()) { allocations.append(try Allocation(&reader)) }
-      case "Node": httpAddress = try DriverValue(member: "HTTPAddr", of: try reader.skip()).string
+      case "Node":
+        let node = try reader.skip()
+        httpAddress = try DriverValue(member: "HTTPAddr", of: node).string
+        servesHTTPS = try DriverValue(member: "TLSEnabled", of: node) == .bool(true)
       default: try reader.skip()
       }
     }
@@ -154,7 +158,8 @@ extension AllocationMachine {
       guard !reply.httpAddress.isEmpty, let previous = allocation.previousAllocation else {
         return finishDisk(failure: "the node of the previous allocation no longer exists", at: now)
       }
-      disk = .located(url: "http://\(reply.httpAddress)/v1/client/allocation/\(previous)/snapshot", token: token)
+      let origin = (reply.servesHTTPS ? "https://" : "http://") + reply.httpAddress
+      disk = .located(url: "\(origin)/v1/client/allocation/\(previous)/snapshot", token: token)
     }
   }
 }

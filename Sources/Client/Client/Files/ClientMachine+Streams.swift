@@ -138,7 +138,8 @@ extension ClientMachine {
         core.emit(.files(.resume(FileReaderID(handle: handle))))
       }
     case .streamEnded(let handle): streamEnded(handle, at: now, effects: &effects)
-    case .request, .requestAbandoned, .response, .sessionStarted, .sessionEnded, .raftConnection: break
+    case .request, .requestAbandoned, .response, .sessionStarted, .sessionEnded, .raftConnection, .joinConnection:
+      break
     }
   }
 

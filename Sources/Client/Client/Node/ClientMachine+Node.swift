@@ -35,6 +35,18 @@ extension ClientMachine {
     heartbeats.startOver(&core, &effects)
   }
 
+  /// Applies a changed `tls` block to new connections, and to the node's description.
+  public mutating func setSecurity(
+    _ security: RPCSecurity?, servesHTTPS: Bool, at now: Instant, effects: inout Effects
+  ) {
+    core.advance(to: now)
+    core.rpc.setSecurity(security)
+    heartbeats.probes.forgetAll()
+    guard servesHTTPS != configuration.node.isTLSEnabled, !core.isStopped else { return }
+    core.configuration.node.isTLSEnabled = servesHTTPS
+    heartbeats.revise(core)
+  }
+
   /// Handles a new driver fingerprint. Re-registers the node if anything changed.
   public mutating func setDrivers(_ list: [NodeDriver], at now: Instant, effects: inout Effects) {
     guard list != heartbeats.drivers, !core.isStopped else { return }

@@ -109,7 +109,9 @@ struct PortProbes: Sendable {
     case .tls:
       // The RPC mode byte for TLS, then a ClientHello of TLS 1.2 with one cipher suite (RFC 5246, 7.4.1.2).
       let hello: [UInt8] = [3, 3] + [UInt8](repeating: 0, count: 32) + [0, 0, 2, 0xC0, 0x2F, 1, 0]
-      return [4, 22, 3, 1, 0, UInt8(hello.count + 4), 1, 0, 0, UInt8(hello.count)] + hello
+      return [
+        TLSHandshake.agentByte, TLSHandshake.recordByte, 3, 1, 0, UInt8(hello.count + 4), 1, 0, 0, UInt8(hello.count),
+      ] + hello
     }
   }
 

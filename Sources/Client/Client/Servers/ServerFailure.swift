@@ -24,6 +24,7 @@ struct ServerFailure: Hashable, Sendable {
     case .call(.dial(.timedOut)): "no answer to the attempt to connect"
     case .call(.dial(.unreachable)): "no route to host"
     case .call(.dial(.local)): "this machine cannot open a connection to it"
+    case .call(.dial(.tls(let failure, _))): "\(failure)"
     case .call(.dial), .call(.ended), .call(.noStream): "the connection was closed without an answer"
     case .call(.timedOut): "connected, but no answer within \(Int(ClientTiming.callTimeout.seconds)) s"
     case .call(.malformed): "the answer cannot be decoded"
@@ -32,7 +33,7 @@ struct ServerFailure: Hashable, Sendable {
     case .port(.gossip): "this is a gossip port, not an RPC port"
     case .port(.http): "this is an HTTP port, not an RPC port"
     case .port(.https): "this is an HTTPS port, not an RPC port"
-    case .port(.tls): "this server demands TLS, which nomadd does not speak"
+    case .port(.tls): "this server demands TLS"
     case .port(.client): "the agent there is a client, not a server"
     case .port(.otherProtocol), .port(.nothing): "this is not an RPC port"
     case .otherCluster(let other?): "it is a server of another cluster (\(other.cluster))"
@@ -52,10 +53,11 @@ struct ServerFailure: Hashable, Sendable {
     case .call(.dial(.timedOut)), .call(.dial(.unreachable)):
       return "check the address, that its machine is up, and that firewalls let TCP port \(address.port) through"
     case .call(.dial(.local)): return "check this machine's network, bind_addr and limit of open files"
+    case .call(.dial(.tls(let failure, _))): return failure.remedy
     case .call(.tooManyCalls): return ""
     case .call:
       return "see the log of the server, and of any proxy on the way" + (address == usual ? "" : "; " + usePort)
-    case .port(.tls): return "set rpc_upgrade_mode in the tls block of the servers, or run Nomad's client here"
+    case .port(.tls): return "run `nomadd join` here, or give this client a certificate and set tls.rpc"
     case .port(.client): return "list only servers in servers and retry_join; clients do not relay for each other"
     case .port: return usePort
     case .otherCluster:

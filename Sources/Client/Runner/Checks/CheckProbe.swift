@@ -1,8 +1,20 @@
 import Base
 import Client
+import Crypto
 import HTTP
 import Reactor
 import Workload
+
+/// What the checks of a client share. Made on first use: the system's CAs take time to read, and a megabyte.
+final class CheckContexts {
+  private var made: [Bool: TLSContext] = [:]
+
+  func context(verifying: Bool) throws(CryptoError) -> TLSContext {
+    let context = if let known = made[verifying] { known } else { try TLSContext(trusting: verifying ? nil : []) }
+    made[verifying] = context
+    return context
+  }
+}
 
 /// Runs one check once.
 final class CheckProbe {
@@ -10,16 +22,20 @@ final class CheckProbe {
   private let loop: Loop
   private var completion: ((CheckOutcome) -> Void)?
   private var connection: PipeEndpoint?
-  private var tls: TLSExchange?
+  private var tls: TLSSession?
+  /// The request, until the handshake is done.
+  private var unsent: [UInt8] = []
+  private let contexts: CheckContexts
   private var timer: DelayedCall?
   private var cancelScript: (() -> Void)?
   private var answer: [UInt8] = []
 
   private static let maximumAnswerBytes = 64 << 10
 
-  init(_ request: CheckRequest, on loop: Loop, completion: @escaping (CheckOutcome) -> Void) {
+  init(_ request: CheckRequest, on loop: Loop, contexts: CheckContexts, completion: @escaping (CheckOutcome) -> Void) {
     self.request = request
     self.loop = loop
+    self.contexts = contexts
     self.completion = completion
   }
 
@@ -73,10 +89,16 @@ final class CheckProbe {
       connection?.write(bytes)
       return
     }
-    tls = TLSExchange(
-      sending: bytes, to: request.serverName.isEmpty ? request.host : request.serverName,
-      verifies: request.verifiesCertificate, isHTTP2: request.kind == .grpc)
-    if tls == nil { end("TLS needs libssl.so.3, which cannot be loaded") } else { received([]) }
+    let handshake = TLSHandshake.dialHost(
+      name: request.serverName.isEmpty ? request.host : request.serverName, verifies: request.verifiesCertificate,
+      offering: request.kind == .grpc ? "h2" : nil)
+    do {
+      tls = try TLSSession(handshake, in: contexts.context(verifying: request.verifiesCertificate))
+    } catch {
+      return end("tls: \(error)")
+    }
+    unsent = bytes
+    received([])
   }
 
   private var httpRequest: [UInt8] {
@@ -89,11 +111,23 @@ final class CheckProbe {
 
   /// Only the status matters, but a short response is read to the end, so that the service logs no broken connection.
   private func received(_ bytes: [UInt8]) {
-    let step = tls?.advance(bytes)
-    connection?.write(step?.send ?? [])
-    answer += step?.answer ?? bytes
+    if let tls {
+      var ciphertext: [UInt8] = []
+      tls.receive(bytes.bytes, into: &answer, replying: &ciphertext)
+      if tls.peer != nil {
+        tls.send(unsent.bytes, into: &ciphertext)
+        unsent = []
+      }
+      connection?.write(ciphertext)
+    } else {
+      answer += bytes
+    }
     if request.kind == .grpc, let outcome = GRPCHealth.outcome(answer) { return finish(outcome) }
-    if let reason = tls?.ending { return end("tls: \(reason)") }
+    switch tls?.ending {
+    case .closed: return end("closed without an answer")
+    case .failed(let failure): return end("tls: \(failure)")
+    case nil: break
+    }
     if answer.count > Self.maximumAnswerBytes { end("the answer is not valid HTTP") }
   }
 

@@ -11,6 +11,8 @@ struct FetchRequest {
   var limits = FetchSettings()
   /// If not empty, the source is the ephemeral disk of these tasks.
   var diskTasks: [String] = []
+  /// For a disk behind HTTPS.
+  var credentials: NodeCredentials?
 
   static let variable = "NOMADD_FETCH"
 
@@ -37,6 +39,7 @@ struct FetchRequest {
     limits.unpackedBytesMax = json["unpackedBytes"]?.integer ?? 0
     limits.unpackedFilesMax = json["unpackedFiles"]?.integer ?? 0
     diskTasks = json["disk"]?.array?.compactMap(\.string) ?? []
+    credentials = NodeCredentials(json["credentials"])
   }
 
   var text: String {
@@ -49,7 +52,7 @@ struct FetchRequest {
       "owner": .string(artifact.owner), "options": map(artifact.options), "headers": map(artifact.headers),
       "insecure": .bool(artifact.isInsecure), "downloadBytes": .integer(limits.downloadBytesMax),
       "unpackedBytes": .integer(limits.unpackedBytesMax), "unpackedFiles": .integer(limits.unpackedFilesMax),
-      "disk": .array(diskTasks.map(JSONValue.string)),
+      "disk": .array(diskTasks.map(JSONValue.string)), "credentials": credentials?.json ?? .null,
     ]
     return json.text()
   }

@@ -6,7 +6,7 @@ import Workload
 /// HTTP, checksums and git.
 extension Fetcher {
   /// The URL and headers are passed in a file, because any user can read a command line.
-  func get(_ url: String, to file: String, bytesMax: Int64) throws(TaskFailure) {
+  func get(_ url: String, to file: String, bytesMax: Int64, options: [String] = []) throws(TaskFailure) {
     let lines = [("url", url)] + request.artifact.headers.map { ("header", "\($0.name): \($0.value)") }
     var configuration: [UInt8] = []
     for (option, text) in lines {
@@ -19,16 +19,32 @@ extension Fetcher {
       configuration += "\"\n".utf8
     }
     try store(configuration, as: "request")
-    var words = [
-      "curl", "--disable", "--silent", "--show-error", "--fail", "--globoff", "--location", "--max-redirs", "10",
-      "--proto", "=http,https", "--connect-timeout", "30", "--speed-limit", "1", "--speed-time", "300",
-      "--netrc-optional", "--config", "request",
-    ]
+    var words =
+      [
+        "curl", "--disable", "--silent", "--show-error", "--fail", "--globoff", "--location", "--max-redirs", "10",
+        "--proto", "=http,https", "--connect-timeout", "30", "--speed-limit", "1", "--speed-time", "300",
+        "--netrc-optional", "--config", "request",
+      ] + options
     if request.artifact.isInsecure { words.append("--insecure") }
     if !request.diskTasks.isEmpty { words += ["--noproxy", "*"] }
     do throws(TaskFailure) { try FetchTool(words, output: file).run(watching: file, bytesMax: bytesMax) } catch {
       throw TaskFailure(
         .setup, error.text.replacing("curl: (22) The requested URL returned error", with: "bad response code"))
+    }
+  }
+
+  /// curl checks one name at a time, and a node that is also a server has a server's certificate.
+  func getDisk(to file: String) throws(TaskFailure) {
+    let limit = request.limits.downloadBytesMax
+    guard source.url.hasPrefix("https:") else { return try get(source.url, to: file, bytesMax: limit) }
+    guard let credentials = request.credentials else {
+      throw TaskFailure(.setup, "the other node speaks HTTPS, and this one has no tls block; give it a certificate")
+    }
+    for (position, name) in credentials.names.enumerated() {
+      let (url, options) = credentials.request(source.url, as: name)
+      do throws(TaskFailure) { return try get(url, to: file, bytesMax: limit, options: options) } catch {
+        guard error.text.contains("curl: (60)"), position + 1 < credentials.names.count else { throw error }
+      }
     }
   }
 

@@ -140,7 +140,7 @@ struct Fetcher {
 
   /// Owners, modes and links are preserved, but another node must not be able to grant privileges here.
   private func fetchDisk() throws(TaskFailure) {
-    try get(source.url, to: Self.download, bytesMax: request.limits.downloadBytesMax)
+    try getDisk(to: Self.download)
     try unpack(["-p", "--numeric-owner"]).run(watching: Self.tree, bytesMax: request.limits.unpackedBytesMax)
     if FileTree.names(in: Self.tree).contains(where: { $0.hasPrefix("NOMAD-") && $0.hasSuffix("-ERROR.log") }) {
       throw TaskFailure(.setup, "the other node could not read all of it")

@@ -7,7 +7,6 @@
 
 #include "CSystemLookup.h"
 #include "CSystemNetworks.h"
-#include "CSystemTLS.h"
 #include "CSystemTasks.h"
 
 /// Shims for functions that Swift cannot call directly. Unless stated otherwise, a negative result is a negative errno,

@@ -7,6 +7,7 @@ public struct PrivateKey: Hashable, Sendable {
   /// `EC PRIVATE KEY` or `RSA PRIVATE KEY`, which Nomad reads.
   public let pem: String
   public let publicKey: PublicKey
+  let isRSA: Bool
 
   /// A new ECDSA key on P-256.
   public static func generate() throws(CryptoError) -> PrivateKey {
@@ -36,6 +37,7 @@ public struct PrivateKey: Hashable, Sendable {
       throw OpenSSL.failure("the key cannot be written")
     }
     self.der = der
+    isRSA = unsafe EVP_PKEY_get_base_id(key) == EVP_PKEY_RSA
     pem = unsafe OpenSSL.text { unsafe PEM_write_bio_PrivateKey_traditional($0, key, nil, nil, 0, nil, nil) }
     publicKey = try unsafe PublicKey(key)
   }

@@ -87,7 +87,8 @@ extension StreamService {
       } else if let task = self.task(ofNext: handle) {
         nextEnded(task, &core, &effects)
       }
-    case .request, .requestAbandoned, .response, .sessionStarted, .sessionEnded, .raftConnection: break
+    case .request, .requestAbandoned, .response, .sessionStarted, .sessionEnded, .raftConnection, .joinConnection:
+      break
     }
   }
 

@@ -1,0 +1,46 @@
+import Base
+import HTTP
+import RPC
+
+/// The shell speaks TLS; the machines learn who is at the other end.
+extension AgentMachine {
+  /// A handshake has succeeded.
+  public mutating func handleSecured(_ id: ConnectionID, _ peer: TLSPeer, at now: Moment) {
+    self.now = now
+    if http.isOpen(id) {
+      http.handleSecured(id, at: now.instant)
+    } else if client?.owns(id) ?? false {
+      client?.handleSecured(id, peer, at: now.instant)
+    } else {
+      server?.handleSecured(id, peer, at: now, effects: &effects)
+    }
+  }
+
+  /// Applies a changed `tls` block to new connections. Nil means plain.
+  public mutating func setSecurity(rpc: RPCSecurity?, https: TLSHandshake?, at now: Moment) {
+    self.now = now
+    settings.https = https
+    server?.setSecurity(rpc)
+    client?.setSecurity(rpc, servesHTTPS: https != nil, at: now.instant, effects: &effects)
+  }
+
+  /// Each kind of failure has its own message, so that a flood of one does not hide the others.
+  mutating func report(_ failure: TLSFailure, with peer: SocketAddress, isHTTP: Bool) {
+    let message: StaticString =
+      switch failure {
+      case .hungUp, .notTLS: "failed TLS handshake: the peer has no TLS"
+      case .timedOut: "failed TLS handshake: timeout"
+      case .noCertificate: "failed TLS handshake: no certificate"
+      case .untrusted: "failed TLS handshake: untrusted certificate"
+      case .misnamed: "failed TLS handshake: invalid role or region for certificate"
+      case .refused: "failed TLS handshake: our certificate was refused"
+      case .incompatible: "failed TLS handshake: no common version or cipher suite"
+      case .broken: "failed TLS connection"
+      }
+    var remedy = failure.remedy
+    if isHTTP, case .refused = failure { remedy = "give the caller our CA, and a host name that tls.cert_file has" }
+    effects.log.logSparingly(
+      .warn, isHTTP ? "http" : "nomad.rpc", message, ["peer": "\(peer)", "error": "\(failure)", "remedy": remedy],
+      at: now.instant)
+  }
+}

@@ -1,0 +1,31 @@
+import HTTP
+
+/// How this client proves itself to the HTTPS port of another, from which it fetches an ephemeral disk.
+public struct NodeCredentials: Hashable, Sendable {
+  /// Absolute paths; the first is empty if the system's CAs are trusted.
+  let caFile, certFile, keyFile: String
+  /// The other node's certificate must have one of these names. An empty one stands for its address.
+  let names: [String]
+
+  public init(caFile: String, certFile: String, keyFile: String, names: [String]) {
+    (self.caFile, self.certFile, self.keyFile, self.names) = (caFile, certFile, keyFile, names)
+  }
+
+  init?(_ json: JSONValue?) {
+    guard let words = json?.array?.compactMap(\.string), words.count > 3 else { return nil }
+    self.init(caFile: words[0], certFile: words[1], keyFile: words[2], names: Array(words[3...]))
+  }
+
+  var json: JSONValue { .array(([caFile, certFile, keyFile] + names).map(JSONValue.string)) }
+
+  /// The URL and curl's options for asking `https://<address>/...` under this name.
+  func request(_ url: String, as name: String) -> (url: String, options: [String]) {
+    var options = ["--cert", certFile.replacing(":", with: "\\:"), "--key", keyFile]
+    // Without a path of its own, curl would trust the system's CAs as well.
+    if !caFile.isEmpty { options += ["--cacert", caFile, "--capath", "/dev/null"] }
+    let rest = url.dropFirst("https://".count)
+    let address = rest.prefix { $0 != "/" }
+    guard !name.isEmpty else { return (url, options) }
+    return ("https://" + name + rest.dropFirst(address.count), options + ["--connect-to", "::" + address])
+  }
+}

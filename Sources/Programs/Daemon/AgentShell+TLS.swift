@@ -1,0 +1,71 @@
+import Agent
+import Base
+import Configuration
+import Crypto
+import Glibc
+import RPC
+import Reactor
+import Runner
+
+/// New certificates and a changed `tls` block, without a restart.
+extension AgentShell {
+  /// Reads the files of the `tls` block again, for the handshakes that begin from now on. If they are unusable, nothing
+  /// changes; the reason is logged and returned.
+  @discardableResult
+  func reloadCertificates() -> String? { applyTLS(configuration.tls) }
+
+  /// The same with all of another `tls` block.
+  func applyTLS(_ tls: TLSSettings) -> String? {
+    var wanted = configuration
+    wanted.adopt(tls)
+    let certificates: AgentCertificates?
+    do throws(StartFailure) {
+      certificates = try AgentCertificates(wanted, at: loop.wall)
+      if let flaw = certificates?.flaw { throw StartFailure(sentence: flaw) }
+    } catch {
+      agent.effects.log.log(.error, "agent", "TLS stays as it was", ["error": error.sentence])
+      return error.sentence
+    }
+    let endsPlainRPC = configuration.tls.admitsPlainRPC && !tls.admitsPlainRPC
+    configuration = wanted
+    network.tls = certificates?.context
+    runner?.nodeCredentials = configuration.nodeCredentials
+    agent.setSecurity(rpc: configuration.server.rpc.tls, https: configuration.agent.https, at: loop.moment)
+    agent.settings.description = configuration.agent.description
+    if endsPlainRPC { network.endPlainStreams(acceptedOn: .rpc) }
+    if let certificates { announce(certificates) }
+    return nil
+  }
+
+  /// Says which certificate is in use, and what is weak about the way it is used.
+  func announce(_ certificates: AgentCertificates) {
+    let (tls, certificate) = (configuration.tls, certificates.certificate)
+    agent.effects.log.log(
+      .info, "agent", "using a TLS certificate",
+      [
+        "name": certificate.identity.names.first ?? "", "serial": certificate.serialNumber,
+        "expires": CalendarTime(clamping: certificate.notAfter).text + "Z", "rpc": "\(tls.rpc)", "http": "\(tls.http)",
+      ])
+    if let flaw = certificates.flaw { agent.effects.log.log(.error, "agent", flaw) }
+    if tls.rpc, !tls.verifiesServerHostname {
+      agent.effects.log.log(
+        .warn, "agent", "any certificate of the CA can play a server; set tls.verify_server_hostname = true")
+    }
+    if tls.rpc, tls.isUpgradeMode {
+      agent.effects.log.log(
+        .warn, "agent", "connections without TLS still work; remove tls.rpc_upgrade_mode when all agents have TLS")
+    }
+  }
+}
+
+extension AgentConfiguration {
+  var nodeCredentials: NodeCredentials? {
+    guard tls.rpc || tls.http else { return nil }
+    // The fetcher works in another directory.
+    let absolute = { (path: String) in path.isEmpty || path.hasPrefix("/") ? path : "/proc/\(getpid())/cwd/" + path }
+    let roles = [PeerIdentity.Role.client, .server].map { $0.name(in: region) }
+    return NodeCredentials(
+      caFile: absolute(tls.caFile), certFile: absolute(tls.certFile), keyFile: absolute(tls.keyFile),
+      names: tls.verifiesServerHostname ? roles : roles + [""])
+  }
+}

@@ -1,0 +1,132 @@
+import Base
+
+/// What `tls { rpc = true }` means for the RPC port and for our dials.
+public struct RPCSecurity: Hashable, Sendable {
+  /// Our own.
+  public var region: String
+  /// `verify_server_hostname`. Without it every certificate of the CA is good for every role.
+  public var verifiesNames: Bool
+  /// `rpc_upgrade_mode`: plain connections are accepted, and made to peers that do not have TLS yet.
+  public var isUpgrading: Bool
+  /// Whether machines without a certificate may ask for one.
+  public var acceptsJoiners = false
+
+  public init(region: String, verifiesNames: Bool = true, isUpgrading: Bool = false) {
+    (self.region, self.verifiesNames, self.isUpgrading) = (region, verifiesNames, isUpgrading)
+  }
+
+  /// For dialing a server of our region, or of the other one.
+  public func dial(into other: String? = nil) -> TLSHandshake {
+    .dialServer(region: verifiesNames ? other ?? region : nil, orPlain: isUpgrading)
+  }
+}
+
+/// What the certificate of a connection proves.
+public enum PeerStanding: Hashable, Sendable {
+  /// Certificates prove no roles here: TLS or `verify_server_hostname` is off, or the connection is a plain one during
+  /// an upgrade.
+  case unchecked
+  /// Of our region.
+  case server, client
+  /// Anybody else, such as a server of another region.
+  case stranger
+}
+
+/// TLS is the shell's work. This machine says when, and keeps what it has proved.
+extension RPCMachine {
+  /// `.stranger` if the session is over and roles are checked.
+  public func standing(of session: SessionID) -> PeerStanding {
+    guard configuration.tls?.verifiesNames == true else { return .unchecked }
+    return connections.find(session.slot).map { connections[$0].standing } ?? .stranger
+  }
+
+  /// Nil if the session is plain or over.
+  public func certificate(of session: SessionID) -> TLSPeer? {
+    connections.find(session.slot).flatMap { connections[$0].certificate }
+  }
+
+  /// Applies to the handshakes that begin from now on, and to the standing of every session.
+  public mutating func setSecurity(_ security: RPCSecurity?) {
+    configuration.tls = security
+    for slot in 0..<connections.capacity where connections.isUsed(slot) { judge(slot) }
+  }
+
+  /// Tells which addresses belong to servers of other regions, because their certificates have other names.
+  public mutating func setOtherRegions(_ regions: [SocketAddress: String]) {
+    // Cheap as long as the owner passes the same storage.
+    guard configuration.tls != nil, regions != otherRegions else { return }
+    // A connection must not be used for a region that its certificate was not checked for.
+    let moved = pool.filter { regions[$0.key] != otherRegions[$0.key] }.values.sorted()
+    otherRegions = regions
+    for slot in moved { retire(slot) }
+  }
+
+  /// The handshake of one of our connections has succeeded.
+  public mutating func handleSecured(_ id: ConnectionID, _ peer: TLSPeer, at now: Instant) {
+    guard let slot = slots[id] else { return }
+    if connections[slot].stage == .securingJoiner {
+      pending.events.append(.joinConnection(id, from: connections[slot].peer, peer))
+      return forget(slot)
+    }
+    connections[slot].certificate = peer
+    judge(slot)
+    guard connections[slot].stage == .securing else { return }
+    connections[slot].stage = .accepted
+    awaitFirstByte(slot, at: now)
+  }
+
+  /// Stored, because every request asks.
+  mutating func judge(_ slot: Int) {
+    connections[slot].standing = standing(of: connections[slot].certificate?.identity)
+  }
+
+  private func standing(of identity: PeerIdentity?) -> PeerStanding {
+    guard let tls = configuration.tls else { return .unchecked }
+    guard let identity else { return tls.isUpgrading ? .unchecked : .stranger }
+    guard tls.verifiesNames else { return .unchecked }
+    if identity.isNamed(.server, of: tls.region) { return .server }
+    return identity.isNamed(.client, of: tls.region) ? .client : .stranger
+  }
+
+  /// Looks at a first byte as far as TLS is concerned. Returns false if that has used it up: a handshake has begun, or
+  /// the connection is closed.
+  mutating func admit(_ slot: Int, _ bytes: RawSpan, at now: Instant, effects: inout Effects) -> Bool {
+    let (peer, certificate) = (connections[slot].peer, connections[slot].certificate)
+    func refuse(_ message: StaticString, _ remedy: String) -> Bool {
+      effects.log.logSparingly(.warn, Self.logModule, message, ["from": "\(peer)", "remedy": remedy], at: now)
+      close(slot, .ended, effects: &effects)
+      return false
+    }
+    func secure(_ handshake: TLSHandshake, _ stage: RPCConnection.Stage) -> Bool {
+      connections[slot].stage = stage
+      // Unlike the wait for a first byte, a handshake is never without a limit.
+      let limit = configuration.handshakeTimeout > .zero ? configuration.handshakeTimeout : configuration.messageTimeout
+      let rest = bytes.extracting(1..<bytes.byteCount)
+      effects.outbox.secure(connections[slot].id, handshake, received: rest, within: limit)
+      return false
+    }
+    switch bytes.byte(at: 0) {
+    case TLSHandshake.agentByte where certificate == nil:
+      guard let tls = configuration.tls else {
+        return refuse(
+          "TLS connection attempted, server not configured for TLS", "set tls.rpc on all agents, or on none")
+      }
+      return secure(.acceptAgent(region: tls.verifiesNames ? tls.region : nil), .securing)
+    case TLSHandshake.joinerByte where certificate == nil:
+      guard configuration.tls?.acceptsJoiners == true else {
+        return refuse("a machine wants to join, but this server has no CA key", "join at a server made by nomadd init")
+      }
+      return secure(.acceptJoiner, .securingJoiner)
+    case _ where certificate == nil && configuration.tls?.isUpgrading == false:
+      return refuse(
+        "non-TLS connection attempted with RequireTLS set",
+        "give that agent a certificate and tls.rpc, or set tls.rpc_upgrade_mode here until it has them")
+    case FirstByte.raft.rawValue where ![.server, .unchecked].contains(connections[slot].standing):
+      let wanted = PeerIdentity.Role.server.name(in: configuration.tls?.region ?? "")
+      return refuse(
+        "refusing Raft to a peer that is not a server of this region",
+        "its certificate is for \(certificate?.identity.description ?? "nobody"); a server needs one for \(wanted)")
+    default: return true
+    }
+  }
+}

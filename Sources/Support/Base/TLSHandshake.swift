@@ -1,0 +1,112 @@
+/// Which end of a TLS connection we are, and whom we take for the other. Machines choose one; the shell and the
+/// simulator carry it out. See docs/internals/tls.md.
+public enum TLSHandshake: Hashable, Sendable {
+  /// Both ends show a certificate. With a region, the peer must be one of its servers. With `orPlain`, a peer that
+  /// hangs up without a byte is dialed again without TLS.
+  case dialServer(region: String?, orPlain: Bool)
+  /// Both ends show a certificate. With a region, the peer must be one of its clients, or a server of any region.
+  case acceptAgent(region: String?)
+  /// We have no certificate yet. The peer must be a server of the CA whose key has this fingerprint.
+  case dialToJoin(pin: [UInt8])
+  /// Asks for no certificate, and shows the CA's along with ours.
+  case acceptJoiner
+  /// `name` is the DNS name or address that the certificate must have. `offering` is a protocol name for ALPN.
+  case dialHost(name: String, verifies: Bool, offering: String? = nil)
+  /// With `verifiesClient`, the peer needs a certificate of our CA, with any name.
+  case acceptHTTPS(verifiesClient: Bool)
+
+  /// The first bytes on the RPC port that ask for `acceptAgent` and `acceptJoiner`.
+  public static let agentByte: UInt8 = 0x04
+  public static let joinerByte: UInt8 = 0x4A
+  /// The first byte of a ClientHello.
+  public static let recordByte: UInt8 = 0x16
+
+  public var isDialer: Bool {
+    switch self {
+    case .dialServer, .dialToJoin, .dialHost: true
+    case .acceptAgent, .acceptJoiner, .acceptHTTPS: false
+    }
+  }
+
+  /// What a dialer sends in the clear before the handshake.
+  public var preamble: [UInt8] {
+    switch self {
+    case .dialServer: [Self.agentByte]
+    case .dialToJoin: [Self.joinerByte]
+    case .dialHost, .acceptAgent, .acceptJoiner, .acceptHTTPS: []
+    }
+  }
+
+  /// Why a peer with a trusted certificate is still not the one we want.
+  public func objection(to peer: PeerIdentity) -> TLSFailure? {
+    switch self {
+    case .dialServer(let region?, _) where !peer.isNamed(.server, of: region):
+      .misnamed(peer, wanted: PeerIdentity.Role.server.name(in: region))
+    case .acceptAgent(let region?) where !peer.isNamed(.client, of: region) && peer.region(as: .server) == nil:
+      .misnamed(peer, wanted: PeerIdentity.Role.client.name(in: region) + " or server.<region>.nomad")
+    case .dialToJoin where peer.region(as: .server) == nil: .misnamed(peer, wanted: "server.<region>.nomad")
+    default: nil
+    }
+  }
+}
+
+/// The other end of a completed handshake.
+public struct TLSPeer: Hashable, Sendable {
+  /// Without names if no certificate was asked for, or it was not verified.
+  public var identity: PeerIdentity
+  /// Its certificate in DER; empty in the same cases.
+  public var certificate: [UInt8]
+  /// Only for joining: 32 bytes that both ends of this one session know (RFC 8446, 7.5).
+  public var sessionSecret: [UInt8]
+
+  public init(identity: PeerIdentity, certificate: [UInt8] = [], sessionSecret: [UInt8] = []) {
+    (self.identity, self.certificate, self.sessionSecret) = (identity, certificate, sessionSecret)
+  }
+}
+
+/// Why a TLS connection has failed.
+public enum TLSFailure: Error, Hashable, Sendable, CustomStringConvertible {
+  /// The peer that we dialed closed the connection before its first byte.
+  case hungUp
+  case notTLS
+  case timedOut
+  case noCertificate
+  /// The reason is a clause about the certificate.
+  case untrusted(String)
+  case misnamed(PeerIdentity, wanted: String)
+  /// The peer does not accept our certificate. In TLS 1.3 a dialer learns this only after its own part has succeeded.
+  case refused(alert: String)
+  /// No common version or cipher suite.
+  case incompatible(String)
+  case broken(String)
+
+  /// A clause about the peer.
+  public var description: String {
+    switch self {
+    case .hungUp: "it hung up on the TLS handshake"
+    case .notTLS: "it does not speak TLS"
+    case .timedOut: "the TLS handshake took too long"
+    case .noCertificate: "it showed no certificate"
+    case .untrusted(let reason): "its certificate is not trusted: \(reason)"
+    case .misnamed(let peer, let wanted): "its certificate is for \(peer), not for \(wanted)"
+    case .refused(let alert): "it refused our certificate (\(alert))"
+    case .incompatible(let reason): "it has no TLS version or cipher suite in common with us (\(reason))"
+    case .broken(let reason): "the TLS connection broke (\(reason))"
+    }
+  }
+
+  /// What the operator of an agent can do about it.
+  public var remedy: String {
+    switch self {
+    case .hungUp: "set tls.rpc there too, or tls.rpc_upgrade_mode here until all servers have it"
+    case .notTLS: "check the address and port, and that both sides have TLS on"
+    case .timedOut: "check the network and the load of both machines"
+    case .noCertificate: "give it a certificate of the CA in tls.ca_file"
+    case .untrusted: "give it a current certificate of the CA in tls.ca_file, or add its CA there; compare the clocks"
+    case .misnamed: "give it a certificate for its role and region, as `nomad tls cert create` makes them"
+    case .refused: "its log says why; tls.cert_file must be current, of a CA that it trusts, for our role and region"
+    case .incompatible: "compare tls_min_version and tls_cipher_suites on both sides"
+    case .broken: "look for a proxy on the way that changes the traffic"
+    }
+  }
+}

@@ -1,0 +1,196 @@
+import Base
+import COpenSSL
+
+/// One end of a TLS connection, in memory: the caller moves the ciphertext. For the thread of its context only.
+///
+/// Call `receive`, at first with no bytes, until `peer` or `ending` is set, and send the replies. From then on `send`
+/// may be called too.
+@safe public final class TLSSession {
+  /// Why nothing more will be received.
+  public enum Ending: Hashable, Sendable {
+    /// The peer has said so.
+    case closed
+    case failed(TLSFailure)
+  }
+
+  public let handshake: TLSHandshake
+  /// Set when the handshake has succeeded.
+  public private(set) var peer: TLSPeer?
+  public private(set) var ending: Ending?
+
+  private let context: TLSContext
+  let raw: OpaquePointer
+  /// The caller's buffers, during a call.
+  private var input = unsafe UnsafeRawBufferPointer(start: nil, count: 0)
+  private var output: [UInt8] = []
+  /// OpenSSL has asked for more input than there was.
+  private var isStarved = false
+  private var hasClosed = false
+  /// What `verify` has found.
+  var objection: TLSFailure?
+  var identity: PeerIdentity?
+  /// The alert that the peer has sent (RFC 8446, 6).
+  var alert: Int32?
+
+  static let joinProtocol = "nomadd-join/1"
+  private static let exporterLabel = "EXPORTER-nomadd-join"
+
+  /// Throws only if memory runs out, or a host name is not one.
+  public init(_ handshake: TLSHandshake, in context: TLSContext) throws(TLSFailure) {
+    guard let raw = unsafe SSL_new(context.raw) else { throw .broken("out of memory") }
+    unsafe self.raw = raw
+    self.context = context
+    self.handshake = handshake
+    guard let stream = unsafe BIO_new(context.transport) else { throw .broken("out of memory") }
+    unsafe BIO_set_data(stream, Unmanaged.passUnretained(self).toOpaque())
+    unsafe BIO_set_init(stream, 1)
+    unsafe SSL_set_bio(raw, stream, stream)
+    if handshake.isDialer { unsafe SSL_set_connect_state(raw) } else { unsafe SSL_set_accept_state(raw) }
+    do throws(CryptoError) { try prepare() } catch { throw .broken(error.description) }
+  }
+
+  deinit { unsafe SSL_free(raw) }
+
+  // MARK: Traffic
+
+  /// Uses up `ciphertext`, which may end anywhere. Appends what it held to `plain`, and what the peer must be sent to
+  /// `reply`, also when the session fails.
+  public func receive(_ ciphertext: RawSpan, into plain: inout [UInt8], replying reply: inout [UInt8]) {
+    guard ending == nil else { return }
+    swap(&output, &reply)
+    unsafe ciphertext.withUnsafeBytes { bytes in
+      unsafe input = bytes
+      if peer == nil { shakeHands() }
+      // OpenSSL does not read ahead, and `scratch` holds any record, so nothing is left inside when the input is used.
+      while peer != nil, ending == nil, unsafe !input.isEmpty {
+        isStarved = false
+        let count = unsafe SSL_read(raw, context.scratch, Int32(TLSContext.recordBytes))
+        guard count > 0 else {
+          if !isStarved { end() }
+          break
+        }
+        unsafe plain.append(contentsOf: UnsafeRawBufferPointer(start: context.scratch, count: Int(count)))
+      }
+      unsafe input = UnsafeRawBufferPointer(start: nil, count: 0)
+    }
+    swap(&output, &reply)
+  }
+
+  /// Appends the records for `plain`, of less than 2 GB, to `ciphertext`. Precondition: `peer` is set.
+  public func send(_ plain: RawSpan, into ciphertext: inout [UInt8]) {
+    precondition(peer != nil)
+    guard plain.byteCount > 0 else { return }
+    if case .failed = ending { return }
+    swap(&output, &ciphertext)
+    let count = unsafe plain.withUnsafeBytes { unsafe SSL_write(raw, $0.baseAddress, Int32($0.count)) }
+    if count != plain.byteCount { ending = .failed(failure()) }
+    swap(&output, &ciphertext)
+  }
+
+  /// Appends the record that tells the peer that nothing was cut off; once, and only to a sound session.
+  public func close(into ciphertext: inout [UInt8]) {
+    if case .failed = ending { return }
+    guard peer != nil, !hasClosed else { return }
+    hasClosed = true
+    swap(&output, &ciphertext)
+    unsafe SSL_shutdown(raw)
+    swap(&output, &ciphertext)
+  }
+
+  // MARK: The handshake
+
+  private func prepare() throws(CryptoError) {
+    switch handshake {
+    case .dialServer(let region, _):
+      demandCertificate()
+      if let region { ask(for: PeerIdentity.Role.server.name(in: region)) }
+    case .acceptAgent, .acceptHTTPS(verifiesClient: true): demandCertificate()
+    case .acceptHTTPS(verifiesClient: false): break
+    case .dialToJoin:
+      demandCertificate()
+      offer(Self.joinProtocol)
+    case .acceptJoiner:
+      for authority in context.authorities {
+        let certificate = try unsafe Certificate.load(authority.der)
+        unsafe SSL_ctrl(raw, SSL_CTRL_CHAIN_CERT, 1, UnsafeMutableRawPointer(certificate))
+        unsafe X509_free(certificate)
+      }
+    case .dialHost(let name, let verifies, let applicationProtocol):
+      if IPAddress(name) == nil { ask(for: name) }
+      if let applicationProtocol { offer(applicationProtocol) }
+      guard verifies else { break }
+      demandCertificate()
+      // An empty name would turn the check off.
+      guard !name.isEmpty, unsafe SSL_set1_host(raw, name) == 1 else {
+        throw OpenSSL.failure("\(name.quoted) is not a host name")
+      }
+    }
+    if isJoining { unsafe SSL_ctrl(raw, SSL_CTRL_SET_MIN_PROTO_VERSION, TLSContext.number(of: .tls13), nil) }
+  }
+
+  private var isJoining: Bool {
+    if case .dialToJoin = handshake { true } else { handshake == .acceptJoiner }
+  }
+
+  private func demandCertificate() {
+    unsafe SSL_set_verify(raw, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
+  }
+
+  /// Server name indication.
+  private func ask(for name: String) { unsafe copenssl_set_server_name(raw, name) }
+
+  private func offer(_ applicationProtocol: String) {
+    let list = [UInt8(clamping: applicationProtocol.utf8.count)] + applicationProtocol.utf8
+    unsafe SSL_set_alpn_protos(raw, list, UInt32(list.count))
+  }
+
+  private func shakeHands() {
+    isStarved = false
+    guard unsafe SSL_do_handshake(raw) == 1 else { return isStarved ? () : end() }
+    var found = TLSPeer(identity: identity ?? PeerIdentity(names: []))
+    if identity != nil {
+      found.certificate = unsafe OpenSSL.encode { unsafe i2d_X509(SSL_get0_peer_certificate(raw), $0) } ?? []
+    }
+    if isJoining {
+      found.sessionSecret = [UInt8](repeating: 0, count: 32)
+      let label = Self.exporterLabel
+      guard unsafe SSL_export_keying_material(raw, &found.sessionSecret, 32, label, label.utf8.count, nil, 0, 0) == 1
+      else { return end() }
+    }
+    peer = found
+  }
+
+  private func end() {
+    ending = peer != nil && alert == SSL_AD_CLOSE_NOTIFY ? .closed : .failed(failure())
+  }
+
+  // MARK: The transport
+
+  /// A kind of `BIO` that reads and writes the caller's buffers. OpenSSL's own would keep the memory of their peak.
+  static func makeTransport() -> OpaquePointer? {
+    guard let method = unsafe BIO_meth_new(BIO_TYPE_SOURCE_SINK, "session") else { return nil }
+    unsafe BIO_meth_set_read(method) { stream, buffer, size in
+      let session = unsafe TLSSession.of(stream: stream)
+      let count = unsafe min(Int(size), session.input.count)
+      guard count > 0, let start = unsafe session.input.baseAddress else {
+        session.isStarved = true
+        unsafe BIO_set_flags(stream, BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY)
+        return -1
+      }
+      unsafe UnsafeMutableRawPointer(buffer)?.copyMemory(from: start, byteCount: count)
+      unsafe session.input = UnsafeRawBufferPointer(rebasing: session.input[count...])
+      return Int32(count)
+    }
+    unsafe BIO_meth_set_write(method) { stream, bytes, count in
+      unsafe TLSSession.of(stream: stream).output.append(
+        contentsOf: UnsafeRawBufferPointer(start: bytes, count: Int(count)))
+      return count
+    }
+    unsafe BIO_meth_set_ctrl(method) { _, command, _, _ in command == BIO_CTRL_FLUSH ? 1 : 0 }
+    return unsafe method
+  }
+
+  static func of(stream: OpaquePointer?) -> TLSSession {
+    unsafe Unmanaged<TLSSession>.fromOpaque(BIO_get_data(stream)).takeUnretainedValue()
+  }
+}

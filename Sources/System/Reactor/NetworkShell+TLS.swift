@@ -1,0 +1,118 @@
+import Base
+import Crypto
+
+/// Handshakes that wait for their turn. One costs about a millisecond, so a crowd must not have them all at once.
+struct HandshakeQueue {
+  /// The time that handshakes get in one turn of the loop.
+  static let budget = Interval.milliseconds(5)
+  /// Accepted streams in their handshake. Above this, only addresses that have less than their share get more.
+  static let maximumCount = 4096
+
+  var underWay = AddressTally()
+  /// Our own dials and preferred hosts, so that Raft never waits behind a crowd of clients.
+  private var urgent = FairQueue<IPAddress, ConnectionID>(capacity: .max)
+  /// The two take turns: begun handshakes finish soon and free their memory, but cannot keep new ones out.
+  private var begun = FairQueue<IPAddress, ConnectionID>(capacity: .max)
+  private var fresh = FairQueue<IPAddress, ConnectionID>(capacity: .max)
+  private var prefersFresh = false
+
+  var isEmpty: Bool { urgent.isEmpty && begun.isEmpty && fresh.isEmpty }
+
+  mutating func append(_ id: ConnectionID, of host: IPAddress, isUrgent: Bool, hasBegun: Bool) {
+    // The queues have no limit of their own: each stream is in them at most once.
+    if isUrgent {
+      _ = urgent.append(id, bytes: 0, to: host.network)
+    } else if hasBegun {
+      _ = begun.append(id, bytes: 0, to: host.network)
+    } else {
+      _ = fresh.append(id, bytes: 0, to: host.network)
+    }
+  }
+
+  mutating func popFirst() -> ConnectionID? {
+    if let id = urgent.popFirst() { return id }
+    prefersFresh.toggle()
+    return prefersFresh ? fresh.popFirst() ?? begun.popFirst() : begun.popFirst() ?? fresh.popFirst()
+  }
+}
+
+extension NetworkShell {
+  /// Buffers for records that have grown beyond this are given back.
+  static let keptScratchBytes = 1 << 20
+
+  /// Ends (`.local`) every stream without TLS that we have dialed, or accepted on this listener.
+  public func endPlainStreams(acceptedOn tag: ListenerTag) {
+    for stream in streams.values where stream.tls == nil && (stream.listener ?? tag) == tag { stream.endLater(.local) }
+  }
+
+  /// Carries out the directive.
+  func secure(_ stream: StreamEndpoint, _ handshake: TLSHandshake, received: RawSpan, within limit: Interval) {
+    precondition(stream.tls == nil, "a stream is secured once")
+    let tls = SecureLayer(handshake, within: limit)
+    stream.tls = tls
+    guard let host = stream.acceptedFrom else { return }
+    handshakes.underWay.add(1, to: host)
+    let (count, maximum) = (handshakes.underWay.total, HandshakeQueue.maximumCount)
+    guard
+      count <= maximum || preferredHosts.contains(host)
+        || handshakes.underWay[host] <= handshakes.underWay.share(of: maximum, atLeast: 1)
+    else {
+      counters.streamsShed += 1
+      return stream.endLater(.local)
+    }
+    expect(stream.id, within: limit)
+    stream.receive(ciphertext: received, tls)
+  }
+
+  func makeSession(_ handshake: TLSHandshake) throws(TLSFailure) -> TLSSession {
+    if let tls { return try TLSSession(handshake, in: tls) }
+    guard case .dialToJoin = handshake, let bare = try? TLSContext(trusting: []) else {
+      throw .broken("we have no certificate")
+    }
+    return try TLSSession(handshake, in: bare)
+  }
+
+  func queueHandshake(of stream: StreamEndpoint, _ tls: SecureLayer) {
+    guard !tls.isQueued else { return }
+    tls.isQueued = true
+    let isUrgent = stream.acceptedFrom.map(preferredHosts.contains) ?? true
+    handshakes.append(stream.id, of: stream.peer.host, isUrgent: isUrgent, hasBegun: tls.session != nil)
+    scheduleHandshakes()
+  }
+
+  /// The handshake of a stream has succeeded, or the stream is gone.
+  func forgetHandshake(of stream: StreamEndpoint) {
+    if stream.isShakingHands, let host = stream.acceptedFrom { handshakes.underWay.add(-1, to: host) }
+  }
+
+  private func scheduleHandshakes() {
+    guard !areHandshakesScheduled, !handshakes.isEmpty else { return }
+    areHandshakesScheduled = true
+    loop.postpone { [self] in
+      var budget = TurnBudget(HandshakeQueue.budget, clock: Loop.monotonicNow)
+      while budget.admits(), let id = handshakes.popFirst() {
+        guard let stream = streams[id], case .open = stream.state, let tls = stream.tls else { continue }
+        tls.isQueued = false
+        // The wait for us does not count against the peer. Otherwise a long queue would begin only those handshakes
+        // that have no time left to finish.
+        if tls.session == nil, stream.acceptedFrom != nil { expect(id, within: tls.limit) }
+        stream.continueHandshake(tls)
+      }
+      areHandshakesScheduled = false
+      scheduleHandshakes()
+    }
+  }
+
+  /// Whether the peer that we dialed has closed the connection before it sent a byte of the handshake.
+  func hasHungUp(_ stream: StreamEndpoint, _ end: StreamEnd) -> Bool {
+    guard stream.acceptedFrom == nil, let tls = stream.tls else { return false }
+    return tls.session != nil && !tls.hasHeardPeer && (end == .finished || end == .reset)
+  }
+
+  /// Starts again without TLS, under the same ID.
+  func redial(_ stream: StreamEndpoint, _ tls: SecureLayer) {
+    stream.closeNow()
+    dial(stream.id, stream.peer, within: tls.limit)
+    for waiting in tls.backlog { streams[stream.id]?.send(large: waiting.bytes) }
+  }
+}

@@ -1,0 +1,135 @@
+import Base
+import Crypto
+
+/// The part of a stream that exists from the `secure` directive on.
+final class SecureLayer {
+  let handshake: TLSHandshake
+  /// The time for the handshake.
+  let limit: Interval
+  /// Made when the handshake gets its first turn, so that a waiting one holds little.
+  var session: TLSSession?
+  var isEstablished = false
+  /// Ciphertext that waits for a turn of the handshake.
+  var unread: [UInt8] = []
+  /// How the stream has ended behind those bytes.
+  var end: StreamEnd?
+  var isQueued = false
+  var hasHeardPeer = false
+  /// Plain bytes that wait for the handshake, or behind a large payload. Records are numbered, so they must be
+  /// encrypted in the order in which they are sent.
+  var backlog: [(bytes: [UInt8], isLarge: Bool)] = []
+  /// How much of the first entry has been encrypted.
+  var backlogOffset = 0
+
+  init(_ handshake: TLSHandshake, within limit: Interval) { (self.handshake, self.limit) = (handshake, limit) }
+}
+
+/// Stands between the socket and the owner, who sees only plain bytes.
+extension StreamEndpoint {
+  /// While more than this waits for a turn of the handshake, we do not read.
+  private static let maximumUnreadBytes = 16 << 10
+
+  var isShakingHands: Bool { tls.map { !$0.isEstablished } ?? false }
+
+  // MARK: Receiving
+
+  func receive(ciphertext: RawSpan, _ tls: SecureLayer) {
+    guard !tls.isEstablished else { return decrypt(ciphertext, tls) }
+    guard ciphertext.byteCount > 0 else { return }
+    tls.hasHeardPeer = true
+    tls.unread.append(contentsOf: ciphertext)
+    if tls.unread.count > Self.maximumUnreadBytes { stopReading() }
+    shell.queueHandshake(of: self, tls)
+  }
+
+  /// Does the expensive part, with all that has arrived.
+  func continueHandshake(_ tls: SecureLayer) {
+    if tls.session == nil {
+      do throws(TLSFailure) { tls.session = try shell.makeSession(tls.handshake) } catch { return fail(error) }
+      shell.ciphertext.append(contentsOf: tls.handshake.preamble)
+    }
+    let bytes = tls.unread
+    tls.unread = []
+    if bytes.count > Self.maximumUnreadBytes { startReading() }
+    decrypt(bytes.bytes, tls)
+    if let end = tls.end { endLater(end) }
+  }
+
+  private func decrypt(_ ciphertext: RawSpan, _ tls: SecureLayer) {
+    guard let session = tls.session else { return }
+    // Moved out, because the owner may make the shell encrypt while it reads them.
+    var plain: [UInt8] = []
+    swap(&plain, &shell.plain)
+    session.receive(ciphertext, into: &plain, replying: &shell.ciphertext)
+    sendCiphertext()
+    if !tls.isEstablished, let found = session.peer {
+      shell.forgetHandshake(of: self)
+      tls.isEstablished = true
+      shell.loop.delegate?.secured(id, found)
+      if acceptedFrom == nil, case .open = state { shell.loop.delegate?.connected(id) }
+      if case .open = state { flush() }
+    }
+    if !plain.isEmpty, case .open = state { shell.loop.delegate?.received(id, plain.bytes) }
+    plain.removeAll(keepingCapacity: true)
+    swap(&plain, &shell.plain)
+    switch session.ending {
+    case .closed:
+      isPeerFinished = true
+      endLater(.finished)
+    case .failed(let failure): fail(failure)
+    case nil: break
+    }
+  }
+
+  private func fail(_ failure: TLSFailure) { endLater(.tls(failure, peer: peer)) }
+
+  // MARK: Sending
+
+  /// All that the owner has sent in one turn shares its records.
+  func send(plain: RawSpan, _ tls: SecureLayer) {
+    guard acceptsBytes else { return }
+    if tls.isEstablished, tls.backlog.isEmpty {
+      tls.session?.send(plain, into: &shell.ciphertext)
+      if case .failed(let failure) = tls.session?.ending { fail(failure) }
+      return sendCiphertext()
+    }
+    if tls.backlog.last?.isLarge ?? true { tls.backlog.append(([], false)) }
+    tls.backlog[tls.backlog.count - 1].bytes.append(contentsOf: plain)
+    queuedBytes += plain.byteCount
+    startWriting()
+  }
+
+  /// The socket has taken everything. Queues the next piece of the backlog, or the last record of a closed stream.
+  /// Returns false if there is nothing to send.
+  func refill(from tls: SecureLayer) -> Bool {
+    guard tls.isEstablished, let session = tls.session else { return false }
+    if let (bytes, isLarge) = tls.backlog.first {
+      let piece = tls.backlogOffset..<min(bytes.count, tls.backlogOffset + Self.pieceBytes)
+      session.send(bytes.bytes(piece), into: &shell.ciphertext)
+      tls.backlogOffset = piece.upperBound
+      if piece.upperBound == bytes.count {
+        tls.backlog.removeFirst()
+        tls.backlogOffset = 0
+        if isLarge { largeBytes -= bytes.count } else { queuedBytes -= bytes.count }
+      }
+    } else if case .draining = state {
+      session.close(into: &shell.ciphertext)
+    }
+    guard !shell.ciphertext.isEmpty else { return false }
+    unsafe shell.ciphertext.withUnsafeBytes { unsafe enqueue($0) }
+    shell.ciphertext.removeAll(keepingCapacity: true)
+    return true
+  }
+
+  /// With the 22 bytes that TLS 1.3 adds to a record, it still fits one block.
+  private static let pieceBytes = SendBlock.largestBytes - (16 << 10)
+
+  private func sendCiphertext() {
+    guard !shell.ciphertext.isEmpty else { return }
+    var ciphertext: [UInt8] = []
+    swap(&ciphertext, &shell.ciphertext)
+    unsafe ciphertext.withUnsafeBytes { unsafe send(bytes: $0) }
+    ciphertext.removeAll(keepingCapacity: ciphertext.capacity <= NetworkShell.keptScratchBytes)
+    swap(&ciphertext, &shell.ciphertext)
+  }
+}
