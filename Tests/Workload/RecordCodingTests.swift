@@ -9,7 +9,7 @@ import Wire
     #expect(Recorded.all.count == 32)
     for record in Recorded.all {
       guard let again = try Recorded.roundTrip(record.kind, record.bytes) else { continue }
-      let isSame = isSame(record.bytes, again, .record)
+      let isSame = isSame(record.bytes, again)
       #expect(isSame, "\(record.kind) of \(record.version)")
       #expect(try Recorded.roundTrip(record.kind, again) == again)
     }
@@ -22,7 +22,7 @@ import Wire
       var bytes: [UInt8] = []
       try patch.apply(to: record.bytes.bytes, into: &bytes)
       let again = try #require(try Recorded.roundTrip(record.kind, bytes))
-      #expect(isSame(bytes, again, .record), "\(record.kind)")
+      #expect(isSame(bytes, again), "\(record.kind)")
     }
   }
 
@@ -34,7 +34,7 @@ import Wire
         for _ in 0...random.below(4) { bytes[random.below(bytes.count)] = UInt8(random.below(256)) }
         if random.chance(0.2) { bytes = Array(bytes.prefix(random.below(bytes.count))) }
         guard let again = try? Recorded.roundTrip(record.kind, bytes) else { continue }
-        _ = isSame(bytes, again, .record)
+        _ = isSame(bytes, again)
       }
     }
   }

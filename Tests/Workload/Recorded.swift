@@ -1,6 +1,8 @@
 import Foundation
+import JSON
 import Testing
 import Wire
+import Workload
 
 @testable import Workload
 
@@ -37,6 +39,13 @@ struct Recorded: Decodable, Sendable {
   }
 }
 
-func isSame(_ a: [UInt8], _ b: [UInt8], _ style: EncodedComparison.Style) -> Bool {
-  EncodedComparison(style: style).areEqual(a.bytes, b.bytes)
+/// Whether two encoded records say the same: order and the width of numbers aside, and with empty like absent.
+func isSame(_ a: [UInt8], _ b: [UInt8]) -> Bool {
+  func tree(_ bytes: [UInt8]) -> JobDefinition? {
+    var reader = MessagePackReader(bytes.bytes)
+    // Any record can be compared as a job is: to a job, all its fields are unknown ones.
+    return (try? JSONObject(encodedJob: &reader)).map(JobDefinition.init)
+  }
+  guard let first = tree(a), let second = tree(b) else { return false }
+  return first.isEquivalent(to: second)
 }

@@ -44,7 +44,7 @@ final class JobLoad {
   }
 
   private static func revision(of job: Job?) -> Int? {
-    job?.isStopped == false ? job?.specification.meta()["revision"].flatMap { Int($0) } : nil
+    job?.isStopped == false ? job?.meta["revision"].flatMap { Int($0) } : nil
   }
 
   private func change() {
