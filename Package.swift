@@ -58,6 +58,7 @@ let package = Package(
     library("CMPFR", "libmpfr-dev"),
     library("CRE2", "libre2-dev"),
     shim("CSystem", linking: ["resolv"]),
+    shim("CSupervisor", ["CSystem"], linking: []),
     // RE2 is C++, and Swift sees a C header.
     shim("CPatterns", ["CRE2"], linking: ["re2"]),
     shim("CJobFile", ["CMPFR", "COpenSSL"], linking: ["mpfr", "gmp", "crypto", "crypt", "m"]),
@@ -95,7 +96,7 @@ let package = Package(
     module("Server/Scheduler", ["Patterns", "Workload"]),
     module("Server/Server", ["ACL", "JobRules", "RPC", "Region", "Scheduler", "State"]),
 
-    module("System/Reactor", ["CLibUV", "CSystem", "Crypto"]),
+    module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto"]),
     module("System/Durable", ["Base", "CLMDB"]),
     module("System/Archive", ["Crypto", "JSON", "Raft", "CZlib"]),
 

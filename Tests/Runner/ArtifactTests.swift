@@ -30,7 +30,7 @@ import Testing
     let curl = "#!/bin/sh\ncd \(host.directory) && mkdir -p in && cd in && \(script) && cat a.tgz\n"
     try curl.write(toFile: host.directory + "/script", atomically: true, encoding: .utf8)
     // A file that this process wrote cannot be run while the child of another test still holds it open.
-    HostSystem.run(["/usr/bin/install", host.directory + "/script", host.directory + "/curl"])
+    ProgramCall(["/usr/bin/install", host.directory + "/script", host.directory + "/curl"], within: .seconds(10))
     let artifact = Artifact(source: "http://h/a.tgz" + options, destination: destination)
     host.perform(.hook(TaskID(allocation: RunnerHost.allocation, task: "t"), .download(artifact)))
     #expect(host.wait { !host.reports.isEmpty })

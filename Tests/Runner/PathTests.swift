@@ -84,7 +84,7 @@ import Workload
     }
     #expect(host.wait { hasEnded })
     snapshot.close()
-    let listing = PluginCall(["bsdtar", "-tf", "-"], input: archive).output
+    let listing = ProgramCall(["bsdtar", "-tf", "-"], input: archive).output
     #expect(String(decoding: listing, as: UTF8.self) == #"a~\\1/local/"# + "\n" + #"a~\\1/local/own"# + "\n")
     TaskDirectory.moveData(in: root, from: Self.id.allocation, to: next, tasks: [name])
     #expect(FileTree.isDirectory(host.directory + "/outside/data"))

@@ -4,7 +4,7 @@ import Wire
 import Workload
 
 /// Why the client has made a call, which says who gets the answer.
-enum CallPurpose: Hashable, Sendable {
+enum ClientCallPurpose: Hashable, Sendable {
   case heartbeat, poll, pull, reports, drain
   case peerQuery(AllocationID)
   /// The entry of the catalogue with this ID.
@@ -29,7 +29,7 @@ struct ClientCore: Sendable {
   var sessions: [(id: SessionID, peer: SocketAddress)] = []
   /// Why the last round of heartbeats failed.
   var lastFailure = ""
-  private var calls: [CallID: (purpose: CallPurpose, server: SocketAddress)] = [:]
+  private var calls: [CallID: (purpose: ClientCallPurpose, server: SocketAddress)] = [:]
   private var forwardCount: UInt64 = 0
 
   static let logModule = "client"
@@ -68,7 +68,7 @@ struct ClientCore: Sendable {
 
   /// Calls a server. The answer goes to the part that `purpose` names, unless the call is cancelled.
   mutating func call(
-    _ method: String, to server: SocketAddress, for purpose: CallPurpose, within limit: Interval,
+    _ method: String, to server: SocketAddress, for purpose: ClientCallPurpose, within limit: Interval,
     _ effects: inout Effects, body: (inout [UInt8]) -> Void
   ) -> CallID {
     let call = rpc.call(named: method, to: server, deadline: now + limit, at: now, effects: &effects, body: body)
@@ -82,7 +82,7 @@ struct ClientCore: Sendable {
   }
 
   /// Forgets a call that has been answered. Nil if it was cancelled.
-  mutating func finish(_ call: CallID) -> (purpose: CallPurpose, server: SocketAddress)? {
+  mutating func finish(_ call: CallID) -> (purpose: ClientCallPurpose, server: SocketAddress)? {
     calls.removeValue(forKey: call)
   }
 

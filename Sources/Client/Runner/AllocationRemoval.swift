@@ -12,7 +12,7 @@ final class AllocationRemoval {
   var warn: (String) -> Void = { _ in }
   private let settings: RunnerSettings
   private let loop: Loop
-  private var queue: [() -> Void] = []
+  private let steps = SerialSteps()
 
   init(_ settings: RunnerSettings, on loop: Loop) {
     self.settings = settings
@@ -21,11 +21,11 @@ final class AllocationRemoval {
 
   /// Saves the tail of the task's logs, before a removal that is asked for later.
   func keepLogs(of id: TaskID) {
-    enqueue { [self] in
+    steps.enqueue { [self] in
       loop.submitWork { [settings] in
         KeptLogs(settings).keep(id)
       } completion: { [self] _ in
-        next()
+        steps.next()
       }
     }
   }
@@ -36,25 +36,25 @@ final class AllocationRemoval {
     let mark = "\(settings.records)/removing.\(id)"
     FileBytes.replace(mark, with: [])
     let finish = { [self] in
-      guard !queue.isEmpty else { return }
+      guard steps.isRunning else { return }
       loop.submitWork { [settings] in
         Self.removeProcesses(of: id, searches: isUnclaimed, settings)
         Self.removeFiles(of: id, settings)
         unsafe unlink(mark)
       } completion: { [self] _ in
-        guard !queue.isEmpty else { return }
+        guard steps.isRunning else { return }
         let path = "\(settings.allocations)/\(id)"
         if FileTree.isDirectory(path) { warn("cannot remove all files in \(path)") }
         completion()
-        next()
+        steps.next()
       }
     }
-    enqueue { [self] in
+    steps.enqueue { [self] in
       if isUnclaimed, !settings.docker.socket.isEmpty { removeContainers(of: id, then: finish) } else { finish() }
     }
   }
 
-  func close() { queue = [] }
+  func close() { steps.close() }
 
   /// What the engine does not remove now is left to `EngineSweeper`.
   private func removeContainers(of id: AllocationID, then finish: @escaping () -> Void) {
@@ -79,7 +79,9 @@ final class AllocationRemoval {
     }
     let state = "\(settings.records)/runc"
     for name in FileTree.names(in: state, startingWith: "\(id).") {
-      if let runtime = settings.runtime { HostSystem.run([runtime, "--root", state, "delete", "--force", name]) }
+      if let runtime = settings.runtime {
+        ProgramCall([runtime, "--root", state, "delete", "--force", name], within: .seconds(10))
+      }
     }
     if searches { RecordedProcess.killUnrecorded(below: "\(settings.allocations)/\(id)") }
     for group in settings.confinesTasks ? ControlGroup.all(of: id) : [] { group.removeAndWait() }
@@ -93,15 +95,5 @@ final class AllocationRemoval {
         HostSystem.removeTree("\(directory)/\(name)")
       }
     }
-  }
-
-  private func enqueue(_ step: @escaping () -> Void) {
-    queue.append(step)
-    if queue.count == 1 { step() }
-  }
-
-  private func next() {
-    if !queue.isEmpty { queue.removeFirst() }
-    queue.first?()
   }
 }

@@ -5,15 +5,11 @@
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <net/if.h>
-#include <poll.h>
 #include <pthread.h>
 #include <sched.h>
-#include <signal.h>
-#include <spawn.h>
 #include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/vfs.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 /// Runs on its own thread, so that no other work ends up in the new namespace. Returns an errno.
@@ -55,27 +51,4 @@ int csystem_network_enter(const char *path) {
   int result = setns(file, CLONE_NEWNET) == 0 ? 0 : -errno;
   close(file);
   return result;
-}
-
-int csystem_run(char *const *arguments, char *const *environment, const int *streams, int timeout_milliseconds) {
-  posix_spawn_file_actions_t actions;
-  posix_spawn_file_actions_init(&actions);
-  for (int number = 0; number < 3; number++) posix_spawn_file_actions_adddup2(&actions, streams[number], number);
-  pid_t child;
-  int error = posix_spawnp(&child, arguments[0], &actions, NULL, arguments, environment);
-  posix_spawn_file_actions_destroy(&actions);
-  if (error) return -error;
-  struct pollfd end = {.fd = csystem_open_process(child), .events = POLLIN};
-  if (end.fd < 0) {
-    error = -end.fd;
-  } else {
-    int ready;
-    while ((ready = poll(&end, 1, timeout_milliseconds)) < 0 && errno == EINTR) {}
-    if (ready <= 0) error = ETIMEDOUT;
-    close(end.fd);
-  }
-  if (error) kill(child, SIGKILL);
-  int status = 0;
-  while (waitpid(child, &status, 0) < 0 && errno == EINTR) {}
-  return error ? -error : WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
 }

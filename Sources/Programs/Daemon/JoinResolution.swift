@@ -51,12 +51,13 @@ final class JoinResolution {
       }
     case .program(let arguments, let port):
       loop.submitWork {
-        ProgramOutput.read(arguments)
-      } completion: { [self] result in
-        switch result {
-        case .success(let text): settleWords(text, port, position, source: "exec")
-        case .failure(let error):
-          settle(position, [], failure: "exec=\(arguments.joined(separator: " ")): \(error.text)")
+        ProgramCall(arguments, within: .seconds(10))
+      } completion: { [self] call in
+        if call.isSuccess {
+          settleWords(String(decoding: call.output, as: UTF8.self), port, position, source: "exec")
+        } else {
+          let reason = call.errors.split(whereSeparator: \.isNewline).last ?? "the program failed"
+          settle(position, [], failure: "exec=\(arguments.joined(separator: " ")): \(reason)")
         }
       }
     case .file(let path, let port):

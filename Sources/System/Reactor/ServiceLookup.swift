@@ -36,30 +36,3 @@ public enum ServiceLookup {
     return .success(targets)
   }
 }
-
-/// Reads the output of a program. Blocks, so use it on the thread pool.
-public enum ProgramOutput {
-  public struct Failure: Error, Hashable, Sendable {
-    public var text: String
-  }
-
-  static let maximumBytes = 65_536
-  static let timeoutMilliseconds: Int32 = 10_000
-
-  /// Standard output of the program `arguments`, started without a shell. It fails if the program cannot be started,
-  /// exits with a status other than 0, or prints nothing for 10 s.
-  public static func read(_ arguments: [String]) -> Result<String, Failure> {
-    guard !arguments.isEmpty else { return .failure(Failure(text: "no program was given")) }
-    var output = [CChar](repeating: 0, count: maximumBytes)
-    var pointers: [UnsafeMutablePointer<CChar>?] = unsafe arguments.map { unsafe strdup($0) }
-    unsafe pointers.append(nil)
-    defer { unsafe pointers.forEach { unsafe free($0) } }
-    let size = unsafe pointers.withUnsafeMutableBufferPointer { arguments in
-      unsafe output.withUnsafeMutableBufferPointer { output in
-        unsafe csystem_program_output(arguments.baseAddress, output.baseAddress, output.count, timeoutMilliseconds)
-      }
-    }
-    guard size >= 0 else { return .failure(Failure(text: "the program failed or timed out")) }
-    return .success(String(decoding: output.prefix(Int(size)).map { UInt8(bitPattern: $0) }, as: UTF8.self))
-  }
-}

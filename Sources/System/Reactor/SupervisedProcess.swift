@@ -1,5 +1,6 @@
 import Base
 import CLibUV
+import CSupervisor
 import CSystem
 import Glibc
 
@@ -96,6 +97,10 @@ extension Loop {
       ProcessRequest(record: path, program: "", arguments: arguments, output: pipe, errors: directory), to: supervisor)
   }
 
+  /// After an upgrade or a change of the unit, new tasks must not inherit from the old supervisor. Finding out takes
+  /// ninety system calls, and each start makes three requests.
+  private static let supervisorName = "supervisor.\(String(supervisor_inheritance(), radix: 16))"
+
   /// Returns the connection that the answer comes on.
   private func send(_ request: ProcessRequest, to supervisor: [String]) throws(LoopError) -> Int32 {
     var texts = [request.record, request.user, request.directory, request.program, request.network, request.pidFile]
@@ -108,53 +113,24 @@ extension Loop {
     let nameBytes = request.record.utf8.reversed().prefix { $0 != UInt8(ascii: "/") }.count
     let directory = String(decoding: request.record.utf8.dropLast(nameBytes), as: UTF8.self)
     let files = [input, request.output, request.errors]
-    // After an upgrade or a change of the unit, new tasks must not inherit from the old supervisor.
-    let name = "supervisor.\(String(csystem_inheritance(), radix: 16))"
+    let name = Self.supervisorName
     var listener: Int32 = -1
-    let connection = unsafe csystem_supervisor_send(directory, name, files, &listener)
+    let connection = unsafe supervisor_send(directory, name, files, &listener)
     defer { if listener >= 0 { Glibc.close(listener) } }
     guard connection >= 0 else { throw LoopError(connection, "cannot reach the task supervisor") }
-    let code = listener < 0 ? 0 : spawn(supervisor + [directory + name], descriptors: [listener])
-    guard code == 0 else {
+    guard listener >= 0 else { return connection }
+    do throws(LoopError) {
+      try Subprocess(supervisor + [directory + name], input: listener, isDetached: true).reap(on: self)
+    } catch {
       Glibc.close(connection)
-      throw LoopError(code, "cannot start \(supervisor.first ?? "")")
+      throw error
     }
     return connection
-  }
-
-  /// Runs a program in a session of its own; libuv reaps it. Returns 0 or a negative errno.
-  private func spawn(_ command: [String], descriptors: [Int32]) -> Int32 {
-    var words: [UnsafeMutablePointer<CChar>?] = unsafe command.map { unsafe strdup($0) }
-    unsafe words.append(nil)
-    // swift-format-ignore
-    defer { for unsafe word in unsafe words { unsafe free(word) } }
-    var streams = unsafe descriptors.map { descriptor in
-      var stream = unsafe uv_stdio_container_t()
-      unsafe stream.flags = UV_INHERIT_FD
-      unsafe stream.data.fd = descriptor
-      return unsafe stream
-    }
-    let process = unsafe allocateHandle(uv_process_t.self)
-    let count = Int32(descriptors.count)
-    return unsafe words.withUnsafeMutableBufferPointer { words in
-      unsafe streams.withUnsafeMutableBufferPointer { streams in
-        var options = unsafe uv_process_options_t()
-        unsafe options.file = UnsafePointer(words[0])
-        unsafe options.args = words.baseAddress
-        unsafe options.stdio = streams.baseAddress
-        unsafe options.stdio_count = count
-        unsafe options.flags = UV_PROCESS_DETACHED.rawValue
-        unsafe options.exit_cb = { process, _, _ in unsafe closeHandle(process!) }
-        let code = unsafe uv_spawn(raw, process, &options)
-        if code != 0 { unsafe closeHandle(process) } else { unsafe uv_unref(asHandle(process)) }
-        return code
-      }
-    }
   }
 }
 
 /// The parent of a client's tasks: `nomadd` runs it in a process of its own, which ends after the last of them.
-public func runSupervisor() -> Int32 { unsafe csystem_supervise(CommandLine.arguments.last ?? "") }
+public func runSupervisor() -> Int32 { unsafe supervisor_main(CommandLine.arguments.last ?? "") }
 
 /// Tells when a process has ended that need not be a child of this one.
 @safe public final class ProcessWatch {
@@ -219,16 +195,6 @@ extension HostSystem {
   }
 
   public static func unmount(_ path: String) { unsafe csystem_unmount(path) }
-
-  /// Runs a program to its end, for at most ten seconds; blocks.
-  public static func run(_ command: [String]) {
-    var words: [UnsafeMutablePointer<CChar>?] = unsafe command.map { unsafe strdup($0) }
-    unsafe words.append(nil)
-    // swift-format-ignore
-    defer { for unsafe word in unsafe words { unsafe free(word) } }
-    var output = [CChar](repeating: 0, count: 4096)
-    _ = unsafe csystem_program_output(&words, &output, output.count, 10_000)
-  }
 
   /// Deletes a directory with all that is in it. Does not follow links or leave the file system; blocks.
   public static func removeTree(_ path: String) { unsafe csystem_remove_tree(path) }

@@ -84,7 +84,7 @@ import Workload
     let host = try RunnerHost(docker: Self.socket)
     defer { host.end() }
     let archive = host.directory + "/image.tar"
-    try #require(PluginCall(["docker", "-H", "unix://" + Self.socket, "save", "-o", archive, "busybox:1"]).isSuccess)
+    try #require(ProgramCall(["docker", "-H", "unix://" + Self.socket, "save", "-o", archive, "busybox:1"]).isSuccess)
     var task = Self.task("web", "exit 0")
     task.driver = "podman"
     task.config["image"] = .text("docker-archive:" + archive)

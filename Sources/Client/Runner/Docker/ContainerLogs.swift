@@ -110,8 +110,16 @@ final class ContainerLogs {
     waiter.take()?()
   }
 
+  /// The container has exited. Calls back when its last output has been copied.
+  func drain(_ container: String, _ engine: DockerEngine, on loop: Loop, then next: @escaping () -> Void) {
+    whenRead(within: .seconds(5), on: loop) { [self] in
+      if mayBeIncomplete { resume(container, engine) }
+      whenRead(within: .seconds(5), on: loop, next)
+    }
+  }
+
   /// Calls back at the end of the log, or when nothing has come for this long.
-  func whenRead(within limit: Interval, on loop: Loop, _ body: @escaping () -> Void) {
+  private func whenRead(within limit: Interval, on loop: Loop, _ body: @escaping () -> Void) {
     guard !hasEnded else { return body() }
     waiter = body
     timer = DelayedCall(on: loop, after: limit) { [weak self, byteCount = sink.byteCount] in
@@ -122,7 +130,7 @@ final class ContainerLogs {
 
   /// When a container exits, the engine may end the response without the last lines, or without the last file after a
   /// rotation. They can be asked for wherever lines have timestamps.
-  var mayBeIncomplete: Bool { !sink.hasTerminal && (sink.byteCount == 0 || EngineTime(sink.time) != nil) }
+  private var mayBeIncomplete: Bool { !sink.hasTerminal && (sink.byteCount == 0 || EngineTime(sink.time) != nil) }
 
   func close() {
     request?.cancel()

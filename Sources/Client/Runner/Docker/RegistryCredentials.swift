@@ -36,7 +36,7 @@ struct RegistryCredentials: Hashable, Sendable {
     }
     guard !helper.isEmpty else { return RegistryCredentials() }
     let program = "docker-credential-" + helper
-    let run = PluginCall([program, "get"], input: Array(registry.utf8))
+    let run = ProgramCall([program, "get"], input: Array(registry.utf8))
     // The image may be public.
     if run.output.starts(with: "credentials not found".utf8) { return RegistryCredentials() }
     guard run.isSuccess, let answer = EngineRequest.json(run.output) else {

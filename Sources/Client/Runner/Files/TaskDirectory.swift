@@ -162,7 +162,7 @@ struct TaskDirectory: Sendable {
     HostSystem.removeTree(path)
     // Files of rootless containers belong to subordinate users, so only the engines' tools can remove them.
     for tool in [["podman", "unshare"], ["rootlesskit"]] where getuid() != 0 && FileTree.isDirectory(path) {
-      HostSystem.run(tool + ["rm", "-rf", "--one-file-system", "--", path])
+      ProgramCall(tool + ["rm", "-rf", "--one-file-system", "--", path], within: .seconds(10))
     }
   }
 

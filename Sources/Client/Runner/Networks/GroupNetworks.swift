@@ -11,7 +11,7 @@ final class GroupNetworks {
   private let loop: Loop
   private let settings: RunnerSettings
   private let engine: DockerEngine
-  private var queue: [() -> Void] = []
+  private let steps = SerialSteps()
   var warn: (String) -> Void = { _ in }
 
   init(_ settings: RunnerSettings, on loop: Loop) {
@@ -24,11 +24,11 @@ final class GroupNetworks {
 
   func connect(_ request: NetworkRequest, report: @escaping (NetworkReport) -> Void) {
     let finish = { [self] (outcome: NetworkReport) in
-      guard !queue.isEmpty else { return }
+      guard steps.isRunning else { return }
       report(outcome)
-      next()
+      steps.next()
     }
-    enqueue { [self] in
+    steps.enqueue { [self] in
       var attachment = NetworkAttachment(request.allocation, settings)
       do throws(TaskFailure) { try attachment.begin(request) } catch { return finish(.failed(error)) }
       guard request.hasContainers else { return attach(request, to: nil, then: finish) }
@@ -44,27 +44,27 @@ final class GroupNetworks {
   }
 
   func disconnect(_ id: AllocationID) {
-    enqueue { [self] in
+    steps.enqueue { [self] in
       let attachment = NetworkAttachment(id, settings)
       loop.submitWork {
         attachment.exists ? attachment.undo() : []
       } completion: { [self] (failures: [String]) in
-        guard !queue.isEmpty else { return }
+        guard steps.isRunning else { return }
         for text in failures { warn("cannot remove the network of allocation \(id): \(text)") }
         guard attachment.hasContainer else {
           attachment.forget()
-          return next()
+          return steps.next()
         }
         PauseContainer(id, engine).remove { [self] isGone in
           if isGone { attachment.forget() }
-          next()
+          steps.next()
         }
       }
     }
   }
 
   func close(removingAll: Bool) {
-    queue = []
+    steps.close()
     for id in recorded where removingAll {
       let attachment = NetworkAttachment(id, settings)
       attachment.undo().forEach(warn)
@@ -87,15 +87,5 @@ final class GroupNetworks {
           return .failed(error)
         }
       }, completion: finish)
-  }
-
-  private func enqueue(_ step: @escaping () -> Void) {
-    queue.append(step)
-    if queue.count == 1 { step() }
-  }
-
-  private func next() {
-    if !queue.isEmpty { queue.removeFirst() }
-    queue.first?()
   }
 }

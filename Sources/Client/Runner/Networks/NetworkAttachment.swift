@@ -92,7 +92,7 @@ struct NetworkAttachment: Sendable {
     guard lock >= 0 else { throw TaskDirectory.failure("lock the CNI plugins") }
     defer { close(lock) }
     _ = lockf(lock, F_LOCK, 0)
-    let run = PluginCall([program], input: JSONValue.object(config).serialized, environment: environment)
+    let run = ProgramCall([program], input: JSONValue.object(config).serialized, environment: environment)
     let answer = EngineRequest.json(run.output)
     guard run.isSuccess else {
       let reason = answer?["msg"]?.string ?? run.errors
@@ -104,8 +104,8 @@ struct NetworkAttachment: Sendable {
   /// Docker makes the host drop forwarded packets, and the firewall plugin only admits replies.
   private func allowForwarding() throws(TaskFailure) {
     let rule = [NetworkSettings.adminChain, "-o", settings.bridgeName, "-d", settings.bridgeSubnet, "-j", "ACCEPT"]
-    if PluginCall(["iptables", "-w", "-C"] + rule).isSuccess { return }
-    let run = PluginCall(["iptables", "-w", "-A"] + rule)
+    if ProgramCall(["iptables", "-w", "-C"] + rule).isSuccess { return }
+    let run = ProgramCall(["iptables", "-w", "-A"] + rule)
     guard run.isSuccess else { throw TaskFailure(.setup, "iptables: \(run.errors)") }
   }
 

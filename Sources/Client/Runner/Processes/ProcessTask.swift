@@ -149,7 +149,7 @@ final class ProcessTask: DriverTask {
 
   /// Blocks.
   private static func remove(_ group: ControlGroup?, with command: [String]?) {
-    if let command { HostSystem.run(command) }
+    if let command { ProgramCall(command, within: .seconds(10)) }
     group?.removeAndWait()
   }
 

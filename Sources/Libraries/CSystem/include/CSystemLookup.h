@@ -1,7 +1,6 @@
 #ifndef NOMADD_CSYSTEM_LOOKUP_H
 #define NOMADD_CSYSTEM_LOOKUP_H
 
-#include <stddef.h>
 #include <stdint.h>
 
 enum {
@@ -12,9 +11,5 @@ enum {
 /// Looks up SRV records with the C library's resolver; blocks. Writes up to `maximum` names, CSYSTEM_SRV_NAME_BYTES
 /// apart, and their ports. Returns the number of records, or -1 if there was no answer.
 int csystem_lookup_srv(const char *name, char *names, uint16_t *ports, int maximum);
-
-/// Runs a program without a shell and collects its standard output; blocks. Returns the number of bytes written to
-/// `output`, or -1 if the program cannot be started, fails, prints more than `size` bytes, or exceeds the timeout.
-long csystem_program_output(char *const *arguments, char *output, size_t size, int timeout_milliseconds);
 
 #endif

@@ -10,8 +10,4 @@ int csystem_is_namespace(const char *path);
 /// Moves the calling thread into the namespace. Returns 0 or a negative errno.
 int csystem_network_enter(const char *path);
 
-/// Runs a program with these three standard streams, and kills it on timeout. Returns its exit code or a negative
-/// errno.
-int csystem_run(char *const *arguments, char *const *environment, const int *streams, int timeout_milliseconds);
-
 #endif

@@ -7,33 +7,9 @@
 /// Creates an in-memory file with these bytes, positioned at the start. Returns the descriptor or a negative errno.
 int csystem_memory_file(const void *bytes, size_t count);
 
-/// Acts as the parent of a client's tasks, so that their exit codes and output need no agent. Descriptor 0 listens at
-/// `path`. Returns an exit status when no task is left and all output has been copied.
-///
-/// Each connection passes three descriptors: a request, and the task's stdout and stderr. The request consists of
-/// NUL-terminated strings: those of `struct launch` in order, with the argument count before the arguments. The answer
-/// is one line: the record, or `failed ` and the reason.
-///
-/// A request without a program passes a named pipe and a directory instead, and has the arguments of
-/// `csystem_log_open`. The pipe is copied to that log until its writers have gone, or until the agent sends a byte and
-/// the pipe is empty. Then the answer is `done`. Asking again for the same pipe only replaces the connection.
-///
-/// The record file contains `running PID START PARENT START` before the task runs, and `exited CODE SIGNAL` before it
-/// is reaped. START is the start time from /proc/PID/stat, which guards against PID reuse.
-int csystem_supervise(const char *path);
-
-/// Sends three descriptors to the socket `name` in a directory. Returns the connection or a negative errno. If nothing
-/// was listening, `listener` is a new socket for the caller to pass to a supervisor and close; otherwise it is -1.
-int csystem_supervisor_send(const char *directory, const char *name, const int *files, int *listener);
-
-/// Receives the three descriptors. Returns 0 or a negative errno.
-int csystem_supervisor_receive(int connection, int *files);
-
-/// Whether the peer of a Unix socket runs as the same user as this process.
-int csystem_is_own_user(int socket);
-
-/// A hash of what children inherit from this process: program, namespaces, directory, capabilities, limits and user.
-uint64_t csystem_inheritance(void);
+/// Starts a program that is searched in PATH, with these three standard streams (-1: /dev/null) and default signal
+/// handling; if detached, in a session of its own. Returns its process ID or a negative errno.
+int csystem_spawn(char *const *arguments, char *const *environment, const int *streams, int is_detached);
 
 /// Kills the processes of the cgroup at this path. With cgroups v1, one that is forking may escape.
 void csystem_kill_group(const char *group);

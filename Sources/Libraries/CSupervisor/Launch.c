@@ -17,7 +17,7 @@
 
 enum { fixed_strings = 9 };
 
-int csystem_launch_read(int file, struct launch *launch) {
+int supervisor_launch_read(int file, struct launch *launch) {
   struct stat facts;
   if (fstat(file, &facts) != 0) return errno;
   size_t total = (size_t)facts.st_size, count = 0;
@@ -74,7 +74,7 @@ static void require(int error, const char *place, int gate) {
   _exit(127);
 }
 
-void csystem_launch(const struct launch *launch, int output, int errors, int gate) {
+void supervisor_launch(const struct launch *launch, int output, int errors, int gate) {
   setsid();
   char byte;
   if (read(gate, &byte, 1) != 1) _exit(127);

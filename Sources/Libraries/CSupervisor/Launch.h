@@ -9,9 +9,9 @@ struct launch {
 };
 
 /// Returns 0 or an errno. The caller frees `bytes` and `strings` in either case.
-int csystem_launch_read(int file, struct launch *launch);
+int supervisor_launch_read(int file, struct launch *launch);
 
 /// Executes the task in a new process once a byte arrives on `gate`. On failure, writes the reason to `gate`.
-_Noreturn void csystem_launch(const struct launch *launch, int output, int errors, int gate);
+_Noreturn void supervisor_launch(const struct launch *launch, int output, int errors, int gate);
 
 #endif

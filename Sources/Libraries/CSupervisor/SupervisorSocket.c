@@ -10,11 +10,11 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "CSystemTasks.h"
+#include "CSupervisor.h"
 
 static void mix(uint64_t *hash, uint64_t value) { *hash = (*hash ^ value) * 0x100000001b3; }
 
-uint64_t csystem_inheritance(void) {
+uint64_t supervisor_inheritance(void) {
   uint64_t hash = 0xcbf29ce484222325;
   const char *paths[] = {"/proc/self/exe", "/proc/self/ns/mnt", "/proc/self/ns/net", "/proc/self/ns/pid", "."};
   struct stat facts;
@@ -29,7 +29,7 @@ uint64_t csystem_inheritance(void) {
   return hash;
 }
 
-int csystem_is_own_user(int socket) {
+int supervisor_is_own_user(int socket) {
   struct ucred peer;
   return getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &(socklen_t){sizeof peer}) == 0 && peer.uid == geteuid();
 }
@@ -41,7 +41,7 @@ static int reach(int connection, int directory, const char *name, int *listener)
   struct sockaddr_un place = {.sun_family = AF_UNIX};
   snprintf(place.sun_path, sizeof place.sun_path, "/proc/self/fd/%d/%s", directory, name);
   struct sockaddr *address = (struct sockaddr *)&place;
-  if (connect(connection, address, sizeof place) == 0) return csystem_is_own_user(connection) ? 0 : EACCES;
+  if (connect(connection, address, sizeof place) == 0) return supervisor_is_own_user(connection) ? 0 : EACCES;
   if (errno != ENOENT && errno != ECONNREFUSED) return errno;
   unlinkat(directory, name, 0);
   *listener = make_socket();
@@ -66,7 +66,7 @@ static struct msghdr message_in(struct envelope *envelope) {
       .msg_controllen = CMSG_LEN(files_bytes)};
 }
 
-int csystem_supervisor_send(const char *path, const char *name, const int *files, int *listener) {
+int supervisor_send(const char *path, const char *name, const int *files, int *listener) {
   *listener = -1;
   int directory = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
   if (directory < 0) return -errno;
@@ -83,7 +83,7 @@ int csystem_supervisor_send(const char *path, const char *name, const int *files
   return error ? -error : connection;
 }
 
-int csystem_supervisor_receive(int connection, int *files) {
+int supervisor_receive(int connection, int *files) {
   struct envelope envelope;
   struct msghdr message = message_in(&envelope);
   if (recvmsg(connection, &message, MSG_CMSG_CLOEXEC) < 0) return -errno;

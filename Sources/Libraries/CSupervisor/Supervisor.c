@@ -13,6 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "CSupervisor.h"
 #include "CSystemTasks.h"
 #include "Launch.h"
 #include "LogCopies.h"
@@ -118,7 +119,7 @@ static int start(struct task *task) {
   pid_t process = fork();
   int error = errno;
   close(gate[process == 0 ? 0 : 1]);
-  if (process == 0) csystem_launch(&task->launch, task->logs[0], task->logs[1], gate[1]);
+  if (process == 0) supervisor_launch(&task->launch, task->logs[0], task->logs[1], gate[1]);
   task->gate = gate[0];
   if (process < 0) return error;
   task->process = process;
@@ -130,14 +131,14 @@ static int start(struct task *task) {
 
 static void take_request(struct task *task) {
   int files[3];
-  int error = -csystem_supervisor_receive(task->agent, files);
+  int error = -supervisor_receive(task->agent, files);
   if (!error) {
     memcpy(task->logs, files + 1, sizeof task->logs);
-    error = csystem_launch_read(files[0], &task->launch);
+    error = supervisor_launch_read(files[0], &task->launch);
     close(files[0]);
   }
   if (!error && *task->launch.program == 0) {
-    error = csystem_copies_add(task->agent, task->logs[0], task->logs[1], task->launch.arguments);
+    error = supervisor_copies_add(task->agent, task->logs[0], task->logs[1], task->launch.arguments);
     if (!error) task->agent = -1;
   } else if (!error) {
     error = start(task);
@@ -211,7 +212,7 @@ static void free_finished(void) {
 /// Returns false if connections have to wait, for lack of descriptors.
 static bool accept_all(void) {
   for (int agent; (agent = accept4(STDIN_FILENO, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) >= 0;) {
-    struct task *task = csystem_is_own_user(agent) ? malloc(sizeof *task) : NULL;
+    struct task *task = supervisor_is_own_user(agent) ? malloc(sizeof *task) : NULL;
     if (task == NULL) {
       close(agent);
       continue;
@@ -233,7 +234,7 @@ static void serve(int signals, int copies, int listener, int milliseconds) {
     if (files[count].fd >= 0) owners[count++] = task;
   }
   if (poll(files, count, milliseconds) < 0) return;
-  csystem_copies_serve();
+  supervisor_copies_serve();
   // The oldest is last.
   while (count-- > fixed) {
     if (files[count].revents) (owners[count]->process ? read_gate : take_request)(owners[count]);
@@ -241,9 +242,9 @@ static void serve(int signals, int copies, int listener, int milliseconds) {
   if (files[0].revents) reap(signals);
 }
 
-static bool is_idle(void) { return tasks == NULL && !csystem_copies_exist(); }
+static bool is_idle(void) { return tasks == NULL && !supervisor_copies_exist(); }
 
-int csystem_supervise(const char *path) {
+int supervisor_main(const char *path) {
   // Signals stop only tasks; this process exits after them.
   signal(SIGINT, SIG_IGN);
   signal(SIGTERM, SIG_IGN);
@@ -254,7 +255,7 @@ int csystem_supervise(const char *path) {
   sigemptyset(&children);
   sigaddset(&children, SIGCHLD);
   sigprocmask(SIG_BLOCK, &children, NULL);
-  int signals = signalfd(-1, &children, SFD_CLOEXEC | SFD_NONBLOCK), copies = csystem_copies_begin(), is_listening = 0;
+  int signals = signalfd(-1, &children, SFD_CLOEXEC | SFD_NONBLOCK), copies = supervisor_copies_begin(), is_listening = 0;
   getsockopt(STDIN_FILENO, SOL_SOCKET, SO_ACCEPTCONN, &is_listening, &(socklen_t){sizeof is_listening});
   if (signals < 0 || copies < 0 || !is_listening || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0) return 1;
   prctl(PR_SET_NAME, "task-supervisor");
@@ -270,7 +271,7 @@ int csystem_supervise(const char *path) {
       is_listening = 0;
     }
     if (is_idle()) return 0;
-    int milliseconds = is_full ? 250 : csystem_copies_wait() ? 1000 : -1;
+    int milliseconds = is_full ? 250 : supervisor_copies_wait() ? 1000 : -1;
     serve(signals, copies, is_listening && !is_full ? STDIN_FILENO : -1, milliseconds);
   }
 }

@@ -5,19 +5,19 @@
 
 /// The supervisor's copying of named pipes to log files.
 
-/// Returns a descriptor that is readable when `csystem_copies_serve` has work, or -1.
-int csystem_copies_begin(void);
+/// Returns a descriptor that is readable when `supervisor_copies_serve` has work, or -1.
+int supervisor_copies_begin(void);
 
 /// `arguments` are the log's name, its number of files and their size in bytes. Returns 0 or an errno. On success,
 /// `agent` belongs to the copy; the other descriptors stay the caller's.
-int csystem_copies_add(int agent, int pipe, int directory, char **arguments);
+int supervisor_copies_add(int agent, int pipe, int directory, char **arguments);
 
 /// Reads once from each pipe that has output, so that a flood does not hold up the others.
-void csystem_copies_serve(void);
+void supervisor_copies_serve(void);
 
-bool csystem_copies_exist(void);
+bool supervisor_copies_exist(void);
 
-/// Whether `csystem_copies_serve` must be called every second, because another supervisor still has a pipe.
-bool csystem_copies_wait(void);
+/// Whether `supervisor_copies_serve` must be called every second, because another supervisor still has a pipe.
+bool supervisor_copies_wait(void);
 
 #endif

@@ -35,9 +35,9 @@ static struct copy *copies;
 static int events = -1;
 static size_t waiting_count;
 
-int csystem_copies_begin(void) { return events = epoll_create1(EPOLL_CLOEXEC); }
-bool csystem_copies_exist(void) { return copies != NULL; }
-bool csystem_copies_wait(void) { return waiting_count > 0; }
+int supervisor_copies_begin(void) { return events = epoll_create1(EPOLL_CLOEXEC); }
+bool supervisor_copies_exist(void) { return copies != NULL; }
+bool supervisor_copies_wait(void) { return waiting_count > 0; }
 
 static bool watch(int file, struct copy *copy) {
   return epoll_ctl(events, EPOLL_CTL_ADD, file, &(struct epoll_event){.events = EPOLLIN, .data.ptr = copy}) == 0;
@@ -97,7 +97,7 @@ static void take_over(struct copy *copy) {
   finish(copy);
 }
 
-int csystem_copies_add(int agent, int pipe, int directory, char **arguments) {
+int supervisor_copies_add(int agent, int pipe, int directory, char **arguments) {
   struct stat facts;
   if (!arguments[1] || !arguments[2] || fstat(pipe, &facts) != 0 || !S_ISFIFO(facts.st_mode)) return EINVAL;
   for (struct copy *copy = copies; copy != NULL; copy = copy->next) {
@@ -144,7 +144,7 @@ static void serve(struct copy *copy) {
   if (has_task_ended || copy_once(copy) == 0) finish(copy);
 }
 
-void csystem_copies_serve(void) {
+void supervisor_copies_serve(void) {
   enum { ready_max = 64 };
   struct epoll_event ready[ready_max];
   int count = epoll_wait(events, ready, ready_max, 0);

@@ -1,0 +1,288 @@
+import Base
+import Client
+import HTTP
+
+/// One run of a container, from its image to its removal: which call goes to the engine next, and what an answer
+/// means. Does no IO; `DockerTask` carries out its directives.
+///
+/// Each state waits for one answer, and `deadline` says when a state that is repeated after a pause makes its call. The
+/// engine may fail at any call, and may have carried out one that it did not answer.
+struct ContainerMachine {
+  /// A request to the engine about `container`.
+  enum Call: Hashable {
+    case create, start, inspect, wait, remove
+    /// The image's stop signal, and after this many seconds SIGKILL.
+    case stop(seconds: Int)
+    /// The task's own stop signal.
+    case interrupt(String)
+    case signal(String)
+  }
+
+  enum Directive: Hashable {
+    /// Build the task's directory and get its image: `handleImage`, or `handleFailure`.
+    case prepare
+    /// `handle(_:to:)`; for `create` also `handleFailure`, if no request can be made of the task.
+    case ask(Call)
+    case followLogs(resuming: Bool)
+    /// The engine was away, and has ended the response.
+    case resumeLogs
+    /// `handleLogsDrained`
+    case drainLogs
+    /// Write the exit to the run's record: `handleExitStored`.
+    case store(TaskExit)
+    case report(TaskReport)
+    /// The last directive. `isRemoved`: the engine was told to forget the container and its logs.
+    case end(TaskReport, isRemoved: Bool)
+  }
+
+  private enum State: Hashable {
+    /// -> creating, ended
+    case preparing
+    /// -> creating, clearing, starting, removing, ended
+    case creating(attempt: Int)
+    /// Removes a container of the same name, left by an agent that died while starting it. -> creating, removing
+    case clearing(attempt: Int)
+    /// -> verifying, describing, running, removing
+    case starting(attempt: Int)
+    /// A start that failed may have worked, and another would run the task twice. -> verifying, starting, running,
+    /// removing
+    case verifying(attempt: Int, error: String)
+    /// Asks for its address and its process. -> running
+    case describing
+    /// Looks for the container of an earlier agent. -> recovering, running, removing, ended
+    case recovering
+    /// -> running, inspecting
+    case running
+    /// It has exited; with no code if it is gone. -> inspecting, draining
+    case inspecting(code: Int?)
+    /// Its last output may still be on its way. -> storing
+    case draining(TaskExit)
+    /// Once the container is gone, only the record keeps the next agent from running it again. -> removing, ended
+    case storing(TaskExit)
+    /// -> ended
+    case removing(TaskReport)
+    case ended
+  }
+
+  /// Runs beside the state, because the engine may be down while the task stops.
+  private enum Stop: Hashable {
+    /// Before the container runs.
+    case wanted(signal: String, limit: Interval)
+    /// The engine is asked to stop it at `dueAt`; nil: it has been.
+    case enforcing(seconds: Int, dueAt: Instant?, failures: Int)
+  }
+
+  /// Its ID, or until that is known its name, as in a path.
+  private(set) var container: String
+  /// Its first process, if `wantsProcess`.
+  private(set) var process: Int32?
+  private let task: TaskSpecification
+  private let wantsProcess: Bool
+  private var state = State.ended
+  /// Until then the state's call is not made.
+  private var pausedUntil: Instant?
+  private var stop: Stop?
+  private var directives: [Directive] = []
+
+  private static let attemptsMax = 6
+  private static let stopPauses: [Interval] = [.seconds(5), .seconds(20), .seconds(80), .seconds(120)]
+
+  /// Call `start` or `recover` next.
+  init(_ task: TaskSpecification, wantsProcess: Bool) {
+    self.task = task
+    self.wantsProcess = wantsProcess
+    container = ContainerRequest.name(task.id).percentEncoded()
+  }
+
+  var isPreparing: Bool { state == .preparing }
+  var isRunning: Bool { state == .running }
+
+  var deadline: Instant? {
+    guard isRunning, case .enforcing(_, let dueAt, _) = stop else { return pausedUntil }
+    return earliest(pausedUntil, dueAt)
+  }
+
+  mutating func nextDirective() -> Directive? { directives.isEmpty ? nil : directives.removeFirst() }
+
+  // MARK: Commands
+
+  mutating func start() { enter(.preparing) }
+
+  /// `exit` is what the run's record holds.
+  mutating func recover(exit: TaskExit?) { enter(exit.map { .removing(.exited($0)) } ?? .recovering) }
+
+  /// An empty signal is the image's.
+  mutating func stop(signal: String, within limit: Interval, at now: Instant) {
+    stop = .wanted(signal: signal, limit: limit)
+    // A pull can take minutes, and continues without this task.
+    if state == .preparing { end(.lost) }
+    if isRunning { beginStop(at: now) }
+  }
+
+  mutating func signal(_ name: String) { if isRunning { directives.append(.ask(.signal(name))) } }
+
+  /// The agent is shutting down: nothing more is done.
+  mutating func leave() { (state, pausedUntil, directives) = (.ended, nil, []) }
+
+  // MARK: Input
+
+  mutating func handleImage() { if state == .preparing { enter(.creating(attempt: 1)) } }
+
+  mutating func handleFailure(_ failure: TaskFailure) { end(stop == nil ? .failed(failure) : .lost) }
+
+  mutating func handleLogsDrained() { if case .draining(let exit) = state { enter(.storing(exit)) } }
+
+  /// If it could not be stored, the container keeps it, and is left to the sweeper or to the next run.
+  mutating func handleExitStored(_ isStored: Bool) {
+    guard case .storing(let exit) = state else { return }
+    if isStored { enter(.removing(.exited(exit))) } else { end(.exited(exit)) }
+  }
+
+  mutating func handleTimeout(at now: Instant) {
+    if let due = pausedUntil, now >= due {
+      if isRunning { directives.append(.resumeLogs) }
+      enter(state)
+    }
+    if isRunning, case .enforcing(let seconds, let due?, let failures) = stop, now >= due {
+      stop = .enforcing(seconds: seconds, dueAt: nil, failures: failures)
+      directives.append(.ask(.stop(seconds: seconds)))
+    }
+  }
+
+  /// `answer` is the body of the response; null if it has none.
+  mutating func handle(_ answer: Result<JSONValue, EngineFailure>, to call: Call, at now: Instant) {
+    switch (call, answer) {
+    case (.create, _), (.start, _), (.inspect, _), (.wait, _), (.remove, _):
+      switch answer {
+      case .success(let body): succeeded(body, at: now)
+      case .failure(let failure): failed(failure, at: now)
+      }
+    case (.stop, .failure(let failure)) where failure.status != 404:
+      guard case .enforcing(let seconds, _, let failures) = stop else { return }
+      let pause = Self.stopPauses[min(failures, Self.stopPauses.count - 1)]
+      stop = .enforcing(seconds: seconds, dueAt: now + pause, failures: failures + 1)
+    case (.signal(let name), .failure(let failure)) where state != .ended:
+      directives.append(.report(.message("Failed to send \(name): \(failure.text)", details: [:])))
+    case (.stop, _), (.interrupt, _), (.signal, _): break
+    }
+  }
+
+  private mutating func succeeded(_ body: JSONValue, at now: Instant) {
+    let status = body["State"]?["Status"]?.string
+    switch state {
+    case .creating:
+      container = body["Id"]?.string ?? container
+      enter(.starting(attempt: 1))
+    case .clearing(let attempt): retry(.creating(attempt: attempt + 1), after: attempt, at: now)
+    case .starting where task.wantsAddress || wantsProcess: enter(.describing)
+    case .verifying(let attempt, let error) where status == "created":
+      if attempt < Self.attemptsMax { enter(.starting(attempt: attempt + 1)) } else { failStart(error, isFinal: false) }
+    case .starting, .verifying, .describing: run(body, .started, at: now)
+    case .recovering:
+      container = body["Id"]?.string ?? container
+      if status == "created" { return enter(.removing(.lost)) }
+      run(body, body["State"]?["Running"]?.bool == true ? .recovered : nil, at: now)
+    case .running: enter(.inspecting(code: body["StatusCode"]?.integer.map { Int($0) }))
+    case .inspecting(let code): enter(.draining(Self.exit(code: code, body["State"])))
+    case .removing(let outcome): end(outcome, isRemoved: true)
+    case .preparing, .draining, .storing, .ended: break
+    }
+  }
+
+  private mutating func failed(_ failure: EngineFailure, at now: Instant) {
+    let isGone = failure.status == 404
+    switch state {
+    case .creating(let attempt) where attempt < Self.attemptsMax && failure.status == 409:
+      enter(.clearing(attempt: attempt))
+    case .creating(let attempt) where attempt < Self.attemptsMax && failure.isTransient:
+      retry(.creating(attempt: attempt + 1), after: attempt, at: now)
+    case .creating:
+      let mayPass = failure.isTransient || isGone || failure.text.contains("Duplicate mount point")
+      handleFailure(TaskFailure(.driver, "failed to create container: \(failure.text)", isFinal: !mayPass))
+    case .starting(let attempt) where failure.status != 409:
+      if failure.isTransient {
+        return retry(.verifying(attempt: attempt, error: failure.text), after: attempt, at: now)
+      }
+      failStart(failure.text, isFinal: true)
+    case .verifying where isGone: failStart(failure.text, isFinal: false)
+    case .recovering where isGone: end(.lost)
+    case .running where isGone: enter(.inspecting(code: nil))
+    // The engine is gone, not the container.
+    case .verifying, .running: pausedUntil = now + .seconds(1)
+    case .recovering: pausedUntil = now + .seconds(2)
+    case .inspecting where failure.isUnanswered: pausedUntil = now + .seconds(1)
+    // These go on without what the engine would have said.
+    case .clearing, .starting, .describing, .inspecting, .removing: succeeded(.null, at: now)
+    case .preparing, .draining, .storing, .ended: break
+    }
+  }
+
+  // MARK: Steps
+
+  private mutating func enter(_ next: State) {
+    (state, pausedUntil) = (next, nil)
+    switch next {
+    case .creating where stop != nil, .starting where stop != nil: enter(.removing(.lost))
+    case .preparing: directives.append(.prepare)
+    case .creating: directives.append(.ask(.create))
+    case .starting: directives.append(.ask(.start))
+    case .verifying, .describing, .recovering, .inspecting: directives.append(.ask(.inspect))
+    case .running: directives.append(.ask(.wait))
+    case .draining: directives.append(.drainLogs)
+    case .storing(let exit): directives.append(.store(exit))
+    case .clearing, .removing: directives.append(.ask(.remove))
+    case .ended: break
+    }
+  }
+
+  private mutating func retry(_ next: State, after attempt: Int, at now: Instant) {
+    (state, pausedUntil) = (next, now + .milliseconds(50) * (1 << attempt))
+  }
+
+  private mutating func failStart(_ text: String, isFinal: Bool) {
+    enter(.removing(.failed(TaskFailure(.driver, "Failed to start container \(container): \(text)", isFinal: isFinal))))
+  }
+
+  /// `report` is nil for a container that has exited while the agent was down.
+  private mutating func run(_ description: JSONValue, _ report: TaskReport?, at now: Instant) {
+    if wantsProcess, let id = description["State"]?["Pid"]?.integer, id > 0 { process = Int32(exactly: id) }
+    let prefersIPv6 = task.config["advertise_ipv6_address"] == .bool(true)
+    if task.wantsAddress, let address = ContainerAddress(description, prefersIPv6: prefersIPv6) {
+      directives.append(.report(.network(.container(address))))
+    }
+    if let report { directives.append(.report(report)) }
+    directives.append(.followLogs(resuming: state == .recovering))
+    enter(.running)
+    beginStop(at: now)
+  }
+
+  private mutating func beginStop(at now: Instant) {
+    guard case .wanted(let signal, let limit) = stop else { return }
+    if signal.isEmpty {
+      stop = .enforcing(seconds: Int(limit.seconds), dueAt: nil, failures: 0)
+      directives.append(.ask(.stop(seconds: Int(limit.seconds))))
+    } else {
+      stop = .enforcing(seconds: 0, dueAt: now + limit, failures: 0)
+      directives.append(.ask(.interrupt(signal)))
+    }
+  }
+
+  private mutating func end(_ outcome: TaskReport, isRemoved: Bool = false) {
+    guard state != .ended else { return }
+    enter(.ended)
+    directives.append(.end(outcome, isRemoved: isRemoved))
+  }
+
+  private static func exit(code: Int?, _ state: JSONValue?) -> TaskExit {
+    var exit = TaskExit(code: state?["ExitCode"]?.integer.map { Int($0) } ?? code ?? -1)
+    exit.isOutOfMemory = state?["OOMKilled"]?.bool ?? false
+    if exit.isOutOfMemory {
+      exit.message = "OOM Killed"
+    } else if code == nil {
+      exit.message = "the container was removed"
+    } else if exit.code != 0 {
+      exit.message = "Docker container exited with non-zero exit code: \(exit.code)"
+    }
+    return exit
+  }
+}

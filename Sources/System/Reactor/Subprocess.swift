@@ -1,0 +1,106 @@
+import Base
+import CSystem
+import Glibc
+
+/// A child of this process: the one way in which the agent starts a program. What must outlive the agent is started by
+/// the supervisor (`Loop.start`), which is such a child.
+public struct Subprocess: Sendable {
+  private let id: Int32
+
+  /// Starts `command[0]`, which is searched in `PATH`. `environment` is added to the agent's, as `NAME=value`. The
+  /// descriptors stay the caller's; -1 is `/dev/null`. A detached child has a session of its own.
+  ///
+  /// The caller must see to its end, with `wait`, `kill` or `reap`.
+  public init(
+    _ command: [String], environment: [String] = [], input: Int32 = -1, output: Int32 = -1, errors: Int32 = -1,
+    isDetached: Bool = false
+  ) throws(LoopError) {
+    guard let program = command.first else { throw LoopError(-EINVAL, "no program was given") }
+    var words: [UnsafeMutablePointer<CChar>?] = unsafe command.map { unsafe strdup($0) }
+    var variables: [UnsafeMutablePointer<CChar>?] = unsafe environment.map { unsafe strdup($0) }
+    var next = unsafe environ
+    while let entry = unsafe next.pointee {
+      unsafe variables.append(strdup(entry))
+      unsafe next += 1
+    }
+    unsafe words.append(nil)
+    unsafe variables.append(nil)
+    // swift-format-ignore
+    defer { for unsafe word in unsafe words + variables { unsafe free(word) } }
+    id = unsafe csystem_spawn(words, variables, [input, output, errors], isDetached ? 1 : 0)
+    guard id > 0 else { throw LoopError(id, "cannot start \(program)") }
+  }
+
+  /// Blocks until it exits, and returns its exit code, or 128 plus the signal. Nil if it still runs after `limit`.
+  public func wait(within limit: Interval) -> Int32? {
+    // Without a descriptor, which old kernels lack, this merely sleeps.
+    var end = pollfd(fd: csystem_open_process(id), events: Int16(POLLIN), revents: 0)
+    unsafe poll(&end, 1, Int32(clamping: limit.milliseconds))
+    if end.fd >= 0 { close(end.fd) }
+    var status: Int32 = 0
+    let ended = unsafe waitpid(id, &status, WNOHANG)
+    if ended == 0 { return nil }
+    return ended < 0 ? -1 : status & 0x7f == 0 ? status >> 8 : 128 + status & 0x7f
+  }
+
+  /// Kills it, and blocks until it is gone. Precondition: `wait` has not returned its exit code.
+  public func kill() {
+    Glibc.kill(id, SIGKILL)
+    while unsafe waitpid(id, nil, 0) < 0, errno == EINTR {}
+  }
+
+  /// Lets it run; nobody needs its exit code.
+  func reap(on loop: Loop) {
+    var watch: ProcessWatch?
+    let collect = { [weak loop] in
+      unsafe waitpid(id, nil, WNOHANG)
+      if let watch = watch.take() { loop?.removeShutDownHooks(of: ObjectIdentifier(watch)) }
+    }
+    watch = ProcessWatch(id, start: csystem_process_start(id), on: loop, ended: collect)
+    guard let owner = watch else { return collect() }
+    loop.atShutDown(for: owner) { watch.take()?.close() }
+  }
+}
+
+/// A short run of a program that may read a request and print an answer. Blocks, so use it on the thread pool.
+public struct ProgramCall: Sendable {
+  /// It has exited with 0.
+  public private(set) var isSuccess = false
+  /// Its standard output; 64 KiB at most.
+  public private(set) var output: [UInt8] = []
+  /// Its standard error, or why it did not run to its end.
+  public private(set) var errors = ""
+
+  private static let maximumBytes = 64 << 10
+  private static let pause = Interval.milliseconds(50)
+
+  /// The program is killed after `limit`, or when it prints too much. The other arguments are `Subprocess`'s.
+  @discardableResult
+  public init(
+    _ command: [String], input: [UInt8] = [], environment: [String] = [], within limit: Interval = .minutes(1)
+  ) {
+    let files = [input, [], []].map { (bytes: [UInt8]) in unsafe csystem_memory_file(bytes, bytes.count) }
+    defer { for file in files where file >= 0 { close(file) } }
+    do throws(LoopError) {
+      if let code = files.first(where: { $0 < 0 }) { throw LoopError(code, "cannot create a file in memory") }
+      let child = try Subprocess(
+        command, environment: environment, input: files[0], output: files[1], errors: files[2])
+      var (code, left) = (Int32?.none, limit)
+      var isNoisy: Bool { lseek(files[1], 0, SEEK_CUR) > Self.maximumBytes || lseek(files[2], 0, SEEK_CUR) > 1 << 20 }
+      while code == nil, left > .zero, !isNoisy { (code, left) = (child.wait(within: Self.pause), left - Self.pause) }
+      if code == nil { child.kill() }
+      if isNoisy { throw LoopError(-EFBIG, "it has printed too much") }
+      if code == nil { throw LoopError(-ETIMEDOUT, "it has not ended within \(Int(limit.seconds)) seconds") }
+      (isSuccess, output) = (code == 0, Self.content(files[1]))
+      errors = String(decoding: Self.content(files[2]), as: UTF8.self)
+    } catch {
+      errors = "\(error)"
+    }
+  }
+
+  private static func content(_ file: Int32) -> [UInt8] {
+    var bytes = [UInt8](repeating: 0, count: maximumBytes)
+    let count = unsafe pread(file, &bytes, maximumBytes, 0)
+    return Array(bytes.prefix(max(0, count)))
+  }
+}

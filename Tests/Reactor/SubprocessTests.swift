@@ -1,0 +1,23 @@
+import Base
+import Reactor
+import Testing
+
+@Suite struct SubprocessTests {
+  @Test func `a program gets its input and environment, and its two outputs are kept apart`() {
+    let call = ProgramCall(["sh", "-c", "cat; echo $WORD >&2"], input: Array("in".utf8), environment: ["WORD=hello"])
+    #expect(call.isSuccess && call.output == Array("in".utf8) && call.errors == "hello\n")
+  }
+
+  @Test(arguments: [
+    (["no-such-program"], "cannot start no-such-program"), (["sleep", "60"], "has not ended"), (["yes"], "too much"),
+  ])
+  func `a program that is missing, slow or noisy fails with the reason`(command: [String], reason: String) {
+    let call = ProgramCall(command, within: .seconds(1))
+    #expect(!call.isSuccess && call.errors.contains(reason))
+  }
+
+  @Test(arguments: [("exit 3", 3), ("kill -TERM $$", 143)])
+  func `the exit code is a shell's`(script: String, code: Int32) throws {
+    #expect(try Subprocess(["sh", "-c", script]).wait(within: .seconds(30)) == code)
+  }
+}

@@ -1,0 +1,145 @@
+import Base
+import Client
+import HTTP
+import Testing
+
+@testable import Runner
+
+/// A container machine, and an engine with room for its one container.
+private struct ContainerWorld {
+  enum Container: Equatable {
+    case created, running
+    case exited(Int)
+  }
+
+  var machine: ContainerMachine
+  var random: RandomSource
+  var now = Instant.start
+  /// The chance that a call fails before the engine has carried it out, and again afterwards.
+  var faults = 0.0
+  var container: Container?
+  var record: TaskExit?
+  var starts = 0
+  var calls: [ContainerMachine.Call] = []
+  var outcomes: [TaskReport] = []
+  private var pending: [ContainerMachine.Call] = []
+
+  init(seed: UInt64 = 1) {
+    machine = ContainerMachine(RunnerHost.task("t", ""), wantsProcess: seed % 2 == 0)
+    random = RandomSource(seed: seed)
+  }
+
+  /// Answers one call, in any order; time passes if none can be.
+  mutating func step() {
+    while let directive = machine.nextDirective() { perform(directive) }
+    let ready = pending.indices.filter { pending[$0] != .wait || container != .running || random.chance(faults) }
+    guard let index = ready.randomElement(using: &random) else {
+      now = max(now, min(machine.deadline ?? .distantFuture, now + .seconds(1)))
+      return machine.handleTimeout(at: now)
+    }
+    let call = pending.remove(at: index)
+    var answer: Result<JSONValue, EngineFailure> = .failure(EngineFailure(status: 0, text: "EOF"))
+    if !random.chance(faults), call != .wait || container != .running {
+      let result = carryOut(call)
+      if !random.chance(faults) { answer = result }
+    }
+    machine.handle(answer, to: call, at: now)
+  }
+
+  mutating func run(steps: Int = 30) { for _ in 0..<steps { step() } }
+
+  /// The calls under way are lost.
+  mutating func restartAgent() {
+    (machine, pending) = (ContainerMachine(RunnerHost.task("t", ""), wantsProcess: false), [])
+    machine.recover(exit: record)
+  }
+
+  private mutating func perform(_ directive: ContainerMachine.Directive) {
+    switch directive {
+    case .prepare: machine.handleImage()
+    case .ask(let call): (pending, calls) = (pending + [call], calls + [call])
+    case .drainLogs: machine.handleLogsDrained()
+    case .store(let exit):
+      if !random.chance(faults) { record = exit }
+      machine.handleExitStored(record != nil)
+    case .end(let outcome, _): outcomes.append(outcome)
+    case .followLogs, .resumeLogs, .report: break
+    }
+  }
+
+  private mutating func carryOut(_ call: ContainerMachine.Call) -> Result<JSONValue, EngineFailure> {
+    switch (call, container) {
+    case (.create, nil): container = .created
+    case (.create, _): return .failure(EngineFailure(status: 409, text: "name in use"))
+    case (_, nil): return .failure(EngineFailure(status: 404, text: "no such container"))
+    case (.start, .running), (.interrupt, _), (.signal, _): break
+    case (.start, _): (container, starts) = (.running, starts + 1)
+    case (.remove, _): container = nil
+    case (.stop, _): if container == .running { container = .exited(137) }
+    case (_, .created): return .success(["State": ["Status": "created"]])
+    case (_, .running): return .success(["State": ["Status": "running", "Running": true]])
+    case (_, .exited(let code)):
+      let code = JSONValue.integer(Int64(code))
+      return .success(["StatusCode": code, "State": ["Status": "exited", "ExitCode": code]])
+    }
+    return .success(.null)
+  }
+}
+
+@Suite struct ContainerMachineTests {
+  @Test func `a leftover container is replaced, and the exit is stored before the container goes`() {
+    var world = ContainerWorld()
+    world.container = .exited(1)
+    world.machine.start()
+    world.run()
+    world.container = .exited(0)
+    world.run()
+    #expect(world.calls == [.create, .remove, .create, .start, .wait, .inspect, .remove])
+    #expect(world.outcomes == [.exited(TaskExit(code: 0))] && world.record == TaskExit(code: 0))
+  }
+
+  @Test func `a container that ignores its signal is killed when its time is up`() {
+    var world = ContainerWorld()
+    world.machine.start()
+    world.run()
+    world.machine.stop(signal: "SIGHUP", within: .seconds(100), at: world.now)
+    world.run(steps: 100)
+    #expect(world.calls.last == .interrupt("SIGHUP"))
+    world.run()
+    #expect(world.calls.contains(.stop(seconds: 0)) && world.record?.code == 137)
+  }
+
+  @Test func `a stop does not wait for the image`() {
+    var machine = ContainerMachine(RunnerHost.task("t", ""), wantsProcess: false)
+    machine.start()
+    machine.stop(signal: "", within: .seconds(5), at: .start)
+    machine.handleImage()
+    let directives = (0..<3).map { _ in machine.nextDirective() }
+    #expect(directives == [.prepare, .end(.lost, isRemoved: false), nil])
+  }
+
+  /// Calls fail before or after they have worked, the container exits, and the agent restarts or stops the task, all
+  /// at seeded moments. When the faults are over, a stop must bring the one last report.
+  @Test func `a container runs once at most, and its exit is never lost`() {
+    for seed in 1...1000 as ClosedRange<UInt64> {
+      var world = ContainerWorld(seed: seed)
+      world.faults = world.random.fraction() / 2
+      world.machine.start()
+      var hasExited = false
+      for _ in 0..<world.random.below(60) where world.outcomes.isEmpty {
+        switch world.random.below(20) {
+        case 0...3 where world.container == .running: (world.container, hasExited) = (.exited(3), true)
+        case 4: world.restartAgent()
+        case 5: world.machine.stop(signal: world.random.chance(0.5) ? "" : "SIGINT", within: .seconds(5), at: world.now)
+        default: world.step()
+        }
+      }
+      world.faults = 0
+      world.machine.stop(signal: "", within: .seconds(5), at: world.now)
+      world.run(steps: 50)
+      #expect(world.starts <= 1 && world.outcomes.count == 1 && world.container != .running, "seed \(seed)")
+      let code: Int? = if case .exited(let exit) = world.outcomes.first { exit.code } else { nil }
+      #expect(code == (world.starts == 0 ? nil : hasExited ? 3 : 137), "seed \(seed)")
+    }
+  }
+}
