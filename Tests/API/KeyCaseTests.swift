@@ -1,3 +1,4 @@
+import Base
 import HTTP
 import Testing
 
@@ -27,14 +28,26 @@ import Testing
     """,
   ]
 
-  private func lowered(_ value: JSONValue) -> JSONValue {
-    if let elements = value.array { return .array(elements.map(lowered)) }
+  /// Gives each letter of each key a seeded case. A planted flaw drops the changed keys below `depth`, as a reader
+  /// would that ignores case only down to there.
+  private func scrambled(_ value: JSONValue, _ random: inout RandomSource, depth: Int) -> JSONValue {
+    if let elements = value.array { return .array(elements.map { scrambled($0, &random, depth: depth) }) }
     guard let members = value.object?.members else { return value }
-    return .object(
-      JSONObject(
-        members: members.map {
-          .init(name: $0.name.hasPrefix("My") ? $0.name : $0.name.lowercased(), value: lowered($0.value))
-        }))
+    var object = JSONObject()
+    for member in members {
+      let letters = member.name.map { random.chance(0.5) ? $0.uppercased() : $0.lowercased() }
+      let name = member.name.hasPrefix("My") ? member.name : letters.joined()
+      if depth > 0 || name == member.name { object[name] = scrambled(member.value, &random, depth: depth - 1) }
+    }
+    return .object(object)
+  }
+
+  private func differences(_ line: String, seed: UInt64, depth: Int = .max) throws -> [String] {
+    var (request, random) = (try request(line), RandomSource(seed: seed))
+    let expected = try #require(try sent(request))
+    #expect(expected.text().contains("My") == line.contains("My"))
+    request.body = Array(scrambled(try JSONValue(parsing: request.body), &random, depth: depth).text().utf8)
+    return Corpus.differences(expected, try #require(try sent(request)))
   }
 
   private func sent(_ request: HTTPRequest) throws -> JSONValue? {
@@ -43,12 +56,12 @@ import Testing
   }
 
   @Test(arguments: requests)
-  func `keys in lower case make the same call`(line: String) throws {
-    var request = try request(line)
-    let expected = try #require(try sent(request))
-    #expect(expected.text().contains("My") == line.contains("My"))
-    request.body = Array(lowered(try JSONValue(parsing: request.body)).text().utf8)
-    #expect(Corpus.differences(expected, try #require(try sent(request))) == [])
+  func `keys in any case make the same call`(line: String) throws {
+    for seed in 1...10 as ClosedRange<UInt64> { #expect(try differences(line, seed: seed) == [], "seed \(seed)") }
+  }
+
+  @Test func `a reader that ignores case only near the top is found`() throws {
+    #expect(try differences(try #require(Self.requests.last), seed: 1, depth: 5) != [])
   }
 
   @Test(arguments: [

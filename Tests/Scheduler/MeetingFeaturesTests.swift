@@ -7,6 +7,7 @@ import Workload
 /// Single cases of what `CombinationTests` draws at random.
 @Suite struct MeetingFeaturesTests {
   private static let hour = JSONValue.integer(3_600_000_000_000)
+  private static let noAttempts: JSONValue = ["Attempts": 0, "Unlimited": false]
   private let player: Player
   private var live: [Allocation] { player.cluster.allocations.values.filter { !$0.isTerminal } }
   /// The version on each node, such as `A0`.
@@ -90,6 +91,21 @@ import Workload
     #expect(live.isEmpty)
     try run("sysbatch", ["Meta": ["new": "yes"]])
     #expect(versions == ["A2", "B2"])
+  }
+
+  @Test func `a canary takes the name of an allocation that has failed for good`() throws {
+    let group: JSONValue = ["Update": ["MaxParallel": 1, "Canary": 1], "ReschedulePolicy": Self.noAttempts]
+    try run("service", group)
+    try player.play(["of": "j", "status": "failed"])
+    try run("service", group, resources: ["CPU": 20, "MemoryMB": 10])
+    #expect(live.map(\.name) == ["j.g[0]"] && live.first?.health?.isCanary == true)
+  }
+
+  @Test func `a forced reschedule needs a policy with attempts`() throws {
+    try run("batch", ["ReschedulePolicy": Self.noAttempts], isHealthy: nil)
+    try player.play(["of": "j", "status": "failed"])
+    try player.play(["evaluate": "j", "force": true])
+    #expect(live.isEmpty)
   }
 
   @Test func `a canary that crashes uses up its attempts`() throws {

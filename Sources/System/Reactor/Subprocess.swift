@@ -35,7 +35,7 @@ public struct Subprocess: Sendable {
   public func wait(within limit: Interval) -> Int32? {
     // Without a descriptor, which old kernels lack, this merely sleeps.
     var end = pollfd(fd: csystem_open_process(id), events: Int16(POLLIN), revents: 0)
-    unsafe poll(&end, 1, Int32(clamping: limit.milliseconds))
+    unsafe poll(&end, 1, Int32(clamping: limit.nanoseconds / 1_000_000))
     if end.fd >= 0 { close(end.fd) }
     var status: Int32 = 0
     let ended = unsafe waitpid(id, &status, WNOHANG)
@@ -46,14 +46,14 @@ public struct Subprocess: Sendable {
   /// Kills it, and blocks until it is gone. Precondition: `wait` has not returned its exit code.
   public func kill() {
     Glibc.kill(id, SIGKILL)
-    while unsafe waitpid(id, nil, 0) < 0, errno == EINTR {}
+    while waitpid(id, nil, 0) < 0, errno == EINTR {}
   }
 
   /// Lets it run; nobody needs its exit code.
   func reap(on loop: Loop) {
     var watch: ProcessWatch?
     let collect = { [weak loop] in
-      unsafe waitpid(id, nil, WNOHANG)
+      waitpid(id, nil, WNOHANG)
       if let watch = watch.take() { loop?.removeShutDownHooks(of: ObjectIdentifier(watch)) }
     }
     watch = ProcessWatch(id, start: csystem_process_start(id), on: loop, ended: collect)

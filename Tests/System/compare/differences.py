@@ -80,8 +80,8 @@ DELIBERATE = {
         case.job.type == "system" and case.has_crashed and not case.only_theirs and case.differs_only_in("^deploy"),
     "a forced reschedule applies after a failed deployment": lambda case:
         case.verbs[-1] == "evaluate" and not case.only_theirs and having(case.ours, "^deploy.* failed"),
-    "an update of a system job reaches every node after `alloc stop`": lambda case:
-        case.job.type == "system" and case.verbs[-2:] in (["stop-alloc", "run"], ["reschedule-alloc", "run"])
+    "an update of a system job reaches every node": lambda case:
+        case.job.type == "system" and case.verbs[-1] in ("run", "revert")
         and len({row.split()[3] for row in having(case.ours, "^alloc.* run running")}) == 1
         and len({row.split()[3] for row in having(case.theirs, "^alloc.* run running")}) > 1,
     "a version that is scaled to zero is not stable": lambda case:
@@ -100,6 +100,15 @@ DELIBERATE = {
     "a stopped batch allocation without attempts does not run again": lambda case:
         case.job.type == "batch" and "reschedule-alloc" in case.verbs[:-1]
         and not case.only_ours - having(case.only_ours, "^jobs"),
+    "a disconnected allocation is updated when its node returns": lambda case:
+        case.is_frozen and case.verbs[-1] in ("run", "touch", "revert") and having(case.only_ours, "^alloc.* unknown")
+        and (case.has("disconnect") == "no-replace" or case.differs_only_in("^alloc.* unknown|^tasks")),
+    "any new version replaces allocations that have failed for good": lambda case:
+        case.has_crashed and case.verbs[-1] in ("touch", "scale", "revert") and not case.only_theirs
+        and having(case.only_ours, "^alloc.* failed"),
+    "a version whose deployment fails does not replace what still runs": lambda case:
+        case.has_crashed and case.job.type == "service" and having(case.ours, "^deploy.* failed")
+        and having(case.only_ours, "^alloc.* run running") and not having(case.only_theirs, "^alloc.* run running"),
     "scaling to the present count makes no version": is_scaled_to_its_count,
 }
 

@@ -157,7 +157,7 @@ struct AllocationClassifier {
   private func state(ofFailed allocation: Allocation) -> AllocationState {
     if allocation.nextAllocation != nil || replacedIDs.contains(allocation.id) { return .gone }
     if !runsCurrentVersion(allocation), job.type.ends { return .gone }
-    guard let policy = allocation.group?.reschedulePolicy else { return .failed }
+    guard let policy = allocation.group?.reschedulePolicy, policy.isEnabled else { return .failed }
     if allocation.transition.forcesReschedule == true { return .rescheduleNow(delay: .zero) }
     if awaitsDeployment(allocation), allocation.transition.reschedules != true { return .failed }
     // The deployment failed, so its unhealthy allocations are not rescheduled.

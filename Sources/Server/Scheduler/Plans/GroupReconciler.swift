@@ -445,7 +445,9 @@ struct GroupReconciler {
   private mutating func placeCanaries(_ count: Int, instead changed: [Allocation]) {
     guard count > 0, admit(count) else { return }
     let taken = Set(canaries.map(\.name))
-    let names = changed.map(\.name).filter { !taken.contains($0) }.prefix(count)
+    // Also an old allocation that has failed gives up its name at the promotion.
+    let failed = holders.map(\.allocation).filter { $0.clientStatus == .failed && !classifier.runsCurrentVersion($0) }
+    let names = (changed + failed).map(\.name).filter { !taken.contains($0) }.prefix(count)
     let others = freeNames(count - names.count, avoiding: taken.union(names))
     for name in names + others { requests.append(PlacementRequest(name: name, job: job, isCanary: true)) }
     updates.canary += count
