@@ -1,3 +1,4 @@
+import ACL
 import Base
 import JSON
 import JobRules
@@ -39,7 +40,9 @@ import Workload
     return bytes
   }
 
-  private func mayCall(_ method: RPCMethod) -> Bool { server.machine.core.refusal(of: method, from: stranger) == nil }
+  private func mayCall(_ method: RPCMethod) -> Bool {
+    method.audience == .members && server.machine.core.isMember(stranger, calling: method)
+  }
 
   @Test func `only a node can report on itself and its allocations`() {
     let report: JSONValue = [["ID": allocation, "ClientStatus": "running"]]

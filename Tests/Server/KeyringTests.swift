@@ -15,7 +15,7 @@ import Workload
 
   private func claims(_ text: JSONValue?) throws -> JSONValue {
     let token = try #require(WebToken(text?.string ?? ""))
-    #expect(token.isSigned(in: server.state))
+    #expect(token.verified(in: server.state) != nil)
     return token.claims
   }
 
@@ -34,10 +34,12 @@ import Workload
     #expect(server.allocation?.signingKeyID == server.state.activeRootKey?.key ?? "")
   }
 
-  @Test(arguments: [false, true]) func `templates need an identity only on Nomad clients`(isOurs: Bool) throws {
+  @Test(arguments: [false, true]) func `a task with templates has an identity before ACLs ask for it`(isOurs: Bool)
+    throws
+  {
     try server.addNode(isOurs: isOurs)
     try server.run(task: ["Templates": [["EmbeddedTmpl": "x", "DestPath": "local/x"]]])
-    #expect(server.allocation?.hasIdentities == !isOurs)
+    #expect(server.allocation?.hasIdentities == true)
   }
 
   @Test func `only an allocation's node gets its identities`() throws {

@@ -31,7 +31,7 @@ import Workload
     var key = FieldMap("Meta", map: metadata)
     key.set("Key", secret)
     let reply = FieldMap("Key", map: key).encoded
-    server.drive { machine, _, effects in machine.core.legacyKeyFetched(reply.bytes, &effects) }
+    server.drive { machine, _, effects in machine.keyring.legacyKeyFetched(reply.bytes, &machine.core, &effects) }
     server.pass(.seconds(2))
     _ = try server.call(.variablesApply, variable)
 

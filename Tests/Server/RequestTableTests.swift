@@ -68,15 +68,27 @@ import Wire
     var number: UInt64 = 0
     func open(_ method: RPCMethod, from host: IPAddress) -> String? {
       number += 1
-      let task = StreamTask(.local(LocalStreamID(number: number, host: host)), method, from: host)
+      let origin = Origin(host: host, certificate: .unchecked, session: nil)
+      let task = StreamTask(.local(LocalStreamID(number: number, host: host)), method, from: origin)
       let refusal = table.refusal(of: task, StreamLimits())
       if refusal == nil { table.insert(task) }
       return refusal
     }
     #expect((0..<1024).allSatisfy { _ in open(.eventStream, from: Self.greedy) == nil })
     #expect(open(.eventStream, from: Self.greedy)?.contains("limits.max_streams_per_client is 1024") == true)
-    #expect((0..<100).count { _ in open(.operatorSnapshotSave, from: Self.honest) == nil } == 16)
-    #expect((0..<2000).count { _ in open(.eventStream, from: Self.honest) == nil } == 1008)
+    #expect((0..<2000).count { _ in open(.eventStream, from: Self.honest) == nil } == 1024)
     #expect(open(.eventStream, from: .loopback) == "too many streams: limits.max_streams is 2048")
+  }
+
+  @Test func `only so many snapshots are made at once`() throws {
+    let server = try LoneServer()
+    let request = FieldMap(texts: ["Region": "global"]).encoded
+    for number in 1...17 as ClosedRange<UInt64> {
+      #expect(server.streamed.isEmpty)
+      server.drive {
+        $0.openStream(LocalStreamID(number: number), .operatorSnapshotSave, request: request, at: $1, effects: &$2)
+      }
+    }
+    #expect(String(decoding: server.streamed, as: UTF8.self).contains("16 snapshots are being saved or restored"))
   }
 }

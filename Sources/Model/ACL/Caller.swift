@@ -35,7 +35,7 @@ public struct Caller: Sendable {
   public struct Target: Sendable {
     /// `*` stands for "at least one".
     public var namespace: String
-    /// Of a node pool.
+    /// Of a node pool; `*` likewise.
     public var name: String
     public var node: NodeID?
 
@@ -75,15 +75,16 @@ public struct Caller: Sendable {
     case .ownNode: identity == .unchecked || node != nil && node == target.node
     case .signedIdentity:
       switch identity {
-      case .workload, .node(_, isSigned: true): target.namespace != "*"
-      case .unchecked: true
+      case .unchecked, .workload, .node(_, isSigned: true): true
       case .anonymous, .token, .node, .introduction: false
       }
+    case .allNamespaces: target.namespace == "*"
     case .management: rights.isManagement
     case .level(let level, let area): rights.allows(level, on: area)
     case .operation(let capability): rights.allows(operation: capability)
     case .namespace(let capabilities, _): rights.allows(anyOf: capabilities, in: target.namespace)
-    case .nodePool(let capability): rights.allows(capability, nodePool: target.name)
+    case .nodePool(let capability, _):
+      target.name == "*" ? rights.allowsSearchingNodePools : rights.allows(capability, nodePool: target.name)
     case .anyOf(let all): all.contains { may($0, on: target) }
     case .allOf(let all): !all.isEmpty && all.allSatisfy { may($0, on: target) }
     }

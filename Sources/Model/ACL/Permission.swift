@@ -14,8 +14,10 @@ public enum Permission: Hashable, Sendable {
   case registration
   /// The node that the object belongs to.
   case ownNode(Object)
-  /// A task or a node with a signed identity, unless it asks about all namespaces at once.
+  /// A task or a node with a signed identity.
   case signedIdentity
+  /// Anybody who asks about all namespaces at once, and so gets a filtered answer.
+  case allNamespaces
   /// A management token.
   case management
   /// At least this level in a block without a name, such as `node { policy = "read" }`.
@@ -24,8 +26,8 @@ public enum Permission: Hashable, Sendable {
   case operation(OperatorCapability)
   /// One of these capabilities in the namespace of the object.
   case namespace(CapabilitySet<NamespaceCapability>, of: Object = .request)
-  /// This capability on the node pool that the request names.
-  case nodePool(NodePoolCapability)
+  /// This capability on a node pool.
+  case nodePool(NodePoolCapability, of: Object = .nodePool)
   /// At least one of these.
   case anyOf([Permission])
   /// Each of these.
@@ -35,17 +37,17 @@ public enum Permission: Hashable, Sendable {
   public enum Object: Hashable, Sendable {
     /// The request's own `Namespace`.
     case request
-    /// What the request names by `AllocID`, `EvalID`, `DeploymentID`, `NodeID`, `ID` and `Name`, in this order.
-    case allocation, evaluation, deployment, node, service, namespace
+    /// What the request names by `AllocID`, `EvalID`, `DeploymentID`, `NodeID`, `ID`, `Name` and `Name`.
+    case allocation, evaluation, deployment, node, service, namespace, nodePool
     /// One or more things that only the service can find, such as a posted job. The capability is demanded in some
-    /// namespace first, and the service demands it in the right one.
+    /// namespace or pool first, and the service demands it in the right one.
     case content
   }
 
   /// What has to be looked up before this permission can be judged.
   public var object: Object {
     switch self {
-    case .namespace(_, let object), .ownNode(let object): object
+    case .namespace(_, let object), .nodePool(_, let object), .ownNode(let object): object
     case .anyOf(let all), .allOf(let all): all.lazy.map(\.object).first { $0 != .request } ?? .request
     default: .request
     }
@@ -71,13 +73,13 @@ extension Permission {
   /// Who is admitted while ACLs are off.
   public var audience: Audience {
     switch self {
-    case .anyone, .filtered, .server, .node, .registration, .signedIdentity: .anyone
+    case .anyone, .filtered, .server, .node, .registration, .signedIdentity, .allNamespaces: .anyone
     case .variables, .ownNode: .members
     case .management: .servers
     case .level(let level, let area): level < .write ? .anyone : area == .node ? .members : .servers
     case .operation(let capability): capability == .keyringRead || capability == .licenseRead ? .anyone : .servers
     case .namespace(let capabilities, _): capabilities.allowAny(of: Self.reading) ? .anyone : .members
-    case .nodePool(let capability): capability == .read ? .anyone : .members
+    case .nodePool(let capability, _): capability == .read ? .anyone : .members
     case .anyOf(let all): all.lazy.map(\.audience).min() ?? .servers
     case .allOf(let all): all.lazy.map(\.audience).max() ?? .servers
     }
@@ -100,12 +102,13 @@ extension Permission: CustomStringConvertible {
     case .registration: "a node, for itself, or a new one"
     case .ownNode: "its own node"
     case .signedIdentity: "a task's or node's identity"
+    case .allNamespaces: "none for namespace `*`, filtered"
     case .management: "management"
     case .level(let level, let area): "\(area):\(level)"
     case .operation(let capability): "operator:\(capability.name)"
     case .namespace(.all, _): "any capability in the namespace"
     case .namespace(let capabilities, _): capabilities.elements.map(\.name).joined(separator: " or ")
-    case .nodePool(let capability): "node_pool:\(capability.name)"
+    case .nodePool(let capability, _): "node_pool:\(capability.name)"
     case .anyOf(let all): all.map(\.description).joined(separator: ", or ")
     case .allOf(let all): all.map(\.description).joined(separator: " and ")
     }

@@ -33,8 +33,8 @@ extension RPCMethod {
     case .nodePoolList: .filtered
     case .nodePoolGetNodePool, .nodePoolListJobs: .nodePool(.read)
     case .nodePoolListNodes: .allOf([.nodePool(.read), .level(.read, on: .node)])
-    case .nodePoolUpsertNodePools: .nodePool(.write)
-    case .nodePoolDeleteNodePools: .nodePool(.delete)
+    case .nodePoolUpsertNodePools: .nodePool(.write, of: .content)
+    case .nodePoolDeleteNodePools: .nodePool(.delete, of: .content)
 
     // Operators.
     case .operatorAutopilotGetConfiguration, .operatorSchedulerGetConfiguration, .operatorServerHealth:
@@ -97,7 +97,8 @@ extension RPCMethod {
     case .allocationsExec: .namespace([.allocExec], of: .allocation)
 
     // Services, variables and volumes.
-    case .serviceRegistrationList, .serviceRegistrationGetService: .anyOf([.namespace([.readJob]), .signedIdentity])
+    case .serviceRegistrationList, .serviceRegistrationGetService:
+      .anyOf([.namespace([.readJob]), .signedIdentity, .allNamespaces])
     case .serviceRegistrationDeleteByID:
       .anyOf([.namespace([.submitJob, .deleteServiceRegistration]), .ownNode(.service)])
     case .variablesList, .variablesRead, .variablesApply, .variablesRenewLock: .variables

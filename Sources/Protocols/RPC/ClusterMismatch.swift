@@ -8,7 +8,7 @@ public struct ClusterMismatch: Hashable, Sendable {
   /// The RPC addresses that its servers advertise.
   public var servers: [SocketAddress]
 
-  public static let field = "ClusterID"
+  public static let field: StaticString = "ClusterID"
   private static let prefix = "the node belongs to another cluster than this one:"
 
   public init(cluster: String, servers: [SocketAddress]) { (self.cluster, self.servers) = (cluster, servers) }

@@ -25,9 +25,8 @@ struct ServerCore: ~Copyable {
   var drafts = DraftQueue()
   var surveys = ConnectionSurveys()
   var activity = ServerActivity()
-  var keyring = KeyringDuties()
-  /// When the locks on variables expire; only the leader knows.
-  var lockTimers = DeadlineQueue<ScopedName>()
+  var authenticator = Authenticator()
+  var keyOrders = KeyOrders()
   var clients = ClientSessions()
 
   /// The entry after which everything that earlier leaders committed is applied, while this new leader waits for it.
@@ -78,6 +77,10 @@ struct ServerCore: ~Copyable {
     }
   }
 
+  mutating func respond(_ caller: CallerID, _ effects: inout Effects, with reply: some Record) {
+    respond(caller, &effects) { reply.pack(into: &$0) }
+  }
+
   mutating func fail(_ caller: CallerID, _ text: String, _ effects: inout Effects) {
     activity.calls.answered(caller, at: now.instant)
     switch caller {
@@ -108,6 +111,28 @@ struct ServerCore: ~Copyable {
   }
 
   // MARK: The log
+
+  /// Builds a log entry, unless a server in the region is too old for it.
+  func entry(_ type: MessageType, _ message: FieldMap, since first: String? = nil) throws(RequestError) -> [UInt8] {
+    if let release = first ?? Self.firstReleases[type] { try requireServers(since: release) }
+    var message = message
+    message.set("Region", configuration.region.name)
+    return [type.rawValue] + message.encoded
+  }
+
+  /// Refuses while the region has a Nomad server from before this release.
+  func requireServers(since release: String) throws(RequestError) {
+    for server in region.directory.local where server.nomaddVersion == 0 && server.status != .left {
+      if let build = BuildNumber(server.build), let needed = BuildNumber(release), build >= needed { continue }
+      throw .refused(
+        "all servers should be running version \(release) or later; \(server.gossipName) runs \(server.build)")
+    }
+  }
+
+  private static let firstReleases: [MessageType: String] = [
+    .serviceUpsert: "1.3.0", .serviceDelete: "1.3.0", .nodePoolUpsert: "1.6.0", .nodePoolDelete: "1.6.0",
+    .variable: "1.4.0", .rootKeyUpsert: "1.9.0", .rootKeyDelete: "1.9.0", .jobVersionTag: "1.9.0",
+  ]
 
   /// Proposes an entry; when it is applied, the caller gets `answer`.
   mutating func propose(_ data: [UInt8], _ answer: ProposalAnswer, _ caller: CallerID, _ effects: inout Effects) {

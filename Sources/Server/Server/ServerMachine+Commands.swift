@@ -115,7 +115,7 @@ extension ServerMachine {
   /// The answer to `.useKeys`.
   public mutating func keyWorkFinished(_ outcome: KeyWork.Outcome, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
-    core.keyWorkFinished(outcome, &effects)
+    keyring.finished(outcome, &core, &effects)
     settle(&effects)
   }
 

@@ -35,7 +35,7 @@ extension ServerMachine {
       }
     }
     if core.region.isEstablished || core.region.raft.hasCaughtUp { core.replica.caughtUp() }
-    core.warnAboutForeignTables(&effects)
+    keyring.warnAboutForeignTables(&core, &effects)
     core.warnAboutUnreadableRecords(&effects)
     core.region.follow(RegionFacts(core.replica.state), &effects)
     core.region.updateBootstrapView(&effects)
@@ -66,7 +66,7 @@ extension ServerMachine {
     guard let last = entries.last else { return }
     core.pending.release(through: last.index)
     streams.applied(through: last.index, &core, &effects)
-    for kept in core.followKeyring() { serve(kept, &effects) }
+    for kept in keyring.follow(&core) { serve(kept, &effects) }
     if core.region.isEstablished { planning.follow(through: last.index, &core, &effects) }
   }
 
@@ -87,7 +87,9 @@ extension ServerMachine {
     case .node(let answer): nodes.respond(caller, answer, index: index, &core, &effects)
     case .job(let answer): core.respond(answer, index: index, to: caller, &effects)
     case .removal(let removal): removal.proceed(for: caller, &core, &effects)
-    case .variable(let answer): answer.send(to: caller, isApplied: isChecked, index: index, &core, &effects)
+    case .variable(let answer):
+      if isChecked { locks.restart(answer.key, core) }
+      answer.send(to: caller, isApplied: isChecked, index: index, &core, &effects)
     case .fields(var reply):
       reply.set("Index", unsigned: index)
       core.respond(caller, &effects) { $0 += reply.encoded }
@@ -158,8 +160,8 @@ extension ServerMachine {
       core.proposeOwn(StateMessage.clusterMetadata(metadata), &effects)
       effects.log.log(.info, "nomad.core", "established cluster id", ["cluster_id": metadata.clusterID])
     }
-    core.takeOverKeyring(&effects)
-    core.takeOverLocks()
+    keyring.takeOver(&core, &effects)
+    locks.takeOver(core)
     nodes.becomeLeader(&core, &effects)
     planning.becomeLeader(&core, &effects)
   }
@@ -169,7 +171,7 @@ extension ServerMachine {
     nodes.loseLeadership()
     planning.loseLeadership(&core, &effects)
     streams.leadershipLost(&core, &effects)
-    for kept in core.followKeyring() { serve(kept, &effects) }
+    for kept in keyring.follow(&core) { serve(kept, &effects) }
     // Consistent queries that wait here are asked again, of the new leader.
     core.replica.watches.wakeAll()
     core.events.append(.leadership(false))

@@ -14,7 +14,7 @@ extension ServerMachine {
     if isLeader {
       state.forEachEvaluation { if !$0.status.isFinal { open.append($0) } }
       reportJobs(withDispatchedJobs, into: &metrics)
-      core.reportLocks(into: &metrics)
+      locks.report(core.replica.state, into: &metrics)
       core.reportReschedules(waitingFor: open, into: &metrics)
     }
     reportQueue(open.filter { $0.status == .pending }, into: &metrics)

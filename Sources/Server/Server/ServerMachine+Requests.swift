@@ -12,130 +12,138 @@ extension ServerMachine {
 
   mutating func serve(_ request: Request, _ effects: inout Effects) {
     var request = request
-    let row = request.method.row
     if request.until == nil { core.activity.calls.received(request.method, from: request.caller, at: core.now.instant) }
-    if case .everyServer(let endpoint) = row.answerer {
-      return status.answer(endpoint, request, &core, &effects)
+    do { try route(&request, &effects) } catch { core.fail(request.caller, RequestError(error).text, &effects) }
+  }
+
+  /// The only place from which handlers are called, apart from those of streams (`StreamService.route`).
+  private mutating func route(_ request: inout Request, _ effects: inout Effects) throws {
+    let row = request.method.row
+    if case .everyServer(let handler) = row, request.method.permission == .anyone {
+      return try handler(&self, request, &effects)
     }
-    do throws(WireError) {
-      var reader = MessagePackReader(request.body)
-      request.options = try QueryOptions(&reader)
-    } catch {
-      return core.fail(request.caller, "msgpack decode error: \(error)", &effects)
-    }
+    var reader = MessagePackReader(request.body)
+    request.options = try QueryOptions(&reader)
     let own = core.configuration.region.name
+    if case .everyServer = row { request.options.region = own }
     if request.options.region.isEmpty {
       // Go's dispatcher looks for the method before anybody asks for a region.
       if request.method == .unrecognized { return core.reject(request.caller, request.name, &effects) }
       guard request.method == .statusLeader || request.method == .statusPeers else {
-        return core.fail(request.caller, "missing region for target RPC", &effects)
+        throw RequestError.refused("missing region for target RPC")
       }
       request.options.region = own
     }
-    if let refusal = core.refusal(of: request) { return core.fail(request.caller, refusal, &effects) }
+    if request.method == .unrecognized {
+      try core.admit(unknown: request.name, from: core.origin(of: request.caller))
+    } else {
+      try core.admit(request.method, request.options, request.body, from: core.origin(of: request.caller))
+    }
     if request.options.region != own { return core.forward(request, toRegion: request.options.region, &effects) }
-    if request.method.needsRootKey, core.lacksRootKey {
-      if let request = routeToLeader(request, &effects) { core.awaitRootKey(request, &effects) }
-      return
-    }
-    switch row.answerer {
-    case .everyServer: break
-    case .anyReplica(let endpoint): read(endpoint, request, &effects)
-    case .leader(let endpoint):
-      if let request = routeToLeader(request, &effects) { write(endpoint, request, &effects) }
-    case .agent: describeHost(request, &effects)
-    case .client: callClient(of: request.text("NodeID"), request, &effects)
-    case .clientOfAllocation: callClientOfAllocation(request, &effects)
-    case .nomad, .stream, .nobody: refuseUnlessLed(request, &effects)
+    switch row {
+    case .everyServer(let handler), .agent(let handler):
+      try core.authorize(&request)
+      try handler(&self, request, &effects)
+    case .anyReplica(let read): try self.read(read, &request, &effects)
+    case .leader(let needsRootKey, let handler):
+      guard leads(request, &effects) else { return }
+      try core.authorize(&request)
+      if needsRootKey, core.replica.state.lacksRootKey { return try keyring.hold(request, &core, &effects) }
+      try checkWrite(request)
+      try handler(&self, request, &effects)
+    case .client(let method):
+      try core.authorize(&request)
+      try callClient(method, of: request.body.text(at: "NodeID"), request, &effects)
+    case .clientOfAllocation(let method):
+      try core.authorize(&request)
+      let node = try core.replica.state.node(ofAllocation: request.body.text(at: "AllocID"))
+      try callClient(method, of: "\(node)", request, &effects)
+    case .nomad, .stream, .nobody: try refuseUnlessLed(&request, &effects)
     }
   }
 
-  private mutating func read(_ endpoint: ReadEndpoint, _ request: borrowing Request, _ effects: inout Effects) {
+  private mutating func read(_ row: ReadRow, _ request: inout Request, _ effects: inout Effects) throws {
     guard request.body.byteCount <= Self.maximumReadBytes else {
-      return core.fail(
-        request.caller, "the request has \(request.body.byteCount) bytes, the limit is \(Self.maximumReadBytes)",
-        &effects)
+      throw RequestError.refused(
+        "the request has \(request.body.byteCount) bytes, the limit is \(Self.maximumReadBytes)")
     }
-    if request.options.allowStale, core.answerFromBeforeRestart(endpoint, request, &effects) { return }
-    if request.options.allowStale, core.mayAnswerStale(endpoint, request), !core.leaderMayKnowDeployment(of: request) {
-      return core.answer(endpoint, request, &effects)
+    if row.traits.contains(.needsRootKey), core.replica.state.lacksRootKey {
+      guard leads(request, &effects) else { return }
+      try core.authorize(&request)
+      return try keyring.hold(request, &core, &effects)
+    }
+    if request.options.allowStale, try core.answerFromBeforeRestart(row, &request, &effects) { return }
+    if request.options.allowStale, core.mayAnswerStale(row, request) {
+      let isFollower = if case .leader = core.route { true } else { false }
+      do {
+        let reading = try core.prepare(row, &request)
+        if !(isFollower && reading.leaderMayKnowMore) { return try core.answer(reading, request, &effects) }
+      } catch let error as RequestError where error == .denied && isFollower {
+        // The token may be newer than our state, or be the secret of a Nomad leader, which only that one knows.
+      }
     }
     switch core.route {
-    case .here where core.isConfirmedLeader(since: request.until): core.answer(endpoint, request, &effects)
+    case .here where core.isConfirmedLeader(since: request.until):
+      let reading = try core.prepare(row, &request)
+      try core.answer(reading, request, &effects)
     case .leader(let address): core.forward(request, to: address, &effects)
     case .here, .nobody, .notReady: core.hold(request, &effects)
     }
   }
 
-  /// Returns the request if this server leads; otherwise it is forwarded, or kept until there is a leader.
-  @_lifetime(copy request)
-  private mutating func routeToLeader(_ request: Request, _ effects: inout Effects) -> Request? {
+  /// Whether this server leads; otherwise the request is forwarded, or kept until there is a leader.
+  ///
+  /// A user's write that finds nothing to do, such as stopping an unknown job, is acknowledged without the log. That is
+  /// a read, and a leader that may have been deposed must not answer it.
+  private mutating func leads(_ request: borrowing Request, _ effects: inout Effects) -> Bool {
     switch core.route {
-    case .here where request.method.audience == .anyone || core.isConfirmedLeader(since: request.until):
-      return request
+    case .here where request.method.audience == .anyone || core.isConfirmedLeader(since: request.until): return true
     case .leader(let address): core.forward(request, to: address, &effects)
     case .here, .nobody, .notReady: core.hold(request, &effects)
     }
-    return nil
+    return false
   }
 
-  private mutating func write(_ endpoint: WriteEndpoint, _ request: borrowing Request, _ effects: inout Effects) {
-    if request.method.changesWork,
-      core.leavesSchedulingToNomad
-    {
-      return core.fail(request.caller, RequestError.unsupported.text, &effects)
-    }
+  private func checkWrite(_ request: borrowing Request) throws(RequestError) {
+    if request.method.changesWork, core.leavesSchedulingToNomad { throw .unsupported }
     if !MessagePackReader(request.body).isShallow, !core.rehearses(.nestingUnchecked) {
-      let text = "the request is nested more than \(MessagePack.maximumWrittenDepth) levels deep; flatten it"
-      return core.fail(request.caller, RPCErrorText.coded(400, text), &effects)
+      throw .invalid("the request is nested more than \(MessagePack.maximumWrittenDepth) levels deep; flatten it")
     }
-    switch endpoint {
-    case .node(let endpoint): nodes.answer(endpoint, request, &core, &effects)
-    case .operators(let endpoint):
-      if endpoint == .collectGarbage { planning.forceCollection(&core, &effects) }
-      operators.answer(endpoint, request, &nodes, &core, &effects)
-    case .job(let endpoint): JobService().answer(endpoint, request, &core, &effects)
-    case .catalog(let endpoint): core.write(catalog: endpoint, request, &effects)
-    case .jobPlan: planning.dryRun(request, &core, &effects)
-    case .allocationReport:
-      core.rememberClient(request)
-      AllocationService().report(request, &core, &effects)
-    case .evaluationDelete: core.deleteEvaluations(request, &effects)
-    case .deriveToken: AllocationService().refuseToken(request, &core, &effects)
-    case .allocationStop: AllocationService().stop(request, &core, &effects)
-    case .deployment(let endpoint): DeploymentService().answer(endpoint, request, &core, &effects)
-    case .dequeueEvaluation: evaluations.dequeue(request, &core, &effects)
-    }
+  }
+
+  /// `System.GarbageCollect`.
+  mutating func collectGarbage(_ request: borrowing Request, _ effects: inout Effects) {
+    planning.forceCollection(&core, &effects)
+    nodes.collect(downFor: .zero, atOnce: true, &core, &effects)
+    core.respond(request.caller, &effects, with: WriteMeta(index: 0))
   }
 
   /// A method that nomadd does not serve. The leader may be a Nomad server, which does.
-  private mutating func refuseUnlessLed(_ request: borrowing Request, _ effects: inout Effects) {
+  private mutating func refuseUnlessLed(_ request: inout Request, _ effects: inout Effects) throws {
     // What is meant for one agent is forwarded once at most: the leader may believe that we can reach the agent.
-    if request.options.forwarded, RPCMethod.isForOneAgent(request.name) {
+    if request.options.forwarded, ["Agent.", "Client", "FileSystem.", "Node"].contains(where: request.name.hasPrefix) {
       return core.reject(request.caller, request.name, &effects)
     }
-    guard let request = routeToLeader(copy request, &effects) else { return }
+    guard leads(request, &effects) else { return }
+    try core.authorize(&request)
     guard case .local = request.caller else { return core.reject(request.caller, request.name, &effects) }
-    core.fail(
-      request.caller,
-      RPCErrorText.coded(501, "\(request.name) is not supported by nomadd, which leads this region"), &effects)
+    throw RequestError.refused(
+      RPCErrorText.coded(501, "\(request.name) is not supported by nomadd, which leads this region"))
   }
 
   /// `Agent.Host`, for a node, a server or `leader`.
-  private mutating func describeHost(_ request: borrowing Request, _ effects: inout Effects) {
-    let (node, name) = (request.text("NodeID"), request.text("ServerID"))
-    if !node.isEmpty { return callClient(of: node, request, &effects) }
+  mutating func describeHost(_ request: borrowing Request, _ effects: inout Effects) throws {
+    let (node, name) = (request.body.text(at: "NodeID"), request.body.text(at: "ServerID"))
+    if !node.isEmpty { return try callClient(.agentHost, of: node, request, &effects) }
     let own = core.configuration.region.gossipName
     if name == "leader" {
-      guard case .some = routeToLeader(copy request, &effects) else { return }
+      guard leads(request, &effects) else { return }
     } else if !name.isEmpty {
-      guard let server = core.server(named: name) else {
-        return core.fail(request.caller, "unknown Nomad server \(name)", &effects)
-      }
+      guard let server = core.server(named: name) else { throw RequestError.refused("unknown Nomad server \(name)") }
       if server.gossipName != own { return core.forward(request, to: server.address, &effects) }
     }
     guard let reply = core.configuration.hostReport?.reply(agentID: own) else {
-      return core.fail(request.caller, HostReport.refusal, &effects)
+      throw RequestError.refused(HostReport.refusal)
     }
     core.respond(request.caller, &effects) { $0.append(contentsOf: reply) }
   }
@@ -148,23 +156,23 @@ extension ServerMachine {
   /// Calls a client over the connection that it opened, here or at another server. The node is looked up in our own
   /// state: one that has just registered may be unknown here for a moment, which costs less than asking the leader for
   /// every request.
-  private mutating func callClient(of text: String, _ request: borrowing Request, _ effects: inout Effects) {
+  private mutating func callClient(
+    _ method: RPCMethod, of text: String, _ request: borrowing Request, _ effects: inout Effects
+  ) throws {
     let caller = request.caller
-    guard !text.isEmpty else { return core.fail(caller, "Must provide the NodeID", &effects) }
-    let unknown = "Unknown node \(text)"
-    let id: NodeID
-    do throws(NodeIDError) { id = try NodeID(text) } catch { return core.fail(caller, error.text, &effects) }
-    guard let node = core.replica.state.node(id) else { return core.fail(caller, unknown, &effects) }
+    guard !text.isEmpty else { throw RequestError.refused("Must provide the NodeID") }
+    let id = try NodeID(text)
+    guard let node = core.replica.state.node(id) else { throw RequestError.refused("Unknown node \(text)") }
     guard let version = BuildNumber(node.version) else {
-      return core.fail(caller, "Unable to determine Nomad version", &effects)
+      throw RequestError.refused("Unable to determine Nomad version")
     }
     guard version >= .firstWithClientRPC else {
-      return core.fail(caller, "Node does not support RPC; requires 0.8 or later", &effects)
+      throw RequestError.refused("Node does not support RPC; requires 0.8 or later")
     }
     if let session = core.clients.session(of: id) {
       let body = request.body
       let call = core.rpc.call(
-        request.method.nameAtClient, overSession: session.id,
+        method, overSession: session.id,
         deadline: core.now.instant + Self.clientCallTimeout + request.method.extraTime, at: core.now.instant,
         effects: &effects
       ) { $0.append(contentsOf: body) }
@@ -173,13 +181,6 @@ extension ServerMachine {
     }
     let kept = core.keep(request, until: core.now.instant + Self.clientCallTimeout)
     if !core.survey(id, for: .call(kept), &effects) { core.fail(caller, "No path to node", &effects) }
-  }
-
-  private mutating func callClientOfAllocation(_ request: borrowing Request, _ effects: inout Effects) {
-    switch core.node(ofAllocation: request.text("AllocID")) {
-    case .success(let node): callClient(of: "\(node)", request, &effects)
-    case .failure(let error): core.fail(request.caller, error.text, &effects)
-    }
   }
 
   // MARK: Answers to our own calls
@@ -195,7 +196,8 @@ extension ServerMachine {
       var connection: ConnectionSurveys.Connection?
       if case .reply(let range) = outcome { connection = .init(batch.bytes(range), server: server) }
       surveyAnswered(id, connection, &effects)
-    case .legacyKey: if case .reply(let range) = outcome { core.legacyKeyFetched(batch.bytes(range), &effects) }
+    case .legacyKey:
+      if case .reply(let range) = outcome { keyring.legacyKeyFetched(batch.bytes(range), &core, &effects) }
     case .surveyPing(let id, let peer):
       surveyAnswered(id, outcome.isAnswer ? .init(server: nil, since: .zero, peer: peer) : nil, &effects)
     case .ping(let caller, let since, let peer):

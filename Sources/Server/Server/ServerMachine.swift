@@ -23,6 +23,8 @@ public struct ServerMachine: ~Copyable {
   var evaluations = EvaluationService()
   var planning = PlanningService()
   var streams = StreamService()
+  var keyring = KeyringDuties()
+  var locks = VariableLocks()
   var backlog = Backlog()
   /// Reused for the events of each turn.
   private var batch = RPCEventBatch()
@@ -115,7 +117,7 @@ public struct ServerMachine: ~Copyable {
   /// Everything here that has a deadline. One list, so that none can be forgotten in `deadline` or in `handleTimeout`.
   private enum Timer: CaseIterable {
     case region, rpc, requests, stateCheck, replica, nodes, operators, evaluations, planning, streams
-    case rotation, legacyKeys, locks, subscribers, backlog
+    case rotation, legacyKeys, locks, subscribers, streamTokens, backlog
   }
 
   private func deadline(of timer: Timer) -> Instant? {
@@ -130,10 +132,11 @@ public struct ServerMachine: ~Copyable {
     case .evaluations: evaluations.deadline
     case .planning: core.region.isEstablished ? planning.deadline : nil
     case .streams: streams.deadline
-    case .rotation: core.region.isEstablished ? core.keyring.deadline : nil
-    case .legacyKeys: core.legacyKeysDeadline
-    case .locks: core.region.isEstablished ? core.lockTimers.next : nil
+    case .rotation: core.region.isEstablished ? keyring.deadline : nil
+    case .legacyKeys: keyring.legacyKeysDeadline(core)
+    case .locks: core.region.isEstablished ? locks.deadline : nil
     case .subscribers: streams.subscribers.heartbeatAt
+    case .streamTokens: streams.reviewAt
     case .backlog: backlog.isEmpty && !core.pending.hasReleased && !core.drafts.hasNext ? nil : core.now.instant
     }
   }
@@ -161,10 +164,11 @@ public struct ServerMachine: ~Copyable {
       case .evaluations: evaluations.handleTimeout(&core, &effects)
       case .planning: planning.handleTimeout(&core, &effects)
       case .streams: streams.handleTimeout(&core, &effects)
-      case .rotation: core.continueRotation(&effects)
-      case .legacyKeys: core.copyLegacyKeys(&effects)
-      case .locks: core.expireLocks(&effects)
+      case .rotation: keyring.continueRotation(&core, &effects)
+      case .legacyKeys: keyring.copyLegacyKeys(&core, &effects)
+      case .locks: locks.expire(&core, &effects)
       case .subscribers: streams.sendEventHeartbeats(&core, &effects)
+      case .streamTokens: streams.review(&core, &effects)
       case .backlog: break
       }
     }
@@ -213,7 +217,7 @@ public struct ServerMachine: ~Copyable {
       let worked =
         core.region.settle(&effects) || drainRegion(&effects) || drainRaft(&effects) || serveDeferred(&effects)
         || drainRPC(&effects)
-        || drainWatches(&effects) || serveFromBacklog(&effects)
+        || keyring.takeOrders(&core, &effects) || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked { continue }
       // All requests of this turn are proposed: they travel together.
       if core.region.raft.hasUnsentProposals {

@@ -82,7 +82,9 @@ public struct SnapshotDecoder: Sendable {
     switch record.type {
     case SnapshotRecord.node:
       do throws(NodeDecodingError) {
-        state.nodes.store(try Node(decoding: record.encoded.bytes))
+        let node = try Node(decoding: record.encoded.bytes)
+        state.indexSecret(of: node)
+        state.nodes.store(node)
       } catch {
         throw .invalidNode("\(error)")
       }

@@ -26,6 +26,7 @@ extension StateStore {
   private mutating func remove(_ ids: [NodeID], _ change: inout Change) throws(ApplyError) {
     for id in ids where nodes[id] == nil { throw .nodeNotFound }
     for id in ids {
+      forgetSecret(of: id)
       nodes.remove(id)
       change.touchNode(id)
     }

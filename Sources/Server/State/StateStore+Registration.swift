@@ -61,9 +61,30 @@ extension StateStore {
       node.events.append(node.event(NodeEvent.registered), createIndex: 0)
     }
     try node.append(event, index: change.index)
+    indexSecret(of: node)
     store(node, &change)
     if createsPool { ensureNodePool(node.nodePool, &change) }
     indexes[TableIndexes.csiPlugins] = change.index
+  }
+
+  /// Call before the node is stored.
+  mutating func indexSecret(of node: Node) {
+    forgetSecret(of: node.id)
+    if let secret = try? NodeID(node.secretID) { nodesBySecret.insert(node.id, into: secret) }
+  }
+
+  mutating func forgetSecret(of id: NodeID) {
+    if let secret = try? NodeID(nodes[id]?.secretID ?? "") { nodesBySecret.remove(id, from: secret) }
+  }
+
+  /// The node that has this secret. O(log n).
+  public func nodeID(withSecret text: String) -> NodeID? {
+    guard let secret = try? NodeID(text) else { return nil }
+    var found: NodeID?
+    return nodesBySecret.contains(in: secret) { id in
+      found = id
+      return true
+    } ? found : nil
   }
 
   private static func node(_ values: inout MessagePackReader) throws(ApplyError) -> Node? {

@@ -232,6 +232,8 @@ extension StateStore {
     _ type: MessageType, _ body: RawSpan, _ set: (inout MessagePackPatch) -> Void
   ) throws(WireError) -> [UInt8] {
     var patch = MessagePackPatch()
+    // Logs are kept and copied, and must not hold the secrets of users.
+    patch.set("AuthToken", text: "")
     set(&patch)
     var data: [UInt8] = [type.rawValue]
     data.reserveCapacity(body.byteCount + 256)

@@ -13,6 +13,8 @@ public struct StateStore: Hashable, Sendable {
   /// which it may be saved. What Raft has delivered or committed can be ahead of it.
   public internal(set) var lastIndex: UInt64 = 0
   var nodes = NodeTable()
+  /// By their secrets, where those are UUIDs.
+  var nodesBySecret = GroupIndex<NodeID, NodeID>()
   var work = WorkTables()
   var indexes = TableIndexes()
   var catalog = CatalogTables()

@@ -83,7 +83,7 @@ extension Heartbeats {
     let cluster = wantedCluster(core)
     guard !cluster.isEmpty else { return plain }
     // Our own encoding is always a map.
-    return (try? [UInt8].patched(plain.bytes) { $0.set(ClusterMismatch.field, text: cluster) }) ?? plain
+    return (try? [UInt8].patched(plain.bytes) { $0.set("\(ClusterMismatch.field)", text: cluster) }) ?? plain
   }
 
   private func node(status: String, _ core: ClientCore) -> NodeDescription {

@@ -71,7 +71,7 @@ struct CallActivity {
     var counters: [String: [Series]] = ["request": [], "query": [], "request_error": []]
     for tally in tallies {
       var names = ["request", tally.method.counterName]
-      if case .anyReplica = tally.method.row.answerer { names.append("query") }
+      if case .anyReplica = tally.method.row { names.append("query") }
       for name in names { counters[name, default: []].append(tally.calls) }
       if tally.times.count > 0, let name = tally.method.timerName { metrics.sample("nomad.nomad." + name, tally.times) }
     }
@@ -100,7 +100,7 @@ struct CallActivity {
 extension RPCMethod {
   /// `job.get_job`; nil for methods that are not timed.
   fileprivate var timerName: String? {
-    switch row.answerer {
+    switch row {
     case .everyServer, .agent, .nomad, .stream, .nobody: return nil
     case .anyReplica, .leader, .client, .clientOfAllocation: break
     }
@@ -117,7 +117,7 @@ extension RPCMethod {
     if self == .unrecognized { return "request_error" }
     let service = String(snakeCaseName.prefix { $0 != "." })
     if name.contains(".List") || service == "search" { return service + ".list" }
-    switch row.answerer {
+    switch row {
     case .everyServer, .anyReplica: return service + ".read"
     case .leader, .agent, .client, .clientOfAllocation, .nomad, .stream, .nobody:
       return service + (isQuery ? ".read" : ".write")

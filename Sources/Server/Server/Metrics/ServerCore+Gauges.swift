@@ -5,20 +5,6 @@ import Workload
 
 /// What a leader is waiting for.
 extension ServerCore {
-  /// One timer covers both a lock's TTL and the delay after it. O(variables) while any lock is held.
-  func reportLocks(into metrics: inout Metrics) {
-    var delayed = 0
-    if !lockTimers.isEmpty {
-      for variable in replica.state.variables {
-        if let lock = variable.lock, let end = lockTimers[variable.key], end - metrics.now <= lock.delay {
-          delayed += 1
-        }
-      }
-    }
-    metrics.gauge("nomad.variables.locks.ttl_timer.num", lockTimers.count - delayed)
-    metrics.gauge("nomad.variables.locks.delay_timer.num", delayed)
-  }
-
   /// Failed allocations whose replacement is delayed.
   func reportReschedules(waitingFor evaluations: [Evaluation], into metrics: inout Metrics) {
     for job in Set(evaluations.filter { !$0.waitUntil.isZero }.map(\.jobKey)).sorted() {

@@ -36,18 +36,18 @@ extension ServerCore {
 
   /// Answers a stale read from the state that this server had before its restart; false if it cannot. That state is
   /// kept apart, because a recovery with `peers.json` may replace even entries that were committed.
-  mutating func answerFromBeforeRestart(
-    _ endpoint: ReadEndpoint, _ request: borrowing Request, _ effects: inout Effects
-  ) -> Bool {
-    guard replica.commitMark != nil, !route.isOpen, !steersTasks(endpoint, request), var state = recalledState(),
-      state.foreignTables.isDisjoint(with: endpoint.foreignTables)
+  mutating func answerFromBeforeRestart(_ row: ReadRow, _ request: inout Request, _ effects: inout Effects) throws
+    -> Bool
+  {
+    guard replica.commitMark != nil, !route.isOpen, !steersTasks(row, request), var state = recalledState(),
+      state.foreignTables.isDisjoint(with: row.foreignTables)
     else { return false }
     swap(&state, &replica.state)
     defer { swap(&state, &replica.state) }
+    let reading = try prepare(row, &request)
     // Nothing would ever wake a query that waits for this state to change.
-    let minimum = request.options.minimumQueryIndex
-    if minimum > 0, let watched = try? watch(of: endpoint, request), watched.index <= minimum { return false }
-    answer(endpoint, request, &effects)
+    guard reading.topic(blocking: request.options) == nil else { return false }
+    try answer(reading, request, &effects)
     return true
   }
 

@@ -67,8 +67,8 @@ extension ServerCore {
   }
 
   /// Whoever is replacing Nomad servers must hear of this before the last one is gone.
-  mutating func warnAboutForeignTables(_ effects: inout Effects) {
-    let tables = replica.state.foreignTables.subtracting(expectsLegacyKeys ? .variables : [])
+  mutating func warnAboutForeignTables(except expected: ForeignTables, _ effects: inout Effects) {
+    let tables = replica.state.foreignTables.subtracting(expected)
     guard !replica.reportedTables.isSuperset(of: tables) else { return }
     replica.reportedTables = tables
     let kinds: [(ForeignTables, String)] = [

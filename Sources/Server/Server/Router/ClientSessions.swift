@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 import State
@@ -117,39 +118,19 @@ extension ServerCore {
 
   /// Remembers over which connection a client can be called, if the request comes from the client itself.
   mutating func rememberClient(_ request: borrowing Request) {
-    guard case .remote(_, let session) = request.caller, !clients.knows(session) else { return }
-    let isRegistration = request.method == .nodeRegister
-    switch request.method {
-    case .nodeRegister, .nodeUpdateStatus, .nodeGetClientAllocations: break
-    default: return
-    }
-    guard let (text, secret) = Self.client(of: request.body, isRegistration: isRegistration), let id = try? NodeID(text)
+    guard case .remote(_, let session) = request.caller, !clients.knows(session), !request.options.forwarded,
+      [.nodeRegister, .nodeUpdateStatus, .nodeGetClientAllocations].contains(request.method)
     else { return }
-    // The connection will get the node's `alloc exec` sessions. Heartbeats were checked on arrival.
-    if request.method != .nodeUpdateStatus, let known = replica.state.node(id), known.secretID != secret { return }
-    clients.sessionOpened(session, by: id, at: now.wall)
-  }
-
-  /// Nil when the request was forwarded by a server: then the session is not the client's.
-  private static func client(of body: RawSpan, isRegistration: Bool) -> (id: String, secret: String)? {
-    var reader = MessagePackReader(body)
-    var (id, secret) = ("", "")
-    do throws(WireError) {
-      for _ in 0..<(try reader.readMapHeader()) {
-        switch try reader.readRaw() {
-        case "Forwarded": if try reader.readBool() { return nil }
-        case "NodeID" where !isRegistration: id = try reader.readString()
-        case "SecretID" where !isRegistration: secret = try reader.readString()
-        case "Node" where isRegistration:
-          let node = try reader.skip()
-          id = Request.text("ID", of: node)
-          secret = Request.text("SecretID", of: node)
-        default: try reader.skip()
-        }
-      }
-    } catch {
-      return nil
+    let names = request.method == .nodeRegister ? try? NodeService.Names(ofRegistration: request.body) : nil
+    guard let id = try? NodeID(names?.id ?? request.body.text(at: "NodeID")) else { return }
+    // The connection will get the node's `alloc exec` sessions, with the tokens of their users.
+    if request.method != .nodeUpdateStatus {
+      let secret = names?.secret ?? request.body.text(at: "SecretID")
+      if let known = replica.state.node(id), known.secretID != secret { return }
+    } else if configuration.acl.isEnabled {
+      // Without ACLs, heartbeats are checked on arrival.
+      guard (try? caller(presenting: request.options.authToken, from: origin(of: session)))?.node == id else { return }
     }
-    return (id, secret)
+    clients.sessionOpened(session, by: id, at: now.wall)
   }
 }

@@ -134,7 +134,7 @@ extension ServerCore {
   /// `Status.HasNodeConn`: whether this server can call a client over the client's own connection.
   mutating func answerNodeConnection(_ request: borrowing Request, _ effects: inout Effects) {
     let node: NodeID
-    do throws(NodeIDError) { node = try NodeID(request.text("NodeID")) } catch {
+    do throws(NodeIDError) { node = try NodeID(request.body.text(at: "NodeID")) } catch {
       return fail(request.caller, "Must provide the NodeID", &effects)
     }
     guard Self.wantsPing(request.body) else {

@@ -35,7 +35,7 @@ extension ServerCore {
   /// The caller is gone. Whatever may change something runs its course.
   mutating func cancelForwardedRead(of caller: CallActivity.Key, _ effects: inout Effects) {
     guard let call = forwardedReads[caller], case .relay(let relay)? = calls[call],
-      case .anyReplica = relay.method.row.answerer
+      case .anyReplica = relay.method.row
     else { return }
     calls[call] = nil
     release(relay)

@@ -2,332 +2,190 @@ import ACL
 import State
 import Wire
 
-/// One row of the method table: who answers an RPC, and what its caller must be allowed to do.
-struct MethodRow {
-  /// Who answers. The payload names the service and its endpoint.
-  enum Answerer {
-    /// Every server answers for itself, whatever region the request names.
-    case everyServer(ServerEndpoint)
-    /// The leader, or any server if the caller accepts stale data.
-    case anyReplica(ReadEndpoint)
-    /// The leader.
-    case leader(WriteEndpoint)
-    /// The client agent that the request names, over its own connection.
-    case client
-    /// The client agent that runs the allocation that the request names.
-    case clientOfAllocation
-    /// The server or client agent that the request names.
-    case agent
-    /// A streaming RPC, which does its own routing.
-    case stream
-    /// Nomad servers only. If one of them leads, the request is forwarded to it.
-    case nomad
-    /// Nobody: nomadd calls this method and never serves it.
-    case nobody
-  }
-
-  var answerer: Answerer
-
-  var isWrite: Bool { if case .leader = answerer { true } else { false } }
-
-  init(_ answerer: Answerer) { self.answerer = answerer }
-}
-
-enum ServerEndpoint {
-  case ping, raftStatistics, members, version, nodeConnection, regions, bootstrap, checkState, tokensDisabled
-}
-
-enum ReadEndpoint: Hashable {
-  case leader, peers
-  case nodes, node, clientAllocations
-  case overview(OverviewRead)
-  case work(WorkRead)
-  case catalog(CatalogRead)
-  case raftConfiguration, autopilot, scheduler
-  /// Data that nomadd does not model: an empty answer is right as long as the region has none.
-  case empty(String, index: UInt64, of: ForeignTables)
-
-  /// The tables that must be empty for this server to know the answer.
-  var foreignTables: ForeignTables {
-    switch self {
-    case .clientAllocations, .work: .allocations
-    case .overview(let endpoint): endpoint == .poolNodes ? [] : .allocations
-    case .empty(_, _, let tables): tables
-    case .catalog(let endpoint): endpoint.foreignTables
-    case .leader, .peers, .nodes, .node, .raftConfiguration, .autopilot, .scheduler: []
-    }
-  }
-}
-
-extension ReadEndpoint {
-  /// An incomplete reply is harmful: a client stops every allocation not listed.
-  var needsCurrentState: Bool {
-    switch self {
-    case .clientAllocations, .work, .catalog(.prefixSearch), .catalog(.fuzzySearch): true
-    default: !foreignTables.isEmpty
-    }
-  }
-}
-
-enum WorkRead {
-  case jobs, job, jobVersions, jobSummary, jobAllocations, jobEvaluations, jobDeployments, latestDeployment
-  case allocations, allocation, allocationsByID, nodeAllocations
-  case evaluations, evaluation, evaluationAllocations, evaluationCount
-  case deployments, deployment, deploymentAllocations
-}
-
-enum WriteEndpoint {
-  case node(NodeWrite)
-  case job(JobWrite)
-  case catalog(CatalogWrite)
-  /// A dry run of a registration.
-  case jobPlan
-  case evaluationDelete
-  case allocationReport, allocationStop, deriveToken
-  case deployment(DeploymentWrite)
-  case operators(OperatorWrite)
-  case dequeueEvaluation
-}
-
-enum NodeWrite {
-  case register, updateStatus, updateDrain, updateEligibility, evaluate, deregister, batchDeregister, emitEvents
-}
-
-enum JobWrite {
-  case register, validate, deregister, evaluate, revert, scale, dispatch, markStable, forceLaunch
-}
-
-enum DeploymentWrite: String {
-  case promote, pause, fail, unblock
-  case setHealth = "set health of allocations for a"
-}
-
-enum OperatorWrite {
-  case removePeerByID, removePeerByAddress, transferLeadership, setAutopilot, setScheduler, health, collectGarbage
-  case reconcileSummaries
-}
-
-/// The method table. Routing, permissions, `docs/protocol/methods.md` and the tests are made from it; a new method
-/// without a row does not compile.
+/// The method table. With `RPCMethod.permission` it is all that the router, `docs/reference/rpc.md` and the tests know
+/// about a method. A method without a row does not compile.
 extension RPCMethod {
   var row: MethodRow {
     switch self {
-    case .statusPing: MethodRow(.everyServer(.ping))
-    case .statusLeader: MethodRow(.anyReplica(.leader))
-    case .statusPeers: MethodRow(.anyReplica(.peers))
-    case .statusRaftStats: MethodRow(.everyServer(.raftStatistics))
-    case .statusMembers: MethodRow(.everyServer(.members))
-    case .statusHasNodeConnection: MethodRow(.everyServer(.nodeConnection))
-    case .statusVersion: MethodRow(.everyServer(.version))
-    case .regionList: MethodRow(.everyServer(.regions))
+    // MARK: Servers
+    case .statusPing: .everyServer { $0.core.respond($1.caller, &$2) { $0.packMapHeader(0) } }
+    case .statusLeader: .anyReplica(ReadRow(prepare: StatusService.leader))
+    case .statusPeers: .anyReplica(ReadRow(prepare: StatusService.peers))
+    case .statusRaftStats: .status(StatusService.packRaftStatistics)
+    case .statusMembers: .status(StatusService.packMembers)
+    case .statusVersion: .status(StatusService.packVersion)
+    case .statusHasNodeConnection: .everyServer { $0.core.answerNodeConnection($1, &$2) }
+    case .regionList: .status { $1.pack($0.region.directory.regions) }
+    case .nomaddBootstrap: .everyServer { $0.status.passBootstrap($1, &$0.core, &$2) }
+    case .nomaddCheckState: .everyServer { $0.core.serveCheckState($1, &$2) }
+    case .agentHost: .agent { try $0.describeHost($1, &$2) }
+    case .agentMonitor: .stream(.pieces) { $0.monitor($1, &$2, &$3) }
+    case .eventStream: .stream(.pieces) { $0.subscribe($1, &$2, &$3) }
 
-    case .nodeRegister: MethodRow(.leader(.node(.register)))
-    case .nodeUpdateStatus: MethodRow(.leader(.node(.updateStatus)))
-    case .nodeUpdateDrain: MethodRow(.leader(.node(.updateDrain)))
-    case .nodeUpdateEligibility: MethodRow(.leader(.node(.updateEligibility)))
-    case .nodeEvaluate: MethodRow(.leader(.node(.evaluate)))
-    case .nodeDeregister: MethodRow(.leader(.node(.deregister)))
-    case .nodeBatchDeregister: MethodRow(.leader(.node(.batchDeregister)))
-    case .nodeEmitEvents: MethodRow(.leader(.node(.emitEvents)))
-    case .nodeUpdateAllocation: MethodRow(.leader(.allocationReport))
-    case .nodeList: MethodRow(.anyReplica(.nodes))
-    case .nodeGetNode: MethodRow(.anyReplica(.node))
-    case .nodeGetClientAllocations: MethodRow(.anyReplica(.clientAllocations))
-    case .nodeGetAllocations: MethodRow(.anyReplica(.work(.nodeAllocations)))
-    case .nodeMetaRead: MethodRow(.client)
-    case .nodeMetaApply, .clientAllocationsCollectAll: MethodRow(.client)
-    case .clientAllocationsCollect: MethodRow(.clientOfAllocation)
-    case .allocationsCollect, .allocationsCollectAll: MethodRow(.nobody)
-    case .nodeDeriveVaultToken, .nodeDeriveSIToken: MethodRow(.leader(.deriveToken))
-    case .clientStatsStats: MethodRow(.client)
-    case .fileSystemList, .fileSystemStat, .clientAllocationsStats: MethodRow(.clientOfAllocation)
-    case .clientAllocationsRestart, .clientAllocationsSignal: MethodRow(.clientOfAllocation)
-    case .fileSystemLogs, .fileSystemStream: MethodRow(.stream)
-    case .allocationsExec: MethodRow(.stream)
+    // MARK: Operators
+    case .operatorRaftGetConfiguration: .anyReplica(ReadRow(prepare: OperatorService.raftConfiguration))
+    case .operatorRaftRemovePeerByAddress, .operatorRaftRemovePeerByID:
+      .leader { try OperatorService.removePeer($1, &$0.core, &$2) }
+    case .operatorTransferLeadershipToPeer: .leader { try $0.operators.transferLeadership($1, &$0.core, &$2) }
+    case .operatorAutopilotGetConfiguration: .anyReplica(ReadRow(prepare: OperatorService.autopilot))
+    case .operatorAutopilotSetConfiguration:
+      .leader { $0.core.propose(try $0.state.prepareAutopilot($1.body), .bool, $1.caller, &$2) }
+    case .operatorSchedulerGetConfiguration: .read(OperatorService.scheduler)
+    case .operatorSchedulerSetConfiguration:
+      .leader { $0.core.propose(try $0.state.prepareScheduler($1.body), .updated, $1.caller, &$2) }
+    case .operatorServerHealth: .leader { OperatorService.health($1, &$0.core, &$2) }
+    case .operatorSnapshotSave: .stream(.snapshot) { $0.save($1, &$2, &$3) }
+    case .operatorSnapshotRestore: .stream(.snapshot) { $0.restore($1, &$2, &$3) }
+    case .systemGarbageCollect: .leader { $0.collectGarbage($1, &$2) }
+    case .systemReconcileJobSummaries: .leader { $0.core.respond($1.caller, &$2, with: WriteMeta(index: 0)) }
 
-    case .operatorRaftGetConfiguration: MethodRow(.anyReplica(.raftConfiguration))
-    case .operatorRaftRemovePeerByAddress: MethodRow(.leader(.operators(.removePeerByAddress)))
-    case .operatorRaftRemovePeerByID: MethodRow(.leader(.operators(.removePeerByID)))
-    case .operatorTransferLeadershipToPeer: MethodRow(.leader(.operators(.transferLeadership)))
-    case .operatorAutopilotGetConfiguration: MethodRow(.anyReplica(.autopilot))
-    case .operatorAutopilotSetConfiguration: MethodRow(.leader(.operators(.setAutopilot)))
-    case .operatorServerHealth: MethodRow(.leader(.operators(.health)))
-    case .operatorSchedulerGetConfiguration: MethodRow(.anyReplica(.scheduler))
-    case .operatorSchedulerSetConfiguration: MethodRow(.leader(.operators(.setScheduler)))
-    case .systemGarbageCollect: MethodRow(.leader(.operators(.collectGarbage)))
-    case .systemReconcileJobSummaries: MethodRow(.leader(.operators(.reconcileSummaries)))
-    case .operatorSnapshotSave, .operatorSnapshotRestore: MethodRow(.stream)
-    case .agentMonitor: MethodRow(.stream)
-    case .agentHost: MethodRow(.agent)
+    // MARK: Nodes
+    case .nodeRegister: .leader { try $0.nodes.register($1, &$0.core, &$2) }
+    case .nodeUpdateStatus: .leader { try $0.nodes.updateStatus($1, &$0.core, &$2) }
+    case .nodeUpdateDrain: .leader { try $0.nodes.updateDrain($1, &$0.core, &$2) }
+    case .nodeUpdateEligibility: .leader { try $0.nodes.updateEligibility($1, &$0.core, &$2) }
+    case .nodeEvaluate: .leader { try $0.nodes.evaluate($1, &$0.core, &$2) }
+    case .nodeDeregister: .leader { try $0.nodes.deregister($1, &$0.core, &$2) }
+    case .nodeBatchDeregister: .leader { try $0.nodes.deregisterBatch($1, &$0.core, &$2) }
+    case .nodeEmitEvents: .leader { $0.core.propose(try $0.state.prepareEvents($1.body), .writeMeta, $1.caller, &$2) }
+    case .nodeList: .anyReplica(ReadRow(prepare: NodeReads.list))
+    case .nodeGetNode: .anyReplica(ReadRow(prepare: NodeReads.node))
+    case .nodeGetClientAllocations:
+      .anyReplica(ReadRow(foreignTables: .allocations, traits: .steersTasks, prepare: NodeReads.allocationIndexes))
+    case .nodeMetaRead, .nodeMetaApply, .nodeIdentityGet, .nodeIdentityRenew, .clientStatsStats: .client(as: self)
+    case .clientAllocationsCollectAll: .client(as: .allocationsCollectAll)
 
-    case .namespaceListNamespaces: MethodRow(.anyReplica(.catalog(.namespaces)))
-    case .namespaceGetNamespace: MethodRow(.anyReplica(.catalog(.namespace)))
-    case .namespaceUpsertNamespaces: MethodRow(.leader(.catalog(.upsertNamespaces)))
-    case .namespaceDeleteNamespaces: MethodRow(.leader(.catalog(.deleteNamespaces)))
-    case .nodePoolList: MethodRow(.anyReplica(.catalog(.nodePools)))
-    case .nodePoolListNodes: MethodRow(.anyReplica(.overview(.poolNodes)))
-    case .nodePoolListJobs: MethodRow(.anyReplica(.overview(.poolJobs)))
-    case .nodePoolGetNodePool: MethodRow(.anyReplica(.catalog(.nodePool)))
-    case .nodePoolUpsertNodePools: MethodRow(.leader(.catalog(.upsertNodePools)))
-    case .nodePoolDeleteNodePools: MethodRow(.leader(.catalog(.deleteNodePools)))
-    case .searchPrefixSearch: MethodRow(.anyReplica(.catalog(.prefixSearch)))
-    case .searchFuzzySearch: MethodRow(.anyReplica(.catalog(.fuzzySearch)))
-    case .evalDequeue: MethodRow(.leader(.dequeueEvaluation))
+    case .nodePoolList: .read(.nodePools) { try NodePoolService(query: $0).list() }
+    case .nodePoolGetNodePool: .read(NodePoolService.pool)
+    case .nodePoolListNodes: .anyReplica(ReadRow(prepare: Overviews.nodes))
+    case .nodePoolListJobs: .read(of: .allocations, Overviews.jobsOfPool)
+    case .nodePoolUpsertNodePools: .write(NodePoolService.upsert)
+    case .nodePoolDeleteNodePools: .write(NodePoolService.delete)
 
-    case .jobList: Self.read(.jobs)
-    case .jobGetJob: Self.read(.job)
-    case .jobGetJobVersions: Self.read(.jobVersions)
-    case .jobSummary: Self.read(.jobSummary)
-    case .jobAllocations: Self.read(.jobAllocations)
-    case .jobStatuses: MethodRow(.anyReplica(.overview(.jobStatuses)))
-    case .jobGetActions: MethodRow(.anyReplica(.overview(.jobActions)))
-    case .jobEvaluations: Self.read(.jobEvaluations)
-    case .jobDeployments: Self.read(.jobDeployments)
-    case .jobLatestDeployment: Self.read(.latestDeployment)
-    case .jobRegister: MethodRow(.leader(.job(.register)))
-    case .jobValidate: MethodRow(.leader(.job(.validate)))
-    case .jobPlan: MethodRow(.leader(.jobPlan))
-    case .jobDeregister: MethodRow(.leader(.job(.deregister)))
-    case .jobEvaluate: MethodRow(.leader(.job(.evaluate)))
-    case .jobRevert: MethodRow(.leader(.job(.revert)))
-    case .jobScale: MethodRow(.leader(.job(.scale)))
-    case .jobDispatch: MethodRow(.leader(.job(.dispatch)))
-    case .jobStable: MethodRow(.leader(.job(.markStable)))
-    case .periodicForce: MethodRow(.leader(.job(.forceLaunch)))
-    case .allocationList: Self.read(.allocations)
-    case .allocationGetAllocation: Self.read(.allocation)
-    case .allocationGetAllocations: MethodRow(.anyReplica(.work(.allocationsByID)))
-    case .allocationStop: MethodRow(.leader(.allocationStop))
-    case .evalList: Self.read(.evaluations)
-    case .evalCount: Self.read(.evaluationCount)
-    case .evalDelete: MethodRow(.leader(.evaluationDelete))
-    case .evalGetEval: Self.read(.evaluation)
-    case .evalAllocations: Self.read(.evaluationAllocations)
-    case .deploymentList: Self.read(.deployments)
-    case .deploymentGetDeployment: Self.read(.deployment)
-    case .deploymentAllocations: Self.read(.deploymentAllocations)
-    case .deploymentPromote: MethodRow(.leader(.deployment(.promote)))
-    case .deploymentPause: MethodRow(.leader(.deployment(.pause)))
-    case .deploymentUnblock: MethodRow(.leader(.deployment(.unblock)))
-    case .deploymentFail: MethodRow(.leader(.deployment(.fail)))
-    case .deploymentSetAllocationHealth: MethodRow(.leader(.deployment(.setHealth)))
-    case .jobScaleStatus: MethodRow(.anyReplica(.catalog(.scaleStatus)))
-    case .scalingListPolicies: MethodRow(.anyReplica(.catalog(.scalingPolicies)))
-    case .scalingGetPolicy: MethodRow(.anyReplica(.catalog(.scalingPolicy)))
-    case .serviceRegistrationList: MethodRow(.anyReplica(.catalog(.services)))
-    case .serviceRegistrationGetService: MethodRow(.anyReplica(.catalog(.service)))
-    case .jobGetServiceRegistrations: MethodRow(.anyReplica(.catalog(.jobServices)))
-    case .allocationGetServiceRegistrations: MethodRow(.anyReplica(.catalog(.allocationServices)))
-    case .serviceRegistrationUpsert: MethodRow(.leader(.catalog(.upsertServices)))
-    case .serviceRegistrationDeleteByID: MethodRow(.leader(.catalog(.deleteService)))
-    case .variablesList: MethodRow(.anyReplica(.catalog(.variables)))
-    case .variablesRead: MethodRow(.anyReplica(.catalog(.variable)))
-    case .variablesApply: MethodRow(.leader(.catalog(.variable)))
-    case .variablesRenewLock: MethodRow(.leader(.catalog(.renewLock)))
-    case .jobGetJobSubmission: MethodRow(.anyReplica(.catalog(.submission)))
-    case .jobTagVersion: MethodRow(.leader(.catalog(.tagVersion)))
-    case .keyringList: MethodRow(.anyReplica(.catalog(.rootKeys)))
-    case .keyringListPublic: MethodRow(.anyReplica(.catalog(.publicKeys)))
-    case .keyringGetConfiguration: MethodRow(.anyReplica(.catalog(.issuer)))
-    case .keyringRotate: MethodRow(.leader(.catalog(.rotateKey)))
-    case .keyringDelete: MethodRow(.leader(.catalog(.deleteKey)))
-    case .allocationSignIdentities: MethodRow(.leader(.catalog(.signIdentities)))
-    case .nodeIdentityGet: MethodRow(.client)
-    case .nodeIdentityRenew: MethodRow(.client)
-    case .eventStream: MethodRow(.stream)
-    case .hostVolumeList: Self.empty("Volumes", index: 1, of: .other)
-    case .aclWhoAmI: MethodRow(.anyReplica(.catalog(.identity)))
-    case .clientAllocationsChecks: MethodRow(.clientOfAllocation)
-    case .allocationsChecks: MethodRow(.nobody)
-    case .csiVolumeList: Self.empty("Volumes", index: 0, of: .other)
-    case .csiPluginList: Self.empty("Plugins", index: 0, of: .other)
+    // MARK: Jobs
+    case .jobList: .read(of: .allocations, JobReads.list)
+    case .jobGetJob: .read(of: .allocations, JobReads.job)
+    case .jobGetJobVersions: .read(of: .allocations, JobReads.versions)
+    case .jobGetJobSubmission: .read(of: .allocations, VersionService.submission)
+    case .jobSummary: .read(of: .allocations, JobReads.summary)
+    case .jobAllocations: .read(of: .allocations, AllocationReads.ofJob)
+    case .jobEvaluations: .read(of: .allocations, EvaluationReads.ofJob)
+    case .jobDeployments: .read(of: .allocations, DeploymentReads.ofJob)
+    case .jobLatestDeployment: .read(of: .allocations, DeploymentReads.latest)
+    case .jobStatuses: .read(of: .allocations, Overviews.jobStatuses)
+    case .jobGetActions: .read(of: .allocations, Overviews.jobActions)
+    case .jobScaleStatus: .read(of: .allocations, ScalingService.status)
+    case .scalingListPolicies: .read(of: .allocations) { ScalingService.policies($0) { try $0.list() } }
+    case .scalingGetPolicy: .read(of: .allocations) { ScalingService.policies($0) { try $0.policy() } }
+    case .jobRegister: .leader { try JobService().register($1, &$0.core, &$2) }
+    case .jobValidate: .leader { try JobService().validate($1, &$0.core, &$2) }
+    case .jobPlan: .leader { $0.planning.dryRun($1, &$0.core, &$2) }
+    case .jobDeregister: .leader { try JobService().deregister($1, &$0.core, &$2) }
+    case .jobEvaluate: .leader { try JobService().evaluate($1, &$0.core, &$2) }
+    case .jobRevert: .leader { try JobService().revert($1, &$0.core, &$2) }
+    case .jobScale: .leader { try JobService().scale($1, &$0.core, &$2) }
+    case .jobDispatch: .leader { try JobService().dispatch($1, &$0.core, &$2) }
+    case .jobStable: .leader { try JobService().markStable($1, &$0.core, &$2) }
+    case .jobTagVersion: .write(VersionService.tag)
+    case .periodicForce: .leader { try JobService().forceLaunch($1, &$0.core, &$2) }
 
-    case .aclBootstrap, .aclResolveToken, .aclLogin, .aclCreateClientIntroductionToken, .aclUpsertPolicies,
-      .aclDeletePolicies, .aclListPolicies, .aclGetPolicy, .aclGetPolicies, .aclGetClaimPolicies, .aclUpsertTokens,
-      .aclDeleteTokens, .aclListTokens, .aclGetToken, .aclGetTokens, .aclUpsertOneTimeToken, .aclExchangeOneTimeToken,
-      .aclExpireOneTimeTokens, .aclUpsertRoles, .aclDeleteRolesByID, .aclListRoles, .aclGetRoleByID, .aclGetRoleByName,
-      .aclGetRolesByID, .aclUpsertAuthMethods, .aclDeleteAuthMethods, .aclListAuthMethods, .aclGetAuthMethod,
-      .aclGetAuthMethods, .aclUpsertBindingRules, .aclDeleteBindingRules, .aclListBindingRules, .aclGetBindingRule,
-      .aclGetBindingRules:
-      MethodRow(.everyServer(.tokensDisabled))
+    // MARK: Allocations
+    case .allocationList: .read(of: .allocations, AllocationReads.list)
+    case .allocationGetAllocation: .read(of: .allocations, AllocationReads.allocation)
+    case .allocationGetAllocations: .read(of: .allocations, with: .steersTasks, AllocationReads.forClient)
+    case .nodeGetAllocations: .read(of: .allocations, AllocationReads.ofNode)
+    case .nodeUpdateAllocation: .leader { try AllocationService().report($1, &$0.core, &$2) }
+    case .allocationStop: .leader { try AllocationService().stop($1, &$0.core, &$2) }
+    case .allocationSignIdentities: .leader(needsRootKey: true) { try KeyringService.signIdentities($1, &$0.core, &$2) }
+    case .nodeDeriveVaultToken, .nodeDeriveSIToken: .leader { AllocationService().refuseToken($1, &$0.core, &$2) }
+    case .fileSystemList, .fileSystemStat: .clientOfAllocation(as: self)
+    case .clientAllocationsChecks: .clientOfAllocation(as: .allocationsChecks)
+    case .clientAllocationsStats: .clientOfAllocation(as: .allocationsStats)
+    case .clientAllocationsRestart: .clientOfAllocation(as: .allocationsRestart)
+    case .clientAllocationsSignal: .clientOfAllocation(as: .allocationsSignal)
+    case .clientAllocationsCollect: .clientOfAllocation(as: .allocationsCollect)
+    case .fileSystemLogs, .fileSystemStream: .stream(.pieces) { $0.relayToAllocation($1, &$2, &$3) }
+    case .allocationsExec: .stream(.pieces) { $0.execute($1, &$2, &$3) }
 
-    case .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit, .deploymentReap:
-      MethodRow(.nomad)
-    case .keyringGet: MethodRow(.anyReplica(.catalog(.rootKey)))
-    case .jobBatchDeregister: MethodRow(.nomad)
-    case .namespaceGetNamespaces, .agentProfile, .keyringUpdate, .allocationUpdateDesiredTransition, .unrecognized:
-      MethodRow(.nomad)
+    // MARK: Evaluations and deployments
+    case .evalList: .read(of: .allocations, EvaluationReads.list)
+    case .evalCount: .read(of: .allocations, EvaluationReads.count)
+    case .evalGetEval: .read(of: .allocations, EvaluationReads.evaluation)
+    case .evalAllocations: .read(of: .allocations, AllocationReads.ofEvaluation)
+    case .evalDelete: .leader { try EvaluationService.delete($1, &$0.core, &$2) }
+    case .evalDequeue: .leader { try $0.evaluations.dequeue($1, &$0.core, &$2) }
+    case .deploymentList: .read(of: .allocations, DeploymentReads.list)
+    case .deploymentGetDeployment: .read(of: .allocations, DeploymentReads.deployment)
+    case .deploymentAllocations: .read(of: .allocations, AllocationReads.ofDeployment)
+    case .deploymentPromote: .leader { try DeploymentService().promote($1, &$0.core, &$2) }
+    case .deploymentPause: .leader { try DeploymentService().pause($1, &$0.core, &$2) }
+    case .deploymentUnblock: .leader { try DeploymentService().unblock($1, &$0.core, &$2) }
+    case .deploymentFail: .leader { try DeploymentService().fail($1, &$0.core, &$2) }
+    case .deploymentSetAllocationHealth: .leader { try DeploymentService().setHealth($1, &$0.core, &$2) }
 
-    case .nomaddBootstrap: MethodRow(.everyServer(.bootstrap))
-    case .nomaddCheckState: MethodRow(.everyServer(.checkState))
-    case .clientServersChanged, .allocationsStats, .allocationsRestart, .allocationsSignal:
-      MethodRow(.nobody)
+    // MARK: Namespaces and search
+    case .namespaceListNamespaces: .read(.namespaces) { try NamespaceService(query: $0).list() }
+    case .namespaceGetNamespace: .read(NamespaceService.namespace)
+    case .namespaceUpsertNamespaces: .write(NamespaceService.upsert)
+    case .namespaceDeleteNamespaces: .write(NamespaceService.delete)
+    case .searchPrefixSearch: .read(with: .needsCurrentState) { SearchService.search($0) { try $0.byPrefix() } }
+    case .searchFuzzySearch: .read(with: .needsCurrentState) { SearchService.search($0) { try $0.fuzzy() } }
+
+    // MARK: Services
+    case .serviceRegistrationList:
+      .read(.services, of: .allocations, with: .steersTasks) { try DiscoveryService(query: $0).list() }
+    case .serviceRegistrationGetService:
+      .read(.services, of: .allocations, with: .steersTasks) { try DiscoveryService(query: $0).instances() }
+    case .jobGetServiceRegistrations: .read(.services, of: .allocations) { try DiscoveryService(query: $0).ofJob() }
+    case .allocationGetServiceRegistrations:
+      .read(.services, of: .allocations) { try DiscoveryService(query: $0).ofAllocation() }
+    case .serviceRegistrationUpsert: .write(DiscoveryService.upsert)
+    case .serviceRegistrationDeleteByID: .write(DiscoveryService.delete)
+
+    // MARK: Variables and root keys
+    case .variablesList: .read(.variables, of: .secrets, with: .steersTasks) { try VariableService(query: $0).list() }
+    case .variablesRead: .read(of: .secrets, with: .steersTasks, VariableService.read)
+    case .variablesApply:
+      .leader(needsRootKey: true) {
+        try VariableService(query: StateQuery($1, $0.core)).apply(for: $1.caller, &$0.core, &$2)
+      }
+    case .variablesRenewLock: .leader { try $0.locks.renew($1, &$0.core, &$2) }
+    case .keyringGet: .read(.rootKeys, of: .secrets) { try KeyringService(query: $0).export() }
+    case .keyringList: .read(.rootKeys, of: .variables, with: .needsRootKey) { KeyringService(query: $0).list() }
+    case .keyringListPublic:
+      .read(.rootKeys, of: .variables, with: .needsRootKey) { try KeyringService(query: $0).publicKeys() }
+    case .keyringGetConfiguration: .read(.rootKeys, of: .variables) { KeyringService(query: $0).discovery() }
+    case .keyringRotate: .leader(needsRootKey: true) { try KeyringService.rotate($1, &$0.core, &$2) }
+    case .keyringDelete: .write(KeyringService.delete)
+
+    // MARK: Identities and ACLs
+    case .aclWhoAmI: .read(IdentityService.whoAmI)
+    case .aclCreateClientIntroductionToken:
+      .leader(needsRootKey: true) { try IdentityService.introduce($1, &$0.core, &$2) }
+    case .aclBootstrap, .aclResolveToken, .aclLogin, .aclUpsertPolicies, .aclDeletePolicies, .aclListPolicies,
+      .aclGetPolicy, .aclGetPolicies, .aclGetClaimPolicies, .aclUpsertTokens, .aclDeleteTokens, .aclListTokens,
+      .aclGetToken, .aclGetTokens, .aclUpsertOneTimeToken, .aclExchangeOneTimeToken, .aclExpireOneTimeTokens,
+      .aclUpsertRoles, .aclDeleteRolesByID, .aclListRoles, .aclGetRoleByID, .aclGetRoleByName, .aclGetRolesByID,
+      .aclUpsertAuthMethods, .aclDeleteAuthMethods, .aclListAuthMethods, .aclGetAuthMethod, .aclGetAuthMethods,
+      .aclUpsertBindingRules, .aclDeleteBindingRules, .aclListBindingRules, .aclGetBindingRule, .aclGetBindingRules:
+      .everyServer { _, _, _ in throw RequestError.invalid("ACL support disabled") }
+
+    // MARK: Not served
+    case .hostVolumeList: .empty("Volumes", index: 1)
+    case .csiVolumeList: .empty("Volumes", index: 0)
+    case .csiPluginList: .empty("Plugins", index: 0)
+    case .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit, .deploymentReap,
+      .jobBatchDeregister, .allocationUpdateDesiredTransition, .namespaceGetNamespaces, .keyringUpdate, .agentProfile,
+      .unrecognized:
+      .nomad
+    case .clientServersChanged, .allocationsChecks, .allocationsStats, .allocationsRestart, .allocationsSignal,
+      .allocationsCollect, .allocationsCollectAll:
+      .nobody
     }
-  }
-
-  private static func read(_ endpoint: WorkRead) -> MethodRow {
-    MethodRow(.anyReplica(.work(endpoint)))
-  }
-
-  private static func empty(_ field: String, index: UInt64, of tables: ForeignTables) -> MethodRow {
-    MethodRow(.anyReplica(.empty(field, index: index, of: tables)))
-  }
-
-  /// The name under which a client agent serves the method.
-  var nameAtClient: RPCMethod {
-    switch self {
-    case .clientAllocationsChecks: .allocationsChecks
-    case .clientAllocationsStats: .allocationsStats
-    case .clientAllocationsRestart: .allocationsRestart
-    case .clientAllocationsCollect: .allocationsCollect
-    case .clientAllocationsCollectAll: .allocationsCollectAll
-    case .clientAllocationsSignal: .allocationsSignal
-    default: self
-    }
-  }
-
-  /// Whether it is meant for one agent, and not for whoever leads.
-  static func isForOneAgent(_ name: String) -> Bool {
-    ["Agent.", "Client", "FileSystem.", "Node"].contains { name.hasPrefix($0) }
   }
 }
 
-enum MethodTable {
-  /// The content of `docs/protocol/methods.md`.
-  static var documentation: String {
-    let rows = RPCMethod.allCases.filter { $0 != .unrecognized }.sorted { $0.name < $1.name }.map { method in
-      "| `\(method.name)` | \(method.row.answerer.text) | \(method.permission) | "
-        + "\(method.isReport ? "servers and the node itself" : method.audience.rawValue) |"
-    }
-    return """
-      # RPC methods
-
-      Every RPC that nomadd knows by name, made from the method table (`Router/MethodTable.swift` in `Server`).
-      *Any server* answers from its own copy of the state if the caller accepts stale data; otherwise the leader does.
-      There are no tokens yet, so the last column decides who may call a method. The server's own machine and
-      `trusted_networks` count as servers.
-
-      | method | answered by | permission | open to |
-      |---|---|---|---|
-      \(rows.joined(separator: "\n"))
-
-      """
-  }
-}
-
-extension MethodRow.Answerer {
-  fileprivate var text: String {
-    switch self {
-    case .everyServer: "each server for itself"
-    case .anyReplica(.empty): "any server, while there is nothing to show"
-    case .anyReplica: "any server"
-    case .leader: "the leader"
-    case .agent: "the agent that it names"
-    case .client: "the client agent"
-    case .clientOfAllocation: "the client agent of the allocation"
-    case .stream: "depends on the request (streaming)"
-    case .nomad: "Nomad's own servers only"
-    case .nobody: "nobody: sent by servers to clients"
-    }
-  }
+extension ForeignTables {
+  /// If Nomad's servers hold more than this one knows, only they may return secrets.
+  static let secrets: ForeignTables = [.variables, .other]
 }

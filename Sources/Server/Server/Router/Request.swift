@@ -1,9 +1,10 @@
+import ACL
 import Base
 import RPC
 import Region
 import Wire
 
-/// Who waits for an answer.
+/// Where a caller waits for its answer.
 enum CallerID: Hashable, Sendable {
   case remote(RequestID, SessionID)
   case local(LocalCallID)
@@ -22,6 +23,8 @@ struct Request: ~Escapable {
   /// A blocking query that was woken keeps its deadline.
   var wasBlocked = false
   var options = QueryOptions()
+  /// Who asks. Has no rights until the request has passed `ServerCore.authorize`.
+  var from = Caller.nobody
 
   @_lifetime(copy body)
   init(_ caller: CallerID, _ method: RPCMethod, _ name: String, _ body: RawSpan, until: Instant? = nil) {
@@ -32,14 +35,17 @@ struct Request: ~Escapable {
     self.until = until
   }
 
-  /// A string field of the request; empty if it is missing or not a string.
-  func text(_ key: String) -> String { Self.text(key, of: body) }
+  /// The body as the method's own type.
+  func decoded<Body: Record>(as type: Body.Type = Body.self) throws(WireError) -> Body { try Body(decoding: body) }
+}
 
-  static func text(_ key: String, of body: RawSpan) -> String {
-    var reader = MessagePackReader(body)
+extension RawSpan {
+  /// One string of an encoded map, for the router, which knows no method's type. Empty if there is no such string.
+  func text(at key: StaticString) -> String {
+    var reader = MessagePackReader(self)
     do throws(WireError) {
       for _ in 0..<(try reader.readMapHeader()) {
-        if try reader.readString() == key { return try reader.readString() }
+        if try reader.readRaw().equals(key) { return try reader.readString() }
         try reader.skip()
       }
       return ""

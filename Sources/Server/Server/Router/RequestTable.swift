@@ -211,7 +211,7 @@ enum ProposalAnswer: Hashable, Sendable {
 
 enum NodeAnswer: Hashable, Sendable {
   /// `NodeUpdateResponse`. The status decides whether the heartbeat timer starts.
-  case update(NodeID?, status: String)
+  case update(NodeID?, status: String, NodeCredential = .unchanged)
   /// The reply to changes of drain and eligibility; only drains fill `NodeModifyIndex`.
   case change(NodeID?, fillsModifyIndex: Bool)
   /// `NodeUpdateResponse` with the IDs of new evaluations.

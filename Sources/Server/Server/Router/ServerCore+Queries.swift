@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 import State
@@ -5,27 +6,28 @@ import Wire
 
 /// Reads of the replicated state, with Nomad's blocking queries.
 extension ServerCore {
-  /// Answers from our own state, or waits until what was asked for has changed.
-  mutating func answer(_ endpoint: ReadEndpoint, _ request: borrowing Request, _ effects: inout Effects) {
-    do throws(RequestError) {
-      let minimum = request.options.minimumQueryIndex
-      if minimum > 0, let watch = try watch(of: endpoint, request), watch.index <= minimum {
-        rememberClient(request)
-        return block(request, on: watch.topic, &effects)
-      }
-      try sendReply(to: endpoint, request, &effects)
-      rememberClient(request)
-    } catch {
-      fail(request.caller, error.text, &effects)
-    }
+  /// Checks a read against our own state, and prepares its answer.
+  mutating func prepare(_ row: ReadRow, _ request: inout Request) throws -> Reading {
+    try authorize(&request)
+    guard replica.state.foreignTables.isDisjoint(with: row.foreignTables) else { throw RequestError.unsupported }
+    return try row.prepare(request, self)
   }
 
-  private mutating func sendReply(
-    to endpoint: ReadEndpoint, _ request: borrowing Request, _ effects: inout Effects
-  ) throws(RequestError) {
-    if let list = try longList(for: endpoint, request) { return begin(list, &effects) }
-    let reply = try reply(to: endpoint, request)
-    respond(request.caller, &effects) { $0.append(contentsOf: reply) }
+  /// Answers, or waits until what was asked for has changed.
+  mutating func answer(_ reading: Reading, _ request: borrowing Request, _ effects: inout Effects) throws {
+    rememberClient(request)
+    if let topic = reading.topic(blocking: request.options) { return block(request, on: topic, &effects) }
+    try send(reading, to: request.caller, &effects)
+  }
+
+  private mutating func send(_ reading: Reading, to caller: CallerID, _ effects: inout Effects) throws {
+    var meta = queryMeta
+    meta.index = reading.index
+    if reading.isLong() {
+      return begin(LongList(caller: caller) { [meta, encode = reading.encode] in try encode(meta) }, &effects)
+    }
+    let reply = try reading.encode(meta)
+    respond(caller, &effects) { $0.append(contentsOf: reply) }
   }
 
   private mutating func block(_ request: borrowing Request, on topic: WatchTopic, _ effects: inout Effects) {
@@ -49,33 +51,24 @@ extension ServerCore {
 
   /// A blocking query timed out: reply with the current state.
   mutating func answerNow(_ kept: RequestTable.Kept, _ effects: inout Effects) {
-    guard case .anyReplica(let endpoint) = kept.method.row.answerer else { return }
+    guard case .anyReplica(let row) = kept.method.row else { return }
     var request = Request(kept.caller, kept.method, kept.name, kept.body.bytes)
-    do throws(RequestError) {
+    do {
       var reader = MessagePackReader(kept.body.bytes)
-      do throws(WireError) { request.options = try QueryOptions(&reader) } catch { throw .undecodable(error) }
+      request.options = try QueryOptions(&reader)
       if !request.options.allowStale, region.raft.role == .leader, !isConfirmedLeader(since: nil) {
         return fail(kept.caller, noLeaderText, &effects)
       }
-      try sendReply(to: endpoint, request, &effects)
+      try send(prepare(row, &request), to: kept.caller, &effects)
     } catch {
-      fail(kept.caller, error.text, &effects)
+      fail(kept.caller, RequestError(error).text, &effects)
     }
   }
 }
 
-extension StateStore {
-  /// Index at which the topic last changed. Reads about work have indexes of their own.
-  func index(of topic: WatchTopic) -> UInt64 {
-    switch topic {
-    case .nodes: nodesIndex
-    case .node(let id): index(ofNode: id)
-    case .allocations(let id): index(ofAllocationsOf: id)
-    case .catalog(let table): index(ofCatalog: table)
-    case .access(let table): index(ofAccess: table)
-    case .scheduler: scheduler?.modifyIndex ?? 0
-    case .autopilot: autopilot?.modifyIndex ?? 0
-    case .allocation, .allocationList, .job, .jobs, .evaluation, .evaluations, .deployment, .deployments: lastIndex
-    }
+extension Reading {
+  /// What a query with these options has to wait for; nil if it is answered at once.
+  func topic(blocking options: QueryOptions) -> WatchTopic? {
+    options.minimumQueryIndex > 0 && index <= options.minimumQueryIndex ? topic : nil
   }
 }

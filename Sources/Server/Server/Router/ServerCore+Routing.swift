@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 import Raft
@@ -56,10 +57,10 @@ extension ServerCore {
 
   /// Whether any server may answer this stale read from its own state. An answer that says "there is none" also needs a
   /// state that is not behind: after a start the log is still being applied, and the first job may be in the rest.
-  func mayAnswerStale(_ endpoint: ReadEndpoint, _ request: borrowing Request) -> Bool {
+  func mayAnswerStale(_ row: ReadRow, _ request: borrowing Request) -> Bool {
     if replica.checks.isDoubted { return false }
-    guard endpoint.needsCurrentState else { return true }
-    guard replica.state.foreignTables.isDisjoint(with: endpoint.foreignTables) else { return false }
+    guard row.traits.contains(.needsCurrentState) || !row.foreignTables.isEmpty else { return true }
+    guard replica.state.foreignTables.isDisjoint(with: row.foreignTables) else { return false }
     switch route {
     case .here: return true
     case .leader(let address):
@@ -69,28 +70,15 @@ extension ServerCore {
     case .nobody, .notReady:
       // This server may be cut off from a majority that has moved on. That is good enough for people who look into an
       // outage, but not for what runs tasks, and not for a caller who has seen something newer.
-      return (replica.hasCaughtUp || region.raft.hasCaughtUp) && !steersTasks(endpoint, request)
+      return (replica.hasCaughtUp || region.raft.hasCaughtUp) && !steersTasks(row, request)
         && request.options.minimumQueryIndex <= replica.state.lastIndex
     }
   }
 
   /// Whether a client stops tasks or renders templates by the answer. Templates ask with their task's identity.
-  func steersTasks(_ endpoint: ReadEndpoint, _ request: borrowing Request) -> Bool {
-    switch endpoint {
-    case .clientAllocations, .work(.allocationsByID): true
-    case .catalog(.variable), .catalog(.variables), .catalog(.service), .catalog(.services):
-      WebToken(request.options.authToken) != nil
-    default: false
-    }
-  }
-
-  /// `job run` learns of a deployment from the leader and at once asks for it with `stale`. A follower may not have
-  /// applied it yet, and "not found" would end the command.
-  func leaderMayKnowDeployment(of request: borrowing Request) -> Bool {
-    guard request.method == .deploymentGetDeployment, case .leader = route,
-      let id = DeploymentID(request.text("DeploymentID"))
-    else { return false }
-    return replica.state.deployment(id) == nil
+  func steersTasks(_ row: ReadRow, _ request: borrowing Request) -> Bool {
+    row.traits.contains(.steersTasks)
+      && (request.method.permission == .node || WebToken(request.options.authToken) != nil)
   }
 
   /// A Nomad client repeats a write only after "No cluster leader". Any other error in registering a service makes it
@@ -230,7 +218,7 @@ extension ServerCore {
     if failure == .dial(.timedOut), relay.region.isEmpty, now.instant < relay.holdUntil { return true }
     // A timeout before the deadline is that of the connection, which a partition has left dead.
     let isLost = failure == .ended || (failure == .timedOut && now.instant < relay.deadline)
-    guard isLost, case .anyReplica = relay.method.row.answerer else { return false }
+    guard isLost, case .anyReplica = relay.method.row else { return false }
     return true
   }
 }

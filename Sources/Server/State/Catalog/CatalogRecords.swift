@@ -70,6 +70,13 @@ public struct ScopedRecord: CatalogRecord, Hashable, Sendable {
     lock = try VariableLock(try fields.map("Lock"))
     self.fields = fields
   }
+
+  /// As it is shown to those who may not know who holds it.
+  public var withoutLock: ScopedRecord {
+    var copy = self
+    copy.fields.remove("Lock")
+    return copy
+  }
 }
 
 /// One instance of a service.

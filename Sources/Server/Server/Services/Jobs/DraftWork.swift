@@ -1,3 +1,4 @@
+import ACL
 import Base
 import JobRules
 import RPC
@@ -85,6 +86,7 @@ extension ServerCore {
       return try wait(request)
     }
     var drafter = JobDrafter(self, &effects)
+    drafter.submitter = JobSubmitter(caller: request.from, permission: request.method.permission)
     if !JobRequest.isLarge(request.body) {
       let body = try JobRequest(request.body)
       if defers(request, until: body.subjects(in: replica.state), &effects) { return nil }

@@ -30,6 +30,8 @@ struct JobDrafter: Sendable {
   }
 
   let state: StateStore
+  /// Nil for the leader's own drafts.
+  var submitter: JobSubmitter?
   private let admission: Admission
   private let zones: TimeZones
   private let sourceBytesMax: Int
@@ -69,6 +71,7 @@ struct JobDrafter: Sendable {
   mutating func register(_ request: JobRequest) throws(JobRejection) -> Result {
     guard let posted = request.job else { throw JobRejection("missing job for registration") }
     var (job, stored, warnings) = try admit(posted)
+    if request.flag("PolicyOverride") { try submitter?.requireOverride(in: job.namespace) }
     if request.flag("EnforceIndex"),
       let text = StoredJob.refusal(
         of: request.unsigned("JobModifyIndex"), stored: state.job(job.key)?.jobModifyIndex)
@@ -90,6 +93,7 @@ struct JobDrafter: Sendable {
   mutating func plan(_ request: JobRequest) throws(JobRejection) -> Result {
     guard let posted = request.job else { throw JobRejection("Job required for plan") }
     let (job, _, warnings) = try admit(posted)
+    if request.flag("PolicyOverride") { try submitter?.requireOverride(in: job.namespace) }
     var draft = try draft(job)
     draft.warnings = warnings
     draft.wantsDiff = request.flag("Diff")
@@ -194,6 +198,7 @@ struct JobDrafter: Sendable {
     do throws(JobShapeError) { job = try admission.canonicalize(posted) } catch {
       throw JobRejection(error.text, status: 400)
     }
+    try submitter?.requirePermission(in: job.namespace)
     let patternErrors = Pattern.errors(in: Admission.regularExpressions(in: job))
     let surroundings = ValidationContext(
       hasNamespace: { [state] in state.hasNamespace($0) },

@@ -9,9 +9,9 @@ import Workload
 
 /// Stability marks, forced launches, scaling events and version diffs.
 extension JobService {
-  func markStable(
-    _ request: JobRequest, _ caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRejection) {
+  func markStable(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let caller = request.caller
+    guard let request = try settled(request, &core, &effects) else { return }
     let (key, version) = (request.key, request.unsigned("JobVersion"))
     guard core.replica.state.versions(of: key).contains(where: { $0.version == version }) else {
       throw JobRejection("job \(key.id.quoted) in namespace \(key.namespace.quoted) at version \(version) not found")
@@ -29,9 +29,9 @@ extension JobService {
     core.noteChange(to: [.job(key)])
   }
 
-  func forceLaunch(
-    _ request: JobRequest, _ caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRejection) {
+  func forceLaunch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let caller = request.caller
+    guard let request = try settled(request, &core, &effects) else { return }
     guard let job = core.replica.state.job(request.key) else { throw JobRejection("job not found") }
     guard job.isPeriodic else { throw JobRejection("can't force launch non-periodic job") }
     guard !job.isStopped, !job.isParameterized || job.isDispatched, job.periodic?.isEnabled == true else {
@@ -60,7 +60,7 @@ extension JobService {
   }
 
   /// Compares each version with the one before it, or with the one that the request names. Nil if not requested.
-  static func differences(_ query: CatalogQuery) throws -> [FieldMap]? {
+  static func differences(_ query: StateQuery) throws -> [FieldMap]? {
     let versions = query.state.versions(of: try query.jobKey())
     guard try query.fields.flag("Diffs"), !versions.isEmpty else { return nil }
     var bases = Array(versions.dropFirst())

@@ -1,3 +1,4 @@
+import ACL
 import Base
 import JSON
 import JobRules
@@ -15,33 +16,26 @@ struct JobService {
   /// Twenty are kept for each group.
   private static let scalingEventBytesMax = 64 << 10
 
-  func answer(_ endpoint: JobWrite, _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
-    let caller = request.caller
-    do throws(JobRejection) {
-      switch endpoint {
-      case .register:
-        try store(request, &core, &effects) { (drafter, body) throws(JobRejection) in try drafter.register(body) }
-      case .revert:
-        try store(request, &core, &effects) { (drafter, body) throws(JobRejection) in try drafter.revert(body) }
-      case .validate: try validate(request, &core, &effects)
-      case .scale: try scale(request, &core, &effects)
-      case .dispatch: try dispatch(request, &core, &effects)
-      case .deregister:
-        if let body = try settled(request, &core, &effects) { JobRemoval(body).proceed(for: caller, &core, &effects) }
-      case .evaluate:
-        if let body = try settled(request, &core, &effects) { try evaluate(body, caller, &core, &effects) }
-      case .markStable:
-        if let body = try settled(request, &core, &effects) { try markStable(body, caller, &core, &effects) }
-      case .forceLaunch:
-        if let body = try settled(request, &core, &effects) { try forceLaunch(body, caller, &core, &effects) }
-      }
-    } catch {
-      core.fail(caller, error.status == 500 ? error.text : RPCErrorText.coded(error.status, error.text), &effects)
+  func register(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    try request.from.requireOpenScheduler(core.replica.state)
+    try store(request, &core, &effects) { (drafter, body) throws(JobRejection) in try drafter.register(body) }
+  }
+
+  func revert(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    try request.from.requireOpenScheduler(core.replica.state)
+    try store(request, &core, &effects) { (drafter, body) throws(JobRejection) in try drafter.revert(body) }
+  }
+
+  func deregister(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    guard let body = try settled(request, &core, &effects) else { return }
+    if body.flag("Purge") {
+      try request.from.require(.namespace([.submitJob, .purgeJob]), on: .init(namespace: body.key.namespace))
     }
+    JobRemoval(body).proceed(for: request.caller, &core, &effects)
   }
 
   /// The body of a request about a stored job; nil while a change to that job is on its way.
-  private func settled(
+  func settled(
     _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) -> JobRequest? {
     let body = try JobRequest(request.body)
@@ -54,8 +48,9 @@ struct JobService {
 
   private func store(
     _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects, _ step: @escaping DraftWork.Step
-  ) throws(JobRejection) {
+  ) throws {
     guard case .draft(let draft) = try core.draft(request, &effects, step) else { return }
+    try request.from.requireResources(of: draft.job)
     store(draft, Trigger.jobRegister, for: request.caller, &core, &effects)
   }
 
@@ -74,7 +69,7 @@ struct JobService {
   ) -> EvaluationID? {
     var job = draft.job
     job.submitTime = core.now.wall
-    core.prepareIdentities(for: job, &effects)
+    core.keyOrders.wantKey(for: job.identityUses.values, in: core.replica.state)
     let stored = core.replica.state.job(job.key)
     var evaluation: Evaluation?
     if !job.isParent {
@@ -101,7 +96,7 @@ struct JobService {
     return evaluation?.id
   }
 
-  private func validate(
+  func validate(
     _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) {
     let result = try core.draft(request, &effects) { (drafter, body) throws(JobRejection) in try drafter.validate(body)
@@ -122,9 +117,9 @@ struct JobService {
 
   // MARK: Other changes
 
-  private func evaluate(
-    _ request: JobRequest, _ caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRejection) {
+  func evaluate(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let caller = request.caller
+    guard let request = try settled(request, &core, &effects) else { return }
     guard let job = core.replica.state.job(request.key) else { throw JobRejection("job not found") }
     if job.isPeriodic { throw JobRejection("can't evaluate periodic job") }
     if job.isParent { throw JobRejection("can't evaluate parameterized job") }
@@ -146,9 +141,8 @@ struct JobService {
     core.noteChange(to: [.job(job.key)])
   }
 
-  private func scale(
-    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRejection) {
+  func scale(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    try request.from.requireOpenScheduler(core.replica.state)
     guard let body = try settled(request, &core, &effects) else { return }
     guard let job = core.replica.state.job(body.key) else {
       throw JobRejection("job \"\(body.key.id)\" not found", status: 404)
@@ -175,9 +169,8 @@ struct JobService {
     try record(wanted, of: job, evaluation: evaluation, for: nil, &core, &effects)
   }
 
-  private func dispatch(
-    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRejection) {
+  func dispatch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    try request.from.requireOpenScheduler(core.replica.state)
     guard let body = try settled(request, &core, &effects) else { return }
     let token = body.idempotencyToken
     if !token.isEmpty, core.replica.state.job(body.key) != nil,

@@ -255,7 +255,7 @@ struct PlanningService {
   /// Runs the next step that is due, if nothing is in progress.
   mutating func step(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.isEstablished, core.region.raft.role == .leader else { return }
-    guard !core.leavesSchedulingToNomad, !core.awaitsSigningKey else {
+    guard !core.leavesSchedulingToNomad, !core.keyOrders.awaitsKey else {
       return deadline = core.now.instant + .seconds(1)
     }
     while case .idle = stage {
@@ -289,9 +289,9 @@ struct PlanningService {
     // The queue's deadline brings us back for the rest.
     for id in staleNodes.sorted().prefix(Self.refreshesPerTurn) { refresh(id, core.replica.state) }
     guard staleNodes.isEmpty else { return false }
-    if needsRootKey { core.prepareIdentities(&effects) }
+    if needsRootKey { core.keyOrders.wantKey(in: core.replica.state) }
     needsRootKey = false
-    guard !core.keyring.awaitsFirstKey else { return false }
+    guard !core.keyOrders.awaitsKey else { return false }
     var evaluations: [Evaluation] = []
     var covered: [Evaluation] = []
     while evaluations.count < Self.evaluationsPerBatch, let (evaluation, others) = queue.next(at: core.now.wall) {

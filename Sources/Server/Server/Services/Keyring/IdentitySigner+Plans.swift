@@ -27,8 +27,8 @@ extension IdentitySigner {
         if uses[version.version] == nil { uses[version.version] = version.identityUses }
         let use = uses[version.version]?[allocation.groupName]
         guard use != nil || canSign, !allocation.isTerminal, !allocation.hasIdentities else { continue }
-        if let use {
-          if use == .byTask || node(of: allocation)?.runsNomadd != true { wanted.append(position) }
+        if use != nil {
+          wanted.append(position)
           continue
         }
         if expects[allocation.nodeID] == nil { expects[allocation.nodeID] = node(of: allocation)?.expectsIdentities }
@@ -83,7 +83,8 @@ extension Node {
 
 /// Who sees the default identities of a group.
 enum IdentityUse: Comparable {
-  /// Nomad's client presents them when it reads variables and services; ours needs none for that.
+  /// The client presents them when it reads variables and services. Also without ACLs, which may be turned on while
+  /// the task runs.
   case byClient
   case byTask
 }

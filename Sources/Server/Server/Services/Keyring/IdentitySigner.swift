@@ -15,14 +15,14 @@ struct IdentitySigner: Sendable {
   let now: WallTime
 
   /// `Alloc.SignIdentities`: the named identities of tasks and services, which their clients request and renew.
-  func answer(_ request: FieldMap, using random: inout RandomSource) throws -> FieldMap {
+  func answer(_ request: FieldMap, checkedAt index: UInt64, using random: inout RandomSource) throws -> FieldMap {
     let wanted = try request.maps("Identities")
     if wanted.isEmpty { throw RequestError.refused("no identities requested") }
     var granted: [(request: FieldMap, claims: JSONObject)] = []
     var rejected: [FieldMap] = []
     for var one in wanted {
       do {
-        granted.append((one, try claims(for: one, token: try request.text("AuthToken"), &random)))
+        granted.append((one, try claims(for: one, checkedAt: index, &random)))
       } catch let rejection as Rejection {
         one.set("Reason", rejection.rawValue)
         rejected.append(one)
@@ -41,9 +41,18 @@ struct IdentitySigner: Sendable {
     return reply
   }
 
-  /// Renews the identity that a node presented.
-  func renew(_ token: String, of node: Node, region: String, using random: inout RandomSource) throws -> String {
-    try state.authenticate(token, as: node.id)
+  /// A token with which new nodes may register.
+  func token(for introduction: NodeIntroduction, region: String, using random: inout RandomSource) throws -> String {
+    var claims = common(
+      subject: ["node-introduction", region, introduction.pool, introduction.name, "default"],
+      audience: ["nomadproject.io"], lifetime: introduction.lifetime, &random)
+    claims.claim("nomad_node_pool", introduction.pool)
+    claims["nomad_node_name"] = .string(introduction.name)
+    return try WebToken.sign([claims], with: try RootKey(state.activeRootKey)).joined()
+  }
+
+  /// What a node presents instead of its secret.
+  func identity(of node: Node, region: String, using random: inout RandomSource) throws -> String {
     let pool = node.nodePool.isEmpty ? "default" : node.nodePool
     let lifetime = try state.nodePool(pool)?.fields.signed("NodeIdentityTTL") ?? 0
     var claims = common(
@@ -64,11 +73,11 @@ struct IdentitySigner: Sendable {
     case identity = "identity not found"
   }
 
-  private func claims(for request: FieldMap, token: String, _ random: inout RandomSource) throws -> JSONObject {
+  private func claims(for request: FieldMap, checkedAt index: UInt64, _ random: inout RandomSource) throws -> JSONObject
+  {
     guard let allocation = AllocationID(try request.text("AllocID")).flatMap(state.allocation),
-      let job = allocation.job, let group = allocation.group
+      allocation.createIndex <= index, let job = allocation.job, let group = allocation.group
     else { throw Rejection.allocation }
-    try state.authenticate(token, as: allocation.nodeID.map { NodeID($0) })
     let (workload, name) = (try request.text("WorkloadIdentifier"), try request.text("IdentityName"))
     var result: JSONObject
     if try request.signed("WorkloadType") == 0 {

@@ -7,9 +7,11 @@ public struct KeyWork: Sendable {
   enum Task {
     /// The caller is nil for the region's first key.
     case generate(Rotation, CallerID?)
-    case identities(request: FieldMap, CallerID)
-    /// Adds a renewed identity to a heartbeat reply.
-    case renew(token: String, Node, reply: [UInt8], CallerID)
+    /// Only for allocations that existed at `checkedAt`, when the request was found to come from their node.
+    case identities(request: FieldMap, checkedAt: UInt64, CallerID)
+    /// Adds a new identity to the reply to a node that has proved itself.
+    case nodeIdentity(Node, reply: [UInt8], CallerID)
+    case introduction(NodeIntroduction, CallerID)
   }
 
   struct Rotation {
@@ -46,13 +48,20 @@ public struct KeyWork: Sendable {
       do { return .key(try RootKey().message(rotation, at: signer.now), caller) } catch {
         return .failure(error.text, caller)
       }
-    case .identities(let request, let caller):
-      do { return .reply(try signer.answer(request, using: &random).encoded, caller) } catch {
+    case .identities(let request, let index, let caller):
+      do { return .reply(try signer.answer(request, checkedAt: index, using: &random).encoded, caller) } catch {
         return .failure(RequestError(error).text, caller)
       }
-    case .renew(let token, let node, let reply, let caller):
+    case .introduction(let wanted, let caller):
+      do {
+        return .reply(
+          FieldMap(texts: ["JWT": try signer.token(for: wanted, region: region, using: &random)]).encoded, caller)
+      } catch {
+        return .failure(RequestError(error).text, caller)
+      }
+    case .nodeIdentity(let node, let reply, let caller):
       // The heartbeat succeeds even if its token cannot be renewed.
-      guard let identity = try? signer.renew(token, of: node, region: region, using: &random),
+      guard let identity = try? signer.identity(of: node, region: region, using: &random),
         var fields = try? FieldMap(reply.bytes)
       else { return .reply(reply, caller) }
       fields.set("SignedIdentity", identity)

@@ -6,7 +6,7 @@ import Workload
 
 /// Root key endpoints for operators and identity verifiers.
 struct KeyringService {
-  let query: CatalogQuery
+  let query: StateQuery
 
   func list() -> FieldMap { FieldMap("Keys", maps: query.state.rootKeys.map { Self.metadata(of: $0.fields) }) }
 
@@ -35,7 +35,8 @@ struct KeyringService {
     return FieldMap("PublicKeys", maps: keys)
   }
 
-  static func discovery(issuer: String) -> FieldMap {
+  func discovery() -> FieldMap {
+    let issuer = query.configuration.identityIssuer
     let base = issuer.hasSuffix("/") ? issuer : issuer + "/"
     var discovery = FieldMap(texts: ["Issuer": issuer, "JWKS": base + ".well-known/jwks.json"])
     discovery.set("IDTokenAlgs", texts: ["RS256", "EdDSA"])
@@ -46,8 +47,19 @@ struct KeyringService {
 
   // MARK: Writes
 
-  func rotation() throws -> KeyWork.Rotation {
-    try query.require(CatalogRead.variable.foreignTables)
+  /// `Alloc.SignIdentities`.
+  static func signIdentities(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    guard request.body.byteCount <= IdentitySigner.maximumRequestBytes else {
+      throw RequestError.invalid("too many identities requested at once")
+    }
+    let index = core.replica.state.lastIndex
+    try core.keyOrders.add(.identities(request: FieldMap(request.body), checkedAt: index, request.caller))
+  }
+
+  /// `Keyring.Rotate`.
+  static func rotate(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let query = try StateQuery(request, core)
+    try query.require(.secrets)
     let algorithm = try query.fields.text("Algorithm")
     guard algorithm.isEmpty || algorithm == RootKey.algorithm else {
       throw RequestError.invalid("root keys can only use the algorithm \(RootKey.algorithm)")
@@ -57,10 +69,16 @@ struct KeyringService {
     if rotation.isFull, rotation.publishTime > 0 {
       throw RequestError.refused("keyring cannot be prepublished and full rotated at the same time")
     }
-    return rotation
+    try core.keyOrders.add(.generate(rotation, request.caller))
   }
 
-  func delete() throws -> FieldMap {
+  /// `Keyring.Delete`.
+  static func delete(_ query: StateQuery) throws -> Writing {
+    Writing(
+      type: .rootKeyDelete, needs: [.rootKeyUse(try query.fields.text("KeyID"))], message: Self(query: query).deletion)
+  }
+
+  private func deletion() throws -> FieldMap {
     try query.require(.all)
     let id = try query.fields.text("KeyID")
     guard let key = query.state.rootKey(id) else { throw RequestError.refused("root key not found") }

@@ -61,6 +61,12 @@ struct RootKey {
     return signatures.count == messages.count ? signatures : nil
   }
 
+  func hasSigned(_ message: [UInt8], with signature: [UInt8]) -> Bool {
+    if let signingKey { return signingKey.hasSigned(message, with: signature) }
+    // Ed25519 is deterministic.
+    return Ed25519.sign(message, seed: cipher.key)?.isEqualInConstantTime(to: signature) ?? false
+  }
+
   var publicKey: [UInt8]? { signingKey == nil ? Ed25519.publicKey(seed: cipher.key) : signingKey?.publicKey }
 
   /// The secret as stored in the log.

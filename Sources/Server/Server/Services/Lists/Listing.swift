@@ -36,6 +36,16 @@ struct Listing<Record>: Sendable {
     let count = options.perPage == 0 ? order.count : max(0, Int(options.perPage))
     return (order.prefix(count).map { kept[$0] }, count < order.count ? tokens[order[count]].text : "")
   }
+
+  /// A reply with the wanted page in the field `name`.
+  func reply(
+    _ name: String, pageOf records: [Record], _ options: QueryOptions, pack: (Record, inout [UInt8]) -> Void
+  ) throws(RequestError) -> FieldMap {
+    let page = try page(records, options)
+    var reply = FieldMap(name, list: page.records, pack: pack)
+    if !page.next.isEmpty { reply.set("NextToken", page.next) }
+    return reply
+  }
 }
 
 /// The position of a record in its list: `NAME`, or `INDEX.NAME` in a list that is ordered by age.

@@ -1,68 +1,48 @@
+import ACL
 import Base
 import State
 import Wire
 import Workload
 
-enum OverviewRead {
-  case poolNodes, poolJobs, jobStatuses, jobActions
-
-  func watch(_ state: StateStore) -> (topic: WatchTopic, index: UInt64) {
-    switch self {
-    case .poolNodes: (.nodes, max(1, state.nodesIndex))
-    case .poolJobs, .jobActions: (.jobs, state.jobsIndex)
-    case .jobStatuses: (.jobs, max(state.jobsIndex, state.allocationsIndex, state.deploymentsIndex))
-    }
-  }
-}
-
 /// Lists that combine several tables.
 struct Overviews {
-  let query: CatalogQuery
+  let query: StateQuery
 
-  static func pack(
-    _ endpoint: OverviewRead, _ request: borrowing Request, _ state: StateStore, _ meta: QueryMeta,
-    into out: inout [UInt8]
-  ) throws(RequestError) {
-    out += try reader(endpoint, request, state, meta)()
-  }
-
-  /// Makes the reply from a copy of the state, on any thread.
-  static func reader(
-    _ endpoint: OverviewRead, _ request: borrowing Request, _ state: StateStore, _ meta: QueryMeta
-  ) throws(RequestError) -> LongList.Reader {
-    let lists: Overviews
-    do throws(WireError) { lists = Overviews(query: try CatalogQuery(request, state)) } catch {
-      throw .undecodable(error)
-    }
-    let fields: NodeStubFields = endpoint == .poolNodes ? try StateStore.stubFields(of: request.body) : []
-    var meta = meta
-    meta.index = endpoint.watch(state).index
-    return { [meta] () throws(RequestError) -> [UInt8] in
-      do { return try lists.reply(to: endpoint, fields).encoded(with: meta) } catch { throw RequestError(error) }
+  /// `NodePool.ListNodes`, and a filtered `Node.List`, which names no pool.
+  static func nodes(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
+    let (query, fields) = (try StateQuery(request, core), try StateStore.stubFields(of: request.body))
+    return Reading(.nodes, index: max(1, query.state.nodesIndex), isLong: query.state.nodeCount > LongList.length) {
+      try Overviews(query: query).nodes(fields)
     }
   }
 
-  private func reply(to endpoint: OverviewRead, _ fields: NodeStubFields) throws -> FieldMap {
-    switch endpoint {
-    case .poolNodes: try nodes(fields)
-    case .poolJobs: try jobs()
-    case .jobStatuses: try statuses()
-    case .jobActions: try actions()
+  /// `NodePool.ListJobs`.
+  static func jobsOfPool(_ query: StateQuery) -> Reading {
+    Reading(.jobs, index: query.state.jobsIndex, isLong: query.state.hasMuchWork) { try Overviews(query: query).jobs() }
+  }
+
+  /// `Job.Statuses`.
+  static func jobStatuses(_ query: StateQuery) -> Reading {
+    let state = query.state
+    let index = max(state.jobsIndex, state.allocationsIndex, state.deploymentsIndex)
+    return Reading(.jobs, index: index, isLong: state.hasMuchWork) { try Overviews(query: query).statuses() }
+  }
+
+  /// `Job.GetActions`.
+  static func jobActions(_ query: StateQuery) -> Reading {
+    Reading(nil, index: query.state.jobsIndex, isLong: query.state.hasMuchWork) {
+      try Overviews(query: query).actions()
     }
   }
 
-  /// Also serves `Node.List`, which names no pool.
   private func nodes(_ fields: NodeStubFields) throws -> FieldMap {
     let pool = try query.fields.text("Name")
-    let prefix: NodeIDPrefix
-    do throws(NodeIDError) { prefix = try NodeIDPrefix(query.options.prefix) } catch {
-      throw RequestError.nodeID(error)
-    }
+    let prefix = try NodeIDPrefix(query.options.prefix)
     var nodes: [Node] = []
     query.state.forEachNode {
       if Self.pool(pool, includes: $0.nodePool), prefix.first <= $0.id, $0.id <= prefix.last { nodes.append($0) }
     }
-    return try page("Nodes", .nodes, nodes) { $0.packStub(into: &$1, fields: fields) }
+    return try Listing.nodes.reply("Nodes", pageOf: nodes, query.options) { $0.packStub(into: &$1, fields: fields) }
   }
 
   private func jobs() throws -> FieldMap {
@@ -70,26 +50,16 @@ struct Overviews {
     let withMeta = try query.fields.map("Fields").flag("Meta")
     var jobs: [Job] = []
     query.state.forEachJob {
-      if query.covers($0.key.namespace), Self.pool(pool, includes: $0.nodePool) { jobs.append($0) }
+      if query.shows($0.key.namespace, to: .listJobs), Self.pool(pool, includes: $0.nodePool) { jobs.append($0) }
     }
-    return try page("Jobs", .jobs, jobs) { $0.packStub(query.state.summary(of: $0.key), withMeta: withMeta, into: &$1) }
+    return try Listing.jobs.reply("Jobs", pageOf: jobs, query.options) {
+      $0.packStub(query.state.summary(of: $0.key), withMeta: withMeta, into: &$1)
+    }
   }
 
   /// Records that predate node pools are in the default pool.
   private static func pool(_ name: String, includes recordPool: String) -> Bool {
     ["", "all", recordPool.isEmpty ? "default" : recordPool].contains(name)
-  }
-
-  private func page<Record>(
-    _ name: String, _ listing: Listing<Record>, _ all: [Record], pack: (Record, inout [UInt8]) -> Void
-  ) throws -> FieldMap {
-    let page = try listing.page(all, query.options)
-    var reply = FieldMap(name, maps: nil, nextToken: page.next)
-    reply.set(name) { out in
-      out.packArrayHeader(page.records.count)
-      for record in page.records { pack(record, &out) }
-    }
-    return reply
   }
 
   private func actions() throws -> FieldMap {
@@ -124,7 +94,9 @@ struct Overviews {
     var jobs: [Job] = []
     query.state.forEachJob {
       let isWanted = named.isEmpty ? query.covers($0.key.namespace) : named.contains($0.key)
-      if isWanted, includesChildren || $0.parentID.isEmpty { jobs.append($0) }
+      if isWanted, includesChildren || $0.parentID.isEmpty, query.caller.rights.allows(.readJob, in: $0.key.namespace) {
+        jobs.append($0)
+      }
     }
     var options = query.options
     options.reverse.toggle()

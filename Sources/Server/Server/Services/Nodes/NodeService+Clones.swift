@@ -49,7 +49,9 @@ extension NodeService {
     if let other = clones.registering[id], other != registrant {
       return refuse(caller, id, other, registrant, connectedFrom: "", &core, &effects)
     }
-    guard let rival = change.rival else { return accept(caller, change, &core, &effects) }
+    guard let rival = change.rival else {
+      return accept(caller, change, presenting: request.options.authToken, &core, &effects)
+    }
     let kept = core.keep(request, until: core.now.instant + ServerCore.leaderHold)
     if let check = clones.checks[id] {
       guard check.registrant == registrant else {
@@ -61,7 +63,7 @@ extension NodeService {
     var own: SessionID?
     if case .remote(_, let session) = caller { own = session }
     guard !clones.isFull, core.survey(id, for: .clone(id), except: own, &effects) else {
-      return accept(caller, change, &core, &effects)
+      return accept(caller, change, presenting: request.options.authToken, &core, &effects)
     }
     clones.checks[id] = CloneChecks.Check(waiting: [kept], registrant: registrant, rival: rival)
   }
@@ -82,7 +84,7 @@ extension NodeService {
     for kept in check.waiting {
       do throws(RequestError) {
         let change = try core.replica.state.prepareRegister(kept.body.bytes, at: core.now.wall)
-        accept(kept.caller, change, &core, &effects)
+        accept(kept.caller, change, presenting: kept.body.bytes.text(at: "AuthToken"), &core, &effects)
       } catch {
         core.fail(kept.caller, error.text, &effects)
       }

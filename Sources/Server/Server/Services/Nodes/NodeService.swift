@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 import Raft
@@ -12,76 +13,83 @@ struct NodeService {
 
   var watch = NodeWatch()
   var clones = CloneChecks()
-  /// Registrations under way that came with the identity of another region.
-  private var unverifiable: [NodeID: CallerID] = [:]
+  /// When nodes were last given an identity, so that one that keeps presenting its secret cannot keep us signing.
+  var identityTimes: [NodeID: Instant] = [:]
 
   /// Nodes that the leader watches; 0 on every other server.
   var watchedCount: Int { watch.timers.count }
 
   var deadline: Instant? { watch.deadline }
 
-  mutating func answer(
-    _ endpoint: NodeWrite, _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
-  ) {
-    let caller = request.caller
-    let cluster = endpoint == .register || endpoint == .updateStatus ? request.text(ClusterMismatch.field) : ""
-    if let refusal = Self.refusal(ofNodeFrom: cluster, core) { return core.fail(caller, refusal, &effects) }
+  /// `Node.Register`.
+  mutating func register(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    try Self.requireOwnCluster(request.body, core)
     core.rememberClient(request)
-    let wall = core.now.wall
-    do throws(RequestError) {
-      switch endpoint {
-      case .register:
-        let change = try core.replica.state.prepareRegister(request.body, at: wall)
-        if let refusal = refusal(of: change, bytes: request.body.byteCount, core) {
-          return core.fail(caller, refusal, &effects)
-        }
-        if core.defers(request, until: [.nodePool(change.nodePool)], &effects) { return }
-        checkIdentity(of: change.nodeID, request, core)
-        if change.rival != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
-          return checkForClone(change, request, &core, &effects)
-        }
-        accept(caller, change, &core, &effects)
-      case .updateStatus:
-        let change = try core.replica.state.prepareUpdateStatus(request.body, at: wall) { id in
-          watch.proposedStatus(of: id, applied: core.replica.state.lastIndex)
-        }
-        guard change.data != nil else {
-          return respondUpdate(
-            caller, nodeID: change.nodeID, status: change.status, index: 0, token: request.options.authToken, &core,
-            &effects)
-        }
-        propose(change, .update(change.nodeID, status: change.status), caller, &core, &effects)
-      case .updateDrain:
-        let change = try core.replica.state.prepareDrain(request.body, at: wall)
-        propose(change, .change(change.nodeID, fillsModifyIndex: true), caller, &core, &effects)
-      case .updateEligibility:
-        let change = try core.replica.state.prepareEligibility(request.body, at: wall)
-        propose(change, .change(change.nodeID, fillsModifyIndex: false), caller, &core, &effects)
-      case .deregister:
-        let change = try core.replica.state.prepareDeregister(request.body)
-        if let id = change.nodeID { watch.forget(id) }
-        propose(change, .update(nil, status: ""), caller, &core, &effects)
-      case .batchDeregister:
-        let (change, ids) = try core.replica.state.prepareBatchDeregister(request.body)
-        for id in ids { watch.forget(id) }
-        propose(change, .update(nil, status: ""), caller, &core, &effects)
-      case .evaluate: evaluate(try core.replica.state.prepareEvaluate(request.body), caller, &core, &effects)
-      case .emitEvents:
-        core.propose(try core.replica.state.prepareEvents(request.body), .writeMeta, caller, &effects)
-      }
-    } catch {
-      // The client registers again only with a cluster that it knows as its own.
-      let place = cluster.isEmpty || error != .nodeNotFound ? "" : " in cluster \(cluster)"
-      core.fail(caller, error.text + place, &effects)
+    let change = try core.replica.state.prepareRegister(request.body, at: core.now.wall)
+    try Self.requireIntroduction(of: change, by: request.from, core, &effects)
+    if let refusal = refusal(of: change, bytes: request.body.byteCount, core) { throw RequestError.refused(refusal) }
+    if core.defers(request, until: [.nodePool(change.nodePool)], &effects) { return }
+    if change.rival != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
+      return checkForClone(change, request, &core, &effects)
     }
+    accept(request.caller, change, presenting: request.options.authToken, &core, &effects)
   }
 
-  /// Why a node that belongs to this cluster is not served; nil if it is, or if it names none.
-  private static func refusal(ofNodeFrom cluster: String, _ core: borrowing ServerCore) -> String? {
-    guard !cluster.isEmpty else { return nil }
-    guard let own = core.replica.state.cluster?.clusterID else { return core.noLeaderText }
-    guard own != cluster else { return nil }
-    return ClusterMismatch(cluster: own, servers: core.region.serversForClients.compactMap(\.socketAddress)).text
+  /// `Node.UpdateStatus`, the heartbeat.
+  mutating func updateStatus(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    try Self.requireOwnCluster(request.body, core)
+    core.rememberClient(request)
+    let change: PreparedChange
+    do throws(RequestError) {
+      change = try core.replica.state.prepareUpdateStatus(request.body, at: core.now.wall) { id in
+        watch.proposedStatus(of: id, applied: core.replica.state.lastIndex)
+      }
+    } catch {
+      throw error == .nodeNotFound ? RequestError.refused(Self.notFoundText(for: request.body)) : error
+    }
+    let credential = credential(forHeartbeat: request, of: change.nodeID, &core)
+    propose(change, .update(change.nodeID, status: change.status, credential), request.caller, &core, &effects)
+  }
+
+  mutating func updateDrain(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let change = try core.replica.state.prepareDrain(request.body, at: core.now.wall)
+    propose(change, .change(change.nodeID, fillsModifyIndex: true), request.caller, &core, &effects)
+  }
+
+  mutating func updateEligibility(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
+    let change = try core.replica.state.prepareEligibility(request.body, at: core.now.wall)
+    propose(change, .change(change.nodeID, fillsModifyIndex: false), request.caller, &core, &effects)
+  }
+
+  mutating func deregister(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let change = try core.replica.state.prepareDeregister(request.body)
+    if let id = change.nodeID { watch.forget(id) }
+    propose(change, .update(nil, status: ""), request.caller, &core, &effects)
+  }
+
+  mutating func deregisterBatch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
+    let (change, ids) = try core.replica.state.prepareBatchDeregister(request.body)
+    for id in ids { watch.forget(id) }
+    propose(change, .update(nil, status: ""), request.caller, &core, &effects)
+  }
+
+  /// The client registers again only with a cluster that it knows as its own.
+  static func notFoundText(for heartbeat: RawSpan) -> String {
+    let cluster = heartbeat.text(at: ClusterMismatch.field)
+    return RequestError.nodeNotFound.text + (cluster.isEmpty ? "" : " in cluster \(cluster)")
+  }
+
+  /// Refuses a node that names another cluster.
+  static func requireOwnCluster(_ body: RawSpan, _ core: borrowing ServerCore) throws(RequestError) {
+    let cluster = body.text(at: ClusterMismatch.field)
+    guard !cluster.isEmpty else { return }
+    guard let own = core.replica.state.cluster?.clusterID else { throw .refused(core.noLeaderText) }
+    guard own != cluster else { return }
+    throw .refused(
+      ClusterMismatch(cluster: own, servers: core.region.serversForClients.compactMap(\.socketAddress)).text)
   }
 
   /// Why a node is not accepted; nil if it is.
@@ -104,10 +112,12 @@ struct NodeService {
   }
 
   mutating func accept(
-    _ caller: CallerID, _ change: PreparedChange, _ core: inout ServerCore, _ effects: inout Effects
+    _ caller: CallerID, _ change: PreparedChange, presenting token: String, _ core: inout ServerCore,
+    _ effects: inout Effects
   ) {
     let before = core.region.raft.lastLogIndex
-    propose(change, .update(change.nodeID, status: change.status), caller, &core, &effects)
+    let credential = Self.credential(forRegistrationWith: token, core)
+    propose(change, .update(change.nodeID, status: change.status, credential), caller, &core, &effects)
     if let id = change.nodeID, core.region.raft.lastLogIndex > before { clones.registering[id] = change.registrant }
     core.noteChange(to: [.nodePoolUse(change.nodePool)])
   }
@@ -134,7 +144,8 @@ struct NodeService {
     _ caller: CallerID, _ answer: NodeAnswer, index: UInt64, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     switch answer {
-    case .update(let id, let status): respondUpdate(caller, nodeID: id, status: status, index: index, &core, &effects)
+    case .update(let id, let status, let credential):
+      respondUpdate(caller, nodeID: id, status: status, index: index, credential: credential, &core, &effects)
     case .evaluations(let ids):
       respondUpdate(caller, nodeID: nil, status: "", index: index, evaluations: ids, &core, &effects)
     case .change(_, let fillsModifyIndex):
@@ -146,7 +157,8 @@ struct NodeService {
 
   /// The answer to registrations and heartbeats: the time until the next one, and every server of the region.
   private mutating func respondUpdate(
-    _ caller: CallerID, nodeID: NodeID?, status: String, index: UInt64, evaluations: [String] = [], token: String = "",
+    _ caller: CallerID, nodeID: NodeID?, status: String, index: UInt64, evaluations: [String] = [],
+    credential: NodeCredential = .unchanged,
     _ core: inout ServerCore, _ effects: inout Effects
   ) {
     var response = NodeUpdateResponse()
@@ -165,7 +177,7 @@ struct NodeService {
       response.schedulingEligibility = core.replica.state.eligibility(ofNode: nodeID) ?? ""
       if case .remote(_, let session) = caller { core.clients.noted(session, .accepted) }
     }
-    send(response, to: caller, node: nodeID, presenting: token, &core, &effects)
+    send(response, to: caller, node: nodeID, credential, &core, &effects)
   }
 
   /// Restarts a node's timer and returns the time until its next heartbeat: `baseTTL` plus up to as much at random.
@@ -184,48 +196,6 @@ struct NodeService {
     return max(configuration.heartbeatMinimumTTL, spread)
   }
 
-  // MARK: Identities
-
-  // Clients may always present their secret, so nomadd gives no node its first identity. But one that a Nomad server
-  // has signed must stay valid, or its client would be refused when a Nomad server leads again.
-
-  /// A registration proves the secret. If it comes with an identity that this region cannot verify, the reply hands the
-  /// secret back as the token to use from now on.
-  private mutating func checkIdentity(of id: NodeID?, _ request: borrowing Request, _ core: borrowing ServerCore) {
-    guard let id, let token = WebToken(request.options.authToken), core.replica.state.rootKey(token.keyID) == nil
-    else { return }
-    unverifiable[id] = request.caller
-  }
-
-  private mutating func send(
-    _ response: NodeUpdateResponse, to caller: CallerID, node id: NodeID?, presenting token: String,
-    _ core: inout ServerCore, _ effects: inout Effects
-  ) {
-    var response = response
-    // Most tokens are secrets of 36 characters, and not worth parsing.
-    if let id, !unverifiable.isEmpty, unverifiable[id] == caller {
-      unverifiable[id] = nil
-      response.signedIdentity = core.replica.state.node(id)?.secretID ?? ""
-    } else if let id, token.utf8.count > 36, let identity = WebToken(token), identity.needsRenewal(at: core.now.wall),
-      core.replica.state.rootKey(identity.keyID) != nil, let node = core.replica.state.node(id)
-    {
-      var reply: [UInt8] = []
-      response.encode(into: &reply)
-      // If too much is waiting to be signed, the next heartbeat tries again.
-      if (try? core.order(.renew(token: token, node, reply: reply, caller), &effects)) != nil { return }
-    }
-    let cluster = id == nil ? nil : core.replica.state.cluster?.clusterID
-    core.respond(caller, &effects) { bytes in
-      let start = bytes.count
-      response.encode(into: &bytes)
-      guard let cluster else { return }
-      // The reply has fewer than 15 fields, so its header is one byte that holds their number.
-      bytes[start] += 1
-      bytes.pack(ClusterMismatch.field)
-      bytes.pack(cluster)
-    }
-  }
-
   // MARK: Leadership
 
   /// This server leads, or its state was replaced: the timers begin again.
@@ -237,7 +207,7 @@ struct NodeService {
   mutating func loseLeadership() {
     watch = NodeWatch()
     clones.forgetRegistrations()
-    unverifiable = [:]
+    identityTimes = [:]
   }
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
@@ -245,6 +215,7 @@ struct NodeService {
     armSomeAfterFailover(core)
     expireHeartbeats(&core, &effects)
     if let due = watch.collectAt, due <= core.now.instant {
+      identityTimes = [:]
       watch.collectAt = core.now.instant + NodeWatch.collectInterval
       collect(downFor: core.configuration.nodeGCThreshold, atOnce: false, &core, &effects)
     }

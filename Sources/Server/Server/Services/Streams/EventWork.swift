@@ -1,3 +1,4 @@
+import ACL
 import Base
 import State
 import Wire
@@ -7,14 +8,47 @@ struct EventFilter: Sendable {
   private var keys: [String: Set<String>] = [:]
   private let namespace: String
 
-  init(_ request: FieldMap) throws(WireError) {
+  /// Gets only the events that it may read.
+  var reader: Caller
+
+  init(_ request: FieldMap, for reader: Caller) throws(WireError) {
+    self.reader = reader
     let given = try request.text("Namespace")
     namespace = given.isEmpty ? "default" : given
     let topics = try request.map("Topics")
     for topic in topics.names { keys[topic] = Set(try topics.texts(topic)) }
   }
 
+  /// Whether the caller may read something of every topic.
+  func isAllowed(_ caller: Caller) -> Bool {
+    keys.keys.allSatisfy { topic in
+      topic == "Variable"
+        ? caller.rights.allowsSearchingVariables(in: namespace)
+        : caller.may(permission(for: topic), on: .init(namespace: namespace))
+    }
+  }
+
+  private func permission(for topic: String) -> Permission {
+    switch topic {
+    case "Job", "Allocation", "Evaluation", "Deployment": .namespace([.readJob])
+    // Unlike in Nomad, whoever may read the catalogue may watch it.
+    case "Service": namespace == "*" ? .namespace([.readJob]) : .anyOf([.namespace([.readJob]), .signedIdentity])
+    case "Node": .level(.read, on: .node)
+    case "Operator": .level(.read, on: .operator)
+    case "HostVolume": .namespace([.hostVolumeRead])
+    case "CSIVolume": .namespace([.csiReadVolume])
+    default: .management
+    }
+  }
+
+  private func mayRead(_ subject: StateEvent.Subject) -> Bool {
+    subject.topic == "Variable"
+      ? reader.may(.list, onVariable: ScopedName(subject.key, in: subject.namespace))
+      : reader.may(permission(for: subject.topic), on: .init(namespace: subject.namespace))
+  }
+
   func matches(_ subject: StateEvent.Subject) -> Bool {
+    guard reader.rights.isManagement || mayRead(subject) else { return false }
     guard namespace == "*" || subject.namespace.isEmpty || subject.namespace == namespace else { return false }
     return [keys["*"], keys[subject.topic]].contains { wanted in
       guard let wanted else { return false }

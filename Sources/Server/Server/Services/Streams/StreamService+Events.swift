@@ -1,3 +1,4 @@
+import ACL
 import Base
 import Region
 import State
@@ -7,7 +8,7 @@ import Wire
 struct EventSubscribers: Sendable {
   fileprivate struct Subscriber {
     let stream: StreamTaskID
-    let filter: EventFilter
+    var filter: EventFilter
     /// The next line of the journal.
     var position: Int
   }
@@ -16,6 +17,11 @@ struct EventSubscribers: Sendable {
   fileprivate var list: [Subscriber] = []
   fileprivate var isEncoding = false
   fileprivate(set) var heartbeatAt: Instant?
+
+  /// False if the stream is a subscription to topics that the caller may not read.
+  func allows(_ caller: Caller, toRead stream: StreamTaskID) -> Bool {
+    list.first { $0.stream == stream }?.filter.isAllowed(caller) ?? true
+  }
 }
 
 /// `Event.Stream`. A subscriber that would miss an event is disconnected instead.
@@ -25,22 +31,21 @@ extension StreamService {
   private static let eventsPerSubscriber = 512
   private static let eventsPerBatch = 4096
 
-  mutating func subscribe(_ id: StreamTaskID, until: Instant?, _ core: inout ServerCore, _ effects: inout Effects) {
-    guard let request = tasks[id]?.request else { return }
+  mutating func subscribe(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
+    let id = request.id
     guard !core.replica.state.hasForeignData else {
-      switch core.route {
-      case .here: return failStream(id, 501, RequestError.unsupported.text, &core, &effects)
-      case .leader(let address): return relay(id, to: address, &core, &effects)
-      case .nobody, .notReady: return hold(id, until, &core, &effects)
-      }
+      if leads(request, &core, &effects) { failStream(id, 501, RequestError.unsupported.text, &core, &effects) }
+      return
     }
     guard core.replica.watches.journal.capacity > 0 else {
       return failStream(id, 500, "the event stream is disabled on this server", &core, &effects)
     }
     do throws(WireError) {
-      let fields = try FieldMap(request.bytes)
+      let fields = try FieldMap(request.body.bytes)
       let position = core.replica.watches.journal.position(ofIndex: try fields.unsigned("Index"))
-      subscribers.list.append(.init(stream: id, filter: try EventFilter(fields), position: position))
+      let filter = try EventFilter(fields, for: request.from)
+      guard filter.isAllowed(request.from) else { return failStream(id, 403, Permission.denied, &core, &effects) }
+      subscribers.list.append(.init(stream: id, filter: filter, position: position))
     } catch {
       return failStream(id, 400, "msgpack decode error: \(error)", &core, &effects)
     }
@@ -70,6 +75,12 @@ extension StreamService {
         idle.append(one)
         continue
       }
+      // No event is sent on the strength of rights that are gone.
+      guard let reader = reader(of: one.stream, &core), one.filter.isAllowed(reader) else {
+        failStream(one.stream, 403, Permission.denied, &core, &effects)
+        continue
+      }
+      one.filter.reader = reader
       var lines: [EventJournal.Line] = []
       let limit = total + Self.eventsPerSubscriber
       while total < limit, let line = core.replica.watches.journal[one.position] {

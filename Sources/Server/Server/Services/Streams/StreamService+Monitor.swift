@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 import Region
@@ -7,16 +8,21 @@ import Workload
 
 /// Following an agent's log: this server's, another server's, or a client's.
 extension StreamService {
-  mutating func routeMonitor(
-    _ id: StreamTaskID, _ request: MonitorRequest, until: Instant?, _ core: inout ServerCore, _ effects: inout Effects
-  ) {
+  /// `Agent.Monitor`.
+  mutating func monitor(_ stream: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
+    let (id, request): (StreamTaskID, MonitorRequest)
+    do throws(WireError) {
+      var reader = MessagePackReader(stream.body.bytes)
+      (id, request) = (stream.id, try MonitorRequest(&reader))
+    } catch {
+      return failStream(stream.id, 500, "msgpack decode error: \(error)", &core, &effects)
+    }
     if !request.nodeID.isEmpty { return monitorNode(id, request, &core, &effects) }
     if request.serverID == "leader" {
-      switch core.region.raft.role == .leader ? .here : core.route {
-      case .here: return monitorHere(id, request, &core, &effects)
-      case .leader(let address): return relayMonitor(id, to: address, &core, &effects)
-      case .nobody, .notReady: return hold(id, until, &core, &effects)
+      if core.region.raft.role == .leader || leads(stream, &core, &effects) {
+        monitorHere(id, request, &core, &effects)
       }
+      return
     }
     guard !request.serverID.isEmpty else { return monitorHere(id, request, &core, &effects) }
     let name = request.serverID
@@ -80,14 +86,26 @@ extension StreamService {
     relay(id, toClient: node, &core, &effects)
   }
 
-  /// File, log and exec streams of an allocation, served by the client that runs it.
-  mutating func routeFiles(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
-    guard let bytes = tasks[id]?.request else { return }
-    switch core.node(ofAllocation: Request.text("AllocID", of: bytes.bytes)) {
-    case .success(let node):
-      relay(id, toClient: node, &core, &effects)
-    case .failure(let error): failStream(id, 404, error.text, &core, &effects)
+  /// File and log streams of an allocation, served by the client that runs it.
+  mutating func relayToAllocation(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
+    do throws(RequestError) {
+      let node = try core.replica.state.node(ofAllocation: request.body.bytes.text(at: "AllocID"))
+      relay(request.id, toClient: node, &core, &effects)
+    } catch {
+      failStream(request.id, 404, error.text, &core, &effects)
     }
+  }
+
+  /// `Allocations.Exec`. A command in a task without isolation is a command on the node.
+  mutating func execute(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
+    let name = request.body.bytes.text(at: "Task")
+    if let allocation = AllocationID(request.body.bytes.text(at: "AllocID")).flatMap(core.replica.state.allocation),
+      allocation.group?.tasks.contains(where: { $0.name == name && $0.driver == "raw_exec" }) ?? true,
+      !request.from.rights.allows(.allocNodeExec, in: allocation.jobKey.namespace)
+    {
+      return failStream(request.id, 403, Permission.denied, &core, &effects)
+    }
+    relayToAllocation(request, &core, &effects)
   }
 
   /// Relays over the client's connection, which may be to another server.
@@ -124,29 +142,19 @@ extension StreamService {
   }
 }
 
-extension RPCMethod {
-  /// Whether the answer consists of `StreamPiece` objects, even for an error.
-  var repliesWithPieces: Bool {
-    switch self {
-    case .agentMonitor, .fileSystemLogs, .fileSystemStream, .allocationsExec, .eventStream: true
-    default: false
-    }
-  }
-}
-
 extension ServerCore {
   /// The server of this region with this ID or name.
   func server(named name: String) -> ServerEntry? {
     region.directory.local.first { $0.gossipName == name || $0.id == name || $0.gossipName == "\(name).\($0.region)" }
   }
+}
 
-  /// The node that runs an allocation, from our own state.
-  func node(ofAllocation text: String) -> Result<NodeID, RPCErrorMessage> {
-    guard let id = AllocationID(text), let node = replica.state.allocation(id)?.nodeID else {
-      return .failure(RPCErrorMessage(RPCErrorText.coded(404, "Unknown allocation \"\(text)\"")))
+extension StateStore {
+  /// The node that runs an allocation.
+  func node(ofAllocation text: String) throws(RequestError) -> NodeID {
+    guard let node = AllocationID(text).flatMap(allocation)?.nodeID else {
+      throw .refused(RPCErrorText.coded(404, "Unknown allocation \"\(text)\""))
     }
-    do throws(NodeIDError) { return .success(try NodeID("\(node)")) } catch {
-      return .failure(RPCErrorMessage(RPCErrorText.coded(404, "Unknown node \"\(node)\"")))
-    }
+    return NodeID(node)
   }
 }

@@ -1,5 +1,7 @@
+import ACL
 import Base
 import RPC
+import State
 import Wire
 
 /// Accepts, serves and forwards streaming RPCs, with backpressure.
@@ -12,7 +14,7 @@ extension StreamService {
     _ id: LocalStreamID, _ method: RPCMethod, request: [UInt8], input: [UInt8] = [], _ core: inout ServerCore,
     _ effects: inout Effects
   ) {
-    let stream = StreamTask(.local(id), method, from: id.host)
+    let stream = StreamTask(.local(id), method, from: core.origin(ofLocal: id.host))
     if let refusal = refusal(of: stream, core.configuration.rpc.streams) {
       return core.events.append(.streamEnded(id, RPCErrorText.coded(429, refusal)))
     }
@@ -53,8 +55,7 @@ extension StreamService {
   ) {
     switch event {
     case .streamingRequest(let handle, let session, let method, let name):
-      let host = core.rpc.peer(of: session)?.host ?? .any4
-      acceptStream(handle, from: host, method, batch.bytes(name).text(), &core, &effects)
+      acceptStream(handle, from: core.origin(of: session), method, batch.bytes(name).text(), &core, &effects)
     case .streamingAnswer(let handle, let error):
       guard let task = self.task(ofNext: handle) else { return }
       let text = batch.bytes(error).text()
@@ -93,12 +94,12 @@ extension StreamService {
   }
 
   private mutating func acceptStream(
-    _ handle: StreamHandle, from host: IPAddress, _ method: RPCMethod, _ name: String, _ core: inout ServerCore,
+    _ handle: StreamHandle, from origin: Origin, _ method: RPCMethod, _ name: String, _ core: inout ServerCore,
     _ effects: inout Effects
   ) {
     var refusal: String? = "Unknown rpc method: \"\(name)\""
-    if case .stream = method.row.answerer { refusal = core.refusal(of: method, from: host) }
-    var task = StreamTask(.remote(handle), method, from: host)
+    if case .stream = method.row { refusal = nil }
+    var task = StreamTask(.remote(handle), method, from: origin)
     task.closeBy = core.now.instant + StreamService.requestTimeout
     if let refusal = refusal ?? self.refusal(of: task, core.configuration.rpc.streams) {
       return core.rpc.rejectStream(handle, error: refusal, at: core.now.instant, effects: &effects)
@@ -169,42 +170,75 @@ extension StreamService {
 
   // MARK: Routing
 
-  /// Serves a stream whose request is known, forwards it, or holds it until a leader is known.
+  /// Checks a stream whose request is known, and passes it to its handler or to another region.
   mutating func route(_ id: StreamTaskID, until: Instant?, _ core: inout ServerCore, _ effects: inout Effects) {
-    guard let task = tasks[id] else { return }
-    let request: MonitorRequest
-    do throws(WireError) {
+    guard let task = tasks[id], case .stream(_, let handler) = task.method.row else { return }
+    do {
       var reader = MessagePackReader(task.request.bytes)
-      request = try MonitorRequest(&reader)
-    } catch {
-      return failStream(id, 500, "msgpack decode error: \(error)", &core, &effects)
-    }
-    let region = request.options.region
-    if region.isEmpty {
-      return failStream(id, task.method.repliesWithPieces ? 400 : 500, "missing target RPC", &core, &effects)
-    }
-    guard region == core.configuration.region.name else {
-      let servers = core.region.directory.alive(inRegion: region)
-      guard !servers.isEmpty else {
-        return failStream(id, task.method.repliesWithPieces ? 400 : 500, core.noPathText(to: region), &core, &effects)
+      let options = try QueryOptions(&reader)
+      let status: Int64 = task.isSnapshot ? 500 : 400
+      if options.region.isEmpty { return failStream(id, status, "missing target RPC", &core, &effects) }
+      try core.admit(task.method, options, task.request.bytes, from: task.origin)
+      guard options.region == core.configuration.region.name else {
+        let servers = core.region.directory.alive(inRegion: options.region)
+        if servers.isEmpty { return failStream(id, status, core.noPathText(to: options.region), &core, &effects) }
+        return relay(id, to: servers[effects.random.below(servers.count)].address, &core, &effects)
       }
-      return relay(id, to: servers[effects.random.below(servers.count)].address, &core, &effects)
-    }
-    if task.method == .agentMonitor { return routeMonitor(id, request, until: until, &core, &effects) }
-    if task.method == .eventStream { return subscribe(id, until: until, &core, &effects) }
-    if task.method.repliesWithPieces { return routeFiles(id, &core, &effects) }
-    if task.method == .operatorSnapshotSave, request.options.allowStale { return saveSnapshot(id, &core, &effects) }
-    switch core.route {
-    case .here:
-      if task.method == .operatorSnapshotSave { return saveSnapshot(id, &core, &effects) }
-      tasks[id]?.stage = .collecting
-      collect(id, &core, &effects)
-    case .leader(let address): relay(id, to: address, &core, &effects)
-    case .nobody, .notReady: hold(id, until, &core, &effects)
+      let caller = try core.authorize(task.method, options, task.request.bytes, from: task.origin)
+      // A restored snapshot brings its own tokens, and a disk that migrates was asked for with none.
+      let isMigration =
+        task.method == .fileSystemStream
+        && core.replica.state.allowsMigration(task.request.bytes, presenting: options.authToken)
+      if core.configuration.acl.isEnabled, !task.isSnapshot, !isMigration {
+        let asked = Caller.Target(namespace: options.namespace)
+        let target = core.target(task.method.permission.object, of: task.request.bytes, asked) ?? asked
+        tasks[id]?.grant = (options.authToken, target)
+        reviewAt = reviewAt ?? core.now.instant + Self.reviewInterval
+      }
+      let request = StreamRequest(id: id, body: task.request, options: options, from: caller, until: until)
+      handler(&self, request, &core, &effects)
+    } catch {
+      let text = RequestError(error).text
+      let isRefusal = text == Permission.denied || text.hasPrefix(RPCErrorText.coded(403, ""))
+      failStream(id, isRefusal ? 403 : 500, text, &core, &effects)
     }
   }
 
-  mutating func hold(_ id: StreamTaskID, _ until: Instant?, _ core: inout ServerCore, _ effects: inout Effects) {
+  private static let reviewInterval = Interval.seconds(1)
+
+  /// Who reads a stream now; nil if its token has expired or was deleted, or its rights were taken away.
+  func reader(of id: StreamTaskID, _ core: inout ServerCore) -> Caller? {
+    guard let task = tasks[id], let caller = try? core.caller(presenting: task.grant?.token ?? "", from: task.origin)
+    else { return nil }
+    return caller.may(task.method.permission, on: task.grant?.target ?? Caller.Target()) ? caller : nil
+  }
+
+  /// Ends the streams whose tokens no longer allow them.
+  mutating func review(_ core: inout ServerCore, _ effects: inout Effects) {
+    let granted = tasks.filter { $0.value.grant != nil && $0.value.stage != .ending }.keys.sorted()
+    reviewAt = granted.isEmpty ? nil : core.now.instant + Self.reviewInterval
+    for id in granted where reader(of: id, &core).map({ subscribers.allows($0, toRead: id) }) != true {
+      // An error cannot be put into the middle of what another agent sends.
+      if tasks[id]?.stage == .relaying {
+        closeCallerSide(id, &core, &effects)
+      } else {
+        failStream(id, 403, Permission.denied, &core, &effects)
+      }
+    }
+  }
+
+  /// Whether this server leads; otherwise the stream is relayed to the leader, or waits for one.
+  mutating func leads(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+    switch core.route {
+    case .here: return true
+    case .leader(let address): relay(request.id, to: address, &core, &effects)
+    case .nobody, .notReady: hold(request.id, request.until, &core, &effects)
+    }
+    return false
+  }
+
+  private mutating func hold(_ id: StreamTaskID, _ until: Instant?, _ core: inout ServerCore, _ effects: inout Effects)
+  {
     let until = until ?? core.now.instant + ServerCore.leaderHold
     guard until > core.now.instant else { return failStream(id, 500, core.noLeaderText, &core, &effects) }
     tasks[id]?.stage = .held(until: until)
@@ -350,13 +384,13 @@ extension StreamService {
   mutating func failStream(
     _ id: StreamTaskID, _ code: Int64, _ text: String, _ core: inout ServerCore, _ effects: inout Effects
   ) {
-    guard let method = tasks[id]?.method else { return }
+    guard let isSnapshot = tasks[id]?.isSnapshot else { return }
     if let next = tasks[id]?.next {
       forgetNext(of: id)
       core.rpc.resetStream(next, at: core.now.instant, effects: &effects)
     }
     var answer: [UInt8] = []
-    if method.repliesWithPieces {
+    if !isSnapshot {
       StreamPiece(error: .init(text: text, code: code)).encode(into: &answer)
     } else {
       SnapshotReply(errorCode: code, errorText: text).encode(into: &answer)

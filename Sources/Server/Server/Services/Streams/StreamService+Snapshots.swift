@@ -7,8 +7,10 @@ import Wire
 extension StreamService {
   // MARK: Saving
 
-  /// Hands the current state to the shell.
-  mutating func saveSnapshot(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
+  /// `Operator.SnapshotSave`: hands the current state to the shell.
+  mutating func save(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
+    let id = request.id
+    guard request.options.allowStale || leads(request, &core, &effects), hasRoom(id, &core, &effects) else { return }
     guard core.replica.state.canSnapshot else {
       return failStream(
         id, 500, "the state holds work that this server does not model; ask a Nomad server", &core, &effects)
@@ -43,6 +45,23 @@ extension StreamService {
   }
 
   // MARK: Restoring
+
+  /// `Operator.SnapshotRestore`.
+  mutating func restore(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard leads(request, &core, &effects), hasRoom(request.id, &core, &effects) else { return }
+    tasks[request.id]?.stage = .collecting
+    collect(request.id, &core, &effects)
+  }
+
+  /// Fails the stream unless another snapshot fits into memory.
+  private mutating func hasRoom(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+    let count = tasks.values.count {
+      $0.isSnapshot && ($0.stage == .collecting || $0.stage == .working || $0.toCaller.count > StreamPipe.pieceBytes)
+    }
+    if count < Self.maximumSnapshots { return true }
+    failStream(id, 429, "\(Self.maximumSnapshots) snapshots are being saved or restored; try again", &core, &effects)
+    return false
+  }
 
   /// Extracts archive chunks from the received bytes.
   mutating func collect(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {

@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 import Raft
@@ -67,9 +68,28 @@ struct StreamPipe: Sendable {
   }
 }
 
+/// The form of a stream's answer, and so of its errors.
+enum StreamReplies {
+  /// `StreamPiece` objects.
+  case pieces
+  /// One `SnapshotReply`.
+  case snapshot
+}
+
+/// The request of a stream, after it has passed the check.
+struct StreamRequest {
+  let id: StreamTaskID
+  /// One encoded map.
+  let body: [UInt8]
+  let options: QueryOptions
+  let from: Caller
+  /// Deadline for waiting for a leader, if it has waited before.
+  let until: Instant?
+}
+
 /// One streaming RPC that this server serves or forwards.
 struct StreamTask: Sendable {
-  enum Caller: Hashable, Sendable {
+  enum Opener: Hashable, Sendable {
     case remote(StreamHandle)
     case local(LocalStreamID)
   }
@@ -95,9 +115,11 @@ struct StreamTask: Sendable {
     case ending
   }
 
-  let caller: Caller
-  let host: IPAddress
+  let caller: Opener
+  let origin: Origin
   let method: RPCMethod
+  /// What let it pass the check with ACLs on. The stream ends when that no longer holds.
+  var grant: (token: String, target: Caller.Target)?
   var stage = Stage.request
   /// Received but not yet consumed.
   var input: [UInt8] = []
@@ -115,9 +137,12 @@ struct StreamTask: Sendable {
 
   var deadline: Instant? { if case .held(let until) = stage { earliest(until, closeBy) } else { closeBy } }
 
-  init(_ caller: Caller, _ method: RPCMethod, from host: IPAddress) {
+  var host: IPAddress { origin.host }
+  var isSnapshot: Bool { if case .stream(.snapshot, _) = method.row { true } else { false } }
+
+  init(_ caller: Opener, _ method: RPCMethod, from origin: Origin) {
     self.caller = caller
-    self.host = host
+    self.origin = origin
     self.method = method
   }
 }
@@ -134,7 +159,7 @@ struct StreamService: Sendable {
   static let closeTimeout = Interval.seconds(30)
 
   var tasks: [StreamTaskID: StreamTask] = [:]
-  private var callers: [StreamTask.Caller: StreamTaskID] = [:]
+  private var callers: [StreamTask.Opener: StreamTaskID] = [:]
   private var nexts: [StreamHandle: StreamTaskID] = [:]
   private var tally = AddressTally()
   var jobs: [SnapshotJob: StreamTaskID] = [:]
@@ -144,6 +169,8 @@ struct StreamService: Sendable {
   var restores: [LogIndex: PendingRestore] = [:]
   /// May be earlier than anything is due, never later.
   var deadline: Instant?
+  /// When the tokens of open streams are looked at again.
+  var reviewAt: Instant?
   private var nextNumber: UInt64 = 1
 
   /// A restore waiting on Raft.
@@ -162,12 +189,7 @@ struct StreamService: Sendable {
 
   /// Why there is no room for the stream; nil if there is.
   func refusal(of task: StreamTask, _ limits: StreamLimits) -> String? {
-    if !task.method.repliesWithPieces,
-      tasks.values.count(where: { !$0.method.repliesWithPieces }) >= Self.maximumSnapshots
-    {
-      return "\(Self.maximumSnapshots) snapshots are being saved or restored; try again"
-    }
-    return limits.refusal(open: tasks.count, ofAddress: tally[task.host])
+    limits.refusal(open: tasks.count, ofAddress: tally[task.host])
   }
 
   /// Precondition: there is no `refusal`.

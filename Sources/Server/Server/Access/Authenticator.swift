@@ -1,0 +1,71 @@
+import ACL
+import ACLRecords
+import Base
+import State
+import Wire
+import Workload
+
+/// Finds out who a token belongs to. It keeps the signed identities that it has verified, because a signature takes
+/// longer to check than ten heartbeats. Whether an identity still counts is asked of the state every time.
+struct Authenticator {
+  /// Why a token proves nothing.
+  enum Failure: Error {
+    case unknown
+    case expired
+    /// Signed for a node that has been removed since.
+    case nodeIsGone
+  }
+
+  /// Clocks may differ by this many seconds.
+  private static let leeway: Int64 = 60
+  /// Besides one for each node, in each of the two generations.
+  private static let cachedMax = 8192
+
+  private var recent: [String: IdentityClaims] = [:]
+  private var older: [String: IdentityClaims] = [:]
+
+  /// Who presents `token`, and with which rights.
+  mutating func identify(
+    _ token: String, in state: borrowing StateStore, at now: WallTime
+  ) throws(Failure) -> (Caller.Identity, Rights) {
+    if token.isEmpty { return (.anonymous, state.access.anonymous) }
+    guard token.utf8.count > NodeID.textLength else {
+      if let found = state.access.token(secret: token) {
+        guard !found.isExpired(at: now) else { throw .expired }
+        return (.token(accessorID: found.accessorID), state.access.rights(of: found))
+      }
+      guard let node = state.nodeID(withSecret: token) else { throw .unknown }
+      return (.node(node, isSigned: false), Caller.nodeRights)
+    }
+    guard let claims = claims(of: token, in: state), claims.notBefore <= now.unixSeconds + Self.leeway else {
+      throw .unknown
+    }
+    guard claims.expiry >= now.unixSeconds - Self.leeway else { throw .expired }
+    switch claims.subject {
+    case .node(let id):
+      guard state.status(ofNode: id) != nil else { throw .nodeIsGone }
+      return (.node(id, isSigned: true), Caller.nodeRights)
+    case .workload(let id, var scope):
+      guard let allocation = state.allocation(id), !allocation.clientStatus.hasEnded else { throw .expired }
+      scope.group = allocation.groupName
+      return (.workload(scope), state.access.rights(of: scope))
+    case .introduction(let pool, let name): return (.introduction(pool: pool, name: name), .none)
+    }
+  }
+
+  /// Whether `token` is the secret of the node, or an identity that was signed for it, however long ago.
+  mutating func isProof(_ token: String, of node: NodeID, in state: borrowing StateStore) -> Bool {
+    if case .node(node)? = claims(of: token, in: state)?.subject { return true }
+    return !token.isEmpty && state.node(node)?.secretID == token
+  }
+
+  /// Nil unless `token` is an identity that one of the region's root keys has signed. Its times are not checked.
+  mutating func claims(of token: String, in state: borrowing StateStore) -> IdentityClaims? {
+    guard token.utf8.count > NodeID.textLength else { return nil }
+    if let known = recent[token] { return state.rootKey(known.keyID) == nil ? nil : known }
+    guard let claims = older.removeValue(forKey: token) ?? WebToken(token)?.verified(in: state) else { return nil }
+    if recent.count >= Self.cachedMax + state.nodeCount { (older, recent) = (recent, [:]) }
+    recent[token] = claims
+    return state.rootKey(claims.keyID) == nil ? nil : claims
+  }
+}

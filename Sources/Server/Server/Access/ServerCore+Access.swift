@@ -1,0 +1,215 @@
+import ACL
+import Base
+import RPC
+import State
+import Wire
+import Workload
+
+/// The connection over which a request has arrived.
+struct Origin: Sendable {
+  let host: IPAddress
+  let certificate: Caller.Certificate
+  /// Nil for a request of this agent's own HTTP API.
+  let session: SessionID?
+}
+
+/// The check that every request passes, whether it is local, remote or a stream (docs/internals/access.md).
+///
+/// It has two halves. What a connection proves is judged by `admit` on every server that the request touches, before it
+/// is forwarded: the next server sees our address and our certificate. What a token proves is judged by `authorize` on
+/// the server that answers, right before the handler and on the same state, and again whenever the request has waited.
+extension ServerCore {
+  func origin(of caller: CallerID) -> Origin {
+    switch caller {
+    case .remote(_, let session): origin(of: session)
+    case .local(let id): origin(ofLocal: id.host)
+    }
+  }
+
+  /// A caller that has hung up proves nothing.
+  func origin(of session: SessionID) -> Origin {
+    guard let peer = rpc.peer(of: session) else { return Origin(host: .any4, certificate: .other, session: session) }
+    let certificate: Caller.Certificate =
+      switch rpc.standing(of: session) {
+      case .unchecked: .unchecked
+      case .server: .server
+      case .client: .client
+      case .stranger: .other
+      }
+    return Origin(host: peer.host, certificate: certificate, session: session)
+  }
+
+  /// With ACLs, a user of the HTTP API is never taken for a server.
+  func origin(ofLocal host: IPAddress) -> Origin {
+    Origin(host: host, certificate: configuration.acl.isEnabled ? .client : .unchecked, session: nil)
+  }
+
+  // MARK: The connection
+
+  /// Refuses a request whose connection does not entitle it to the method.
+  mutating func admit(
+    _ method: RPCMethod, _ options: QueryOptions, _ body: RawSpan, from origin: Origin
+  ) throws(RequestError) {
+    let permission = method.permission
+    switch permission {
+    case .server, .node, .registration:
+      let caller = Caller(address: origin.host, certificate: origin.certificate, identity: .unchecked, rights: .none)
+      guard caller.may(permission) else { throw .denied }
+    default: break
+    }
+    // No token guards what servers ask each other.
+    if !configuration.acl.isEnabled || permission == .server { try admitByAddress(method, options, body, from: origin) }
+  }
+
+  /// Refuses a method that we do not know, unless a Nomad leader would judge it by its token. Others it would take for
+  /// ours, which is why they are left to servers.
+  func admit(unknown name: String, from origin: Origin) throws(RequestError) {
+    if origin.session == nil || origin.certificate == .server || origin.certificate == .unchecked { return }
+    guard Self.servicesWithTokens.contains(where: name.hasPrefix) else { throw .denied }
+  }
+
+  private static let servicesWithTokens = [
+    "ACL.", "Agent.", "CSIPlugin.", "CSIVolume.", "ClientAllocations.", "HostVolume.", "Operator.",
+    "TaskGroupHostVolumeClaim.",
+  ]
+
+  // MARK: The token
+
+  /// Who presents `token`. While ACLs are off, anybody may do everything.
+  mutating func caller(presenting token: String, from origin: Origin) throws(Authenticator.Failure) -> Caller {
+    var caller = Caller(
+      address: origin.host, certificate: origin.certificate, identity: .unchecked, rights: .management)
+    guard configuration.acl.isEnabled else { return caller }
+    (caller.identity, caller.rights) = try authenticator.identify(token, in: replica.state, at: now.wall)
+    return caller
+  }
+
+  /// Refuses a request whose caller lacks the method's permission, and otherwise sets `from`.
+  mutating func authorize(_ request: inout Request) throws(RequestError) {
+    let caller = try authorize(request.method, request.options, request.body, from: origin(of: request.caller))
+    request.from = caller
+  }
+
+  /// The caller of a request, if it has the method's permission.
+  mutating func authorize(
+    _ method: RPCMethod, _ options: QueryOptions, _ body: RawSpan, from origin: Origin
+  ) throws(RequestError) -> Caller {
+    let permission = method.permission
+    switch permission {
+    case .anyone, .server: return Caller(address: origin.host, identity: .anonymous, rights: .none)
+    case .registration: return try registrant(presenting: options.authToken, body, from: origin)
+    case .node: return try node(calling: method, presenting: options.authToken, body, from: origin)
+    default: break
+    }
+    let caller = try? caller(presenting: options.authToken, from: origin)
+    if var caller, caller.identity == .unchecked {
+      // The socket of a task demands its identity even without ACLs.
+      if method == .aclWhoAmI, WebToken(options.authToken) != nil {
+        caller.identity =
+          (try? authenticator.identify(options.authToken, in: replica.state, at: now.wall))?.0 ?? .unchecked
+      }
+      return caller
+    }
+    try Self.requireUnambiguous(body)
+    if let caller, try isAllowed(caller, method, options, body) { return caller }
+    if method == .fileSystemStream, replica.state.allowsMigration(body, presenting: options.authToken) {
+      return .nobody
+    }
+    // As in Nomad, whoever may not read an allocation does not learn that it exists.
+    if method == .allocationGetAllocation, caller != nil { throw .unknownAllocation(body.text(at: "AllocID")) }
+    throw .denied
+  }
+
+  private func isAllowed(
+    _ caller: Caller, _ method: RPCMethod, _ options: QueryOptions, _ body: RawSpan
+  ) throws(RequestError) -> Bool {
+    let permission = method.permission
+    let asked = Caller.Target(namespace: options.namespace.isEmpty ? "default" : options.namespace)
+    guard let target = target(permission.object, of: body, asked) else { return true }
+    // Swift takes some other letters for equal to these, and a policy's patterns do not.
+    guard (target.namespace + target.name).utf8.allSatisfy({ $0 < 0x80 }) else { return false }
+    if case .anyReplica = method.row, [.evaluation, .deployment].contains(permission.object) {
+      guard caller.may(permission, on: asked) else { return false }
+    }
+    return caller.may(permission, on: target)
+  }
+
+  /// What a request is about. Nil if there is no such object, which the handler will say to anybody.
+  func target(_ object: Permission.Object, of body: RawSpan, _ asked: Caller.Target) -> Caller.Target? {
+    var target = asked
+    switch object {
+    case .request: break
+    case .content: (target.namespace, target.name) = ("*", "*")
+    case .namespace: target.namespace = body.text(at: "Name")
+    case .nodePool: target.name = body.text(at: "Name")
+    case .node: target.node = try? NodeID(body.text(at: "NodeID"))
+    case .allocation:
+      guard let found = AllocationID(body.text(at: "AllocID")).flatMap(replica.state.allocation) else { return nil }
+      target.namespace = found.jobKey.namespace
+    case .evaluation:
+      let found = EvaluationID(body.text(at: "EvalID")).flatMap(replica.state.evaluation)
+      target.namespace = found?.jobKey.namespace ?? asked.namespace
+    case .deployment:
+      let found = DeploymentID(body.text(at: "DeploymentID")).flatMap(replica.state.deployment)
+      target.namespace = found?.jobKey.namespace ?? asked.namespace
+    case .service:
+      // A client repeats its request until it hears that the service is gone.
+      guard let found = replica.state.service(ScopedName(body.text(at: "ID"), in: asked.namespace)) else { return nil }
+      target.node = try? NodeID(found.nodeID)
+    }
+    return target
+  }
+
+  /// With a repeated key the check could read one value, and the handler the other.
+  private static func requireUnambiguous(_ body: RawSpan) throws(RequestError) {
+    var reader = MessagePackReader(body)
+    var seen: Set<String> = []
+    do throws(WireError) {
+      for _ in 0..<(try reader.readMapHeader()) {
+        guard seen.count < fieldsMax, seen.insert(try reader.readString().lowercased()).inserted else {
+          throw .malformed
+        }
+        try reader.skip()
+      }
+    } catch {
+      throw .undecodable(error)
+    }
+  }
+
+  private static let fieldsMax = 256
+}
+
+extension Caller {
+  /// Has no rights at all.
+  static let nobody = Caller(address: .any4, certificate: .other, identity: .anonymous, rights: .none)
+
+  /// For what only a service can find out about a request.
+  func require(_ permission: Permission, on target: Target = Target()) throws(RequestError) {
+    guard may(permission, on: target) else { throw .denied }
+  }
+
+  func require(_ capability: VariableCapability, onVariable key: ScopedName) throws(RequestError) {
+    guard may(capability, onVariable: key) else { throw .denied }
+  }
+
+  func may(_ capability: VariableCapability, onVariable key: ScopedName) -> Bool {
+    rights.isManagement
+      || (key.namespace + key.name).utf8.allSatisfy { $0 < 0x80 }
+        && rights.allows(capability, variable: key.name, in: key.namespace)
+  }
+}
+
+extension RequestError {
+  static let denied = RequestError.refused(Permission.denied)
+
+  static func unknownAllocation(_ id: String) -> RequestError { .refused("Unknown allocation \(id.quoted)") }
+}
+
+extension ServerMachine {
+  /// Who presents `token` to this agent's HTTP API; nil if it is not valid. While ACLs are off, anybody may do
+  /// everything.
+  public mutating func caller(presenting token: String, from host: IPAddress, at now: Moment) -> Caller? {
+    core.advance(to: now)
+    return try? core.caller(presenting: token, from: core.origin(ofLocal: host))
+  }
+}

@@ -1,0 +1,98 @@
+import ACL
+import Base
+import RPC
+import State
+import Wire
+import Workload
+
+/// A client agent speaks only for its own node, and gets only what runs there.
+extension ServerCore {
+  /// The caller of a method that is for nodes only.
+  mutating func node(
+    calling method: RPCMethod, presenting token: String, _ body: RawSpan, from origin: Origin
+  ) throws(RequestError) -> Caller {
+    let caller = try? caller(presenting: token, from: origin)
+    if let caller, caller.identity == .unchecked {
+      // Even without ACLs, the identities of tasks are given to their own node only.
+      guard method == .allocationGetAllocations || method == .allocationSignIdentities else { return caller }
+      for id in try nodes(spokenForIn: body) where !authenticator.isProof(token, of: id, in: replica.state) {
+        throw .denied
+      }
+      return caller
+    }
+    if let caller, let own = caller.node, try nodes(spokenForIn: body, besides: own).isEmpty { return caller }
+    guard method == .nodeUpdateStatus else { throw .denied }
+    // A client registers again only when it reads "node not found", so that is its way back after a purge, after its
+    // identity has expired, and after the root key that signed it was deleted.
+    let isKnown = try nodes(spokenForIn: body).contains { replica.state.status(ofNode: $0) != nil }
+    guard isKnown else { return .nobody }
+    guard caller == nil, WebToken(token) != nil else { throw .denied }
+    throw .refused("the node's identity is no longer valid: " + NodeService.notFoundText(for: body))
+  }
+
+  /// The caller of `Node.Register`. A known node proves itself by the secret in its record, so its identity may have
+  /// expired. What a new node needs is decided by `NodeService`.
+  mutating func registrant(presenting token: String, _ body: RawSpan, from origin: Origin) throws(RequestError)
+    -> Caller
+  {
+    var caller = Caller(address: origin.host, certificate: origin.certificate, identity: .anonymous, rights: .none)
+    if case .node(let id)? = authenticator.claims(of: token, in: replica.state)?.subject {
+      caller.identity = .node(id, isSigned: true)
+      return caller
+    }
+    if let (identity, _) = try? authenticator.identify(token, in: replica.state, at: now.wall) {
+      caller.identity = identity
+      if caller.may(.registration) { return caller }
+    }
+    // Clients before 1.11 present the secret that they are about to register.
+    if configuration.acl.isEnabled {
+      let secret = try NodeService.Names(ofRegistration: body).secret
+      guard token == secret else { throw .denied }
+    }
+    caller.identity = .anonymous
+    return caller
+  }
+
+  /// The nodes that a request speaks for, or whose allocations it asks for. Keys may be repeated, so every occurrence
+  /// counts. What names no node is left to the handler. A heartbeat of `own` allocates nothing.
+  func nodes(spokenForIn body: RawSpan, besides own: NodeID? = nil) throws(RequestError) -> Set<NodeID> {
+    var ids: Set<NodeID> = []
+    func add(_ id: NodeID?) { if let id, id != own { ids.insert(id) } }
+    func add(nodeOf allocation: Allocation?) { add(allocation?.nodeID.map { NodeID($0) }) }
+    func allocation(_ text: String) -> Allocation? { AllocationID(text).flatMap(replica.state.allocation) }
+    var reader = MessagePackReader(body)
+    do throws(WireError) {
+      for _ in 0..<(try reader.readMapHeader()) {
+        switch try reader.readRaw() {
+        case "NodeID":
+          let text = try reader.readRaw()
+          add(RecordID<NodeProfile>(text).map { NodeID($0) } ?? (try? NodeID(text.text())))
+        case "NodeEvents":
+          for text in try FieldMap(try reader.skip()).names { add(try? NodeID(text)) }
+        case "Services":
+          for _ in 0..<(try reader.readArrayHeader()) {
+            let text = try FieldMap(try reader.skip()).text("NodeID")
+            add(try? NodeID(text))
+          }
+        case "Alloc":
+          for _ in 0..<(try reader.readArrayHeader()) {
+            add(nodeOf: replica.state.allocation(try Allocation(&reader).id))
+          }
+        case "AllocIDs":
+          for _ in 0..<(try reader.readArrayHeader()) {
+            let found = allocation(try reader.readString())
+            if configuration.acl.isEnabled || found?.hasIdentities == true { add(nodeOf: found) }
+          }
+        case "Identities":
+          for _ in 0..<(try reader.readArrayHeader()) {
+            add(nodeOf: allocation(try FieldMap(try reader.skip()).text("AllocID")))
+          }
+        default: try reader.skip()
+        }
+      }
+    } catch {
+      throw .undecodable(error)
+    }
+    return ids
+  }
+}

@@ -1,0 +1,77 @@
+import ACL
+import Base
+import RPC
+import Region
+import State
+import Wire
+
+/// Who may change things while ACLs are off: the caller's address decides. Requests from this agent's HTTP API have
+/// been checked there.
+extension ServerCore {
+  /// Older clients may send no token with their reports.
+  private static let firstWithTokens = BuildNumber("1.7.0")
+
+  mutating func admitByAddress(
+    _ method: RPCMethod, _ options: QueryOptions, _ body: RawSpan, from origin: Origin
+  ) throws(RequestError) {
+    let audience = method.audience
+    guard audience != .anyone || method.isReport, let session = origin.session else { return }
+    if origin.certificate == .server { return }
+    // A client's certificate says what it is, wherever it runs.
+    if isTrusted(origin.host), origin.certificate == .unchecked || !method.isReport { return }
+    let own = clients.node(of: session)
+    if method.isReport { return try admit(report: body, options, besides: own) }
+    if audience == .members {
+      if let own, replica.state.status(ofNode: own) != nil { return }
+      if isMember(origin.host, calling: method) { return }
+    }
+    let remedy = "run this on one of the servers, or set trusted_networks there"
+    throw .refused(RPCErrorText.coded(403, "\(method.name) is not allowed from \(origin.host): \(remedy)"))
+  }
+
+  func isTrusted(_ host: IPAddress) -> Bool {
+    guard !host.isUnspecified else { return false }
+    return host.isLoopback || region.directory.hasServer(at: host)
+      || configuration.trustedNetworks.contains { $0.contains(host) }
+      // A restarted server can lead before gossip has shown it the others.
+      || region.raft.configuration.servers.contains { SocketAddress($0.address)?.host == host }
+  }
+
+  /// Whether a client agent runs at this address.
+  func isMember(_ host: IPAddress, calling method: RPCMethod) -> Bool {
+    if clients.hasSession(where: { rpc.peer(of: $0)?.host == host && replica.state.node($1) != nil }) { return true }
+    // When a client changes servers, its templates ask before its next heartbeat does.
+    guard method == .variablesRead || method == .variablesList, !host.isUnspecified else { return false }
+    let prefixes = ["\(host):", "[\(host)]:"]
+    var isFound = false
+    replica.state.forEachNode { isFound = isFound || prefixes.contains(where: $0.httpAddress.hasPrefix) }
+    return isFound
+  }
+
+  /// A client speaks only for its own node. The server that it is connected to checks this, because only that one knows
+  /// that the connection has proved to be `own`.
+  private mutating func admit(report body: RawSpan, _ options: QueryOptions, besides own: NodeID?) throws(RequestError)
+  {
+    // The other region would take it as coming from a server.
+    guard options.region == configuration.region.name else { throw .denied }
+    for id in try nodes(spokenForIn: body, besides: own) where !proves(options.authToken, node: id) { throw .denied }
+  }
+
+  /// What cannot be judged here passes: refusing heartbeats by mistake would take a node's tasks away.
+  private mutating func proves(_ token: String, node id: NodeID) -> Bool {
+    guard let node = replica.state.node(id) else { return true }
+    if let version = BuildNumber(node.version), let first = Self.firstWithTokens, version < first { return true }
+    if replica.state.foreignTables.contains(.variables), WebToken(token) != nil { return true }
+    return authenticator.isProof(token, of: id, in: replica.state)
+  }
+}
+
+extension RPCMethod {
+  /// A client tells the servers about its node, its allocations or its services.
+  var isReport: Bool {
+    switch self {
+    case .nodeUpdateStatus, .nodeUpdateAllocation, .nodeEmitEvents, .serviceRegistrationUpsert: true
+    default: false
+    }
+  }
+}

@@ -1,0 +1,89 @@
+import ACL
+import Base
+import Crypto
+import JSON
+import State
+import Wire
+import Workload
+
+/// A JSON Web Token presented by a caller.
+struct WebToken {
+  private static let maximumBytes = 8 << 10
+
+  let keyID: String
+  /// Not to be trusted before it is `verified`.
+  let claims: JSONValue
+  private let content: [UInt8]
+  private let signature: [UInt8]
+
+  /// Nil if the string is not a token, such as a node secret.
+  init?(_ text: String) {
+    // That is `{"` in base64.
+    guard text.hasPrefix("eyJ"), text.utf8.count <= Self.maximumBytes else { return nil }
+    let bytes = Array(text.utf8)
+    let parts = bytes.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
+    guard parts.count == 3, let keyID = (try? JSONValue(parsing: Base64.decodeFromURL(parts[0])))?["kid"]?.string,
+      let claims = try? JSONValue(parsing: Base64.decodeFromURL(parts[1])),
+      let signature = try? Base64.decodeFromURL(parts[2])
+    else { return nil }
+    (self.keyID, self.claims, self.signature) = (keyID, claims, signature)
+    content = Array(bytes[..<parts[1].endIndex])
+  }
+
+  /// Nil unless one of the region's root keys has signed it, and it is of a known kind.
+  func verified(in state: borrowing StateStore) -> IdentityClaims? {
+    guard (try? RootKey(state.rootKey(keyID)))?.hasSigned(content, with: signature) == true else { return nil }
+    return IdentityClaims(claims, keyID: keyID)
+  }
+
+  /// One token for each set of claims. Too slow for the loop.
+  static func sign(_ claims: [JSONObject], with key: RootKey) throws(RequestError) -> [String] {
+    func encode(_ object: JSONObject) -> String {
+      Base64.encodeForURL(Array(JSONValue.object(object.sorted).text().utf8))
+    }
+    let header = encode(["alg": .string(key.signingAlgorithm), "kid": .string(key.id), "typ": "JWT"])
+    let contents = claims.map { header + "." + encode($0) }
+    guard let signatures = key.sign(contents.map { Array($0.utf8) }) else {
+      throw .refused("root key \(key.id) cannot sign identities; rotate it")
+    }
+    return zip(contents, signatures).map { $0 + "." + Base64.encodeForURL($1) }
+  }
+}
+
+/// What a verified identity says.
+struct IdentityClaims: Sendable {
+  enum Subject: Sendable {
+    case node(NodeID)
+    /// The scope lacks the group, which only the allocation knows.
+    case workload(AllocationID, TaskScope)
+    case introduction(pool: String, name: String)
+  }
+
+  let subject: Subject
+  let keyID: String
+  /// Unix seconds.
+  let notBefore: Int64
+  let expiry: Int64
+
+  /// The kind is recognised by the claims that are present.
+  fileprivate init?(_ claims: JSONValue, keyID: String) {
+    func text(_ name: String) -> String { claims[name]?.string ?? "" }
+    if let allocation = AllocationID(text("nomad_allocation_id")) {
+      let scope = TaskScope(
+        namespace: text("nomad_namespace"), job: text("nomad_job_id"), group: "", task: text("nomad_task"))
+      subject = .workload(allocation, scope)
+    } else if let node = try? NodeID(text("nomad_node_id")) {
+      subject = .node(node)
+    } else if claims["nomad_node_id"] == nil, !text("nomad_node_pool").isEmpty {
+      subject = .introduction(pool: text("nomad_node_pool"), name: text("nomad_node_name"))
+    } else {
+      return nil
+    }
+    self.keyID = keyID
+    notBefore = claims["nbf"]?.integer ?? 0
+    expiry = claims["exp"]?.integer ?? .max
+  }
+
+  /// Half of its lifetime has passed.
+  func needsRenewal(at now: WallTime) -> Bool { now.unixSeconds >= notBefore / 2 + expiry / 2 }
+}

@@ -1,0 +1,146 @@
+import ACL
+import Base
+import State
+import Wire
+
+/// One row of the method table: who answers an RPC, and the function that does. The router has checked the method's
+/// permission before any of these functions runs, and turns what they throw into the reply.
+enum MethodRow {
+  typealias Handler = (inout ServerMachine, borrowing Request, inout Effects) throws -> Void
+  typealias StreamHandler = (inout StreamService, StreamRequest, inout ServerCore, inout Effects) -> Void
+
+  /// Every server answers for itself, whatever region the request names.
+  case everyServer(Handler)
+  /// The leader, or any server if the caller accepts stale data.
+  case anyReplica(ReadRow)
+  /// The leader. With `needsRootKey` it first makes the region's root key, if there is none yet.
+  case leader(needsRootKey: Bool = false, Handler)
+  /// The client agent that the request names by `NodeID`, over its connection and under its name for the method.
+  case client(as: RPCMethod)
+  /// The same for the client agent that runs the allocation `AllocID`.
+  case clientOfAllocation(as: RPCMethod)
+  /// The server or client agent that the request names.
+  case agent(Handler)
+  /// A streaming RPC. Its handler serves it, or relays it to the agent that can.
+  case stream(StreamReplies, StreamHandler)
+  /// Nomad servers only. If one of them leads, the request is forwarded to it.
+  case nomad
+  /// Nobody: servers call this method, and never serve it.
+  case nobody
+
+  var isWrite: Bool { if case .leader = self { true } else { false } }
+}
+
+/// How a method reads the replicated state.
+struct ReadRow {
+  /// The tables that must be empty for this server to know the answer.
+  var foreignTables = ForeignTables.none
+  var traits: Traits = []
+  let prepare: (borrowing Request, borrowing ServerCore) throws -> Reading
+
+  struct Traits: OptionSet {
+    let rawValue: UInt8
+
+    /// "There is none" would be harmful if the state is behind. Implied by `foreignTables`.
+    static let needsCurrentState = Traits(rawValue: 1)
+    /// A client stops tasks or renders templates by the answer.
+    static let steersTasks = Traits(rawValue: 2)
+    /// The leader first makes the region's root key, if there is none yet.
+    static let needsRootKey = Traits(rawValue: 4)
+  }
+}
+
+/// A read that is ready to be answered: what a blocking query waits for, and how to make the reply.
+struct Reading {
+  /// Nil: it never blocks.
+  var topic: WatchTopic?
+  /// At which the answer last changed.
+  var index: UInt64 = 0
+  /// Whether the reply takes so long that it is made off the loop.
+  var isLong: () -> Bool = { false }
+  /// Even a caller who accepts stale data is better served by the leader.
+  var leaderMayKnowMore = false
+  /// Makes the whole reply, on any thread, so it works on a copy of the state.
+  let encode: @Sendable (QueryMeta) throws -> [UInt8]
+}
+
+extension Reading {
+  /// A reply of these fields and those of `QueryMeta`.
+  init(
+    _ topic: WatchTopic?, index: UInt64, isLong: @autoclosure @escaping () -> Bool = false,
+    _ fields: @escaping @Sendable () throws -> FieldMap
+  ) {
+    self.init(topic: topic, index: index, isLong: isLong) { try fields().encoded(with: $0) }
+  }
+
+  /// A complete reply that never blocks.
+  init(packing pack: (inout [UInt8]) -> Void) {
+    var reply: [UInt8] = []
+    pack(&reply)
+    self.init { [reply] _ in reply }
+  }
+}
+
+/// A write that becomes one log entry.
+struct Writing {
+  let type: MessageType
+  /// What the decision depends on: it waits while an entry that changes one of these is on its way.
+  var needs: [PendingWrites.Subject] = []
+  var changes: [PendingWrites.Subject] = []
+  var answer = ProposalAnswer.writeMeta
+  /// Checks the request, and returns the log message.
+  let message: () throws -> FieldMap
+}
+
+/// The common forms of rows.
+extension MethodRow {
+  /// Every server answers with what `pack` appends.
+  static func status(_ pack: @escaping (borrowing ServerCore, inout [UInt8]) -> Void) -> MethodRow {
+    .everyServer { server, request, effects in
+      var reply: [UInt8] = []
+      pack(server.core, &reply)
+      server.core.respond(request.caller, &effects) { $0 += reply }
+    }
+  }
+
+  static func read(
+    of tables: ForeignTables = [], with traits: ReadRow.Traits = [], _ prepare: @escaping (StateQuery) throws -> Reading
+  ) -> MethodRow {
+    .anyReplica(ReadRow(foreignTables: tables, traits: traits) { try prepare(StateQuery($0, $1)) })
+  }
+
+  /// A read whose request has fields of its own.
+  static func read<Body: Record>(
+    of tables: ForeignTables = [], with traits: ReadRow.Traits = [],
+    _ prepare: @escaping (Body, StateQuery) throws -> Reading
+  ) -> MethodRow {
+    .anyReplica(
+      ReadRow(foreignTables: tables, traits: traits) { try prepare(Body(decoding: $0.body), StateQuery($0, $1)) })
+  }
+
+  /// A read that waits for any change to one table.
+  static func read(
+    _ table: CatalogTable, of tables: ForeignTables = [], with traits: ReadRow.Traits = [],
+    _ fields: @escaping @Sendable (StateQuery) throws -> FieldMap
+  ) -> MethodRow {
+    read(of: tables, with: traits) { query in
+      Reading(.catalog(table), index: query.state.index(ofCatalog: table)) { try fields(query) }
+    }
+  }
+
+  /// Data that nomadd does not model: an empty list is right as long as the region has none.
+  static func empty(_ field: String, index: UInt64) -> MethodRow {
+    read(of: .other) { _ in Reading(nil, index: index) { FieldMap(field, maps: nil) } }
+  }
+
+  static func write(_ prepare: @escaping (StateQuery) throws -> Writing) -> MethodRow {
+    .leader { server, request, effects in
+      let writing = try prepare(StateQuery(request, server.core))
+      if server.core.defers(request, until: writing.needs, &effects) { return }
+      let before = server.core.region.raft.lastLogIndex
+      let entry = try server.core.entry(writing.type, writing.message())
+      server.core.propose(entry, writing.answer, request.caller, &effects)
+      if server.core.region.raft.lastLogIndex > before { server.core.noteChange(to: writing.changes) }
+    }
+  }
+}

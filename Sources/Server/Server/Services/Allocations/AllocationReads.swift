@@ -1,0 +1,160 @@
+import ACL
+import Base
+import State
+import Wire
+import Workload
+
+/// Queries about allocations.
+enum AllocationReads {
+  struct ListRequest: Record {
+    struct Extras: Record {
+      var resources = false
+      var taskStates = false
+
+      mutating func declare(_ field: inout Fields) {
+        field("Resources", &resources)
+        field("TaskStates", &taskStates)
+      }
+    }
+
+    var extras: Extras?
+
+    mutating func declare(_ field: inout Fields) { field("Fields", &extras) }
+  }
+
+  /// `Alloc.List`.
+  static func list(_ request: ListRequest, _ query: StateQuery) -> Reading {
+    let (state, prefix) = (query.state, query.options.prefix)
+    let isLong = query.isLong(listing: state.workCounts.allocations)
+    return Reading(.allocationList, index: max(1, state.allocationsIndex), isLong: isLong) {
+      var all: [Allocation] = []
+      state.forEachAllocation {
+        if query.shows($0.jobKey.namespace), prefix.isEmpty || "\($0.id)".hasPrefix(prefix) { all.append($0) }
+      }
+      return try Listing.allocations.reply("Allocations", pageOf: all, query.options) {
+        AllocationStub(
+          $0, withResources: request.extras?.resources ?? false,
+          withTaskStates: request.extras?.taskStates ?? true
+        ).pack(into: &$1)
+      }
+    }
+  }
+
+  struct OneRequest: Record {
+    var id = ""
+
+    mutating func declare(_ field: inout Fields) { field("AllocID", &id) }
+  }
+
+  /// `Alloc.GetAlloc`. A node waits with it for the end of an allocation that one of its own replaces. So it may see
+  /// how the others of its pool are doing, but not their jobs.
+  static func allocation(_ request: OneRequest, _ query: StateQuery) throws -> Reading {
+    let (state, id) = (query.state, AllocationID(request.id))
+    let found = id.flatMap(state.allocation)
+    var showsJob = true
+    if let found, let node = query.caller.node, found.nodeID.map({ NodeID($0) }) != node {
+      let pool = found.nodeID.flatMap { state.node(NodeID($0)) }?.nodePool
+      guard
+        pool == state.node(node)?.nodePool
+          || state.allocations(on: node).contains(where: { $0.previousAllocation == id })
+      else { throw RequestError.unknownAllocation(request.id) }
+      showsJob = false
+    }
+    let topic = id.map(WatchTopic.allocation) ?? .allocationList
+    return Reading(topic, index: max(1, found?.modifyIndex ?? state.allocationsIndex)) { [showsJob] in
+      var record = found
+      if !showsJob { record?.job = nil }
+      return FieldMap("Alloc", one: record) { $0.forReaders.pack(into: &$1) }
+    }
+  }
+
+  struct PullRequest: Record {
+    var ids: [String] = []
+    /// A nomadd client asks again for the allocations that did not fit into this size. Nomad's need them all at once.
+    var maximumBytes: Int64 = 0
+
+    mutating func declare(_ field: inout Fields) {
+      field("AllocIDs", &ids)
+      field("MaxBytes", &maximumBytes)
+    }
+  }
+
+  /// `Alloc.GetAllocs`: allocations with the identities of their tasks.
+  static func forClient(_ request: PullRequest, _ query: StateQuery) -> Reading {
+    // Each duplicate ID would add another copy of the job to the reply.
+    var seen: Set<AllocationID> = []
+    let found = request.ids.compactMap { AllocationID($0) }.filter { seen.insert($0).inserted }
+      .compactMap(query.state.allocation)
+    let limit = request.maximumBytes > 0 ? request.maximumBytes : .max
+    return Reading(.allocationList, index: max(1, found.map(\.modifyIndex).max() ?? 0)) {
+      var (count, packed) = (0, [UInt8]())
+      // A client can do nothing with an allocation that lacks its job.
+      for allocation in found where packed.count < limit && allocation.job != nil {
+        allocation.pack(forClientIn: query.state, into: &packed)
+        count += 1
+      }
+      var reply = FieldMap()
+      reply.set("Allocs") {
+        $0.packArrayHeader(count)
+        $0 += packed
+      }
+      return reply
+    }
+  }
+
+  struct NodeRequest: Record {
+    var id = ""
+
+    mutating func declare(_ field: inout Fields) { field("NodeID", &id) }
+  }
+
+  /// `Node.GetAllocs`.
+  static func ofNode(_ request: NodeRequest, _ query: StateQuery) -> Reading {
+    let node = try? NodeID(request.id)
+    let all = (node.map { query.state.allocations(on: $0) } ?? []).filter {
+      query.caller.rights.allows(.readJob, in: $0.jobKey.namespace)
+    }
+    return Reading(
+      node.map(WatchTopic.allocations) ?? .allocationList,
+      index: max(1, node.map { query.state.index(ofAllocationsOf: $0) } ?? 0),
+      isLong: all.reduce(0) { $0 + ($1.job?.byteCount ?? 0) } > LongList.jobBytes
+    ) {
+      FieldMap("Allocs", list: try Listing.allocations.filter(all, query.options)) { $0.forReaders.pack(into: &$1) }
+    }
+  }
+
+  /// `Job.Allocations`.
+  static func ofJob(_ request: JobQuery, _ query: StateQuery) -> Reading {
+    let (state, key) = (query.state, request.key(query))
+    let isLong = state.hasMoreAllocations(than: LongList.length, of: key)
+    let newest = isLong ? nil : state.allocations(of: key).map(\.modifyIndex).max()
+    return stubs(of: key, query, topic: .job(key), index: newest ?? state.allocationsIndex) { _ in true }
+  }
+
+  /// `Eval.Allocations`.
+  static func ofEvaluation(_ request: EvaluationQuery, _ query: StateQuery) -> Reading {
+    let id = EvaluationID(request.id)
+    return stubs(of: id.flatMap(query.state.evaluation)?.jobKey, query) { $0.evaluationID == id }
+  }
+
+  /// `Deployment.Allocations`.
+  static func ofDeployment(_ request: DeploymentQuery, _ query: StateQuery) -> Reading {
+    let id = DeploymentID(request.id)
+    return stubs(of: id.flatMap(query.state.deployment)?.jobKey, query) { $0.deploymentID == id }
+  }
+
+  private static func stubs(
+    of job: JobKey?, _ query: StateQuery, topic: WatchTopic = .allocationList, index: UInt64? = nil,
+    where isWanted: @escaping @Sendable (Allocation) -> Bool
+  ) -> Reading {
+    let state = query.state
+    let isLong = job.map { state.hasMoreAllocations(than: LongList.length, of: $0) } ?? false
+    return Reading(topic, index: max(1, index ?? state.allocationsIndex), isLong: isLong) {
+      let all = (job.map { state.allocations(of: $0) } ?? []).filter(isWanted)
+      let sorted = try Listing.allocations.filter(all, query.options).sorted {
+        ($0.createIndex, $0.id) < ($1.createIndex, $1.id)
+      }
+      return FieldMap("Allocations", list: sorted) { AllocationStub($0).pack(into: &$1) }
+    }
+  }
+}

@@ -1,0 +1,92 @@
+import Base
+import RPC
+import Raft
+import Region
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// Allocation updates from clients, and user operations on single allocations.
+struct AllocationService {
+  /// `Node.UpdateAlloc`. Unknown allocations are skipped: clients repeat their report until it is accepted.
+  func report(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let (caller, message) = (request.caller, try ClientReport(decoding: request.body))
+    guard !message.allocations.isEmpty else { throw RequestError.refused("must update at least one allocation") }
+    let subjects = message.allocations.map { PendingWrites.Subject.report($0.id) }
+    if core.defers(request, until: subjects, &effects) { return }
+    let now = core.now.wall
+    let state = core.replica.state
+    var reports: [Allocation] = []
+    var evaluations: [JobKey: Evaluation] = [:]
+    for var report in message.allocations {
+      guard let old = state.allocation(report.id), !report.isSuperseded(by: old) else { continue }
+      // The heartbeat must come first, or the scheduler would mark the allocation as unknown again.
+      if old.clientStatus == .unknown, let node = old.nodeID.flatMap({ state.node(NodeID($0)) }),
+        node.status == Node.disconnected
+      {
+        return core.fail(
+          caller, "node \(node.id) is not allowed to update allocs while in status disconnected", &effects)
+      }
+      try report.checkReport()
+      report.modifyTime = now
+      reports.append(report)
+      var new = old
+      new.take(report: report, at: state.lastIndex &+ 1)
+      let job = state.job(old.jobKey)
+      guard evaluations[old.jobKey] == nil, let owner = job ?? old.job,
+        let trigger = EvaluationCauses.trigger(of: new, replacing: old, jobExists: job != nil)
+      else { continue }
+      evaluations[old.jobKey] = EvaluationCauses.evaluation(of: owner, trigger, at: now, using: &effects.random)
+    }
+    guard !reports.isEmpty else {
+      let index = state.lastIndex
+      return core.respond(caller, &effects) { WriteMeta(index: index).encode(into: &$0) }
+    }
+    var data = [MessageType.allocationClientUpdate.rawValue]
+    ClientReport(reports, evaluations.sorted { $0.key < $1.key }.map(\.value)).pack(
+      WriteRequest(region: core.configuration.region.name), into: &data)
+    core.propose(data, .writeMeta, caller, &effects)
+    core.noteChange(to: subjects)
+  }
+
+  /// Clients before 1.10 ask for Vault and Consul tokens. They would retry a failed call forever; this reply fails the
+  /// task instead.
+  func refuseToken(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
+    var error = FieldMap(texts: ["Err": "nomadd servers cannot derive Vault or Consul tokens"])
+    error.set("Recoverable", flag: false)
+    core.respond(request.caller, &effects) { $0 += FieldMap("Error", map: error).encoded }
+  }
+
+  private struct StopRequest: Record {
+    var id = ""
+    var skipsShutdownDelay = false
+    var reschedules = false
+
+    mutating func declare(_ field: inout Fields) {
+      field("AllocID", &id)
+      field("NoShutdownDelay", &skipsShutdownDelay)
+      field("Reschedule", &reschedules)
+    }
+  }
+
+  /// `Alloc.Stop`: stops the allocation and reschedules it.
+  func stop(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let (caller, wanted) = (request.caller, try request.decoded(as: StopRequest.self))
+    guard let id = AllocationID(wanted.id), let allocation = core.replica.state.allocation(id) else {
+      return core.fail(caller, RPCErrorText.coded(404, "allocation not found"), &effects)
+    }
+    guard let job = core.replica.state.job(allocation.jobKey) ?? allocation.job else {
+      return core.fail(caller, RPCErrorText.coded(404, "job not found"), &effects)
+    }
+    let evaluation = EvaluationCauses.evaluation(
+      of: job, Trigger.allocationStop, at: core.now.wall, using: &effects.random)
+    var transition = DesiredTransition()
+    transition.migrates = true
+    if wanted.skipsShutdownDelay { transition.skipsShutdownDelay = true }
+    if wanted.reschedules { transition.reschedules = true }
+    core.write(.allocationTransition, JobReply(evaluation: evaluation.id), caller, &effects) {
+      TransitionUpdate([(id, transition)], [evaluation]).pack($0, into: &$1)
+    }
+  }
+}

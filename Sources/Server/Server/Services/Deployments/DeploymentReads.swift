@@ -1,0 +1,62 @@
+import ACL
+import Base
+import State
+import Wire
+import Workload
+
+/// A request about one deployment.
+struct DeploymentQuery: Record {
+  var id = ""
+
+  mutating func declare(_ field: inout Fields) { field("DeploymentID", &id) }
+}
+
+/// Queries about deployments.
+enum DeploymentReads {
+  /// `Deployment.List`.
+  static func list(_ query: StateQuery) -> Reading {
+    let state = query.state
+    let isLong = state.workCounts.deployments > LongList.length
+    return Reading(.deployments, index: max(1, state.deploymentsIndex), isLong: isLong) {
+      var all: [Deployment] = []
+      state.forEachDeployment {
+        if query.shows($0.jobKey.namespace), "\($0.id)".hasPrefix(query.options.prefix) { all.append($0) }
+      }
+      return try Listing.deployments.reply("Deployments", pageOf: all, query.options) { $0.pack(into: &$1) }
+    }
+  }
+
+  /// `Deployment.GetDeployment`. `job run` learns of a deployment from the leader and at once asks for it with `stale`.
+  /// A follower may not have applied it yet, and "not found" would end the command.
+  static func deployment(_ request: DeploymentQuery, _ query: StateQuery) -> Reading {
+    let id = DeploymentID(request.id)
+    let found = id.flatMap(query.state.deployment)
+    let topic = id.map(WatchTopic.deployment) ?? .deployments
+    var reading = Reading(topic, index: max(1, found?.modifyIndex ?? query.state.deploymentsIndex)) {
+      FieldMap("Deployment", one: found) { $0.pack(into: &$1) }
+    }
+    reading.leaderMayKnowMore = id != nil && found == nil
+    return reading
+  }
+
+  /// `Job.Deployments`.
+  static func ofJob(_ request: JobQuery, _ query: StateQuery) -> Reading {
+    let key = request.key(query)
+    return Reading(.job(key), index: index(of: key, query.state)) {
+      let all = try Listing.deployments.filter(query.state.deployments(of: key), query.options)
+      return FieldMap("Deployments", list: all) { $0.pack(into: &$1) }
+    }
+  }
+
+  /// `Job.LatestDeployment`.
+  static func latest(_ request: JobQuery, _ query: StateQuery) -> Reading {
+    let key = request.key(query)
+    return Reading(.job(key), index: index(of: key, query.state)) {
+      FieldMap("Deployment", one: query.state.latestDeployment(of: key)) { $0.pack(into: &$1) }
+    }
+  }
+
+  private static func index(of job: JobKey, _ state: StateStore) -> UInt64 {
+    max(1, state.deployments(of: job).map(\.modifyIndex).max() ?? state.deploymentsIndex)
+  }
+}

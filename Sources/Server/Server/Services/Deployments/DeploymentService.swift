@@ -1,0 +1,117 @@
+import Base
+import JobRules
+import RPC
+import Raft
+import Region
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// User operations on deployments.
+struct DeploymentService {
+  /// The fields of all five requests; each has the ID and its own.
+  private struct Order: Record {
+    var id = ""
+    var promotesAll = false
+    var groups: [String] = []
+    var pauses = false
+    var healthy: [String] = []
+    var unhealthy: [String] = []
+
+    mutating func declare(_ field: inout Fields) {
+      field("All", &promotesAll)
+      field("DeploymentID", &id)
+      field("Groups", &groups)
+      field("HealthyAllocationIDs", &healthy)
+      field("Pause", &pauses)
+      field("UnhealthyAllocationIDs", &unhealthy)
+    }
+  }
+
+  func promote(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    try change(request, "promote", .deploymentPromotion, &core, &effects) { order, deployment, change, _ in
+      let names = order.promotesAll ? nil : order.groups
+      if let text = deployment.promotionError(for: names) { throw JobRejection(text) }
+      change.promotedGroups = names == [] ? nil : names ?? []
+    }
+  }
+
+  func unblock(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    try change(request, "unblock", .deploymentStatus, &core, &effects) { _, _, _, _ in
+      throw JobRejection("only multiregion deployments are blocked, and nomadd has none")
+    }
+  }
+
+  func pause(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let pauses = try request.decoded(as: Order.self).pauses
+    try change(request, pauses ? "pause" : "resume", .deploymentStatus, &core, &effects) { _, deployment, change, _ in
+      change.update = DeploymentUpdate(
+        deployment.id, pauses ? .paused : .running, pauses ? "Deployment is paused" : deployment.runningDescription)
+      if pauses { change.evaluation = nil }
+    }
+  }
+
+  func fail(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let now = core.now.wall
+    try change(request, "fail", .deploymentStatus, &core, &effects) { _, deployment, change, state in
+      let versions = state.revertibleVersions(of: deployment)
+      guard case .fail(let text, let number) = DeploymentWatch.fail("Deployment marked as failed", deployment, versions)
+      else { return }
+      change.update = DeploymentUpdate(deployment.id, .failed, text)
+      change.job = number.flatMap { number in versions.first { $0.version == number }?.untagged }
+      change.job?.submitTime = now
+    }
+  }
+
+  func setHealth(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let verb = "set health of allocations for a"
+    try change(request, verb, .deploymentHealth, &core, &effects) { order, deployment, change, state in
+      change.healthy = order.healthy.compactMap { AllocationID($0) }
+      change.unhealthy = order.unhealthy.compactMap { AllocationID($0) }
+      if change.healthy.isEmpty, change.unhealthy.isEmpty {
+        throw JobRejection("must specify at least one healthy/unhealthy allocation ID")
+      }
+      for id in change.healthy + change.unhealthy {
+        guard let allocation = state.allocation(id) else { throw JobRejection("unknown alloc \"\(id)\"") }
+        guard allocation.deploymentID == deployment.id else {
+          throw JobRejection("alloc \"\(id)\" is not part of deployment \"\(deployment.id)\"")
+        }
+      }
+    }
+  }
+
+  /// Writes what `decide` makes of an active deployment, with an evaluation of its job.
+  private func change(
+    _ request: borrowing Request, _ verb: String, _ type: MessageType, _ core: inout ServerCore,
+    _ effects: inout Effects, _ decide: (Order, Deployment, inout DeploymentChange, StateStore) throws -> Void
+  ) throws {
+    let (order, state, now) = (try request.decoded(as: Order.self), core.replica.state, core.now.wall)
+    guard let deployment = DeploymentID(order.id).flatMap(state.deployment) else {
+      throw JobRejection("deployment not found")
+    }
+    if core.defers(request, until: [.job(deployment.jobKey)], &effects) { return }
+    if deployment.status.isFinal { throw JobRejection("can't \(verb) terminal deployment") }
+    var change = DeploymentChange(deployment.id)
+    change.time = GoTime(now)
+    if let job = state.job(deployment.jobKey) {
+      var evaluation = EvaluationCauses.evaluation(of: job, Trigger.deploymentWatcher, at: now, using: &effects.random)
+      (evaluation.deploymentID, evaluation.jobModifyIndex) = (deployment.id, 0)
+      change.evaluation = evaluation
+    }
+    try decide(order, deployment, &change, state)
+    var answer = JobReply(evaluation: change.evaluation?.id)
+    answer.isForDeployment = true
+    answer.revertedVersion = change.job?.version
+    core.write(type, answer, request.caller, &effects) { change.pack($0, into: &$1) }
+    core.noteChange(to: [.job(deployment.jobKey)])
+  }
+}
+
+extension StateStore {
+  /// The versions that a failed deployment may go back to. None if the job has been changed or stopped since it began:
+  /// a revert would undo that.
+  func revertibleVersions(of deployment: Deployment) -> [Job] {
+    job(deployment.jobKey)?.version == deployment.jobVersion ? versions(of: deployment.jobKey) : []
+  }
+}

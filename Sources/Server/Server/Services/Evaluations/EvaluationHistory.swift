@@ -1,0 +1,87 @@
+import Base
+import Region
+import State
+import Wire
+import Workload
+
+extension StateStore {
+  /// Operators pause scheduling to get a cluster out of trouble. Evaluations stay queued.
+  var isSchedulingPaused: Bool { scheduler?.isSet("PauseEvalBroker") == true }
+
+  /// Appends an evaluation with its related evaluations.
+  func packWithRelated(_ evaluation: Evaluation, into out: inout [UInt8]) throws(WireError) {
+    var (related, seen, next) = ([evaluation], Set([evaluation.id]), 0)
+    while next < related.count {
+      let one = related[next]
+      for case let id? in [one.previousEvaluation, one.nextEvaluation, one.blockedEvaluation] {
+        if seen.insert(id).inserted, let relative = self.evaluation(id) { related.append(relative) }
+      }
+      next += 1
+    }
+    var maps: [FieldMap] = []
+    for one in related {
+      var bytes: [UInt8] = []
+      one.pack(into: &bytes)
+      maps.append(try FieldMap(bytes.bytes))
+    }
+    let stubs = maps.dropFirst().map { record in
+      var stub = FieldMap()
+      stub.adopt(
+        "BlockedEval", "CreateIndex", "CreateTime", "DeploymentID", "ID", "JobID", "ModifyIndex", "ModifyTime",
+        "Namespace", "NextEval", "NodeID", "PreviousEval", "Priority", "Status", "StatusDescription", "TriggeredBy",
+        "Type", "WaitUntil", from: record)
+      return stub
+    }
+    if !stubs.isEmpty { maps[0].set("RelatedEvals", maps: stubs) }
+    out += maps[0].encoded
+  }
+
+  /// An evaluation is kept while any of its allocations is non-terminal.
+  fileprivate var evaluationsInUse: Set<EvaluationID?> {
+    var ids: Set<EvaluationID?> = []
+    forEachAllocation { if !$0.isTerminal { ids.insert($0.evaluationID) } }
+    return ids
+  }
+}
+
+/// `Eval.Delete`.
+extension EvaluationService {
+  private static let deletionsPerEntry = 4096
+
+  static func delete(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let ids = try deletable(StateQuery(request, core))
+    var answer = JobReply(evaluation: nil)
+    answer.deletedCount = ids.count
+    var rest = ids[...]
+    repeat {
+      let part = Array(rest.prefix(Self.deletionsPerEntry))
+      rest.removeFirst(part.count)
+      core.write(.evaluationDelete, answer, rest.isEmpty ? request.caller : nil, &effects) {
+        WorkDeletion(evaluations: part, allocations: []).pack($0, into: &$1)
+      }
+    } while !rest.isEmpty
+  }
+
+  private static func deletable(_ query: StateQuery) throws -> [EvaluationID] {
+    try query.require(.allocations)
+    guard query.state.isSchedulingPaused else {
+      throw RequestError.refused("eval broker is enabled; eval broker must be paused to delete evals")
+    }
+    let inUse = query.state.evaluationsInUse
+    guard query.options.filter.isEmpty else {
+      var unused: [Evaluation] = []
+      query.state.forEachEvaluation { if !inUse.contains($0.id) { unused.append($0) } }
+      return try Listing.evaluations.filter(unused, query.options).map(\.id)
+    }
+    return try Set(query.fields.texts("EvalIDs")).sorted().map { text in
+      guard text.utf8.count == 36 else {
+        throw RequestError.refused("failed to lookup eval: eval lookup failed: index error: UUID must be 36 characters")
+      }
+      guard let id = EvaluationID(text), query.state.evaluation(id) != nil else {
+        throw RequestError.refused("eval not found")
+      }
+      if inUse.contains(id) { throw RequestError.refused("eval \(id) is not safe to delete") }
+      return id
+    }
+  }
+}

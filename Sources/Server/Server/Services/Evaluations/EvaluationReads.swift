@@ -1,0 +1,85 @@
+import ACL
+import Base
+import State
+import Wire
+import Workload
+
+/// A request about one evaluation.
+struct EvaluationQuery: Record {
+  var id = ""
+  var withRelated = false
+
+  mutating func declare(_ field: inout Fields) {
+    field("EvalID", &id)
+    field("IncludeRelated", &withRelated)
+  }
+}
+
+/// Queries about evaluations.
+enum EvaluationReads {
+  /// Empty fields select all.
+  struct ListRequest: Record {
+    var status = ""
+    var job = ""
+
+    mutating func declare(_ field: inout Fields) {
+      field("FilterEvalStatus", &status)
+      field("FilterJobID", &job)
+    }
+  }
+
+  /// `Eval.List`.
+  static func list(_ request: ListRequest, _ query: StateQuery) -> Reading {
+    select(request, query) {
+      try Listing.evaluations.reply("Evaluations", pageOf: $0, query.options) { $0.pack(into: &$1) }
+    }
+  }
+
+  /// `Eval.Count`.
+  static func count(_ query: StateQuery) -> Reading {
+    select(ListRequest(), query) { all in
+      var reply = FieldMap()
+      reply.set("Count", signed: Int64(try Listing.evaluations.filter(all, query.options).count))
+      return reply
+    }
+  }
+
+  private static func select(
+    _ request: ListRequest, _ query: StateQuery, _ reply: @escaping @Sendable ([Evaluation]) throws -> FieldMap
+  ) -> Reading {
+    let state = query.state
+    let isLong = state.workCounts.evaluations > LongList.length
+    return Reading(.evaluations, index: max(1, state.evaluationsIndex), isLong: isLong) {
+      var all: [Evaluation] = []
+      state.forEachEvaluation {
+        guard request.job.isEmpty || $0.jobKey.id == request.job,
+          request.status.isEmpty || $0.status.rawValue == request.status
+        else { return }
+        if query.shows($0.jobKey.namespace), "\($0.id)".hasPrefix(query.options.prefix) { all.append($0) }
+      }
+      return try reply(all)
+    }
+  }
+
+  /// `Eval.GetEval`.
+  static func evaluation(_ request: EvaluationQuery, _ query: StateQuery) -> Reading {
+    let (state, id) = (query.state, EvaluationID(request.id))
+    let found = id.flatMap(state.evaluation)
+    let topic = id.map(WatchTopic.evaluation) ?? .evaluations
+    return Reading(topic, index: max(1, found?.modifyIndex ?? state.evaluationsIndex)) {
+      guard request.withRelated, let found else { return FieldMap("Eval", one: found) { $0.pack(into: &$1) } }
+      var packed: [UInt8] = []
+      try state.packWithRelated(found, into: &packed)
+      return FieldMap("Eval", one: packed) { $1 += $0 }
+    }
+  }
+
+  /// `Job.Evaluations`.
+  static func ofJob(_ request: JobQuery, _ query: StateQuery) -> Reading {
+    let key = request.key(query)
+    let all = query.state.evaluations(of: key)
+    return Reading(.job(key), index: max(1, all.map(\.modifyIndex).max() ?? query.state.evaluationsIndex)) {
+      FieldMap("Evaluations", list: try Listing.evaluations.filter(all, query.options)) { $0.pack(into: &$1) }
+    }
+  }
+}

@@ -1,0 +1,48 @@
+import Base
+import RPC
+import Region
+import Wire
+
+/// Evaluations for schedulers. There are none yet, but the workers of Nomad followers ask with a blocking call, which
+/// is answered when its time is up.
+struct EvaluationService {
+  private var waiting: [(caller: CallerID, until: Instant)] = []
+
+  var waitingCount: Int { waiting.count }
+  var deadline: Instant? { waiting.map(\.until).min() }
+
+  private struct DequeueRequest: Record {
+    var timeout = Interval.milliseconds(500)
+
+    mutating func declare(_ field: inout Fields) { field("Timeout", &timeout) }
+  }
+
+  mutating func dequeue(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let timeout = try request.decoded(as: DequeueRequest.self).timeout
+    waiting.append((request.caller, core.now.instant + min(max(timeout, .milliseconds(100)), .seconds(60))))
+  }
+
+  /// The peer that sent this request is gone.
+  mutating func forget(_ id: RequestID) {
+    if !waiting.isEmpty { waiting.removeAll { if case .remote(id, _) = $0.caller { true } else { false } } }
+  }
+
+  mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+    let now = core.now.instant
+    let due = waiting.filter { $0.until <= now }
+    waiting.removeAll { $0.until <= now }
+    for one in due { core.respond(one.caller, &effects) { Self.packNothing(into: &$0) } }
+  }
+
+  private static func packNothing(into out: inout [UInt8]) {
+    let meta = QueryMeta(index: 0, knownLeader: false)
+    out.packMapHeader(3 + meta.fieldCount)
+    out.pack("Eval" as StaticString)
+    out.packNil()
+    meta.encodeFields(into: &out)
+    out.pack("Token" as StaticString)
+    out.pack("")
+    out.pack("WaitIndex" as StaticString)
+    out.pack(unsigned: 0)
+  }
+}

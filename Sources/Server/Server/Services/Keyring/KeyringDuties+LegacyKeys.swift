@@ -1,0 +1,92 @@
+import Base
+import RPC
+import Region
+import State
+import Wire
+
+/// The secrets of legacy root keys that this server has fetched, but that are not in its state.
+struct KeyCopies {
+  fileprivate var keys: [String: RootKey] = [:]
+  fileprivate var deadline = Instant.start
+  /// Fetch attempts since the last time that no key was missing.
+  fileprivate var attempts = 0
+}
+
+/// Nomad 1.4 to 1.8 keeps root key secrets in files on its servers, so variables are lost with the last such server.
+/// Every nomadd server therefore fetches the secrets while it can, and the first to lead writes them to the log.
+extension KeyringDuties {
+  private static let copiesPerStep = 16
+  private static let attemptsBeforeWarning = 8
+
+  private func incompleteKeys(_ core: borrowing ServerCore) -> [WrappedRootKey] {
+    guard core.replica.state.foreignTables.contains(.variables) else { return [] }
+    return core.replica.state.rootKeys.filter { $0.isLegacy && $0.isExternal }
+  }
+
+  func legacyKeysDeadline(_ core: borrowing ServerCore) -> Instant? {
+    incompleteKeys(core).isEmpty ? nil : copies.deadline
+  }
+
+  /// Warns about data that nomadd does not model, except for keys that are still expected to arrive.
+  func warnAboutForeignTables(_ core: inout ServerCore, _ effects: inout Effects) {
+    let expectsKeys =
+      !incompleteKeys(core).isEmpty && copies.attempts < Self.attemptsBeforeWarning
+      && core.replica.state.rootKeys.allSatisfy { $0.isLegacy || !$0.isExternal }
+    core.warnAboutForeignTables(except: expectsKeys ? .variables : [], &effects)
+  }
+
+  /// The secret of the active key has been fetched, and is about to be stored.
+  func holdsActiveLegacyKey(_ core: borrowing ServerCore) -> Bool {
+    incompleteKeys(core).contains { $0.isActive && copies.keys[$0.key] != nil }
+  }
+
+  mutating func copyLegacyKeys(_ core: inout ServerCore, _ effects: inout Effects) {
+    let wanted = incompleteKeys(core)
+    copies.deadline = core.now.instant + .seconds(1)
+    copies.keys = copies.keys.filter { id, _ in wanted.contains { $0.key == id } }
+    let missing = wanted.filter { copies.keys[$0.key] == nil }
+    copies.attempts = missing.isEmpty ? 0 : copies.attempts + 1
+    for key in missing.prefix(Self.copiesPerStep) { fetch(key, &core, &effects) }
+    if !missing.isEmpty { warnAboutForeignTables(&core, &effects) }
+    guard core.region.isEstablished else { return }
+    for key in wanted {
+      guard let copy = copies.keys[key.key] else { continue }
+      do throws(RequestError) {
+        var fields = key.fields
+        fields.set("WrappedKeys", maps: [try copy.wrapped()])
+        core.proposeOwn(try core.entry(.legacyKeyUpsert, FieldMap("RootKeyMeta", map: fields)), &effects)
+      } catch {
+        effects.log.log(.error, "nomad.keyring", "cannot store a root key", ["key": key.key, "error": error.text])
+      }
+    }
+  }
+
+  private mutating func fetch(_ key: WrappedRootKey, _ core: inout ServerCore, _ effects: inout Effects) {
+    // Gossip is not trusted, and a forged key would be stored permanently.
+    let servers = core.region.directory.localAlive.filter {
+      $0.id != core.configuration.region.id
+        && core.region.raft.configuration.server(id: $0.raftID)?.address == "\($0.address)"
+    }
+    guard !servers.isEmpty else { return }
+    var request = FieldMap(texts: ["KeyID": key.key, "Region": core.configuration.region.name])
+    request.set("AllowStale", flag: true)
+    let call = core.rpc.call(
+      .keyringGet, to: servers[copies.attempts % servers.count].address, deadline: core.now.instant + .seconds(5),
+      at: core.now.instant, effects: &effects
+    ) { $0 += request.encoded }
+    core.calls[call] = .legacyKey
+  }
+
+  /// Failed calls can be ignored: the next step asks another server.
+  mutating func legacyKeyFetched(_ reply: RawSpan, _ core: inout ServerCore, _ effects: inout Effects) {
+    do {
+      let key = try RootKey(exported: try FieldMap(reply).map("Key"))
+      guard copies.keys[key.id] == nil, incompleteKeys(core).contains(where: { $0.key == key.id }) else { return }
+      copies.keys[key.id] = key
+      publish(&core)
+      effects.log.log(.info, "nomad.keyring", "copied a root key from another server", ["key": key.id])
+    } catch {
+      effects.log.log(.debug, "nomad.keyring", "cannot copy a root key", ["error": RequestError(error).text])
+    }
+  }
+}

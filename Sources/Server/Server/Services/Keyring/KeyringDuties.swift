@@ -1,0 +1,167 @@
+import ACL
+import Base
+import Region
+import State
+import Wire
+import Workload
+
+/// What services ask of the keyring, which takes it in the same turn, and what the planner has to know of it.
+struct KeyOrders {
+  fileprivate static let maximumWaiting = 4096
+
+  fileprivate var tasks: [KeyWork.Task] = []
+  fileprivate var wantsFirstKey = false
+  /// A key that plans may need for signing is about to be stored.
+  fileprivate(set) var awaitsKey = false
+
+  mutating func add(_ task: KeyWork.Task) throws(RequestError) {
+    guard tasks.count < Self.maximumWaiting else { throw .refused("too many identities are waiting to be signed") }
+    tasks.append(task)
+  }
+
+  /// Has the region's first root key made, if there is none.
+  mutating func wantKey(in state: borrowing StateStore) {
+    if state.lacksRootKey { (wantsFirstKey, awaitsKey) = (true, true) }
+  }
+
+  /// The same, if tasks that use their identities like this need one.
+  mutating func wantKey(for uses: some Collection<IdentityUse>, in state: borrowing StateStore) {
+    guard state.lacksRootKey, !uses.isEmpty else { return }
+    if uses.contains(.byTask) || !state.hasOnlyOldClients { wantKey(in: state) }
+  }
+}
+
+/// The root keys of a region: the first one, rotations, and the work with them that is too slow for the loop.
+///
+/// A region without ACLs gets its first key when something needs one. Until then Nomad servers before 1.9 can still
+/// join, its servers spend no memory on OpenSSL, and simulations draw no secure random numbers.
+struct KeyringDuties {
+  private static let tasksPerBatch = 32
+  private static let maximumHeldBytes = 128 << 10
+
+  /// One batch runs at a time, so that plans and snapshots always find a free thread.
+  private var isWorking = false
+  private var awaitsFirstKey = false
+  private var held: [RequestTable.Kept] = []
+  private var seenIndex: UInt64 = 0
+  /// When to continue with a rotation.
+  var deadline: Instant?
+  var copies = KeyCopies()
+
+  /// Holds a request until the first key is in the state.
+  mutating func hold(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    guard held.count < KeyOrders.maximumWaiting / 16, request.body.byteCount <= Self.maximumHeldBytes else {
+      throw RequestError.refused("keyring has not been initialized yet")
+    }
+    try requestFirstKey(&core)
+    held.append(core.keep(request, until: core.now.instant + ServerCore.leaderHold))
+  }
+
+  private mutating func requestFirstKey(_ core: inout ServerCore) throws(RequestError) {
+    defer { publish(&core) }
+    guard !awaitsFirstKey else { return }
+    _ = try core.entry(.rootKeyUpsert, FieldMap())
+    try core.keyOrders.add(.generate(KeyWork.Rotation(), nil))
+    awaitsFirstKey = true
+  }
+
+  func publish(_ core: inout ServerCore) {
+    let awaitsKey = awaitsFirstKey || core.keyOrders.wantsFirstKey || holdsActiveLegacyKey(core)
+    core.keyOrders.awaitsKey = awaitsKey
+  }
+
+  /// This server leads, or its state was replaced.
+  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
+    seenIndex = 0
+    copyLegacyKeys(&core, &effects)
+    let state = core.replica.state
+    var uses: Set<IdentityUse> = []
+    if state.lacksRootKey { state.forEachJob { uses.formUnion($0.identityUses.values) } }
+    core.keyOrders.wantKey(for: uses, in: state)
+    if core.configuration.issuesNodeIdentities { core.keyOrders.wantKey(in: state) }
+  }
+
+  /// Call when entries are applied or leadership is lost. Returns the requests that can stop waiting.
+  mutating func follow(_ core: inout ServerCore) -> [RequestTable.Kept] {
+    defer { publish(&core) }
+    let index = core.replica.state.index(ofCatalog: .rootKeys)
+    if index > 1, index != seenIndex { (seenIndex, deadline) = (index, core.now.instant) }
+    return awaitsFirstKey && (!core.replica.state.lacksRootKey || !core.region.isEstablished) ? stopAwaitingKey() : []
+  }
+
+  private mutating func stopAwaitingKey() -> [RequestTable.Kept] {
+    defer { (awaitsFirstKey, held) = (false, []) }
+    return held
+  }
+
+  // MARK: Work off the loop
+
+  /// False if there was nothing to begin.
+  mutating func takeOrders(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+    if core.keyOrders.wantsFirstKey {
+      core.keyOrders.wantsFirstKey = false
+      do throws(RequestError) { try requestFirstKey(&core) } catch {
+        effects.log.log(.warn, "nomad.keyring", "cannot sign identities", ["error": error.text])
+      }
+    }
+    guard !isWorking, !core.keyOrders.tasks.isEmpty else { return false }
+    let tasks = Array(core.keyOrders.tasks.prefix(Self.tasksPerBatch))
+    core.keyOrders.tasks.removeFirst(tasks.count)
+    isWorking = true
+    let signer = IdentitySigner(
+      state: core.replica.state, issuer: core.configuration.identityIssuer, now: core.now.wall)
+    let work = KeyWork(
+      tasks: tasks, signer: signer, region: core.configuration.region.name, seed: effects.random.next())
+    core.events.append(.useKeys(work))
+    return true
+  }
+
+  mutating func finished(_ outcome: KeyWork.Outcome, _ core: inout ServerCore, _ effects: inout Effects) {
+    for item in outcome.items {
+      switch item {
+      case .reply(let bytes, let caller): core.respond(caller, &effects) { $0 += bytes }
+      case .failure(let text, let caller): failed(text, caller, &core, &effects)
+      case .key(let message, let caller):
+        do { try store(key: message, for: caller, &core, &effects) } catch {
+          failed(RequestError(error).text, caller, &core, &effects)
+        }
+      }
+    }
+    isWorking = false
+  }
+
+  private func store(key message: FieldMap, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects)
+    throws
+  {
+    let data = try core.entry(.rootKeyUpsert, message)
+    if let caller {
+      let metadata = KeyringService.metadata(of: try message.map("WrappedRootKeys"))
+      core.propose(data, .fields(FieldMap("Key", map: metadata)), caller, &effects)
+    } else if awaitsFirstKey {
+      core.proposeOwn(data, &effects)
+    }
+  }
+
+  private mutating func failed(_ text: String, _ caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects)
+  {
+    if let caller { return core.fail(caller, text, &effects) }
+    effects.log.log(.error, "nomad.keyring", "cannot create a root key", ["error": text])
+    for kept in stopAwaitingKey() { core.fail(kept.caller, text, &effects) }
+    publish(&core)
+  }
+}
+
+extension StateStore {
+  var lacksRootKey: Bool { activeRootKey?.signsIdentities != true && !foreignTables.contains(.variables) }
+
+  /// All Nomad clients here predate identities, and a key would prevent a downgrade to servers of their version.
+  fileprivate var hasOnlyOldClients: Bool {
+    guard let first = BuildNumber("1.4") else { return false }
+    var (hasOld, hasNew) = (false, false)
+    forEachNode { node in
+      guard !hasNew, !node.runsNomadd else { return }
+      if let version = BuildNumber(node.version), version < first { hasOld = true } else { hasNew = true }
+    }
+    return hasOld && !hasNew
+  }
+}

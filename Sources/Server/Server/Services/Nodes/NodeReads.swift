@@ -1,0 +1,44 @@
+import Base
+import State
+import Wire
+
+/// Queries about nodes.
+enum NodeReads {
+  /// `Node.List`.
+  static func list(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
+    let (state, options) = (core.replica.state, request.options)
+    guard options.filter.isEmpty, options.perPage >= 0, [0, 36].contains(options.nextToken.count) else {
+      return try Overviews.nodes(request, core)
+    }
+    let prefix = try NodeIDPrefix(options.prefix)
+    let first = options.nextToken.isEmpty ? nil : try NodeID(options.nextToken)
+    let fields = try StateStore.stubFields(of: request.body)
+    return Reading(topic: .nodes, index: state.nodesIndex) { meta in
+      var out: [UInt8] = []
+      state.packNodeList(prefix, fields: fields, from: first, limit: Int(options.perPage), meta, into: &out)
+      return out
+    }
+  }
+
+  /// `Node.GetNode`.
+  static func node(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
+    let state = core.replica.state
+    let id = try state.checkNodeQuery(request.body)
+    return Reading(topic: .node(id), index: state.index(ofNode: id)) { meta in
+      var out: [UInt8] = []
+      state.packGetNode(id, meta, into: &out)
+      return out
+    }
+  }
+
+  /// `Node.GetClientAllocs`, for which every client waits. It stops each allocation that is not listed.
+  static func allocationIndexes(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
+    let state = core.replica.state
+    let id = try state.checkAllocationQuery(request.body)
+    return Reading(topic: .allocations(id), index: state.index(ofAllocationsOf: id)) { meta in
+      var out: [UInt8] = []
+      state.packClientAllocations(of: id, meta, migrateToken: state.migrateToken, into: &out)
+      return out
+    }
+  }
+}

@@ -1,0 +1,203 @@
+import ACL
+import Base
+import JSON
+import State
+import Wire
+import Workload
+
+/// The `search` block of a server.
+public struct FuzzySearchSettings: Sendable {
+  public var isEnabled = true
+  /// Per context.
+  public var resultsMax = 20
+  public var lengthMin = 2
+}
+
+/// Finds objects by ID prefix or name substring. Scans each requested table.
+struct SearchService {
+  private static let maximumMatches = 20
+
+  private enum Context: String, CaseIterable {
+    case allocations = "allocs"
+    case jobs, nodes
+    case nodePools = "node_pools"
+    case evaluations = "evals"
+    case deployment, plugins, volumes
+    case scalingPolicy = "scaling_policy"
+    case variables = "vars"
+    case namespaces
+    case hostVolumes = "host_volumes"
+
+    var foreignTables: ForeignTables {
+      switch self {
+      case .nodes, .nodePools, .namespaces: []
+      case .allocations, .jobs, .evaluations, .deployment, .scalingPolicy: .allocations
+      case .variables: .secrets
+      case .plugins, .volumes, .hostVolumes: .other
+      }
+    }
+
+    var hasUUIDs: Bool { [.allocations, .nodes, .evaluations, .deployment].contains(self) }
+
+    /// Objects without names are matched by prefix even in a fuzzy search.
+    var hasNames: Bool { ![.evaluations, .deployment, .volumes, .hostVolumes, .scalingPolicy].contains(self) }
+  }
+
+  private struct Match {
+    let position: Int
+    let name: String
+    let scope: [String]
+
+    var fields: FieldMap {
+      var fields = FieldMap(texts: ["ID": name])
+      if !scope.isEmpty { fields.set("Scope", texts: scope) }
+      return fields
+    }
+  }
+
+  let query: StateQuery
+
+  /// A search looks at everything, so any change ends a blocking one.
+  static func search(_ query: StateQuery, _ reply: @escaping @Sendable (Self) throws -> FieldMap) -> Reading {
+    Reading(.jobs, index: max(1, query.state.lastIndex), isLong: query.state.hasMuchWork) {
+      try reply(Self(query: query))
+    }
+  }
+
+  func byPrefix() throws -> FieldMap {
+    var (matches, truncations) = (FieldMap(), FieldMap())
+    let isHexadecimal = query.options.prefix.allSatisfy { $0.isHexDigit || $0 == "-" }
+    for context in try contexts() where isHexadecimal || !context.hasUUIDs {
+      var ids: [String] = []
+      try forEach(in: context) { id, _, _ in
+        if ids.count <= Self.maximumMatches, id.hasPrefix(query.options.prefix) { ids.append(id) }
+      }
+      matches.set(context.rawValue, texts: ids.isEmpty ? nil : Array(ids.prefix(Self.maximumMatches)))
+      truncations.set(context.rawValue, flag: ids.count > Self.maximumMatches)
+    }
+    return reply(matches, truncations)
+  }
+
+  func fuzzy() throws -> FieldMap {
+    let settings = query.configuration.search
+    guard settings.isEnabled else { throw RequestError.refused("fuzzy search is not enabled") }
+    let text = try query.fields.text("Text").lowercased()
+    guard text.utf8.count >= settings.lengthMin else {
+      throw RequestError.refused(
+        "fuzzy search query must be at least \(settings.lengthMin) characters, got \(text.utf8.count)")
+    }
+    var found: [String: [Match]] = [:]
+    func consider(_ kind: String, _ name: String, _ scope: [String]) {
+      let bytes = Array(name.lowercased().utf8)
+      guard let position = bytes.indices.first(where: { bytes[$0...].starts(with: text.utf8) }) else { return }
+      found[kind, default: []].append(Match(position: position, name: name, scope: scope))
+    }
+    var (matches, truncations) = (FieldMap(), FieldMap())
+    for context in try contexts() {
+      let (kind, hasNames) = (context.rawValue, context.hasNames)
+      truncations.set(kind, flag: false)
+      if !hasNames { found[kind] = [] }
+      try forEach(in: context) { id, name, namespace in
+        if hasNames {
+          consider(kind, name, context == .namespaces ? [] : [namespace, id].compactMap(\.self))
+        } else if id.hasPrefix(text) {
+          consider(kind, id, [])
+        }
+      }
+      if context == .jobs { forEachJobComponent(consider) }
+    }
+    for (kind, all) in found {
+      let best = all.sorted { ($0.position, $0.name) < ($1.position, $1.name) }.prefix(settings.resultsMax)
+      matches.set(kind, maps: best.map(\.fields))
+      if all.count > best.count { truncations.set(kind, flag: true) }
+    }
+    return reply(matches, truncations)
+  }
+
+  private func reply(_ matches: FieldMap, _ truncations: FieldMap) -> FieldMap {
+    var reply = FieldMap("Matches", map: matches)
+    reply.set("Truncations", map: truncations)
+    return reply
+  }
+
+  private func contexts() throws -> [Context] {
+    let name = try query.fields.text("Context")
+    let contexts = Context.allCases.filter { name == "all" || name == $0.rawValue }
+    if contexts.isEmpty {
+      let names = Context.allCases.map(\.rawValue).joined(separator: " ")
+      throw RequestError.refused("context must be one of [\(names)] or 'all' for all contexts; got \(name.quoted)")
+    }
+    let allowed = contexts.filter(isAllowed)
+    guard name == "all" || !allowed.isEmpty else { throw RequestError.denied }
+    for context in allowed { try query.require(context.foreignTables) }
+    return allowed
+  }
+
+  /// Whether the caller may see anything of this kind. Each match is checked as well.
+  private func isAllowed(_ context: Context) -> Bool {
+    let (rights, namespace) = (query.caller.rights, query.namespace)
+    return switch context {
+    case .allocations, .jobs, .evaluations, .deployment: rights.allows(.readJob, in: namespace)
+    case .scalingPolicy: query.caller.may(RPCMethod.scalingListPolicies.permission, on: .init(namespace: namespace))
+    case .nodes: rights.allows(.read, on: .node)
+    case .nodePools: rights.allowsSearchingNodePools
+    case .namespaces: rights.allowsSeeing(namespace: "*")
+    case .variables: rights.allowsSearchingVariables(in: namespace)
+    case .plugins: rights.allows(.list, on: .plugin)
+    case .volumes: query.caller.may(RPCMethod.csiVolumeList.permission, on: .init(namespace: namespace))
+    case .hostVolumes: rights.allows(.hostVolumeRead, in: namespace)
+    }
+  }
+
+  private func forEach(in context: Context, _ body: (_ id: String, _ name: String, _ namespace: String?) -> Void) throws
+  {
+    let state = query.state
+    func visit(_ id: String, _ name: String, _ namespace: String) {
+      if query.shows(namespace) { body(id, name, namespace) }
+    }
+    switch context {
+    case .allocations: state.forEachAllocation { visit("\($0.id)", $0.name, $0.jobKey.namespace) }
+    case .jobs: state.forEachJob { visit($0.key.id, $0.name, $0.key.namespace) }
+    case .evaluations: state.forEachEvaluation { visit("\($0.id)", "", $0.jobKey.namespace) }
+    case .deployment: state.forEachDeployment { visit("\($0.id)", "", $0.jobKey.namespace) }
+    case .variables:
+      for one in VariableService(query: query).listable { body(one.key.name, one.key.name, one.key.namespace) }
+    case .nodes: state.forEachNode { body("\($0.id)", $0.name, nil) }
+    case .nodePools:
+      for one in state.nodePools where query.caller.rights.allows(.read, nodePool: one.key) {
+        body(one.key, one.key, nil)
+      }
+    case .namespaces:
+      for one in state.namespaces where query.caller.rights.allowsSeeing(namespace: one.key) {
+        body(one.key, one.key, nil)
+      }
+    case .scalingPolicy:
+      let scaling = ScalingService(query: query)
+      for policy in try scaling.policies(where: scaling.isListed) { body(try policy.text("ID"), "", nil) }
+    // `contexts` has verified that the region has none.
+    case .plugins, .volumes, .hostVolumes: break
+    }
+  }
+
+  private func forEachJobComponent(_ body: (_ kind: String, _ name: String, _ scope: [String]) -> Void) {
+    /// Reports a group or task and its services, and returns the scope of what is inside it.
+    func visit(_ kind: String, _ name: String, _ services: [ServiceBlock], _ scope: [String]) -> [String] {
+      body(kind, name, scope)
+      for service in services { body("services", service.name, scope + [name]) }
+      return scope + [name]
+    }
+    var jobs: [Job] = []
+    query.state.forEachJob { if query.shows($0.key.namespace) { jobs.append($0) } }
+    for job in jobs {
+      for group in job.groups {
+        let groupScope = visit("groups", group.name, group.services, [job.key.namespace, job.key.id])
+        for task in group.tasks {
+          let scope = visit("tasks", task.name, task.services, groupScope)
+          for (kind, setting) in [("images", "image"), ("commands", "command"), ("classes", "class")] {
+            if let value = task.config[setting]?.string { body(kind, value, scope) }
+          }
+        }
+      }
+    }
+  }
+}
