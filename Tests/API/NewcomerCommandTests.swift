@@ -17,7 +17,7 @@ import Testing
       "status -address=http://s1:4647", 1,
       "RPC port, and this command needs HTTP; set NOMAD_ADDR or -address to http://s1:4646"
     ),
-    ("status -address=http://s1", 1, "it means 80"), ("status -address=https://s1:4646", 1, "only speaks plain HTTP"),
+    ("status -address=http://s1", 1, "it means 80"), ("status -address=ftp://s1:4646", 1, "speaks HTTP and HTTPS"),
   ])
   func `a mistake is named`(line: String, code: Int32, sentence: String) {
     var bench = CommandBench()

@@ -1,10 +1,11 @@
 """What every system test needs: a sandbox, agents in it, and ways to wait and to compare."""
 from . import sandbox
 from .agent import Agent, Refusal, fetch, request
+from .certificates import Authority
 from .expectations import Failure, eventually, expect, expect_in, wait
 from .sandbox import processes, shell
 
 __all__ = [
-    "Agent", "Failure", "Refusal", "eventually", "expect", "expect_in", "fetch", "processes", "request", "sandbox",
-    "shell", "wait",
+    "Agent", "Authority", "Failure", "Refusal", "eventually", "expect", "expect_in", "fetch", "processes", "request",
+    "sandbox", "shell", "wait",
 ]

@@ -70,7 +70,8 @@ class Agent:
     def runs(self):
         return self.process is not None and self.process.poll() is None
 
-    def start(self, environment=None):
+    def write_settings(self):
+        """Returns the configuration file."""
         own = {"name": self.name, "data_dir": str(self.data), "bind_addr": self.address, "disable_update_check": True}
         if isinstance(self.settings, dict):
             file, text = self.log.with_suffix(".json"), json.dumps(own | self.settings)
@@ -78,6 +79,10 @@ class Agent:
             lines = [f"{key} = {json.dumps(value)}" for key, value in own.items()]
             file, text = self.log.with_suffix(".hcl"), "\n".join([*lines, self.settings, ""])
         file.write_text(text)
+        return file
+
+    def start(self, environment=None):
+        file = self.write_settings()
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
                 [*self.program, "-config", file], stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)

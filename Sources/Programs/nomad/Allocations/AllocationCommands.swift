@@ -1,3 +1,4 @@
+import Base
 import Flags
 import HTTP
 
@@ -241,11 +242,15 @@ struct NodeClient {
     let info = try server.get("/v1/node/\(allocation.text("NodeID").percentEncoded())")
     let address = (info.flag("TLSEnabled") ? "https://" : "http://") + info.text("HTTPAddr")
     var client = server
-    if let parsed = try? Address(address), info.text("Status") != "down" {
+    // A token that was meant for HTTPS must not travel without it.
+    if let parsed = try? Address(address), info.text("Status") != "down",
+      parsed.scheme == "https" || server.address.scheme != "https"
+    {
       client.address = parsed
       // A node behind NAT or a firewall stays silent, and the way through the server is as good.
       client.timeouts.connect = 1
       if client.region.isEmpty { client.region = "global" }
+      client.tls.serverName = PeerIdentity.Role.client.name(in: client.region)
       node = client
     } else {
       node = nil
@@ -261,7 +266,7 @@ struct NodeClient {
     if let node {
       do throws(ClientError) {
         return try body(node)
-      } catch  where !error.text.contains("dial tcp") {
+      } catch  where !["dial tcp", "tls: it"].contains(where: { error.text.contains($0) }) {
         throw error
       } catch {}
     }

@@ -27,6 +27,7 @@ struct APIClient {
   var credentials = ""
   var transport: Transport
   var timeouts = RequestTimeouts()
+  var tls = CommandTLS()
 
   /// The same client for a side question, which must not keep anybody waiting.
   var impatient: APIClient {
@@ -97,7 +98,7 @@ struct APIClient {
       .joined(separator: "&")
     let target = path + (text.isEmpty ? "" : (path.contains("?") ? "&" : "?") + text)
     var request = OutgoingRequest(method: method, address: address, target: target, headers: headers, body: body)
-    request.timeouts = timeouts
+    (request.timeouts, request.tls) = (timeouts, tls)
     if !token.isEmpty { request.headers.append(HTTPHeader("X-Nomad-Token", token)) }
     let basic = address.userInfo ?? credentials
     if !basic.isEmpty {

@@ -5,7 +5,9 @@ import HTTP
 final class Diagnosis {
   private let transport: Transport
   private var wasAnswered = false
-  private var unanswered: (address: Address, error: String)?
+  private var unanswered: (address: Address, error: TransportError)?
+  /// Where plain HTTP was answered with a demand for HTTPS.
+  private var wantsHTTPS: Address?
   private var leaderless: OutgoingRequest?
 
   init(_ transport: @escaping Transport) { self.transport = transport }
@@ -14,12 +16,15 @@ final class Diagnosis {
     do throws(TransportError) {
       let response = try transport(request, sink)
       wasAnswered = true
+      if response.status == 400, response.body.starts(with: "Client sent an HTTP request to an HTTPS".utf8) {
+        wantsHTTPS = request.address
+      }
       if response.status >= 500, String(decoding: response.body, as: UTF8.self).contains("No cluster leader") {
         leaderless = request
       }
       return response
     } catch {
-      unanswered = unanswered ?? (request.address, error.text)
+      unanswered = unanswered ?? (request.address, error)
       throw error
     }
   }
@@ -27,12 +32,16 @@ final class Diagnosis {
   /// What the user can do about a failed command; `nil` if its own message says it all. May ask the agent.
   var advice: String? {
     if let leaderless { return adviceOnQuorum(leaderless) }
+    if let wantsHTTPS {
+      return "Set NOMAD_ADDR or -address to https://\(wantsHTTPS.authority), and NOMAD_CACERT or -ca-cert to its CA."
+    }
     guard !wasAnswered, let (address, error) = unanswered else { return nil }
-    return Self.advice(on: address, error)
+    return error.tls.flatMap { Self.advice(on: $0, at: address) } ?? Self.advice(on: address, error.text)
   }
 
   private func adviceOnQuorum(_ failed: OutgoingRequest) -> String {
     var client = APIClient(address: failed.address, transport: transport)
+    client.tls = failed.tls
     client.token = failed.headers.first { $0.name == "X-Nomad-Token" }?.value ?? ""
     let parameters = failed.target.drop { $0 != "?" }.dropFirst().split(separator: "&")
     client.region = parameters.first { $0.hasPrefix("region=") }.map { String($0.dropFirst("region=".count)) } ?? ""
@@ -45,10 +54,29 @@ final class Diagnosis {
     }
   }
 
+  /// Nil if the address may be wrong altogether.
+  private static func advice(on failure: TLSFailure, at address: Address) -> String? {
+    switch failure {
+    case .untrusted:
+      "Set NOMAD_CACERT or -ca-cert to the CA of \(address.authority), whose certificate must be current."
+    case .misnamed(let peer, _):
+      "Use an address that the certificate has, or set NOMAD_TLS_SERVER_NAME or -tls-server-name to \(peer)."
+    case .refused:
+      "The agent wants a current certificate of its CA: set NOMAD_CLIENT_CERT and NOMAD_CLIENT_KEY, or -client-cert "
+        + "and -client-key. 'nomad tls cert create -cli' makes one."
+    case .notTLS: "Set NOMAD_ADDR or -address to http://\(address.authority), or tls.http on the agent."
+    case .incompatible: "Check tls_min_version and tls_cipher_suites of the agent."
+    case .hungUp, .timedOut, .noCertificate, .broken: nil
+    }
+  }
+
   private static func advice(on address: Address, _ error: String) -> String {
     let setting = "NOMAD_ADDR or -address"
-    let usual = "http://\(address.host.contains(":") ? "[\(address.host)]" : address.host):4646"
-    if address.scheme != "http" { return "This command only speaks plain HTTP; set \(setting) to \(usual)." }
+    let host = address.host.contains(":") ? "[\(address.host)]" : address.host
+    let usual = "\(address.scheme == "https" ? "https" : "http")://\(host):4646"
+    if !["http", "https"].contains(address.scheme) {
+      return "This command speaks HTTP and HTTPS; set \(setting) to \(usual)."
+    }
     if error.contains("lookup") { return "The name \(address.host.quoted) does not resolve; correct \(setting)." }
     if let service = [4647: "RPC", 4648: "gossip"][Int(address.port)] {
       return "\(address.port) is usually the \(service) port, and this command needs HTTP; set \(setting) to \(usual)."
@@ -56,7 +84,9 @@ final class Diagnosis {
     guard error.hasPrefix("dial tcp") else {
       return "\(address.authority) did not answer in HTTP; \(setting) must name an agent's HTTP port, usually 4646."
     }
-    if address.port == 80 { return "The address has no port, so it means 80; set \(setting) to \(usual)." }
+    if [80, 443].contains(address.port) {
+      return "The address has no port, so it means \(address.port); set \(setting) to \(usual)."
+    }
     if address.text == Address.default {
       return "No agent listens on \(address.authority). Start one ('nomadd --dev' to try it out), or set \(setting) to "
         + "the address of one, such as http://10.0.0.1:4646."

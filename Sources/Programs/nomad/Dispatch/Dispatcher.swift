@@ -15,6 +15,7 @@ struct Dispatcher {
     ServerCommands.all + NodeCommands.all + OperatorCommands.all + SnapshotCommands.all + OtherCommands.all
       + JobCommands.all + AllocationCommands.all + EvaluationCommands.all + DeploymentCommands.all
       + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all + VolumeCommands.all
+      + TLSCommands.all
       + TokenCommands.all + PolicyCommands.all + RoleCommands.all + AuthMethodCommands.all + BindingRuleCommands.all
   }
 
@@ -140,7 +141,7 @@ struct Dispatcher {
   /// Nomad's commands that are not implemented here, each with what to use instead.
   private static let unavailable: KeyValuePairs<String, String> = [
     "plugin": "", "quota": "", "recommendation": "", "sentinel": "", "license": "",
-    "setup": "", "tls": "", "node identity": "", "node intro": "", "operator client-state": "",
+    "setup": "", "node identity": "", "node intro": "", "operator client-state": "",
     "operator utilization": "", "operator snapshot redact": "", "volume init": "", "volume claim": "",
     "volume deregister": "", "volume detach": "", "volume snapshot": "",
     "operator debug": " See 'nomad operator quorum', 'nomad agent-info' and 'nomad monitor'.",
@@ -194,6 +195,8 @@ struct Dispatcher {
     "operator root": "Provides access to root encryption keys", "operator root keyring": "Manages root encryption keys",
     "operator snapshot": "Saves, restores and inspects snapshots of the cluster state",
     "volume": "Interact with the dynamic host volumes of Nomad's servers", "config": "Interact with configurations",
+    "tls": "Create a CA and certificates", "tls ca": "Manage certificate authorities",
+    "tls cert": "Manage certificates",
     "operator gossip": "Manages gossip encryption keys",
     "operator gossip keyring": "Manages gossip encryption keys",
     "operator scheduler": "Provides access to the scheduler configuration",

@@ -35,13 +35,14 @@ struct Invocation {
       flags.ifGiven(option, flags.string) ?? environment(variable) ?? ""
     }
     let url = setting("address", "NOMAD_ADDR")
-    let hasCertificate = !setting("client-cert", "NOMAD_CLIENT_CERT").isEmpty
-    if hasCertificate != !setting("client-key", "NOMAD_CLIENT_KEY").isEmpty {
-      console.error("Error initializing client: Both client cert and client key must be provided")
+    let tls: CommandTLS
+    do throws(SystemError) { tls = try readTLS(setting) } catch {
+      console.error("Error initializing client: \(error.text)")
       return nil
     }
     do throws(Address.Failure) {
       var client = APIClient(address: try Address(url.isEmpty ? Address.default : url), transport: transport)
+      client.tls = tls
       client.region = setting("region", "NOMAD_REGION")
       client.namespace = setting("namespace", "NOMAD_NAMESPACE")
       client.token = setting("token", "NOMAD_TOKEN")

@@ -1,3 +1,4 @@
+import Base
 import HTTP
 
 /// Gets a quorum report through any agent. Only servers have one, and only about their own region.
@@ -23,7 +24,7 @@ enum QuorumReportLookup {
     let servers = pool.rows("Members").filter { ServerCommands.tag($0, "region") == region }
     let alive = servers.filter { $0.text("Status") == "alive" }
     for server in alive.prefix(maximumServersAsked) {
-      if let report = report(of: server, client.transport) { return report }
+      if let report = report(of: server, like: client) { return report }
     }
     throw ClientError(
       text: "\(alive.count) of the \(servers.count) known servers of region \(region) are alive, and none of them "
@@ -31,11 +32,13 @@ enum QuorumReportLookup {
   }
 
   /// Servers do not announce their HTTP port. It is usually the one below RPC, so that is tried, without the token.
-  private static func report(of server: JSONValue, _ transport: @escaping Transport) -> JSONValue? {
+  private static func report(of server: JSONValue, like first: APIClient) -> JSONValue? {
     let host = server.text("Addr")
+    var tls = first.tls
+    tls.serverName = PeerIdentity.Role.server.name(in: ServerCommands.tag(server, "region"))
     guard let port = UInt16(ServerCommands.tag(server, "port")), port > 1,
-      let address = try? Address("\(host.contains(":") ? "[\(host)]" : host):\(port - 1)"),
-      let report = try? APIClient(address: address, transport: transport).impatient.get(path)
+      let address = try? Address("\(first.address.scheme)://\(host.contains(":") ? "[\(host)]" : host):\(port - 1)"),
+      let report = try? APIClient(address: address, transport: first.transport, tls: tls).impatient.get(path)
     else { return nil }
     // The port may belong to an agent of another cluster.
     let id = ServerCommands.tag(server, "id")

@@ -107,9 +107,9 @@ func readFile(_ path: String) throws(SystemError) -> [UInt8] {
 func fileExists(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }
 
 /// Writes a temporary file next to the destination and renames it, so that the destination is never half written.
-func writeFile(_ path: String, _ bytes: [UInt8]) throws(SystemError) {
+func writeFile(_ path: String, _ bytes: [UInt8], mode: mode_t = 0o600) throws(SystemError) {
   let temporary = path + ".tmp"
-  let descriptor = unsafe open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+  let descriptor = unsafe open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
   guard descriptor >= 0 else { throw SystemError(text: "open \(temporary): \(systemMessage(errno))") }
   let isWritten = writeAll(bytes, descriptor: descriptor) && fsync(descriptor) == 0
   let code = errno

@@ -1,0 +1,62 @@
+import Base
+import Crypto
+
+/// What `-ca-cert` and its kin say. They concern `https://` addresses only.
+struct CommandTLS {
+  /// Nil: those of the operating system.
+  var authorities: [Certificate]?
+  var credentials: TLSContext.Credentials?
+  /// The name that the agent's certificate must have; empty for the host of its address.
+  var serverName = ""
+  var verifies = true
+
+  /// Each has a context of its own, because commands talk on several threads.
+  func makeSession(with address: Address) throws(TransportError) -> TLSSession {
+    do {
+      let context = try TLSContext(trusting: verifies ? authorities : [], showing: credentials)
+      return try TLSSession(
+        .dialHost(name: serverName.isEmpty ? address.host : serverName, verifies: verifies), in: context)
+    } catch {
+      throw TransportError(text: "tls: \(error)")
+    }
+  }
+}
+
+extension Invocation {
+  /// Reads the files that options and environment name. `setting` looks up an option, and then a variable.
+  func readTLS(_ setting: (String, String) -> String) throws(SystemError) -> CommandTLS {
+    var tls = CommandTLS(serverName: setting("tls-server-name", "NOMAD_TLS_SERVER_NAME"))
+    tls.verifies = !["1", "t", "true"].contains(setting("tls-skip-verify", "NOMAD_SKIP_VERIFY").lowercased())
+    let (file, directory) = (setting("ca-cert", "NOMAD_CACERT"), setting("ca-path", "NOMAD_CAPATH"))
+    if !file.isEmpty {
+      tls.authorities = try system.readPEM(file, Certificate.all(inPEM:))
+    } else if !directory.isEmpty {
+      // Keys often lie beside the certificates.
+      let found = listFiles(below: system.absolute(directory)).sorted().flatMap {
+        (try? system.readPEM(directory + "/" + $0, Certificate.all(inPEM:))) ?? []
+      }
+      guard !found.isEmpty else { throw SystemError(text: "\(directory) is not a directory with PEM certificates") }
+      tls.authorities = found
+    }
+    let (certificate, key) = (setting("client-cert", "NOMAD_CLIENT_CERT"), setting("client-key", "NOMAD_CLIENT_KEY"))
+    guard certificate.isEmpty == key.isEmpty else {
+      throw SystemError(text: "Both client cert and client key must be provided")
+    }
+    guard !key.isEmpty else { return tls }
+    tls.credentials = TLSContext.Credentials(
+      chain: try system.readPEM(certificate, Certificate.all(inPEM:)),
+      key: try system.readPEM(key, PrivateKey.init(pem:)))
+    guard tls.credentials != nil else {
+      throw SystemError(text: "\(key) is not the key of \(certificate); name the two files that were made together")
+    }
+    return tls
+  }
+}
+
+extension LocalSystem {
+  /// Errors name the file.
+  func readPEM<Value>(_ path: String, _ parse: (String) throws(CryptoError) -> Value) throws(SystemError) -> Value {
+    let text = String(decoding: try read(path), as: UTF8.self)
+    do throws(CryptoError) { return try parse(text) } catch { throw SystemError(text: "\(path): \(error)") }
+  }
+}
