@@ -77,7 +77,8 @@ sim-soak: deps ## Simulate for MINUTES=10 from a random seed
 	$(SCRATCH)/release/nomad-simulate --scenario $(SCENARIO) --seed $(SEED) --minutes $(MINUTES)
 
 torture: release ## Break real clusters under load for MINUTES=10, from SEED=...; ROUND=n repeats one. Needs root
-	python3 Tests/System torture --seed $(SEED) --minutes $(MINUTES) --bin $(DIST) $(if $(ROUND),--round $(ROUND))
+	python3 Tests/System torture --seed $(SEED) --minutes $(MINUTES) --bin $(DIST) \
+	  $(if $(ROUND),--round $(ROUND)) $(if $(SECURE),--secure)
 
 conformance: release ## Compare with the recordings of Nomad in CORPUS=directory. Needs root
 	@SWIFT="$(SWIFT)" scripts/conformance.sh "$(CORPUS)" $(SCRATCH)

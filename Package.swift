@@ -115,7 +115,7 @@ let package = Package(
     .target(name: "CBench", path: "Tools/CBench", linkerSettings: [.linkedLibrary("uv")]),
     // Counts what a program allocates.
     .target(name: "CAllocations", path: "Tools/CAllocations"),
-    module("Harness", ["HTTP"], in: "Tools"),
+    module("Harness", ["Crypto", "HTTP"], in: "Tools"),
     module("RaftSimulator", ["Raft"], in: "Tools"),
     module("Simulator", ["Agent"], in: "Tools"),
     executable("nomad-bench", ["CAllocations", "CBench", "Flags", "Harness", "Reactor", "Server"], in: "Tools"),

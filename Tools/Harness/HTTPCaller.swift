@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import Glibc
 import HTTP
 
@@ -21,7 +22,7 @@ public final class HTTPCaller {
     case connecting
     /// Legal successors: `receiving`, `closed`.
     case sending(from: Int)
-    /// Legal successors: `idle`, `closed`.
+    /// Legal successors: `idle`, `closed`; during a handshake also `sending`.
     case receiving
     /// Legal successors: `sending`.
     case idle
@@ -29,8 +30,15 @@ public final class HTTPCaller {
 
   public let address: SocketAddress
   public private(set) var descriptor: Int32 = -1
+  /// Sent with every request, unless it is empty.
+  public var token = ""
+  /// For HTTPS: the certificates, and the name that the peer's must have.
+  public var tls: (context: TLSContext, name: String)?
+  private var session: TLSSession?
   private var state = State.closed
   private var request: [UInt8] = []
+  /// What goes to the socket: the request, or records.
+  private var outgoing: [UInt8] = []
   private var reader = HTTPClient()
   /// The peer may have closed a keep-alive connection since the last response; then one new dial is allowed.
   private var mayRedial = false
@@ -50,12 +58,13 @@ public final class HTTPCaller {
   /// Starts a request. Precondition: there is no other one.
   public func send(_ method: String = "GET", _ target: String, headers: [HTTPHeader] = [], body: [UInt8] = []) {
     precondition(awaitedEvents == 0)
+    let headers = headers + (token.isEmpty ? [] : [HTTPHeader("X-Nomad-Token", token)])
     request = HTTPClient.request(method, target, host: "\(address)", headers: headers, body: body)
     reader = HTTPClient()
     reachedEnd = false
     if case .idle = state {
       mayRedial = true
-      state = .sending(from: 0)
+      startSending()
     } else {
       dial()
     }
@@ -73,10 +82,10 @@ public final class HTTPCaller {
           return .waiting
         case .connecting:
           guard try isConnected() else { return .waiting }
-          state = .sending(from: 0)
+          try begin()
         case .sending(let start):
           guard let sent = try write(from: start) else { return .waiting }
-          state = start + sent == request.count ? .receiving : .sending(from: start + sent)
+          state = start + sent == outgoing.count ? .receiving : .sending(from: start + sent)
         case .receiving:
           guard let answer = try receive() else { return .waiting }
           // A peer that closes without announcing it is detected, and tolerated, at the next request.
@@ -92,10 +101,36 @@ public final class HTTPCaller {
     }
   }
 
+  private func begin() throws(HarnessError) {
+    guard let tls else { return startSending() }
+    do { session = try TLSSession(.dialHost(name: tls.name, verifies: true), in: tls.context) } catch {
+      throw .badAnswer("\(error), from \(address)")
+    }
+    _ = try decrypt([])
+  }
+
+  /// Sends the request, if there is no handshake to finish first.
+  private func startSending(after records: [UInt8] = []) {
+    outgoing = session == nil ? request : records
+    if session?.peer != nil { session?.send(request.bytes, into: &outgoing) }
+    state = .sending(from: 0)
+  }
+
+  private func decrypt(_ bytes: [UInt8]) throws(HarnessError) -> [UInt8] {
+    guard let session else { return bytes }
+    let isShakingHands = session.peer == nil
+    var (plain, reply) = ([UInt8](), [UInt8]())
+    session.receive(bytes.bytes, into: &plain, replying: &reply)
+    if case .failed(let failure) = session.ending { throw .badAnswer("\(failure), from \(address)") }
+    if isShakingHands, !reply.isEmpty || session.peer != nil { startSending(after: reply) }
+    return plain
+  }
+
   /// Drops the current request, if any, and closes the connection.
   public func disconnect() {
     if descriptor >= 0 { close(descriptor) }
     descriptor = -1
+    session = nil
     state = .closed
   }
 
@@ -137,7 +172,7 @@ public final class HTTPCaller {
 
   /// Returns how many bytes the socket accepted, or `nil` when its buffer is full.
   private func write(from start: Int) throws(HarnessError) -> Int? {
-    let count = unsafe request[start...].withUnsafeBytes { bytes in
+    let count = unsafe outgoing[start...].withUnsafeBytes { bytes in
       unsafe Glibc.send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
     }
     if count >= 0 { return count }
@@ -158,12 +193,15 @@ public final class HTTPCaller {
         reachedEnd = true
         do { return try reader.finish() } catch { throw .badAnswer("\(error), from \(address)") }
       }
+      let received = try decrypt(Array(chunk[..<count]))
+      guard case .receiving = state else { return nil }
+      if received.isEmpty { continue }
       // Once the first byte has arrived, the response belongs to this request, so it is not retried.
       mayRedial = false
       do {
         // Bytes after the response are dropped: there is one request at a time.
         var offset = 0
-        if let answer = try reader.parse(chunk.bytes.extracting(0..<count), from: &offset) { return answer }
+        if let answer = try reader.parse(received.bytes, from: &offset) { return answer }
       } catch {
         throw .badAnswer("\(error), from \(address)")
       }

@@ -23,9 +23,12 @@ final class HTTPLoad {
   private var nextUpkeep: Instant
 
   /// `upkeep` runs at that interval while responses are pending.
-  init(_ address: SocketAddress, limit: Interval, every interval: Interval, upkeep: @escaping () throws -> Void) {
-    callers = (0..<16).map { _ in HTTPCaller(to: address) }
-    probe = HTTPCaller(to: address)
+  init(
+    _ makeCaller: () throws -> HTTPCaller, limit: Interval, every interval: Interval,
+    upkeep: @escaping () throws -> Void
+  ) throws {
+    callers = try (0..<16).map { _ in try makeCaller() }
+    probe = try makeCaller()
     end = MonotonicClock.now() + limit
     self.upkeep = (interval, upkeep)
     nextUpkeep = MonotonicClock.now() + interval

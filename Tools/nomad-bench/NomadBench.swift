@@ -6,6 +6,7 @@ import Glibc
   private static let commands: [(command: Command, run: @Sendable (Flags) throws -> Void)] = [
     (FormCommand.command, { try FormCommand(flags: $0).run() }),
     (RPCCommand.command, { try RPCCommand(flags: $0).run() }),
+    (CrowdCommand.command, { try CrowdCommand(flags: $0).run() }),
     (WriteCommand.command, { try WriteCommand(flags: $0).run() }),
     (HeartbeatsCommand.command, { try HeartbeatsCommand(flags: $0).run() }),
     (PlaceCommand.command, { try PlaceCommand(flags: $0).run() }),

@@ -26,7 +26,7 @@ struct PlaceCommand {
       Option("remove", help: "Then measure the stalls of a drain, a GC, and stopping and purging the jobs."),
       Option("name", .string, "<prefix>", default: "bench", "Job ID prefix; use a new one for each run."),
       Option("limit", .duration, "<duration>", default: "10m", "Time limit."),
-    ])
+    ] + BenchAccess.options + BenchAccess.httpOptions)
 
   let flags: Flags
 
@@ -37,7 +37,8 @@ struct PlaceCommand {
     var requests = LoadRequests(.register, region: flags.string("region"))
     requests.isSchedulable = true
     requests.expectsIdentities = flags.bool("signed")
-    let nodes = try RPCLoad(target, requests: requests)
+    let access = try BenchAccess(flags, region: requests.region)
+    let nodes = try RPCLoad(target, requests: requests, access: access)
     defer { nodes.end() }
     let streams = min(flags.integer("nodes"), 250)
     let connections = (flags.integer("nodes") + streams - 1) / streams
@@ -45,8 +46,9 @@ struct PlaceCommand {
     try nodes.callOnce(.register)
     try nodes.callOnce(.heartbeat)
     // Servers scale the TTL for 50 heartbeats a second, with a minimum of 10 s.
-    let api = HTTPLoad(
-      SocketAddress(target.host, port: UInt16(flags.integer("http-port"))), limit: flags.duration("limit"),
+    let http = SocketAddress(target.host, port: UInt16(flags.integer("http-port")))
+    let api = try HTTPLoad(
+      { try access.caller(to: http, flags) }, limit: flags.duration("limit"),
       every: .seconds(max(8, Int64(connections * streams / 60)))
     ) { try nodes.callOnce(.heartbeat) }
 

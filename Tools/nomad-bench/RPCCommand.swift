@@ -37,7 +37,7 @@ struct RPCCommand {
       Option(
         "json", .string, "<file>",
         "Write the result as JSON to this file; - writes to standard output, without the text."),
-    ])
+    ] + BenchAccess.options)
 
   let flags: Flags
   var method: LoadMethod { LoadMethod(rawValue: flags.string("method")) ?? .ping }
@@ -56,8 +56,14 @@ struct RPCCommand {
     guard report.errors == 0 else { throw ExitStatus(1) }
   }
 
+  private func makeLoad(_ target: SocketAddress) throws -> RPCLoad {
+    let region = flags.string("region")
+    return try RPCLoad(
+      target, requests: LoadRequests(method, region: region), access: BenchAccess(flags, region: region))
+  }
+
   private func measureCalls(_ target: SocketAddress, _ report: inout RPCReport) throws {
-    let load = try RPCLoad(target, requests: LoadRequests(method, region: flags.string("region")))
+    let load = try makeLoad(target)
     defer { load.end() }
     try load.open(connections: flags.integer("connections"), streams: flags.integer("streams"))
     if method == .heartbeat { try load.callOnce(.register) }
@@ -73,7 +79,7 @@ struct RPCCommand {
 
   private func measureIdle(_ target: SocketAddress, _ report: inout RPCReport) throws {
     let empty = residentBytes()
-    let load = try RPCLoad(target, requests: LoadRequests(.idle, region: flags.string("region")))
+    let load = try makeLoad(target)
     defer { load.end() }
     try load.open(connections: flags.integer("connections"), streams: 1, spreadsSources: true)
     let connected = residentBytes()

@@ -12,6 +12,7 @@ enum LoadFailure: Error, CustomStringConvertible {
 
   var description: String {
     switch self {
+    case .connection(let address, .tls(let failure, _)): "cannot connect to \(address): \(failure)"
     case .connection(let address, let end): "cannot connect to \(address): \(end)"
     case .timedOut(let what): "\(what) took too long"
     case .refused(let text): "the server refused: \(text)"
@@ -30,6 +31,7 @@ final class RPCLoad: LoopDelegate {
 
   private let target: SocketAddress
   private let requests: LoadRequests
+  private let handshake: TLSHandshake?
   private let loop: Loop
   private let network: NetworkShell
   private var outbox = Outbox()
@@ -47,13 +49,18 @@ final class RPCLoad: LoopDelegate {
   private(set) var errors = 0
   private(set) var firstError: String?
 
-  init(_ target: SocketAddress, requests: LoadRequests) throws(LoopError) {
+  init(_ target: SocketAddress, requests: LoadRequests, access: BenchAccess = BenchAccess()) throws(LoopError) {
+    handshake = access.handshake
     self.target = target
     self.requests = requests
     loop = try Loop()
     network = try NetworkShell(loop: loop)
     network.maximumStreams = 200_000
+    network.tls = access.context
   }
+
+  /// An address of 127.64.0.0/10.
+  static func source(_ number: Int) -> IPAddress { .v4(UInt32(127) << 24 | UInt32(64) << 16 | UInt32(number + 1)) }
 
   func end() {
     network.close()
@@ -67,7 +74,7 @@ final class RPCLoad: LoopDelegate {
   func open(connections: Int, streams: Int, spreadsSources: Bool = false) throws(LoadFailure) {
     while lines.count < connections {
       let source = lines.count / Self.connectionsPerSource
-      if spreadsSources { network.dialFrom = [.v4(UInt32(127) << 24 | UInt32(64) << 16 | UInt32(source + 1))] }
+      if spreadsSources { network.dialFrom = [Self.source(source)] }
       let room = Self.connectionsPerSource - lines.count % Self.connectionsPerSource
       for _ in 0..<min(room, connections - lines.count) { dial(streams: streams) }
       network.perform(&outbox)
@@ -77,7 +84,7 @@ final class RPCLoad: LoopDelegate {
   }
 
   private func dial(streams: Int) {
-    let id = outbox.connect(to: target, within: .seconds(10))
+    let id = outbox.connect(to: target, within: .seconds(10), securing: handshake)
     positions[id] = lines.count
     lines.append(LoadConnection(id: id, firstNumber: lines.count * streams, streams: streams))
   }
@@ -208,6 +215,7 @@ final class RPCLoad: LoopDelegate {
   func disconnected(_ id: ConnectionID, _ end: StreamEnd) {
     guard let position = positions[id] else { return }
     if !lines[position].isOpen { failure = .connection(target, end) }
+    if case .tls = end { failure = .connection(target, end) }
     lost(position, "connection lost: \(end)")
   }
 

@@ -19,7 +19,7 @@ struct WriteCommand {
       Option("pause", .duration, "<duration>", default: "20ms", "Pause between writes of idle streams."),
       Option("versions", .integer(1...1_000_000), "<n>", default: "10", "Number of versions per node."),
       Option("limit", .duration, "<duration>", default: "60s", "Time limit for the last writes."),
-    ])
+    ] + BenchAccess.options)
 
   let flags: Flags
 
@@ -28,7 +28,8 @@ struct WriteCommand {
     guard !targets.isEmpty else { throw FlagError.misuse("-servers must be IP addresses with ports") }
     let signals = SignalWatch()
     let writers = try Writers(
-      targets, streams: flags.integer("streams"), versions: flags.integer("versions"), pause: flags.duration("pause"))
+      targets, streams: flags.integer("streams"), versions: flags.integer("versions"), pause: flags.duration("pause"),
+      access: BenchAccess(flags, region: "global"))
     defer { writers.end() }
     while signals.next() == nil { writers.run(for: .milliseconds(100)) }
     let isDone = writers.finish(within: flags.duration("limit"))

@@ -31,6 +31,7 @@ final class Writers: LoopDelegate {
   private let loop: Loop
   private let network: NetworkShell
   private let requests = LoadRequests(.register, region: "global")
+  private let handshake: TLSHandshake?
   private let versions: Int
   private let pause: Interval
   private var outbox = Outbox()
@@ -41,9 +42,12 @@ final class Writers: LoopDelegate {
   /// The newest acknowledged version of each node.
   private(set) var acknowledged: [Int: Int] = [:]
 
-  init(_ targets: [SocketAddress], streams: Int, versions: Int, pause: Interval) throws(LoopError) {
+  init(_ targets: [SocketAddress], streams: Int, versions: Int, pause: Interval, access: BenchAccess) throws(LoopError)
+  {
     loop = try Loop()
     network = try NetworkShell(loop: loop)
+    network.tls = access.context
+    handshake = access.handshake
     self.versions = versions
     self.pause = pause
     nextNode = targets.count * streams
@@ -81,7 +85,7 @@ final class Writers: LoopDelegate {
     let now = MonotonicClock.now()
     for position in lines.indices {
       guard let connection = lines[position].connection else {
-        let id = outbox.connect(to: lines[position].target, within: .seconds(2))
+        let id = outbox.connect(to: lines[position].target, within: .seconds(2), securing: handshake)
         positions[id] = position
         lines[position].connection = LoadConnection(
           id: id, firstNumber: 0, streams: lines[position].streams.count)

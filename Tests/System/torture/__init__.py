@@ -29,6 +29,7 @@ def options():
     parser.add_argument("--beside", type=int, default=4, help="number of clusters that run in parallel")
     parser.add_argument("--faults", type=lambda text: text.split(","), help="use only these faults, such as kill,cut")
     parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad-bench")
+    parser.add_argument("--secure", action="store_true", help="turn on mutual TLS, HTTPS and ACLs")
     parser.add_argument("--keep", action="store_true", help="print the events of every round, and keep its logs")
     return parser.parse_args()
 
@@ -50,7 +51,7 @@ def play(wanted):
     if os.path.isdir("/sys/fs/cgroup"):
         run("mount", "-t", "tmpfs", "-o", "ro", "none", "/sys/fs/cgroup")
     try:
-        cluster = game.play(wanted.seed, wanted.round, sandbox.HOME, wanted.bin, wanted.faults)
+        cluster = game.play(wanted.seed, wanted.round, sandbox.HOME, wanted.bin, wanted.faults, wanted.secure)
     except Exception:
         traceback.print_exc()
         return 2
@@ -104,7 +105,7 @@ def main():
             process.kill()
     print(f"{played} rounds of seed {wanted.seed} in {time.monotonic() - begun:.0f} s, {len(failed)} with findings")
     for number in failed:
-        print(f"  repeat with: make torture SEED={wanted.seed} ROUND={number}")
+        print(f"  repeat with: make torture SEED={wanted.seed} ROUND={number}{' SECURE=1' * wanted.secure}")
     if not failed and not wanted.keep:
         shutil.rmtree(directory)
     return 1 if failed else 0

@@ -9,8 +9,9 @@ import os
 import signal
 import subprocess
 import time
+import uuid
 
-from harness import Agent, Failure, sandbox
+from harness import Agent, Authority, Failure, eventually, sandbox
 
 from .jobs import DATACENTER
 
@@ -40,6 +41,9 @@ class Host(Agent):
         os.makedirs(self.disk)
         self.wipe()
         self.set_clock("+0")
+        if cluster.authority:
+            self.certificate = cluster.authority.issue("server" if is_server else "client")
+            self.token, self.context = cluster.token, cluster.authority.context()
 
     # The agent
 
@@ -185,7 +189,7 @@ class Host(Agent):
 class Cluster:
     """A cluster whose size, settings and clocks are chosen at random."""
 
-    def __init__(self, draw, directory, programs):
+    def __init__(self, draw, directory, programs, is_secure):
         self.directory, self.program = directory, os.path.join(programs, "nomadd")
         self.writer_program = os.path.join(programs, "nomad-bench")
         self.begun, self.story, self.findings, self.nodes = time.monotonic(), [], [], 0
@@ -207,6 +211,11 @@ class Cluster:
             # All of them come after the last snapshot.
             self.settings["raft_snapshot_interval"] = None
             self.streams, self.pause, self.versions = 64, 5, 32
+        self.token, self.authority = str(uuid.uuid4()), None
+        if is_secure:
+            # Certificates must outlast the jumps of the clocks, in both directions.
+            past = ["faketime", "-f", "-3100d"] if os.path.exists(FAKETIME) else []
+            self.authority = Authority([*past, os.path.join(programs, "nomad")], "authority", days=13_000)
         self.servers = [Host(self, f"server{n}", n, True) for n in range(1, draw.choice([3, 3, 3, 4, 5]) + 1)]
         self.clients = [Host(self, f"client{n}", n + 100, False) for n in range(1, draw.choice([1, 2, 3]) + 1)]
         self.hosts = self.servers + self.clients
@@ -224,12 +233,22 @@ class Cluster:
         known = ", ".join(f'"{one.address}"' for one in self.servers[: self.expect])
         # The checks run on the switch.
         text = f'log_level = "INFO"\nleave_on_terminate = true\ntrusted_networks = ["{sandbox.ADDRESS}/32"]\n'
+        if self.authority:
+            text += host.certificate.block() + "acl { enabled = true }\n"
         if not host.is_server:
             text += f'datacenter = "{DATACENTER}"\nplugin "raw_exec" {{\n  config {{ enabled = true }}\n}}\n'
             return text + f'client {{\n  enabled = true\n  servers = [{known}]\n  network_interface = "eth0"\n}}\n'
         settings = "".join(f"  {name} = {value}\n" for name, value in self.settings.items() if value is not None)
         return text + (f"server {{\n  enabled = true\n  bootstrap_expect = {self.expect}\n{settings}"
                        f"  server_join {{\n    retry_join = [{known}]\n    retry_interval = \"2s\"\n  }}\n}}\n")
+
+    def bootstrap_token(self, seconds):
+        def attempt():
+            # An answer to an earlier attempt may have been lost.
+            if self.servers[0].look("/v1/acl/token/self") is None:
+                self.servers[0].ask("acl/bootstrap", {"BootstrapSecret": self.token})
+
+        eventually(attempt, seconds)
 
     def say(self, text):
         self.story.append(f"{time.monotonic() - self.begun:6.2f} s  {text}")
@@ -266,7 +285,7 @@ class Cluster:
             self.writers = subprocess.Popen([
                 self.writer_program, "write", "--servers", ",".join(f"{one.address}:4647" for one in self.servers),
                 "--streams", str(self.streams), "--pause", f"{self.pause}ms", "--versions", str(self.versions),
-                "--limit", "40s",
+                "--limit", "40s", *(self.authority.issue("client").flags if self.authority else []),
             ], stdout=output, stderr=log)
 
     def end_writers(self):

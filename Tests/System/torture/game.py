@@ -16,10 +16,10 @@ JOBS_LIMIT = 180
 QUIET_LIMIT = 60
 
 
-def play(seed, number, directory, programs, wanted):
+def play(seed, number, directory, programs, wanted, is_secure):
     """Runs round `number` of `seed` and returns the cluster with its history and findings."""
     draw = random.Random(f"{seed}/{number}")
-    cluster = Cluster(draw, directory, programs)
+    cluster = Cluster(draw, directory, programs, is_secure)
     cluster.operator = Operator(cluster, random.Random(f"{seed}/{number}/jobs"))
     try:
         torture(cluster, draw, wanted)
@@ -56,12 +56,15 @@ def torture(cluster, draw, wanted):
             time.sleep(draw.choice([0, 0, 0.1, 1]))
     cluster.start_writers()
     # Some faults hit a cluster that is still forming.
-    waits = is_alone or draw.random() < 0.8
+    # Without the token, which needs a leader, nothing could be observed.
+    waits = is_alone or draw.random() < 0.8 or cluster.authority is not None
     if late:
         time.sleep(draw.uniform(0, 3))
         for server in late:
             cluster.say(f"{server.name} joins late")
             server.start()
+    if cluster.authority:
+        cluster.bootstrap_token(FORM_LIMIT)
     if waits and (defect := checks.lasting(FORM_LIMIT, lambda: checks.incomplete(cluster))):
         return cluster.find(f"not formed within {FORM_LIMIT} s: {defect}")
     if waits:
