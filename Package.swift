@@ -100,7 +100,7 @@ let package = Package(
     module("System/Durable", ["Base", "CLMDB"]),
     module("System/Archive", ["Crypto", "JSON", "Raft", "CZlib"]),
 
-    module("Client/Client", ["Gossip", "JobFile", "RPC", "Templates", "Workload"]),
+    module("Client/Client", ["ACLRecords", "Policies", "Gossip", "JobFile", "RPC", "Templates", "Workload"]),
     module("Client/Runner", ["Client", "HTTP", "Reactor"]),
 
     module("Agent/API", ["ACLRecords", "HTTP", "JobRules", "Wire"]),

@@ -226,6 +226,8 @@ final class FakeServer {
   var knowsNode = false
   /// Error strings to answer with, by method.
   var errors: [RPCMethod: String] = [:]
+  /// Replies to give, by method.
+  var replies: [RPCMethod: Tree] = [:]
   /// Whether answers are values that are not valid responses.
   var garbles = false
   /// Methods whose requests are never answered.
@@ -285,6 +287,7 @@ final class FakeServer {
     if holds.contains(method) { return }
     if garbles { return rpc.respond(to: id, at: now, effects: &effects) { $0.pack("garbage") } }
     if let error = errors[method] { return rpc.fail(id, error: error, at: now, effects: &effects) }
+    if let reply = replies[method] { return rpc.respond(to: id, at: now, effects: &effects) { reply.pack(into: &$0) } }
     switch method {
     case .nodeRegister:
       knowsNode = true

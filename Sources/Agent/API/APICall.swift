@@ -43,8 +43,6 @@ public enum APICall: Hashable, Sendable {
   /// Parse a job file off the event loop, since a hostile one may take seconds: `.parsedJob`, or a failure with status
   /// 400 and `Failed to parse job: ` before the parser's text.
   case parseJob(APIJobFile)
-  /// Stream this agent's log lines until the peer disconnects.
-  case monitor(APIMonitor)
 }
 
 extension APICall {

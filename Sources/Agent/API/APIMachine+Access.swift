@@ -78,6 +78,7 @@ extension APISettings {
     guard operatorToken.isEmpty else {
       return Self.areEqual(sender.token, operatorToken)
     }
+    guard !sender.isTask else { return false }
     let host = request.remote.host
     return host.isLoopback || addresses.contains(host)
       || trustedNetworks.contains { $0.contains(host) } || sender.isServer
@@ -93,6 +94,7 @@ extension APISettings {
     guard route.isForOperators else { return }
     try refuseForeignPages(request)
     guard !hasACLs, !isOperator(request, sender) else { return }
+    if sender.isTask { throw APIFailure("without ACLs, tasks may only read what anyone may", status: 403) }
     throw APIFailure(
       operatorToken.isEmpty
         ? "not allowed from \(request.remote.host): run this on one of the servers, or set trusted_networks or "

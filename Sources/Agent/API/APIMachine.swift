@@ -17,6 +17,9 @@ public struct APIMachine: Sendable {
   /// Routes a request, and checks what can be checked here. Pure, so that a large body can be read off the loop.
   public func handle(_ request: HTTPRequest, from sender: Sender) -> APIOutcome {
     if let refusal = settings.refusal(of: request) { return .respond(response(to: .failure(refusal), for: .plain)) }
+    if sender.isTask, sender.caller == nil {
+      return sender.token.isEmpty ? .respond(HTTPResponse(status: 401, text: "Unauthorized")) : .identify
+    }
     if var redirect = redirect(request) {
       if request.method != .get, request.method != .head {
         redirect = HTTPResponse(status: redirect.status, headers: redirect.headers.filter { $0.name == "Location" })

@@ -1,4 +1,3 @@
-import ACL
 import API
 import Base
 import Client
@@ -39,10 +38,7 @@ extension AgentMachine {
   }
 
   private mutating func queue(_ id: HTTPRequestID, _ request: HTTPRequest) {
-    let head = request.headers.reduce(request.target.utf8.count) { $0 + $1.name.utf8.count + $1.value.utf8.count }
-    if requests.append((id, request), bytes: 1024 + head + request.body.count, to: request.remote.host.network) {
-      return
-    }
+    if requests.append((id, request), bytes: request.heldBytes, to: request.remote.host.network) { return }
     effects.log.logSparingly(
       .warn, "http", "too many requests, closing connection", ["from": "\(request.remote)"], at: now.instant)
     http.end(id.connection, effects: &effects)
@@ -60,37 +56,37 @@ extension AgentMachine {
   private mutating func serve(_ id: HTTPRequestID, _ request: HTTPRequest) {
     if effects.log.minimum <= .debug { unlogged[id] = (request, now.instant) }
     if request.acceptsGzip { acceptingGzip.insert(id) }
-    guard request.isLarge else { return proceed(id, request, api.handle(request, from: sender(of: request))) }
-    guard largeRequests.append((id, request), bytes: 1024 + request.body.count, to: request.remote.host.network) else {
+    route(id, request, sender(of: request))
+  }
+
+  /// Also when more has become known about the sender.
+  mutating func route(_ id: HTTPRequestID, _ request: HTTPRequest, _ sender: Sender) {
+    guard request.isLarge else { return proceed(id, request, sender, api.handle(request, from: sender)) }
+    guard largeRequests.append((id, request, sender), bytes: request.heldBytes, to: request.remote.host.network) else {
       return send(id, HTTPResponse(status: 429, text: "too many large requests are waiting; try again"))
     }
     routeNextLargeRequest()
   }
 
-  /// Serves a request for a WebSocket whose handshake has brought the token.
-  mutating func resume(_ id: HTTPRequestID, _ request: HTTPRequest, token: String) {
-    proceed(id, request, api.handle(request, from: sender(of: request, handshake: token)))
-  }
-
   /// One at a time, so that they leave threads for the planner and for snapshots.
   private mutating func routeNextLargeRequest() {
-    while !isRoutingLargeRequest, let (id, request) = largeRequests.popFirst() {
+    while !isRoutingLargeRequest, let (id, request, sender) = largeRequests.popFirst() {
       guard http.isOpen(id.connection) else { continue }
       isRoutingLargeRequest = true
-      events.append(.work(.route(request, id, sender(of: request), api)))
+      events.append(.work(.route(request, id, sender, api)))
     }
   }
 
-  mutating func routed(_ request: HTTPRequest, _ id: HTTPRequestID, _ outcome: APIOutcome) {
+  mutating func routed(_ request: HTTPRequest, _ id: HTTPRequestID, _ sender: Sender, _ outcome: APIOutcome) {
     isRoutingLargeRequest = false
-    if http.isOpen(id.connection) { proceed(id, request, outcome) }
+    if http.isOpen(id.connection) { proceed(id, request, sender, outcome) }
     routeNextLargeRequest()
   }
 
-  private mutating func proceed(_ id: HTTPRequestID, _ request: HTTPRequest, _ outcome: APIOutcome) {
+  private mutating func proceed(_ id: HTTPRequestID, _ request: HTTPRequest, _ sender: Sender, _ outcome: APIOutcome) {
     switch outcome {
     case .respond(let response): send(id, response)
-    case .identify: respond(id, .plain, .failure(APIFailure(Permission.denied)))
+    case .identify: return identify(sender, of: request, id)
     case .awaitHandshake: _ = upgrade(id, request, awaitsHandshake: true)
     case .call(.stream(let stream), let context) where stream.form == .webSocket:
       if upgrade(id, request, awaitsHandshake: false) { open(stream, id, context) }
@@ -100,17 +96,6 @@ extension AgentMachine {
     if calls[id] == nil, unlogged.removeValue(forKey: id) != nil {
       effects.log.log(.debug, "http", "stream started", ["method": request.method.rawValue, "path": request.target])
     }
-  }
-
-  private func sender(of request: HTTPRequest, handshake token: String? = nil) -> Sender {
-    var sender = Sender(request, handshake: token)
-    (sender.isServer, sender.ownNode) = (isServer(request.remote.host), client?.persisted.nodeID)
-    return sender
-  }
-
-  private func isServer(_ host: IPAddress) -> Bool {
-    readServer { $0.region.directory.hasServer(at: host) } ?? client?.status.servers.contains { $0.host == host }
-      ?? false
   }
 
   private mutating func carryOut(_ call: APICall, _ id: HTTPRequestID, _ context: APIContext) {
@@ -151,7 +136,6 @@ extension AgentMachine {
     case .keyring(let operation): changeKeyring(operation, id, context)
     case .parseJob(let file):
       events.append(.work(.parse(expect(id, context), file, seed: effects.random.next())))
-    case .monitor(let request): monitor(request, id, context)
     }
   }
 

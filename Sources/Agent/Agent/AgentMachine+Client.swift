@@ -39,6 +39,7 @@ extension AgentMachine {
     case .monitorStarted(let handle, let level, let json, let plain):
       follow(.client(handle), level: level, json: json, plain: plain)
     case .monitorEnded(let handle): unfollow(.client(handle))
+    case .identified(let token, let error): identified(token, error: error)
     case .files(let directive): events.append(.files(directive))
     case .task(let directive): events.append(.task(directive))
     case .storeAllocation(let id, let record): events.append(.storeAllocation(id, record))

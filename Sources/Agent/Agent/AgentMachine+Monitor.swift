@@ -1,28 +1,21 @@
 import API
 import Base
 import Client
-import HTTP
 import Logging
-import RPC
 import Server
 
 /// A subscriber to this agent's log.
 struct LogFollower {
   enum Target: Hashable {
-    case http(HTTPRequestID)
     case server(MonitorID)
-    case client(StreamHandle)
+    case client(FileReaderID)
   }
 
   let target: Target
-  /// Who reads over HTTP. Others are counted where their streaming RPC arrives.
-  let host: IPAddress?
   let form: APIMonitor
   var formatter: LogFormatter
   /// Next keepalive.
   var dueAt: Instant
-  /// Dropped lines, reported with the next delivery.
-  var lost = 0
 }
 
 extension AgentMachine {
@@ -30,28 +23,14 @@ extension AgentMachine {
   /// Maximum lines per subscriber per turn; the rest are dropped so that `trace` cannot overload a busy agent.
   static let followedLinesPerTurn = 256
 
-  /// Answers a request of the HTTP API with this agent's own log.
-  mutating func monitor(_ form: APIMonitor, _ id: HTTPRequestID, _ context: APIContext) {
-    let ofAddress = followers.count { $0.host == context.host }
-    if let refusal = settings.streams.refusal(open: followers.count, ofAddress: ofAddress) {
-      return respond(id, context, .failure(APIFailure(refusal, status: 429)))
-    }
-    beginStreaming(id, form.headers)
-    follow(.http(id), form, from: context.host)
-  }
-
-  mutating func follow(_ target: LogFollower.Target, _ form: APIMonitor, from host: IPAddress? = nil) {
-    var follower = LogFollower(
-      target: target, host: host, form: form, formatter: LogFormatter(form.isJSON ? .json : .text),
-      dueAt: now.instant)
-    _ = give(&follower, form.heartbeat)
-    follower.dueAt = now.instant + Self.monitorPeriod
-    followers.append(follower)
-    updateLogLevel()
-  }
-
   mutating func follow(_ target: LogFollower.Target, level: LogLevel, json: Bool, plain: Bool) {
-    follow(target, APIMonitor(level: level, isJSON: json, isPlain: plain))
+    let form = APIMonitor(level: level, isJSON: json, isPlain: plain)
+    give(form.heartbeat, to: target)
+    followers.append(
+      LogFollower(
+        target: target, form: form, formatter: LogFormatter(json ? .json : .text),
+        dueAt: now.instant + Self.monitorPeriod))
+    updateLogLevel()
   }
 
   mutating func unfollow(_ target: LogFollower.Target) {
@@ -90,13 +69,9 @@ extension AgentMachine {
         frames[form] = (form.frame(of: text), wanted.count)
       }
       if let (frame, count) = frames[form], count > 0 {
-        if give(&all[position], frame) {
-          all[position].lost = 0
-        } else {
-          all[position].lost += count
-        }
+        give(frame, to: all[position].target)
       } else if all[position].dueAt <= now {
-        _ = give(&all[position], all[position].form.heartbeat)
+        give(all[position].form.heartbeat, to: all[position].target)
       } else {
         continue
       }
@@ -104,19 +79,16 @@ extension AgentMachine {
       hasFed = true
     }
     followers = all
+    // Readers over HTTP get their lines by way of the server or the client.
+    while drainServer() || drainClient() {}
     return hasFed
   }
 
-  private mutating func give(_ follower: inout LogFollower, _ payload: [UInt8]) -> Bool {
-    switch follower.target {
-    case .http(let id):
-      guard !isCongested(id.connection) else { return false }
-      deliver(payload, to: id)
-      return true
-    case .server(let id):
-      return server?.monitored(id, payload, at: now, effects: &effects) ?? true
-    case .client(let handle):
-      return client?.monitored(handle, payload, at: now.instant, effects: &effects) ?? true
+  /// A slow reader loses it.
+  private mutating func give(_ payload: [UInt8], to target: LogFollower.Target) {
+    switch target {
+    case .server(let id): _ = server?.monitored(id, payload, at: now, effects: &effects)
+    case .client(let id): client?.monitored(id, payload, at: now.instant, effects: &effects)
     }
   }
 }

@@ -32,11 +32,15 @@ extension AgentMachine {
   mutating func open(_ stream: APIStream, _ id: HTTPRequestID, _ context: APIContext) {
     let (method, request, input) = (stream.method, stream.request, stream.input)
     let source: HTTPStream.Source
-    if server != nil {
+    if server != nil, client?.serves(method, request: request) != true {
       let local = LocalStreamID(number: nextCall, host: context.host)
       nextCall += 1
       source = .server(local)
       server?.openStream(local, method, request: request, input: input, at: now, effects: &effects)
+    } else if let refusal = settings.streams.refusal(
+      open: 0, ofAddress: streams.values.count { $0.context.host == context.host })
+    {
+      return respond(id, context, .failure(APIFailure(refusal, status: 429)))
     } else if let forward = client?.openStream(
       method, request: request, input: input, at: now.instant, effects: &effects)
     {
@@ -50,7 +54,6 @@ extension AgentMachine {
 
   /// Stops the source of an answer, because its reader has gone or has been given its end.
   mutating func closeStream(of id: HTTPRequestID) {
-    if followers.contains(where: { $0.target == .http(id) }) { unfollow(.http(id)) }
     guard let source = streams.removeValue(forKey: id)?.source else { return }
     streamRequests[source] = nil
     switch source {
@@ -60,15 +63,10 @@ extension AgentMachine {
   }
 
   /// Streams are not compressed, so that each piece can be used when it arrives.
-  mutating func beginStreaming(_ id: HTTPRequestID, _ headers: [HTTPHeader]) {
+  private mutating func beginStreaming(_ id: HTTPRequestID, _ headers: [HTTPHeader]) {
     acceptingGzip.remove(id)
     streams[id]?.hasBegun = true
     http.beginStreaming(id, status: 200, headers: headers + api.commonHeaders, at: now.instant, effects: &effects)
-  }
-
-  mutating func deliver(_ payload: [UInt8], to id: HTTPRequestID) {
-    fedConnections.insert(id.connection)
-    http.stream(id, payload, at: now.instant, effects: &effects)
   }
 
   // MARK: What comes back
@@ -102,7 +100,8 @@ extension AgentMachine {
       }
       if let error = piece.error { return end(id, error) }
       if case .body(let headers, _) = stream.form, streams[id]?.hasBegun == false { beginStreaming(id, headers) }
-      deliver(piece.payload, to: id)
+      fedConnections.insert(id.connection)
+      http.stream(id, piece.payload, at: now.instant, effects: &effects)
       offset = reader.offset
     }
     if offset > 0 { streams[id]?.bytes = Array(stream.bytes[offset...]) }
@@ -176,7 +175,9 @@ extension AgentMachine {
   mutating func received(message: [UInt8], _ id: HTTPRequestID) {
     if case let request?? = webSockets[id] {
       webSockets.updateValue(nil, forKey: id)
-      do throws(APIFailure) { return resume(id, request, token: try ExecMessage.token(inHandshake: message)) } catch {
+      do throws(APIFailure) {
+        return route(id, request, sender(of: request, handshake: try ExecMessage.token(inHandshake: message)))
+      } catch {
         return respond(id, .plain, .failure(error))
       }
     }
@@ -198,8 +199,6 @@ extension AgentMachine {
   /// With more unsent bytes than this, the sources of a connection are paused. A log cannot wait, and loses lines.
   private static let maximumBacklog = 1 << 20
 
-  func isCongested(_ id: ConnectionID) -> Bool { backlogs[id] ?? 0 > Self.maximumBacklog }
-
   /// Whether the shell must report backlogs.
   public var hasFollowers: Bool { !followers.isEmpty || !streams.isEmpty }
 
@@ -214,7 +213,7 @@ extension AgentMachine {
   public mutating func noteBacklog(of id: ConnectionID, _ bytes: Int) {
     guard bytes != backlogs[id] ?? 0 else { return }
     backlogs[id] = bytes > 0 ? bytes : nil
-    if isCongested(id) { pauseStreams(of: id, true) }
+    if bytes > Self.maximumBacklog { pauseStreams(of: id, true) }
   }
 
   /// The network has sent all that it held for the connection.

@@ -14,6 +14,8 @@ import Server
 public struct AgentMachine: ~Copyable {
   public enum Listener: Hashable, Sendable {
     case gossip, rpc, http
+    /// A task's `secrets/api.sock`: plain HTTP, from a `SocketAddress.taskSocket`.
+    case taskAPI
   }
 
   public var settings: AgentSettings
@@ -31,8 +33,10 @@ public struct AgentMachine: ~Copyable {
   /// Requests of the HTTP API that have not been looked at yet.
   var requests = FairQueue<IPAddress, (HTTPRequestID, HTTPRequest)>(capacity: 128 << 20)
   /// Those that wait to be routed off the loop.
-  var largeRequests = FairQueue<IPAddress, (HTTPRequestID, HTTPRequest)>(capacity: 128 << 20)
+  var largeRequests = FairQueue<IPAddress, (HTTPRequestID, HTTPRequest, Sender)>(capacity: 128 << 20)
   var isRoutingLargeRequest = false
+  /// Those that wait for the client to learn whose token they have.
+  var unidentified = UnidentifiedRequests()
   var budget: TurnBudget
   /// Requests of the HTTP API that wait for the server, a peer or the shell.
   var waiting: [LocalCallID: WaitingRequest] = [:]
@@ -112,6 +116,7 @@ public struct AgentMachine: ~Copyable {
     case .gossip: server?.handleAccepted(id, from: from, on: .gossip, at: now, effects: &effects)
     case .rpc: server?.handleAccepted(id, from: from, on: .rpc, at: now, effects: &effects)
     case .http: http.handleAccepted(id, from: from, securing: settings.https, at: now.instant, effects: &effects)
+    case .taskAPI: http.handleAccepted(id, from: from, at: now.instant, effects: &effects)
     }
   }
 

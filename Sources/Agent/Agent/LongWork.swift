@@ -38,7 +38,7 @@ public enum LongWork: Sendable {
     case unpacked(SnapshotJob, Result<UnpackedSnapshot, RPCErrorMessage>)
     case planned(PlanningWork.Outcome)
     case drafted(DraftWork.Outcome)
-    case routed(HTTPRequest, HTTPRequestID, APIOutcome)
+    case routed(HTTPRequest, HTTPRequestID, Sender, APIOutcome)
     case listed(Result<[UInt8], RequestError>)
     case rendered(HTTPRequestID, HTTPResponse, replyBytes: Int)
     case keys(KeyWork.Outcome)
@@ -56,7 +56,8 @@ public enum LongWork: Sendable {
     case .unpack(let job, let archive): .unpacked(job, Self.unpack(archive))
     case .plan(let work): .planned(work.carryOut())
     case .draft(let work): .drafted(work.carryOut())
-    case .route(let request, let id, let sender, let api): .routed(request, id, api.handle(request, from: sender))
+    case .route(let request, let id, let sender, let api):
+      .routed(request, id, sender, api.handle(request, from: sender))
     case .list(let list): .listed(list.carryOut())
     case .render(let reply, let id, let context, let api):
       .rendered(id, api.response(to: .reply(reply), for: context), replyBytes: reply.count)
@@ -141,7 +142,7 @@ extension AgentMachine {
     case .unpacked(let job, let result): server?.snapshotUnpacked(job, result, at: now, effects: &effects)
     case .planned(let outcome): server?.planned(outcome, at: now, effects: &effects)
     case .drafted(let outcome): server?.drafted(outcome, at: now, effects: &effects)
-    case .routed(let request, let id, let outcome): routed(request, id, outcome)
+    case .routed(let request, let id, let sender, let outcome): routed(request, id, sender, outcome)
     case .listed(let result): server?.listed(result, at: now, effects: &effects)
     case .rendered(let id, let response, let bytes):
       renderingBytes -= bytes

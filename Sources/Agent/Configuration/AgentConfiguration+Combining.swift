@@ -122,6 +122,7 @@ extension AgentConfiguration {
     agent.http.bodies.snapshotBytes = agent.streams.snapshotBytes
     if acl.authoritativeRegion.isEmpty { acl.authoritativeRegion = region }
     (server.acl, server.introduction) = (acl, introduction)
+    (client.acl, agent.api.hasACLs) = (acl, acl.isEnabled)
   }
 
   private mutating func completeServer(_ settings: inout Settings) throws(ConfigurationError) {

@@ -1,3 +1,4 @@
+import ACL
 import Base
 import Metrics
 import RPC
@@ -24,6 +25,8 @@ public struct ClientConfiguration: Sendable {
   public var watchesAllocations = true
   /// Report `ClientStats.Stats` requests from servers as events for the shell to answer; otherwise reject them.
   public var servesStatistics = false
+  /// Whether it checks tokens, and how long it remembers them.
+  public var acl = ACLSettings()
   /// Contains a directory for each allocation; tasks find it in their environment.
   public var allocationsDirectory = ""
   /// The agent's own environment, which tasks without an isolated file system inherit.

@@ -11,6 +11,8 @@ enum ClientCallPurpose: Hashable, Sendable {
   case service(String)
   case watch(TemplateWatch.Key)
   case forward(ForwardID)
+  /// A step in finding out whose token this is.
+  case token(String)
 }
 
 /// What the parts of a client share: who it is, its allocations, its servers and the calls to them. It knows no part.

@@ -29,10 +29,12 @@ public enum ClientEvent: Hashable, Sendable {
   case streamBytes(ForwardID, [UInt8])
   /// The end of an `openStream`, with an error message if it could not be opened.
   case streamEnded(ForwardID, String?)
-  /// A server wants this agent's log: call `monitored` for each line of at least this level, and without a line about
+  /// Somebody wants this agent's log: call `monitored` for each line of at least this level, and without a line about
   /// once a second.
-  case monitorStarted(StreamHandle, level: LogLevel, json: Bool, plain: Bool)
-  case monitorEnded(StreamHandle)
+  case monitorStarted(FileReaderID, level: LogLevel, json: Bool, plain: Bool)
+  case monitorEnded(FileReaderID)
+  /// The servers have answered about a token. Without an error, `caller(presenting:)` now knows it.
+  case identified(token: String, error: String?)
   case files(FileDirective)
   /// Carry this out and answer with `handleTask`.
   case task(TaskDirective)

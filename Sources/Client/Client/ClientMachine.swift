@@ -23,7 +23,9 @@ public struct ClientMachine: Sendable {
   private var drain: DrainProgress?
   private var forwards = Forwards()
   var streams: [ClientStream] = []
-  var followers: [ClientFollower] = []
+  var readers = Readers()
+  var tokens = TokenCache()
+  var unchecked: [UncheckedRequest] = []
   private var batch = RPCEventBatch()
 
   /// The first round is due immediately. Known servers are the configured addresses and the persisted list; the first
@@ -57,7 +59,7 @@ public struct ClientMachine: Sendable {
     guard !core.isStopped else { return core.rpc.deadline }
     let fetching = earliest(poll.query.nextAt, earliest(pull.nextAt, reports.nextAt))
     let due = earliest(earliest(core.rpc.deadline, heartbeats.deadline), earliest(fetching, drain?.deadline))
-    return earliest(due, settlingDeadline)
+    return earliest(earliest(due, readers.checkAt), settlingDeadline)
   }
 
   private var settlingDeadline: Instant? {
@@ -131,6 +133,7 @@ public struct ClientMachine: Sendable {
     if poll.query.isDue(at: now) { poll.start(&core, &effects) }
     if let due = pull.nextAt, now >= due { pull.start(&core, &effects) }
     if let due = settlingDeadline, now >= due { settle(&effects) }
+    if let due = readers.checkAt, now >= due { checkReaders(&effects) }
     if let due = reports.nextAt, now >= due { reports.send(&core, &effects) }
     takeRPCEvents(at: now, effects: &effects)
   }
@@ -228,10 +231,12 @@ public struct ClientMachine: Sendable {
     catalogue.stop(&core, &effects)
     watches.stop(&core, &effects)
     forwards.stop(&core, &effects)
-    for handle in streams.compactMap(\.handle) + followers.map(\.handle) {
+    tokens.stop(&core, &effects)
+    for handle in streams.compactMap(\.handle) { core.rpc.resetStream(handle, at: now, effects: &effects) }
+    for case .server(let handle) in readers.list.map(\.id.asker) {
       core.rpc.resetStream(handle, at: now, effects: &effects)
     }
-    (streams, followers, core.events) = ([], [], [])
+    (streams, readers, unchecked, core.events) = ([], Readers(), [], [])
   }
 
   /// Continues with a new identity, in answer to `.newIdentityNeeded`. Both arguments are UUIDs of 36 characters.
@@ -300,6 +305,10 @@ public struct ClientMachine: Sendable {
   }
 
   private mutating func takeNews(_ effects: inout Effects) {
+    while !tokens.outcomes.isEmpty {
+      let (token, error) = tokens.outcomes.removeFirst()
+      identified(token, error: error, &effects)
+    }
     while !heartbeats.news.isEmpty {
       switch heartbeats.news.removeFirst() {
       case .registered:
@@ -341,6 +350,7 @@ public struct ClientMachine: Sendable {
       peerQueries.finish(id, answer, migrateToken: poll.migrateTokens["\(id)"].string, &core, &effects)
     case .service(let id): catalogue.finish(id, answer, &core, &effects)
     case .watch(let key): watches.finish(key, answer, &core, &effects)
+    case .token(let token): tokens.finish(token, answer, &core, &effects)
     case .forward(let id): forwards.finish(id, answer, from: server, &core, &effects)
     }
   }
@@ -374,12 +384,8 @@ public struct ClientMachine: Sendable {
     case .response(let call, let outcome): finish(call, outcome, batch, &effects)
     case .request(let request, let session, .clientServersChanged, let body):
       heartbeats.takePush(request, session, batch.bytes(body), &core, &effects)
-    case .request(let request, _, .clientStatsStats, _) where configuration.servesStatistics && !core.isStopped:
-      core.emit(.statisticsRequested(request))
-    case .request(let request, _, let method, let body) where method.isAboutAllocation && !core.isStopped:
-      answerAllocationRequest(request, method, batch.bytes(body), at: now, effects: &effects)
-    case .request(let request, _, let method, let body) where method.isAboutNode && !core.isStopped:
-      answerNodeRequest(request, method, batch.bytes(body), at: now, effects: &effects)
+    case .request(let request, _, let method, let body) where isServed(method):
+      admit(request, method, batch.bytes(body), &effects)
     case .request(let request, _, _, _):
       core.rpc.reject(request, at: now, effects: &effects)
     case .sessionStarted(let session, let peer, _):
@@ -389,8 +395,15 @@ public struct ClientMachine: Sendable {
       heartbeats.sessionEnded(session, &core, &effects)
     case .streamingRequest, .streamingAnswer, .streamBytes, .streamFinished, .streamDrained, .streamEnded:
       handleStream(event, batch, at: now, effects: &effects)
-    case .requestAbandoned(let request): restarts.abandon(request)
+    case .requestAbandoned(let request):
+      restarts.abandon(request)
+      unchecked.removeAll { $0.id == request }
     case .raftConnection, .joinConnection: break
     }
+  }
+
+  private func isServed(_ method: RPCMethod) -> Bool {
+    guard !core.isStopped else { return false }
+    return method == .clientStatsStats ? configuration.servesStatistics : method.isAboutAllocation || method.isAboutNode
   }
 }

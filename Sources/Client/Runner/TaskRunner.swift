@@ -99,6 +99,9 @@ public final class TaskRunner {
   private let images: ImageStore
   private let standby: StandbyLogger
   public var consul: ConsulAgent?
+  /// Gets the listening descriptor of a task's `secrets/api.sock`, or why there is none, and returns how to close it.
+  /// Nil: tasks have no such socket.
+  public var serveAPI: ((TaskID, Result<Int32, TaskFailure>) -> () -> Void)?
 
   /// `report` must not call back into the runner synchronously; it may do so later in the same turn.
   public init(
@@ -232,9 +235,11 @@ public final class TaskRunner {
     do throws(TaskFailure) { _ = try TaskDirectory(settings.allocations, id).path("") } catch {
       return report(id, .failed(error))
     }
+    let closeSocket = serveAPI?(id, Result(catching: TaskDirectory(settings.allocations, id).listenForAPI))
     let finish = { [unowned self] (outcome: TaskReport) in
       switch outcome {
       case .exited, .failed, .lost:
+        closeSocket?()
         tasks[id] = nil
         cores.remove(id)
       case .started, .recovered: cores.update()

@@ -137,6 +137,16 @@ int csystem_tcp_dial_socket(const csystem_address *to, const csystem_address *lo
   return descriptor;
 }
 
+int csystem_unix_listen(const char *path) {
+  struct sockaddr_un address = {.sun_family = AF_UNIX};
+  if (strlen(path) >= sizeof address.sun_path) return -ENAMETOOLONG;
+  strcpy(address.sun_path, path);
+  int descriptor = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  if (descriptor < 0) return -errno;
+  if (bind(descriptor, (struct sockaddr *)&address, sizeof address) != 0) return fail(descriptor);
+  return listen(descriptor, SOMAXCONN) == 0 ? descriptor : fail(descriptor);
+}
+
 int csystem_tcp_accept(int listener, csystem_address *from) {
   struct sockaddr_storage storage;
   socklen_t length = sizeof storage;
@@ -145,6 +155,7 @@ int csystem_tcp_accept(int listener, csystem_address *from) {
     descriptor = accept4(listener, (struct sockaddr *)&storage, &length, SOCK_NONBLOCK | SOCK_CLOEXEC);
   } while (descriptor < 0 && (errno == EINTR || errno == ECONNABORTED));
   if (descriptor < 0) return -errno;
+  if (storage.ss_family == AF_UNIX) return descriptor;
   if (csystem_from_sockaddr((struct sockaddr *)&storage, from) != 0) {
     errno = EAFNOSUPPORT;
     return fail(descriptor);

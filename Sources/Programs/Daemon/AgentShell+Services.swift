@@ -35,7 +35,9 @@ extension AgentShell {
       }
     }
     names = NameServer(on: loop) { [unowned self] service, namespace in
-      let body = DNSQuery.request(for: service, namespace: namespace, region: configuration.region)
+      // With ACLs, a node's signed identity may read the catalogue.
+      let token = agent.client?.ownToken ?? ""
+      let body = DNSQuery.request(for: service, namespace: namespace, region: configuration.region, token: token)
       return agent.call(.serviceRegistrationGetService, body, at: loop.moment)
     }
     let usual = SocketAddress(host.isUnspecified ? .loopback : host, port: AgentConfiguration.defaultDNSPort)

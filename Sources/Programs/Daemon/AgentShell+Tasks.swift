@@ -41,12 +41,25 @@ extension AgentShell {
       }
       self.runner = runner
       runner.nodeCredentials = configuration.nodeCredentials
+      runner.serveAPI = { [unowned self] in serveAPI(to: $0, at: $1) }
       runner.unclaimed = agent.client?.unclaimedAllocations ?? []
       files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
       runner.watchDrivers { [unowned self] in agent.setDrivers($0, at: loop.moment) }
     } catch {
       throw StartFailure(sentence: error.text)
     }
+  }
+
+  /// As in Nomad, a task also runs without its socket. Returns how to close it.
+  private func serveAPI(to task: TaskID, at socket: Result<Int32, TaskFailure>) -> () -> Void {
+    taskSocketCount += 1
+    let peer = SocketAddress.taskSocket(taskSocketCount)
+    do { try network.listen(adopting: try socket.get(), as: peer) } catch {
+      agent.effects.log.log(
+        .warn, "client", "a task runs without secrets/api.sock",
+        ["alloc_id": "\(task.allocation)", "task": task.task, "error": (error as? TaskFailure)?.text ?? "\(error)"])
+    }
+    return { [network] in network.stopListening(as: peer) }
   }
 }
 

@@ -26,6 +26,7 @@ final class AgentShell: LoopDelegate {
   let clientStorage: ClientStorage?
   /// Runs the client's tasks.
   var runner: TaskRunner?
+  var taskSocketCount: UInt64 = 0
   var files: AllocationFiles?
   var names: NameServer?
   /// The machine as the client's node last described it.
@@ -90,6 +91,7 @@ final class AgentShell: LoopDelegate {
       case .gossip: .gossip
       case .rpc: .rpc
       case .http: .http
+      case .taskAPI: .taskAPI
       }
     agent.handleAccepted(id, from: from, on: listener, at: loop.moment)
   }

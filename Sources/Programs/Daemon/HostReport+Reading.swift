@@ -6,7 +6,7 @@ import Wire
 extension AgentConfiguration {
   /// Nil without `enable_debug`.
   var hostReport: HostReport? {
-    guard agent.api.enableDebug else { return nil }
+    guard agent.api.enableDebug || acl.isEnabled else { return nil }
     return HostReport { [dataDirectory] in HostReport.read(directories: Set(["/", dataDirectory ?? "/"]).sorted()) }
   }
 }

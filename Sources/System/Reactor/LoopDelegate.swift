@@ -36,6 +36,8 @@ extension LoopDelegate {
 /// The service that a listening socket belongs to.
 public enum ListenerTag: String, Hashable, Sendable, CaseIterable {
   case gossip, rpc, http
+  /// HTTP on the Unix socket of one task.
+  case taskAPI
 }
 
 /// The signals a loop reports as events.

@@ -1,4 +1,6 @@
 import Base
+import CSystem
+import Glibc
 
 extension NetworkShell {
   /// How often another port is tried if `listen` may choose any port, and the one chosen for TCP or UDP is taken for
@@ -24,6 +26,16 @@ extension NetworkShell {
     }
   }
 
+  /// Takes over a listening Unix socket as `.taskAPI`. Its peers all seem to come from `peer`.
+  public func listen(adopting descriptor: Int32, as peer: SocketAddress) throws(BindError) {
+    listeners.append(try StreamListener(adopting: descriptor, at: peer, tag: .taskAPI, shell: self))
+  }
+
+  /// Closes the socket that was adopted as `peer`; its streams continue.
+  public func stopListening(as peer: SocketAddress) {
+    if let position = listeners.firstIndex(where: { $0.address == peer }) { listeners.remove(at: position).close() }
+  }
+
   private func listenOnce(_ tag: ListenerTag, at addresses: [SocketAddress]) throws(BindError) -> [SocketAddress] {
     var newListeners: [StreamListener] = []
     var newEndpoints: [DatagramEndpoint] = []
@@ -46,5 +58,14 @@ extension NetworkShell {
     listeners += newListeners
     datagramEndpoints += newEndpoints
     return newListeners.map(\.address)
+  }
+}
+
+extension HostSystem {
+  /// A listening Unix socket, for `NetworkShell.listen(adopting:as:)`. Nil sets `errno`.
+  public static func listen(atPath path: String) -> Int32? {
+    let descriptor = unsafe csystem_unix_listen(path)
+    if descriptor < 0 { errno = -descriptor }
+    return descriptor < 0 ? nil : descriptor
   }
 }

@@ -48,7 +48,7 @@ import CSystem
   var acceptedFrom: IPAddress? { listener == nil ? nil : peer.host }
   /// If set, we stop reading from a peer that does not read our answers. Only for protocols whose peers never wait for
   /// us to read before they read themselves: if both sides stopped, they would wait forever.
-  private var mustRead: Bool { listener == .http }
+  private var mustRead: Bool { listener == .http || listener == .taskAPI }
   private var wasCongested = false
   /// Payloads of this turn in the shell's chain: index of the first and the last, -1 if there are none.
   var chainHead = -1

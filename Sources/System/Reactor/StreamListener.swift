@@ -3,7 +3,7 @@ import CLibUV
 import CSystem
 import Glibc
 
-/// A listening TCP socket. libuv only reports when it is ready. We accept connections ourselves, to decide
+/// A listening socket. libuv only reports when it is ready. We accept connections ourselves, to decide
 /// what happens when descriptors run short, and because a burst of dials must not starve existing streams.
 @safe final class StreamListener {
   static let acceptsPerTurn = 64
@@ -11,6 +11,7 @@ import Glibc
   /// How long to stop accepting after the process ran out of descriptors.
   static let backOff = Interval.milliseconds(100)
 
+  /// For a Unix socket, the address that stands for its peers.
   let address: SocketAddress
   let tag: ListenerTag
   private unowned let shell: NetworkShell
@@ -19,13 +20,17 @@ import Glibc
   private var resumption: LoopTimer?
   private var isClosed = false
 
-  init(at wanted: SocketAddress, isDual: Bool, tag: ListenerTag, shell: NetworkShell) throws(BindError) {
+  convenience init(at wanted: SocketAddress, isDual: Bool, tag: ListenerTag, shell: NetworkShell) throws(BindError) {
     var system = wanted.system
     let descriptor = unsafe csystem_tcp_listen(&system, isDual ? 1 : 0, Self.backlog)
     guard descriptor >= 0 else { throw BindError(tag, wanted, .tcp, code: descriptor) }
-    unsafe poll = allocateHandle(uv_poll_t.self)
     unsafe csystem_local_address(descriptor, &system)
-    address = SocketAddress(system)
+    try self.init(adopting: descriptor, at: SocketAddress(system), tag: tag, shell: shell)
+  }
+
+  init(adopting descriptor: Int32, at address: SocketAddress, tag: ListenerTag, shell: NetworkShell) throws(BindError) {
+    unsafe poll = allocateHandle(uv_poll_t.self)
+    self.address = address
     self.tag = tag
     self.shell = shell
     self.descriptor = descriptor
@@ -33,7 +38,7 @@ import Glibc
     guard code == 0 else {
       unsafe poll.deallocate()
       Glibc.close(descriptor)
-      throw BindError(tag, wanted, .tcp, code: code)
+      throw BindError(tag, address, .tcp, code: code)
     }
     unsafe poll.pointee.data = Unmanaged.passRetained(self).toOpaque()
     watch()
@@ -60,7 +65,7 @@ import Glibc
         }
         return
       }
-      shell.accepted(stream, from: SocketAddress(from), on: tag)
+      shell.accepted(stream, from: tag == .taskAPI ? address : SocketAddress(from), on: tag)
     }
   }
 

@@ -1,5 +1,5 @@
 """What every system test needs: a sandbox, agents in it, and ways to wait and to compare."""
-from . import sandbox
+from . import rpc, sandbox
 from .agent import Agent, Refusal, fetch, request
 from .certificates import Authority
 from .expectations import Failure, eventually, expect, expect_in, wait
@@ -7,5 +7,5 @@ from .sandbox import processes, shell
 
 __all__ = [
     "Agent", "Authority", "Failure", "Refusal", "eventually", "expect", "expect_in", "fetch", "processes", "request",
-    "sandbox", "shell", "wait",
+    "rpc", "sandbox", "shell", "wait",
 ]

@@ -16,9 +16,6 @@ public struct APIMonitor: Hashable, Sendable {
     self.isPlain = isPlain
   }
 
-  /// The headers of the response.
-  public var headers: [HTTPHeader] { [HTTPHeader("Content-Type", isPlain ? "text/plain" : "application/json")] }
-
   /// The first frame of a log, which also keeps it alive. Empty for plain logs.
   public var heartbeat: [UInt8] { isPlain ? [] : Array("{}".utf8) }
 

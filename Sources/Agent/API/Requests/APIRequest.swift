@@ -107,11 +107,13 @@ struct APIRequest: Sendable {
     return .call(.rpc(APIRPC(method: method, body: body.bytes)), projection)
   }
 
-  /// Plans the route's streaming RPC.
-  func stream(_ form: APIStream.Form, _ add: (inout RPCBody) -> Void = { _ in }) throws(APIFailure) -> RouteAction {
+  /// Plans the route's streaming RPC. `given` replaces the parameters of the request.
+  func stream(_ form: APIStream.Form, with given: QueryParameters? = nil, _ add: (inout RPCBody) -> Void = { _ in })
+    throws(APIFailure) -> RouteAction
+  {
     var body = RPCBody()
     add(&body)
-    body.addQuery(try parameters())
+    if let given { body.addQuery(given) } else { body.addQuery(try parameters()) }
     return .call(.stream(APIStream(method: method, request: body.bytes, form: form)))
   }
 }

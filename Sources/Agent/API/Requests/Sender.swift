@@ -9,6 +9,8 @@ public struct Sender: Sendable {
   let hasShakenHands: Bool
   /// The request comes from the address of a server of the cluster.
   public var isServer = false
+  /// The request came through a task's `secrets/api.sock`, where every path needs a valid token.
+  public var isTask = false
   /// The ID of this agent's node; nil without a client.
   public var ownNode: String?
   /// Whose token it is. Nil until `APIOutcome.identify` asks for it: most requests are checked by a server.

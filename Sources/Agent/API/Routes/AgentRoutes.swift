@@ -139,15 +139,7 @@ extension APIRequest {
 
   private func monitor() throws(APIFailure) -> RouteAction {
     let name = query.first("log_level") ?? ""
-    let level: LogLevel
-    switch (name.isEmpty ? "info" : name).lowercased() {
-    case "trace": level = .trace
-    case "debug": level = .debug
-    case "info": level = .info
-    case "warn": level = .warn
-    case "error": level = .error
-    default: throw APIFailure("Unknown log level: \(name)", status: 400)
-    }
+    guard LogLevel(requested: name) != nil else { throw APIFailure("Unknown log level: \(name)", status: 400) }
     let isJSON = try option("log_json", "log json")
     let isPlain = try option("plain", "plain")
     let node = query.first("node_id") ?? ""
@@ -155,12 +147,14 @@ extension APIRequest {
     if !node.isEmpty, !server.isEmpty {
       throw APIFailure("Cannot target node and server simultaneously", status: 400)
     }
-    let form = APIMonitor(level: level, isJSON: isJSON, isPlain: isPlain)
-    if server.isEmpty, isOwn(node: node) { return .call(.monitor(form)) }
-    return try stream(.body(form.headers, .verbatim)) {
+    var parameters = try parameters()
+    let isOwnLog = node.isEmpty && server.isEmpty
+    if isOwnLog { parameters.region = settings.region }
+    let headers = [HTTPHeader("Content-Type", isPlain ? "text/plain" : "application/json")]
+    return try stream(.body(headers, .verbatim), with: parameters) {
       $0.add("LogJSON", isJSON)
-      $0.add("LogLevel", "\(level)")
-      $0.add("NodeID", node)
+      $0.add("LogLevel", name.isEmpty ? "info" : name)
+      $0.add("NodeID", isOwnLog && !settings.isServer ? ownNode ?? "" : node)
       $0.add("PlainText", isPlain)
       $0.add("ServerID", server)
     }

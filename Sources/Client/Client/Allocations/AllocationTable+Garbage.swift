@@ -16,6 +16,11 @@ public struct AllocationRules: Hashable, Sendable {
 }
 
 extension AllocationTable {
+  /// Nil unless the allocation is here, or was until it was collected.
+  func namespace(of id: AllocationID) -> String? {
+    machines[id]?.allocation.jobKey.namespace ?? collected[id]?.namespace
+  }
+
   /// Users read the logs of allocations that have just finished, and another node may migrate their disks.
   static let minimumRetention = Interval.minutes(1)
 
@@ -31,7 +36,7 @@ extension AllocationTable {
 
   mutating func collect(_ id: AllocationID) -> [Output] {
     guard let machine = machines.removeValue(forKey: id) else { return [] }
-    collected[id] = machine.allocation.allocModifyIndex
+    collected[id] = (machine.allocation.allocModifyIndex, machine.allocation.jobKey.namespace)
     return Self.removal(of: machine)
   }
 

@@ -30,8 +30,8 @@ struct AllocationTable: Sendable {
   /// Changes not yet reported to the servers.
   private(set) var unreported: Set<AllocationID> = []
 
-  /// Garbage-collected allocations, with their index at the time.
-  var collected: [AllocationID: UInt64] = [:]
+  /// Garbage-collected allocations, with their index at the time. Their logs can still be read.
+  var collected: [AllocationID: (index: UInt64, namespace: String)] = [:]
   /// The next garbage collection; nil while no allocation is terminal.
   var collectsAt: Instant?
   var isDiskFull = false
@@ -98,7 +98,7 @@ struct AllocationTable: Sendable {
   }
 
   private func knownIndex(of id: AllocationID) -> UInt64 {
-    (revived[id] ?? machines[id]?.allocation)?.allocModifyIndex ?? refused[id]?.index ?? collected[id] ?? 0
+    (revived[id] ?? machines[id]?.allocation)?.allocModifyIndex ?? refused[id]?.index ?? collected[id]?.index ?? 0
   }
 
   mutating func take(_ fresh: Allocation, at now: Moment, _ effects: inout Effects) {
@@ -116,7 +116,7 @@ struct AllocationTable: Sendable {
     }
     // It was collected in an earlier run of the agent, and a report would overwrite its final status.
     if fresh.clientStatus.hasEnded || collected[fresh.id] != nil {
-      collected[fresh.id] = max(index, fresh.allocModifyIndex)
+      collected[fresh.id] = (max(index, fresh.allocModifyIndex), fresh.jobKey.namespace)
       return
     }
     guard machines.count < Self.maximumCount else { return }

@@ -8,15 +8,8 @@ extension ClientMachine {
   // MARK: Requests
 
   mutating func answerAllocationRequest(
-    _ id: RequestID, _ method: RPCMethod, _ body: RawSpan, at now: Instant, effects: inout Effects
+    _ id: RequestID, _ method: RPCMethod, _ request: AllocationRequest, at now: Instant, effects: inout Effects
   ) {
-    let request: AllocationRequest
-    do throws(WireError) {
-      var reader = MessagePackReader(body)
-      request = try AllocationRequest(&reader)
-    } catch {
-      return core.rpc.fail(id, error: "msgpack decode error: \(error)", at: now, effects: &effects)
-    }
     do throws(FileFailure) {
       guard let allocation = AllocationID(request.allocation), let machine = core.allocations.machines[allocation]
       else {
@@ -90,7 +83,7 @@ extension ClientMachine {
 
   /// Handles a reader's request.
   mutating func openFile(
-    _ handle: StreamHandle, _ method: RPCMethod, _ request: AllocationRequest
+    _ reader: FileReaderID, _ method: RPCMethod, _ request: AllocationRequest
   ) throws(FileFailure) {
     if request.allocation.isEmpty { throw FileFailure(400, "must provide a valid alloc id") }
     // For a log, Nomad takes an offset of 0 from the end to mean all of it, and `alloc logs -f` relies on that.
@@ -100,16 +93,16 @@ extension ClientMachine {
         id, .log(task: request.task, stream: request.logType), offset: max(0, request.offset),
         isFromEnd: isFromEnd)
       (wanted.isPlain, wanted.isCollected) = (request.isPlain, true)
-      return core.emit(.files(.open(FileReaderID(handle: handle), wanted)))
+      return core.emit(.files(.open(reader, wanted)))
     }
     guard let id = AllocationID(request.allocation), let machine = core.allocations.machines[id] else {
       throw .unknown(request.allocation)
     }
     if method == .allocationsExec {
-      return core.emit(.files(.execute(FileReaderID(handle: handle), try execution(request, machine))))
+      return core.emit(.files(.execute(reader, try execution(request, machine))))
     }
     if request.path == diskSnapshotPath {
-      return core.emit(.files(.snapshot(FileReaderID(handle: handle), id, tasks: machine.tasks.map(\.task.name))))
+      return core.emit(.files(.snapshot(reader, id, tasks: machine.tasks.map(\.task.name))))
     }
     guard ["", "start", "end"].contains(request.origin) else {
       throw FileFailure(400, "origin must be start or end")
@@ -126,7 +119,7 @@ extension ClientMachine {
     wanted.limit = max(0, request.limit)
     wanted.isPlain = request.isPlain
     wanted.follows = request.follows
-    core.emit(.files(.open(FileReaderID(handle: handle), wanted)))
+    core.emit(.files(.open(reader, wanted)))
   }
 
   private func execution(
@@ -157,27 +150,5 @@ extension ClientMachine {
     if run.state.startedAt.isZero {
       throw FileFailure(404, "task \"\(request.task)\" not started yet. No logs available")
     }
-  }
-
-  /// Sends a chunk to a reader. If it returns false, wait for `.resume` before sending the next.
-  public mutating func sendFile(
-    _ id: FileReaderID, _ payload: [UInt8], at now: Instant, effects: inout Effects
-  ) -> Bool {
-    core.rpc.sendStream(id.handle, at: now, effects: &effects) { StreamPiece(payload: payload).encode(into: &$0) }
-    takeRPCEvents(at: now, effects: &effects)
-    return core.rpc.streamBacklog(id.handle) == 0
-  }
-
-  /// Nothing more follows; `.close` may still come.
-  public mutating func endFile(
-    _ id: FileReaderID, _ failure: FileFailure?, at now: Instant, effects: inout Effects
-  ) {
-    if let failure {
-      core.rpc.sendStream(id.handle, at: now, effects: &effects) {
-        StreamPiece(error: .init(text: failure.text, code: Int64(failure.status))).encode(into: &$0)
-      }
-    }
-    core.rpc.finishStream(id.handle, at: now, effects: &effects)
-    takeRPCEvents(at: now, effects: &effects)
   }
 }

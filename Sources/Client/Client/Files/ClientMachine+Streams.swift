@@ -19,30 +19,27 @@ struct ClientStream: Sendable {
   var isPaused = false
 }
 
-/// A reader of this agent's log, or files of an allocation, through a server.
-struct ClientFollower: Sendable {
-  let handle: StreamHandle
-  let method: RPCMethod
-  /// The bytes of the request so far; empty once it was reported.
-  var request: [UInt8] = []
-  var isReported = false
-}
-
-/// Streaming RPCs of a client agent: those it opens at servers, and what it serves to servers.
+/// Streaming RPCs of a client agent: those that it opens for its HTTP API, and those that servers open.
 extension ClientMachine {
-  private static let maximumRequestBytes = 64 << 10
   private static let maximumBacklog = 256 << 10
   private static let pieceBytes = 64 << 10
 
-  /// Opens a streaming RPC at the first reachable server. `.streamBytes` events and one `.streamEnded` follow.
+  /// Opens a streaming RPC here, if this client `serves` it, or else at the first reachable server. `.streamBytes`
+  /// events and one `.streamEnded` follow.
   public mutating func openStream(
     _ method: RPCMethod, request: [UInt8], input: [UInt8] = [], at now: Instant, effects: inout Effects
   ) -> ForwardID {
     let id = core.makeForwardID()
-    if let refusal = core.isStopped || core.servers.isEmpty
+    let isOwn = serves(method, request: request)
+    if let refusal = core.isStopped || (core.servers.isEmpty && !isOwn)
       ? "no servers" : streamRefusal.map({ RPCErrorText.coded(429, $0) })
     {
       core.emit(.streamEnded(id, refusal))
+      return id
+    }
+    guard !isOwn else {
+      readers.list.append(Readers.Reader(id: FileReaderID(.own(id)), method: method))
+      sendStream(id, request + input, at: now, effects: &effects)
       return id
     }
     streams.append(ClientStream(id: id, method: method, request: request, input: input, queue: core.servers.addresses))
@@ -50,18 +47,22 @@ extension ClientMachine {
     return id
   }
 
-  private var streamRefusal: String? { configuration.rpc.streams.refusal(open: streams.count + followers.count) }
+  private var streamRefusal: String? { configuration.rpc.streams.refusal(open: streams.count + readers.list.count) }
 
   /// Closes a stream whose caller is gone; no event follows.
   public mutating func closeStream(_ id: ForwardID, at now: Instant, effects: inout Effects) {
-    guard let position = streams.firstIndex(where: { $0.id == id }) else { return }
+    guard let position = streams.firstIndex(where: { $0.id == id }) else { return forget(FileReaderID(.own(id))) }
     let stream = streams.remove(at: position)
     if let handle = stream.handle { core.rpc.resetStream(handle, at: now, effects: &effects) }
   }
 
   /// Sends more input over an open stream.
   public mutating func sendStream(_ id: ForwardID, _ bytes: [UInt8], at now: Instant, effects: inout Effects) {
-    guard let position = streams.firstIndex(where: { $0.id == id }) else { return }
+    guard let position = streams.firstIndex(where: { $0.id == id }) else {
+      core.advance(to: now)
+      receive(bytes.bytes, from: FileReaderID(.own(id)), &effects)
+      return takeRPCEvents(at: now, effects: &effects)
+    }
     streams[position].input.removeFirst(streams[position].inputOffset)
     streams[position].inputOffset = 0
     streams[position].input += bytes
@@ -71,7 +72,9 @@ extension ClientMachine {
 
   /// Pauses or resumes the sender of a stream. Data in flight still arrives.
   public mutating func pauseStream(_ id: ForwardID, _ isPaused: Bool, at now: Instant, effects: inout Effects) {
-    guard let position = streams.firstIndex(where: { $0.id == id }) else { return }
+    guard let position = streams.firstIndex(where: { $0.id == id }) else {
+      return pause(FileReaderID(.own(id)), isPaused)
+    }
     streams[position].isPaused = isPaused
     guard !isPaused, let handle = streams[position].handle, streams[position].owed > 0 else { return }
     core.rpc.creditStream(handle, streams[position].owed, at: now, effects: &effects)
@@ -123,7 +126,7 @@ extension ClientMachine {
       if let position = position(of: handle) {
         core.emit(.streamBytes(streams[position].id, batch.bytes(range).copy()))
       } else {
-        takeRequest(of: handle, batch.bytes(range), at: now, effects: &effects)
+        receive(batch.bytes(range), from: FileReaderID(.server(handle)), &effects)
       }
     case .streamFinished(let handle):
       if let position = position(of: handle) {
@@ -134,8 +137,8 @@ extension ClientMachine {
     case .streamDrained(let handle):
       if let position = position(of: handle) {
         pump(position, at: now, effects: &effects)
-      } else if followers.contains(where: { $0.handle == handle && $0.isReported && $0.method != .agentMonitor }) {
-        core.emit(.files(.resume(FileReaderID(handle: handle))))
+      } else {
+        pause(FileReaderID(.server(handle)), false)
       }
     case .streamEnded(let handle): streamEnded(handle, at: now, effects: &effects)
     case .request, .requestAbandoned, .response, .sessionStarted, .sessionEnded, .raftConnection, .joinConnection:
@@ -165,96 +168,16 @@ extension ClientMachine {
       guard streams[position].isOpen else { return openNext(position, at: now, effects: &effects) }
       return end(position, nil, at: now, effects: &effects)
     }
-    guard let position = followers.firstIndex(where: { $0.handle == handle }) else { return }
-    let follower = followers.remove(at: position)
-    guard follower.isReported else { return }
-    core.emit(follower.method == .agentMonitor ? .monitorEnded(handle) : .files(.close(FileReaderID(handle: handle))))
+    forget(FileReaderID(.server(handle)))
   }
-
-  // MARK: This agent's log, and files
 
   private mutating func accept(
     _ handle: StreamHandle, _ method: RPCMethod, _ name: String, at now: Instant, effects: inout Effects
   ) {
-    let isServed = [.agentMonitor, .fileSystemLogs, .fileSystemStream, .allocationsExec].contains(method)
-    if let refusal = isServed && !core.isStopped ? streamRefusal : "Unknown rpc method: \"\(name)\"" {
+    if let refusal = method.isStreamOfClient && !core.isStopped ? streamRefusal : "Unknown rpc method: \"\(name)\"" {
       return core.rpc.rejectStream(handle, error: refusal, at: now, effects: &effects)
     }
-    followers.append(ClientFollower(handle: handle, method: method))
+    readers.list.append(Readers.Reader(id: FileReaderID(.server(handle)), method: method))
     core.rpc.acceptStream(handle, at: now, effects: &effects)
-  }
-
-  private mutating func takeRequest(
-    of handle: StreamHandle, _ bytes: RawSpan, at now: Instant, effects: inout Effects
-  ) {
-    guard let position = followers.firstIndex(where: { $0.handle == handle }) else { return }
-    if followers[position].isReported, followers[position].method != .allocationsExec { return }
-    followers[position].request.append(contentsOf: bytes)
-    if followers[position].isReported { return takeInput(position, at: now, effects: &effects) }
-    let received = followers[position].request
-    var reader = MessagePackReader(received.bytes)
-    let method = followers[position].method
-    do throws(WireError) {
-      guard method == .agentMonitor else {
-        let request = try AllocationRequest(&reader)
-        followers[position].isReported = true
-        followers[position].request = method == .allocationsExec ? Array(received[reader.offset...]) : []
-        defer { takeInput(position, at: now, effects: &effects) }
-        return open(handle, method, request, at: now, effects: &effects)
-      }
-      let request = try MonitorRequest(&reader)
-      guard let level = request.level else { return refuse(handle, "Unknown log level", at: now, effects: &effects) }
-      followers[position].isReported = true
-      followers[position].request = []
-      core.emit(.monitorStarted(handle, level: level, json: request.isJSON, plain: request.isPlain))
-    } catch {
-      guard error == .truncated, received.count <= Self.maximumRequestBytes else {
-        return refuse(handle, "msgpack decode error: \(error)", at: now, effects: &effects)
-      }
-    }
-  }
-
-  private mutating func open(
-    _ handle: StreamHandle, _ method: RPCMethod, _ request: AllocationRequest, at now: Instant, effects: inout Effects
-  ) {
-    do throws(FileFailure) { try openFile(handle, method, request) } catch {
-      endFile(FileReaderID(handle: handle), error, at: now, effects: &effects)
-    }
-  }
-
-  /// The complete input frames received for an exec session.
-  private mutating func takeInput(_ position: Int, at now: Instant, effects: inout Effects) {
-    guard position < followers.count, followers[position].method == .allocationsExec else { return }
-    let bytes = followers[position].request
-    let id = FileReaderID(handle: followers[position].handle)
-    var offset = 0
-    while offset < bytes.count {
-      var reader = MessagePackReader(bytes.bytes, at: offset)
-      do throws(WireError) {
-        core.emit(.files(.input(id, try ExecInput(&reader))))
-        offset = reader.offset
-      } catch {
-        if error == .truncated, bytes.count - offset <= ExecInput.maximumBytes { break }
-        return endFile(id, FileFailure(400, "msgpack decode error: \(error)"), at: now, effects: &effects)
-      }
-    }
-    followers[position].request.removeFirst(offset)
-  }
-
-  private mutating func refuse(_ handle: StreamHandle, _ text: String, at now: Instant, effects: inout Effects) {
-    core.rpc.sendStream(handle, at: now, effects: &effects) {
-      StreamPiece(error: .init(text: text, code: 400)).encode(into: &$0)
-    }
-    core.rpc.finishStream(handle, at: now, effects: &effects)
-  }
-
-  /// Sends a piece of the log to a follower, like `ServerMachine.monitored`. Returns false when the reader is too slow.
-  public mutating func monitored(
-    _ handle: StreamHandle, _ payload: [UInt8], at now: Instant, effects: inout Effects
-  ) -> Bool {
-    guard core.rpc.streamBacklog(handle) < Self.maximumBacklog else { return false }
-    core.rpc.sendStream(handle, at: now, effects: &effects) { StreamPiece(payload: payload).encode(into: &$0) }
-    takeRPCEvents(at: now, effects: &effects)
-    return true
   }
 }

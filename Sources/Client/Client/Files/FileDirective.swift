@@ -3,9 +3,17 @@ import RPC
 import Wire
 import Workload
 
-/// Identifies a reader of an allocation's files.
+/// Identifies a reader of an allocation's files, or of this agent's log.
 public struct FileReaderID: Hashable, Sendable {
-  let handle: StreamHandle
+  enum Asker: Hashable {
+    case server(StreamHandle)
+    /// This agent's HTTP API.
+    case own(ForwardID)
+  }
+
+  let asker: Asker
+
+  init(_ asker: Asker) { self.asker = asker }
 }
 
 /// Identifies a server's query about an allocation.
@@ -87,8 +95,10 @@ public struct FileRequest: Hashable, Sendable {
   }
 }
 
-/// The fields of all requests about one allocation. Those that a method does not use stay empty.
-struct AllocationRequest {
+/// The fields of all requests about one allocation or this node. Those that a method does not use stay empty.
+struct AllocationRequest: Record, Sendable {
+  var token = ""
+  var node = ""
   var allocation = ""
   var task = ""
   var path = ""
@@ -103,29 +113,29 @@ struct AllocationRequest {
   var command: [String] = []
   var hasTerminal = false
   var action = ""
+  var logLevel = ""
+  var isJSON = false
 
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    for _ in 0..<(try reader.readMapHeader()) {
-      switch try reader.readRaw() {
-      case "AllocID": allocation = try reader.readString()
-      case "Task", "TaskName": task = try reader.readString()
-      case "Path": path = try reader.readString()
-      case "Signal": signal = try reader.readString()
-      case "LogType": logType = try reader.readString()
-      case "Origin": origin = try reader.readString()
-      case "Offset": offset = try reader.readInt64()
-      case "Limit": limit = try reader.readInt64()
-      case "PlainText": isPlain = try reader.readBool()
-      case "Follow": follows = try reader.readBool()
-      case "Action": action = try reader.readString()
-      case "AllTasks": isAllTasks = try reader.readBool()
-      case "Tty": hasTerminal = try reader.readBool()
-      case "Cmd":
-        if try reader.readNil() { continue }
-        for _ in 0..<(try reader.readArrayHeader()) { command.append(try reader.readString()) }
-      default: try reader.skip()
-      }
-    }
+  mutating func declare(_ field: inout Fields) {
+    field("Action", &action)
+    field("AllTasks", &isAllTasks)
+    field("AllocID", &allocation)
+    field("AuthToken", &token)
+    field("Cmd", &command)
+    field("Follow", &follows)
+    field("Limit", &limit)
+    field("LogJSON", &isJSON)
+    field("LogLevel", &logLevel)
+    field("LogType", &logType)
+    field("NodeID", &node)
+    field("Offset", &offset)
+    field("Origin", &origin)
+    field("Path", &path)
+    field("PlainText", &isPlain)
+    field("Signal", &signal)
+    field("Task", &task)
+    field("TaskName", &task)
+    field("Tty", &hasTerminal)
   }
 }
 

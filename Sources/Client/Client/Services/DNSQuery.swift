@@ -69,9 +69,9 @@ public struct DNSQuery: Sendable {
   }
 
   /// The body of `ServiceRegistration.GetService`. Any server may answer, so names resolve without a leader.
-  public static func request(for service: String, namespace: String, region: String) -> [UInt8] {
+  public static func request(for service: String, namespace: String, region: String, token: String) -> [UInt8] {
     var options = QueryOptions(region: region, allowStale: true)
-    options.namespace = namespace
+    (options.namespace, options.authToken) = (namespace, token)
     var bytes: [UInt8] = []
     bytes.packMapHeader(options.fieldCount + 1)
     bytes.pack("ServiceName")

@@ -13,7 +13,10 @@ extension TaskPreparation {
     guard let token = allocation.identity(of: task.name), !token.isEmpty else {
       throw TaskFailure(.setup, "the servers have not signed an identity for this task")
     }
-    if block.isInEnvironment { result.environment["NOMAD_TOKEN"] = token }
+    if block.isInEnvironment {
+      result.environment["NOMAD_TOKEN"] = token
+      result.environment["NOMAD_UNIX_ADDR"] = "unix://\(secretsDirectory)/\(TaskSpecification.apiSocket)"
+    }
     guard block.isInFile else { return }
     let path = block.path
     var file = TaskSpecification.File(path: path.isEmpty ? "secrets/nomad_token" : path, bytes: Array(token.utf8))

@@ -130,12 +130,15 @@ struct TaskPreparation {
 
   private static let variableCost = 256
 
+  /// As the task sees it.
+  var secretsDirectory: String { isIsolated ? "/secrets" : "\(directory)/\(task.name)/secrets" }
+
   private func nomadVariables() -> Variables {
     var list = Variables(minimumCapacity: 64)
     let own = "\(directory)/\(task.name)"
     list["NOMAD_ALLOC_DIR"] = isIsolated ? "/alloc" : "\(directory)/alloc"
     list["NOMAD_TASK_DIR"] = isIsolated ? "/local" : "\(own)/local"
-    list["NOMAD_SECRETS_DIR"] = isIsolated ? "/secrets" : "\(own)/secrets"
+    list["NOMAD_SECRETS_DIR"] = secretsDirectory
     list["NOMAD_MEMORY_LIMIT"] = "\(memoryMB)"
     if given.memoryMaxMB != 0 { list["NOMAD_MEMORY_MAX_LIMIT"] = "\(given.memoryMaxMB)" }
     list["NOMAD_CPU_LIMIT"] = "\(given.cpu)"

@@ -4,6 +4,9 @@ import Workload
 
 /// Everything a driver needs to run a task. Variables are already interpolated.
 public struct TaskSpecification: Hashable, Sendable {
+  /// The name of the socket in `secrets/` at which a task reaches the HTTP API.
+  public static let apiSocket = "api.sock"
+
   /// A file that exists before the task starts.
   public struct File: Hashable, Sendable {
     /// Relative to the task's directory. It may point elsewhere in the allocation's directory.

@@ -64,6 +64,9 @@ int csystem_tcp_dial_socket(const csystem_address *to, const csystem_address *lo
 /// Accepts one connection, with the same socket options as a dialed one; -EAGAIN if none is waiting.
 int csystem_tcp_accept(int listener, csystem_address *from);
 
+/// Listens on a new Unix socket; returns its descriptor or a negative errno. Accepting on it leaves `from` as it is.
+int csystem_unix_listen(const char *path);
+
 /// The local address of a bound socket.
 int csystem_local_address(int descriptor, csystem_address *address);
 

@@ -176,16 +176,20 @@ public struct MonitorRequest: Hashable, Sendable {
     options.encodeFields(into: &out)
   }
 
-  /// The parsed log level: nil if it is unknown, info if it is empty.
-  public var level: LogLevel? {
-    switch logLevel.lowercased() {
-    case "": .info
-    case "trace": .trace
-    case "debug": .debug
-    case "info": .info
-    case "warn", "warning": .warn
-    case "error", "err": .error
-    default: nil
+  /// The parsed log level: nil if it is unknown.
+  public var level: LogLevel? { LogLevel(requested: logLevel) }
+}
+
+extension LogLevel {
+  /// From the request of `Agent.Monitor`, in any case: nil if it is unknown, info if it is empty.
+  public init?(requested name: String) {
+    switch name.lowercased() {
+    case "trace": self = .trace
+    case "debug": self = .debug
+    case "info", "": self = .info
+    case "warn", "warning": self = .warn
+    case "error", "err": self = .error
+    default: return nil
     }
   }
 }

@@ -112,9 +112,6 @@ extension ServerCore {
     }
     try Self.requireUnambiguous(body)
     if let caller, try isAllowed(caller, method, options, body) { return caller }
-    if method == .fileSystemStream, replica.state.allowsMigration(body, presenting: options.authToken) {
-      return .nobody
-    }
     // As in Nomad, whoever may not read an allocation does not learn that it exists.
     if method == .allocationGetAllocation, caller != nil { throw .unknownAllocation(body.text(at: "AllocID")) }
     throw .denied

@@ -8,7 +8,6 @@ KNOWN = {
         ("config-block-twice", "Duplicate logging block", "Nomad adds a position in a text that the user never sees"),
         ("config-several-mistakes", "Invalid label", "nomadd reports only the first error"),
         ("group-network-none", r"request|Setup Failure", "on purpose: nomadd makes its pause image and pulls none"),
-        ("identity-env", "NOMAD_UNIX_ADDR", "nomadd has no API socket for tasks"),
         ("image-pull-timeout-bad", "-Downloading image", "on purpose: the error is found before a download starts"),
         ("volumes-escape", r"Binds\.4", "the relative path leads to a directory of the recording machine"),
     ],
@@ -35,7 +34,7 @@ KNOWN = {
         ("stats", "statistics", "nomadd measures processes, so it lacks the page cache, swap and throttling"),
     ],
     "exec.jsonl": [
-        ("root mounts", "stdout", "the host's directories are mounted; there is no private/, api.sock or executor.out"),
+        ("root mounts", "stdout", "the host's directories are mounted; there is no private/ or executor.out"),
         ("writes", "/(bin|etc)/x", "on purpose: the host's directories are mounted read-only, not copied"),
         ("cores", "cpuset:", "the cpuset has a different path, because there is no shared one"),
         ("memory-max", "soft_limit", "new kernels ignore the soft limit of cgroups v1"),

@@ -1,0 +1,90 @@
+import ACL
+import API
+import Base
+import Client
+import HTTP
+import Region
+import Server
+
+/// Requests that wait for the client to learn from its servers whose token they have.
+struct UnidentifiedRequests {
+  typealias Waiting = (id: HTTPRequestID, request: HTTPRequest, sender: Sender)
+
+  private var byToken: [String: [Waiting]] = [:]
+  private var bytes = 0
+
+  private static let maximumBytes = 64 << 20
+
+  /// False if there is no room.
+  mutating func add(_ waiting: Waiting) -> Bool {
+    guard bytes + waiting.request.heldBytes <= Self.maximumBytes else { return false }
+    bytes += waiting.request.heldBytes
+    byToken[waiting.sender.token, default: []].append(waiting)
+    return true
+  }
+
+  mutating func take(_ token: String) -> [Waiting] {
+    let taken = byToken.removeValue(forKey: token) ?? []
+    for waiting in taken { bytes -= waiting.request.heldBytes }
+    return taken
+  }
+}
+
+/// Who has sent a request of the HTTP API.
+extension AgentMachine {
+  func sender(of request: HTTPRequest, handshake token: String? = nil) -> Sender {
+    let host = request.remote.host
+    var sender = Sender(request, handshake: token)
+    sender.isServer =
+      readServer { $0.region.directory.hasServer(at: host) } ?? client?.status.servers.contains { $0.host == host }
+      ?? false
+    (sender.isTask, sender.ownNode) = (request.remote.isTaskSocket, client?.persisted.nodeID)
+    return sender
+  }
+
+  /// Routes a request again with the holder of its token, or refuses it. A server knows that from its own state, with
+  /// or without a leader. A client asks its servers; so it does for tasks, whose tokens count even without ACLs.
+  mutating func identify(_ sender: Sender, of request: HTTPRequest, _ id: HTTPRequestID) {
+    var sender = sender
+    if server != nil, !sender.isTask {
+      sender.caller = server?.caller(presenting: sender.token, from: request.remote.host, at: now)
+      guard sender.caller != nil else { return refuse(id, sender, Permission.denied) }
+    } else {
+      sender.caller = client?.caller(presenting: sender.token, at: now.instant, effects: &effects)
+    }
+    guard sender.caller == nil else { return route(id, request, sender) }
+    if !unidentified.add((id, request, sender)) {
+      send(id, HTTPResponse(status: 429, text: "too many requests wait for their tokens to be checked; try again"))
+    }
+  }
+
+  mutating func identified(_ token: String, error: String?) {
+    for (id, request, sender) in unidentified.take(token) where http.isOpen(id.connection) {
+      if let error { refuse(id, sender, error) } else { identify(sender, of: request, id) }
+    }
+  }
+
+  private mutating func refuse(_ id: HTTPRequestID, _ sender: Sender, _ error: String) {
+    let isForbidden = sender.isTask && error == Permission.denied
+    respond(id, .plain, .failure(isForbidden ? APIFailure("Forbidden", status: 403) : APIFailure(rpcError: error)))
+  }
+}
+
+extension SocketAddress {
+  /// Stands for the peers of the `number`th `secrets/api.sock`, so that the limits per address hold for each task. It
+  /// is in the block that RFC 6666 reserves for discarding, and no TCP peer has port 0.
+  public static func taskSocket(_ number: UInt64) -> SocketAddress {
+    SocketAddress(IPAddress(high: discardPrefix, low: number, zone: 0), port: 0)
+  }
+
+  private static let discardPrefix: UInt64 = 0x0100 << 48
+
+  fileprivate var isTaskSocket: Bool { port == 0 && host.network == Self.taskSocket(0).host }
+}
+
+extension HTTPRequest {
+  /// What it takes to keep it.
+  var heldBytes: Int {
+    headers.reduce(1024 + target.utf8.count + body.count) { $0 + $1.name.utf8.count + $1.value.utf8.count }
+  }
+}

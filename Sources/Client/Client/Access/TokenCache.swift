@@ -1,0 +1,209 @@
+import ACL
+import ACLRecords
+import Base
+import Policies
+import RPC
+import Wire
+
+/// Whose tokens this client has seen, as its servers told it. It asks with the token itself, so it learns nothing that
+/// the holder could not.
+///
+/// An answer is used for the TTLs of the `acl` block, so a revoked token works that much longer. As in Nomad, an older
+/// one is used while no server can be reached, but never after the token's own expiry. Refusals are not remembered:
+/// strangers cannot fill the cache.
+struct TokenCache: Sendable {
+  private struct Entry {
+    var identity = Caller.Identity.anonymous
+    var rights = Rights.none
+    var tokenExpiry: WallTime?
+    var ttl: Interval
+    var validUntil = Instant.start
+  }
+
+  /// The calls for one token, one after the other.
+  private struct Lookup {
+    var entry: Entry
+    var method = RPCMethod.aclWhoAmI
+    /// The roles or policies that `method` asks for.
+    var keys: [String] = []
+    /// The token's own, while its roles are asked for.
+    var policies: [String] = []
+    /// Servers that have not failed yet.
+    var servers: [SocketAddress]
+    var call: CallID?
+  }
+
+  private var entries: [String: Entry] = [:]
+  private var lookups: [String: Lookup] = [:]
+  /// Lookups that have ended; without an error, `caller` now knows the token.
+  var outcomes: [(token: String, error: String?)] = []
+
+  static let maximumEntries = 1024
+  /// Of unknown tokens. Known ones are always looked up again, or a flood could keep a revoked one alive.
+  static let maximumLookups = 256
+  /// Far more than a signed identity has.
+  private static let maximumTokenBytes = 16 << 10
+  private static let callTime = Interval.seconds(5)
+
+  /// The holder of `token`. If that is nil, an element of `outcomes` follows.
+  mutating func caller(_ token: String, _ core: inout ClientCore, _ effects: inout Effects) -> Caller? {
+    if entries[token]?.tokenExpiry.map({ $0 < core.clock.wall }) == true { entries[token] = nil }
+    if let entry = entries[token], core.now < entry.validUntil {
+      return Caller(address: .any4, identity: entry.identity, rights: entry.rights)
+    }
+    guard lookups[token] == nil else { return nil }
+    if token.utf8.count > Self.maximumTokenBytes {
+      refuse(token)
+    } else if entries[token] == nil, lookups.count >= Self.maximumLookups {
+      outcomes.append((token, RPCErrorText.coded(429, "this client agent is checking too many tokens; try again")))
+    } else {
+      lookups[token] = Lookup(entry: Entry(ttl: core.configuration.acl.tokenTTL), servers: core.servers.addresses)
+      ask(token, &core, &effects)
+    }
+    return nil
+  }
+
+  mutating func finish(_ token: String, _ answer: Answer, _ core: inout ClientCore, _ effects: inout Effects) {
+    guard var lookup = lookups[token] else { return }
+    switch answer {
+    case .reply(let bytes):
+      do throws(WireError) {
+        let step = try Self.take(bytes.bytes, into: &lookup, core)
+        lookups[token] = lookup
+        switch step {
+        case .more: ask(token, &core, &effects)
+        case .done: store(lookup.entry, token, at: core.now)
+        case .refused: refuse(token)
+        }
+      } catch {
+        end(token, "cannot read the answer to \(lookup.method.name): \(error)")
+      }
+    // Servers have many words for a bad token.
+    case .remoteError(let text) where !answer.isOutage && !text.contains(RPCErrorText.coded(429, "")): refuse(token)
+    // Callers can cause these, so they must not pass for an outage.
+    case .failure(.tooManyCalls, _), .failure(.noStream, _): end(token, answer.errorText)
+    case .remoteError(let text) where !answer.isOutage: end(token, text)
+    case .remoteError, .failure:
+      lookups[token]?.servers.removeFirst()
+      ask(token, &core, &effects)
+    }
+  }
+
+  mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
+    for token in lookups.keys.sorted() { core.cancel(lookups.removeValue(forKey: token)?.call, &effects) }
+  }
+
+  private enum Step {
+    case more, done, refused
+  }
+
+  private static func take(_ reply: RawSpan, into lookup: inout Lookup, _ core: ClientCore) throws(WireError) -> Step {
+    let settings = core.configuration.acl
+    switch lookup.method {
+    case .aclWhoAmI: return take(try IdentityReply(decoding: reply), into: &lookup, at: core.clock.wall)
+    case .aclGetRolesByID:
+      let roles = try ACLReply<ACLRole, [String: ACLRole]>(decoding: reply).content ?? [:]
+      lookup.entry.ttl = min(lookup.entry.ttl, settings.roleTTL)
+      (lookup.method, lookup.keys) = (.aclGetPolicies, Set(lookup.policies + roles.values.flatMap(\.policies)).sorted())
+      return lookup.keys.isEmpty ? .done : .more
+    default:
+      let policies = try ACLReply<ACLPolicy, [String: ACLPolicy]>(decoding: reply).content ?? [:]
+      let parts = policies.values.compactMap { Rights(storedRules: $0.rules) }
+      lookup.entry.ttl = min(lookup.entry.ttl, settings.policyTTL)
+      // One that cannot be read may deny what the others grant.
+      lookup.entry.rights = parts.count == policies.count ? Rights(uniting: parts) : .none
+      return .done
+    }
+  }
+
+  private static func take(_ reply: IdentityReply, into lookup: inout Lookup, at now: WallTime) -> Step {
+    if let token = reply.token {
+      // A server without ACLs gives this token to everybody.
+      guard token.accessorID != ACLToken.disabled.accessorID, !token.isExpired(at: now) else { return .refused }
+      if token.accessorID != ACLToken.anonymous.accessorID {
+        lookup.entry.identity = .token(accessorID: token.accessorID)
+      }
+      lookup.entry.tokenExpiry = token.expiry
+      lookup.entry.rights = token.isManagement ? .management : .none
+      lookup.policies = token.policies
+      (lookup.method, lookup.keys) =
+        token.roles.isEmpty ? (.aclGetPolicies, token.policies) : (.aclGetRolesByID, token.roles.map(\.id))
+      return lookup.keys.isEmpty ? .done : .more
+    }
+    if !reply.allocation.isEmpty {
+      lookup.entry.identity = .workload(reply.task)
+      lookup.method = .aclGetClaimPolicies
+      return .more
+    }
+    guard let node = try? NodeID(reply.signedNode.isEmpty ? reply.node : reply.signedNode) else { return .refused }
+    (lookup.entry.identity, lookup.entry.rights) = (.node(node, isSigned: !reply.signedNode.isEmpty), Caller.nodeRights)
+    return .done
+  }
+
+  private mutating func ask(_ token: String, _ core: inout ClientCore, _ effects: inout Effects) {
+    guard let lookup = lookups[token] else { return }
+    // Without ACLs there are no policies, and only who it is counts.
+    if lookup.method != .aclWhoAmI, !core.configuration.acl.isEnabled {
+      return store(lookup.entry, token, at: core.now)
+    }
+    guard let server = lookup.servers.first, !core.isStopped else {
+      guard let old = entries[token] else { return end(token, "no server can be reached to check the token") }
+      return store(old, token, at: core.now)
+    }
+    var options = QueryOptions(region: core.configuration.region, allowStale: true)
+    options.authToken = token
+    let call = core.call(lookup.method.name, to: server, for: .token(token), within: Self.callTime, &effects) { body in
+      Fields.write(into: &body) { field in
+        field.embed(&options)
+        if lookup.method == .aclGetRolesByID { field.derived(ACLRole.names.keys, lookup.keys) }
+        if lookup.method == .aclGetPolicies { field.derived(ACLPolicy.names.keys, lookup.keys) }
+      }
+    }
+    lookups[token]?.call = call
+  }
+
+  private mutating func store(_ entry: Entry, _ token: String, at now: Instant) {
+    if entries[token] == nil, entries.count >= Self.maximumEntries,
+      let oldest = entries.min(by: { ($0.value.validUntil, $0.key) < ($1.value.validUntil, $1.key) })
+    {
+      entries[oldest.key] = nil
+    }
+    entries[token] = entry
+    entries[token]?.validUntil = now + entry.ttl
+    end(token, nil)
+  }
+
+  private mutating func refuse(_ token: String) {
+    entries[token] = nil
+    end(token, Permission.denied)
+  }
+
+  private mutating func end(_ token: String, _ error: String?) {
+    lookups[token] = nil
+    outcomes.append((token, error))
+  }
+}
+
+/// The reply of `ACL.WhoAmI`, as far as a client needs it.
+private struct IdentityReply: Record {
+  var token: ACLToken?
+  /// Of a node's secret, and of its signed identity.
+  var node = "", signedNode = ""
+  var allocation = ""
+  /// The claims do not name the group, which only matters for variables. Those are the servers' to check.
+  var task = TaskScope(namespace: "", job: "", group: "", task: "")
+
+  mutating func declare(_ field: inout Fields) {
+    field.group("Identity") { identity in
+      identity("ACLToken", &token)
+      identity.group("Claims") { claim in
+        claim("AllocationID", &allocation)
+        claim("JobID", &task.job)
+        claim("Namespace", &task.namespace)
+        claim("NodeID", &signedNode)
+        claim("TaskName", &task.task)
+      }
+      identity("ClientID", &node)
+    }
+  }
+}

@@ -1,0 +1,27 @@
+import Client
+import Glibc
+import Reactor
+
+extension TaskDirectory {
+  /// Makes `secrets/api.sock` anew, open to all users, and returns the listening descriptor.
+  ///
+  /// The directory is the task's, so no link in it is followed. The way through `/proc` also keeps the name within the
+  /// 108 bytes of a socket's address.
+  func listenForAPI() throws(TaskFailure) -> Int32 {
+    try build([])
+    let (secrets, name) = (try open("secrets"), TaskSpecification.apiSocket)
+    let operation = "create \(task)/secrets/\(name)"
+    unsafe unlinkat(secrets.descriptor, name, 0)
+    guard let descriptor = secrets.withLink({ HostSystem.listen(atPath: "\($0)/\(name)") }) else {
+      throw Self.failure(operation)
+    }
+    // A second name would mean that the task has put a socket of somebody else's in its place.
+    guard let made = FoundFile(name, in: secrets.descriptor), made.kind == S_IFSOCK, made.status?.st_nlink == 1,
+      made.withLink({ unsafe chmod($0, 0o666) }) == 0
+    else {
+      defer { close(descriptor) }
+      throw Self.failure(operation)
+    }
+    return descriptor
+  }
+}

@@ -1,0 +1,101 @@
+"""Replays who may call what over HTTP, as Nomad 2.0.5 answered it, against a server with ACLs.
+
+A cell is one call with one token. It is `equal` if status and body (in short) are the recorded ones, and has the `same
+decision` if both refuse or both let the caller in. Any other cell fails the run, unless known.py gives its reason.
+"""
+import argparse
+import collections
+import csv
+import pathlib
+import re
+import shlex
+
+from harness import Agent, Failure, sandbox, wait
+
+from . import known, world
+
+
+def shorten(status, data, is_stream):
+    """An answer in the notation of the corpus."""
+    text = data.decode(errors="replace").strip()
+    if status == 403 and text == "Permission denied":
+        return "403"
+    if status == 200 and text not in ("", "[]", "null", "true", "Permission denied", "No path to node"):
+        return "200 " + ("stream" if is_stream else {"[": "[..]", "{": "{..}"}.get(text[0], "text"))
+    for pattern, word in ((r"[0-9a-f]{8}-[-0-9a-f]{27}", "ID"), (r"auth-x\d+", "NAME"), (r"\d+", "#"), (r"\s+", " ")):
+        text = re.sub(pattern, word, text)
+    return f"{status} {text[:100]}".strip()
+
+
+def ask(place, row, token):
+    is_stream = "200 stream" in row.values()
+    path, body = place.fill(row["route"]), None if row["body"] == "-" else place.fill(row["body"])
+    try:
+        status, _, data = place.agent.request(
+            path, body, row["method"], {"X-Nomad-Token": token}, is_stream=is_stream, timeout=3 if is_stream else 30)
+    except Failure:
+        if not is_stream:
+            raise
+        # Nomad refuses some streams by saying nothing.
+        return "200"
+    if status < 300 and row["method"] != "GET":
+        place.use_up()
+    return shorten(status, data, is_stream)
+
+
+def singles(row):
+    """The answers of the column `single` that differ from those of `nothing`, by capability."""
+    if row["single"] in ("none", "-", "?"):
+        return {}
+    answer, _, names = row["single"].rpartition(": ")
+    return dict.fromkeys(names.split(), answer)
+
+
+def cells(row, capabilities):
+    """The name of each token, and its recorded answer."""
+    columns = list(row.items())[3:-1]
+    if row["single"] not in ("-", "?"):
+        columns += [(f"single {each}", singles(row).get(each, row["nothing"])) for each in capabilities]
+    return [(column, known.intended(row, column, answer)) for column, answer in columns if answer != "?"]
+
+
+def is_refusal(answer):
+    return answer.startswith(("403", "500 Unknown allocation")) or answer in ("200 []", "200 null")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--agent", default=str(sandbox.ROOT / ".build/debug/nomadd"), help="the words that start it")
+    parser.add_argument("--corpus", default=sandbox.ROOT.parent / "shared/corpus/authorisation.tsv", type=pathlib.Path)
+    parser.add_argument("--only", default="", help="a regular expression for the routes")
+    parser.add_argument("--verbose", action="store_true", help="also list the cells that differ only in their text")
+    options = parser.parse_args()
+    sandbox.enter()
+    with open(options.corpus) as file:
+        rows = list(csv.DictReader(file, delimiter="\t", quoting=csv.QUOTE_NONE))
+    capabilities = sorted({each for row in rows for each in singles(row)})
+    agent = Agent(shlex.split(options.agent), "server", "127.0.0.1", world.SETTINGS).start()
+    wait("a leader with a root key", lambda: agent.request("/.well-known/jwks.json")[2].count(b"kid"))
+    place = world.World(agent, capabilities)
+
+    counts = collections.Counter()
+    for row in (row for row in rows if re.search(options.only, row["route"])):
+        title = f"{row['method']} {row['route']}"
+        listed = collections.defaultdict(list)
+        for column, wanted in cells(row, capabilities):
+            found = ask(place, row, place.tokens[column])
+            if found == wanted:
+                verdict = "equal"
+            elif known.reason(title, column):
+                verdict = "known"
+            else:
+                verdict = "same decision" if is_refusal(found) == is_refusal(wanted) else "DIFFERENT"
+            counts[verdict] += 1
+            if verdict == "DIFFERENT" or options.verbose and verdict != "equal":
+                listed[verdict, found, wanted].append(column)
+        place.use_up()
+        for (verdict, found, wanted), columns in listed.items():
+            names = ", ".join(columns[:4]) + (f" and {len(columns) - 4} more" if len(columns) > 4 else "")
+            print(f"{verdict}: {title}: {found!r}, not {wanted!r}, for {names}")
+    print(f"{counts.total()} cells: " + ", ".join(f"{count} {verdict}" for verdict, count in counts.most_common()))
+    return 1 if counts["DIFFERENT"] or not counts else 0

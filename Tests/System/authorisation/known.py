@@ -1,0 +1,20 @@
+"""Where nomadd answers otherwise than Nomad 2.0.5, and why."""
+import re
+
+# Calls, the columns concerned, and the reason.
+DIFFERENCES = [
+]
+
+
+def reason(call, column):
+    return next((why for calls, columns, why in DIFFERENCES if re.match(calls, call) and re.match(columns, column)), "")
+
+
+def intended(row, column, answer):
+    """Nomad has several ways to refuse, some with status 200. nomadd always says 403."""
+    route = row["route"]
+    if route.startswith("/v1/agent/join"):
+        return answer if column in ("management", "agent-write") else "403"
+    if column in ("garbled", "expired") and row["unknown"] == "403" or answer.endswith("Permission denied"):
+        return "403"
+    return "403" if answer == "200" and route.startswith(("/v1/event/stream", "/v1/agent/monitor")) else answer

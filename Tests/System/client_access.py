@@ -1,0 +1,199 @@
+"""Tokens at client agents: logs, commands, the task's socket, and disks that move. Either side may be Nomad."""
+import argparse
+import base64
+import http.client
+import json
+import os
+import shlex
+import socket
+import struct
+import time
+
+from harness import Agent, Failure, eventually, expect, expect_in, sandbox, wait
+
+CLIENT = """
+client {
+  enabled = true
+  servers = ["127.0.0.1:4647"]
+  network_interface = "lo"
+  cpu_total_compute = 1000
+  options = { "fingerprint.denylist" = "env_aws,env_gce,env_azure,env_digitalocean" }
+}
+plugin "raw_exec" { config { enabled = true } }
+"""
+SERVER = "server {\n  enabled = true\n  bootstrap_expect = 1\n}\n"
+ACL = 'acl {\n  enabled = true\n  token_ttl = "2s"\n}\n'
+UNKNOWN = "00000000-0000-4000-8000-000000000000"
+SCRIPT = """
+[ -e ../alloc/data/born ] || echo $NOMAD_ALLOC_ID > ../alloc/data/born
+echo $NOMAD_UNIX_ADDR $NOMAD_TOKEN > ../alloc/data/access
+while :; do echo tick; sleep 0.2; done
+"""
+TASK = {
+    "Name": "t", "Driver": "raw_exec", "Config": {"command": "sh", "args": ["-c", SCRIPT]}, "Identity": {"Env": True},
+}
+GROUP = {"Name": "g", "Tasks": [TASK], "EphemeralDisk": {"Migrate": True, "Sticky": True, "SizeMB": 200}}
+
+
+def start(words, name, address, settings):
+    settings += "advertise {\n" + "".join(f'  {port} = "{address}"\n' for port in ("http", "rpc", "serf")) + "}\n"
+    return Agent(shlex.split(words), name, address, settings).start()
+
+
+def running(server, other_than=None):
+    return wait("a running allocation", lambda: next((
+        each["ID"] for each in server.ask("job/j/allocations")
+        if each["ClientStatus"] == "running" and each["ID"] != other_than), None))
+
+
+def status(agent, path, token, **options):
+    return agent.request("/v1/" + path, headers={"X-Nomad-Token": token}, **options)[0]
+
+
+def make_token(server, name, rules):
+    server.ask(f"acl/policy/{name}", {"Name": name, "Rules": rules})
+    return server.ask("acl/token", {"Type": "client", "Policies": [name]})
+
+
+def capabilities(*names):
+    return f'namespace "default" {{ capabilities = {json.dumps(names)} }}'
+
+
+def through_socket(client, allocation):
+    """Returns a function that asks the task's socket, and the task's own token."""
+    file = client.data / "alloc" / allocation / "alloc/data/access"
+    address, identity = eventually(lambda: file.read_text().split() or expect("", "an address and a token"))
+    # The whole path may be longer than the address of a socket can be.
+    os.chdir(os.path.dirname(address.removeprefix("unix://")))
+
+    def ask(path, token, method="GET"):
+        connection = http.client.HTTPConnection("localhost")
+        connection.sock = socket.socket(socket.AF_UNIX)
+        connection.sock.connect(os.path.basename(address))
+        connection.request(method, "/v1/" + path, headers={"Authorization": "Bearer " + token} if token else {})
+        return connection.getresponse().status
+
+    expect(os.stat("api.sock").st_mode & 0o777, 0o666)
+    expect([ask("status/leader", token) for token in ("", identity)], [401, 200])
+    return ask, identity
+
+
+def execute(agent, allocation, token):
+    """Runs `echo hello` as a browser does, with the token in the first message. Returns the output, or the refusal."""
+    with socket.create_connection((agent.address, 4646), timeout=20) as connection:
+        query = "task=t&ws_handshake=true&command=%5B%22echo%22,%22hello%22%5D"
+        connection.sendall((
+            f"GET /v1/client/allocation/{allocation}/exec?{query} HTTP/1.1\r\nHost: {agent.address}\r\n"
+            "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+            "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n").encode())
+        file = connection.makefile("rb")
+        expect_in(b"".join(iter(file.readline, b"\r\n")), b" 101 ", b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
+        messages = [json.dumps({"version": 1, "auth_token": token}).encode(), b'{"stdin":{"close":true}}']
+        connection.sendall(b"".join(bytes([0x81, 0x80 | len(each), 0, 0, 0, 0]) + each for each in messages))
+        output = b""
+        while head := file.read(2):
+            kind, length = head
+            content = file.read(length if length < 126 else struct.unpack(">H", file.read(2))[0])
+            if kind == 0x88:
+                return (output + content[2:]).decode()
+            output += base64.b64decode(json.loads(content).get("stdout", {}).get("data", ""))
+        return output.decode()
+
+
+def check_stream_ends(server, agent, path, rules):
+    token = make_token(server, "follower", rules)
+    connection = http.client.HTTPConnection(agent.address, 4646, timeout=20)
+    connection.request("GET", "/v1/" + path, headers={"X-Nomad-Token": token["SecretID"]})
+    answer = connection.getresponse()
+    expect((answer.status, bool(answer.read1())), (200, True))
+    server.ask(f"acl/token/{token['AccessorID']}", method="DELETE")
+    end = time.monotonic() + 20
+    while answer.read1():
+        if time.monotonic() > end:
+            raise Failure(f"{agent.name}: {path} goes on without its token")
+
+
+def without_acls(options):
+    server = start(options.server, "open", "127.0.0.1", SERVER)
+    client = start(options.client, "open-client", "127.0.0.2", CLIENT)
+    eventually(lambda: server.ask("jobs", {"Job": {"ID": "j", "TaskGroups": [GROUP]}}))
+    allocation = running(server)
+    for agent in (server, client):
+        expect(execute(agent, allocation, ""), "hello\n")
+        expect(agent.run(options.command, ["alloc", "exec", allocation, "cat"], "typed\n"), "typed\n")
+        expect(agent.request("/v1/agent/monitor", is_stream=True)[::2], (200, b"{}"))
+    ask, identity = through_socket(client, allocation)
+    expect(ask("jobs", identity), 200)
+    if options.client == options.own:
+        expect(ask("status/leader", UNKNOWN), 403)
+        expect(ask("system/gc", identity, "PUT"), 403)
+        client.kill()
+        client.start()
+        eventually(lambda: through_socket(client, allocation))
+    server.ask("job/j", method="DELETE")
+    wait("the task's end", lambda: server.ask(f"allocation/{allocation}")["ClientStatus"] == "complete")
+    for agent in (client, server):
+        agent.kill()
+
+
+def with_acls(options):
+    server = start(options.server, "server", "127.0.0.1", SERVER + ACL)
+    client = start(options.client, "first", "127.0.0.2", CLIENT + ACL)
+    server.token = client.token = eventually(lambda: server.ask("acl/bootstrap", method="PUT"))["SecretID"]
+    server.ask("jobs", {"Job": {"ID": "j", "TaskGroups": [GROUP]}})
+    allocation = running(server)
+    node = server.ask(f"allocation/{allocation}")["NodeID"]
+    secrets = {name: make_token(server, name, rules)["SecretID"] for name, rules in {
+        "logs": capabilities("read-logs"), "exec": capabilities("alloc-exec"), "agent": 'agent { policy = "read" }',
+        "host": capabilities("alloc-exec", "alloc-node-exec"), "node": 'node { policy = "read" }',
+        "elsewhere": 'namespace "other" { policy = "write" }',
+    }.items()}
+    logs = f"client/fs/logs/{allocation}?task=t&type=stdout&plain=true"
+
+    for agent in (server, client):
+        for path, allowed in ((logs, "logs"), ("agent/self", "agent"), (f"client/metadata?node_id={node}", "node")):
+            found = [name for name, secret in {"none": "", **secrets}.items() if status(agent, path, secret) == 200]
+            expect((agent.name, path, found), (agent.name, path, [allowed]))
+        for name in ("exec", "elsewhere"):
+            expect_in(execute(agent, allocation, secrets[name]), "Permission denied")
+        expect(execute(agent, allocation, secrets["host"]), "hello\n")
+        expect(agent.run(options.command, ["alloc", "exec", allocation, "cat"], "typed\n"), "typed\n")
+        if options.client == options.own:
+            check_stream_ends(server, agent, logs + "&follow=true", capabilities("read-logs"))
+        if agent.program == [options.own]:
+            check_stream_ends(server, agent, "agent/monitor", 'agent { policy = "read" }')
+
+    ask, identity = through_socket(client, allocation)
+    paths = ("var/nomad/jobs/j", "var/other", "services", "jobs", "agent/self", "client/metadata")
+    expect([ask(path, identity) for path in paths], [404, 403, 200, 403, 403, 403])
+    expect([ask("jobs", server.token), ask("status/leader", UNKNOWN)], [200, 403])
+
+    second = start(options.client, "second", "127.0.0.3", CLIENT + ACL)
+    wait("two nodes", lambda: [each["Status"] for each in server.ask("nodes")] == ["ready"] * 2)
+    expect(status(client, f"client/allocation/{allocation}/snapshot", ""), 403)
+    server.ask(f"node/{node}/drain", {"DrainSpec": {"Deadline": 60 * 10**9}})
+    moved = running(server, other_than=allocation)
+    expect((second.data / "alloc" / moved / "alloc/data/born").read_text().strip(), allocation)
+
+    logs = logs.replace(allocation, moved)
+    expect(status(second, logs, secrets["logs"]), 200)
+    server.kill()
+    time.sleep(2.1)  # Longer than token_ttl.
+    expect([status(second, logs, secret) == 200 for secret in (secrets["logs"], server.token)], [True, False])
+
+
+def main():
+    own = str(sandbox.ROOT / ".build/debug/nomadd")
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--own", default=own, metavar="NOMADD")
+    parser.add_argument("--server", help="the words that start it; by default nomadd")
+    parser.add_argument("--client", help="likewise")
+    parser.add_argument("--command", help="either program's `nomad`; by default the one beside nomadd")
+    options = parser.parse_args()
+    options.own = os.path.abspath(options.own)
+    options.server, options.client = options.server or options.own, options.client or options.own
+    options.command = options.command or options.own.removesuffix("d")
+    sandbox.enter()
+    for check in (without_acls, with_acls):
+        check(options)
+        print(f"ok: {check.__name__}")
