@@ -73,47 +73,59 @@ struct APIRequest: Sendable {
         + "strconv.\(function): parsing \(text.goQuoted): invalid syntax")
   }
 
-  func parameters() throws(APIFailure) -> QueryParameters {
-    try QueryParameters(query, token: token, region: settings.region)
+  func parameters() throws(APIFailure) -> QueryOptions {
+    try QueryOptions(query, token: token, region: settings.region)
   }
 
   /// Plans the route's RPC as a read. `add` writes the fields other than the query options, and `given` replaces the
   /// parameters of the request. If `node` is this agent's own, its client answers without a server.
   func read(
-    _ projection: Projection, with given: QueryParameters? = nil, ofNode node: String? = nil,
-    _ add: (inout RPCBody) -> Void = { _ in }
+    _ projection: Projection, with given: QueryOptions? = nil, ofNode node: String? = nil,
+    _ add: (inout Fields) -> Void = { _ in }
   ) throws(APIFailure) -> RouteAction {
-    var body = RPCBody()
-    add(&body)
-    if let given { body.addQuery(given) } else { body.addQuery(try parameters()) }
-    let rpc = APIRPC(method: method, body: body.bytes)
+    let rpc = APIRPC(method: method, body: try readRequest(with: given, add))
     return .call(node.map(isOwn) == true ? .ownClient(rpc) : .rpc(rpc), projection)
   }
 
   /// Plans a read that returns one list of the reply.
   func list(
-    _ member: StaticString, of shape: Shape = .any, _ add: (inout RPCBody) -> Void = { _ in }
+    _ member: StaticString, of shape: Shape = .any, _ add: (inout Fields) -> Void = { _ in }
   ) throws(APIFailure) -> RouteAction {
     try read(.member(member, .rows(shape), .all, missing: nil), add)
   }
 
   /// Plans the route's RPC as a write. `given` replaces the parameters of the request.
   func write(
-    _ projection: Projection, with given: QueryParameters? = nil, _ add: (inout RPCBody) -> Void = { _ in }
+    _ projection: Projection, with given: QueryOptions? = nil, _ add: (inout Fields) -> Void = { _ in }
   ) throws(APIFailure) -> RouteAction {
-    var body = RPCBody()
-    add(&body)
-    if let given { body.addWrite(given) } else { body.addWrite(try parameters()) }
-    return .call(.rpc(APIRPC(method: method, body: body.bytes)), projection)
+    .call(.rpc(APIRPC(method: method, body: try writeRequest(with: given, add))), projection)
   }
 
   /// Plans the route's streaming RPC. `given` replaces the parameters of the request.
-  func stream(_ form: APIStream.Form, with given: QueryParameters? = nil, _ add: (inout RPCBody) -> Void = { _ in })
+  func stream(_ form: APIStream.Form, with given: QueryOptions? = nil, _ add: (inout Fields) -> Void = { _ in })
     throws(APIFailure) -> RouteAction
   {
-    var body = RPCBody()
-    add(&body)
-    if let given { body.addQuery(given) } else { body.addQuery(try parameters()) }
-    return .call(.stream(APIStream(method: method, request: body.bytes, form: form)))
+    .call(.stream(APIStream(method: method, request: try readRequest(with: given, add), form: form)))
+  }
+
+  /// The fields of `add`, and those that every read carries.
+  func readRequest(with given: QueryOptions? = nil, _ add: (inout Fields) -> Void) throws(APIFailure) -> [UInt8] {
+    var options = if let given { given } else { try parameters() }
+    return Fields.packed {
+      add(&$0)
+      $0.embed(&options)
+    }
+  }
+
+  /// The fields of `add`, and those that every write carries.
+  func writeRequest(with given: QueryOptions? = nil, _ add: (inout Fields) -> Void) throws(APIFailure) -> [UInt8] {
+    let shared = if let given { given } else { try parameters() }
+    var options = WriteRequest(region: shared.region)
+    (options.namespace, options.authToken) = (shared.namespace, token)
+    options.idempotencyToken = query.first("idempotency_token") ?? ""
+    return Fields.packed {
+      add(&$0)
+      $0.embed(&options)
+    }
   }
 }

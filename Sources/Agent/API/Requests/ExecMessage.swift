@@ -18,18 +18,15 @@ public enum ExecMessage {
     let input = message?.member(ignoringCase: "stdin")?.object
     let size = message?.member(ignoringCase: "tty_size")?.object
     guard input != nil || size != nil else { return [] }
-    var body = RPCBody()
-    body.addNil("Setup")
-    body.add("Stdin") { bytes in
-      guard let input else { return bytes.packNil() }
-      var fields = RPCBody()
-      fields.add("Close", input.member(ignoringCase: "close") == .bool(true))
-      let data = try? Base64.decode(input.member(ignoringCase: "data")?.string ?? "")
-      fields.add("Data") { $0.pack(raw: data ?? []) }
-      bytes += fields.bytes
-    }
     func number(_ name: String) -> JSONValue { .integer(size?.member(ignoringCase: name)?.integer ?? 0) }
-    body.add("TtySize", size == nil ? .null : ["Height": number("height"), "Width": number("width")])
-    return body.bytes
+    return Fields.packed { field in
+      if let input {
+        field.group("Stdin") {
+          $0.add("Close", input.member(ignoringCase: "close") == .bool(true))
+          $0.add("Data", (try? Base64.decode(input.member(ignoringCase: "data")?.string ?? "")) ?? [])
+        }
+      }
+      if size != nil { field.add("TtySize", ["Height": number("height"), "Width": number("width")] as JSONValue) }
+    }
   }
 }

@@ -1,6 +1,7 @@
 import Base
 import HTTP
 import JobRules
+import Wire
 
 /// The job in the body of a registration, a plan or a validation, with its region and namespace.
 struct PostedJob {
@@ -10,7 +11,7 @@ struct PostedJob {
   /// As decoded; `nil` when it is missing or null.
   let id: String?
   /// With the region and the namespace of the job.
-  let parameters: QueryParameters
+  let parameters: QueryOptions
   private let payload: [UInt8]?
   private let lacksPriority: Bool
 
@@ -51,8 +52,10 @@ struct PostedJob {
   }
 
   /// Old leaders reject a job without a priority, so send 50, plus a flag that makes nomadd use its own default.
-  func add(to request: inout RPCBody) {
-    request.add("Job", pack)
+  func add(to request: inout Fields) {
+    var bytes: [UInt8] = []
+    pack(into: &bytes)
+    request.add("Job", Encoded<Untyped>(bytes: bytes))
     if lacksPriority { request.add("LacksPriority", true) }
   }
 

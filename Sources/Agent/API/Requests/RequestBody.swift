@@ -41,18 +41,19 @@ struct RequestBody {
       "json: cannot unmarshal \(kind(value)) into Go struct field \(type).\(name) of type \(goType)", status: 400)
   }
 
-  /// Adds the simple members that the caller does not know, so that settings of newer versions are not lost.
-  /// Servers match names exactly, so those in `spellings` are sent as they are written there.
-  func addOthers(than known: [String], spellings: [String], to map: inout RPCBody) {
-    for member in object.sorted.members where !known.contains(where: { $0.equalsIgnoringCase(member.name) }) {
-      let name = spellings.first { $0.equalsIgnoringCase(member.name) } ?? member.name
+  /// `fields` and the simple members that they lack, so that settings of newer versions are not lost. Servers match
+  /// names exactly, so those in `spellings` are sent as they are written there.
+  func addingSimpleMembers(to fields: JSONObject, spellings: [String]) -> JSONValue {
+    var result = fields
+    for member in object.sorted.members where fields.member(ignoringCase: member.name) == nil {
       switch member.value {
-      case .bool(let flag): map.add(named: name) { $0.pack(flag) }
-      case .string(let text): map.add(named: name) { $0.pack(text) }
-      case .integer(let number): map.add(named: name) { $0.pack(signed: number) }
+      case .bool, .string, .integer:
+        let name = spellings.first { $0.equalsIgnoringCase(member.name) } ?? member.name
+        result.members.append(.init(name: name, value: member.value))
       case .null, .unsigned, .number, .array, .object: break
       }
     }
+    return .object(result)
   }
 
   /// Adds the body's other members to `fields`, so that settings of newer versions are not lost. Those in `optional`

@@ -91,11 +91,12 @@ extension APIRequest {
   /// Tools also ask for it to learn whether ACLs are on.
   private func ownToken() throws(APIFailure) -> RouteAction {
     guard settings.hasACLs else {
-      var reply = RPCBody()
-      reply.add("Token") { ACLToken.disabled.pack(into: &$0) }
-      reply.add("KnownLeader", true)
+      let reply = Fields.packed {
+        $0.add("Token", ACLToken.disabled)
+        $0.add("KnownLeader", true)
+      }
       return RouteAction(
-        action: .answer(.reply(reply.bytes)), projection: .member("Token", ACLToken.shape, .all, missing: nil))
+        action: .answer(.reply(reply)), projection: .member("Token", ACLToken.shape, .all, missing: nil))
     }
     return try read(
       .picked(ACLToken.shape, .all, missing: "ACL token not found") { reply throws(WireError) in
@@ -110,10 +111,8 @@ extension APIRequest {
     guard settings.hasACLs, !token.isEmpty else { throw .permissionDenied }
     guard token.contains(".") else { return try Self.aclPolicies.list(self)() }
     // Only this method tells the holder of a workload identity its policies, also if a Nomad server answers.
-    var body = RPCBody()
-    body.addQuery(try parameters())
     return .call(
-      .rpc(APIRPC(method: .aclGetClaimPolicies, body: body.bytes)),
+      .rpc(APIRPC(method: .aclGetClaimPolicies, body: try readRequest { _ in })),
       .picked([ACLStub<ACLPolicy>].shape, .all, missing: nil) { reply throws(WireError) in
         let policies = try ACLReply<ACLPolicy, NameMap<ACLPolicy>>(decoding: reply.bytes).content?.values ?? []
         return policies.isEmpty ? nil : policies.map(ACLStub.init).packed
@@ -171,14 +170,14 @@ private struct ACLEndpoints<Object: ACLObject> {
         throw APIFailure("ACL \(noun) \(keyNoun) does not match request path", status: 400)
       }
       return try request.write(object is ACLPolicy ? .nothing(.index) : .first(of: Object.self)) {
-        $0.add(Object.names.many) { [object].pack(into: &$0) }
+        $0.add(Object.names.many, [object])
       }
     }
   }
 
   var delete: Route.Handler {
     handler { request throws(APIFailure) in
-      try request.write(.nothing(.index)) { $0.add(Object.names.deletedKeys) { $0.pack([request.id]) } }
+      try request.write(.nothing(.index)) { $0.add(Object.names.deletedKeys, [request.id]) }
     }
   }
 }

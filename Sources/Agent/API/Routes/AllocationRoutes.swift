@@ -56,7 +56,7 @@ extension APIRequest {
     let resources = try optionalFlag("resources")
     let states = try optionalFlag("task_states")
     return try list("Allocations", of: Shapes.allocationStub) {
-      guard resources != nil || states != nil else { return $0.addNil("Fields") }
+      guard resources != nil || states != nil else { return $0.add("Fields", JSONValue.null) }
       $0.add("Fields", ["Resources": .bool(resources ?? false), "TaskStates": .bool(states ?? true)] as JSONValue)
     }
   }
@@ -116,7 +116,7 @@ extension APIRequest {
     if !hasIDs, filter.isEmpty { throw APIFailure("evals must be deleted by either ID or filter", status: 400) }
     if hasIDs, !filter.isEmpty { throw APIFailure("evals cannot be deleted by both ID and filter", status: 400) }
     return try write(.whole(.any, .index)) {
-      $0.add("EvalIDs") { $0.pack(ids) }
+      $0.add("EvalIDs", ids)
       $0.add("Filter", filter)
     }
   }

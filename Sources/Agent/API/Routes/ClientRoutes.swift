@@ -136,7 +136,7 @@ extension APIRequest {
   }
 
   /// Plans a program in a task. `add` writes what only a job's action has.
-  func run(inAllocation id: String, _ add: (inout RPCBody) -> Void = { _ in }) throws(APIFailure) -> RouteAction {
+  func run(inAllocation id: String, _ add: (inout Fields) -> Void = { _ in }) throws(APIFailure) -> RouteAction {
     let command = query.first("command").flatMap { try? JSONValue(parsing: Array($0.utf8)) }
     return try stream(.webSocket) {
       add(&$0)
@@ -259,9 +259,9 @@ extension APIRequest {
     return try stream(.body(Self.fileHeaders, .asContent)) {
       $0.add("AllocID", id)
       $0.add("Path", path)
-      $0.add("Offset") { $0.pack(signed: offset) }
+      $0.add("Offset", offset)
       $0.add("Origin", "start")
-      $0.add("Limit") { $0.pack(signed: limit) }
+      $0.add("Limit", limit)
       $0.add("PlainText", true)
       $0.add("Follow", false)
     }
@@ -278,9 +278,9 @@ extension APIRequest {
     return try stream(.body(Self.headers(ofType: "text/plain; charset=utf-8"))) {
       $0.add("AllocID", id)
       $0.add("Path", path)
-      $0.add("Offset") { $0.pack(signed: offset) }
+      $0.add("Offset", offset)
       $0.add("Origin", origin)
-      $0.add("Limit") { $0.pack(signed: 0) }
+      $0.add("Limit", Int64(0))
       $0.add("PlainText", false)
       $0.add("Follow", follows)
     }
@@ -303,7 +303,7 @@ extension APIRequest {
       $0.add("AllocID", id)
       $0.add("Task", task)
       $0.add("LogType", type)
-      $0.add("Offset") { $0.pack(signed: offset) }
+      $0.add("Offset", offset)
       $0.add("Origin", origin)
       $0.add("PlainText", isPlain)
       $0.add("Follow", follows)

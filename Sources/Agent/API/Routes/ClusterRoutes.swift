@@ -64,14 +64,10 @@ extension APIRequest {
       }
       keys[String(parts[0]), default: []].append(parts.count == 2 ? String(parts[1]) : "*")
     }
-    var topics = RPCBody()
-    for (name, list) in keys.isEmpty ? [("*", ["*"])] : keys.sorted(by: { $0.key < $1.key }) {
-      topics.add(named: name) { $0.pack(list) }
-    }
     let headers = [HTTPHeader("Content-Type", "application/json"), HTTPHeader("Cache-Control", "no-cache")]
     return try stream(.body(headers)) {
-      $0.add("Topics") { $0 += topics.bytes }
-      $0.add("Index") { $0.pack(signed: Int64(clamping: index)) }
+      $0.add("Topics", keys.isEmpty ? ["*": ["*"]] : keys)
+      $0.add("Index", Int64(clamping: index))
     }
   }
 }

@@ -37,34 +37,34 @@ extension APIRequest {
     return try list("Allocations", of: Shapes.allocationStub) { $0.add("DeploymentID", id) }
   }
 
-  private func fail() throws(APIFailure) -> RouteAction { try change(type: nil) { _ in [] } }
-  private func unblock() throws(APIFailure) -> RouteAction { try change(type: "DeploymentUnblockRequest") { _ in [] } }
+  private func fail() throws(APIFailure) -> RouteAction { try change(type: nil) { _ in [:] } }
+  private func unblock() throws(APIFailure) -> RouteAction { try change(type: "DeploymentUnblockRequest") { _ in [:] } }
 
   private func pauseDeployment() throws(APIFailure) -> RouteAction {
-    try change(type: "DeploymentPauseRequest") { body throws(APIFailure) in [("Pause", .bool(try body.bool("Pause")))] }
+    try change(type: "DeploymentPauseRequest") { body throws(APIFailure) in ["Pause": .bool(try body.bool("Pause"))] }
   }
 
   private func promote() throws(APIFailure) -> RouteAction {
     try change(type: "DeploymentPromoteRequest") { body throws(APIFailure) in
-      [("All", .bool(try body.bool("All"))), ("Groups", JSONValue(try body.texts("Groups")))]
+      ["All": .bool(try body.bool("All")), "Groups": JSONValue(try body.texts("Groups"))]
     }
   }
 
   private func setHealth() throws(APIFailure) -> RouteAction {
     try change(type: "DeploymentSetAllocHealthRequest") { body throws(APIFailure) in
       [
-        ("HealthyAllocationIDs", JSONValue(try body.texts("HealthyAllocationIDs"))),
-        ("UnhealthyAllocationIDs", JSONValue(try body.texts("UnhealthyAllocationIDs"))),
+        "HealthyAllocationIDs": JSONValue(try body.texts("HealthyAllocationIDs")),
+        "UnhealthyAllocationIDs": JSONValue(try body.texts("UnhealthyAllocationIDs")),
       ]
     }
   }
 
   /// Plans a write with the fields that `read` takes from the body. `type` is Go's name of the body; nil for none.
   private func change(
-    type: String?, _ read: (RequestBody) throws(APIFailure) -> [(String, JSONValue)]
+    type: String?, _ read: (RequestBody) throws(APIFailure) -> KeyValuePairs<StaticString, JSONValue>
   ) throws(APIFailure) -> RouteAction {
     if id.isEmpty { throw APIFailure("missing deployment ID") }
-    var fields: [(String, JSONValue)] = []
+    var fields: KeyValuePairs<StaticString, JSONValue> = [:]
     if let type {
       let body = try RequestBody(http.body, type: type)
       let named = try body.string("DeploymentID")
@@ -75,7 +75,7 @@ extension APIRequest {
     try checkID("deployment lookup failed: ")
     return try write(.whole(Shapes.change, .index)) {
       $0.add("DeploymentID", id)
-      for (name, value) in fields { $0.add(named: name) { $0.pack(json: value) } }
+      for (name, value) in fields { $0.add(name, value) }
     }
   }
 }

@@ -36,11 +36,11 @@ extension APIRequest {
     return try write(.whole(Shapes.withMeta, .index), with: posted.parameters) {
       posted.add(to: &$0)
       for (name, value) in flags { $0.add(name, value) }
-      $0.add("JobModifyIndex") { $0.pack(unsigned: index) }
-      $0.add("EvalPriority") { $0.pack(signed: priority) }
+      $0.add("JobModifyIndex", index)
+      $0.add("EvalPriority", priority)
       $0.add("Submission", source)
-      $0.addNil("Eval")
-      $0.addNil("Deployment")
+      $0.add("Eval", JSONValue.null)
+      $0.add("Deployment", JSONValue.null)
     }
   }
 

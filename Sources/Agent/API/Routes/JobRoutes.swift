@@ -49,7 +49,7 @@ extension APIRequest {
   private func job() throws(APIFailure) -> RouteAction { try one("Job", of: Shapes.job) { $0.add("All", false) } }
 
   private func one(
-    _ member: StaticString, of shape: Shape = .any, _ add: (inout RPCBody) -> Void = { _ in }
+    _ member: StaticString, of shape: Shape = .any, _ add: (inout Fields) -> Void = { _ in }
   ) throws(APIFailure) -> RouteAction {
     try read(.member(member, shape, .all, missing: "job not found")) {
       $0.add("JobID", id)
@@ -97,7 +97,7 @@ extension APIRequest {
     }
     return try read(.member("Submission", .any, .all, missing: "job source not found")) {
       $0.add("JobID", id)
-      $0.add("Version") { $0.pack(unsigned: version) }
+      $0.add("Version", version)
     }
   }
 
@@ -131,10 +131,10 @@ extension APIRequest {
       $0.add("JobID", id)
       $0.add("Purge", purges)
       $0.add("Global", isGlobal)
-      $0.add("EvalPriority") { $0.pack(signed: priority) }
+      $0.add("EvalPriority", priority)
       $0.add("NoShutdownDelay", skipsDelay)
-      $0.add("SubmitTime") { $0.pack(signed: 0) }
-      $0.addNil("Eval")
+      $0.add("SubmitTime", Int64(0))
+      $0.add("Eval", JSONValue.null)
     }
   }
 
@@ -175,10 +175,10 @@ extension APIRequest {
   ) throws(APIFailure) -> RouteAction {
     try write(.whole(Shapes.change, .index)) {
       $0.add("JobID", id)
-      $0.add("Payload") { $0.pack(raw: payload) }
+      $0.add("Payload", payload)
       $0.add("Meta", JSONValue(map: meta))
       $0.add("IdPrefixTemplate", prefix)
-      $0.add("Priority") { $0.pack(signed: priority) }
+      $0.add("Priority", priority)
     }
   }
 
@@ -196,7 +196,7 @@ extension APIRequest {
     let prior: JSONValue = body.has("EnforcePriorVersion") ? .unsigned(try body.unsigned("EnforcePriorVersion")) : nil
     return try write(.whole(Shapes.withMeta, .all)) {
       $0.add("JobID", id)
-      $0.add("JobVersion") { $0.pack(unsigned: version) }
+      $0.add("JobVersion", version)
       $0.add("EnforcePriorVersion", prior)
     }
   }
@@ -206,7 +206,7 @@ extension APIRequest {
     let isStable = try body.bool("Stable")
     return try write(.whole(Shapes.index, .index)) {
       $0.add("JobID", id)
-      $0.add("JobVersion") { $0.pack(unsigned: version) }
+      $0.add("JobVersion", version)
       $0.add("Stable", isStable)
     }
   }
@@ -231,7 +231,7 @@ extension APIRequest {
       $0.add("Message", message)
       // A free-form value, whose numbers are floats in Go.
       $0.add("Meta", body.any("Meta").withFloats)
-      $0.add("JobModifyIndex") { $0.pack(unsigned: index) }
+      $0.add("JobModifyIndex", index)
       for (name, value) in flags { $0.add(name, value) }
     }
   }
@@ -251,7 +251,7 @@ extension APIRequest {
       $0.add("JobID", id)
       $0.add("Name", name)
       $0.add("Tag", tag)
-      $0.add("Version") { $0.pack(unsigned: version) }
+      $0.add("Version", version)
       $0.add("Latest", isLatest)
     }
   }

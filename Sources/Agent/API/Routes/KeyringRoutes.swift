@@ -27,7 +27,7 @@ extension APIRequest {
     return try write(.whole(.any, .index)) {
       $0.add("Algorithm", query.first("algo") ?? "")
       $0.add("Full", query.first("full") != nil)
-      $0.add("PublishTime") { $0.pack(signed: time) }
+      $0.add("PublishTime", time)
     }
   }
 

@@ -33,7 +33,7 @@ extension APIRequest {
   }
 
   private func deleteNamespace() throws(APIFailure) -> RouteAction {
-    try write(.nothing(.index)) { $0.add("Namespaces") { $0.pack([name]) } }
+    try write(.nothing(.index)) { $0.add("Namespaces", [name]) }
   }
 
   private func setNamespace() throws(APIFailure) -> RouteAction {
@@ -72,7 +72,7 @@ extension APIRequest {
   }
 
   private func deleteNodePool() throws(APIFailure) -> RouteAction {
-    try write(.nothing(.index)) { $0.add("Names") { $0.pack([name]) } }
+    try write(.nothing(.index)) { $0.add("Names", [name]) }
   }
 
   private func refusePrefix() throws(APIFailure) {

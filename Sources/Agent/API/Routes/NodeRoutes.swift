@@ -30,14 +30,9 @@ extension APIRequest {
     return try list("Nodes", of: Shapes.nodeStub) {
       if let pool { $0.add("Name", pool) }
       guard resources || system else { return }
-      $0.add("Fields") {
-        $0.packMapHeader(system ? 2 : 1)
-        $0.pack("Resources" as StaticString)
-        $0.pack(resources)
-        if system {
-          $0.pack("OS" as StaticString)
-          $0.pack(true)
-        }
+      $0.group("Fields") {
+        $0.add("Resources", resources)
+        if system { $0.add("OS", true) }
       }
     }
   }
@@ -69,8 +64,8 @@ extension APIRequest {
     return try write(.whole(Shapes.nodeChange, .index)) {
       $0.add("NodeID", named.isEmpty ? id : named)
       $0.add("Eligibility", eligibility)
-      $0.addNil("NodeEvent")
-      $0.add("UpdatedAt") { $0.pack(signed: 0) }
+      $0.add("NodeEvent", JSONValue.null)
+      $0.add("UpdatedAt", Int64(0))
     }
   }
 
@@ -84,29 +79,20 @@ extension APIRequest {
     let named = try body.string("NodeID")
     return try write(.whole(Shapes.nodeChange, .index)) {
       $0.add("NodeID", named.isEmpty ? id : named)
-      $0.add("DrainStrategy") {
-        guard specification != nil else { return $0.packNil() }
-        $0.packMapHeader(4)
-        $0.pack("Deadline" as StaticString)
-        $0.pack(signed: deadline)
-        $0.pack("ForceDeadline" as StaticString)
-        $0.pack(GoTime.zero)
-        $0.pack("IgnoreSystemJobs" as StaticString)
-        $0.pack(ignoresSystemJobs)
-        $0.pack("StartedAt" as StaticString)
-        $0.pack(GoTime.zero)
-      }
-      $0.add("MarkEligible", marksEligible)
-      $0.addNil("NodeEvent")
-      $0.add("UpdatedAt") { $0.pack(signed: 0) }
-      $0.add("Meta") {
-        guard let meta else { return $0.packNil() }
-        $0.packMapHeader(meta.count)
-        for entry in meta {
-          $0.pack(entry.key)
-          $0.pack(entry.value)
+      if specification == nil {
+        $0.add("DrainStrategy", JSONValue.null)
+      } else {
+        $0.group("DrainStrategy") {
+          $0.add("Deadline", deadline)
+          $0.add("ForceDeadline", GoTime.zero)
+          $0.add("IgnoreSystemJobs", ignoresSystemJobs)
+          $0.add("StartedAt", GoTime.zero)
         }
       }
+      $0.add("MarkEligible", marksEligible)
+      $0.add("NodeEvent", JSONValue.null)
+      $0.add("UpdatedAt", Int64(0))
+      $0.add("Meta", JSONValue(map: meta))
     }
   }
 }

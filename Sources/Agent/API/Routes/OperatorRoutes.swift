@@ -88,16 +88,27 @@ extension APIRequest {
 
   private func setAutopilot() throws(APIFailure) -> RouteAction {
     let check = try checkAndSet()
-    let settings: AutopilotSettings
+    let configuration: JSONValue
     do throws(APIFailure) {
-      settings = try AutopilotSettings(RequestBody(http.body, type: ""))
+      let body = try RequestBody(http.body, type: "")
+      configuration = [
+        "CleanupDeadServers": .bool(try body.bool("CleanupDeadServers")),
+        "LastContactThreshold": .integer(try body.duration("LastContactThreshold").nanoseconds),
+        "ServerStabilizationTime": .integer(try body.duration("ServerStabilizationTime").nanoseconds),
+        "MaxTrailingLogs": .unsigned(try body.unsigned("MaxTrailingLogs")),
+        "MinQuorum": .unsigned(try body.unsigned("MinQuorum", goType: "uint")),
+        "EnableRedundancyZones": .bool(try body.bool("EnableRedundancyZones")),
+        "DisableUpgradeMigration": .bool(try body.bool("DisableUpgradeMigration")),
+        "EnableCustomUpgrades": .bool(try body.bool("EnableCustomUpgrades")),
+        "CreateIndex": .unsigned(try body.unsigned("CreateIndex")), "ModifyIndex": .unsigned(check ?? 0),
+      ]
     } catch {
       throw APIFailure("Error parsing autopilot config: " + error.text, status: 400)
     }
     return try write(.whole(.bool, .none)) {
       $0.add("Datacenter", "")
       $0.add("CAS", check != nil)
-      $0.add("Config") { settings.pack(into: &$0, modifyIndex: check ?? 0) }
+      $0.add("Config", configuration)
     }
   }
 
@@ -111,45 +122,6 @@ extension APIRequest {
     return index
   }
 
-  private struct AutopilotSettings {
-    var cleanup: Bool
-    var lastContact: Interval
-    var stabilization: Interval
-    var maxTrailingLogs: UInt64
-    var minQuorum: UInt64
-    var zones: Bool
-    var noMigration: Bool
-    var customUpgrades: Bool
-    var createIndex: UInt64
-
-    init(_ body: RequestBody) throws(APIFailure) {
-      cleanup = try body.bool("CleanupDeadServers")
-      lastContact = try body.duration("LastContactThreshold")
-      stabilization = try body.duration("ServerStabilizationTime")
-      maxTrailingLogs = try body.unsigned("MaxTrailingLogs")
-      minQuorum = try body.unsigned("MinQuorum", goType: "uint")
-      zones = try body.bool("EnableRedundancyZones")
-      noMigration = try body.bool("DisableUpgradeMigration")
-      customUpgrades = try body.bool("EnableCustomUpgrades")
-      createIndex = try body.unsigned("CreateIndex")
-    }
-
-    func pack(into bytes: inout [UInt8], modifyIndex: UInt64) {
-      var map = RPCBody()
-      map.add("CleanupDeadServers", cleanup)
-      map.add("CreateIndex") { $0.pack(unsigned: createIndex) }
-      map.add("DisableUpgradeMigration", noMigration)
-      map.add("EnableCustomUpgrades", customUpgrades)
-      map.add("EnableRedundancyZones", zones)
-      map.add("LastContactThreshold") { $0.pack(lastContact) }
-      map.add("MaxTrailingLogs") { $0.pack(unsigned: maxTrailingLogs) }
-      map.add("MinQuorum") { $0.pack(unsigned: minQuorum) }
-      map.add("ModifyIndex") { $0.pack(unsigned: modifyIndex) }
-      map.add("ServerStabilizationTime") { $0.pack(stabilization) }
-      bytes.append(contentsOf: map.bytes)
-    }
-  }
-
   // MARK: Scheduler configuration
 
   private func scheduler() throws(APIFailure) -> RouteAction { try read(.whole(Shapes.scheduler, .all)) }
@@ -157,21 +129,24 @@ extension APIRequest {
   private func setScheduler() throws(APIFailure) -> RouteAction {
     let check = try checkAndSet()
     let algorithm: String
-    let memory: Bool
-    let preemption: RequestBody?
-    let flags: [(StaticString, Bool)]
-    let body: RequestBody
+    let configuration: JSONValue
     do throws(APIFailure) {
-      body = try RequestBody(http.body, type: "SchedulerConfiguration")
+      let body = try RequestBody(http.body, type: "SchedulerConfiguration")
       algorithm = try body.string("SchedulerAlgorithm")
-      memory = try body.bool("MemoryOversubscriptionEnabled")
-      preemption = try body.structure(
+      let memory = try body.bool("MemoryOversubscriptionEnabled")
+      let preemption = try body.structure(
         "PreemptionConfig", type: "SchedulerConfiguration.PreemptionConfig", goType: "api.PreemptionConfig")
-      flags = [
-        ("SystemSchedulerEnabled", try preemption?.bool("SystemSchedulerEnabled") ?? false),
-        ("BatchSchedulerEnabled", try preemption?.bool("BatchSchedulerEnabled") ?? false),
-        ("ServiceSchedulerEnabled", try preemption?.bool("ServiceSchedulerEnabled") ?? false),
-      ]
+      var flags = JSONObject()
+      for name in ["SystemSchedulerEnabled", "BatchSchedulerEnabled", "ServiceSchedulerEnabled"] {
+        flags[name] = .bool(try preemption?.bool(name) ?? false)
+      }
+      configuration = body.addingSimpleMembers(
+        to: [
+          "SchedulerAlgorithm": .string(algorithm), "MemoryOversubscriptionEnabled": .bool(memory),
+          "PreemptionConfig": preemption?.addingSimpleMembers(to: flags, spellings: ["SysBatchSchedulerEnabled"])
+            ?? .object(flags),
+          "CreateIndex": 0, "ModifyIndex": .unsigned(check ?? 0),
+        ], spellings: ["NodeLimitForFeasibilityChecks", "PauseEvalBroker", "RejectJobRegistration"])
     } catch {
       throw APIFailure("Error parsing scheduler config: " + error.text, status: 400)
     }
@@ -180,24 +155,7 @@ extension APIRequest {
     }
     return try write(.whole(Shapes.schedulerChange, .index)) {
       $0.add("CAS", check != nil)
-      $0.add("Config") { bytes in
-        var map = RPCBody()
-        map.add("SchedulerAlgorithm", algorithm)
-        map.add("MemoryOversubscriptionEnabled", memory)
-        map.add("PreemptionConfig") {
-          var inner = RPCBody()
-          for (name, value) in flags { inner.add(name, value) }
-          preemption?.addOthers(than: flags.map(\.0.description), spellings: ["SysBatchSchedulerEnabled"], to: &inner)
-          $0.append(contentsOf: inner.bytes)
-        }
-        body.addOthers(
-          than: [
-            "SchedulerAlgorithm", "MemoryOversubscriptionEnabled", "PreemptionConfig", "CreateIndex", "ModifyIndex",
-          ], spellings: ["NodeLimitForFeasibilityChecks", "PauseEvalBroker", "RejectJobRegistration"], to: &map)
-        map.add("CreateIndex") { $0.pack(unsigned: 0) }
-        map.add("ModifyIndex") { $0.pack(unsigned: check ?? 0) }
-        bytes.append(contentsOf: map.bytes)
-      }
+      $0.add("Config", configuration)
     }
   }
 
@@ -206,10 +164,9 @@ extension APIRequest {
   private func saveSnapshot() throws(APIFailure) -> RouteAction { try stream(.snapshot) }
 
   private func restoreSnapshot() throws(APIFailure) -> RouteAction {
-    var body = RPCBody()
-    body.addWrite(try parameters())
+    let request = try writeRequest { _ in }
     var input: [UInt8] = []
     StreamPiece.encode(whole: http.body, into: &input)
-    return .call(.stream(APIStream(method: method, request: body.bytes, input: input, form: .acknowledgement)))
+    return .call(.stream(APIStream(method: method, request: request, input: input, form: .acknowledgement)))
   }
 }

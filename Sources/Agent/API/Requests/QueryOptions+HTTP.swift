@@ -1,0 +1,60 @@
+import Base
+import HTTP
+import Wire
+
+extension QueryOptions {
+  /// From the parameters that most endpoints share.
+  init(_ query: HTTPQuery, token: String, region ownRegion: String) throws(APIFailure) {
+    self.init()
+    if let text = query.first("wait") {
+      guard let wait = GoDuration.parse(text) else { throw APIFailure("Invalid wait time", status: 400) }
+      maximumQueryTime = wait
+    }
+    if let text = query.first("index") {
+      guard let index = UInt64(text), text.utf8.first != 0x2B else { throw APIFailure("Invalid index", status: 400) }
+      minimumQueryIndex = index
+    }
+    if let text = query.first("stale") {
+      guard let flag = text.isEmpty ? true : Bool(word: text) else {
+        throw APIFailure("Expect `true` or `false` for `stale` query string parameter", status: 400)
+      }
+      allowStale = flag
+    }
+    if let text = query.first("reverse"), let flag = text.isEmpty ? true : Bool(word: text) { reverse = flag }
+    if let text = query.first("per_page") {
+      guard let count = Int32(text) else {
+        throw APIFailure("Expect a number for `per_page` query string parameter", status: 400)
+      }
+      perPage = count
+    }
+    region = query.first("region").flatMap { $0.isEmpty ? nil : $0 } ?? ownRegion
+    namespace = query.namespace
+    prefix = query.first("prefix") ?? ""
+    nextToken = query.first("next_token") ?? ""
+    filter = query.first("filter") ?? ""
+    authToken = token
+  }
+}
+
+extension HTTPQuery {
+  var namespace: String { first("namespace").flatMap { $0.isEmpty ? nil : $0 } ?? "default" }
+}
+
+extension Fields {
+  /// One field of a request.
+  mutating func add(_ name: StaticString, _ value: some WireValue) { derived(name, value, .neverNil) }
+
+  /// One field that is passed on as it was posted.
+  @_disfavoredOverload mutating func add(_ name: StaticString, _ value: JSONValue) {
+    var bytes: [UInt8] = []
+    bytes.pack(json: value)
+    derived(name, Encoded<Untyped>(bytes: bytes))
+  }
+
+  /// One MessagePack map.
+  static func packed(_ declare: (inout Fields) -> Void) -> [UInt8] {
+    var bytes: [UInt8] = []
+    write(into: &bytes, [], declare)
+    return bytes
+  }
+}
