@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import Foundation
 import JSON
 import JobRules
@@ -70,8 +71,8 @@ import Workload
 
   @Test func `migrate tokens match Nomad's`() {
     #expect(
-      StateStore.migrateToken(
-        of: "a3486718-0d6b-f44c-05d7-fc229e53092f", secret: "9596a1ad-19a3-47e4-c453-90b7e11a3674")
+      MigrateToken.make(
+        for: "a3486718-0d6b-f44c-05d7-fc229e53092f", nodeSecret: "9596a1ad-19a3-47e4-c453-90b7e11a3674")
         == "NQ9srk_XKdCfmohGHzejlmyJY2OvwgDbayH8Pd2_bwY-p2GXgd9AEqty3Vnqq2wF1kq6PY7yxUmU_EfFtNokVw==")
   }
 }

@@ -1,12 +1,10 @@
 """Tokens at client agents: logs, commands, the task's socket, and disks that move. Either side may be Nomad."""
 import argparse
-import base64
 import http.client
 import json
 import os
 import shlex
 import socket
-import struct
 import time
 
 from harness import Agent, Failure, eventually, expect, expect_in, sandbox, wait
@@ -80,24 +78,9 @@ def through_socket(client, allocation):
 
 def execute(agent, allocation, token):
     """Runs `echo hello` as a browser does, with the token in the first message. Returns the output, or the refusal."""
-    with socket.create_connection((agent.address, 4646), timeout=20) as connection:
-        query = "task=t&ws_handshake=true&command=%5B%22echo%22,%22hello%22%5D"
-        connection.sendall((
-            f"GET /v1/client/allocation/{allocation}/exec?{query} HTTP/1.1\r\nHost: {agent.address}\r\n"
-            "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
-            "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n").encode())
-        file = connection.makefile("rb")
-        expect_in(b"".join(iter(file.readline, b"\r\n")), b" 101 ", b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
-        messages = [json.dumps({"version": 1, "auth_token": token}).encode(), b'{"stdin":{"close":true}}']
-        connection.sendall(b"".join(bytes([0x81, 0x80 | len(each), 0, 0, 0, 0]) + each for each in messages))
-        output = b""
-        while head := file.read(2):
-            kind, length = head
-            content = file.read(length if length < 126 else struct.unpack(">H", file.read(2))[0])
-            if kind == 0x88:
-                return (output + content[2:]).decode()
-            output += base64.b64decode(json.loads(content).get("stdout", {}).get("data", ""))
-        return output.decode()
+    query = "task=t&ws_handshake=true&command=%5B%22echo%22,%22hello%22%5D"
+    messages = [{"version": 1, "auth_token": token}, {"stdin": {"close": True}}]
+    return agent.converse(f"/v1/client/allocation/{allocation}/exec?{query}", messages)
 
 
 def check_stream_ends(server, agent, path, rules):

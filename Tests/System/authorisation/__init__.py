@@ -1,18 +1,18 @@
-"""Replays who may call what over HTTP, as Nomad 2.0.5 answered it, against a server with ACLs.
+"""Who may call what over HTTP: every row of the route table, or what Nomad 2.0.5 answered.
 
-A cell is one call with one token. It is `equal` if status and body (in short) are the recorded ones, and has the `same
-decision` if both refuse or both let the caller in. Any other cell fails the run, unless known.py gives its reason.
+The second is `--corpus`. A cell is one call with one token. It is `equal` if status and body (in short) are the
+recorded ones, and has the `same decision` if both refuse or both let the caller in. Any other cell fails the run,
+unless known.py gives its reason.
 """
 import argparse
 import collections
 import csv
-import pathlib
 import re
 import shlex
 
 from harness import Agent, Failure, sandbox, wait
 
-from . import known, world
+from . import known, table, world
 
 
 def shorten(status, data, is_stream):
@@ -63,21 +63,17 @@ def is_refusal(answer):
     return answer.startswith(("403", "500 Unknown allocation")) or answer in ("200 []", "200 null")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--agent", default=str(sandbox.ROOT / ".build/debug/nomadd"), help="the words that start it")
-    parser.add_argument("--corpus", default=sandbox.ROOT.parent / "shared/corpus/authorisation.tsv", type=pathlib.Path)
-    parser.add_argument("--only", default="", help="a regular expression for the routes")
-    parser.add_argument("--verbose", action="store_true", help="also list the cells that differ only in their text")
-    options = parser.parse_args()
-    sandbox.enter()
+def start(options, capabilities):
+    agent = Agent(shlex.split(options.agent), "server", "127.0.0.1", world.SETTINGS).start()
+    wait("a leader with a root key", lambda: agent.request("/.well-known/jwks.json")[2].count(b"kid"))
+    return world.World(agent, capabilities)
+
+
+def replay(options):
     with open(options.corpus) as file:
         rows = list(csv.DictReader(file, delimiter="\t", quoting=csv.QUOTE_NONE))
     capabilities = sorted({each for row in rows for each in singles(row)})
-    agent = Agent(shlex.split(options.agent), "server", "127.0.0.1", world.SETTINGS).start()
-    wait("a leader with a root key", lambda: agent.request("/.well-known/jwks.json")[2].count(b"kid"))
-    place = world.World(agent, capabilities)
-
+    place = start(options, capabilities)
     counts = collections.Counter()
     for row in (row for row in rows if re.search(options.only, row["route"])):
         title = f"{row['method']} {row['route']}"
@@ -99,3 +95,19 @@ def main():
             print(f"{verdict}: {title}: {found!r}, not {wanted!r}, for {names}")
     print(f"{counts.total()} cells: " + ", ".join(f"{count} {verdict}" for verdict, count in counts.most_common()))
     return 1 if counts["DIFFERENT"] or not counts else 0
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--agent", default=str(sandbox.ROOT / ".build/debug/nomadd"), help="the words that start it")
+    parser.add_argument("--corpus", metavar="authorisation.tsv")
+    parser.add_argument("--only", default="", help="a regular expression for the routes")
+    parser.add_argument("--verbose", action="store_true", help="also list the cells that differ only in their text")
+    options = parser.parse_args()
+    sandbox.enter()
+    if options.corpus:
+        return replay(options)
+    place = start(options, [])
+    client = Agent(shlex.split(options.agent), "client", "127.0.0.2", world.CLIENT).start()
+    wait("the client", lambda: client.request("/v1/status/leader")[0] == 200)
+    return 1 if table.check(place, client) else 0

@@ -25,6 +25,14 @@ advertise {
 }
 """
 
+CLIENT = """
+client {
+  enabled = true
+  servers = ["127.0.0.1:4647"]
+}
+acl { enabled = true }
+"""
+
 COLUMNS = {
     "nothing": "", "submit-job": 'namespace "default" { capabilities = ["submit-job"] }',
     "other-write": 'namespace "auth-other" { policy = "write" }', "plugin-read": 'plugin { policy = "read" }',
@@ -36,13 +44,13 @@ COLUMNS = {
 
 
 def rules(capability):
-    """The policy that has nothing but one capability of the column `single`."""
+    """The policy that has nothing but one capability, named as in the column `single`."""
     block, _, name = capability.rpartition(":")
     listed = f'capabilities = ["{name}"]'
     return {
         "": f'namespace "default" {{ {listed} }}', "pool": f'node_pool "*" {{ {listed} }}',
         "var": f'namespace "default" {{ variables {{ path "*" {{ {listed} }} }} }}',
-        "operator": f"operator {{ {listed} }}",
+        "operator": f"operator {{ {listed} }}" if "-" in name else f'operator {{ policy = "{name}" }}',
     }.get(block, f'{block} {{ policy = "{name}" }}')
 
 

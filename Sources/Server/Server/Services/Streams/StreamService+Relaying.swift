@@ -185,11 +185,8 @@ extension StreamService {
         return relay(id, to: servers[effects.random.below(servers.count)].address, &core, &effects)
       }
       let caller = try core.authorize(task.method, options, task.request.bytes, from: task.origin)
-      // A restored snapshot brings its own tokens, and a disk that migrates was asked for with none.
-      let isMigration =
-        task.method == .fileSystemStream
-        && core.replica.state.allowsMigration(task.request.bytes, presenting: options.authToken)
-      if core.configuration.acl.isEnabled, !task.isSnapshot, !isMigration {
+      // A restored snapshot brings its own tokens.
+      if core.configuration.acl.isEnabled, !task.isSnapshot {
         let asked = Caller.Target(namespace: options.namespace)
         let target = core.target(task.method.permission.object, of: task.request.bytes, asked) ?? asked
         tasks[id]?.grant = (options.authToken, target)
