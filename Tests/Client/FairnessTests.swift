@@ -68,7 +68,7 @@ import Workload
       player.machine.handle(.success(large), to: query, of: "main")
     }
     player.advance()
-    #expect(player.messages("main").contains { $0.hasSuffix("that the task reads exceed 32 MiB") })
+    #expect(player.messages("main").contains { $0.hasSuffix("raise max_input_size in the client's template block") })
   }
 
   @Test func `starts that do not fit into a turn follow in later ones`() throws {
@@ -99,7 +99,7 @@ import Workload
     let (world, _) = client(many)
     world.run(.seconds(5))
     let started = world.events.count { if case .task(.check) = $0 { true } else { false } }
-    #expect(started == AllocationServices.maximumRunningChecks)
+    #expect(started == AllocationRules().runningChecksMax)
   }
 
   @Test func `the watches of one job leave room for those of another`() throws {

@@ -36,6 +36,18 @@ import Testing
     #expect(player.take() == ["write f 3"] + action)
   }
 
+  @Test func `a limit on templates is a setting, and names it`() throws {
+    var rules = AllocationRules()
+    (rules.templates.outputBytesMax, rules.templates.queriesPerTaskMax) = (3, 1)
+    for (text, setting) in [
+      ("four", "max_output_size"), ("{{nomadVarExists `a`}}{{nomadVarExists `b`}}", "max_queries_per_task"),
+    ] {
+      let block: Tree = ["DestPath": "f", "EmbeddedTmpl": .text(text)]
+      let player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Templates", [block])])]), rules: rules)
+      #expect(player.messages("main").contains { $0.contains("raise \(setting) in") }, "\(player.messages("main"))")
+    }
+  }
+
   @Test func `a restarted agent recovers and restarts its task without a server`() throws {
     var player = try play()
     set("1", &player)

@@ -82,6 +82,7 @@ DELIBERATE = {
         case.verbs[-1] == "evaluate" and not case.only_theirs and having(case.ours, "^deploy.* failed"),
     "an update of a system job reaches every node": lambda case:
         case.job.type == "system" and case.verbs[-1] in ("run", "revert")
+        and (not case.has("max_parallel") or {"stop-alloc", "reschedule-alloc"} & set(case.verbs[-2:]))
         and len({row.split()[3] for row in having(case.ours, "^alloc.* run running")}) == 1
         and len({row.split()[3] for row in having(case.theirs, "^alloc.* run running")}) > 1,
     "a version that is scaled to zero is not stable": lambda case:
@@ -109,6 +110,9 @@ DELIBERATE = {
     "a version whose deployment fails does not replace what still runs": lambda case:
         case.has_crashed and case.job.type == "service" and having(case.ours, "^deploy.* failed")
         and having(case.only_ours, "^alloc.* run running") and not having(case.only_theirs, "^alloc.* run running"),
+    "the timer of a disconnection that is over does not keep a job pending": lambda case:
+        case.has("disconnect") and "thaw" in case.verbs and having(case.only_theirs, "^jobs: .* pending")
+        and all(row.startswith("jobs") for row in anywhere(case.theirs) - anywhere(case.ours)),
     "scaling to the present count makes no version": is_scaled_to_its_count,
 }
 

@@ -52,6 +52,9 @@ extension SettingBlock {
       "gc_inode_usage_threshold", .decimal.defaulting(at: 0), \.client.rules.gcInodePercent,
       "or above this percentage of its inodes."),
     Setting("max_kill_timeout", .durationText.positive, \.client.rules.killTimeoutMax, "Caps every `kill_timeout`."),
+    Setting(
+      "max_running_checks", .integer.defaulting(at: 0), \.client.rules.runningChecksMax,
+      "Checks of one job that run at the same time; further ones wait. Each holds a connection or a process."),
     Setting("disable_remote_exec", .boolean.negated, \.client.rules.allowsExec, "Refuse `nomad alloc exec`."),
     Setting(
       "chroot_env", .pairs { $0.hasPrefix("/") ? nil : "\($0.quoted) in chroot_env is not an absolute path" },
@@ -152,6 +155,15 @@ extension SettingBlock {
         "block_query_wait", .duration.positive.atLeast(.seconds(1)).atMost(.minutes(5)),
         \.client.rules.templates.queryWait, "How long a server may hold a template's query."
       ).shown(as: "BlockQueryWaitTime"),
+      Setting(
+        "max_queries_per_task", .integer.defaulting(at: 0), \.client.rules.templates.queriesPerTaskMax,
+        "Variables, services and files that the templates of one task may read."),
+      Setting(
+        "max_queries_per_job", .integer.defaulting(at: 0), \.client.rules.templates.queriesPerJobMax,
+        "The same for all tasks of one job on this node."),
+      Setting(
+        "max_input_size", .size, \.client.rules.templates.inputBytesMax, "Of all that the templates of one task read."),
+      Setting("max_output_size", .size, \.client.rules.templates.outputBytesMax, "Of all that they write."),
       Setting("wait", templateWait, "For templates without a `wait` of their own."),
       Setting("wait_bounds", templateBounds, "Bounds for the `wait` of any template."),
       Setting("nomad_retry", templateRetry, "When a template's query fails."),

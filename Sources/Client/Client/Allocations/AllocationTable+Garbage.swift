@@ -5,6 +5,8 @@ import Workload
 public struct AllocationRules: Hashable, Sendable {
   public var killTimeoutMax = Interval.seconds(30)
   public var allowsExec = true
+  /// Checks of one job that run at the same time.
+  public var runningChecksMax = 256
   public var templates = TemplateRules()
   public var gcInterval = Interval.minutes(1)
   /// Above this many allocations, live ones included, the oldest terminal ones are collected.

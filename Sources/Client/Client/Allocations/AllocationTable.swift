@@ -204,7 +204,7 @@ struct AllocationTable: Sendable {
     into directives: inout [TaskDirective]
   ) {
     let hasChecks = !machine.services.checks.isEmpty
-    let room = AllocationServices.maximumRunningChecks - (hasChecks ? checks[machine.owner] ?? 0 : 0)
+    let room = host.rules.runningChecksMax - (hasChecks ? checks[machine.owner] ?? 0 : 0)
     let hasWork = workLeft > 0
     (machine.workLeft, machine.services.checkRoom) = (workLeft, room)
     machine.advance(context(of: machine), at: now, &effects, into: &directives)

@@ -16,9 +16,8 @@ struct AllocationServices: Sendable {
   /// During an update, other allocations serve while this one starts, so it must get no traffic until it is ready.
   var isOnProbation = true
   /// How many more checks of its job may run on this node. Each holds a descriptor or a process.
-  var checkRoom = Self.maximumRunningChecks
+  var checkRoom = Int.max
 
-  static let maximumRunningChecks = 256
   /// Of services, and of checks.
   static let maximumCount = 1024
 

@@ -26,7 +26,7 @@ extension AllocationMachine {
         if templates[name] == nil {
           guard mayWork() else { continue }
           workLeft -= tasks[index].task.byteCount
-          templates[name] = try TaskTemplates(tasks[index])
+          templates[name] = try TaskTemplates(tasks[index], host.rules.templates)
         }
         guard var state = templates[name], !state.list.isEmpty else { continue }
         if let failure = state.failure { throw TaskFailure(.setup, failure) }

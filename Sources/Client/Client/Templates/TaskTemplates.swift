@@ -7,6 +7,7 @@ import Workload
 struct TaskTemplates: Sendable {
   var list: [TaskTemplate]
   let rendersAtRestart: Bool
+  private let limits: (queries: Int, inputBytes: Int)
   /// The task's restart count when they were last evaluated for a start.
   var run: UInt64
   private(set) var answers: [TemplateQuery: JSONValue] = [:]
@@ -45,16 +46,15 @@ struct TaskTemplates: Sendable {
   /// Changes that are this close together count as one.
   static let closeness = Interval.seconds(1)
   static let maximumCount = 256
-  static let maximumBytes = 16 << 20
-  static let maximumAnswerBytes = 32 << 20
 
-  init(_ run: TaskRun) throws(TaskFailure) {
+  init(_ run: TaskRun, _ rules: TemplateRules) throws(TaskFailure) {
     let blocks = TemplateDefinition.all(of: run.task)
     guard blocks.count <= Self.maximumCount else {
       throw TaskFailure(.setup, "a task can have at most \(Self.maximumCount) templates")
     }
     list = try blocks.map(TaskTemplate.init)
     rendersAtRestart = !blocks.isEmpty && run.task.restartPolicy?.rendersTemplates == true
+    limits = (rules.queriesPerTaskMax, rules.inputBytesMax)
     self.run = run.state.restarts
     if blocks.isEmpty { changed = [] }
   }
@@ -82,8 +82,9 @@ struct TaskTemplates: Sendable {
       guard answers.updateValue(value, forKey: query) != .some(value) else { return }
       changed?.insert(query)
       answerBytes[query] = value.bytesInMemory
-      guard answerBytes.values.reduce(0, +) > Self.maximumAnswerBytes else { return }
-      failure = "the variables, services and files that the task reads exceed \(Self.maximumAnswerBytes >> 20) MiB"
+      guard answerBytes.values.reduce(0, +) > limits.inputBytes else { return }
+      failure = TemplateRules.exceeded(
+        "what the task reads exceeds \(limits.inputBytes) bytes", setting: "max_input_size")
       answers = [:]
     }
   }
@@ -91,8 +92,9 @@ struct TaskTemplates: Sendable {
   /// Call it when a template has been evaluated. Returns whether `queries` changed.
   mutating func collectQueries() -> Bool {
     let all = list.reduce(into: Set<TemplateQuery>()) { $0.formUnion($1.watched) }
-    guard all.count <= Self.maximumCount else {
-      failure = "a task can watch at most \(Self.maximumCount) variables and services"
+    guard all.count <= limits.queries else {
+      failure = TemplateRules.exceeded(
+        "a task can watch at most \(limits.queries) variables and services", setting: "max_queries_per_task")
       return false
     }
     defer { queries = all }

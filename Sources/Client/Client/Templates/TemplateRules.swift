@@ -18,6 +18,17 @@ public struct TemplateRules: Hashable, Sendable {
   public var attempts: Int?
   public var backoffMin = Interval.milliseconds(250)
   public var backoffMax = Interval.seconds(15)
+  /// How many variables, services and files a task may read, and all tasks of a job on this node.
+  public var queriesPerTaskMax = 256
+  public var queriesPerJobMax = 4096
+  /// What the templates of one task may read and write, in bytes.
+  public var inputBytesMax = 32 << 20
+  public var outputBytesMax = 16 << 20
 
   public init() {}
+
+  /// The sentence for a task that has reached a limit.
+  static func exceeded(_ text: String, setting: String) -> String {
+    "\(text); raise \(setting) in the client's template block"
+  }
 }

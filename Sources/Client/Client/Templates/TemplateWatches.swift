@@ -32,8 +32,6 @@ struct TemplateWatch: Sendable {
   /// How often the shell must hear that a Consul query is still wanted.
   static let renewal = Interval.minutes(1)
   static let spacing = Interval.milliseconds(100)
-  /// For one job on this node.
-  static let maximumCount = 4096
   /// Jobs get equal shares of the blocking calls. Their other watches poll, so that no watch is ever left out.
   static let maximumBlocking = 384
   /// Calls that are answered at once, of all jobs and of one.
@@ -135,13 +133,13 @@ struct TemplateWatches: Sendable {
 
   private mutating func addWatch(_ key: TemplateWatch.Key, _ counts: inout [JobKey: Int], _ core: inout ClientCore) {
     guard let machine = core.allocations.machines[key.task.allocation] else { return }
-    guard counts[machine.owner] ?? 0 < TemplateWatch.maximumCount else {
-      let text = "a job can watch at most \(TemplateWatch.maximumCount) variables, services and files on one node"
-      return failTemplates(of: key.task, text, &core)
+    let rules = core.allocations.host.rules.templates
+    guard counts[machine.owner] ?? 0 < rules.queriesPerJobMax else {
+      let text = "a job can watch at most \(rules.queriesPerJobMax) variables, services and files on one node"
+      return failTemplates(of: key.task, TemplateRules.exceeded(text, setting: "max_queries_per_job"), &core)
     }
     counts[machine.owner, default: 0] += 1
     watchCount += 1
-    let rules = core.allocations.host.rules.templates
     var watch = TemplateWatch(
       owner: machine.owner, number: watchCount,
       query: BlockingQuery(backoff: Backoff(minimum: rules.backoffMin, maximum: rules.backoffMax), nextAt: core.now))

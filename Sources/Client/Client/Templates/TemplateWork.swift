@@ -60,8 +60,10 @@ public struct TemplateWork: Hashable, Sendable {
         texts[position] = text
         answers[destinations[position]] = .string(text)
         due.formUnion(list.indices.filter { $0 != position && list[$0].queries.contains(destinations[position]) })
-        guard texts.reduce(0, { $0 + ($1?.utf8.count ?? 0) }) <= TaskTemplates.maximumBytes else {
-          throw TaskFailure(.setup, "the templates of the task are larger than \(TaskTemplates.maximumBytes >> 20) MiB")
+        let limit = host.rules.templates.outputBytesMax
+        guard texts.reduce(0, { $0 + ($1?.utf8.count ?? 0) }) <= limit else {
+          let text = "the templates of the task are larger than \(limit) bytes"
+          throw TaskFailure(.setup, TemplateRules.exceeded(text, setting: "max_output_size"))
         }
       }
     }
