@@ -18,6 +18,8 @@ final class LoneServer {
   private let disk = MemoryLog()
   private var answers: [UInt64: Result<[UInt8], RPCErrorMessage>] = [:]
   private var nextCall: UInt64 = 1
+  /// What there is outside the cluster; anything else is empty.
+  var lookups: [Lookup: [UInt8]] = [:]
   private(set) var streamed: [UInt8] = []
 
   /// While it is not nil, the planner's work waits here.
@@ -144,6 +146,7 @@ final class LoneServer {
     case .plan(let work): machine.planned(work.carryOut(), at: now, effects: &effects)
     case .draft(let work) where heldDrafts != nil: heldDrafts?.append(work)
     case .draft(let work): machine.drafted(work.carryOut(), at: now, effects: &effects)
+    case .lookUp(let lookup): machine.lookedUp(lookup, .success(lookups[lookup] ?? []), at: now, effects: &effects)
     case .list(let list): machine.listed(list.carryOut(), at: now, effects: &effects)
     case .useKeys(let work): machine.keyWorkFinished(work.carryOut(), at: now, effects: &effects)
     case .encodeEvents(let work): machine.eventsEncoded(work.carryOut { $0 }, at: now, effects: &effects)

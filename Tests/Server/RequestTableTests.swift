@@ -1,5 +1,6 @@
 import Base
 import RPC
+import State
 import Testing
 import Wire
 

@@ -95,6 +95,8 @@ extension Simulation {
         let addresses = addresses(for: query, agent)
         turn(agent, life: life) { $0.resolved(query, addresses, names: agent.plan.server?.names ?? [], at: $1) }
       }
+    // There is no reset file, and no web.
+    case .lookUp(let lookup): process.machine.lookedUp(lookup, .success([]), at: moment(agent))
     case .metricsWanted(let query): process.machine.answerMetrics(query, at: moment(agent))
     case .statisticsWanted(let query):
       var reply: [UInt8] = []

@@ -41,6 +41,8 @@ public enum AgentEvent: Sendable {
 
   /// `resolved` with the same query.
   case resolve(NameQuery)
+  /// `lookedUp` with the same lookup.
+  case lookUp(Lookup)
   /// `answerStatistics`
   case statisticsWanted(StatisticsQuery)
   /// `answerMetrics`

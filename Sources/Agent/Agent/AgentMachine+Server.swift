@@ -10,6 +10,12 @@ import Wire
 
 /// Events from the server machine, and storage completions.
 extension AgentMachine {
+  /// The answer to `.lookUp`.
+  public mutating func lookedUp(_ lookup: Lookup, _ answer: Lookup.Answer, at now: Moment) {
+    self.now = now
+    server?.lookedUp(lookup, answer, at: now, effects: &effects)
+  }
+
   /// False if there were no events.
   mutating func drainServer() -> Bool {
     guard let raised = server?.takeEvents(), !raised.isEmpty else { return false }
@@ -37,6 +43,7 @@ extension AgentMachine {
     case .monitorStarted(let id, let level, let json, let plain):
       follow(.server(id), level: level, json: json, plain: plain)
     case .monitorEnded(let id): unfollow(.server(id))
+    case .lookUp(let lookup): events.append(.lookUp(lookup))
     case .storeCommitMark(let mark): events.append(.storeCommitMark(mark))
     case .leadership, .leaderChanged: break
     }

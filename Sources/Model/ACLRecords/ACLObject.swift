@@ -16,8 +16,14 @@ public protocol ACLObject: Record, Hashable, Sendable {
   var createIndex: UInt64 { get set }
   /// The log index of its last change in this region.
   var modifyIndex: UInt64 { get set }
+  /// Whether the authoritative region owns it, and the others copy it. Only a token can be local.
+  var isGlobal: Bool { get }
   /// Declares the fields that lists show, none of which is secret.
   mutating func declareListed(_ field: inout Fields)
+}
+
+extension ACLObject {
+  public var isGlobal: Bool { true }
 }
 
 /// A row of a list.
@@ -74,7 +80,7 @@ public struct ACLDeletion<Object: ACLObject>: Record {
 }
 
 /// The request for one object, for several, or for a list.
-public struct ACLQuery<Object: ACLObject>: Record {
+public struct ACLQuery<Object: ACLObject>: Record, Sendable {
   public var key = ""
   public var keys: [String] = []
   /// For `ACL.GetRoleByName`.

@@ -199,6 +199,7 @@ final class AgentShell: LoopDelegate {
         agent.finished($0, at: loop.moment)
       }
     case .resolve(let query): resolve(query)
+    case .lookUp(let lookup): lookUp(lookup)
     case .metricsWanted(let query): measure(query)
     case .statisticsWanted(let query):
       var reply: [UInt8] = []

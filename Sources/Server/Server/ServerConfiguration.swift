@@ -46,5 +46,8 @@ public struct ServerConfiguration: Sendable {
   /// Lines of events that are kept for later subscribers; 0 turns the event stream off.
   public var eventBufferSize = 100
 
+  /// The secret of the management token that the first leader makes by itself. Nil: `ACL.Bootstrap` makes one.
+  public var initialManagementSecret: String?
+
   public init(region: RegionConfiguration) { self.region = region }
 }

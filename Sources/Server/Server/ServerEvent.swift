@@ -39,6 +39,8 @@ public enum ServerEvent: Sendable {
   case monitorEnded(MonitorID)
   /// Keep this for `ServerRestoredState`. Nothing waits for the write, and losing it does no harm.
   case storeCommitMark(CommitMark)
+  /// Read this off the loop, and call `lookedUp`.
+  case lookUp(Lookup)
   case leadership(Bool)
   case leaderChanged(String?)
 }

@@ -94,6 +94,9 @@ extension ServerMachine {
       reply.set("Index", unsigned: index)
       core.respond(caller, &effects) { $0 += reply.encoded }
     case .writeMeta, .repeatable: core.respond(caller, &effects) { WriteMeta(index: index).encode(into: &$0) }
+    case .access(let answer):
+      let reply = answer.reply(core.replica.state.access, index: index)
+      core.respond(caller, &effects) { $0 += reply }
     case .bool: core.respond(caller, &effects) { $0.pack(isChecked) }
     case .updated:
       core.respond(caller, &effects) {
@@ -162,6 +165,7 @@ extension ServerMachine {
     }
     keyring.takeOver(&core, &effects)
     locks.takeOver(core)
+    acl.takeOver(&core, &effects)
     nodes.becomeLeader(&core, &effects)
     planning.becomeLeader(&core, &effects)
   }

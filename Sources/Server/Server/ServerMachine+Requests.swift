@@ -40,6 +40,7 @@ extension ServerMachine {
       try core.admit(request.method, request.options, request.body, from: core.origin(of: request.caller))
     }
     if request.options.region != own { return core.forward(request, toRegion: request.options.region, &effects) }
+    if try core.redirectsToAuthority(request, &effects) { return }
     switch row {
     case .everyServer(let handler), .agent(let handler):
       try core.authorize(&request)
@@ -114,6 +115,7 @@ extension ServerMachine {
   /// `System.GarbageCollect`.
   mutating func collectGarbage(_ request: borrowing Request, _ effects: inout Effects) {
     planning.forceCollection(&core, &effects)
+    acl.collect(olderThan: .zero, &core, &effects)
     nodes.collect(downFor: .zero, atOnce: true, &core, &effects)
     core.respond(request.caller, &effects, with: WriteMeta(index: 0))
   }
@@ -202,14 +204,8 @@ extension ServerMachine {
       surveyAnswered(id, outcome.isAnswer ? .init(server: nil, since: .zero, peer: peer) : nil, &effects)
     case .ping(let caller, let since, let peer):
       core.respondConnection(caller, since: outcome.isAnswer ? since : nil, peer: peer, &effects)
-    case .region(let purpose):
-      let answer: PeerAnswer =
-        switch outcome {
-        case .reply(let range): .reply(batch.bytes(range).copy())
-        case .remoteError(let range): .refused(batch.bytes(range).text())
-        case .failure(let failure): .none(failure.text(address: nil))
-        }
-      core.region.handleAnswer(answer, to: purpose, effects: &effects)
+    case .region(let purpose): core.region.handleAnswer(outcome.answer(in: batch), to: purpose, effects: &effects)
+    case .aclReplication: acl.replication.answered(call, outcome.answer(in: batch), &core, &effects)
     case nil: break
     }
   }
@@ -328,6 +324,14 @@ extension RPCMethod {
 }
 
 extension RPCOutcome {
+  fileprivate func answer(in batch: borrowing RPCEventBatch) -> PeerAnswer {
+    switch self {
+    case .reply(let range): .reply(batch.bytes(range).copy())
+    case .remoteError(let range): .refused(batch.bytes(range).text())
+    case .failure(let failure): .none(failure.text(address: nil))
+    }
+  }
+
   /// The peer said something, so it is alive.
   fileprivate var isAnswer: Bool { if case .failure = self { false } else { true } }
 }

@@ -25,6 +25,7 @@ public struct ServerMachine: ~Copyable {
   var streams = StreamService()
   var keyring = KeyringDuties()
   var locks = VariableLocks()
+  var acl = ACLService()
   var backlog = Backlog()
   /// Reused for the events of each turn.
   private var batch = RPCEventBatch()
@@ -117,7 +118,7 @@ public struct ServerMachine: ~Copyable {
   /// Everything here that has a deadline. One list, so that none can be forgotten in `deadline` or in `handleTimeout`.
   private enum Timer: CaseIterable {
     case region, rpc, requests, stateCheck, replica, nodes, operators, evaluations, planning, streams
-    case rotation, legacyKeys, locks, subscribers, streamTokens, backlog
+    case rotation, legacyKeys, locks, subscribers, streamTokens, acl, backlog
   }
 
   private func deadline(of timer: Timer) -> Instant? {
@@ -137,6 +138,7 @@ public struct ServerMachine: ~Copyable {
     case .locks: core.region.isEstablished ? locks.deadline : nil
     case .subscribers: streams.subscribers.heartbeatAt
     case .streamTokens: streams.reviewAt
+    case .acl: core.region.isEstablished ? acl.deadline : nil
     case .backlog: backlog.isEmpty && !core.pending.hasReleased && !core.drafts.hasNext ? nil : core.now.instant
     }
   }
@@ -169,6 +171,7 @@ public struct ServerMachine: ~Copyable {
       case .locks: locks.expire(&core, &effects)
       case .subscribers: streams.sendEventHeartbeats(&core, &effects)
       case .streamTokens: streams.review(&core, &effects)
+      case .acl: acl.handleTimeout(&core, &effects)
       case .backlog: break
       }
     }

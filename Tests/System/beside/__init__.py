@@ -8,12 +8,14 @@ import os
 
 from harness import sandbox
 
-from . import change_over, clients
+from . import access, access_answers, change_over, clients
 from .hosts import Site
 
 PARTS = {
     "their-clients": clients.theirs, "our-clients": clients.ours,
     "change-over": change_over.run, "change-over-snapshots": change_over.with_snapshots,
+    "acl-answers": access_answers.run, "acl-regions": access.regions,
+    "acl-change-over": access.run, "acl-change-over-snapshots": access.with_snapshots,
 }
 
 

@@ -40,7 +40,7 @@ def records(region):
     return {tuple(each[name] for name in names) for path, names in fields.items() for each in region.ask(path)}
 
 
-def replace(region, is_nomad):
+def replace(region, is_nomad, after_each=lambda: None):
     before, leader = records(region), region.ask("status/leader")
     for old in sorted(region.servers, key=lambda each: f"{each.address}:4647" == leader):
         known = [each.number for each in region.servers]
@@ -53,4 +53,5 @@ def replace(region, is_nomad):
         eventually(lambda: expect(old.process.poll() is None, False))
         region.servers.remove(old)
         region.await_voters()
+        after_each()
     expect(records(region) ^ before, set())

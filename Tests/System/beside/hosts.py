@@ -13,6 +13,8 @@ class Site:
     def __init__(self, part, nomad, nomadd):
         self.part, self.home, self.nomad, self.nomadd = part, pathlib.Path(sandbox.HOME), nomad, nomadd
         self.results, self.has_short_logs = [], False
+        # Settings of every agent, and the token for all requests.
+        self.common, self.token = "", None
         found = re.search(r"Nomad v(\d+)\.(\d+)\.\d+", subprocess.check_output([nomad, "version"], text=True))
         self.version_text, self.version = found[0], (int(found[1]), int(found[2]))
         self.has_variables = self.version >= (1, 4)
@@ -81,11 +83,13 @@ class Host(Agent):
         name, address = f"{'nomad' if is_nomad else 'nomadd'}-{number}", f"10.0.0.{number}"
         program = [site.nomad, "agent"] if is_nomad else [site.nomadd]
         super().__init__([*sandbox.add_machine(name, address), *program], name, address)
+        self.token = site.token
         self.start()
 
     def start(self):
         alone = "consul {\nauto_advertise = false\nserver_auto_join = false\nclient_auto_join = false\n}"
         self.settings = (alone if self.is_nomad else f'trusted_networks = ["{sandbox.ADDRESS}/32"]') + "\n" + self.role
+        self.settings += "\n" + self.site.common
         super().start()
 
     def follow(self, line, output):

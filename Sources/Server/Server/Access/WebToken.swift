@@ -8,25 +8,26 @@ import Workload
 
 /// A JSON Web Token presented by a caller.
 struct WebToken {
-  private static let maximumBytes = 8 << 10
-
-  let keyID: String
+  /// Both are empty if the header lacks them.
+  let keyID: String, algorithm: String
   /// Not to be trusted before it is `verified`.
   let claims: JSONValue
-  private let content: [UInt8]
-  private let signature: [UInt8]
+  /// What is signed.
+  let content: [UInt8]
+  let signature: [UInt8]
 
   /// Nil if the string is not a token, such as a node secret.
-  init?(_ text: String) {
+  init?(_ text: String, bytesMax: Int = 8 << 10) {
     // That is `{"` in base64.
-    guard text.hasPrefix("eyJ"), text.utf8.count <= Self.maximumBytes else { return nil }
+    guard text.hasPrefix("eyJ"), text.utf8.count <= bytesMax else { return nil }
     let bytes = Array(text.utf8)
     let parts = bytes.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-    guard parts.count == 3, let keyID = (try? JSONValue(parsing: Base64.decodeFromURL(parts[0])))?["kid"]?.string,
+    guard parts.count == 3, let header = try? JSONValue(parsing: Base64.decodeFromURL(parts[0])),
       let claims = try? JSONValue(parsing: Base64.decodeFromURL(parts[1])),
       let signature = try? Base64.decodeFromURL(parts[2])
     else { return nil }
-    (self.keyID, self.claims, self.signature) = (keyID, claims, signature)
+    (keyID, algorithm) = (header["kid"]?.string ?? "", header["alg"]?.string ?? "")
+    (self.claims, self.signature) = (claims, signature)
     content = Array(bytes[..<parts[1].endIndex])
   }
 

@@ -25,6 +25,10 @@ struct PendingWrites {
     case namespaceUse(String)
     case nodePoolUse(String)
     case rootKeyUse(String)
+    /// An ACL token, by its accessor, with its one-time token.
+    case token(String)
+    /// All policies, roles, auth methods and binding rules, and the ACL bootstrap.
+    case accessRules
     /// Entries whose subjects are not known.
     case anything
   }

@@ -15,6 +15,8 @@ enum CallPurpose: Sendable {
   case ping(for: CallerID, since: WallTime, peer: String)
   /// `Keyring.Get`, asked of another server.
   case legacyKey
+  /// A list or some objects, asked of the authoritative region.
+  case aclReplication
   case region(RegionQuery.Purpose)
 }
 

@@ -1,4 +1,5 @@
 import ACL
+import ACLRecords
 import State
 import Wire
 
@@ -162,13 +163,38 @@ extension RPCMethod {
     case .aclWhoAmI: .read(IdentityService.whoAmI)
     case .aclCreateClientIntroductionToken:
       .leader(needsRootKey: true) { try IdentityService.introduce($1, &$0.core, &$2) }
-    case .aclBootstrap, .aclResolveToken, .aclLogin, .aclUpsertPolicies, .aclDeletePolicies, .aclListPolicies,
-      .aclGetPolicy, .aclGetPolicies, .aclGetClaimPolicies, .aclUpsertTokens, .aclDeleteTokens, .aclListTokens,
-      .aclGetToken, .aclGetTokens, .aclUpsertOneTimeToken, .aclExchangeOneTimeToken, .aclExpireOneTimeTokens,
-      .aclUpsertRoles, .aclDeleteRolesByID, .aclListRoles, .aclGetRoleByID, .aclGetRoleByName, .aclGetRolesByID,
-      .aclUpsertAuthMethods, .aclDeleteAuthMethods, .aclListAuthMethods, .aclGetAuthMethod, .aclGetAuthMethods,
-      .aclUpsertBindingRules, .aclDeleteBindingRules, .aclListBindingRules, .aclGetBindingRule, .aclGetBindingRules:
-      .everyServer { _, _, _ in throw RequestError.invalid("ACL support disabled") }
+    case .aclBootstrap: .leader { try $0.acl.bootstrap($1, &$0.core, &$2) }
+    case .aclLogin: .leader { try $0.acl.login($1, &$0.core, &$2) }
+    case .aclUpsertOneTimeToken: .leader { try ACLService.makeOneTimeToken($1, &$0.core, &$2) }
+    case .aclExchangeOneTimeToken: .leader { try ACLService.exchange($1, &$0.core, &$2) }
+    case .aclExpireOneTimeTokens: .leader { ACLService.expireOneTimeTokens($1, &$0.core, &$2) }
+    case .aclResolveToken: .read(ACLReads<ACLToken>.resolve)
+    case .aclGetClaimPolicies: .read(ACLReads<ACLPolicy>.ofTask)
+    case .aclUpsertTokens: ACLWrites.upsert(ACLDrafter.token)
+    case .aclDeleteTokens: ACLWrites<ACLToken>.delete
+    case .aclListTokens: .read(ACLReads<ACLToken>.list)
+    case .aclGetToken: .read(ACLReads<ACLToken>.one)
+    case .aclGetTokens: .read(ACLReads<ACLToken>.several)
+    case .aclUpsertPolicies: ACLWrites.upsert(ACLDrafter.policy)
+    case .aclDeletePolicies: ACLWrites<ACLPolicy>.delete
+    case .aclListPolicies: .read(ACLReads<ACLPolicy>.list)
+    case .aclGetPolicy: .read(ACLReads<ACLPolicy>.one)
+    case .aclGetPolicies: .read(ACLReads<ACLPolicy>.several)
+    case .aclUpsertRoles: ACLWrites.upsert(ACLDrafter.role)
+    case .aclDeleteRolesByID: ACLWrites<ACLRole>.delete
+    case .aclListRoles: .read(ACLReads<ACLRole>.list)
+    case .aclGetRoleByID, .aclGetRoleByName: .read(ACLReads<ACLRole>.one)
+    case .aclGetRolesByID: .read(ACLReads<ACLRole>.several)
+    case .aclUpsertAuthMethods: ACLWrites.upsert(ACLDrafter.authMethod)
+    case .aclDeleteAuthMethods: ACLWrites<AuthMethod>.delete
+    case .aclListAuthMethods: .read(ACLReads<AuthMethod>.list)
+    case .aclGetAuthMethod: .read(ACLReads<AuthMethod>.one)
+    case .aclGetAuthMethods: .read(ACLReads<AuthMethod>.several)
+    case .aclUpsertBindingRules: ACLWrites.upsert(ACLDrafter.bindingRule)
+    case .aclDeleteBindingRules: ACLWrites<BindingRule>.delete
+    case .aclListBindingRules: .read(ACLReads<BindingRule>.list)
+    case .aclGetBindingRule: .read(ACLReads<BindingRule>.one)
+    case .aclGetBindingRules: .read(ACLReads<BindingRule>.several)
 
     // MARK: Not served
     case .hostVolumeList: .empty("Volumes", index: 1)

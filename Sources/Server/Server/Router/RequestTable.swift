@@ -195,6 +195,7 @@ enum ProposalAnswer: Hashable, Sendable {
   /// No answer yet: another entry follows.
   case removal(JobRemoval)
   case variable(VariableAnswer)
+  case access(ACLAnswer)
   /// These and `Index`.
   case fields(FieldMap)
   /// `{Index}`

@@ -88,6 +88,13 @@ public struct AccessTables: Hashable, Sendable {
   /// The role that has this name now.
   public func role(named name: String) -> ACLRole? { local.roleIDs[name].flatMap { roles[$0] } }
 
+  /// As a reply has it: the roles of a token have their present names, and those that were deleted are left out.
+  public func shown<Object: ACLObject>(_ object: Object) -> Object {
+    guard var token = object as? ACLToken else { return object }
+    token.roles = token.roles.compactMap { link in roles[link.id].map { .init(id: $0.id, name: $0.name) } }
+    return token as? Object ?? object
+  }
+
   /// Its own and those of its roles, whether they exist or not; a name may occur twice.
   public func policyNames(of token: ACLToken) -> [String] {
     token.policies + token.roles.flatMap { roles[$0.id]?.policies ?? [] }

@@ -24,8 +24,13 @@ public struct ACLStorage: Sendable {
   let payload: String
   /// As errors call one.
   public let noun: String
+  /// The first Nomad that understands its log entries; nil if all do.
+  public let firstRelease: String?
 
-  fileprivate init(log: UInt8, snapshot: UInt8, topic: String, payload: String? = nil, noun: String) {
+  fileprivate init(
+    log: UInt8, snapshot: UInt8, topic: String, payload: String? = nil, noun: String, since: String? = nil
+  ) {
+    firstRelease = since
     (upsert, delete) = (MessageType(rawValue: log), MessageType(rawValue: log + 1))
     (snapshotType, self.topic, self.payload, self.noun) = (snapshot, topic, payload ?? topic, noun)
   }
@@ -46,20 +51,21 @@ extension ACLToken: StoredACLObject {
 extension ACLRole: StoredACLObject {
   public static var table: AccessTable { .roles }
   public static var path: WritableKeyPath<AccessTables, ACLTable<Self>> { \.roles }
-  public static let storage = ACLStorage(log: 53, snapshot: 25, topic: "ACLRole", noun: "role")
+  public static let storage = ACLStorage(log: 53, snapshot: 25, topic: "ACLRole", noun: "role", since: "1.4.0")
 }
 
 extension AuthMethod: StoredACLObject {
   public static var table: AccessTable { .authMethods }
   public static var path: WritableKeyPath<AccessTables, ACLTable<Self>> { \.authMethods }
   public static let storage = ACLStorage(
-    log: 55, snapshot: 26, topic: "ACLAuthMethod", payload: "AuthMethod", noun: "auth method")
+    log: 55, snapshot: 26, topic: "ACLAuthMethod", payload: "AuthMethod", noun: "auth method", since: "1.5.4")
 }
 
 extension BindingRule: StoredACLObject {
   public static var table: AccessTable { .bindingRules }
   public static var path: WritableKeyPath<AccessTables, ACLTable<Self>> { \.bindingRules }
-  public static let storage = ACLStorage(log: 57, snapshot: 27, topic: "ACLBindingRule", noun: "binding rule")
+  public static let storage = ACLStorage(
+    log: 57, snapshot: 27, topic: "ACLBindingRule", noun: "binding rule", since: "1.5.0")
 }
 
 extension StoredACLObject {

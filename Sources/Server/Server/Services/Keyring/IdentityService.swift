@@ -14,7 +14,7 @@ enum IdentityService {
     switch query.caller.identity {
     case .unchecked: reply.token = .disabled
     case .anonymous: reply.token = .anonymous
-    case .token(let accessorID): reply.token = query.state.access.tokens[accessorID]
+    case .token(let accessorID): reply.token = query.state.access.tokens[accessorID].map(query.state.access.shown)
     case .node(let id, isSigned: false): reply.node = "\(id)"
     case .node, .workload, .introduction: reply.claims = WebToken(query.options.authToken)?.claims
     }

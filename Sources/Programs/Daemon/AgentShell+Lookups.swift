@@ -1,0 +1,34 @@
+import Agent
+import Base
+import Durable
+import Reactor
+import Server
+
+/// What a server wants to know from outside the cluster.
+extension AgentShell {
+  func lookUp(_ lookup: Lookup) {
+    let directory = configuration.serverDirectory
+    loop.submitWork { () -> Lookup.Answer in
+      switch lookup {
+      case .bootstrapReset:
+        Result { try directory.flatMap { try SmallFile($0 + "/acl-bootstrap-reset").read() } ?? [] }
+          .mapError { RPCErrorMessage("\($0)") }
+      case .document(let url, let authorities): Self.fetch(url, trusting: authorities)
+      }
+    } completion: { [unowned self] in
+      agent.lookedUp(lookup, $0, at: loop.moment)
+    }
+  }
+
+  /// By `curl`, like artifacts: it knows proxies and redirects, and the agent does not load its libraries.
+  private static func fetch(_ url: String, trusting authorities: String) -> Lookup.Answer {
+    var words = [
+      "curl", "--disable", "--silent", "--show-error", "--fail", "--globoff", "--location", "--max-redirs", "5",
+      "--proto", "=http,https", "--proto-redir", "=https", "--max-time", "8", "--url", url,
+    ]
+    // Only these count, and so the system's directory is replaced by one without certificates.
+    if !authorities.isEmpty { words += ["--cacert", "/dev/stdin", "--capath", "/dev/null"] }
+    let call = ProgramCall(words, input: Array(authorities.utf8), within: .seconds(10))
+    return call.isSuccess ? .success(call.output) : .failure(RPCErrorMessage(String(call.errors.prefix { $0 != "\n" })))
+  }
+}

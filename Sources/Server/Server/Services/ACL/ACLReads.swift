@@ -1,0 +1,134 @@
+import ACL
+import ACLRecords
+import Base
+import Policies
+import State
+import Wire
+
+/// Reads of ACL objects. A management token sees all of them; anybody else sees what gives them their own rights.
+struct ACLReads<Object: StoredACLObject>: Sendable {
+  private let query: StateQuery
+  /// Nil: all.
+  private let visible: Set<String>?
+
+  private init(_ query: StateQuery) throws(RequestError) {
+    self.query = query
+    visible = try Self.visibleKeys(query)
+  }
+
+  private static func visibleKeys(_ query: StateQuery) throws(RequestError) -> Set<String>? {
+    // The table of methods leaves auth methods and binding rules to management tokens, except for the list of methods.
+    if query.caller.rights.isManagement || Object.table == .authMethods { return nil }
+    let access = query.state.access
+    switch (Object.table, query.caller.identity, query.token) {
+    case (.policies, _, let token?): return Set(access.policyNames(of: token))
+    case (.policies, .workload(let scope), _): return Set(access.policies(of: scope).map(\.name))
+    case (.policies, .node(_, isSigned: true), _): return []
+    case (.roles, _, let token?): return Set(token.roles.map(\.id))
+    case (.tokens, .token(let accessor), _): return [accessor]
+    default: throw .denied
+    }
+  }
+
+  private var table: ACLTable<Object> { query.state.access[keyPath: Object.path] }
+
+  private func reading(
+    index: UInt64? = nil, isLong: Bool = false, _ declare: @escaping @Sendable (inout Fields) -> Void
+  ) -> Reading {
+    Reading(
+      topic: .access(Object.table), index: index ?? query.state.index(ofAccess: Object.table), isLong: { isLong }
+    ) { meta in
+      var (meta, reply) = (meta, [UInt8]())
+      Fields.write(into: &reply) {
+        declare(&$0)
+        $0.embed(&meta)
+      }
+      return reply
+    }
+  }
+
+  private func reading(_ object: Object?) -> Reading {
+    let shown = object.map(query.state.access.shown)
+    return reading(index: object?.modifyIndex) { $0.derived(Object.names.one, shown) }
+  }
+
+  private func reading(_ objects: [Object]) -> Reading {
+    let shown = NameMap(objects.map { ($0.key, query.state.access.shown($0)) })
+    return reading(isLong: objects.count > 64) { $0.derived(Object.names.many, shown, .neverNil) }
+  }
+
+  /// `ACL.GetToken` and its kin. Whoever may not see an object does not learn whether it exists.
+  static func one(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> Reading {
+    let reads = try Self(query)
+    let key = asked.roleName.isEmpty ? asked.key : query.state.access.role(named: asked.roleName)?.id ?? ""
+    // Everybody has this policy, by leaving their token at home.
+    let isPublic = Object.table == .policies && ACLToken.anonymous.policies.contains(key)
+    guard isPublic || reads.visible?.contains(key) != false else { throw RequestError.denied }
+    guard var policy = reads.table[key] as? ACLPolicy else { return reads.reading(reads.table[key]) }
+    // Rules that a later Nomad has stored may be beyond us; their text is shown all the same.
+    let parsed = try? PolicyDocument(parsing: policy.rules, as: .stored)
+    policy.parsedRules = parsed.map { Encoded(bytes: $0.packed) } ?? Encoded()
+    return reads.reading(policy as? Object)
+  }
+
+  /// `ACL.GetPolicies` and its kin: a map by key, without those that do not exist.
+  static func several(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> Reading {
+    let reads = try Self(query)
+    guard reads.visible?.isSuperset(of: asked.keys) != false else { throw RequestError.denied }
+    return reads.reading(Set(asked.keys).sorted().compactMap { reads.table[$0] })
+  }
+
+  /// `ACL.ListPolicies` and its kin. As in Nomad, only tokens come in pages.
+  static func list(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> Reading {
+    let reads = try Self(query)
+    let (options, index) = (query.options, query.state.index(ofAccess: Object.table))
+    let isLong = reads.visible == nil && reads.table.count > LongList.length
+    return Reading(topic: .access(Object.table), index: index, isLong: { isLong }) { meta in
+      var found = reads.visible?.sorted().compactMap { reads.table[$0] } ?? reads.table.filter { _ in true }
+      found.removeAll { !$0.key.hasPrefix(options.prefix) || asked.isGlobalOnly && !$0.isGlobal }
+      var (meta, reply) = (meta, [UInt8]())
+      if Object.table == .tokens {
+        let listing = Listing<Object>(
+          token: { PageToken(index: options.prefix.isEmpty ? $0.createIndex : nil, name: $0.key) },
+          pack: { ACLStub($0).pack(into: &$2) })
+        (found, meta.nextToken) = try listing.page(found, options)
+      }
+      Fields.write(into: &reply) {
+        $0.derived(Object.names.many, found.map(ACLStub.init))
+        $0.embed(&meta)
+      }
+      return reply
+    }
+  }
+}
+
+extension ACLReads<ACLPolicy> {
+  /// `ACL.GetClaimPolicies`: those that are bound to the calling task.
+  static func ofTask(_ query: StateQuery) throws -> Reading {
+    guard case .workload(let scope) = query.caller.identity else { throw RequestError.denied }
+    return try Self(query).reading(query.state.access.policies(of: scope))
+  }
+}
+
+extension ACLReads<ACLToken> {
+  /// `ACL.ResolveToken`, with which clients before Nomad 1.5 look up a secret.
+  static func resolve(_ asked: ACLToken, _ query: StateQuery) throws -> Reading {
+    guard !asked.secretID.isEmpty else { throw RequestError.refused("acl token lookup failed: missing secret id") }
+    // Those clients know nothing of expiry.
+    let token = query.state.access.token(secret: asked.secretID).flatMap { $0.isExpired(at: query.now) ? nil : $0 }
+    return Self(unchecked: query).reading(token)
+  }
+
+  private init(unchecked query: StateQuery) { (self.query, visible) = (query, []) }
+}
+
+extension StateQuery {
+  /// The caller's token, which is the anonymous one if it sent none. Nil for a node or a task.
+  var token: ACLToken? {
+    switch caller.identity {
+    case .anonymous: .anonymous
+    case .token(let accessor): state.access.tokens[accessor]
+    default: nil
+    }
+  }
+}

@@ -1,0 +1,198 @@
+import ACLRecords
+import Base
+import RPC
+import Raft
+import Region
+import State
+import Wire
+
+/// Copies policies, roles, global tokens, auth methods and binding rules from the authoritative region, on the leader
+/// of any other.
+///
+/// Each table has its own rounds: wait for a change of the list, delete what is gone, fetch what has another hash.
+struct ACLReplication {
+  private struct Follower {
+    enum Step {
+      /// Next: `listing`.
+      case resting(until: Instant)
+      /// Next: `fetching` or `resting`.
+      case listing(CallID)
+      /// Next: `resting`. `index` is that of the list; 0 if more is left to fetch.
+      case fetching(CallID, index: UInt64)
+    }
+
+    let table: AccessTable
+    var step: Step
+    /// Of the last list that our table is equal to.
+    var index: UInt64 = 0
+    /// Our last entry; lists are compared with the applied state.
+    var written = LogIndex(0)
+    var pause = ACLReplication.roundPause
+  }
+
+  private static let roundPause = Interval.milliseconds(100)
+  private static let pauseMax = Interval.seconds(30)
+  private static let blockingTime = Interval.seconds(60)
+  private static let objectsPerFetch = 256
+  private static let entryBytes = 256 << 10
+
+  private var followers: [Follower] = []
+  /// The token is known to be a management token. To another one a list of policies shows only its own, and we would
+  /// delete the rest.
+  private var isManagement = false
+
+  var deadline: Instant? {
+    followers.reduce(nil) { if case .resting(let until) = $1.step { earliest($0, until) } else { $0 } }
+  }
+
+  /// Answers to the calls of an earlier start are ignored.
+  mutating func start(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard !core.configuration.acl.replicationToken.isEmpty else {
+      return effects.log.log(
+        .error, "nomad.acl", "ACLs are not replicated: set acl.replication_token to a management token of the region",
+        ["authoritative_region": core.configuration.acl.authoritativeRegion])
+    }
+    let now = core.now.instant
+    followers = AccessTable.allCases.map { Follower(table: $0, step: .resting(until: now)) }
+    isManagement = false
+  }
+
+  mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+    for position in followers.indices {
+      guard case .resting(let until) = followers[position].step, until <= core.now.instant else { continue }
+      let follower = followers[position]
+      guard isManagement || follower.table == .tokens, core.replica.appliedIndex >= follower.written else {
+        followers[position].step = .resting(until: core.now.instant + (isManagement ? Self.roundPause : Self.pauseMax))
+        continue
+      }
+      do throws(RequestError) {
+        followers[position].step = .listing(try call(follower.table.objects, after: follower.index, &core, &effects))
+      } catch {
+        failed(position, error.text, core, &effects)
+      }
+    }
+  }
+
+  mutating func answered(_ id: CallID, _ answer: PeerAnswer, _ core: inout ServerCore, _ effects: inout Effects) {
+    let position = followers.firstIndex {
+      switch $0.step {
+      case .listing(let call), .fetching(let call, _): call == id
+      case .resting: false
+      }
+    }
+    guard let position, core.region.isEstablished else { return }
+    switch answer {
+    case .reply(let reply):
+      do { try proceed(position, followers[position].table.objects, reply.bytes, &core, &effects) } catch {
+        failed(position, RequestError(error).text, core, &effects)
+      }
+    case .refused(let text), .none(let text): failed(position, text, core, &effects)
+    }
+  }
+
+  private mutating func proceed<Object: StoredACLObject>(
+    _ position: Int, _: Object.Type, _ reply: RawSpan, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws {
+    var follower = followers[position]
+    let rest = Follower.Step.resting(until: core.now.instant + Self.roundPause)
+    if case .fetching(_, let index) = follower.step {
+      store(try ACLReply<Object, NameMap<Object>>(decoding: reply).content?.values ?? [], &core, &effects)
+      (follower.index, follower.step, follower.pause) = (index, rest, Self.roundPause)
+    } else {
+      let list = try ACLReply<Object, [ACLStub<Object>]>(decoding: reply)
+      let changed = try compare(list.content?.map(\.object) ?? [], &core, &effects)
+      if changed.isEmpty {
+        (follower.index, follower.step, follower.pause) = (list.index, rest, Self.roundPause)
+      } else {
+        let some = Array(changed.prefix(Self.objectsPerFetch))
+        let id = try call(Object.self, for: some, &core, &effects)
+        follower.step = .fetching(id, index: some.count == changed.count ? list.index : 0)
+      }
+    }
+    follower.written = core.region.raft.lastLogIndex
+    followers[position] = follower
+    guard Object.table == .tokens, !isManagement else { return }
+    isManagement = true
+    for other in followers.indices where other != position {
+      if case .resting = followers[other].step { followers[other].step = .resting(until: core.now.instant) }
+    }
+  }
+
+  /// Deletes what is not listed, and returns the keys of what we lack or have in another version.
+  private func compare<Object: StoredACLObject>(
+    _ listed: [Object], _ core: inout ServerCore, _ effects: inout Effects
+  ) throws(RequestError) -> [String] {
+    let (access, keys) = (core.replica.state.access, Set(listed.map(\.key)))
+    let table = access[keyPath: Object.path]
+    var gone = Set(table.filter { $0.isGlobal && !keys.contains($0.key) }.map(\.key))
+    // A role whose name has passed to another would block that one. It comes back with its own new name.
+    for role in listed as? [ACLRole] ?? [] {
+      if let holder = access.role(named: role.name), holder.id != role.id { gone.insert(holder.id) }
+    }
+    let changed = listed.filter { table[$0.key]?.hash != $0.hash }.map(\.key)
+    if !changed.isEmpty, let release = Object.storage.firstRelease { try core.requireServers(since: release) }
+    core.delete(gone.sorted(), of: Object.self, &effects)
+    return changed
+  }
+
+  private func store<Object: StoredACLObject>(_ objects: [Object], _ core: inout ServerCore, _ effects: inout Effects) {
+    var (batch, bytes) = (ACLUpsert<Object>([], allowsMissingLinks: true), 0)
+    for (position, object) in objects.enumerated() {
+      batch.objects.append(object)
+      bytes += object.packed.count
+      guard bytes >= Self.entryBytes || position == objects.count - 1 else { continue }
+      core.proposeOwn(Object.storage.upsert.entry(batch), &effects)
+      (batch.objects, bytes) = ([], 0)
+    }
+  }
+
+  /// Asks for the objects with these keys or, without keys, for the list. Only their leader may answer: a stale list
+  /// would bring back a token that was revoked.
+  private func call<Object: StoredACLObject>(
+    _: Object.Type, for keys: [String] = [], after index: UInt64 = 0, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws(RequestError) -> CallID {
+    let settings = core.configuration.acl
+    let servers = core.region.directory.alive(inRegion: settings.authoritativeRegion)
+    guard !servers.isEmpty else { throw .refused(core.noPathText(to: settings.authoritativeRegion)) }
+    var (query, options) = (ACLQuery<Object>(keys: keys), QueryOptions(region: settings.authoritativeRegion))
+    query.isGlobalOnly = true
+    (options.authToken, options.minimumQueryIndex) = (settings.replicationToken, index)
+    options.maximumQueryTime = Self.blockingTime
+    let methods = Object.table.replicationMethods
+    let id = core.rpc.call(
+      keys.isEmpty ? methods.list : methods.fetch, to: servers[effects.random.below(servers.count)].address,
+      deadline: core.now.instant + Self.blockingTime + Self.pauseMax, at: core.now.instant, effects: &effects
+    ) { out in
+      Fields.write(into: &out) {
+        $0.embed(&query)
+        $0.embed(&options)
+      }
+    }
+    core.calls[id] = .aclReplication
+    return id
+  }
+
+  private mutating func failed(_ position: Int, _ text: String, _ core: borrowing ServerCore, _ effects: inout Effects)
+  {
+    let table = followers[position].table
+    if table == .tokens { isManagement = false }
+    followers[position].pause = min(followers[position].pause * 2, Self.pauseMax)
+    followers[position].step = .resting(until: core.now.instant + followers[position].pause)
+    followers[position].index = 0
+    effects.log.logSparingly(
+      .error, "nomad.acl", "cannot replicate ACLs; check acl.replication_token and the way to the authoritative region",
+      ["table": table.rawValue, "error": text], at: core.now.instant)
+  }
+}
+
+extension AccessTable {
+  fileprivate var replicationMethods: (list: RPCMethod, fetch: RPCMethod) {
+    switch self {
+    case .policies: (.aclListPolicies, .aclGetPolicies)
+    case .tokens: (.aclListTokens, .aclGetTokens)
+    case .roles: (.aclListRoles, .aclGetRolesByID)
+    case .authMethods: (.aclListAuthMethods, .aclGetAuthMethods)
+    case .bindingRules: (.aclListBindingRules, .aclGetBindingRules)
+    }
+  }
+}

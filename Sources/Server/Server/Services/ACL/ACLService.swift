@@ -1,0 +1,125 @@
+import ACL
+import ACLRecords
+import Base
+import State
+import Wire
+
+/// What the leader does about ACLs besides plain reads and writes: the bootstrap, one-time tokens, logins, collecting
+/// expired tokens, and following the authoritative region.
+struct ACLService {
+  var lookups = Lookups()
+  var replication = ACLReplication()
+  private var collectAt: Instant?
+
+  private static let collectionInterval = Interval.minutes(5)
+  private static let oneTimeLife = Interval.minutes(10)
+
+  /// Only meaningful while this server leads.
+  var deadline: Instant? { earliest(collectAt, replication.deadline) }
+
+  /// This server has begun to lead, or its state was replaced.
+  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard core.configuration.acl.isEnabled else { return }
+    collectAt = core.now.instant + Self.collectionInterval
+    guard core.isAuthoritative else { return replication.start(&core, &effects) }
+    guard let secret = core.configuration.initialManagementSecret, core.replica.state.bootstrapIndex == 0 else {
+      return
+    }
+    // Before any request is served, so that no stranger can be first.
+    core.proposeOwn(MessageType.aclBootstrap.entry(Self.bootstrap(secret, core, &effects)), &effects)
+    core.noteChange(to: [.accessRules])
+  }
+
+  mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+    replication.handleTimeout(&core, &effects)
+    guard let due = collectAt, due <= core.now.instant else { return }
+    collectAt = core.now.instant + Self.collectionInterval
+    collect(olderThan: core.configuration.acl.tokenGCThreshold, &core, &effects)
+  }
+
+  /// Deletes the expired tokens that were made at least `age` ago, and that this region owns.
+  func collect(olderThan age: Interval, _ core: inout ServerCore, _ effects: inout Effects) {
+    let (now, ownsGlobal) = (core.now.wall, core.isAuthoritative)
+    let latest = (Interval.nanoseconds(now.unixNanoseconds) - age).nanoseconds
+    let accessors = core.replica.state.access.tokens.filter {
+      $0.isExpired(at: now) && (ownsGlobal || !$0.isGlobal) && $0.createTime.wall.unixNanoseconds <= latest
+    }.map(\.key)
+    core.delete(accessors, of: ACLToken.self, &effects)
+  }
+
+  // MARK: Bootstrap
+
+  private static func bootstrap(_ secret: String, _ core: borrowing ServerCore, _ effects: inout Effects)
+    -> ACLBootstrap
+  {
+    var token = ACLToken()
+    (token.accessorID, token.secretID, token.createTime) = (effects.random.uuid(), secret, GoTime(core.now.wall))
+    (token.name, token.type, token.isGlobal) = ("Bootstrap Token", ACLToken.management, true)
+    token.hash = token.computedHash
+    var message = ACLBootstrap()
+    (message.token, message.resetIndex) = (token, core.replica.state.bootstrapIndex)
+    return message
+  }
+
+  /// `ACL.Bootstrap`. Whoever can write the index of the last one into a file on the leader may repeat it.
+  mutating func bootstrap(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    if core.defers(request, until: [.accessRules], &effects) { return }
+    let last = core.replica.state.bootstrapIndex
+    if last > 0 {
+      guard let file = try lookups.answer(to: .bootstrapReset, within: .zero, for: request, &core) else { return }
+      let text = String(decoding: try file.mapError { RequestError.refused($0.text) }.get(), as: UTF8.self)
+      guard let index = text.split(whereSeparator: \.isWhitespace).first.flatMap({ UInt64($0) }) else {
+        throw RequestError.invalid("ACL bootstrap already done (reset index: \(last))")
+      }
+      guard index == last else {
+        throw RequestError.invalid("Invalid bootstrap reset index (specified \(index), reset index: \(last))")
+      }
+    } else if core.configuration.initialManagementSecret != nil {
+      throw RequestError.invalid("this cluster makes its own management token; 'nomadd env' on a server prints it")
+    }
+    let own = try ACLBootstrap(decoding: request.body).secret
+    guard own.isEmpty || RecordID<ACLToken>(own) != nil && core.replica.state.access.token(secret: own) == nil else {
+      throw RequestError.invalid("invalid acl token")
+    }
+    let message = Self.bootstrap(own.isEmpty ? try ACLDrafter.newSecret() : own, core, &effects)
+    let answer = ACLAnswer.stored(.tokens, [message.token.key])
+    core.propose(MessageType.aclBootstrap.entry(message), .access(answer), request.caller, &effects)
+    core.noteChange(to: [.accessRules])
+  }
+
+  // MARK: One-time tokens
+
+  /// `ACL.UpsertOneTimeToken`. It replaces the token's last one, so there are never more of them than tokens.
+  static func makeOneTimeToken(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws
+  {
+    guard case .token(let accessor) = request.from.identity, core.replica.state.access.tokens[accessor] != nil else {
+      throw RequestError.denied
+    }
+    if core.defers(request, until: [.token(accessor)], &effects) { return }
+    var token = OneTimeToken()
+    (token.accessorID, token.secretID) = (accessor, try ACLDrafter.newSecret())
+    token.expiresAt = GoTime(WallTime(unixNanoseconds: core.now.wall.unixNanoseconds + oneTimeLife.nanoseconds))
+    core.propose(
+      MessageType.oneTimeTokenUpsert.entry(token), .access(.oneTime(token.secretID)), request.caller, &effects)
+    core.noteChange(to: [.token(accessor)])
+  }
+
+  /// `ACL.ExchangeOneTimeToken`. Of two requests at the same moment, the second waits and then finds nothing.
+  static func exchange(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let (access, now) = (core.replica.state.access, core.now.wall)
+    guard let found = access.oneTimeToken(secret: try OneTimeToken(decoding: request.body).secretID),
+      found.expiresAt.wall >= now, access.tokens[found.accessorID]?.isExpired(at: now) == false
+    else { throw RequestError.denied }
+    if core.defers(request, until: [.token(found.accessorID)], &effects) { return }
+    let entry = MessageType.oneTimeTokenDelete.entry(ACLDeletion<ACLToken>([found.accessorID]))
+    core.propose(entry, .access(.exchange(found.accessorID)), request.caller, &effects)
+    core.noteChange(to: [.token(found.accessorID)])
+  }
+
+  /// `ACL.ExpireOneTimeTokens`.
+  static func expireOneTimeTokens(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
+    var message = OneTimeToken.Expiry()
+    message.time = GoTime(core.now.wall)
+    core.propose(MessageType.oneTimeTokenExpiry.entry(message), .writeMeta, request.caller, &effects)
+  }
+}

@@ -1,0 +1,71 @@
+import Base
+import RPC
+import State
+
+/// Something outside the cluster that only the shell can read.
+public enum Lookup: Hashable, Sendable {
+  /// The file `acl-bootstrap-reset` in the server's directory; no bytes if there is none.
+  case bootstrapReset
+  /// The body of a GET. `authorities` are the certificates to trust, in PEM; empty for those of the system.
+  case document(url: String, authorities: String)
+
+  /// The bytes, or why there are none.
+  public typealias Answer = Result<[UInt8], RPCErrorMessage>
+}
+
+/// Recent lookups, and the requests that wait for one. Strangers can cause them, so equal ones are shared and few run.
+struct Lookups {
+  /// No answer is kept for longer.
+  static let lifeMax = Interval.minutes(10)
+  /// Each takes a thread of the pool.
+  private static let runningMax = 2
+  private static let waitingMax = 256
+  private static let failureLife = Interval.seconds(5)
+
+  private var answers: [Lookup: (answer: Lookup.Answer, at: Instant)] = [:]
+  /// In the order of their start; the first ones are running.
+  private var lines: [(lookup: Lookup, requests: [RequestTable.Kept])] = []
+
+  /// An answer that is at most `age` old. If there is none, the request is kept and served again when it has come.
+  mutating func answer(
+    to lookup: Lookup, within age: Interval, for request: borrowing Request, _ core: inout ServerCore
+  ) throws(RequestError) -> Lookup.Answer? {
+    if let known = answers[lookup] {
+      let life = if case .success = known.answer { age } else { min(age, Self.failureLife) }
+      if core.now.instant <= known.at + life { return known.answer }
+    }
+    let position = lines.firstIndex { $0.lookup == lookup } ?? lines.count
+    if position == lines.count {
+      lines.append((lookup, []))
+      if position < Self.runningMax { core.events.append(.lookUp(lookup)) }
+    }
+    guard lines[position].requests.count < Self.waitingMax, request.body.byteCount <= 128 << 10 else {
+      throw .refused(RPCErrorText.coded(429, "too much is waiting for the same answer from outside; try again"))
+    }
+    lines[position].requests.append(core.keep(request, until: core.now.instant))
+    return nil
+  }
+
+  /// Returns the requests to serve again.
+  mutating func finish(_ lookup: Lookup, _ answer: Lookup.Answer, _ core: inout ServerCore) -> [RequestTable.Kept] {
+    let now = core.now.instant
+    answers = answers.filter { now <= $0.value.at + Self.lifeMax }
+    answers[lookup] = (answer, now)
+    guard let position = lines.firstIndex(where: { $0.lookup == lookup }) else { return [] }
+    let line = lines.remove(at: position)
+    if lines.count >= Self.runningMax { core.events.append(.lookUp(lines[Self.runningMax - 1].lookup)) }
+    return line.requests
+  }
+}
+
+extension ServerMachine {
+  /// The answer to `.lookUp`.
+  public mutating func lookedUp(_ lookup: Lookup, _ answer: Lookup.Answer, at now: Moment, effects: inout Effects) {
+    core.advance(to: now)
+    for var kept in acl.lookups.finish(lookup, answer, &core) {
+      kept.until = now.instant + ServerCore.leaderHold
+      serve(kept, &effects)
+    }
+    settle(&effects)
+  }
+}

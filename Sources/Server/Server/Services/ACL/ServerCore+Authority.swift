@@ -1,0 +1,66 @@
+import ACLRecords
+import Base
+import State
+import Wire
+
+/// Everything about ACLs except local tokens belongs to one region, the authoritative one.
+extension ServerCore {
+  private static let deletionsPerEntry = 4096
+
+  var isAuthoritative: Bool {
+    [configuration.region.name, ""].contains(configuration.acl.authoritativeRegion)
+  }
+
+  /// Throws if ACLs are off. Sends a write to the authoritative region if that one owns its object, and returns true.
+  /// The token is judged there. Every server asks this, so a follower that does not know an object yet is corrected by
+  /// its leader.
+  mutating func redirectsToAuthority(_ request: borrowing Request, _ effects: inout Effects) throws -> Bool {
+    guard request.method.needsACLs else { return false }
+    guard configuration.acl.isEnabled else { throw RequestError.invalid("ACL support disabled") }
+    guard !isAuthoritative, try isGlobalWrite(request) else { return false }
+    let home = configuration.acl.authoritativeRegion
+    let earlier = request.body.text(at: "NomaddRedirectedBy")
+    guard earlier.isEmpty else {
+      throw RequestError.refused(
+        "the region \(earlier.quoted) takes \(configuration.region.name.quoted) for authoritative, and that one takes "
+          + "\(home.quoted); set the same server.authoritative_region on all servers")
+    }
+    var body: [UInt8] = []
+    var rest = try EncodedFields(of: request.body, without: ["Region", "NomaddRedirectedBy"])
+    Fields.write(into: &body) {
+      $0.derived("NomaddRedirectedBy", configuration.region.name)
+      $0.derived("Region", home)
+      $0.rest(&rest)
+    }
+    forward(Request(request.caller, request.method, request.name, body.bytes), toRegion: home, &effects)
+    return true
+  }
+
+  private func isGlobalWrite(_ request: borrowing Request) throws(WireError) -> Bool {
+    let access = replica.state.access
+    return switch request.method {
+    case .aclBootstrap, .aclUpsertPolicies, .aclDeletePolicies, .aclUpsertRoles, .aclDeleteRolesByID,
+      .aclUpsertAuthMethods, .aclDeleteAuthMethods, .aclUpsertBindingRules, .aclDeleteBindingRules:
+      true
+    case .aclUpsertTokens: try ACLUpsert<ACLToken>(decoding: request.body).objects.contains(where: \.isGlobal)
+    case .aclDeleteTokens:
+      try ACLDeletion<ACLToken>(decoding: request.body).keys.contains { access.tokens[$0]?.isGlobal == true }
+    case .aclLogin: access.authMethods[try LoginRequest(decoding: request.body).method]?.tokenLocality == "global"
+    default: false
+    }
+  }
+
+  /// Deletes objects on the leader's own account.
+  mutating func delete<Object: StoredACLObject>(_ keys: [String], of _: Object.Type, _ effects: inout Effects) {
+    for start in stride(from: 0, to: keys.count, by: Self.deletionsPerEntry) {
+      let some = Array(keys[start...].prefix(Self.deletionsPerEntry))
+      proposeOwn(Object.storage.delete.entry(ACLDeletion<Object>(some)), &effects)
+    }
+  }
+}
+
+extension RPCMethod {
+  fileprivate var needsACLs: Bool {
+    self != .aclWhoAmI && self != .aclCreateClientIntroductionToken && name.utf8.starts(with: "ACL.".utf8)
+  }
+}

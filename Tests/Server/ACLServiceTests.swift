@@ -1,0 +1,115 @@
+import ACLRecords
+import Base
+import JSON
+import Server
+import State
+import Testing
+import Wire
+
+/// What needs control of the clock, or of the order of requests. `Tests/System` compares the answers with Nomad's.
+@Suite struct ACLServiceTests {
+  private static let secret = "11111111-1111-1111-1111-111111111111"
+  private let server: LoneServer
+
+  init() throws {
+    server = try LoneServer {
+      $0.acl.isEnabled = true
+      $0.initialManagementSecret = Self.secret
+    }
+  }
+
+  @discardableResult
+  private func call(_ method: RPCMethod, _ fields: JSONObject = [:], as token: String = secret) throws -> JSONObject {
+    var fields = fields
+    fields["AuthToken"] = .string(token)
+    return try server.call(method, fields)
+  }
+
+  private func refusal(_ method: RPCMethod, _ fields: JSONObject = [:], as token: String = secret) -> String {
+    #expect(throws: RPCErrorMessage.self) { try call(method, fields, as: token) }?.text ?? ""
+  }
+
+  private func makeToken(life: Interval = .zero) throws -> ACLToken {
+    let posted: JSONValue = ["Type": "management", "ExpirationTTL": .integer(life.nanoseconds)]
+    let accessor = try call(.aclUpsertTokens, ["Tokens": [posted]])["Tokens"]?.array?.first?["AccessorID"]?.string
+    return try #require(server.state.access.tokens[accessor ?? ""])
+  }
+
+  private func oneTimeSecret(of token: ACLToken) throws -> JSONObject {
+    ["OneTimeSecretID": try call(.aclUpsertOneTimeToken, as: token.secretID)["OneTimeToken"]?["OneTimeSecretID"] ?? ""]
+  }
+
+  @Test func `the first leader makes the configured token before anybody can bootstrap`() throws {
+    #expect(server.state.access.token(secret: Self.secret)?.isManagement == true)
+    let index = server.state.bootstrapIndex
+    #expect(refusal(.aclBootstrap, as: "").hasSuffix("ACL bootstrap already done (reset index: \(index))"))
+    server.lookups[.bootstrapReset] = Array("\(index)\n".utf8)
+    server.pass(.seconds(1))
+    try call(.aclBootstrap, as: "")
+    #expect(refusal(.aclBootstrap, as: "").contains("Invalid bootstrap reset index"))
+    #expect(server.state.access.tokens.count == 2)
+  }
+
+  @Test func `of two bootstraps at once, one succeeds`() throws {
+    let fresh = try LoneServer { $0.acl.isEnabled = true }
+    #expect(
+      fresh.together([(.aclBootstrap, [:]), (.aclBootstrap, [:])]).map { (try? $0.get()) != nil } == [true, false])
+    #expect(fresh.state.access.tokens.count == 1)
+  }
+
+  @Test func `a token is refused from its expiry on, and collected by its age`() throws {
+    let (short, long) = (try makeToken(life: .minutes(1)), try makeToken(life: .hours(2)))
+    try call(.aclListTokens, as: short.secretID)
+    server.pass(.seconds(61))
+    #expect(refusal(.aclListTokens, as: short.secretID) == "Permission denied")
+    #expect(try call(.aclResolveToken, ["SecretID": .string(short.secretID)])["Token"]?.object == nil)
+    server.pass(.minutes(50))
+    #expect(server.state.access.tokens[short.key] != nil)
+    server.pass(.minutes(15))
+    #expect(server.state.access.tokens[short.key] == nil && server.state.access.tokens[long.key] != nil)
+    let young = try makeToken(life: .minutes(1))
+    server.pass(.seconds(61))
+    try call(.systemGarbageCollect)
+    #expect(server.state.access.tokens[young.key] == nil && server.state.access.tokens.count == 2)
+  }
+
+  @Test func `a change keeps a token's secret and expiry, and does not overtake its deletion`() throws {
+    let token = try makeToken(life: .hours(1))
+    let changed: JSONValue = [
+      "AccessorID": .string(token.key), "Name": "new", "Type": "management",
+      "ExpirationTTL": .integer(token.expirationTTL.nanoseconds),
+    ]
+    try call(.aclUpsertTokens, ["Tokens": [changed]])
+    let stored = server.state.access.token(secret: token.secretID)
+    #expect(stored?.name == "new" && stored?.expiry == token.expiry && stored?.hash != token.hash)
+    let results = server.together([
+      (.aclDeleteTokens, ["AccessorIDs": [.string(token.key)], "AuthToken": .string(Self.secret)]),
+      (.aclUpsertTokens, ["Tokens": [changed], "AuthToken": .string(Self.secret)]),
+    ])
+    #expect(results.map { (try? $0.get()) != nil } == [true, false] && server.state.access.tokens[token.key] == nil)
+  }
+
+  @Test func `a one-time token is good for one exchange, for ten minutes, and while its token is`() throws {
+    let token = try makeToken(life: .minutes(15))
+    let once = try oneTimeSecret(of: token)
+    let results = server.together([(.aclExchangeOneTimeToken, once), (.aclExchangeOneTimeToken, once)])
+    #expect(results.map { (try? $0.get())?["Token"]?["SecretID"]?.string } == [token.secretID, nil])
+    for wait in [Interval.minutes(11), .minutes(5)] {
+      let late = try oneTimeSecret(of: token)
+      server.pass(wait)
+      #expect(refusal(.aclExchangeOneTimeToken, late, as: "") == "Permission denied")
+    }
+    #expect(refusal(.aclUpsertOneTimeToken, as: "") == "Permission denied")
+  }
+
+  @Test func `a filter cannot ask for a secret`() throws {
+    #expect(refusal(.aclListTokens, ["Filter": #"SecretID matches "^1""#]).contains("SecretID"))
+    #expect(try call(.aclListTokens, ["Filter": #"Type == "management""#])["Tokens"]?.array?.count == 1)
+  }
+
+  @Test func `without ACLs every method says so`() throws {
+    let open = try LoneServer()
+    let error = #expect(throws: RPCErrorMessage.self) { try open.call(.aclBootstrap, [:]) }
+    #expect(error?.text == "RPC Error:: 400,ACL support disabled" && open.state.bootstrapIndex == 0)
+  }
+}

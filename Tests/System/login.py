@@ -1,0 +1,93 @@
+"""Logs in with JWTs of every algorithm, whose keys come from the auth method, a key set, or discovery over HTTPS."""
+import argparse
+import http.server
+import json
+import pathlib
+import ssl
+import threading
+import time
+
+from harness import Agent, Failure, eventually, expect, expect_in, sandbox
+from harness.issuer import Key, openssl
+
+ISSUER = "https://localhost:8443"
+ALGORITHMS = ["RS256", "RS512", "PS256", "PS384", "ES256", "ES384", "ES512", "EdDSA"]
+
+
+class Provider(http.server.BaseHTTPRequestHandler):
+    keys, fetches = [], 0
+
+    def do_GET(self):
+        Provider.fetches += self.path == "/keys"
+        self.send_response(200)
+        self.end_headers()
+        answer = {"keys": self.keys} if self.path == "/keys" else {"issuer": ISSUER, "jwks_uri": f"{ISSUER}/keys"}
+        self.wfile.write(json.dumps(answer).encode())
+
+    def log_message(self, *_):
+        pass
+
+
+def serve(home):
+    """Starts the provider, and returns its certificate."""
+    openssl("req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=localhost", "-addext",
+            "subjectAltName=DNS:localhost", "-keyout", f"{home}/web-key.pem", "-out", f"{home}/web.pem")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(f"{home}/web.pem", f"{home}/web-key.pem")
+    server = http.server.HTTPServer(("127.0.0.1", 8443), Provider)
+    server.socket = context.wrap_socket(server.socket, server_side=True)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return pathlib.Path(home, "web.pem").read_text()
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="login", description=__doc__)
+    parser.add_argument("--bin", metavar="DIR", default=".build/dist", help="directory of nomadd")
+    program = f"{parser.parse_args().bin}/nomadd"
+    authority = serve(sandbox.enter())
+    settings = {"server": {"enabled": True, "bootstrap_expect": 1}, "acl": {"enabled": True}}
+    agent = Agent([program], "server", "127.0.0.2", settings).start()
+    agent.token = eventually(lambda: agent.ask("acl/bootstrap", {}))["SecretID"]
+    agent.ask("acl/policy/ci", {"Name": "ci", "Rules": 'node { policy = "read" }'})
+
+    def method(name, **config):
+        agent.ask("acl/auth-method", {"Name": name, "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h",
+                                      "Config": {"SigningAlgs": ALGORITHMS} | config})
+        agent.ask("acl/binding-rule", {"AuthMethod": name, "BindType": "policy", "BindName": "ci"})
+
+    def login(name, jwt):
+        status, _, body = agent.request("/v1/acl/login", {"AuthMethodName": name, "LoginToken": jwt},
+                                        headers={"X-Nomad-Token": ""})
+        if status != 200:
+            return status
+        agent.ask("nodes", headers={"X-Nomad-Token": json.loads(body)["SecretID"]})
+        return status
+
+    keys = [Key(algorithm) for algorithm in ALGORITHMS]
+    Provider.keys = [key.jwk for key in keys]
+    method("static", JWTValidationPubKeys=[key.pem for key in keys])
+    method("set", JWKSURL=f"{ISSUER}/keys", JWKSCACert=authority)
+    method("discovery", OIDCDiscoveryURL=ISSUER, DiscoveryCaPem=[authority])
+    started = time.monotonic()
+    for key in keys:
+        jwt, other = key.sign(sub="a"), key.sign(sub="b")
+        forged = f"{other.rpartition('.')[0]}.{jwt.rpartition('.')[2]}"
+        for name in ("static", "set", "discovery"):
+            expect((key.name, name, login(name, jwt), login(name, forged)), (key.name, name, 200, 401))
+    if Provider.fetches > 1 + (time.monotonic() - started) / 10:
+        raise Failure(f"forged tokens have caused {Provider.fetches} fetches")
+    print(f"ok  {len(keys)} algorithms with three sources of keys; forged tokens cause no flood of fetches")
+
+    method("untrusted", JWKSURL=f"{ISSUER}/keys")
+    method("other-issuer", OIDCDiscoveryURL=f"{ISSUER}/other", DiscoveryCaPem=[authority])
+    method("file", JWKSURL=f"file://{sandbox.HOME}/keys.json")
+    pathlib.Path(sandbox.HOME, "keys.json").write_text(json.dumps({"keys": Provider.keys}))
+    expect([login(name, keys[0].sign()) for name in ("untrusted", "other-issuer", "file")], [401] * 3)
+    eventually(lambda: expect_in(agent.log.read_text(), "cannot fetch the keys", "certificate"), 5)
+    print("ok  no keys from an unknown certificate, another issuer or a file")
+
+    new = Key("ES256", "new")
+    Provider.keys = [new.jwk]
+    eventually(lambda: expect(login("set", new.sign()), 200), 15, pause=1)
+    expect(login("set", keys[0].sign()), 401)
+    print("ok  a new key is found, and the old ones go")
