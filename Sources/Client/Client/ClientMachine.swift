@@ -9,7 +9,8 @@ import Workload
 /// Calling order: the shell passes each input to the matching `handle...` method and calls `handleTimeout` when
 /// `deadline` has passed; after each call it takes `takeEvents()`. To start, call `handleTimeout` once after `init`.
 ///
-/// Each part owns its state and sees only `ClientCore`. What one part means for another is written in this file.
+/// Each part owns its state and sees only `ClientCore`. What one part means for another is written in this file;
+/// the extensions answer what others ask of this node.
 public struct ClientMachine: Sendable {
   var core: ClientCore
   var heartbeats: Heartbeats
@@ -22,7 +23,7 @@ public struct ClientMachine: Sendable {
   var restarts = RestartRequests()
   private var drain: DrainProgress?
   private var forwards = Forwards()
-  var streams: [ClientStream] = []
+  var streams = ForwardedStreams()
   var readers = Readers()
   var tokens = TokenCache()
   var unchecked: [UncheckedRequest] = []
@@ -232,11 +233,11 @@ public struct ClientMachine: Sendable {
     watches.stop(&core, &effects)
     forwards.stop(&core, &effects)
     tokens.stop(&core, &effects)
-    for handle in streams.compactMap(\.handle) { core.rpc.resetStream(handle, at: now, effects: &effects) }
+    streams.stop(&core, &effects)
     for case .server(let handle) in readers.list.map(\.id.asker) {
       core.rpc.resetStream(handle, at: now, effects: &effects)
     }
-    (streams, readers, unchecked, core.events) = ([], Readers(), [], [])
+    (readers, unchecked, core.events) = (Readers(), [], [])
   }
 
   /// Continues with a new identity, in answer to `.newIdentityNeeded`. Both arguments are UUIDs of 36 characters.

@@ -62,7 +62,7 @@ struct ServerCore: ~Copyable {
     replica.state.hasForeignData && region.directory.local.contains { $0.isNomad && $0.status != .left }
   }
 
-  func rehearses(_ flaw: PlantedFlaw) -> Bool { configuration.region.deviations.flaw == flaw }
+  func hasFlaw(_ flaw: PlantedFlaw) -> Bool { configuration.region.deviations.flaw == flaw }
 
   // MARK: Answers
 

@@ -125,7 +125,7 @@ extension ServerMachine {
   /// acknowledged. It is in the log already, so nothing can refuse it.
   private mutating func awaitBarrier(_ first: LogIndex, _ effects: inout Effects) {
     core.barrier = first
-    guard core.rehearses(.barrierRefused) else { return }
+    guard core.hasFlaw(.barrierRefused) else { return }
     core.barrier = nil
     do throws(RaftError) {
       core.barrier = try core.region.raft.barrier(at: core.now.instant, effects: &effects)

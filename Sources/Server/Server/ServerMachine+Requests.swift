@@ -107,7 +107,7 @@ extension ServerMachine {
 
   private func checkWrite(_ request: borrowing Request) throws(RequestError) {
     if request.method.changesWork, core.leavesSchedulingToNomad { throw .unsupported }
-    if !MessagePackReader(request.body).isShallow, !core.rehearses(.nestingUnchecked) {
+    if !MessagePackReader(request.body).isShallow, !core.hasFlaw(.nestingUnchecked) {
       throw .invalid("the request is nested more than \(MessagePack.maximumWrittenDepth) levels deep; flatten it")
     }
   }

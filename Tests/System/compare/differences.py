@@ -75,7 +75,8 @@ DELIBERATE = {
         and not case.only_theirs and case.differs_only_in("^runs: .* other "),
     "a disconnected allocation may return while canaries wait": lambda case:
         case.has("canary") and case.differs_only_in("^alloc.* unknown|^names") if case.is_frozen
-        else case.verbs[-1] == "thaw" and case.has("disconnect") == "keep-replacement" and having(case.ours, "canary$"),
+        else case.verbs[-1] == "thaw" and case.has("disconnect") and having(case.ours, "canary$")
+        and (case.has("disconnect") == "keep-replacement" or having(case.only_ours, "^alloc.* run running")),
     "a system job whose allocations have all failed gets a deployment": lambda case:
         case.job.type == "system" and case.has_crashed and not case.only_theirs and case.differs_only_in("^deploy"),
     "a forced reschedule applies after a failed deployment": lambda case:
@@ -113,6 +114,10 @@ DELIBERATE = {
     "the timer of a disconnection that is over does not keep a job pending": lambda case:
         case.has("disconnect") and "thaw" in case.verbs and having(case.only_theirs, "^jobs: .* pending")
         and all(row.startswith("jobs") for row in anywhere(case.theirs) - anywhere(case.ours)),
+    "no two allocations of a service share an index": lambda case:
+        case.job.type == "service" and not having(case.theirs, "canary$|^alloc.* unknown")
+        and max(having(case.theirs, "^names").values(), default=0) > 1
+        and max(having(case.ours, "^names").values(), default=0) == 1,
     "scaling to the present count makes no version": is_scaled_to_its_count,
 }
 

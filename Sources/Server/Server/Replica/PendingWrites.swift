@@ -107,7 +107,7 @@ extension ServerCore {
   mutating func defers(
     _ request: borrowing Request, until subjects: [PendingWrites.Subject], _ effects: inout Effects
   ) -> Bool {
-    guard let subject = pending.first(of: subjects), !rehearses(.writesDoNotWait) else { return false }
+    guard let subject = pending.first(of: subjects), !hasFlaw(.writesDoNotWait) else { return false }
     let kept = keep(request, until: now.instant)
     if !pending.wait(for: subject, kept) {
       let text = "too many changes are waiting for an earlier change to the same object; try again"

@@ -18,7 +18,7 @@ extension ServerCore {
     guard !replica.snapshots.isEncoding, isSnapshotDue, !replica.checks.isDoubted else { return }
     replica.snapshots.isEncoding = true
     replica.snapshots.begunAt = now.instant
-    let index = rehearses(.snapshotClaimsMore) ? region.raft.deliveredIndex : replica.appliedIndex
+    let index = hasFlaw(.snapshotClaimsMore) ? region.raft.deliveredIndex : replica.appliedIndex
     events.append(.encodeState(replica.state, at: index))
   }
 

@@ -107,7 +107,7 @@ extension PlanningService {
   mutating func scheduleLaunch(of job: Job, _ core: borrowing ServerCore) {
     launches[job.key] = nil
     // Of a job that is parameterized too, only the dispatched children are launched.
-    let launchesParents = core.rehearses(.parentsLaunch)
+    let launchesParents = core.hasFlaw(.parentsLaunch)
     guard job.isPeriodic, !job.isStopped, !job.isParameterized || job.isDispatched || launchesParents,
       let periodic = job.periodic, periodic.isEnabled,
       let schedule = PeriodicSchedule(periodic, zones: core.configuration.timeZones)

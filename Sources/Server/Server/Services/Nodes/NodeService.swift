@@ -200,7 +200,7 @@ struct NodeService {
 
   /// This server leads, or its state was replaced: the timers begin again.
   mutating func becomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
-    watch = NodeWatch(growing: core.rehearses(.heartbeatTimersGrow), collectAt: core.now.instant)
+    watch = NodeWatch(growing: core.hasFlaw(.heartbeatTimersGrow), collectAt: core.now.instant)
     armAllAfterFailover(core)
   }
 
