@@ -75,6 +75,11 @@ import Workload
     #expect(live.isEmpty)
   }
 
+  @Test func `a new canary of a system job replaces the last one`() throws {
+    for version in 0...2 { try run("system", ["Update": ["Canary": 50], "Meta": ["v": .string("\(version)")]]) }
+    #expect(versions == ["A2", "B0"] || versions == ["A0", "B2"])
+  }
+
   @Test(arguments: ["system", "sysbatch"]) func `a job on every node scales to zero and back`(_ type: String) throws {
     try run(type)
     try player.play(["scale": "j", "count": 0])

@@ -213,6 +213,9 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     else { return }
     let share = (work.changed.count * min(update.canary, 100) + 99) / 100
     work.wantedCanaries = min(share, update.maxParallel)
+    // Canaries of an earlier version go first, or each new version would take more nodes from the proven one.
+    work.changed =
+      work.changed.filter { $0.health?.isCanary == true } + work.changed.filter { $0.health?.isCanary != true }
   }
 
   // MARK: Changes
