@@ -1,4 +1,4 @@
-"""Runs a command beside a fresh development agent: `with-agent NOMADD NODE_NAME COMMAND...`."""
+"""Runs a command beside a fresh development agent: `with-agent [--acl] NOMADD NODE_NAME COMMAND...`."""
 import os
 import subprocess
 import sys
@@ -6,16 +6,24 @@ import sys
 from harness import Agent, sandbox, wait
 
 
-def start(program, name):
-    """Starts the agent on the usual ports of loopback, and waits until it can run tasks."""
+def start(program, name, has_acls=False):
+    """Starts the agent on the usual ports of loopback, and waits until it can run tasks.
+
+    With ACLs it only waits for a leader: the first token is left to the command.
+    """
     os.environ["TMPDIR"] = sandbox.enter()
-    agent = Agent([program, "-dev"], name, "127.0.0.1", 'plugin "raw_exec" { config { enabled = true } }').start()
-    wait("the node", lambda: any(
+    settings = 'plugin "raw_exec" { config { enabled = true } }' + ("\nacl { enabled = true }" if has_acls else "")
+    agent = Agent([program, "-dev"], name, "127.0.0.1", settings).start()
+    if has_acls:
+        return wait("a leader", lambda: agent.ask("status/leader"))
+    return wait("the node", lambda: any(
         node["Status"] == "ready" and "raw_exec" in (node["Drivers"] or {}) for node in agent.ask("nodes")))
 
 
 def main():
-    if len(sys.argv) < 4:
+    has_acls = sys.argv[1:2] == ["--acl"]
+    words = sys.argv[1 + has_acls:]
+    if len(words) < 3:
         return __doc__
-    start(*sys.argv[1:3])
-    return subprocess.call(sys.argv[3:])
+    start(*words[:2], has_acls)
+    return subprocess.call(words[2:])

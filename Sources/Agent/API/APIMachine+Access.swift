@@ -72,6 +72,13 @@ extension APISettings {
 
   // MARK: Operators
 
+  /// Who may change things, in words.
+  public var operators: String {
+    if hasACLs { return "callers whose ACL token allows them" }
+    guard operatorToken.isEmpty else { return "callers with the operator_token" }
+    return (["this machine", "the cluster's servers"] + trustedNetworks.map(\.description)).joined(separator: ", ")
+  }
+
   /// Whether the caller may change things: with an `operator_token`, callers that know it; without one, callers on this
   /// machine, on a server, or in `trusted_networks`.
   private func isOperator(_ request: HTTPRequest, _ sender: Sender) -> Bool {

@@ -167,7 +167,10 @@ extension AgentMachine {
       return false
     }
     acceptingGzip.remove(id)
-    webSockets.updateValue(awaitsHandshake ? request : nil, forKey: id)
+    // A stranger decides how long it is kept.
+    var head = request
+    head.body = []
+    webSockets.updateValue(awaitsHandshake ? head : nil, forKey: id)
     http.upgrade(id, acceptance: acceptance, awaitsMessage: awaitsHandshake, at: now.instant, effects: &effects)
     return true
   }

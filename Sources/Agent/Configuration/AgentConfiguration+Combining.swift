@@ -77,6 +77,9 @@ extension AgentConfiguration {
       }
       settings.warn("\(place): bootstrap_expect has no effect because server mode is not enabled")
     }
+    if acl.isEnabled, let place = settings.place("operator_token") {
+      settings.warn("\(place): operator_token has no effect because ACLs are on; use a management token")
+    }
   }
 
   /// Refuses what would be unsafe to ignore: an operator who asks for protection must not run without it.

@@ -129,10 +129,7 @@ private struct AgentStart {
     try shell.publishServices(at: resolved.bindHTTP.first?.host ?? .loopback)
     greet(resolved, &shell.agent.effects.log)
     if let certificates { shell.announce(certificates) }
-    let trusted =
-      ["this machine", "the cluster's servers"] + configuration.agent.api.trustedNetworks.map(\.description)
-    let operators = configuration.agent.api.operatorToken.isEmpty ? trusted : ["callers with the operator_token"]
-    shell.agent.effects.log.log(.info, "http", "accepting changes from: " + operators.joined(separator: ", "))
+    shell.agent.effects.log.log(.info, "http", "accepting changes from: " + configuration.agent.api.operators)
     for warning in warnings + directory.warnings { shell.agent.effects.log.log(.warn, "agent", warning) }
     let watch = watchAddresses(shell)
     // Work on other threads may still report to the shell while the loop winds down.
