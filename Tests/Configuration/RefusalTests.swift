@@ -271,10 +271,6 @@ import Testing
     #expect(
       refusal(minimal + "tls { rpc = true ca_file = \"/x\" }")
         == "a.hcl:2:13: tls.rpc = true needs tls.cert_file; `nomadd init` or `nomad tls cert create` makes the files")
-    #expect(
-      resolve(["-acl-enabled"], hcl: minimal).text
-        == "--acl-enabled: acl.enabled = true asks for access control lists, which nomadd does not support; "
-        + "remove it to run without them")
   }
 
   @Test func `out-of-range values in other blocks are refused`() {

@@ -84,13 +84,6 @@ extension AgentConfiguration {
 
   /// Refuses what would be unsafe to ignore: an operator who asks for protection must not run without it.
   private func refuseUnsupported(_ settings: Settings) throws(ConfigurationError) {
-    if acl.isEnabled {
-      throw settings.refused(
-        "acl.enabled = true asks for access control lists, which nomadd does not support; remove it to run "
-          + "without them",
-        "acl.enabled")
-    }
-
     if introduction.enforcement == "strict" {
       throw settings.refused(
         "enforcement = \"strict\" asks for introduction tokens, which nomadd does not check yet; use \"warn\"",

@@ -32,6 +32,13 @@ THINGS = {
     "namespace": "default", "acl/token": "<+token>", "acl/policy": "<+policy>", "acl/role": "<+role>",
     "acl/auth-method": "<+method>", "acl/binding-rule": "<+rule>", "": "<eval>",
 }
+# Rows that refuse more, or less, than their permission says.
+EXCEPTIONS = {
+    # The task has no isolation.
+    **dict.fromkeys(("/v1/job/*id/action", "/v1/client/allocation/:id/exec"), "alloc-exec and alloc-node-exec"),
+    # The list is filtered; only the client that has the disk answers; the body has no valid secret.
+    **dict.fromkeys(("/v1/vars", "/v1/client/allocation/:id/snapshot", "/v1/acl/token/onetime/exchange"), "none;"),
+}
 Row = collections.namedtuple("Row", "verb path needs answerer")
 
 
@@ -103,9 +110,7 @@ def check(place, client):
     """Returns the number of wrong answers."""
     count, wrong = 0, 0
     for row in rows():
-        # Exceptions: these lists are filtered and never refused, and a disk is asked of the client that has it.
-        if row.path in ("/v1/vars", "/v1/client/allocation/:id/snapshot"):
-            row = row._replace(needs="none; filtered")
+        row = row._replace(needs=EXCEPTIONS.get(row.path, row.needs))
         for agent, other in ((client, "this server"), (place.agent, "this client")):
             if row.answerer == other or row.path.endswith(":id/snapshot") and agent is place.agent:
                 continue

@@ -161,7 +161,7 @@ class World:
         return service["ID"]
 
     def specification(self, name, count=0, **fields):
-        task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "true"}}
+        task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "true"}, "Identity": {"Env": True}}
         group = {"Name": "g", "Count": count, "Tasks": [task], "Scaling": {"Min": 0, "Max": 5}}
         bound = {"LTarget": "${node.unique.id}", "Operand": "=", "RTarget": self.things["node"]}
         return {"ID": name, "Datacenters": ["*"], "Constraints": [bound], "TaskGroups": [group]} | fields
