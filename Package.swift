@@ -84,6 +84,7 @@ let package = Package(
     module("Protocols/Membership", ["Gossip"]),
     module("Protocols/Raft", ["MessagePack", "Metrics"]),
     module("Protocols/RPC", ["Wire"]),
+    module("Protocols/Joining", ["Crypto", "Records"]),
     module("Protocols/HTTP", ["JSON", "CHTTPParser"]),
 
     module("Languages/HCL", ["Base"]),
@@ -94,7 +95,7 @@ let package = Package(
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
     module("Server/State", ["ACLRecords", "Policies", "Raft", "Workload"]),
     module("Server/Scheduler", ["Patterns", "Workload"]),
-    module("Server/Server", ["ACL", "JobRules", "RPC", "Region", "Scheduler", "State"]),
+    module("Server/Server", ["ACL", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State"]),
 
     module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto"]),
     module("System/Durable", ["Base", "CLMDB"]),
@@ -132,6 +133,7 @@ let package = Package(
     tests("Raft", ["Raft", "RaftSimulator"]),
     tests("RPC", ["RPC"]),
     tests("Crypto", ["Crypto", "Region"]),
+    tests("Joining", ["Joining"]),
     tests("HTTP", ["HTTP"]),
     tests("Patterns", ["Patterns"]),
     tests("JobFile", ["JobFile", "JobRules"], excluding: ["Corpus"]),

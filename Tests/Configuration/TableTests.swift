@@ -102,3 +102,20 @@ import Testing
     return "`\(value.string ?? value.text())`"
   }
 }
+
+@Suite struct SettingsDraftTests {
+  @Test func `a file that is written from options means what the options mean`() throws {
+    let words = [
+      "--server", "--client", "--data-dir=/d", "--name", #"a"b\c ${d} "# + String(repeating: "x", count: 115),
+      "--bind", #"{{ GetInterfaceIP "eth0" }}"#, "--rpc-port=5000", "--meta", "a.b=${\"", "--retry-join=10.0.0.9",
+      "--retry-interval=90s", "--servers=10.0.0.1,10.0.0.2",
+    ]
+    var draft = SettingsDraft()
+    try draft.add(Flags(words, of: .agent))
+    #expect(try accepted(draft.text).differences(from: accepted("", words)) == [])
+
+    var again = try SettingsDraft(continuing: "a.hcl", files: MemoryFiles(files: ["a.hcl": draft.text]))
+    try again.add(Flags(words, of: .agent))
+    #expect(again.text == draft.text)
+  }
+}

@@ -1,6 +1,7 @@
 # nomadd configuration. The agent reads all *.hcl and *.json files in this directory, in order.
 #
-# Uncomment one block, fill in an address, and run: systemctl enable --now nomadd
+# `nomadd init` and `nomadd join` set up a secure cluster, and need no change here. For a cluster without TLS and ACLs,
+# uncomment one block, fill in an address, and run: systemctl enable --now nomadd
 # With the client block, the unit is nomadd-client instead.
 # All settings: /usr/share/doc/nomadd/examples/full.hcl
 

@@ -1,4 +1,7 @@
+import Base
 import Client
+import Crypto
+import Joining
 import RPC
 import Raft
 import Region
@@ -17,6 +20,10 @@ public enum AgentEvent: Sendable {
   case appendGossip([String])
   /// `keyringStored`
   case storeKeyring([[UInt8]])
+  /// This agent's renewed certificate, to be used from now on: `certificateStored`.
+  case storeCertificate(Certificate)
+  /// All uses of join tokens that the first server has counted: `tokenUsesStored`.
+  case storeTokenUses([TokenUse], for: ConnectionID)
   case storeClient(ClientPersistedState)
   /// No answer; `ServerRestoredState` takes it back.
   case storeCommitMark(CommitMark)

@@ -175,7 +175,7 @@ extension AgentMachine {
 
   // MARK: Waiting
 
-  private mutating func makeCallID(for host: IPAddress = .loopback) -> LocalCallID {
+  mutating func makeCallID(for host: IPAddress = .loopback) -> LocalCallID {
     defer { nextCall += 1 }
     return LocalCallID(number: nextCall, host: host)
   }

@@ -26,7 +26,10 @@ extension AgentMachine {
   private mutating func carryOut(_ event: ServerEvent) {
     switch event {
     case .region(let event): carryOut(event)
-    case .answered(let id, let result): finish(id, result)
+    case .answered(let id, let result):
+      guard let joiner = membership.recordings.removeValue(forKey: id) else { return finish(id, result) }
+      useRecorded(for: joiner, result)
+    case .joiner(let id, let from, let peer): acceptJoiner(id, from: from, peer)
     case .streamBytes(let id, let bytes): received(.server(id), bytes)
     case .streamEnded(let id, let text): ended(.server(id), text)
     case .encodeState(let state, let index): events.append(.work(.encode(state, at: index)))

@@ -9,6 +9,8 @@ extension AgentMachine {
     self.now = now
     if http.isOpen(id) {
       http.handleSecured(id, at: now.instant)
+    } else if membership.owns(id) {
+      joiningSecured(id, peer)
     } else if client?.owns(id) ?? false {
       client?.handleSecured(id, peer, at: now.instant)
     } else {

@@ -23,6 +23,8 @@ public struct AgentMachine: ~Copyable {
   public var effects: Effects
   var server: ServerMachine?
   public internal(set) var client: ClientMachine?
+  /// Set by the shell before the first turn.
+  public var membership = ClusterMembership()
   var http: HTTPMachine
   let api: APIMachine
   var now: Moment
@@ -124,7 +126,7 @@ public struct AgentMachine: ~Copyable {
     self.now = now
     if client?.owns(id) ?? false {
       client?.handleConnected(id, at: now.instant, effects: &effects)
-    } else {
+    } else if !membership.owns(id) {
       server?.handleConnected(id, at: now, effects: &effects)
     }
   }
@@ -135,6 +137,8 @@ public struct AgentMachine: ~Copyable {
       http.handleReceived(id, bytes, at: now.instant, effects: &effects)
     } else if client?.owns(id) ?? false {
       client?.handleReceived(id, bytes, at: now.instant, effects: &effects)
+    } else if membership.owns(id) {
+      joiningReceived(id, bytes)
     } else {
       server?.handleReceived(id, bytes, at: now, effects: &effects)
     }
@@ -152,6 +156,8 @@ public struct AgentMachine: ~Copyable {
       http.handleDisconnected(id, end, at: now.instant, effects: &effects)
     } else if client?.owns(id) ?? false {
       client?.handleDisconnected(id, end, at: now.instant, effects: &effects)
+    } else if membership.owns(id) {
+      joiningDisconnected(id, end)
     } else {
       server?.handleDisconnected(id, end, at: now, effects: &effects)
     }
@@ -165,6 +171,7 @@ public struct AgentMachine: ~Copyable {
     if client?.deadline.map({ $0 <= now.instant }) ?? false {
       client?.handleTimeout(at: now.instant, effects: &effects)
     }
+    if membership.deadline.map({ $0 <= now.instant }) ?? false { joiningTimedOut() }
     if http.deadline.map({ $0 <= now.instant }) ?? false { http.handleTimeout(at: now.instant, effects: &effects) }
   }
 
@@ -172,7 +179,7 @@ public struct AgentMachine: ~Copyable {
   public var deadline: Instant? {
     guard requests.isEmpty else { return now.instant }
     let machines = earliest(readServer { $0.deadline } ?? nil, client?.deadline)
-    return earliest(machines, earliest(http.deadline, followersDue))
+    return earliest(earliest(machines, membership.deadline), earliest(http.deadline, followersDue))
   }
 
   /// Borrows the server; nil if this agent has none.
@@ -194,7 +201,7 @@ public struct AgentMachine: ~Copyable {
   /// Routes events between the machines until none are left.
   public mutating func endTurn(at now: Moment) {
     self.now = now
-    while drainServer() || drainClient() || drainHTTP() || serveNextRequest() {}
+    while drainServer() || drainClient() || drainJoining() || drainHTTP() || serveNextRequest() {}
     if !gossipLines.isEmpty {
       events.append(.appendGossip(gossipLines))
       gossipLines.removeAll(keepingCapacity: true)

@@ -10,7 +10,12 @@ extension Command {
       Settings come from the --config files, in order, and then from the options
       below, which override the files.
 
-      One of three servers (same command on each machine):
+      A cluster with TLS and ACLs; each of these commands has its own --help:
+        nomadd init --bootstrap-expect 3    on the first server; prints the next line
+        nomadd join <token>                 on every other machine
+        nomadd join-token client|server     another token
+        nomadd env                          variables for the nomad command
+      Without them, one of three servers (same command on each machine):
         nomadd --server --bootstrap-expect 3 --retry-join 10.0.0.1
       A client of those servers:
         nomadd --client --servers 10.0.0.1

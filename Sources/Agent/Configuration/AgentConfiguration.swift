@@ -81,7 +81,7 @@ public struct AgentConfiguration: Sendable {
   public static let defaultDNSPort: UInt16 = 4653
 
   /// The defaults.
-  init() {
+  public init() {
     advertise = AdvertisedAddresses(http: bind.http[0], rpc: bind.rpc, serf: bind.serf)
     // Machines that are simulated do without these two.
     server.snapshotInterval = .seconds(120)

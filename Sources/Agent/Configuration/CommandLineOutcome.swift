@@ -43,6 +43,12 @@ extension Settings {
     if flags.bool("dev") { try mergeDevelopmentDefaults() }
     var loaded: [String] = []
     for path in flags.strings("config") { loaded += try merge(path: path, files: files) }
+    try merge(options: flags)
+    return loaded
+  }
+
+  /// Merges the options that stand for settings.
+  mutating func merge(options flags: Flags) throws(ConfigurationError) {
     if flags.isGiven("encrypt"), flags.string("encrypt").isEmpty {
       throw ConfigurationError(
         "the key is empty, so gossip would not be encrypted; omit the option if that is intended",
@@ -58,7 +64,6 @@ extension Settings {
     // files, including the legacy keys.
     let block = boolean("server.enabled") ?? false ? "server.server_join." : "client.server_join."
     for (path, option) in Command.joinSettings { try merge(option, block + path, flags) }
-    return loaded
   }
 
   private mutating func merge(_ option: Option, _ path: String, _ flags: Flags) throws(ConfigurationError) {
@@ -74,7 +79,7 @@ extension Settings {
     }
   }
 
-  private mutating func merge(
+  mutating func merge(
     list texts: [String], _ path: String, from place: ConfigurationLocation
   ) throws(ConfigurationError) {
     if !texts.isEmpty { try merge(path, .list(texts.map { ConfigurationValue(.text($0), at: place) }), from: place) }

@@ -11,7 +11,8 @@ extension RPCMethod {
 
     // Between servers, and from servers to clients.
     case .evalDequeue, .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit,
-      .deploymentReap, .keyringGet, .nomaddBootstrap, .nomaddCheckState, .clientServersChanged, .unrecognized:
+      .deploymentReap, .keyringGet, .nomaddBootstrap, .nomaddCheckState, .nomaddUseJoinToken, .clientServersChanged,
+      .unrecognized:
       .server
 
     // From clients.

@@ -205,6 +205,7 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   /// A nomadd extension: nomadd servers agree on the first Raft configuration.
   case nomaddBootstrap = "Nomadd.Bootstrap"
   case nomaddCheckState = "Nomadd.CheckState"
+  case nomaddUseJoinToken = "Nomadd.UseJoinToken"
 
   /// The `Service.Method` text.
   public var name: String { rawValue }

@@ -48,12 +48,4 @@ final class AddressWatch {
   }
 
   func cancel() { timer?.cancel() }
-
-  /// Replaces this process with the same command line; returns only when that fails.
-  static func startAgain() -> StartFailure {
-    // By its own name, which is what `ps` shows afterwards.
-    var path = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
-    if unsafe readlink("/proc/self/exe", &path, Int(PATH_MAX)) > 0 { unsafe execv(path, CommandLine.unsafeArgv) }
-    return StartFailure(sentence: "cannot start again with the new address: \(unsafe String(cString: strerror(errno)))")
-  }
 }

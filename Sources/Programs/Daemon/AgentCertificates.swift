@@ -2,6 +2,7 @@ import Base
 import Configuration
 import Crypto
 import Durable
+import Joining
 
 /// The files of the `tls` block, read and checked.
 struct AgentCertificates {
@@ -60,6 +61,9 @@ struct AgentCertificates {
       // For HTTPS alone it may be of any CA.
       try chain[0].verify(against: tls.rpc ? authorities : [chain[0]], through: Array(chain.dropFirst()), at: now)
     } catch {
+      if chain[0].isRenewable, now.unixSeconds > chain[0].notAfter {
+        return "tls.cert_file \(tls.certFile) expired at \(chain[0].end); the agent renews it as soon as it can"
+      }
       return "tls.cert_file \(tls.certFile) will not be trusted: \(error); make a new one with \(command), or check "
         + "tls.ca_file and the clock"
     }

@@ -28,7 +28,7 @@ extension AgentShell {
       options.contains { $0.key == name && ["1", "t", "true"].contains($0.value.lowercased()) }
     }
     // Plain processes have the agent's privileges, so the operator must opt in, except in development mode.
-    settings.runsProcesses = !storage.keepsTasks || isSet("driver.raw_exec.enable")
+    settings.runsProcesses = configuration.developmentMode || isSet("driver.raw_exec.enable")
     settings.confinesTasks = getuid() == 0
     settings.docker.allowsVolumes = isSet("docker.volumes.enabled")
     settings.docker.allowsPrivileged = isSet("docker.privileged.enabled")

@@ -183,6 +183,8 @@ final class AgentShell: LoopDelegate {
       appendGossip(lines)
       gossipWrites.record(Stopwatch.real.stop(start))
     case .storeKeyring(let keys): store(keys)
+    case .storeCertificate(let certificate): store(certificate)
+    case .storeTokenUses(let uses, let id): store(uses, for: id)
     case .storeClient(let state): store(state)
     case .storeAllocation(let id, let record): runner?.records.store(id, record)
     case .storeCommitMark(let mark): store(mark)
@@ -225,6 +227,12 @@ final class AgentShell: LoopDelegate {
       exitStatus = status
       exitMessage = words
     }
+  }
+
+  /// A cluster may have no leader for long, as while its servers are being set up. That is no failure of a client, and
+  /// the service manager must not restart it, or keep `nomadd join` waiting.
+  func reportWaiting() {
+    if !isReady, !configuration.isServer { carryOut(.status("client waiting for a server that has a leader")) }
   }
 
   private func notify(_ body: (inout ServiceNotifier) throws(ServiceNotifier.Failure) -> Void) {

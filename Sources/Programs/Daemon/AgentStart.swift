@@ -19,8 +19,8 @@ import Wire
 /// Runs an agent from its command line until it ends; returns the exit status.
 ///
 /// Order: configuration, data directory, listening sockets, disk, machines. A failure is reported on standard error
-/// with status 1, and nothing is left half-started.
-public func runAgent(arguments: [String]) -> Int32 {
+/// with status 1, and nothing is left half-started. `announcement` is printed once the agent listens.
+public func runAgent(arguments: [String], announcing announcement: String? = nil) -> Int32 {
   let resolve = { resolveCommandLine(arguments, host: .forAgent(arguments), version: ProgramVersion.text) }
   switch resolve() {
   case .printAndExit(let text, let status):
@@ -28,7 +28,10 @@ public func runAgent(arguments: [String]) -> Int32 {
     return status
   case .run(let configuration, let warnings):
     do throws(StartFailure) {
-      return try AgentStart(configuration, warnings, rereading: resolve).run()
+      var start = AgentStart(
+        configuration: configuration, warnings: warnings, arguments: arguments, announcement: announcement,
+        reread: resolve)
+      return try start.run()
     } catch {
       return exitStatus(of: "nomadd", after: error)
     }
@@ -57,23 +60,19 @@ func printText(_ text: String, to descriptor: Int32) {
 
 /// The steps from a configuration to a running agent.
 private struct AgentStart {
-  let configuration: AgentConfiguration
+  var configuration: AgentConfiguration
   let warnings: [String]
+  let arguments: [String]
+  let announcement: String?
   let reread: () -> CommandLineOutcome
   /// How long answers that are in progress may take when the agent exits.
   static let lastAnswersWithin = Interval.milliseconds(500)
+  /// A client that has not registered by then counts as started all the same.
+  static let clientReadyWithin = Interval.seconds(5)
   /// In place of an exit status.
   static let startAgain: Int32 = -1
 
-  init(
-    _ configuration: AgentConfiguration, _ warnings: [String], rereading reread: @escaping () -> CommandLineOutcome
-  ) {
-    self.configuration = configuration
-    self.warnings = warnings
-    self.reread = reread
-  }
-
-  func run() throws(StartFailure) -> Int32 {
+  mutating func run() throws(StartFailure) -> Int32 {
     let loop = try Self.preparing { () throws(LoopError) in try Loop() }
     defer { loop.shutDown() }
     let network = try Self.preparing { () throws(LoopError) in
@@ -92,15 +91,18 @@ private struct AgentStart {
     do throws(LoopError) { return try body() } catch { throw StartFailure(sentence: "\(error)") }
   }
 
-  private func run(_ loop: Loop, _ network: NetworkShell, seed: UInt64) throws(StartFailure) -> Int32 {
+  private mutating func run(_ loop: Loop, _ network: NetworkShell, seed: UInt64) throws(StartFailure) -> Int32 {
     network.maximumStreams = HostSystem.raiseDescriptorLimit()
     network.maximumTotalQueuedBytes += configuration.agent.streams.snapshotBytes
     let resolved = try ResolvedAddresses(configuration)
-    let certificates = try AgentCertificates(configuration, at: loop.wall)
-    network.tls = certificates?.context
     // Before the ports: the same command typed twice has both in use, and other ports would not help.
     let directory = try DataDirectory(configuration)
     defer { withExtendedLifetime(directory) {} }
+    let membership = try StoredMembership(configuration, resolved, at: loop.moment)
+    configuration.server.initialManagementSecret = membership.managementSecret
+    configuration.server.rpc.tls?.acceptsJoiners = membership.acceptsJoiners
+    let certificates = try AgentCertificates(configuration, at: loop.wall)
+    network.tls = certificates?.context
     try listen(network, resolved)
     var effects = Effects(seed: seed, minimumLogLevel: configuration.log.level ?? .error)
     let (storage, clientStorage) = try StartFailure.reporting { () throws(DurableError) in
@@ -127,22 +129,30 @@ private struct AgentStart {
       notifier: notifier, rereading: reread)
     if let clientStorage { try shell.runTasks(clientStorage) }
     try shell.publishServices(at: resolved.bindHTTP.first?.host ?? .loopback)
+    shell.agent.membership = membership.machines
     greet(resolved, &shell.agent.effects.log)
     if let certificates { shell.announce(certificates) }
     shell.agent.effects.log.log(.info, "http", "accepting changes from: " + configuration.agent.api.operators)
     for warning in warnings + directory.warnings { shell.agent.effects.log.log(.warn, "agent", warning) }
+    if !configuration.tls.rpc, !configuration.acl.isEnabled {
+      shell.agent.effects.log.log(
+        .warn, "agent",
+        "this agent has no TLS and no ACLs, so whoever reaches its ports can run jobs; `nomadd init` sets up both")
+    }
     let watch = watchAddresses(shell)
+    let waiting = DelayedCall(on: loop, after: Self.clientReadyWithin) { [unowned shell] in shell.reportWaiting() }
     // Work on other threads may still report to the shell while the loop winds down.
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
     watch?.cancel()
+    waiting.cancel()
     _ = loop.run(shell, within: Self.lastAnswersWithin) { network.closingCount == 0 && !shell.hasUnsentBytes }
     shell.names?.close()
     shell.files?.close()
     shell.runner?.close(killingTasks: clientStorage?.keepsTasks == false)
     shell.printer.print(&shell.agent.effects.log, at: loop.wall, from: shell.agent.settings.logLevel)
     if let words = shell.exitMessage { printText("nomadd: \(words)", to: STDERR_FILENO) }
-    if shell.exitStatus == Self.startAgain { throw AddressWatch.startAgain() }
+    if shell.exitStatus == Self.startAgain { throw replaceProcess(arguments: [CommandLine.arguments[0]] + arguments) }
     return shell.exitStatus ?? 1
   }
 
@@ -317,6 +327,7 @@ private struct AgentStart {
     let places = (parent.map { [$0] } ?? []) + own.filter { path in parent.map { !path.hasPrefix($0 + "/") } ?? true }
     let data = places.isEmpty ? "none, everything is lost when the agent ends" : places.joined(separator: ", ")
     guard configuration.log.file == nil else {
+      if let announcement { printText(announcement, to: STDOUT_FILENO) }
       return log.log(.info, "agent", "started", ["version": ProgramVersion.own, "data": data])
     }
     let roles = [configuration.isServer ? "server" : nil, configuration.isClient ? "client" : nil]
@@ -328,7 +339,7 @@ private struct AgentStart {
            Name: \(configuration.name)   Region: \(configuration.region) (DC: \(configuration.datacenter))
            Data: \(data)
            HTTP: \(resolved.advertiseHTTP)\(ports)
-      ==> Nomad agent started! Log data will stream in below:
+      \(announcement ?? "")==> Nomad agent started! Log data will stream in below:
 
       """, to: STDOUT_FILENO)
   }

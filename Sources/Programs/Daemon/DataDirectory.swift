@@ -47,6 +47,14 @@ final class DataDirectory {
     }
   }
 
+  /// Whether an agent is running on the directory.
+  static func isInUse(_ path: String) -> Bool {
+    let descriptor = unsafe open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+    guard descriptor >= 0 else { return false }
+    defer { close(descriptor) }
+    return flock(descriptor, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK
+  }
+
   deinit { if descriptor >= 0 { close(descriptor) } }
 
   /// A server would take the ID of Nomad's without its log, and a client would remove the directories of its tasks.

@@ -4,8 +4,9 @@ let words = Array(CommandLine.arguments.dropFirst())
 for command in Dispatcher.everything where command.run == nil && words.starts(with: command.words) {
   replaceProcess(withSibling: "nomadd", arguments: words)
 }
+let local = variablesOfLocalAgent(for: words)
 let dispatcher = Dispatcher(
   commands: Dispatcher.everything,
   console: Console(isLive: true, isTerminal: isTerminal(1) && isTerminal(2), input: { readLine() }),
-  environment: environment, transport: exchangeOverTCP)
+  environment: { environment($0) ?? local[$0] }, transport: exchangeOverTCP)
 exit(dispatcher.run(words))

@@ -10,4 +10,4 @@ if words.first == "task-supervisor" { exit(runTaskSupervisor()) }
 if words.first == "container-logs" { exit(runStandbyLogger(arguments: words.dropFirst())) }
 if words.first == "task-fetcher" { exit(runTaskFetcher()) }
 // `exit` would tear OpenSSL down under a thread that has outlasted the shutdown. The agent buffers no output.
-_exit(runAgent(arguments: Array(words)))
+_exit(runSetUp(arguments: words) ?? runAgent(arguments: Array(words)))

@@ -10,6 +10,8 @@ public enum ServerEvent: Sendable {
   case region(RegionEvent)
   /// The answer to `ServerMachine.call`.
   case answered(LocalCallID, Result<[UInt8], RPCErrorMessage>)
+  /// A machine wants to join, and its handshake is done. The connection is no longer this server's.
+  case joiner(ConnectionID, from: SocketAddress, TLSPeer)
   /// Bytes for a stream that the shell opened.
   case streamBytes(LocalStreamID, [UInt8])
   /// The end of a stream that the shell opened; with a text if it could not begin.

@@ -206,6 +206,7 @@ extension ServerMachine {
       core.respondConnection(caller, since: outcome.isAnswer ? since : nil, peer: peer, &effects)
     case .region(let purpose): core.region.handleAnswer(outcome.answer(in: batch), to: purpose, effects: &effects)
     case .aclReplication: acl.replication.answered(call, outcome.answer(in: batch), &core, &effects)
+    case .tokenUse(let id): core.tokenUseAnswered(id, outcome.answer(in: batch))
     case nil: break
     }
   }

@@ -40,6 +40,10 @@ public struct ServerMachine: ~Copyable {
       reader: reader, at: now, effects: &effects)
     core = ServerCore(configuration, region: region, state: restored.state, at: now)
     core.replica.commitMark = restored.commitMark
+    // Any other server's state may be behind, and lack the news that this token was deleted.
+    if restored.region.raft == RaftRestoredState(), configuration.region.bootstrapExpect > 0 {
+      core.authenticator.initialSecret = configuration.initialManagementSecret
+    }
     settle(&effects)
   }
 
@@ -287,7 +291,7 @@ public struct ServerMachine: ~Copyable {
     case .sessionEnded(let session): core.clients.sessionEnded(session)
     case .raftConnection(let id, let from, let leftover):
       core.region.acceptRaft(id, from: from, batch.bytes(leftover), &effects)
-    case .joinConnection(let id, _, _): effects.outbox.close(id)
+    case .joinConnection(let id, let from, let peer): core.events.append(.joiner(id, from: from, peer))
     case .streamingRequest, .streamingAnswer, .streamBytes, .streamFinished, .streamDrained, .streamEnded:
       streams.handle(event, in: batch, &core, &effects)
     }

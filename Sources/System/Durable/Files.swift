@@ -56,6 +56,19 @@ enum Files {
     guard code == 0 else { throw failure("write", path, code) }
   }
 
+  /// Like `write`, for a file that must not exist yet.
+  static func create(_ bytes: [UInt8], at path: String, mode: UInt32, owner: (user: UInt32, group: UInt32)?)
+    throws(DurableError)
+  {
+    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+    guard descriptor >= 0 else { throw failure("create", path) }
+    var code = writeAll(bytes, descriptor)
+    if code == 0, let owner, fchown(descriptor, owner.user, owner.group) != 0 { code = errno }
+    if code == 0, fchmod(descriptor, mode) != 0 || fsync(descriptor) != 0 { code = errno }
+    if close(descriptor) != 0, code == 0 { code = errno }
+    guard code == 0 else { throw failure("write", path, code) }
+  }
+
   /// Creates a file of this size that starts with `start`, with all its blocks reserved. Durable except for its name.
   static func writeAllocated(_ start: [UInt8], bytes: Int, to path: String) throws(DurableError) {
     let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)

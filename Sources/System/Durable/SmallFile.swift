@@ -37,6 +37,17 @@ public struct SmallFile: Hashable, Sendable {
     try Files.synchronizeDirectory(directory)
   }
 
+  /// Like `replace`, with exactly this mode and, if one is given, this owner. It follows no link that the owner of the
+  /// directory may have laid out.
+  public func replace(_ bytes: [UInt8], mode: UInt32, owner: (user: UInt32, group: UInt32)? = nil) throws(DurableError)
+  {
+    let temporary = path + ".tmp"
+    try Files.remove(temporary)
+    try Files.create(bytes, at: temporary, mode: mode, owner: owner)
+    try Files.rename(temporary, to: path)
+    try Files.synchronizeDirectory(String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]))
+  }
+
   public static func directoryExists(_ path: String) -> Bool { Files.isDirectory(path) }
 
   /// Like `replace`, with a checksum that `readChecked` verifies.

@@ -1,6 +1,7 @@
 import ACL
 import ACLRecords
 import Base
+import Crypto
 import State
 import Wire
 import Workload
@@ -21,6 +22,8 @@ struct Authenticator {
   /// Besides one for each node, in each of the two generations.
   private static let cachedMax = 8192
 
+  /// Counts as a management token until the ACLs are bootstrapped, so that a region can be looked at while it forms.
+  var initialSecret: String?
   private var recent: [String: IdentityClaims] = [:]
   private var older: [String: IdentityClaims] = [:]
 
@@ -33,6 +36,11 @@ struct Authenticator {
       if let found = state.access.token(secret: token) {
         guard !found.isExpired(at: now) else { throw .expired }
         return (.token(accessorID: found.accessorID), state.access.rights(of: found))
+      }
+      if state.bootstrapIndex == 0, let initialSecret,
+        Array(token.utf8).isEqualInConstantTime(to: Array(initialSecret.utf8))
+      {
+        return (.token(accessorID: ""), .management)
       }
       guard let node = state.nodeID(withSecret: token) else { throw .unknown }
       return (.node(node, isSigned: false), Caller.nodeRights)

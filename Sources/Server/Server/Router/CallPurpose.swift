@@ -17,6 +17,8 @@ enum CallPurpose: Sendable {
   case legacyKey
   /// A list or some objects, asked of the authoritative region.
   case aclReplication
+  /// `Nomadd.UseJoinToken`, asked of the leader for this agent.
+  case tokenUse(LocalCallID)
   case region(RegionQuery.Purpose)
 }
 

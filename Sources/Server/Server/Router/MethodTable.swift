@@ -19,6 +19,7 @@ extension RPCMethod {
     case .regionList: .status { $1.pack($0.region.directory.regions) }
     case .nomaddBootstrap: .everyServer { $0.status.passBootstrap($1, &$0.core, &$2) }
     case .nomaddCheckState: .everyServer { $0.core.serveCheckState($1, &$2) }
+    case .nomaddUseJoinToken: .leader(needsRootKey: true) { try JoinService.record($1, &$0.core, &$2) }
     case .agentHost: .agent { try $0.describeHost($1, &$2) }
     case .agentMonitor: .stream(.pieces) { $0.monitor($1, &$2, &$3) }
     case .eventStream: .stream(.pieces) { $0.subscribe($1, &$2, &$3) }

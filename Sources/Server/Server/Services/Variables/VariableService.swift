@@ -153,7 +153,7 @@ extension ScopedRecord {
 }
 
 extension StateStore {
-  fileprivate func decrypted(_ key: ScopedName) throws -> FieldMap? {
+  func decrypted(_ key: ScopedName) throws -> FieldMap? {
     guard let stored = variable(key) else { return nil }
     let root = try RootKey(rootKey(try stored.fields.text("KeyID")))
     let damaged = RequestError.refused("variable \(key.name.quoted) cannot be decrypted")

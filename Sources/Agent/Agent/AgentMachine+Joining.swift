@@ -1,0 +1,104 @@
+import Base
+import Client
+import Crypto
+import Joining
+import Region
+import Server
+import Wire
+
+/// What an agent does in a cluster that `nomadd init` has made.
+public struct ClusterMembership: Sendable {
+  var acceptor: JoinAcceptor?
+  var renewal: CertificateRenewal?
+  /// Calls that ask the leader to record the use of a token, with the connections that wait for them.
+  var recordings: [LocalCallID: ConnectionID] = [:]
+
+  /// A server that has the CA's key has an acceptor, and an agent whose certificate is of that CA a renewal.
+  public init(acceptor: JoinAcceptor? = nil, renewal: CertificateRenewal? = nil) {
+    self.acceptor = acceptor
+    self.renewal = renewal
+  }
+
+  var deadline: Instant? { earliest(acceptor?.deadline, renewal?.deadline) }
+
+  func owns(_ id: ConnectionID) -> Bool { acceptor?.owns(id) ?? false || renewal?.owns(id) ?? false }
+}
+
+/// Admitting other machines, and renewing this agent's certificate.
+extension AgentMachine {
+  /// The answer to `.storeTokenUses`. `failure`: why they are not on disk.
+  public mutating func tokenUsesStored(for id: ConnectionID, failure: String?, at now: Moment) {
+    self.now = now
+    recorded(id, failure.map(JoinAcceptor.Outcome.failed) ?? .recorded)
+  }
+
+  /// The answer to `.storeCertificate`. `failure`: why it is not on disk and in use.
+  public mutating func certificateStored(_ certificate: Certificate, failure: String?, at now: Moment) {
+    self.now = now
+    membership.renewal?.handleStored(certificate, failure: failure, at: now.instant, effects: &effects)
+  }
+
+  mutating func acceptJoiner(_ id: ConnectionID, from: SocketAddress, _ peer: TLSPeer) {
+    guard membership.acceptor != nil else { return effects.outbox.close(id) }
+    membership.acceptor?.handleAccepted(
+      id, from: from, sessionSecret: peer.sessionSecret, at: now.instant, effects: &effects)
+  }
+
+  mutating func joiningSecured(_ id: ConnectionID, _ peer: TLSPeer) {
+    membership.renewal?.drive(at: now.instant, &effects) { [now] in
+      $0.handleSecured(id, peer, at: now.instant, effects: &$1)
+    }
+  }
+
+  mutating func joiningReceived(_ id: ConnectionID, _ bytes: RawSpan) {
+    let cluster = cluster
+    membership.acceptor?.handleReceived(id, bytes, in: cluster, at: now, effects: &effects)
+    membership.renewal?.drive(at: now.instant, &effects) { [now] in
+      $0.handleReceived(id, bytes, at: now.instant, effects: &$1)
+    }
+  }
+
+  mutating func joiningDisconnected(_ id: ConnectionID, _ end: StreamEnd) {
+    membership.acceptor?.handleDisconnected(id)
+    membership.renewal?.drive(at: now.instant, &effects) { [now] in
+      $0.handleDisconnected(id, end, at: now.instant, effects: &$1)
+    }
+  }
+
+  mutating func joiningTimedOut() {
+    membership.acceptor?.handleTimeout(at: now.instant, effects: &effects)
+    membership.renewal?.handleTimeout(servers: client?.status.servers ?? [], at: now, effects: &effects)
+  }
+
+  /// False if there was nothing to do.
+  mutating func drainJoining() -> Bool {
+    if let certificate = membership.renewal?.takeCertificate() { events.append(.storeCertificate(certificate)) }
+    guard let raised = membership.acceptor?.takeEvents(), !raised.isEmpty else { return false }
+    for event in raised {
+      switch event {
+      case .store(let id, let uses): events.append(.storeTokenUses(uses, for: id))
+      case .record(let id, let use):
+        let call = makeCallID()
+        membership.recordings[call] = id
+        server?.recordTokenUse(call, use, at: now, effects: &effects)
+      }
+    }
+    return true
+  }
+
+  /// The leader's answer about the use of a token.
+  mutating func useRecorded(for id: ConnectionID, _ result: Result<[UInt8], RPCErrorMessage>) {
+    switch result {
+    case .failure(let error): recorded(id, error.text.hasSuffix(JoinService.usedUp) ? .usedUp : .failed(error.text))
+    case .success(let reply):
+      recorded(id, JoinService.isRecorded(reply) ? .recorded : .failed("another machine used it at the same moment"))
+    }
+  }
+
+  private mutating func recorded(_ id: ConnectionID, _ outcome: JoinAcceptor.Outcome) {
+    let cluster = cluster
+    membership.acceptor?.handleRecorded(id, outcome, in: cluster, at: now, effects: &effects)
+  }
+
+  private var cluster: JoinAcceptor.Cluster { readServer { $0.clusterForJoiners } ?? JoinAcceptor.Cluster() }
+}

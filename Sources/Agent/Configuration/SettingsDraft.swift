@@ -1,0 +1,101 @@
+import Base
+import Flags
+
+/// Settings that a command collects in order to write them as a configuration file.
+public struct SettingsDraft {
+  private var settings = Settings()
+  private static let place = ConfigurationLocation.option("nomadd")
+
+  public init() {}
+
+  /// Begins with what the file says, if there is one.
+  public init(continuing path: String, files: some ConfigurationFiles = DiskFiles()) throws(ConfigurationError) {
+    if files.kind(of: path) != nil { _ = try settings.merge(path: path, files: files) }
+  }
+
+  /// The options of the agent that stand for settings; `add` reads them.
+  public static var options: [Option] {
+    Command.agent.options.filter { !["config", "dev", "version", "acl-enabled"].contains($0.name) }
+  }
+
+  /// Adds the options that were given.
+  public mutating func add(_ flags: Flags) throws(ConfigurationError) { try settings.merge(options: flags) }
+
+  /// `path` must be that of a row. A number or a boolean is given as its text.
+  public mutating func set(_ path: String, _ text: String) throws(ConfigurationError) {
+    try settings.merge(path, .text(text), from: Self.place)
+  }
+
+  /// `path` must be that of a list.
+  public mutating func set(_ path: String, _ texts: [String]) throws(ConfigurationError) {
+    try settings.merge(list: texts, path, from: Self.place)
+  }
+
+  /// HCL, in the order of the table.
+  public var text: String { lines(of: .agent, below: "").map { $0 + "\n" }.joined() }
+
+  private func lines(of block: SettingBlock, below prefix: String) -> [String] {
+    func enclosed(_ name: String, _ lines: [String]) -> [String] {
+      lines.isEmpty ? [] : (prefix.isEmpty ? [""] : []) + ["\(name) {"] + lines.map { "  " + $0 } + ["}"]
+    }
+    return block.keys.flatMap { setting -> [String] in
+      if case .block(let inner) = setting.kind {
+        return enclosed(setting.name, lines(of: inner, below: prefix + setting.name + "."))
+      }
+      let value: String
+      switch settings[prefix + setting.name]?.content {
+      case nil: return []
+      case .map(let pairs): return enclosed(setting.name, pairs.map { "\($0.key.literal) = \($0.text.literal)" })
+      case .text(let text): value = text.literal
+      case .integer(let number): value = "\(number)"
+      case .decimal(let number): value = "\(number)"
+      case .boolean(let flag): value = "\(flag)"
+      case .duration(let interval): value = interval.shortText.literal
+      case .list(let elements):
+        // The same option again must not make a list longer.
+        var seen: Set<String> = []
+        value = "[" + elements.map(\.text.literal).filter { seen.insert($0).inserted }.joined(separator: ", ") + "]"
+      }
+      return ["\(setting.name) = \(value)"]
+    }
+  }
+}
+
+extension String {
+  /// As a string of HCL. Inside `${ }` quotes would not need escapes, so that is never opened.
+  fileprivate var literal: String {
+    let escaped = unicodeScalars.map { scalar -> String in
+      if scalar == "\"" || scalar == "\\" { return "\\" + String(scalar) }
+      guard scalar.value < 32 || scalar.value == 127 || scalar == "$" else { return String(scalar) }
+      return "\\u00" + (scalar.value < 16 ? "0" : "") + String(scalar.value, radix: 16)
+    }
+    return "\"" + escaped.joined() + "\""
+  }
+}
+
+/// A file system as it will be once some files of one directory are written.
+public struct DraftedFiles<Files: ConfigurationFiles>: ConfigurationFiles {
+  private let base: Files
+  private let directory: String
+  private let drafts: [String: String]
+
+  /// `drafts` are contents by name.
+  public init(_ drafts: [String: String], in directory: String, over base: Files) {
+    (self.drafts, self.directory, self.base) = (drafts, directory, base)
+  }
+
+  public func kind(of path: String) -> ConfigurationFileKind? {
+    path == directory ? base.kind(of: path) ?? .directory : draft(at: path) == nil ? base.kind(of: path) : .file
+  }
+
+  public func names(in directory: String) -> [String]? {
+    guard directory == self.directory else { return base.names(in: directory) }
+    return (base.kind(of: directory) == nil ? [] : base.names(in: directory)).map { Array(Set($0 + drafts.keys)) }
+  }
+
+  public func contents(of path: String) -> [UInt8]? {
+    draft(at: path).map { Array($0.utf8) } ?? base.contents(of: path)
+  }
+
+  private func draft(at path: String) -> String? { drafts.first { directory + "/" + $0.key == path }?.value }
+}

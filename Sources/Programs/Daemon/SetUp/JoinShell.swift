@@ -1,0 +1,82 @@
+import Base
+import Configuration
+import Crypto
+import Joining
+import Reactor
+
+/// Carries a `JoinDialer` for `nomadd join`, before there is an agent.
+final class JoinShell: LoopDelegate {
+  private let loop: Loop
+  private let network: NetworkShell
+  private var effects = Effects(seed: 0)
+  private var dialer: JoinDialer
+
+  /// Returns the grant and the server that gave it. `region`: the only one that will do.
+  static func ask(with token: JoinToken, key: PrivateKey, as given: AgentConfiguration, region: String?) throws
+    -> (JoinGrant, SocketAddress)
+  {
+    let servers = try addresses(in: token)
+    let loop = try Loop()
+    defer { loop.shutDown() }
+    let network = try NetworkShell(loop: loop)
+    // A client's certificate names the address that the server sees.
+    let own = try ResolvedAddresses(given).bindRPC.host
+    if !own.isUnspecified { network.dialFrom = [own] }
+    let shell = JoinShell(loop, network) {
+      JoinDialer(
+        with: .token(token), key: key, name: given.name, region: region, servers: servers, at: loop.now, effects: &$0)
+    }
+    defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
+    loop.run(shell)
+    guard let grant = try shell.dialer.outcome?.get(), let server = shell.dialer.server else {
+      throw StartFailure(sentence: "joining was interrupted; run the command again")
+    }
+    return (grant, server)
+  }
+
+  private static func addresses(in token: JoinToken) throws(StartFailure) -> [SocketAddress] {
+    let addresses = token.addresses.compactMap { text -> SocketAddress? in
+      switch try? HostAndPort(text, defaultPort: AgentConfiguration.defaultRPCPort) {
+      case .address(let address): address
+      case .name(let name, let port): HostSystem.firstAddress(of: name).map { SocketAddress($0, port: port) }
+      case nil: nil
+      }
+    }
+    guard !addresses.isEmpty else {
+      throw StartFailure(
+        sentence: "\(token.addresses.joined(separator: ",").quoted) at the end of the token is no address, and no name "
+          + "that resolves here; put the address of a server after the @")
+    }
+    return addresses
+  }
+
+  private init(_ loop: Loop, _ network: NetworkShell, _ start: (inout Effects) -> JoinDialer) {
+    self.loop = loop
+    self.network = network
+    dialer = start(&effects)
+  }
+
+  func secured(_ id: ConnectionID, _ peer: TLSPeer) { dialer.handleSecured(id, peer, at: loop.now, effects: &effects) }
+  func received(_ id: ConnectionID, _ bytes: RawSpan) {
+    dialer.handleReceived(id, bytes, at: loop.now, effects: &effects)
+  }
+
+  func disconnected(_ id: ConnectionID, _ end: StreamEnd) {
+    dialer.handleDisconnected(id, end, at: loop.now, effects: &effects)
+  }
+
+  func deadlineReached() { dialer.handleTimeout(at: loop.now, effects: &effects) }
+
+  func turnEnded() {
+    network.perform(&effects.outbox)
+    loop.setDeadline(dialer.deadline)
+    if dialer.outcome != nil { loop.stop() }
+  }
+
+  // Nothing listens here, and signals end the process.
+  func makeConnectionID() -> ConnectionID { effects.outbox.makeConnectionID() }
+  func received(datagram: RawSpan, from: SocketAddress, on: ListenerTag) {}
+  func accepted(_ id: ConnectionID, from: SocketAddress, on: ListenerTag) {}
+  func connected(_ id: ConnectionID) {}
+  func signal(_ signal: LoopSignal) {}
+}

@@ -1,0 +1,164 @@
+import Base
+import Configuration
+import Crypto
+import Durable
+import Flags
+import Glibc
+import Joining
+import Reactor
+import Wire
+
+/// A configuration directory, and the files that `init` and `join` keep in it.
+struct SetUpDirectory {
+  /// Written last, so it says that the directory is complete.
+  static let secureName = "secure.hcl"
+  /// The role, the data directory, the other servers and the options that were given.
+  static let optionsName = "options.hcl"
+
+  /// Absolute.
+  let path: String
+
+  /// The one that `--config` names, or the user's usual one.
+  init(_ flags: Flags) throws(StartFailure) {
+    let environment = ProcessEnvironment.all
+    let usual = SetUpFiles.directory(
+      isRoot: geteuid() == 0, configHome: environment["XDG_CONFIG_HOME"], home: environment["HOME"])
+    guard let given = flags.ifGiven("config", flags.string) ?? usual, !given.isEmpty else {
+      throw StartFailure(sentence: "there is no directory for the configuration; name one with --config")
+    }
+    path = given.absolute
+    if SmallFile.exists(path), !SmallFile.directoryExists(path) {
+      throw StartFailure(sentence: "\(path) is a file; --config must name a directory here")
+    }
+  }
+
+  var secure: String { path + "/" + Self.secureName }
+  var options: String { path + "/" + Self.optionsName }
+  var managementToken: String { path + "/" + SetUpFiles.managementToken }
+  var commandEnvironment: String { path + "/" + SetUpFiles.commandEnvironment }
+  /// The only part that the agent writes to.
+  var tls: String { path + "/tls" }
+  var authority: String { tls + "/ca.pem" }
+  var certificate: String { tls + "/agent.pem" }
+  var key: String { tls + "/agent-key.pem" }
+
+  /// What an agent would make of the directory as it is.
+  func configuration(_ flags: Flags) throws(StartFailure) -> AgentConfiguration {
+    guard unsafe access(path, R_OK | X_OK) == 0 else {
+      throw StartFailure(
+        sentence: errno == ENOENT
+          ? "\(path) does not exist; run `nomadd init` or `nomadd join` first, or name the directory with --config"
+          : "\(path) cannot be read; run this as the user who set the agent up, perhaps with sudo")
+    }
+    let data = flags.ifGiven("data-dir", flags.string).map { ["--data-dir", $0.absolute] } ?? []
+    return try Self.resolve(["--config", path] + data, files: DiskFiles())
+  }
+
+  static func resolve(_ words: [String], files: some ConfigurationFiles) throws(StartFailure) -> AgentConfiguration {
+    switch resolveCommandLine(words, host: .forAgent(words), version: "", files: files) {
+    case .run(let configuration, _): return configuration
+    case .printAndExit(let text, _): throw StartFailure(sentence: text)
+    }
+  }
+}
+
+/// What a server of a cluster that `init` made keeps in its data directory.
+struct ServerSecrets {
+  let directory: String
+  private let configuration: AgentConfiguration
+
+  init(_ configuration: AgentConfiguration) throws(StartFailure) {
+    guard let directory = configuration.serverDirectory else {
+      throw StartFailure(sentence: "this machine is not a server; run the command on one")
+    }
+    self.directory = directory
+    self.configuration = configuration
+  }
+
+  /// The CA's key, followed by its certificate.
+  var authorityFile: SmallFile { SmallFile(directory + "/ca-key.pem") }
+  /// Exists on the first server alone: the uses of tokens from before the quorum.
+  var usesFile: SmallFile { SmallFile(directory + "/join-uses") }
+  /// This server has been part of a quorum.
+  var hasFormed: Bool { SmallFile.exists(ServerStorage.currentPeersFile(in: directory).path) }
+
+  /// Nil if there is none.
+  func authority() throws(StartFailure) -> ClusterAuthority? {
+    try authorityFile.decoded { text throws(CryptoError) in
+      let authority = try CertificateAuthority(certificate: Certificate(pem: text), key: PrivateKey(pem: text))
+      return ClusterAuthority(authority, region: configuration.region)
+    }
+  }
+
+  /// Nil unless this is the first server.
+  func founderUses() throws(StartFailure) -> [TokenUse]? {
+    guard let bytes = try StartFailure.reporting({ () throws(DurableError) in try usesFile.read() }) else { return nil }
+    do throws(WireError) { return try [TokenUse](decoding: bytes.bytes) } catch {
+      throw StartFailure(sentence: "\(usesFile.path) is damaged; remove it, which voids the tokens that init printed")
+    }
+  }
+
+  /// `addresses` default to this server's.
+  func token(
+    of authority: ClusterAuthority, for role: PeerIdentity.Role, uses: Int, life: Interval, addresses: [String]
+  ) throws -> JoinToken {
+    guard addresses.count <= JoinToken.addressesMax else {
+      throw FlagError.misuse("name at most \(JoinToken.addressesMax) addresses")
+    }
+    let usual = AgentConfiguration.defaultRPCPort
+    let endpoints =
+      addresses.isEmpty ? [configuration.advertise.rpc] : try addresses.map { try HostAndPort($0, defaultPort: usual) }
+    return try authority.token(
+      for: role, uses: UInt8(clamping: uses),
+      until: WallTime(unixNanoseconds: Loop.wallNow().unixNanoseconds + life.nanoseconds), beforeQuorum: !hasFormed,
+      addresses: endpoints.map { $0.port == usual ? $0.host.description : $0.description })
+  }
+}
+
+extension AgentConfiguration {
+  /// The variables that lead a command on this machine to the agent.
+  func commandEnvironment() throws(StartFailure) -> [(name: String, value: String)] {
+    let bound = try ResolvedAddresses(self).bindHTTP
+    var address = bound.first { $0.host.isUnspecified || $0.host.isLoopback } ?? bound[0]
+    if address.host.isUnspecified { address.host = .loopback }
+    guard tls.http else { return [("NOMAD_ADDR", "http://\(address)")] }
+    var variables = [("NOMAD_ADDR", "https://\(address)"), ("NOMAD_CACERT", tls.caFile)]
+    // Behind NAT, a client's certificate has the address that the server saw.
+    if let own = try SmallFile(tls.certFile).certificate(), !own.addresses.contains(address.host),
+      let name = own.dnsNames.first
+    {
+      variables.append(("NOMAD_TLS_SERVER_NAME", name))
+    }
+    return variables
+  }
+}
+
+extension SmallFile {
+  /// Nil if the file does not exist.
+  func text() throws(StartFailure) -> String? {
+    try StartFailure.reporting { () throws(DurableError) in try read() }.map { String(decoding: $0, as: UTF8.self) }
+  }
+
+  /// Nil if the file does not exist.
+  func decoded<Value>(_ decode: (String) throws(CryptoError) -> Value) throws(StartFailure) -> Value? {
+    guard let text = try text() else { return nil }
+    do throws(CryptoError) { return try decode(text) } catch {
+      throw StartFailure(sentence: "\(path): \(error); restore the file, or remove it and use `nomadd join` again")
+    }
+  }
+
+  func certificate() throws(StartFailure) -> Certificate? {
+    try decoded { text throws(CryptoError) in try Certificate(pem: text) }
+  }
+}
+
+extension String {
+  /// A path from the root, without empty parts and `.`.
+  var absolute: String {
+    var buffer = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
+    let isRelative = unsafe !hasPrefix("/") && getcwd(&buffer, Int(PATH_MAX)) != nil
+    let start =
+      isRelative ? String(decoding: buffer.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self) : ""
+    return "/" + (start + "/" + self).split(separator: "/").filter { $0 != "." }.joined(separator: "/")
+  }
+}

@@ -1,0 +1,25 @@
+import Flags
+import Glibc
+
+/// The variables that `nomadd env` would print for the user's usual directory, as far as the user may read its files.
+///
+/// There are none if an address is named, so that the token never goes to another agent.
+func variablesOfLocalAgent(for words: [String]) -> [String: String] {
+  let namesAddress = words.contains { $0.hasPrefix("-address") || $0.hasPrefix("--address") }
+  guard !namesAddress, environment("NOMAD_ADDR") ?? "" == "",
+    let directory = SetUpFiles.directory(
+      isRoot: geteuid() == 0, configHome: environment("XDG_CONFIG_HOME"), home: environment("HOME")),
+    // Most machines have none.
+    let lines = try? readFile(directory + "/" + SetUpFiles.commandEnvironment)
+  else { return [:] }
+  var variables: [String: String] = [:]
+  for line in String(decoding: lines, as: UTF8.self).split(separator: "\n") {
+    let halves = line.split(separator: "=", maxSplits: 1)
+    if halves.count == 2 { variables[String(halves[0])] = String(halves[1]) }
+  }
+  // Clients have none.
+  if let token = try? readFile(directory + "/" + SetUpFiles.managementToken) {
+    variables["NOMAD_TOKEN"] = String(decoding: token, as: UTF8.self).filter { !$0.isWhitespace }
+  }
+  return variables
+}

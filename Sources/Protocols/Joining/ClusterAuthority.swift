@@ -1,0 +1,123 @@
+import Base
+import Crypto
+import Records
+
+/// The CA of a cluster that `nomadd init` made, and all that follows from its key. Every server has it.
+public struct ClusterAuthority: Sendable {
+  public let authority: CertificateAuthority
+  /// The region for which it acts here. Tokens of one region mean nothing in another, which counts its own uses.
+  public let region: String
+
+  public static let life = Interval.hours(10 * 365 * 24)
+  public static let certificateLife = Interval.hours(14 * 24)
+  /// Certificates begin this much earlier, for machines whose clocks are behind.
+  public static let clockTolerance = Interval.hours(1)
+  /// How long after its end a client's certificate can still be renewed.
+  public static let latenessMax = Interval.hours(90 * 24)
+  /// The name of such a CA begins with this. It tells a client that its servers renew certificates.
+  static let namePrefix = "nomadd cluster CA "
+
+  public init(_ authority: CertificateAuthority, region: String) {
+    self.authority = authority
+    self.region = region
+  }
+
+  /// A new cluster's.
+  public static func create(region: String, at now: WallTime) throws(CryptoError) -> ClusterAuthority {
+    let name = DistinguishedName([.init("CN", namePrefix + (try random(8).hexadecimal))])
+    return ClusterAuthority(try .create(subject: name, from: start(at: now), for: life), region: region)
+  }
+
+  /// The secret of the first management token, a UUID. Since all servers know it from the start, there is no moment at
+  /// which a stranger could bootstrap the ACLs.
+  public func managementSecret() throws(CryptoError) -> String {
+    let bytes = try key(for: "management token")
+    return RecordID<Self>(high: bytes.bytes.uint64(at: 0), low: bytes.bytes.uint64(at: 8)).description
+  }
+
+  /// Makes a token. `beforeQuorum`: the cluster has not formed yet.
+  public func token(
+    for role: PeerIdentity.Role, uses: UInt8, until expiry: WallTime, beforeQuorum: Bool, addresses: [String]
+  ) throws(CryptoError) -> JoinToken {
+    let bit = JoinToken.Terms.founderBit
+    let random = try Self.random(8)
+    let id = random.bytes.uint64(at: 0) & ~bit | (beforeQuorum ? bit : 0)
+    let terms = JoinToken.Terms(role: role, id: id, expiry: UInt32(clamping: expiry.unixSeconds), uses: uses)
+    return JoinToken(
+      terms: terms, pin: authority.certificate.publicKey.fingerprint, secret: try secret(of: terms),
+      addresses: addresses)
+  }
+
+  /// Signs an agent's certificate, for its role, for this machine by its loopback names, and for `hosts` and
+  /// `addresses`. Hosts that are no DNS names, or could pass for a role, are left out.
+  public func certificate(
+    for key: PublicKey, as role: PeerIdentity.Role, hosts: [String] = [], addresses: [IPAddress], at now: WallTime
+  ) throws(CryptoError) -> Certificate {
+    let usable = hosts.filter { host in
+      !host.isEmpty && !host.lowercased().hasSuffix(".nomad")
+        && host.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-._".contains($0)) }
+    }
+    let loopback: [IPAddress] = [.loopback, .v6(high: 0, low: 1, zone: 0)]
+    return try authority.issue(
+      to: key, names: ([role.name(in: region), "localhost"] + usable).distinct,
+      addresses: (loopback + addresses.filter { !$0.isUnspecified }).distinct, from: Self.start(at: now),
+      for: Self.clockTolerance + Self.certificateLife)
+  }
+
+  func secret(of terms: JoinToken.Terms) throws(CryptoError) -> [UInt8] {
+    Array(try code(of: terms.bytes, key: key(for: "join")).prefix(JoinToken.secretBytes))
+  }
+
+  private func key(for purpose: String) throws(CryptoError) -> [UInt8] {
+    guard let key = Digest.sha256.deriveKey(from: authority.key.der, purpose: "nomadd \(purpose) 1 \(region)") else {
+      throw CryptoError("OpenSSL cannot derive a key")
+    }
+    return key
+  }
+
+  private static func start(at now: WallTime) -> WallTime {
+    WallTime(unixNanoseconds: now.unixNanoseconds - clockTolerance.nanoseconds)
+  }
+
+  private static func random(_ count: Int) throws(CryptoError) -> [UInt8] {
+    guard let bytes = SecureRandom.bytes(count) else { throw CryptoError("the system gives no random bytes") }
+    return bytes
+  }
+}
+
+func code(of message: [UInt8], key: [UInt8]) throws(CryptoError) -> [UInt8] {
+  guard let code = Digest.sha256.hmac(of: message, key: key) else { throw CryptoError("OpenSSL has no HMAC") }
+  return code
+}
+
+extension Certificate {
+  /// Whether a CA of `nomadd init` has signed it, by its own account.
+  public var isRenewable: Bool { issuer.commonName?.hasPrefix(ClusterAuthority.namePrefix) ?? false }
+
+  /// Half of its life has passed, or it has not begun: the clock was set back.
+  public func isDue(at now: WallTime) -> Bool {
+    now.unixSeconds >= notBefore + (notAfter - notBefore) / 2 || now.unixSeconds < notBefore
+  }
+
+  /// `2027-01-09T08:00:00Z`
+  public var end: String { CalendarTime(clamping: notAfter).text + "Z" }
+
+  /// Verifies it at a time at which both it and the CA were valid, if there was one.
+  func verifyIgnoringDates(against authority: Certificate) throws(CryptoError) {
+    let time = Interval.seconds(max(notBefore, authority.notBefore))
+    try verify(against: [authority], at: WallTime(unixNanoseconds: time.nanoseconds))
+  }
+}
+
+extension PublicKey {
+  /// Sixteen hexadecimal digits. An agent keeps its key when its certificate is renewed, so they name the agent.
+  public var name: String { Array(fingerprint.prefix(8)).hexadecimal }
+}
+
+extension Array where Element: Hashable {
+  /// In the same order, without repetitions.
+  var distinct: [Element] {
+    var seen: Set<Element> = []
+    return filter { seen.insert($0).inserted }
+  }
+}

@@ -1,0 +1,286 @@
+import Base
+import Crypto
+
+/// A server's side of joining: admits machines that hold a token, and renews the certificates of clients.
+///
+/// Calling order: `handleAccepted` when a connection that began with byte 4a has finished its handshake, then the other
+/// `handle...` methods for connections that it `owns`. Afterwards answer each of `takeEvents()`, and call
+/// `handleTimeout` at `deadline`.
+public struct JoinAcceptor: Sendable {
+  /// What must be durable before a machine is admitted.
+  public enum Event: Hashable, Sendable {
+    /// Have the leader record the use. Answered by `handleRecorded`.
+    case record(ConnectionID, TokenUse)
+    /// Replace the first server's file by these uses. Answered by `handleRecorded`.
+    case store(ConnectionID, [TokenUse])
+  }
+
+  /// What became of a use.
+  public enum Outcome: Hashable, Sendable {
+    case recorded
+    /// Other machines have taken all uses.
+    case usedUp
+    /// It is not known, for this reason.
+    case failed(String)
+  }
+
+  /// What a server knows of its region at the moment.
+  public struct Cluster {
+    public var datacenter = ""
+    /// 0 once the cluster has formed.
+    public var bootstrapExpect = 0
+    /// Empty if gossip is not encrypted.
+    public var gossipKey: [UInt8] = []
+    /// Of the servers that are alive, this one first.
+    public var gossipAddresses: [SocketAddress] = []
+    public var rpcAddresses: [SocketAddress] = []
+    /// Whether the operator has banned the key with this `PublicKey.name`; nil while this server cannot know.
+    public var isBanned: (String) -> Bool? = { _ in false }
+
+    public init() {}
+  }
+
+  private struct Connection {
+    enum State {
+      /// -> recording
+      case reading(JoinFrame)
+      case recording(JoinToken.Terms, PublicKey, TokenUse)
+    }
+
+    var state = State.reading(JoinFrame())
+    let from: SocketAddress
+    let sessionSecret: [UInt8]
+    var deadline: Instant
+  }
+
+  public static let connectionsMax = 1024
+  public static let connectionsPerAddressMax = 16
+  /// From the handshake to the end of the request.
+  public static let requestTime = Interval.seconds(5)
+  /// A server without a leader holds a call for five seconds.
+  static let recordingTime = Interval.seconds(8)
+  private static let serversMax = JoinToken.addressesMax
+
+  private let authority: ClusterAuthority
+  /// Nil unless this is the first server.
+  private var founderUses: [TokenUse]?
+  private var connections: [ConnectionID: Connection] = [:]
+  private var tally = AddressTally()
+  private var events: [Event] = []
+
+  /// `founderUses` is what the first server's file holds; nil on all other servers.
+  public init(_ authority: ClusterAuthority, founderUses: [TokenUse]?) {
+    self.authority = authority
+    self.founderUses = founderUses
+  }
+
+  public func owns(_ id: ConnectionID) -> Bool { connections[id] != nil }
+
+  /// When `handleTimeout` must be called next.
+  public var deadline: Instant? { connections.isEmpty ? nil : connections.values.map(\.deadline).min() }
+
+  public mutating func takeEvents() -> [Event] {
+    defer { events = [] }
+    return events
+  }
+
+  // MARK: Inputs
+
+  /// `sessionSecret` is the TLS exporter's value.
+  public mutating func handleAccepted(
+    _ id: ConnectionID, from: SocketAddress, sessionSecret: [UInt8], at now: Instant, effects: inout Effects
+  ) {
+    guard tally.total < Self.connectionsMax, tally[from.host] < Self.connectionsPerAddressMax else {
+      effects.log.logSparingly(.warn, "join", "too many machines are joining at once", ["from": "\(from)"], at: now)
+      return effects.outbox.abort(id)
+    }
+    tally.add(1, to: from.host)
+    connections[id] = Connection(from: from, sessionSecret: sessionSecret, deadline: now + Self.requestTime)
+  }
+
+  public mutating func handleReceived(
+    _ id: ConnectionID, _ bytes: RawSpan, in cluster: Cluster, at now: Moment, effects: inout Effects
+  ) {
+    guard let connection = connections[id], case .reading(var frame) = connection.state else { return }
+    do throws(JoinFailure) {
+      guard let request = try frame.add(bytes, of: JoinRequest.self) else {
+        connections[id]?.state = .reading(frame)
+        return
+      }
+      if request.certificate.isEmpty {
+        try admit(request, on: id, connection, in: cluster, at: now, &effects)
+      } else {
+        try renew(request, on: id, connection, in: cluster, at: now, &effects)
+      }
+    } catch {
+      refuse(id, error.description, at: now.instant, &effects)
+    }
+  }
+
+  /// The answer to an event.
+  public mutating func handleRecorded(
+    _ id: ConnectionID, _ outcome: Outcome, in cluster: Cluster, at now: Moment, effects: inout Effects
+  ) {
+    guard let connection = connections[id], case .recording(let terms, let key, let use) = connection.state else {
+      return
+    }
+    switch outcome {
+    case .usedUp: refuse(id, Self.usedUp(terms), at: now.instant, &effects)
+    case .failed(let reason): postpone(id, "the use of the token cannot be recorded: \(reason)", in: cluster, &effects)
+    case .recorded:
+      do throws(CryptoError) {
+        let grant = try grant(for: key, as: terms.role, from: connection.from.host, in: cluster, at: now.wall)
+        finish(id, JoinReply(grant: grant), &effects)
+        effects.log.log(
+          .info, "join", "admitted a \(use.role)",
+          ["name": use.name, "from": use.address, "key": use.key, "token": use.token])
+      } catch {
+        postpone(id, "cannot sign a certificate: \(error)", in: cluster, &effects)
+      }
+    }
+  }
+
+  public mutating func handleDisconnected(_ id: ConnectionID) { forget(id) }
+
+  public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
+    for id in connections.filter({ $0.value.deadline <= now }).keys.sorted() {
+      forget(id)
+      effects.outbox.abort(id)
+    }
+  }
+
+  // MARK: Decisions
+
+  private mutating func admit(
+    _ request: JoinRequest, on id: ConnectionID, _ connection: Connection, in cluster: Cluster, at now: Moment,
+    _ effects: inout Effects
+  ) throws(JoinFailure) {
+    guard let terms = JoinToken.Terms(bytes: request.terms),
+      let proof = try? code(of: request.challenge(in: connection.sessionSecret), key: authority.secret(of: terms)),
+      proof.isEqualInConstantTime(to: request.proof)
+    else { throw JoinFailure("the token is not valid: it was changed, or made in another region; copy it again") }
+    guard now.wall.unixSeconds < terms.expiry else {
+      throw JoinFailure(
+        "the token expired at \(Self.text(Int64(terms.expiry))), and the server's clock says "
+          + "\(Self.text(now.wall.unixSeconds)); \(Self.remedy(terms.role))")
+    }
+    let key: PublicKey
+    do throws(CryptoError) { key = try CertificateRequest(der: request.request).publicKey } catch {
+      throw JoinFailure("the request for a certificate is not valid: \(error)")
+    }
+    var use = TokenUse()
+    (use.token, use.uses, use.role) = (terms.name, Int(terms.uses), terms.role.rawValue)
+    (use.key, use.name, use.address) = (key.name, Self.printable(request.name), "\(connection.from.host)")
+    if terms.isCountedByFounder {
+      guard var uses = founderUses else {
+        return postpone(
+          id,
+          "the token is from before the cluster formed, so only the first server can take it; if that one is "
+            + "down, \(Self.remedy(terms.role))", in: cluster, &effects)
+      }
+      let earlier = uses.filter { $0.token == use.token }
+      if !earlier.contains(where: { $0.key == use.key }) {
+        guard earlier.count < use.uses else { throw JoinFailure(Self.usedUp(terms)) }
+        uses.append(use)
+      }
+      // It counts from now on, so that a second machine cannot take the same use while the file is written.
+      founderUses = uses
+      events.append(.store(id, uses))
+    } else {
+      events.append(.record(id, use))
+    }
+    connections[id]?.state = .recording(terms, key, use)
+    connections[id]?.deadline = now.instant + Self.recordingTime
+  }
+
+  private mutating func renew(
+    _ request: JoinRequest, on id: ConnectionID, _ connection: Connection, in cluster: Cluster, at now: Moment,
+    _ effects: inout Effects
+  ) throws(JoinFailure) {
+    let remedy = "remove the directory of the certificate, and \(Self.remedy(.client))"
+    let old: Certificate
+    do throws(CryptoError) {
+      old = try Certificate(der: request.certificate)
+      try old.verifyIgnoringDates(against: authority.authority.certificate)
+    } catch {
+      throw JoinFailure("the certificate is not one of this cluster: \(error); \(remedy)")
+    }
+    guard old.identity.isNamed(.client, of: authority.region),
+      old.publicKey.hasSigned(request.challenge(in: connection.sessionSecret), with: request.proof)
+    else { throw JoinFailure("the certificate is not that of this client in this region; \(remedy)") }
+    guard now.wall.unixSeconds - old.notAfter <= Int64(ClusterAuthority.latenessMax.seconds) else {
+      throw JoinFailure("the certificate expired at \(old.end), more than 90 days ago; \(remedy)")
+    }
+    guard let isBanned = cluster.isBanned(old.publicKey.name) else {
+      return postpone(id, "the server has no leader yet", in: cluster, &effects)
+    }
+    if isBanned { throw JoinFailure("the key \(old.publicKey.name) is banned; \(remedy)") }
+    do throws(CryptoError) {
+      let grant = try grant(for: old.publicKey, as: .client, from: connection.from.host, in: cluster, at: now.wall)
+      finish(id, JoinReply(grant: grant), &effects)
+    } catch {
+      return postpone(id, "cannot sign a certificate: \(error)", in: cluster, &effects)
+    }
+    effects.log.log(
+      .info, "join", "renewed a client's certificate",
+      ["name": Self.printable(request.name), "from": "\(connection.from.host)", "key": old.publicKey.name])
+  }
+
+  /// A client's certificate names its role and the address that it came from, and nothing that it has asked for.
+  private func grant(
+    for key: PublicKey, as role: PeerIdentity.Role, from host: IPAddress, in cluster: Cluster, at now: WallTime
+  ) throws(CryptoError) -> JoinGrant {
+    var grant = JoinGrant()
+    grant.authority = authority.authority.certificate.der
+    (grant.region, grant.datacenter) = (authority.region, cluster.datacenter)
+    let servers = role == .server ? cluster.gossipAddresses : cluster.rpcAddresses
+    grant.servers = servers.distinct.prefix(Self.serversMax).map(\.description)
+    if role == .server {
+      (grant.authorityKey, grant.gossipKey) = (authority.authority.key.pem, cluster.gossipKey)
+      // A server with 1 would found a cluster of its own.
+      grant.bootstrapExpect = cluster.bootstrapExpect > 1 ? cluster.bootstrapExpect : 0
+    } else {
+      grant.certificate = try authority.certificate(for: key, as: .client, addresses: [host], at: now).der
+    }
+    return grant
+  }
+
+  // MARK: Answers
+
+  private mutating func refuse(_ id: ConnectionID, _ sentence: String, at now: Instant, _ effects: inout Effects) {
+    let from = connections[id].map { "\($0.from)" } ?? ""
+    effects.log.logSparingly(.warn, "join", "refused a machine", ["from": from, "reason": sentence], at: now)
+    finish(id, JoinReply(refusal: sentence), &effects)
+  }
+
+  /// Only for peers that have proved themselves, since it names the servers.
+  private mutating func postpone(_ id: ConnectionID, _ sentence: String, in cluster: Cluster, _ effects: inout Effects)
+  {
+    let others = cluster.rpcAddresses.dropFirst().prefix(Self.serversMax).map(\.description)
+    finish(id, JoinReply(refusal: sentence, isTemporary: true, others: others), &effects)
+  }
+
+  private mutating func finish(_ id: ConnectionID, _ reply: JoinReply, _ effects: inout Effects) {
+    effects.outbox.send(id, bytes: JoinFrame.wrapping(reply))
+    effects.outbox.close(id)
+    forget(id)
+  }
+
+  private mutating func forget(_ id: ConnectionID) {
+    if let connection = connections.removeValue(forKey: id) { tally.add(-1, to: connection.from.host) }
+  }
+
+  private static func usedUp(_ terms: JoinToken.Terms) -> String {
+    "the token has already been used\(terms.uses > 1 ? " \(terms.uses) times" : ""); \(remedy(terms.role))"
+  }
+
+  private static func remedy(_ role: PeerIdentity.Role) -> String {
+    "get a new token with `nomadd join-token \(role.rawValue)` on a server"
+  }
+
+  private static func text(_ seconds: Int64) -> String { CalendarTime(clamping: seconds).text + "Z" }
+
+  private static func printable(_ name: String) -> String {
+    String(String.UnicodeScalarView(name.unicodeScalars.filter { $0.value >= 32 && $0.value != 127 }.prefix(128)))
+  }
+}

@@ -1,0 +1,219 @@
+import Base
+import Crypto
+
+/// The joining machine's side: asks one server after the other until one admits it or refuses for good.
+///
+/// It sends nothing until the shell has checked that the peer holds a server's certificate of the pinned CA.
+///
+/// Calling order: the `handle...` methods for connections that it `owns` and `handleTimeout` at
+/// `deadline`, until there is an `outcome`.
+public struct JoinDialer: Sendable {
+  /// What the machine proves itself with.
+  public enum Credential: Sendable {
+    case token(JoinToken)
+    /// A client's certificate, expired or not, and the CA that signed it.
+    case certificate(Certificate, authority: Certificate)
+  }
+
+  private enum State {
+    /// -> dialing, done
+    case pausing(until: Instant)
+    /// -> asking, dialing, pausing, done
+    case dialing(ConnectionID, until: Instant)
+    /// -> dialing, pausing, done
+    case asking(ConnectionID, JoinFrame, until: Instant)
+    case done(Result<JoinGrant, JoinFailure>)
+  }
+
+  /// No new round over the servers begins after this time.
+  public static let patience = Interval.seconds(12)
+  static let pause = Interval.milliseconds(500)
+  static let dialTime = Interval.seconds(5)
+  static let answerTime = Interval.seconds(10)
+  private static let serversMax = 4 * JoinToken.addressesMax
+
+  private let credential: Credential
+  private let key: PrivateKey
+  private let name: String
+  private let region: String?
+  private var servers: [SocketAddress]
+  private var position = 0
+  /// What went wrong in this round, and whether another round could end otherwise.
+  private var failures: [String] = []
+  private var hasHope = false
+  private var state: State
+  private let givesUp: Instant
+
+  /// Dials the first server. `region`: what the machine is configured for; nil if it takes the cluster's.
+  public init(
+    with credential: Credential, key: PrivateKey, name: String, region: String?, servers: [SocketAddress],
+    at now: Instant, effects: inout Effects
+  ) {
+    self.credential = credential
+    self.key = key
+    self.name = name
+    self.region = region
+    self.servers = Array(servers.distinct.prefix(Self.serversMax))
+    givesUp = now + Self.patience
+    state = .pausing(until: now)
+    dial(at: now, &effects)
+  }
+
+  /// Nil until the exchange is over. A grant has been checked against the pin and the key.
+  public var outcome: Result<JoinGrant, JoinFailure>? { if case .done(let result) = state { result } else { nil } }
+
+  /// The server that is being asked, or that has answered.
+  public var server: SocketAddress? { position < servers.count ? servers[position] : nil }
+
+  public func owns(_ id: ConnectionID) -> Bool { connection == id }
+
+  /// When `handleTimeout` must be called next.
+  public var deadline: Instant? {
+    switch state {
+    case .pausing(let until), .dialing(_, let until), .asking(_, _, let until): until
+    case .done: nil
+    }
+  }
+
+  // MARK: Inputs
+
+  /// The handshake is complete.
+  public mutating func handleSecured(_ id: ConnectionID, _ session: TLSPeer, at now: Instant, effects: inout Effects) {
+    guard case .dialing(id, _) = state else { return }
+    let peer = session.identity
+    guard let theirs = peer.region(as: .server) else {
+      return moveOn("it is \(peer), not a server", hasHope: false, at: now, &effects)
+    }
+    if let region, !peer.isNamed(.server, of: region) {
+      return moveOn(
+        "it serves the region \(theirs.quoted), but this machine is configured for \(region.quoted); "
+          + "remove that setting",
+        hasHope: false, at: now, &effects)
+    }
+    do throws(CryptoError) {
+      effects.outbox.send(id, bytes: JoinFrame.wrapping(try request(in: session.sessionSecret)))
+      state = .asking(id, JoinFrame(), until: now + Self.answerTime)
+    } catch {
+      end(.failure(JoinFailure("cannot make a request: \(error)")), &effects)
+    }
+  }
+
+  public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {
+    guard case .asking(id, var frame, let until) = state else { return }
+    do throws(JoinFailure) {
+      guard let reply = try frame.add(bytes, of: JoinReply.self) else {
+        return state = .asking(id, frame, until: until)
+      }
+      if let grant = reply.grant {
+        try check(grant)
+        return end(.success(grant), &effects)
+      }
+      guard reply.isTemporary else { return end(.failure(JoinFailure(reply.refusal)), &effects) }
+      servers = Array((servers + reply.others.compactMap { SocketAddress($0) }).distinct.prefix(Self.serversMax))
+      moveOn(reply.refusal, hasHope: true, at: now, &effects)
+    } catch {
+      moveOn(error.description, hasHope: false, at: now, &effects)
+    }
+  }
+
+  public mutating func handleDisconnected(_ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects)
+  {
+    guard owns(id) else { return }
+    state = .pausing(until: now)
+    switch end {
+    case .tls(.untrusted(let reason), _):
+      moveOn(
+        "it is not a server of the cluster that the token names, or the token was changed: \(reason); nothing was sent "
+          + "to it", hasHope: false, at: now, &effects)
+    case .finished, .reset, .tls(.hungUp, _), .tls(.notTLS, _):
+      moveOn(
+        "it hung up; only servers that `nomadd init` or `nomadd join` has set up admit machines, on their RPC port",
+        hasHope: true, at: now, &effects)
+    case .tls(.timedOut, _):
+      moveOn("it does not answer; check the address and firewalls", hasHope: true, at: now, &effects)
+    case .tls(let failure, _): moveOn("\(failure); check the address", hasHope: false, at: now, &effects)
+    case .refused: moveOn("nothing listens there; start that server", hasHope: true, at: now, &effects)
+    case .timedOut, .unreachable, .local:
+      moveOn("it cannot be reached; check the address and firewalls", hasHope: true, at: now, &effects)
+    }
+  }
+
+  public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
+    guard let deadline, deadline <= now else { return }
+    guard case .pausing = state else {
+      return moveOn("it does not answer; check the address and firewalls", hasHope: true, at: now, &effects)
+    }
+    (position, failures, hasHope) = (0, [], false)
+    dial(at: now, &effects)
+  }
+
+  // MARK: Steps
+
+  private var connection: ConnectionID? {
+    switch state {
+    case .dialing(let id, _), .asking(let id, _, _): id
+    case .pausing, .done: nil
+    }
+  }
+
+  private var pin: [UInt8] {
+    switch credential {
+    case .token(let token): token.pin
+    case .certificate(_, let authority): authority.publicKey.fingerprint
+    }
+  }
+
+  private mutating func dial(at now: Instant, _ effects: inout Effects) {
+    if let server {
+      let id = effects.outbox.connect(to: server, within: Self.dialTime, securing: .dialToJoin(pin: pin))
+      state = .dialing(id, until: now + Self.dialTime)
+    } else if hasHope, now < givesUp {
+      state = .pausing(until: now + Self.pause)
+    } else {
+      state = .done(.failure(JoinFailure(failures.isEmpty ? "no server is known" : failures.joined(separator: "\n"))))
+    }
+  }
+
+  private mutating func moveOn(_ reason: String, hasHope: Bool, at now: Instant, _ effects: inout Effects) {
+    if let connection { effects.outbox.abort(connection) }
+    if let server { failures.append("\(server): \(reason)") }
+    self.hasHope = self.hasHope || hasHope
+    position += 1
+    dial(at: now, &effects)
+  }
+
+  private mutating func end(_ result: Result<JoinGrant, JoinFailure>, _ effects: inout Effects) {
+    if let connection { effects.outbox.close(connection) }
+    state = .done(result)
+  }
+
+  private func request(in sessionSecret: [UInt8]) throws(CryptoError) -> JoinRequest {
+    var request = JoinRequest(name: name)
+    switch credential {
+    case .token(let token):
+      (request.terms, request.request) = (token.terms.bytes, try CertificateRequest(for: key).der)
+      request.proof = try code(of: request.challenge(in: sessionSecret), key: token.secret)
+    case .certificate(let certificate, _):
+      request.certificate = certificate.der
+      request.proof = try key.sign(request.challenge(in: sessionSecret))
+    }
+    return request
+  }
+
+  /// What is written to disk must be what the token has pinned, even if a server's own key was stolen.
+  private func check(_ grant: JoinGrant) throws(JoinFailure) {
+    do throws(CryptoError) {
+      let authority = try Certificate(der: grant.authority)
+      guard authority.publicKey.fingerprint == pin else { throw CryptoError("it names another CA") }
+      if case .token(let token) = credential, token.terms.role == .server {
+        _ = try CertificateAuthority(certificate: authority, key: PrivateKey(pem: grant.authorityKey))
+        return
+      }
+      let certificate = try Certificate(der: grant.certificate)
+      guard certificate.publicKey == key.publicKey else { throw CryptoError("the certificate is for another key") }
+      try certificate.verifyIgnoringDates(against: authority)
+    } catch {
+      throw JoinFailure("its answer cannot be used: \(error)")
+    }
+  }
+}

@@ -1,0 +1,139 @@
+import Base
+import Crypto
+import MessagePack
+import Records
+
+// The exchange is one request and one reply inside TLS 1.3, each a length of four bytes and a MessagePack map.
+// docs/internals/protocol/joining.md has the reasons.
+
+/// Either `terms` or `certificate` is present.
+struct JoinRequest: Record {
+  /// `JoinToken.Terms.bytes`
+  var terms: [UInt8] = []
+  /// PKCS #10 for the joiner's key.
+  var request: [UInt8] = []
+  /// The certificate to renew.
+  var certificate: [UInt8] = []
+  /// Of `challenge`: with a token its HMAC under the secret, with a certificate a signature by its key.
+  var proof: [UInt8] = []
+  /// The agent's name, for logs alone.
+  var name = ""
+
+  mutating func declare(_ field: inout Fields) {
+    field("Certificate", &certificate, .omitEmpty)
+    field("Name", &name)
+    field("Proof", &proof)
+    field("Request", &request, .omitEmpty)
+    field("Terms", &terms, .omitEmpty)
+  }
+
+  /// What the proof covers. `sessionSecret` is known to the two ends of one TLS session alone, so a proof is worthless
+  /// in any other.
+  func challenge(in sessionSecret: [UInt8]) -> [UInt8] {
+    var unsigned = self
+    unsigned.proof = []
+    return Array("nomadd join proof 1".utf8) + sessionSecret + unsigned.packed
+  }
+}
+
+/// What a machine gets when it is admitted.
+public struct JoinGrant: Record, Sendable {
+  /// The CA's certificate in DER.
+  public var authority: [UInt8] = []
+  /// For a client: its certificate in DER. A server signs its own.
+  public var certificate: [UInt8] = []
+  /// For a server: the CA's key in PEM.
+  public var authorityKey = ""
+  /// For a server: the key that gossip is encrypted with.
+  public var gossipKey: [UInt8] = []
+  /// For a server: its `bootstrap_expect`.
+  public var bootstrapExpect = 0
+  public var region = ""
+  public var datacenter = ""
+  /// `ip:port` of the servers: their gossip ports for a server, their RPC ports for a client.
+  public var servers: [String] = []
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Authority", &authority)
+    field("AuthorityKey", &authorityKey, .omitEmpty)
+    field("BootstrapExpect", &bootstrapExpect, .omitEmpty)
+    field("Certificate", &certificate, .omitEmpty)
+    field("Datacenter", &datacenter)
+    field("GossipKey", &gossipKey, .omitEmpty)
+    field("Region", &region)
+    field("Servers", &servers)
+  }
+}
+
+/// A grant, or why there is none.
+struct JoinReply: Record {
+  var grant: JoinGrant?
+  var refusal = ""
+  /// Another server, or this one later, may answer otherwise.
+  var isTemporary = false
+  /// Further servers to ask, as `ip:port`.
+  var others: [String] = []
+
+  mutating func declare(_ field: inout Fields) {
+    field("Grant", &grant)
+    field("Others", &others, .omitEmpty)
+    field("Refusal", &refusal, .omitEmpty)
+    field("Temporary", &isTemporary, .omitEmpty)
+  }
+}
+
+/// Collects the one message of a connection.
+struct JoinFrame {
+  /// Of a message, its length included.
+  static let bytesMax = 8 << 10
+
+  private var bytes: [UInt8] = []
+
+  static func wrapping(_ message: some Record) -> [UInt8] {
+    let body = message.packed
+    var frame: [UInt8] = []
+    frame.append(bigEndian: UInt32(body.count))
+    return frame + body
+  }
+
+  /// Returns the message once it is complete.
+  mutating func add<Message: Record>(_ more: RawSpan, of _: Message.Type) throws(JoinFailure) -> Message? {
+    let malformed = JoinFailure("the message is not one of nomadd's")
+    guard bytes.count + more.byteCount <= Self.bytesMax else { throw malformed }
+    bytes.append(contentsOf: more)
+    guard bytes.count >= 4 else { return nil }
+    let end = 4 + Int(bytes.bytes.uint32(at: 0))
+    guard end <= Self.bytesMax, bytes.count <= end else { throw malformed }
+    guard bytes.count == end else { return nil }
+    do throws(WireError) { return try Message(decoding: bytes.bytes(4..<end)) } catch { throw malformed }
+  }
+}
+
+/// One machine's use of a token: the request of `Nomadd.UseJoinToken`, and a line of the first server's file.
+public struct TokenUse: Record, Hashable, Sendable {
+  /// `JoinToken.Terms.name`
+  public var token = ""
+  /// How many the token admits.
+  public var uses = 0
+  /// `server` or `client`.
+  public var role = ""
+  /// `PublicKey.name` of the joiner. The same key again is the same use: its first answer may have been lost.
+  public var key = ""
+  /// What the joiner calls itself.
+  public var name = ""
+  /// Where it came from.
+  public var address = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Address", &address)
+    field("Key", &key)
+    field("Name", &name)
+    field("Role", &role)
+    field("Token", &token)
+    field("Uses", &uses)
+  }
+}

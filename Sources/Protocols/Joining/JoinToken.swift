@@ -1,0 +1,100 @@
+import Base
+
+/// What lets a machine into a cluster: `nj1.<s or c>.<82 characters>@<addresses>`.
+///
+/// The middle is base64url of: ID (8 bytes), expiry (4, seconds since 1970), uses (1), the fingerprint of the CA's
+/// public key (32), and a secret (16). The secret is a code of the other terms under a key that follows from the CA's,
+/// so every server can make and check tokens without having stored them. It never travels.
+public struct JoinToken: Hashable, Sendable {
+  /// What a token allows. A joiner says it openly; changing any of it voids the secret.
+  public struct Terms: Hashable, Sendable {
+    /// `server` or `client`.
+    public var role: PeerIdentity.Role
+    /// Random, except for the highest bit: `isCountedByFounder`.
+    public var id: UInt64
+    /// The first second at which it is refused, counted from 1970.
+    public var expiry: UInt32
+    /// How many machines it admits.
+    public var uses: UInt8
+
+    static let founderBit: UInt64 = 1 << 63
+
+    /// The token was made before the cluster had a quorum. The first server alone counts the uses of such a token, also
+    /// later, and Raft alone counts those of all others. So no count is ever handed over, and none can be lost on the
+    /// way.
+    public var isCountedByFounder: Bool { id & Self.founderBit != 0 }
+
+    /// The ID as logs and variables show it.
+    public var name: String { Array(bytes[1..<9]).hexadecimal }
+
+    var bytes: [UInt8] {
+      var bytes = [UInt8(ascii: role == .server ? "s" : "c")]
+      bytes.append(bigEndian: id)
+      bytes.append(bigEndian: expiry)
+      return bytes + [uses]
+    }
+  }
+
+  public var terms: Terms
+  /// The SHA-256 of the CA's public key.
+  public var pin: [UInt8]
+  var secret: [UInt8]
+  /// Servers to ask, each `host` or `host:port`. They are hints and prove nothing.
+  public var addresses: [String]
+
+  static let secretBytes = 16
+  /// More would only make a joiner dial for longer.
+  public static let addressesMax = 16
+
+  /// The token itself. Treat it like a password.
+  public var text: String {
+    let middle = Base64.encodeForURL(terms.bytes.dropFirst() + pin + secret)
+    return "nj1.\(terms.role == .server ? "s" : "c").\(middle)@\(addresses.joined(separator: ","))"
+  }
+}
+
+extension JoinToken {
+  /// Reads the form alone: only a server can tell whether a token is genuine. Errors never repeat the text.
+  public init(_ text: String) throws(JoinFailure) {
+    let halves = text.split(separator: "@", omittingEmptySubsequences: false)
+    let parts = halves[0].split(separator: ".", omittingEmptySubsequences: false)
+    guard parts.first == "nj1" else {
+      throw JoinFailure("this is not a join token, which begins with nj1.; `nomadd join-token` on a server prints one")
+    }
+    let damaged = JoinFailure("the token is incomplete or was changed; copy all of it, with the address at its end")
+    // Base64 has spare bits in its last character, so only the spelling that a server prints is taken.
+    guard halves.count == 2, parts.count == 3, let bytes = try? Base64.decodeFromURL(parts[2].utf8), bytes.count == 61,
+      Base64.encodeForURL(bytes) == parts[2], parts[1].utf8.count == 1,
+      let terms = Terms(bytes: Array(parts[1].utf8) + Array(bytes[..<13]))
+    else { throw damaged }
+    self.init(
+      terms: terms, pin: Array(bytes[13..<45]), secret: Array(bytes[45...]),
+      addresses: halves[1].split(separator: ",").map(String.init))
+    guard (1...Self.addressesMax).contains(addresses.count) else { throw damaged }
+  }
+}
+
+extension JoinToken: CustomStringConvertible {
+  /// Keeps the secret out of messages.
+  public var description: String { "join token \(terms.name)" }
+}
+
+extension JoinToken.Terms {
+  init?(bytes: [UInt8]) {
+    guard bytes.count == 14, [UInt8(ascii: "s"), UInt8(ascii: "c")].contains(bytes[0]) else { return nil }
+    self.init(
+      role: bytes[0] == UInt8(ascii: "s") ? .server : .client, id: bytes.bytes.uint64(at: 1),
+      expiry: bytes.bytes.uint32(at: 9), uses: bytes[13])
+  }
+}
+
+/// Why a machine was not admitted: one sentence for its operator, with the remedy.
+public struct JoinFailure: Error, Hashable, Sendable, CustomStringConvertible {
+  public let description: String
+
+  public init(_ description: String) { self.description = description }
+}
+
+extension [UInt8] {
+  var hexadecimal: String { map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+}

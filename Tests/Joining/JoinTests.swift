@@ -1,0 +1,276 @@
+import Base
+import Crypto
+import Testing
+
+@testable import Joining
+
+private let start = Moment(instant: .start, wall: WallTime(unixNanoseconds: 1_800_000_000_000_000_000))
+
+private func later(_ time: Interval) -> Moment {
+  Moment(instant: .start + time, wall: WallTime(unixNanoseconds: start.wall.unixNanoseconds + time.nanoseconds))
+}
+
+extension Effects {
+  /// The bytes that were sent since the last call.
+  fileprivate mutating func takeSent() -> [UInt8] {
+    defer { outbox.removeAll() }
+    var sent: [UInt8] = []
+    for case .send(_, let range) in outbox.directives { sent += outbox.arena[range] }
+    return sent
+  }
+
+  fileprivate var dialed: ConnectionID? {
+    outbox.directives.lazy.compactMap { if case .connect(let id, _, _) = $0 { id } else { nil } }.last
+  }
+}
+
+/// One server, and the shell between it and joiners.
+private struct Bench {
+  static let address = SocketAddress("10.0.0.1:4647")!
+  static let joiner = SocketAddress("10.0.0.9:50000")!
+
+  let authority: ClusterAuthority
+  var acceptor: JoinAcceptor
+  var cluster = JoinAcceptor.Cluster()
+  var effects = Effects(seed: 1)
+  var now = start
+  var stored: [TokenUse] = []
+  var leaderSays = JoinAcceptor.Outcome.recorded
+
+  init(_ authority: ClusterAuthority? = nil, founderUses: [TokenUse]? = []) throws {
+    self.authority = try authority ?? .create(region: "global", at: start.wall)
+    acceptor = JoinAcceptor(self.authority, founderUses: founderUses)
+    cluster.rpcAddresses = [Self.address, SocketAddress("10.0.0.2:4647")!]
+    cluster.gossipKey = Array(repeating: 7, count: 32)
+  }
+
+  func token(_ role: PeerIdentity.Role, uses: UInt8 = 1, beforeQuorum: Bool = true) throws -> JoinToken {
+    try authority.token(
+      for: role, uses: uses, until: later(.hours(1)).wall, beforeQuorum: beforeQuorum, addresses: ["10.0.0.1"])
+  }
+
+  /// What the server answers to these bytes in a session with this secret.
+  mutating func answer(to bytes: [UInt8], session: UInt8 = 1) -> [UInt8] {
+    let id = effects.outbox.makeConnectionID()
+    acceptor.handleAccepted(id, from: Self.joiner, sessionSecret: [session], at: now.instant, effects: &effects)
+    for byte in bytes { acceptor.handleReceived(id, [byte].bytes, in: cluster, at: now, effects: &effects) }
+    for event in acceptor.takeEvents() {
+      if case .store(_, let uses) = event { stored = uses }
+      let outcome = if case .record = event { leaderSays } else { JoinAcceptor.Outcome.recorded }
+      acceptor.handleRecorded(id, outcome, in: cluster, at: now, effects: &effects)
+    }
+    return effects.takeSent()
+  }
+
+  /// One exchange. The two ends are in different sessions if somebody sits between them.
+  mutating func ask(
+    _ credential: JoinDialer.Credential, key: PrivateKey? = nil, isRelayed: Bool = false,
+    tampering: (inout [UInt8]) -> Void = { _ in }
+  ) throws -> JoinDialer {
+    var own = Effects(seed: 2)
+    var dialer = JoinDialer(
+      with: credential, key: try key ?? .generate(), name: "n", region: nil, servers: [Self.address], at: now.instant,
+      effects: &own)
+    let id = try #require(own.dialed)
+    let peer = TLSPeer(identity: PeerIdentity(.server, of: "global"), sessionSecret: [1])
+    dialer.handleSecured(id, peer, at: now.instant, effects: &own)
+    var reply = answer(to: own.takeSent(), session: isRelayed ? 2 : 1)
+    tampering(&reply)
+    dialer.handleReceived(id, reply.bytes, at: now.instant, effects: &own)
+    return dialer
+  }
+}
+
+extension JoinDialer {
+  fileprivate var grant: JoinGrant? { try? outcome?.get() }
+  fileprivate var refusal: String { if case .failure(let failure) = outcome { failure.description } else { "" } }
+}
+
+@Suite struct JoinTokenTests {
+  @Test func `a token is read as it was written`() throws {
+    let token = try Bench().token(.client)
+    #expect(try JoinToken(token.text) == token)
+    #expect(token.text.hasPrefix("nj1.c.") && token.text.count == 6 + 82 + 9)
+    #expect(!"\(token)".contains(token.text.dropFirst(6).prefix(10)))
+  }
+
+  /// Each character in turn is changed. Either the form is refused, or the pin is another, or the server refuses.
+  @Test func `no changed token admits anybody`() throws {
+    var bench = try Bench()
+    let token = try bench.token(.client)
+    let text = Array(token.text)
+    for position in 0..<88 {
+      var changed = text
+      changed[position] = position == 4 ? "s" : text[position] == "B" ? "C" : "B"
+      guard let other = try? JoinToken(String(changed)), other.pin == token.pin else { continue }
+      #expect(try bench.ask(.token(other)).refusal.contains("not valid"), "\(position)")
+    }
+    #expect(bench.stored.isEmpty)
+  }
+}
+
+@Suite struct JoinExchangeTests {
+  @Test func `a client gets a certificate for its role and address, and no secret`() throws {
+    var bench = try Bench()
+    let grant = try #require(try bench.ask(.token(bench.token(.client))).grant)
+    let certificate = try Certificate(der: grant.certificate)
+    #expect(certificate.dnsNames == ["client.global.nomad", "localhost"])
+    #expect(certificate.addresses.contains(Bench.joiner.host) && certificate.isRenewable)
+    #expect(grant.authorityKey.isEmpty && grant.gossipKey.isEmpty)
+  }
+
+  @Test func `a server gets the keys, and is never told to found a cluster`() throws {
+    var bench = try Bench()
+    bench.cluster.bootstrapExpect = 1
+    let grant = try #require(try bench.ask(.token(bench.token(.server))).grant)
+    #expect(grant.authorityKey == bench.authority.authority.key.pem && grant.gossipKey == bench.cluster.gossipKey)
+    #expect(grant.bootstrapExpect == 0)
+  }
+
+  @Test func `uses are counted across a restart, and a lost answer costs none`() throws {
+    var bench = try Bench()
+    let (token, key) = (try bench.token(.server, uses: 2), try PrivateKey.generate())
+    #expect(try bench.ask(.token(token), key: key).grant != nil)
+    #expect(try bench.ask(.token(token), key: key).grant != nil)
+    bench = try Bench(bench.authority, founderUses: bench.stored)
+    #expect(try bench.ask(.token(token)).grant != nil)
+    #expect(try bench.ask(.token(token)).refusal.contains("already been used 2 times"))
+  }
+
+  @Test func `only the first server takes a token from before the quorum`() throws {
+    var bench = try Bench(founderUses: nil)
+    let dialer = try bench.ask(.token(bench.token(.client)))
+    #expect(dialer.outcome == nil && dialer.server == bench.cluster.rpcAddresses[1])
+  }
+
+  @Test func `the leader decides about every later token, also on the first server`() throws {
+    var bench = try Bench()
+    let token = try bench.token(.client, beforeQuorum: false)
+    #expect(try bench.ask(.token(token)).grant != nil)
+    bench.leaderSays = .usedUp
+    #expect(try bench.ask(.token(token)).refusal.contains("already been used"))
+    bench.leaderSays = .failed("No cluster leader")
+    #expect(try bench.ask(.token(token)).outcome == nil)
+    #expect(bench.stored.isEmpty)
+  }
+
+  @Test func `an expired token is refused with both times`() throws {
+    var bench = try Bench()
+    bench.now = later(.hours(1))
+    #expect(try bench.ask(.token(bench.token(.client))).refusal.contains("expired at 2027-01-15T09:00:00Z"))
+  }
+
+  @Test func `a token of another region is refused`() throws {
+    let first = try Bench()
+    var other = try Bench(ClusterAuthority(first.authority.authority, region: "west"))
+    #expect(try other.ask(.token(first.token(.client))).refusal.contains("not valid"))
+  }
+
+  @Test func `a proof that is passed on by a thief of a server's key is worthless`() throws {
+    var bench = try Bench()
+    #expect(try bench.ask(.token(bench.token(.server)), isRelayed: true).refusal.contains("not valid"))
+    #expect(bench.stored.isEmpty)
+  }
+
+  @Test func `a grant of another CA is not taken`() throws {
+    var (bench, other) = (try Bench(), try Bench())
+    let foreign = try #require(try other.ask(.token(other.token(.server))).grant)
+    let dialer = try bench.ask(.token(bench.token(.server))) { $0 = JoinFrame.wrapping(JoinReply(grant: foreign)) }
+    #expect(dialer.refusal.contains("another CA"))
+  }
+
+  @Test func `nothing is sent to a peer that is no server, and the secret to nobody`() throws {
+    let token = try Bench().token(.client)
+    for role in [PeerIdentity.Role.client, .server] {
+      var effects = Effects(seed: 0)
+      var dialer = JoinDialer(
+        with: .token(token), key: try .generate(), name: "n", region: nil, servers: [Bench.address], at: .start,
+        effects: &effects)
+      let id = try #require(effects.dialed)
+      #expect(effects.takeSent().isEmpty)
+      dialer.handleSecured(id, TLSPeer(identity: PeerIdentity(role, of: "global")), at: .start, effects: &effects)
+      let sent = effects.takeSent()
+      #expect(sent.isEmpty == (role == .client) && !sent.contains(token.secret))
+    }
+  }
+
+  @Test func `a joiner that reaches nobody gives up`() throws {
+    var effects = Effects(seed: 0)
+    var dialer = JoinDialer(
+      with: .token(try Bench().token(.client)), key: try .generate(), name: "n", region: nil, servers: [Bench.address],
+      at: .start, effects: &effects)
+    var now = Instant.start
+    while let deadline = dialer.deadline, now < .start + .minutes(1) {
+      now = deadline
+      dialer.handleTimeout(at: now, effects: &effects)
+    }
+    #expect(dialer.refusal.hasPrefix("10.0.0.1:4647: it does not answer") && now < .start + .seconds(20))
+  }
+
+  @Test func `strangers are bounded in size, time and number`() throws {
+    var bench = try Bench()
+    #expect(!bench.answer(to: [0, 0, 0x20, 0]).isEmpty)
+    var random = RandomSource(seed: 3)
+    for _ in 0..<200 {
+      #expect(
+        !bench.answer(to: [0, 0, 0, 24] + (0..<24).map { _ in UInt8.random(in: 0...255, using: &random) }).isEmpty)
+    }
+    let ids = (0...JoinAcceptor.connectionsPerAddressMax).map { _ in bench.effects.outbox.makeConnectionID() }
+    for id in ids {
+      bench.acceptor.handleAccepted(id, from: Bench.joiner, sessionSecret: [], at: .start, effects: &bench.effects)
+    }
+    #expect(ids.count(where: bench.acceptor.owns) == JoinAcceptor.connectionsPerAddressMax)
+    #expect(bench.acceptor.deadline == .start + JoinAcceptor.requestTime)
+    bench.acceptor.handleTimeout(at: .start + JoinAcceptor.requestTime, effects: &bench.effects)
+    #expect(bench.acceptor.deadline == nil && bench.stored.isEmpty)
+  }
+}
+
+@Suite struct RenewalTests {
+  private func issued(by bench: Bench, as role: PeerIdentity.Role = .client, to key: PrivateKey) throws
+    -> JoinDialer.Credential
+  {
+    .certificate(
+      try bench.authority.certificate(for: key.publicKey, as: role, addresses: [], at: start.wall),
+      authority: bench.authority.authority.certificate)
+  }
+
+  @Test(arguments: [(8, true), (30, true), (104, true), (105, false)])
+  func `a certificate is renewed until 90 days after its end`(day: Int, isRenewed: Bool) throws {
+    var bench = try Bench()
+    let key = try PrivateKey.generate()
+    bench.now = later(.hours(24) * day)
+    let dialer = try bench.ask(issued(by: bench, to: key), key: key)
+    #expect((dialer.grant != nil) == isRenewed, "\(dialer.refusal)")
+    if let grant = dialer.grant { #expect(try !Certificate(der: grant.certificate).isDue(at: bench.now.wall)) }
+  }
+
+  @Test func `renewal needs the key, the CA, the role and no ban`() throws {
+    var bench = try Bench()
+    let key = try PrivateKey.generate()
+    #expect(try bench.ask(issued(by: bench, to: key)).refusal.contains("not that of this client"))
+    #expect(try bench.ask(issued(by: bench, to: key), key: key, isRelayed: true).refusal.contains("not that of"))
+    #expect(try bench.ask(issued(by: bench, as: .cli, to: key), key: key).refusal.contains("not that of"))
+    #expect(try bench.ask(issued(by: Bench(), to: key), key: key).refusal.contains("not one of this cluster"))
+    bench.cluster.isBanned = { $0 == key.publicKey.name }
+    #expect(try bench.ask(issued(by: bench, to: key), key: key).refusal.contains("is banned"))
+  }
+
+  @Test func `a server signs itself anew at half of the life, and again if that cannot be stored`() throws {
+    let (authority, key) = (try Bench().authority, try PrivateKey.generate())
+    let old = try authority.certificate(for: key.publicKey, as: .server, addresses: [], at: start.wall)
+    var renewal = CertificateRenewal(old, key: key, signedBy: .own(authority, hosts: [], addresses: []), at: .start)
+    var effects = Effects(seed: 0)
+    func look(after time: Interval) -> Certificate? {
+      renewal.handleTimeout(servers: [], at: later(time), effects: &effects)
+      return renewal.takeCertificate()
+    }
+    #expect(look(after: .hours(6 * 24)) == nil)
+    let week = Interval.hours(7 * 24)
+    let first = try #require(look(after: week))
+    renewal.handleStored(first, failure: "read-only", at: .start + week, effects: &effects)
+    let second = try #require(look(after: week + CertificateRenewal.retryMin))
+    renewal.handleStored(second, failure: nil, at: .start + week, effects: &effects)
+    #expect(look(after: week + .hours(1)) == nil && second.publicKey == key.publicKey)
+  }
+}

@@ -1,0 +1,308 @@
+"""`nomadd init` and `nomadd join`: from nothing to three servers and two clients, and attacks on the way there."""
+import argparse
+import base64
+import json
+import os
+import pathlib
+import re
+import signal
+import socket
+import ssl
+import subprocess
+import threading
+import time
+
+from harness import Failure, expect, expect_in, sandbox, wait
+
+PROGRAMS = None
+
+
+class Machine:
+    """A network namespace with a directory for the configuration and one for the data."""
+
+    def __init__(self, name, number):
+        self.name, self.address = name, f"10.0.0.{number}"
+        self.inside = sandbox.add_machine(name, self.address)
+        self.config, self.data = (pathlib.Path(sandbox.HOME, name, part) for part in ("config", "data"))
+        self.log = pathlib.Path(sandbox.HOME, f"{name}.log")
+        self.directories = ["--config", str(self.config), "--data-dir", str(self.data)]
+        self.process = None
+        # Words that set its clock.
+        self.clock = []
+
+    def words(self, program, *words):
+        return [*self.inside, *self.clock, f"{PROGRAMS}/{program}", *words]
+
+    def run(self, program, *words, status=0, environment=None):
+        done = subprocess.run(self.words(program, *words), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                              timeout=90, env={"PATH": os.environ["PATH"]} | (environment or {}))
+        if done.returncode != status:
+            raise Failure(f"{self.name}: `{program} {' '.join(words)}` ended with {done.returncode}: {done.stdout}")
+        return done.stdout
+
+    def start(self, *words):
+        """Runs nomadd in the foreground, and returns what it has printed when it listens."""
+        with open(self.log, "ab") as log:
+            offset = log.tell()
+            self.process = subprocess.Popen(self.words("nomadd", *words), stdout=log, stderr=log, start_new_session=True)
+
+        def output():
+            text = self.log.read_bytes()[offset:].decode()
+            if self.process.poll() is not None:
+                raise AssertionError(f"{self.name} has ended: {text}")
+            return "Log data will stream" in text and text
+
+        return wait(f"{self.name} to start", output)
+
+    def set_up(self, *words):
+        return self.start(*words, *self.directories, "--name", self.name)
+
+    def stop(self):
+        os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait()
+        wait("its directory", lambda: subprocess.call(["flock", "-n", self.data, "true"]) == 0)
+
+    def restart(self):
+        self.stop()
+        self.start("--config", str(self.config))
+
+    def token(self, *words):
+        return self.run("nomadd", "join-token", *words, *self.directories).strip()
+
+    def is_refused(self, token, reason, *words):
+        """Joining fails with the reason, and leaves nothing behind."""
+        expect_in(self.run("nomadd", "join", token, *self.directories, *words, status=1), reason)
+        expect(self.config.parent.exists(), False)
+
+    def nomad(self, *words, status=0, **variables):
+        lines = self.run("nomadd", "env", *self.directories).splitlines()
+        own = dict(line.removeprefix("export ").split("=", 1) for line in lines)
+        return self.run("nomad", *words, status=status, environment=own | variables)
+
+    def file(self, name):
+        return (self.config / name).read_text()
+
+    def files(self):
+        return {path: path.read_bytes() for path in self.config.rglob("*") if path.is_file()}
+
+
+def tokens(text):
+    return {token[4]: token for token in re.findall(r"nomadd join (nj1\.\S+)", text)}
+
+
+def via(token, address):
+    return f"{token.partition('@')[0]}@{address}"
+
+
+def changed(token, position):
+    return token[:position] + ("B" if token[position] != "B" else "C") + token[position + 1:]
+
+
+def modes(*paths):
+    return [oct(os.stat(path).st_mode & 0o777)[2:] for path in paths]
+
+
+def await_cluster(server, servers, clients):
+    def is_complete():
+        voters = server.nomad("operator", "raft", "list-peers").count("true")
+        nodes = json.loads(server.nomad("node", "status", "-json"))
+        return (voters, sum(node["Status"] == "ready" for node in nodes)) == (servers, clients)
+
+    wait(f"{servers} voters and {clients} clients", is_complete, 120, 1)
+
+
+def intercept(joiner, token, certificate, key, authority, server):
+    """Sits between the joiner and the server with this certificate. Returns the joiner's output, and what it sent."""
+    chain = pathlib.Path(sandbox.HOME, "chain.pem")
+    chain.write_text(certificate.read_text() + authority.read_text())
+    front, back = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    front.load_cert_chain(chain, key)
+    back.check_hostname, back.verify_mode = False, ssl.CERT_NONE
+    for context in (front, back):
+        context.set_alpn_protocols(["nomadd-join/1"])
+    seen = []
+
+    def relay(listener):
+        victim = listener.accept()[0]
+        victim.recv(1)
+        try:
+            victim = front.wrap_socket(victim, server_side=True)
+            request = victim.recv(8192)
+        except OSError:
+            # The joiner has ended the handshake, which is what most callers expect.
+            return
+        seen.append(request)
+        upstream = socket.create_connection((server.address, 4647))
+        upstream.sendall(b"\x4a")
+        upstream = back.wrap_socket(upstream)
+        upstream.sendall(request)
+        victim.sendall(upstream.recv(8192))
+
+    with socket.create_server((sandbox.ADDRESS, 0)) as listener:
+        thread = threading.Thread(target=relay, args=[listener], daemon=True)
+        thread.start()
+        address = "{}:{}".format(*listener.getsockname())
+        output = joiner.run("nomadd", "join", via(token, address), *joiner.directories, status=1)
+        thread.join(10)
+    return output, b"".join(seen)
+
+
+def before_the_quorum(servers, clients, stranger):
+    first = servers[0]
+    printed = tokens(first.set_up("init", "--bootstrap-expect", "3"))
+    expect(modes(*(first.config / name for name in ("secure.hcl", "management.token", "tls/agent-key.pem")),
+                 first.data / "server/ca-key.pem"), ["600"] * 4)
+    expect_in(first.nomad("server", "members"), "server1.global")
+    expect_in(first.nomad("server", "members", status=1, NOMAD_TOKEN=""), "Permission denied")
+
+    clients[0].set_up("join", printed["c"])
+    expect(any("nj1." in line for line in sandbox.processes().values()), False)
+    stranger.is_refused(printed["c"], "already been used")
+    first.restart()
+    stranger.is_refused(printed["c"], "already been used")
+
+    servers[1].set_up("join", printed["s"])
+    wait("gossip", lambda: "server1" in servers[1].nomad("server", "members"))
+    # Only the first server counts these uses, and the second one leads there.
+    stranger.is_refused(via(printed["c"], servers[1].address), "already been used")
+    clients[1].set_up("join", servers[1].token("client"))
+    servers[2].set_up("join", printed["s"])
+    await_cluster(servers[2], 3, 2)
+    for server in servers:
+        stranger.is_refused(via(printed["s"], server.address), "already been used 2 times")
+    expect_in(first.nomad("acl", "bootstrap", status=1, NOMAD_TOKEN=""), "bootstrap already done")
+    expect_in(clients[0].nomad("node", "status", status=1), "Permission denied")
+    return printed
+
+
+def twice(servers, clients, printed):
+    for machine, words in ((servers[0], ["init", "--bootstrap-expect", "3"]), (servers[1], ["join", printed["s"]]),
+                           (clients[0], ["join", printed["c"]])):
+        before = machine.files()
+        expect_in(machine.run("nomadd", *words, *machine.directories, "--name", machine.name), "already running.")
+        expect(machine.files(), before)
+    expect_in(clients[0].run("nomadd", "init", *clients[0].directories, status=1), "belongs to a cluster")
+    expect_in(clients[0].run("nomadd", "join-token", "client", *clients[0].directories, status=1), "not a server")
+    expect(clients[0].files(), before)
+
+
+def bad_tokens(servers, stranger):
+    token = servers[1].token("client")
+    stranger.is_refused(token[:40], "incomplete")
+    stranger.is_refused(changed(token, 19), "was changed")
+    stranger.is_refused(changed(token, 40), "was changed")
+    stranger.is_refused(changed(token, 80), "was changed")
+    stranger.is_refused(token.replace("nj1.c", "nj1.s"), "was changed")
+    stranger.is_refused(token, "the token is for a client", "--server")
+    stranger.is_refused(token, "serves the region", "--region", "west")
+    brief = servers[1].token("client", "--for", "1s")
+    end = time.time() + 1
+    wait("its end", lambda: time.time() > end)
+    stranger.is_refused(brief, "expired at")
+
+    # None of that has spent it. Three machines use it at once, each through another server.
+    racers = [subprocess.Popen(
+        stranger.words("nomadd", "join", via(token, server.address), "--no-start", "--config",
+                       f"{sandbox.HOME}/race-{server.name}"), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        for server in servers]
+    outputs = [racer.communicate()[0] for racer in racers]
+    expect((sorted(racer.returncode for racer in racers), "".join(outputs).count("already been used")), ([0, 1, 1], 2))
+    return token
+
+
+def in_the_middle(servers, clients, stranger):
+    other = f"{sandbox.HOME}/other"
+    stranger.run("nomadd", "init", "--no-start", "--config", other, "--data-dir", f"{other}/data")
+    token, authority = servers[0].token("server"), servers[0].config / "tls/ca.pem"
+    foreign, client, server = pathlib.Path(other, "tls"), clients[0].config / "tls", servers[1].config / "tls"
+    for folder, signer in ((foreign, foreign / "ca.pem"), (foreign, authority), (client, authority)):
+        output, seen = intercept(stranger, token, folder / "agent.pem", folder / "agent-key.pem", signer, servers[0])
+        expect_in(output, "server")
+        expect(seen, b"")
+    # With a server's key he reads the request, but finds no secret in it, and cannot pass it on.
+    output, seen = intercept(stranger, token, server / "agent.pem", server / "agent-key.pem", authority, servers[0])
+    expect_in(output, "not valid")
+    secret = base64.urlsafe_b64decode(token[6:88] + "==")[-16:]
+    expect((len(seen) > 0, secret in seen, stranger.config.parent.exists()), (True, False, False))
+
+
+def after_a_month(servers, clients, stranger, used):
+    """All machines are off until every certificate has expired. One client is banned meanwhile."""
+    key = re.search(r"admitted a client: name=client2 \S+ key=(\w+)", servers[0].log.read_text())[1]
+    servers[0].nomad("var", "put", f"nomadd/banned/{key}", "reason=stolen")
+    for machine in servers:
+        machine.restart()
+    await_cluster(servers[0], 3, 2)
+    stranger.is_refused(used, "already been used")
+
+    old = [machine.file("tls/agent.pem") for machine in servers + clients]
+    for machine in servers + clients:
+        machine.stop()
+        machine.clock = ["env", "FAKETIME_DONT_FAKE_MONOTONIC=1", "faketime", "-f", "+30d"]
+    for machine in clients + servers:
+        machine.start("--config", str(machine.config))
+    wait("the renewal", lambda: "renewed the certificate" in clients[0].log.read_text(), 120)
+    wait("the refusal", lambda: "is banned" in "".join(machine.log.read_text() for machine in servers + clients), 120)
+    expect([machine.file("tls/agent.pem") != text for machine, text in zip(servers + clients, old)], [True] * 4 + [False])
+    await_cluster(servers[0], 3, 1)
+
+
+def as_a_service(stranger):
+    """The package's unit without systemd: a stand-in for systemctl keeps to its user and to its writable paths."""
+    home, unit = sandbox.HOME, (sandbox.ROOT / "deploy/nomadd.service").read_text()
+    start = re.search(r"^ExecStart=/usr/bin/nomadd(.*)", unit, re.M)[1]
+    writable = re.search(r"^ReadWritePaths=-(.*)", unit, re.M)[1]
+    sandbox.shell(f"""mkdir -p {home}/bin /run/systemd/system && cp -a /etc {home}/etc && mount --bind {home}/etc /etc
+        mount -t tmpfs -o mode=755 state /var/lib && rm -rf /etc/nomadd.d && cp {PROGRAMS}/nomadd {home}/bin
+        cp {sandbox.ROOT}/deploy/nomadd.service /etc/systemd/system
+        systemd-sysusers {sandbox.ROOT}/deploy/nomadd.sysusers 2>&1
+        systemd-tmpfiles --create {sandbox.ROOT}/deploy/nomadd.tmpfiles""")
+    control = pathlib.Path(home, "bin/systemctl")
+    control.write_text(f"""#!/bin/sh
+        echo "$2 $3" >>{home}/systemctl.log
+        [ "$2" = restart ] || exit 0
+        unshare --mount sh -c 'mount --bind {writable} {writable}; mount -o remount,bind,ro /etc
+          exec setpriv --reuid nomadd --regid nomadd --clear-groups $CLOCK {home}/bin/nomadd {start}
+        ' >>{home}/service.log 2>&1 &""")
+    control.chmod(0o755)
+    environment = {"PATH": f"{home}/bin:{os.environ['PATH']}"}
+    expect_in(stranger.run("nomadd", "init", environment=environment), "nomadd join nj1.c.", "service nomadd is running")
+    # No variable is set.
+    wait("the token", lambda: "Bootstrap Token" in stranger.run("nomad", "acl", "token", "list"))
+    stranger.run("nomadd", "init", environment=environment)
+    expect(pathlib.Path(home, "systemctl.log").read_text().split()[::2], ["enable", "restart", "enable", "start"])
+
+    for pid, line in sandbox.processes().items():
+        if line.startswith(f"{home}/bin/nomadd"):
+            os.kill(pid, signal.SIGKILL)
+    wait("its directory", lambda: subprocess.call(["flock", "-n", "/var/lib/nomadd", "true"]) == 0)
+    clock = "env FAKETIME_DONT_FAKE_MONOTONIC=1 faketime -f +8d"
+    old = pathlib.Path("/etc/nomadd.d/tls/agent.pem").read_text()
+    subprocess.run([*stranger.inside, control, "--quiet", "restart"], env=environment | {"CLOCK": clock}, check=True)
+    wait("the renewal", lambda: pathlib.Path("/etc/nomadd.d/tls/agent.pem").read_text() != old)
+
+
+def main():
+    global PROGRAMS
+    parser = argparse.ArgumentParser(prog="joining", description=__doc__)
+    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad")
+    PROGRAMS = os.path.abspath(parser.parse_args().bin)
+    sandbox.enter()
+    servers = [Machine(f"server{number}", number) for number in (1, 2, 3)]
+    clients = [Machine(f"client{number}", 10 + number) for number in (1, 2)]
+    stranger = Machine("stranger", 66)
+
+    printed = before_the_quorum(servers, clients, stranger)
+    print("three servers and two clients have joined")
+    twice(servers, clients, printed)
+    print("running the commands again changes nothing")
+    used = bad_tokens(servers, stranger)
+    print("used, changed and expired tokens are refused, and one of three machines wins a race")
+    in_the_middle(servers, clients, stranger)
+    print("a man in the middle gets nothing")
+    after_a_month(servers, clients, stranger, used)
+    print("after a month the cluster returns by itself, without the banned client")
+    for machine in servers + clients:
+        machine.stop()
+    as_a_service(stranger)
+    print("the service's user can read its files and renew its certificate, and root needs no variables")
