@@ -118,6 +118,9 @@ DELIBERATE = {
         case.job.type == "service" and not having(case.theirs, "canary$|^alloc.* unknown")
         and max(having(case.theirs, "^names").values(), default=0) > 1
         and max(having(case.ours, "^names").values(), default=0) == 1,
+    "a canary whose node disconnects is lost": lambda case:
+        case.verbs[-1] == "freeze" and case.has("canary") and having(case.only_ours, "^alloc.* lost")
+        and case.differs_only_in("^alloc.* (unknown|lost)|^services"),
     "scaling to the present count makes no version": is_scaled_to_its_count,
 }
 

@@ -108,7 +108,7 @@ def variables_of_the_node(desk, driver):
     [done] = desk.find("complete")
     becomes(lambda: desk.logs(done).split()[:1], ["DC1"])
     if driver != "raw_exec":
-        expect_in(desk.logs(done), f"nameserver {desk.client_of(done).host}")
+        expect_in(desk.logs(done), f"nameserver {desk.client_of(done).address}")
 
 
 def memory_limit(desk, driver):
