@@ -30,12 +30,15 @@ final class Story {
   /// One more server, not started.
   @discardableResult
   func addServer(
-    _ name: String, region: String = "global", expect: Int = 0, join: [VirtualAgent] = []
+    _ name: String, region: String = "global", expect: Int = 0, join: [VirtualAgent] = [],
+    adjust: (@Sendable (inout ServerConfiguration) -> Void)? = nil
   ) -> VirtualAgent {
+    var plan = AgentPlan.ServerPlan(bootstrapExpect: expect, join: join.map(\.plan.gossipAddress))
+    plan.adjust = adjust
     let server = simulation.add(
       AgentPlan(
         name: name, region: region, host: AgentPlan.host(10 + servers.count),
-        server: .init(bootstrapExpect: expect, join: join.map(\.plan.gossipAddress))))
+        server: plan))
     servers.append(server)
     return server
   }

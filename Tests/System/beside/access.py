@@ -55,7 +55,7 @@ class Objects:
 
 
 def tables(server, fields=("Hash", "CreateIndex", "ModifyIndex")):
-    """What the server's own state lists."""
+    """With other `fields` than these, only what is global."""
     return {kind: sorted([str(each.get(name)) for name in ("Name", "ID", "AccessorID", "ExpirationTime", *fields)]
                          for each in server.ask(f"acl/{kind}?stale") if each.get("Global", True) or len(fields) > 1)
             for kind in ("tokens", "policies", "roles", "auth-methods", "binding-rules")}
@@ -85,8 +85,22 @@ def run(site):
         eventually(lambda: [expect(tables(each), tables(region.servers[0])) for each in region.servers])
         for allocation in region.running("web"):
             path = f"client/fs/logs/{allocation['ID']}?task=main&type=stdout&plain=true"
-            expect([status(region.servers[-1], path, made[-1].token["SecretID"]) == 200,
-                    status(region.servers[-1], path, "") == 200], [True, False])
+            # Nomad's client fails a request if it asks a server that has just left about the token.
+            eventually(lambda: expect(status(region.servers[-1], path, made[-1].token["SecretID"]), 200), 10)
+            expect_in(region.servers[-1].request(f"/v1/{path}", headers={"X-Nomad-Token": ""})[2], b"Permission denied")
+
+    def use_under_nomadd():
+        """nomadd leads a Nomad server only while that one has no vote."""
+        settings, leader = region.ask("operator/autopilot/configuration"), region.ask("status/leader")
+        region.ask("operator/autopilot/configuration", settings | {"ServerStabilizationTime": "1h"}, "PUT")
+        guest = site.server(50, True, [each.number for each in region.servers])
+        region.servers.append(guest)
+        eventually(lambda: expect(tables(guest), tables(region.servers[0])))
+        use()
+        expect(guest.ask("status/leader"), leader)
+        region.servers.pop().process.terminate()
+        eventually(lambda: expect(len(region.ask("operator/raft/configuration")["Servers"]), 3))
+        region.ask("operator/autopilot/configuration", settings, "PUT")
 
     if not site.check("jobs run on Nomad's servers", change_over.begin, region):
         return
@@ -100,6 +114,8 @@ def run(site):
         site.check(f"on {name}: tokens work after the restart", use)
         site.check(f"on {name}: no second bootstrap", lambda: expect_in(
             region.servers[0].request("/v1/acl/bootstrap", {})[2].decode(), "ACL bootstrap already done"))
+        if not is_nomad:
+            site.check("a Nomad server under a nomadd leader", use_under_nomadd)
     site.check("stopped jobs leave no process and no service", region.stop_jobs)
 
 

@@ -49,7 +49,7 @@ def requests(server, key):
     def plain(value):
         """Without the hashes that include a random ID. Nomad's empty lists are null or not by chance."""
         if isinstance(value, dict):
-            is_random = value.get("Roles") or "BindType" in value or "AuthMethod" in value or "Default" in value
+            is_random = value.get("Roles") or value.get("Name") == "renamed" or {"AuthMethod", "Default"} & set(value)
             return {name: plain(each) for name, each in value.items()
                     if each not in (None, []) and not (name == "Hash" and is_random)}
         return [plain(each) for each in value] if isinstance(value, list) else value

@@ -173,27 +173,27 @@ extension RPCMethod {
     case .aclGetClaimPolicies: .read(ACLReads<ACLPolicy>.ofTask)
     case .aclUpsertTokens: ACLWrites.upsert(ACLDrafter.token)
     case .aclDeleteTokens: ACLWrites<ACLToken>.delete
-    case .aclListTokens: .read(ACLReads<ACLToken>.list)
+    case .aclListTokens: .read(with: .needsCurrentState, ACLReads<ACLToken>.list)
     case .aclGetToken: .read(ACLReads<ACLToken>.one)
     case .aclGetTokens: .read(ACLReads<ACLToken>.several)
     case .aclUpsertPolicies: ACLWrites.upsert(ACLDrafter.policy)
     case .aclDeletePolicies: ACLWrites<ACLPolicy>.delete
-    case .aclListPolicies: .read(ACLReads<ACLPolicy>.list)
+    case .aclListPolicies: .read(with: .needsCurrentState, ACLReads<ACLPolicy>.list)
     case .aclGetPolicy: .read(ACLReads<ACLPolicy>.one)
     case .aclGetPolicies: .read(ACLReads<ACLPolicy>.several)
     case .aclUpsertRoles: ACLWrites.upsert(ACLDrafter.role)
     case .aclDeleteRolesByID: ACLWrites<ACLRole>.delete
-    case .aclListRoles: .read(ACLReads<ACLRole>.list)
+    case .aclListRoles: .read(with: .needsCurrentState, ACLReads<ACLRole>.list)
     case .aclGetRoleByID, .aclGetRoleByName: .read(ACLReads<ACLRole>.one)
     case .aclGetRolesByID: .read(ACLReads<ACLRole>.several)
     case .aclUpsertAuthMethods: ACLWrites.upsert(ACLDrafter.authMethod)
     case .aclDeleteAuthMethods: ACLWrites<AuthMethod>.delete
-    case .aclListAuthMethods: .read(ACLReads<AuthMethod>.list)
+    case .aclListAuthMethods: .read(with: .needsCurrentState, ACLReads<AuthMethod>.list)
     case .aclGetAuthMethod: .read(ACLReads<AuthMethod>.one)
     case .aclGetAuthMethods: .read(ACLReads<AuthMethod>.several)
     case .aclUpsertBindingRules: ACLWrites.upsert(ACLDrafter.bindingRule)
     case .aclDeleteBindingRules: ACLWrites<BindingRule>.delete
-    case .aclListBindingRules: .read(ACLReads<BindingRule>.list)
+    case .aclListBindingRules: .read(with: .needsCurrentState, ACLReads<BindingRule>.list)
     case .aclGetBindingRule: .read(ACLReads<BindingRule>.one)
     case .aclGetBindingRules: .read(ACLReads<BindingRule>.several)
 

@@ -99,6 +99,7 @@ struct ACLReplication {
       store(try ACLReply<Object, NameMap<Object>>(decoding: reply).content?.values ?? [], &core, &effects)
       (follower.index, follower.step, follower.pause) = (index, rest, Self.roundPause)
     } else {
+      guard isManagement || Object.table == .tokens else { return followers[position].step = rest }
       let list = try ACLReply<Object, [ACLStub<Object>]>(decoding: reply)
       let changed = try compare(list.content?.map(\.object) ?? [], &core, &effects)
       if changed.isEmpty {

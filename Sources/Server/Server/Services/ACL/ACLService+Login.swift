@@ -61,7 +61,7 @@ extension ACLService {
     for rule in rules where !token.isManagement {
       let name = try claims.fill(rule.bindName)
       guard name.isName(allowing: "-") else {
-        throw .invalid("computed \(rule.bindType.quoted) bind name for bind target is invalid: \(name.quoted)")
+        throw .refused("computed \(rule.bindType.quoted) bind name for bind target is invalid: \(name.quoted)")
       }
       if rule.bindType == "policy", access.policies[name] != nil, !token.policies.contains(name) {
         token.policies.append(name)

@@ -1,0 +1,111 @@
+import ACLRecords
+import Base
+import Server
+import Simulator
+import State
+import Testing
+import Wire
+
+/// The region `away`, of three servers, follows the single server of `global`.
+@Suite struct ACLReplicationTests {
+  private static let secret = "11111111-1111-1111-1111-111111111111"
+  private let story = Story(servers: 0)
+  private var home: VirtualAgent { story.servers[0] }
+  private var away: [VirtualAgent] { Array(story.servers.dropFirst()) }
+
+  private func start(homeBelieves authority: String = "global") throws {
+    for number in 0..<4 {
+      let isHome = number == 0
+      story.addServer("s\(number)", region: isHome ? "global" : "away", expect: isHome ? 1 : 3, join: story.servers) {
+        $0.acl.isEnabled = true
+        ($0.acl.authoritativeRegion, $0.acl.replicationToken) = (isHome ? authority : "global", Self.secret)
+        $0.initialManagementSecret = isHome ? Self.secret : nil
+      }
+    }
+    for server in story.servers { story.simulation.start(server) }
+    try story.wait("two leaders") { ["global", "away"].allSatisfy { story.simulation.agreedLeader(of: $0) != nil } }
+  }
+
+  /// The error, if there is one.
+  private func call(_ agent: VirtualAgent, _ method: RPCMethod, _ request: some Record) throws -> String? {
+    var (request, options) = (request, WriteRequest(region: agent.plan.region))
+    options.authToken = Self.secret
+    let id = story.simulation.call(agent, method) { out in
+      Fields.write(into: &out) {
+        $0.embed(&request)
+        $0.embed(&options)
+      }
+    }
+    try story.wait("an answer to \(method)") { agent.answers[id] != nil }
+    return agent.answers[id]?.errorText
+  }
+
+  private func policies(_ count: Int) -> ACLUpsert<ACLPolicy> {
+    ACLUpsert(
+      (0..<count).map { number in
+        var policy = ACLPolicy()
+        policy.name = "p\(number)"
+        return policy
+      })
+  }
+
+  private func awaitCopies(at place: SourceLocation = #_sourceLocation) throws {
+    func hashes(_ agent: VirtualAgent) -> [[UInt8]] {
+      guard let access = agent.server?.state.access else { return [] }
+      return access.policies.filter(\.isGlobal).map(\.hash) + access.roles.filter(\.isGlobal).map(\.hash)
+        + access.tokens.filter(\.isGlobal).map(\.hash)
+    }
+    try story.wait("equal tables", within: .minutes(3), at: place) {
+      away.allSatisfy { !$0.isRunning || hashes($0) == hashes(home) }
+    }
+  }
+
+  @Test func `copies follow through many objects, swapped names, a partition and a new leader, and then rest`() throws {
+    try start()
+    #expect(try call(away[0], .aclUpsertPolicies, policies(600)) == nil)
+    var role = ACLRole()
+    role.policies = ["p0"]
+    for name in ["a", "b"] {
+      role.name = name
+      #expect(try call(home, .aclUpsertRoles, ACLUpsert([role])) == nil)
+    }
+    try awaitCopies()
+    #expect(away[1].server?.state.access.policies.count == 600)
+
+    story.simulation.isolate([0])
+    for (old, new) in [("a", "c"), ("b", "a"), ("c", "b")] {
+      role = try #require(home.server?.state.access.role(named: old))
+      role.name = new
+      #expect(try call(home, .aclUpsertRoles, ACLUpsert([role])) == nil)
+    }
+    #expect(try call(home, .aclDeletePolicies, ACLDeletion<ACLPolicy>(["p7"])) == nil)
+    story.simulation.crash(try #require(story.simulation.agreedLeader(of: "away")))
+    story.run(.seconds(20))
+    story.simulation.heal()
+    try awaitCopies()
+
+    let leader = try #require(story.simulation.agreedLeader(of: "away"))
+    func indexes() -> [UInt64?] { AccessTable.allCases.map { leader.server?.state.index(ofAccess: $0) } }
+    let before = indexes()
+    story.run(.minutes(3))
+    #expect(indexes() == before)
+  }
+
+  /// Without a valid token the list of policies is an error or, worse, shorter.
+  @Test func `a token that is demoted deletes nothing`() throws {
+    try start()
+    #expect(try call(home, .aclUpsertPolicies, policies(3)) == nil)
+    try awaitCopies()
+    var token = try #require(home.server?.state.access.token(secret: Self.secret))
+    (token.type, token.policies) = (ACLToken.client, ["p0"])
+    #expect(try call(home, .aclUpsertTokens, ACLUpsert([token])) == nil)
+    story.run(.minutes(3))
+    #expect(away.map { $0.server?.state.access.policies.count } == [3, 3, 3])
+    #expect(!story.logs("cannot replicate ACLs").isEmpty)
+  }
+
+  @Test func `regions that take each other for authoritative say so`() throws {
+    try start(homeBelieves: "away")
+    #expect(try call(away[0], .aclUpsertPolicies, policies(1))?.contains("set the same server.authoritative") == true)
+  }
+}
