@@ -124,7 +124,7 @@ let package = Package(
     executable("nomad-simulate", ["Flags", "RaftSimulator", "Simulator"], in: "Tools"),
 
     tests("Base", ["Base"]),
-    tests("Wire", ["RPC"]),
+    tests("Wire", ["RPC", "Workload"]),
     tests("Flags", ["Flags"]),
     tests("Workload", ["Workload"], excluding: ["Corpus"]),
     tests("Scheduler", ["JSON", "JobRules", "Scheduler"], excluding: ["Corpus"]),

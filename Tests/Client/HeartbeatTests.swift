@@ -2,6 +2,7 @@ import Base
 import Client
 import Testing
 import Wire
+import Workload
 
 @Suite struct HeartbeatTests {
   @Test func `heartbeats follow the interval set by the server`() {

@@ -1,6 +1,7 @@
 import Base
 import RPC
 import Wire
+import Workload
 
 @testable import Client
 

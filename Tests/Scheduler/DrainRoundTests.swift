@@ -15,7 +15,7 @@ import Workload
     return player
   }
 
-  private func marked(_ player: Player, on name: String, _ drain: NodeDrain) throws -> (Int, isDone: Bool) {
+  private func marked(_ player: Player, on name: String, _ drain: DrainStrategy) throws -> (Int, isDone: Bool) {
     var node = try #require(player.cluster.nodes[name])
     node.drain = drain
     var round = DrainRound(at: player.cluster.now)
@@ -31,7 +31,7 @@ import Workload
   @Test func `allocations migrate one after another`() throws {
     let player = try player()
     let start = player.cluster.now
-    #expect(try marked(player, on: "a", NodeDrain(deadline: .seconds(60), startedAt: start)) == (1, false))
+    #expect(try marked(player, on: "a", DrainStrategy(deadline: .seconds(60)).started(at: start)) == (1, false))
   }
 
   @Test func `a forced drain migrates everything immediately`() throws {
@@ -39,6 +39,6 @@ import Workload
     let onNode = player.cluster.allocations.values.filter { $0.nodeName == "a" }.count
     #expect(onNode > 1)
     let start = player.cluster.now
-    #expect(try marked(player, on: "a", NodeDrain(deadline: .seconds(-1), startedAt: start)) == (onNode, true))
+    #expect(try marked(player, on: "a", DrainStrategy(deadline: .seconds(-1)).started(at: start)) == (onNode, true))
   }
 }

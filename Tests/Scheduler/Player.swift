@@ -18,7 +18,7 @@ struct Player {
 
   init(_ scenario: JSONValue) throws {
     quiet = scenario["quiet"]?.number
-    cluster.settings = SchedulerSettings(scenario["config"])
+    cluster.settings = SchedulerSettings(json: scenario["config"])
     for (number, node) in (scenario["nodes"]?.members ?? []).enumerated() {
       cluster.set(NodeProfile(name: node.0, number: number + 1, node.1))
     }
@@ -157,9 +157,10 @@ struct Player {
     } else if let drain = event["drain"] {
       cluster.change(name) {
         $0.isEligible = false
-        $0.drain = NodeDrain(
+        $0.drain = DrainStrategy(
           deadline: Interval(nanoseconds: drain["Deadline"]?.integer ?? 0),
-          ignoresSystemJobs: drain["IgnoreSystemJobs"]?.bool == true, startedAt: cluster.now)
+          ignoresSystemJobs: drain["IgnoreSystemJobs"]?.bool == true
+        ).started(at: cluster.now)
       }
     }
   }

@@ -20,13 +20,10 @@ struct Scenario: Sendable {
 }
 
 extension SchedulerSettings {
-  init(_ json: JSONValue?) {
-    self.init()
-    guard let json else { return }
+  init(json: JSONValue?) {
     var bytes: [UInt8] = []
-    json.pack(into: &bytes)
-    var reader = MessagePackReader(bytes.bytes)
-    if let settings = try? SchedulerSettings(&reader) { self = settings }
+    json?.pack(into: &bytes)
+    self.init(try? SchedulerConfiguration(decoding: bytes.bytes))
   }
 }
 

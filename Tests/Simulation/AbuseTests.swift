@@ -4,6 +4,7 @@ import Server
 import Simulator
 import Testing
 import Wire
+import Workload
 
 /// What a host that reaches the ports can and cannot do to a region.
 @Suite struct AbuseTests {

@@ -75,7 +75,7 @@ import Workload
     let leader = try #require(story.leader)
     for status in ["down", "ready"] {
       story.simulation.call(leader, .nodeUpdateStatus) {
-        ClientRequest.encodeUpdateStatus(nodeID: client.nodeID, status: status, .init(region: "global"), into: &$0)
+        NodeStatusUpdate(client.nodeID, status: status).pack(with: WriteRequest(region: "global"), into: &$0)
       }
     }
     story.run(.seconds(1))
@@ -125,9 +125,8 @@ import Workload
 
     let poll = story.simulation.call(survivor, .nodeGetClientAllocations) {
       let state = client.client?.persisted
-      ClientRequest.encodeGetClientAllocations(
-        nodeID: state?.nodeID ?? "", secretID: state?.secretID ?? "", QueryOptions(region: "global", allowStale: true),
-        into: &$0)
+      NodeRequest(state?.nodeID ?? "", secretID: state?.secretID ?? "").pack(
+        with: QueryOptions(region: "global", allowStale: true), into: &$0)
     }
     var options = QueryOptions(region: "global", allowStale: true)
     options.authToken = "eyJhbGciOiJSUzI1NiIsImtpZCI6ImsiLCJ0eXAiOiJKV1QifQ.e30.c2ln"

@@ -3,6 +3,7 @@ import Server
 import State
 import Testing
 import Wire
+import Workload
 
 @testable import Simulator
 

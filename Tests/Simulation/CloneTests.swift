@@ -4,6 +4,7 @@ import Simulator
 import State
 import Testing
 import Wire
+import Workload
 
 /// One node ID, two clients.
 @Suite struct CloneTests {

@@ -4,6 +4,7 @@ import Simulator
 import State
 import Testing
 import Wire
+import Workload
 
 /// How the leader monitors clients: it checks before it marks one down.
 @Suite struct HeartbeatTests {

@@ -20,7 +20,7 @@ import Wire
     var first: NodeID?
     agent.server?.state.forEachNode { first = first ?? $0.id }
     let id = try #require(first)
-    let message = StateMessage.nodeDeregister(nodeID: id, write: WriteRequest(region: "global"))
+    let message = StateMessage.nodeBatchDeregister(nodeIDs: [id], write: WriteRequest(region: "global"))
     agent.process?.machine.changeServer { server, _, _ in server.applyHereOnly(message) }
     #expect(agent.server?.state.nodeCount == 4)
   }

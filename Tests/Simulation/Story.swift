@@ -3,6 +3,7 @@ import Server
 import Simulator
 import Testing
 import Wire
+import Workload
 
 /// A small cluster on the virtual network, and what happens to it in one test. Only the latencies are random, and the
 /// seed is fixed.

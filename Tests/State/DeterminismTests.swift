@@ -2,6 +2,7 @@ import Base
 import State
 import Testing
 import Wire
+import Workload
 
 @Suite struct DeterminismTests {
   /// Random histories, including damaged entries: two stores that apply the same log are equal after each entry, and so
@@ -34,13 +35,13 @@ import Wire
         nodeID: id, status: "ready", updatedAt: 5, event: nil, write: write)
     case 4:
       entry = StateMessage.nodeUpdateDrain(
-        nodeID: id, strategy: random.chance(0.5) ? DrainStrategy(deadline: .zero, ignoreSystemJobs: true) : nil,
+        nodeID: id, strategy: random.chance(0.5) ? DrainStrategy(deadline: .zero, ignoresSystemJobs: true) : nil,
         markEligible: random.chance(0.5), updatedAt: 7, event: NodeEvent("d", at: time), write: write)
     case 5: entry = StateMessage.drainsComplete(nodeIDs: [id], at: time, write: write)
     case 6: entry = StateMessage.upsertNodeEvents([id: [NodeEvent("e", at: time)]], write: write)
     case 7: entry = StateMessage.nodeBatchDeregister(nodeIDs: [id], write: write)
     case 8: entry = StateMessage.autopilot(AutopilotConfiguration(), checked: random.chance(0.3), write: write)
-    default: entry = StateMessage.scheduler(SchedulerConfiguration(), checked: random.chance(0.3), write: write)
+    default: entry = StateMessage.scheduler(SchedulerConfiguration.standard, checked: random.chance(0.3), write: write)
     }
     if random.chance(0.2) { entry[random.below(entry.count)] = UInt8(random.below(256)) }
     if random.chance(0.05) { entry = Array(entry.prefix(random.below(entry.count))) }
@@ -58,7 +59,8 @@ import Wire
       }
       if state.canSnapshot { _ = state.encodedSnapshot() }
       var out: [UInt8] = []
-      state.packNodeList(.all, fields: [.resources, .os], QueryMeta(index: 0, knownLeader: true), into: &out)
+      state.packNodeList(
+        .all, fields: NodeStubFields(resources: true, os: true), QueryMeta(index: 0, knownLeader: true), into: &out)
     }
   }
 }

@@ -2,6 +2,7 @@ import Base
 import State
 import Testing
 import Wire
+import Workload
 
 /// Golden bytes of the entries that a leader creates itself.
 @Suite struct MessageTests {
@@ -27,7 +28,7 @@ import Wire
   }
 
   @Test func `the scheduler entry is byte-exact`() {
-    let entry = StateMessage.scheduler(SchedulerConfiguration(), checked: false, write: WriteRequest())
+    let entry = StateMessage.scheduler(SchedulerConfiguration.standard, checked: false, write: WriteRequest())
     #expect(entry == Recorded.scheduler)
   }
 
@@ -62,7 +63,7 @@ import Wire
         nodeID: id, eligibility: "ineligible", updatedAt: 1, event: NodeEvent("x", at: Self.time), write: write)
     default:
       entry = StateMessage.nodeUpdateDrain(
-        nodeID: id, strategy: DrainStrategy(deadline: .hours(1), ignoreSystemJobs: false), markEligible: true,
+        nodeID: id, strategy: DrainStrategy(deadline: .hours(1), ignoresSystemJobs: false), markEligible: true,
         updatedAt: 1, event: NodeEvent("x", at: Self.time), write: write)
     }
     #expect(entry[0] == recorded[0])
@@ -83,7 +84,7 @@ import Wire
     var write = WriteRequest(region: "global")
     write.idempotencyToken = "t"
     let event = NodeEvent("x", at: Self.time)
-    let strategy = DrainStrategy(deadline: .zero, ignoreSystemJobs: true)
+    let strategy = DrainStrategy(deadline: .zero, ignoresSystemJobs: true)
     for entry in [
       StateMessage.nodeRegister(node: encodedNode(id: Recorded.nodeID).bytes, write: write),
       StateMessage.nodeDeregister(nodeID: id, write: write),
@@ -95,7 +96,7 @@ import Wire
       StateMessage.drainsComplete(nodeIDs: [id], at: Self.time, write: write),
       StateMessage.upsertNodeEvents([id: [event]], write: write),
       StateMessage.autopilot(AutopilotConfiguration(), checked: true, write: write),
-      StateMessage.scheduler(SchedulerConfiguration(), checked: true, write: write),
+      StateMessage.scheduler(SchedulerConfiguration.standard, checked: true, write: write),
     ] {
       var reader = MessagePackReader(entry.bytes, at: 1)
       var keys: [String] = []

@@ -1,6 +1,7 @@
 import Base
 import Testing
 import Wire
+import Workload
 
 @testable import State
 

@@ -2,20 +2,22 @@ import Base
 import State
 import Testing
 import Wire
+import Workload
 
 @Suite struct QueryTests {
   static let meta = QueryMeta(index: 0, knownLeader: true)
 
   func ids(_ state: StateStore, _ prefix: String, from: NodeID? = nil, limit: Int = 0) throws -> [String] {
     var out: [UInt8] = []
-    try state.packNodeList(NodeIDPrefix(prefix), fields: [], from: from, limit: limit, Self.meta, into: &out)
+    try state.packNodeList(
+      NodeIDPrefix(prefix), fields: NodeStubFields(), from: from, limit: limit, Self.meta, into: &out)
     return try Value(out)["Nodes"]?.items.compactMap { $0["ID"]?.string } ?? []
   }
 
   @Test func `a stub has the recorded fields`() throws {
     let state = StateStore.recorded(upTo: 8)
     var out: [UInt8] = []
-    state.packNodeList(.all, fields: [], Self.meta, into: &out)
+    state.packNodeList(.all, fields: NodeStubFields(), Self.meta, into: &out)
     let value = try Value(out)
     #expect(value["Index"] == .number(8))
     let stub = try #require(value["Nodes"]?.items.first)
@@ -31,7 +33,7 @@ import Wire
     #expect(stub["NodeResources"] == .null)
     #expect(stub["Drivers"]?["mock_driver"]?["Healthy"] == .bool(true))
     out = []
-    state.packNodeList(.all, fields: [.resources, .os], Self.meta, into: &out)
+    state.packNodeList(.all, fields: NodeStubFields(resources: true, os: true), Self.meta, into: &out)
     let full = try #require(try Value(out)["Nodes"]?.items.first)
     #expect(full["NodeResources"]?["Memory"]?["MemoryMB"] == .number(24105))
     #expect(full["Attributes"]?["os.name"]?.string == "debian")
@@ -43,7 +45,7 @@ import Wire
     #expect(node.secretID == Recorded.secretID)
     #expect(try state.value(ofNode: Recorded.nodeID)["SecretID"]?.string == "")
     var out: [UInt8] = []
-    node.pack(into: &out, blankingSecret: false)
+    node.pack(into: &out)
     #expect(try Value(out)["SecretID"]?.string == Recorded.secretID)
   }
 
@@ -84,10 +86,10 @@ import Wire
     var state = StateStore()
     for number in 1...5 { state.apply(UInt64(number), registration(identifier(number))) }
     var out: [UInt8] = []
-    state.packNodeList(.all, fields: [], limit: 2, Self.meta, into: &out)
+    state.packNodeList(.all, fields: NodeStubFields(), limit: 2, Self.meta, into: &out)
     #expect(try Value(out)["NextToken"]?.string == identifier(3))
     out = []
-    state.packNodeList(.all, fields: [], from: try NodeID(identifier(5)), limit: 2, Self.meta, into: &out)
+    state.packNodeList(.all, fields: NodeStubFields(), from: try NodeID(identifier(5)), limit: 2, Self.meta, into: &out)
     #expect(try Value(out)["NextToken"] == nil)
   }
 

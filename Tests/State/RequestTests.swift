@@ -2,6 +2,7 @@ import Base
 import State
 import Testing
 import Wire
+import Workload
 
 /// Request validation, in Nomad's order and with its messages.
 @Suite struct RequestTests {
@@ -142,13 +143,13 @@ import Wire
     #expect(stored.attribute("nomadd.push") == "1")
     #expect(stored.attribute("absent") == nil)
     body = []
-    ClientRequest.encodeUpdateStatus(nodeID: Self.id, status: "ready", WriteRequest(region: "global"), into: &body)
+    NodeStatusUpdate(Self.id, status: "ready").pack(with: WriteRequest(region: "global"), into: &body)
     let beat = try #require(try state.prepareUpdateStatus(body.bytes, at: Self.now).data)
     #expect(state.apply(2, beat) == .done)
     #expect(state.node(try NodeID(Self.id))?.status == "ready")
     body = []
-    ClientRequest.encodeGetClientAllocations(
-      nodeID: Self.id, secretID: identifier(1), QueryOptions(region: "global", allowStale: true), into: &body)
+    NodeRequest(Self.id, secretID: identifier(1)).pack(
+      with: QueryOptions(region: "global", allowStale: true), into: &body)
     #expect(try state.checkAllocationQuery(body.bytes).description == Self.id)
   }
 
@@ -191,7 +192,7 @@ import Wire
     let entry = try #require(first.data)
     #expect(first.status == "ready" && first.nodeID?.description == Self.id)
     #expect(try Value(Array(entry.dropFirst()))["UpdatedAt"] == .number(1_700_000_000))
-    #expect(try Value(Array(entry.dropFirst()))["NodeEvent"] == nil)
+    #expect(try Value(Array(entry.dropFirst()))["NodeEvent"] == .null)
     state.apply(2, entry)
     #expect(try state.prepareUpdateStatus(ready.bytes, at: Self.now).data == nil)
     state.apply(
@@ -224,7 +225,7 @@ import Wire
     state.apply(
       3,
       StateMessage.nodeUpdateDrain(
-        nodeID: try NodeID(Self.id), strategy: DrainStrategy(deadline: .zero, ignoreSystemJobs: false),
+        nodeID: try NodeID(Self.id), strategy: DrainStrategy(deadline: .zero, ignoresSystemJobs: false),
         markEligible: false, updatedAt: 1, event: nil, write: WriteRequest(region: "global")))
     check(request(Self.id, "eligible"), "can not set node's scheduling eligibility to eligible while it is draining")
   }
@@ -239,7 +240,7 @@ import Wire
           "DrainStrategy",
           { out in
             guard let deadline else { return out.packNil() }
-            DrainStrategy(deadline: deadline, ignoreSystemJobs: true).pack(into: &out)
+            DrainStrategy(deadline: deadline, ignoresSystemJobs: true).pack(into: &out)
           }
         ), ("MarkEligible", { $0.pack(true) }),
       ])
@@ -255,7 +256,7 @@ import Wire
       guard case .map(let map)? = value["DrainStrategy"], case .text(let started)? = map["StartedAt"],
         case .text(let force)? = map["ForceDeadline"]
       else { throw WireError.typeMismatch }
-      var strategy = DrainStrategy(deadline: .zero, ignoreSystemJobs: true)
+      var strategy = DrainStrategy(deadline: .zero, ignoresSystemJobs: true)
       strategy.startedAt = try time(started)
       strategy.forceDeadline = try time(force)
       return strategy
@@ -277,7 +278,7 @@ import Wire
     // The largest deadline does not overflow.
     #expect(try strategy(entry(Interval(nanoseconds: .max), at: later).value).forceDeadline.isZero == false)
     state.apply(3, try entry(nil, at: later).data)
-    #expect(try entry(nil, at: later).value["NodeEvent"] == nil)
+    #expect(try entry(nil, at: later).value["NodeEvent"] == .null)
   }
 
   func time(_ raw: [UInt8]) throws -> GoTime {
@@ -372,9 +373,9 @@ import Wire
         }
       )
     ])
-    #expect(try StateStore.stubFields(of: body.bytes) == .resources)
+    #expect(try StateStore.stubFields(of: body.bytes) == NodeStubFields(resources: true, os: false))
     let none = map([("Fields", { $0.packNil() })])
-    #expect(try StateStore.stubFields(of: none.bytes) == [])
+    #expect(try StateStore.stubFields(of: none.bytes) == NodeStubFields())
   }
 
   @Test func `damaged requests never trap`() {

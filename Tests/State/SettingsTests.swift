@@ -2,6 +2,7 @@ import Base
 import State
 import Testing
 import Wire
+import Workload
 
 @Suite struct SettingsTests {
   static let write = WriteRequest()
@@ -33,13 +34,10 @@ import Wire
     body.pack("Future")
     body.pack(true)
     #expect(state.apply(5, body) == .checked(true))
-    let value = try Value(try #require(state.scheduler).encoded)
-    #expect(
-      value
-        == .map([
-          "SchedulerAlgorithm": .text(Array("spread".utf8)), "Future": .bool(true), "CreateIndex": .number(5),
-          "ModifyIndex": .number(5),
-        ]))
+    let value = try Value(try #require(state.scheduler).packed)
+    #expect(value["SchedulerAlgorithm"]?.string == "spread" && value["Future"] == .bool(true))
+    #expect(value["CreateIndex"] == .number(5) && value["ModifyIndex"] == .number(5))
+    #expect(value["PreemptionConfig"]?["SystemSchedulerEnabled"] == .bool(false))
     #expect(state.scheduler?.algorithm == "spread")
   }
 

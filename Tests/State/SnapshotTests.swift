@@ -2,6 +2,7 @@ import Base
 import State
 import Testing
 import Wire
+import Workload
 
 @Suite struct SnapshotTests {
   func populated(_ count: Int) -> StateStore {
@@ -86,8 +87,8 @@ import Wire
       if state.canSnapshot { _ = state.encodedSnapshot() }
       state.forEachNode { node in
         var out: [UInt8] = []
-        node.packStub(into: &out, fields: [.resources, .os])
-        node.pack(into: &out, blankingSecret: true)
+        NodeStub(node, NodeStubFields(resources: true, os: true)).pack(into: &out)
+        node.withoutSecret.pack(into: &out)
       }
     }
   }

@@ -2,6 +2,7 @@ import Base
 import State
 import Testing
 import Wire
+import Workload
 
 /// Parses hexadecimal text, ignoring whitespace.
 func bytes(_ hex: String) -> [UInt8] {
@@ -128,4 +129,40 @@ func registration(_ id: String, status: String = "ready") -> [UInt8] {
 
 func identifier(_ number: Int) -> String {
   NodeID(high: UInt64(number) << 32, low: UInt64(number)).description
+}
+
+/// The entries that a leader makes of requests.
+extension StateMessage {
+  static func nodeRegister(node: RawSpan, write: WriteRequest) -> [UInt8] {
+    entry(.nodeRegister, NodeRegistration(Encoded(bytes: node.copy())), write)
+  }
+
+  static func nodeDeregister(nodeID: NodeID, write: WriteRequest) -> [UInt8] {
+    entry(.nodeDeregister, NodeRequest(nodeID.description), write)
+  }
+
+  static func nodeUpdateStatus(
+    nodeID: NodeID, status: String, updatedAt: Int64, event: NodeEvent?, write: WriteRequest
+  ) -> [UInt8] {
+    var update = NodeStatusUpdate(nodeID.description, status: status)
+    (update.updatedAt, update.event) = (updatedAt, event.map { Encoded($0) } ?? Encoded())
+    return entry(.nodeUpdateStatus, update, write)
+  }
+
+  static func nodeUpdateEligibility(
+    nodeID: NodeID, eligibility: String, updatedAt: Int64, event: NodeEvent?, write: WriteRequest
+  ) -> [UInt8] {
+    var update = NodeEligibilityUpdate(nodeID.description, eligibility: eligibility)
+    (update.updatedAt, update.event) = (updatedAt, event.map { Encoded($0) } ?? Encoded())
+    return entry(.nodeUpdateEligibility, update, write)
+  }
+
+  static func nodeUpdateDrain(
+    nodeID: NodeID, strategy: DrainStrategy?, markEligible: Bool, updatedAt: Int64, event: NodeEvent?,
+    write: WriteRequest
+  ) -> [UInt8] {
+    var update = NodeDrainUpdate(nodeID.description, strategy: strategy, marksEligible: markEligible)
+    (update.updatedAt, update.event) = (updatedAt, event.map { Encoded($0) } ?? Encoded())
+    return entry(.nodeUpdateDrain, update, write)
+  }
 }

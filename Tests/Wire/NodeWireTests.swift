@@ -1,6 +1,7 @@
 import Base
 import Testing
 import Wire
+import Workload
 
 @Suite struct NodeWireTests {
   static func bytes(_ hex: String) -> [UInt8] {
@@ -45,7 +46,7 @@ import Wire
 
   @Test func `a heartbeat is byte-exact`() {
     var out: [UInt8] = []
-    ClientRequest.encodeUpdateStatus(nodeID: "n", status: "ready", WriteRequest(region: "global"), into: &out)
+    NodeStatusUpdate("n", status: "ready").pack(with: WriteRequest(region: "global"), into: &out)
     #expect(
       out
         == Self.bytes(

@@ -8,7 +8,7 @@ import Wire
   @Test func `recorded records keep every field`() throws {
     #expect(Recorded.all.count == 32)
     for record in Recorded.all {
-      guard let again = try Recorded.roundTrip(record.kind, record.bytes) else { continue }
+      let again = try Recorded.roundTrip(record.kind, record.bytes)
       let isSame = isSame(record.bytes, again)
       #expect(isSame, "\(record.kind) of \(record.version)")
       #expect(try Recorded.roundTrip(record.kind, again) == again)
@@ -16,12 +16,12 @@ import Wire
   }
 
   @Test func `fields of later versions survive`() throws {
-    for record in Recorded.all where record.kind != "node" {
+    for record in Recorded.all {
       var patch = MessagePackPatch()
       patch.set("FieldOfVersion9") { $0.pack("x") }
       var bytes: [UInt8] = []
       try patch.apply(to: record.bytes.bytes, into: &bytes)
-      let again = try #require(try Recorded.roundTrip(record.kind, bytes))
+      let again = try Recorded.roundTrip(record.kind, bytes)
       #expect(isSame(bytes, again), "\(record.kind)")
     }
   }
@@ -55,8 +55,7 @@ import Wire
   @Test func `a node exposes its resources and drivers`() throws {
     for record in Recorded.all("node") {
       let bytes = record.bytes
-      var reader = MessagePackReader(bytes.bytes)
-      let node = try NodeProfile(&reader)
+      let node = try #require(NodeProfile(Node(decoding: bytes.bytes)))
       #expect(node.resources.cpu > 0 && node.resources.memoryMB > 0 && node.resources.cores.count == 2)
       #expect(node.drivers["raw_exec"] == true && node.hostVolumes["hv"] == false)
       #expect(node.resources.addresses.first?.alias == "default" && node.pool == "default")

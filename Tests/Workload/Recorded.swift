@@ -22,8 +22,8 @@ struct Recorded: Decodable, Sendable {
 
   static func all(_ kind: String) -> [Recorded] { all.filter { $0.kind == kind } }
 
-  /// Decodes the record and encodes it again; nil for a kind that is only read.
-  static func roundTrip(_ kind: String, _ bytes: [UInt8]) throws(WireError) -> [UInt8]? {
+  /// Decodes the record and encodes it again.
+  static func roundTrip(_ kind: String, _ bytes: [UInt8]) throws(WireError) -> [UInt8] {
     var reader = MessagePackReader(bytes.bytes)
     var out: [UInt8] = []
     switch kind {
@@ -31,9 +31,7 @@ struct Recorded: Decodable, Sendable {
     case "evaluation": try Evaluation(&reader).pack(into: &out)
     case "deployment": try Deployment(&reader).pack(into: &out)
     case "job": try Job(&reader).pack(into: &out)
-    default:
-      _ = try NodeProfile(&reader)
-      return nil
+    default: try Node(&reader).pack(into: &out)
     }
     return out
   }

@@ -7,6 +7,7 @@ import Raft
 import Region
 import Server
 import Wire
+import Workload
 
 /// The configuration of one agent.
 public struct AgentPlan: Sendable {

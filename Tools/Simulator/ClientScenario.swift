@@ -2,6 +2,7 @@ import Base
 import Server
 import State
 import Wire
+import Workload
 
 /// Servers join, leave and die around clients that were given one server each. The clients' server lists must follow
 /// within a tenth of a second of what the servers know, and no registration may be lost.

@@ -4,6 +4,7 @@ import Raft
 import Server
 import State
 import Wire
+import Workload
 
 /// Writers that keep going through all faults: each registers its node repeatedly, through any running server, and
 /// remembers what was acknowledged.

@@ -6,6 +6,7 @@ import Region
 import Server
 import State
 import Wire
+import Workload
 
 /// Agent lifecycle and fault injection.
 extension Simulation {

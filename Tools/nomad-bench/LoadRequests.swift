@@ -1,5 +1,6 @@
 import Base
 import Wire
+import Workload
 
 /// The request bodies of `nomad-bench rpc`. Nodes are derived from numbers, so that a second run uses the same ones and
 /// the server's state does not grow from run to run.
@@ -38,15 +39,14 @@ struct LoadRequests {
     case .heartbeat:
       var write = WriteRequest(region: region)
       write.authToken = id(number)
-      ClientRequest.encodeUpdateStatus(nodeID: id(number), status: "ready", write, into: &bytes)
+      NodeStatusUpdate(id(number), status: "ready").pack(with: write, into: &bytes)
     case .register: node(number).encodeRegister(WriteRequest(region: region), into: &bytes)
     case .idle:
       var query = QueryOptions(region: region, allowStale: true)
       query.authToken = id(number)
       query.minimumQueryIndex = Self.lateIndex
       query.maximumQueryTime = .minutes(5)
-      ClientRequest.encodeGetClientAllocations(
-        nodeID: id(number), secretID: id(number), query, into: &bytes)
+      NodeRequest(id(number), secretID: id(number)).pack(with: query, into: &bytes)
     }
     return bytes
   }

@@ -5,6 +5,7 @@ import Region
 import Server
 import State
 import Wire
+import Workload
 
 /// A server machine that is alone in its cluster, with a disk that completes immediately and a manually advanced clock.
 /// Measures how long the turns of an event loop around it would take.

@@ -3,6 +3,7 @@ import Base
 import Client
 import Server
 import Wire
+import Workload
 
 /// Events from the client machine.
 extension AgentMachine {

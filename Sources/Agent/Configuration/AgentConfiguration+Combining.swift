@@ -9,6 +9,7 @@ import Region
 import Server
 import State
 import Wire
+import Workload
 
 /// What no single row can say: checks that concern several settings, and values that follow from others.
 extension AgentConfiguration {

@@ -6,6 +6,7 @@ import Client
 import Region
 import Server
 import Wire
+import Workload
 
 /// The agent's complete configuration from files, options and defaults: checked, with addresses parsed but not
 /// resolved. The table of settings (`SettingBlock.agent`) says which key goes where. Whatever a machine takes goes

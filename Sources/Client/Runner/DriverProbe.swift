@@ -3,6 +3,7 @@ import Client
 import HTTP
 import Reactor
 import Wire
+import Workload
 
 /// Fingerprints the drivers every 30 seconds and reports changes.
 final class DriverProbe {

@@ -18,26 +18,15 @@ public struct SchedulerSettings: Hashable, Sendable {
 
   public init() {}
 
-  public init(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "SchedulerAlgorithm": algorithm = Algorithm(rawValue: try value.readString()) ?? .binpack
-      case "MemoryOversubscriptionEnabled": allowsMemoryOversubscription = try value.readBool()
-      case "PreemptionConfig":
-        preemptingTypes = []
-        try value.readFields { key, value throws(WireError) in
-          let type: JobType? =
-            switch key {
-            case "SystemSchedulerEnabled": .system
-            case "SysBatchSchedulerEnabled": .sysbatch
-            case "BatchSchedulerEnabled": .batch
-            case "ServiceSchedulerEnabled": .service
-            default: nil
-            }
-          if let type, try value.readBool() { preemptingTypes.insert(type) } else if type == nil { try value.skip() }
-        }
-      default: try value.skip()
-      }
-    }
+  /// The defaults if there is no configuration.
+  public init(_ configuration: SchedulerConfiguration?) {
+    guard let configuration else { return }
+    algorithm = Algorithm(rawValue: configuration.algorithm) ?? .binpack
+    allowsMemoryOversubscription = configuration.allowsMemoryOversubscription
+    let may = configuration.preemption
+    let types: [(JobType, Bool)] = [
+      (.batch, may.batch), (.service, may.service), (.sysbatch, may.sysbatch), (.system, may.system),
+    ]
+    preemptingTypes = Set(types.filter(\.1).map(\.0))
   }
 }

@@ -4,6 +4,7 @@ import Configuration
 import Glibc
 import Runner
 import Wire
+import Workload
 
 /// The agent starts itself with this command for each artifact.
 public func runTaskFetcher() -> Int32 { runFetcher() }

@@ -2,6 +2,7 @@ import Base
 import Client
 import Configuration
 import Wire
+import Workload
 
 /// Keeps the node's name and addresses true while interfaces come late and leases, tunnels and host names change.
 extension AgentShell {

@@ -2,6 +2,7 @@ import Base
 import Configuration
 import Reactor
 import Wire
+import Workload
 
 /// The host's fingerprint: schedulable resources and node attributes, with Nomad's names and units.
 enum HostDescription {

@@ -4,6 +4,7 @@ import JobRules
 import RPC
 import Region
 import State
+import Workload
 
 /// Server settings, fixed at startup.
 public struct ServerConfiguration: Sendable {
@@ -31,7 +32,7 @@ public struct ServerConfiguration: Sendable {
   public var nodeGCThreshold = Interval.hours(24)
   public var admission = AdmissionSettings()
   /// Written by the first leader of a region.
-  public var scheduler = SchedulerConfiguration()
+  public var scheduler = SchedulerConfiguration.standard
   public var retention = Retention()
   public var search = FuzzySearchSettings()
   /// Plans are written in parts of this size, which bounds the time that applying one takes.

@@ -1,23 +1,22 @@
 import Base
 import Wire
+import Workload
 
 /// The class shared by equivalent nodes. Opaque to peers, so any stable hash of the same fields works.
 enum ComputedClass {
   /// `v1:` plus a decimal hash of datacenter, class, attributes, meta and device types. `unique.` keys are excluded.
-  static func text(ofNode node: RawSpan) throws(WireError) -> String {
+  static func text(of node: Node) throws(WireError) -> String {
     var facts = Facts()
-    var reader = MessagePackReader(node)
-    let count = try reader.readMapHeader()
-    for _ in 0..<count {
-      switch try reader.readRaw() {
-      case "Datacenter": facts.add(.datacenter, try reader.readRaw())
-      case "NodeClass": facts.add(.nodeClass, try reader.readRaw())
-      case "NodePool": facts.add(.nodePool, try reader.readRaw())
-      case "Attributes": try readTexts(.attribute, &reader, &facts)
-      case "Meta": try readTexts(.meta, &reader, &facts)
-      case "NodeResources": try readDevices(&reader, &facts)
-      default: try reader.skip()
+    facts.add(.datacenter, node.datacenter)
+    facts.add(.nodeClass, node.nodeClass)
+    if !node.nodePool.isEmpty { facts.add(.nodePool, node.nodePool) }
+    for (kind, texts) in [(Kind.attribute, node.attributes), (.meta, node.meta)] {
+      for (name, value) in try texts.decoded() ?? [:] where !name.utf8.starts(with: "unique.".utf8) {
+        facts.add(kind, name, value)
       }
+    }
+    for devices in try node.capacity.decoded()?.devices ?? [] {
+      facts.add(.device, "\(devices.kind.vendor)/\(devices.kind.type)/\(devices.kind.name)")
     }
     return "v1:\(facts.hash)"
   }
@@ -32,51 +31,23 @@ enum ComputedClass {
     private(set) var hash: UInt64 = 0
     private static let prime: UInt64 = 0x0000_0100_0000_01B3
 
-    mutating func add(_ kind: Kind, _ name: RawSpan) { hash &+= Self.hash(kind, name) }
+    mutating func add(_ kind: Kind, _ name: String) { hash &+= Self.hash(kind, name) }
 
-    mutating func add(_ kind: Kind, _ name: RawSpan, _ value: RawSpan) {
+    mutating func add(_ kind: Kind, _ name: String, _ value: String) {
       // A non-text byte separates the two.
       var fact = (Self.hash(kind, name) ^ 0xFF) &* Self.prime
       Self.mix(value, into: &fact)
       hash &+= fact
     }
 
-    private static func hash(_ kind: Kind, _ name: RawSpan) -> UInt64 {
+    private static func hash(_ kind: Kind, _ name: String) -> UInt64 {
       var fact = (0xCBF2_9CE4_8422_2325 ^ UInt64(kind.rawValue)) &* prime
       mix(name, into: &fact)
       return fact
     }
 
-    private static func mix(_ bytes: RawSpan, into fact: inout UInt64) {
-      for offset in 0..<bytes.byteCount { fact = (fact ^ UInt64(bytes.byte(at: offset))) &* prime }
-    }
-  }
-
-  private static func readTexts(
-    _ kind: Kind, _ reader: inout MessagePackReader, _ facts: inout Facts
-  ) throws(WireError) {
-    for _ in 0..<(try reader.readMapHeader()) {
-      let key = try reader.readRaw()
-      let value = try reader.readRaw()
-      if key.byteCount < 7 || !key.extracting(0..<7).equals("unique.") { facts.add(kind, key, value) }
-    }
-  }
-
-  private static func readDevices(_ reader: inout MessagePackReader, _ facts: inout Facts) throws(WireError) {
-    try reader.readPairs { key, values throws(WireError) in
-      guard key.equals("Devices") else { return _ = try values.skip() }
-      for _ in 0..<(try values.readArrayHeader()) {
-        var name = ["", "", ""]
-        try values.readPairs { key, fields throws(WireError) in
-          switch key {
-          case "Vendor": name[0] = try fields.readString()
-          case "Type": name[1] = try fields.readString()
-          case "Name": name[2] = try fields.readString()
-          default: try fields.skip()
-          }
-        }
-        facts.add(.device, Array(name.joined(separator: "/").utf8).bytes)
-      }
+    private static func mix(_ text: String, into fact: inout UInt64) {
+      for byte in text.utf8 { fact = (fact ^ UInt64(byte)) &* prime }
     }
   }
 }

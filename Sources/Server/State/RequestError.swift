@@ -1,3 +1,4 @@
+import Base
 import Wire
 
 /// Why a request about nodes or settings is refused before anything is proposed. Peers match on `text`, so each is
@@ -83,5 +84,12 @@ extension RequestError.Missing {
     case .allocationsID, .id: "missing node ID"
     case .allocationsSecretID: "missing node secret ID for client status update"
     }
+  }
+}
+
+extension WireValue {
+  /// Reads the body of a request.
+  public init(request body: RawSpan) throws(RequestError) {
+    do throws(WireError) { try self.init(decoding: body) } catch { throw .undecodable(error) }
   }
 }

@@ -1,5 +1,6 @@
 import Base
 import Wire
+import Workload
 
 /// Builds a state from the bytes of a snapshot, in any chunks.
 ///
@@ -59,48 +60,28 @@ public struct SnapshotDecoder: Sendable {
         state.unreadableRecords.append(record)
       }
     } else {
-      try SnapshotError.decoding { () throws(WireError) in try readHeader(value) }
+      state.autopilot = try Self.read(SnapshotHeader.self, value).autopilot
       sawHeader = true
     }
     return end
   }
 
-  private mutating func readHeader(_ value: [UInt8]) throws(WireError) {
-    var reader = MessagePackReader(value.bytes)
-    let count = try reader.readMapHeader()
-    for _ in 0..<count {
-      let key = try reader.readRaw()
-      if key.equals(SnapshotEncoder.autopilotKey) {
-        state.autopilot = try AutopilotConfiguration(&reader)
-      } else {
-        try reader.skip()
-      }
-    }
+  private static func read<Value: WireValue>(_ type: Value.Type, _ bytes: [UInt8]) throws(SnapshotError) -> Value {
+    do throws(WireError) { return try Value(decoding: bytes.bytes) } catch { throw .malformed(error) }
   }
 
   private mutating func store(_ record: SnapshotRecord) throws(SnapshotError) {
     switch record.type {
     case SnapshotRecord.node:
-      do throws(NodeDecodingError) {
-        let node = try Node(decoding: record.encoded.bytes)
-        state.indexSecret(of: node)
-        state.nodes.store(node)
-      } catch {
-        throw .invalidNode("\(error)")
-      }
+      let node = try Self.read(Node.self, record.encoded)
+      do throws(NodeIDError) { _ = try NodeID(node.spelledID) } catch { throw .invalidNode(error.text) }
+      state.indexSecret(of: node)
+      state.nodes.store(node)
     case SnapshotRecord.index:
       try SnapshotError.decoding { () throws(WireError) in try readIndex(record.encoded) }
     case SnapshotRecord.scalingPolicy: break
-    case SnapshotRecord.scheduler:
-      state.scheduler = try SnapshotError.decoding { () throws(WireError) in
-        var reader = MessagePackReader(record.encoded.bytes)
-        return try SchedulerConfiguration(&reader)
-      }
-    case SnapshotRecord.cluster:
-      state.cluster = try SnapshotError.decoding { () throws(WireError) in
-        var reader = MessagePackReader(record.encoded.bytes)
-        return try ClusterMetadata(&reader)
-      }
+    case SnapshotRecord.scheduler: state.scheduler = try Self.read(SchedulerConfiguration.self, record.encoded)
+    case SnapshotRecord.cluster: state.cluster = try Self.read(ClusterMetadata.self, record.encoded)
     default:
       if try SnapshotError.decoding({ () throws(WireError) in try state.work.restore(record) }) { return }
       if try SnapshotError.decoding({ () throws(WireError) in try state.restoreCatalog(record) }) { return }
@@ -166,14 +147,5 @@ extension StateStore {
     _ = try decoder.finish()
     guard unreadable <= unreadableCount else { throw .unreadableRecords(unreadable - unreadableCount) }
     return bytes
-  }
-}
-
-extension NodeDecodingError: CustomStringConvertible {
-  var description: String {
-    switch self {
-    case .wire(let error): "\(error)"
-    case .id(let error): error.text
-    }
   }
 }

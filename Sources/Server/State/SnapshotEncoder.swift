@@ -29,8 +29,6 @@ public struct SnapshotEncoder: Sendable {
     case finished
   }
 
-  static let autopilotKey: StaticString = "NomaddAutopilotConfig"
-
   /// Precondition: `state.canSnapshot`.
   public init(_ state: StateStore) {
     precondition(state.canSnapshot)
@@ -50,17 +48,17 @@ public struct SnapshotEncoder: Sendable {
   private mutating func step(_ out: inout [UInt8]) {
     switch stage {
     case .header:
-      packHeader(&out)
+      SnapshotHeader(autopilot: state.autopilot).pack(into: &out)
       stage = .indexes
     case .indexes:
-      for row in state.indexes.rows { packIndex(row, &out) }
+      for row in state.indexes.rows { out += [SnapshotRecord.index] + row.packed }
       // First, so that newer records replace them in a version that can read them.
       for record in state.unreadableRecords { out += [record.type] + record.encoded }
       stage = .nodes(0)
     case .nodes(let position):
       guard position < state.nodes.count else { return stage = .work(.job, 0) }
       out.append(SnapshotRecord.node)
-      state.nodes[at: position].pack(into: &out, blankingSecret: false)
+      state.nodes[at: position].pack(into: &out)
       stage = .nodes(position + 1)
     case .work(let record, let position):
       if state.work.pack(record, at: position, into: &out) {
@@ -88,22 +86,6 @@ public struct SnapshotEncoder: Sendable {
     case .finished:
       break
     }
-  }
-
-  private func packHeader(_ out: inout [UInt8]) {
-    guard let autopilot = state.autopilot else { return out.packMapHeader(0) }
-    out.packMapHeader(1)
-    out.pack(Self.autopilotKey)
-    autopilot.pack(into: &out)
-  }
-
-  private func packIndex(_ row: TableIndexes.Row, _ out: inout [UInt8]) {
-    out.append(SnapshotRecord.index)
-    out.packMapHeader(2)
-    out.pack("Key")
-    out.pack(row.key)
-    out.pack("Value")
-    out.pack(unsigned: row.value)
   }
 
   private func pack(_ fields: FieldMap, of table: CatalogTable, at position: Int, _ out: inout [UInt8]) {
@@ -201,34 +183,11 @@ extension WorkTables {
   }
 }
 
-extension PeriodicLaunch {
-  fileprivate init(_ reader: inout MessagePackReader) throws(WireError) {
-    self.init(key: JobKey(id: ""), time: .zero, createIndex: 0, modifyIndex: 0)
-    try reader.readPairs { name, value throws(WireError) in
-      switch name {
-      case "ID": key.id = try value.readString()
-      case "Namespace": key.namespace = try value.readString()
-      case "Launch": time = try value.readGoTime()
-      case "CreateIndex": createIndex = try value.readUInt64()
-      case "ModifyIndex": modifyIndex = try value.readUInt64()
-      default: try value.skip()
-      }
-    }
-  }
+/// The first value of a snapshot.
+struct SnapshotHeader: Record {
+  var autopilot: AutopilotConfiguration?
 
-  fileprivate func pack(into out: inout [UInt8]) {
-    out.packMapHeader(5)
-    out.pack("CreateIndex")
-    out.pack(unsigned: createIndex)
-    out.pack("ID")
-    out.pack(key.id)
-    out.pack("Launch")
-    out.pack(time)
-    out.pack("ModifyIndex")
-    out.pack(unsigned: modifyIndex)
-    out.pack("Namespace")
-    out.pack(key.namespace)
-  }
+  mutating func declare(_ field: inout Fields) { field("NomaddAutopilotConfig", &autopilot, .sparse) }
 }
 
 extension StateStore {

@@ -20,35 +20,24 @@ public struct StateCheck: Hashable, Sendable {
   /// Nil for any other entry, or one from a later version.
   public init?(_ entry: LogEntry) {
     guard entry.kind == .command, entry.data.first == Self.firstByte else { return nil }
-    var index: UInt64 = 0
-    var digest: UInt64 = 0
-    do throws(WireError) {
-      var reader = MessagePackReader(entry.data.bytes, at: 1)
-      for _ in 0..<(try reader.readMapHeader()) {
-        switch try reader.readRaw() {
-        case "Index": index = try reader.readUInt64()
-        case "Digest": digest = try reader.readUInt64()
-        default: try reader.skip()
-        }
-      }
-    } catch {
-      return nil
-    }
-    content = index == 0 ? .mark : .agreed(at: LogIndex(index), digest: digest)
+    guard let body = try? Body(decoding: entry.data.bytes(1..<entry.data.count)) else { return nil }
+    content = body.index == 0 ? .mark : .agreed(at: LogIndex(body.index), digest: body.digest)
   }
 
+  /// The data of the entry.
   public var encoded: [UInt8] {
-    var out = [Self.firstByte]
-    guard case .agreed(let index, let digest) = content else {
-      out.packMapHeader(0)
-      return out
+    guard case .agreed(let index, let digest) = content else { return [Self.firstByte] + Body().packed }
+    return [Self.firstByte] + Body(index: index.value, digest: digest).packed
+  }
+
+  private struct Body: Record {
+    var index: UInt64 = 0
+    var digest: UInt64 = 0
+
+    mutating func declare(_ field: inout Fields) {
+      field("Digest", &digest, .sparse)
+      field("Index", &index, .sparse)
     }
-    out.packMapHeader(2)
-    out.pack("Digest" as StaticString)
-    out.pack(unsigned: digest)
-    out.pack("Index" as StaticString)
-    out.pack(unsigned: index.value)
-    return out
   }
 }
 

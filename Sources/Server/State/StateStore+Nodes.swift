@@ -1,25 +1,17 @@
 import Base
 import Wire
+import Workload
 
 /// Effects of the node messages.
 extension StateStore {
   mutating func deregisterNode(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let request = try NodeChange(decoding: body)
-    try remove([try request.nodeID()], &change)
+    try remove([try Self.id(NodeRequest(entry: body).nodeID)], &change)
   }
 
   mutating func deregisterNodes(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    var texts: [String] = []
-    try Self.pairs(of: body) { key, values throws(ApplyError) in
-      try ApplyError.decoding { () throws(WireError) in
-        guard key.equals("NodeIDs") else { return _ = try values.skip() }
-        for _ in 0..<(try values.readArrayHeader()) { texts.append(try values.readString()) }
-      }
-    }
+    let texts = try NodeBatchDeregistration(entry: body).nodeIDs
     guard !texts.isEmpty else { throw .missingNodeIDs }
-    var ids: [NodeID] = []
-    for text in texts { ids.append(try Self.id(text)) }
-    try remove(ids, &change)
+    try remove(try texts.map(Self.id), &change)
   }
 
   /// All or nothing.
@@ -35,8 +27,8 @@ extension StateStore {
   }
 
   mutating func updateStatus(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let request = try NodeChange(decoding: body)
-    var node = try stored(try request.nodeID())
+    let request = try NodeStatusUpdate(entry: body)
+    var node = try stored(request.nodeID)
     node.status = request.status
     // Left in place, it would make a later Nomad leader wait for a report that has long arrived.
     if node.status == Node.ready, node.lastMissedHeartbeatIndex != nil { node.lastMissedHeartbeatIndex = 0 }
@@ -46,8 +38,8 @@ extension StateStore {
   }
 
   mutating func updateEligibility(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let request = try NodeChange(decoding: body)
-    var node = try stored(try request.nodeID())
+    let request = try NodeEligibilityUpdate(entry: body)
+    var node = try stored(request.nodeID)
     if node.isDraining, request.eligibility == Node.eligible { throw .eligibleWhileDraining }
     node.eligibility = request.eligibility
     node.statusUpdatedAt = request.updatedAt
@@ -56,23 +48,20 @@ extension StateStore {
   }
 
   mutating func updateDrain(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let request = try NodeChange(decoding: body)
-    var node = try stored(try request.nodeID())
+    let request = try NodeDrainUpdate(entry: body)
+    var node = try stored(request.nodeID)
     try node.append(request.event, index: change.index)
-    try node.drain(
-      request.drainStrategy, markEligible: request.markEligible, at: request.updatedAt, meta: request.meta,
-      ending: "canceled")
+    try node.drain(request.drain, at: request.updatedAt, meta: request.meta, ending: "canceled")
     store(node, &change)
   }
 
   mutating func updateDrains(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
-    let batch = try DrainBatch(decoding: body)
+    let batch = try DrainBatch(entry: body)
     var changed: [Node] = []
     for (text, update) in batch.updates {
-      var node = try stored(try Self.id(text))
-      try node.append(batch.events.last { $0.id == text }?.event, index: change.index)
-      try node.drain(
-        update.drainStrategy, markEligible: update.markEligible, at: batch.updatedAt, meta: nil, ending: "complete")
+      var node = try stored(text)
+      try node.append(batch.events[text] ?? Encoded(), index: change.index)
+      try node.drain(update, at: batch.updatedAt, meta: [:], ending: "complete")
       changed.append(node)
     }
     for node in changed { store(node, &change) }
@@ -80,22 +69,11 @@ extension StateStore {
 
   mutating func upsertEvents(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
     var changed: [Node] = []
-    try Self.pairs(of: body) { key, values throws(ApplyError) in
-      guard key.equals("NodeEvents") else {
-        return try ApplyError.decoding { () throws(WireError) in _ = try values.skip() }
-      }
-      try Self.forEachPair(&values) { text, events throws(ApplyError) in
-        try ApplyError.decoding { () throws(WireError) in
-          // Unknown nodes and invalid IDs are ignored.
-          var node = nodes[text.text()]
-          for _ in 0..<(try events.readArrayHeader()) {
-            if try events.readNil() { continue }
-            let event = try events.skip()
-            try node?.events.append(event, createIndex: change.index)
-          }
-          if let node { changed.append(node) }
-        }
-      }
+    for (text, events) in try NodeEventBatch(entry: body).events {
+      // Unknown nodes and invalid IDs are ignored.
+      guard var node = nodes[text] else { continue }
+      for event in events.suffix(Node.maximumEvents) { try node.append(event, index: change.index) }
+      changed.append(node)
     }
     for node in changed { store(node, &change) }
   }
@@ -108,32 +86,13 @@ extension StateStore {
     change.touchNode(node.id)
   }
 
-  private func stored(_ id: NodeID) throws(ApplyError) -> Node {
-    guard let node = nodes[id] else { throw .nodeNotFound }
+  private func stored(_ text: String) throws(ApplyError) -> Node {
+    guard let node = nodes[try Self.id(text)] else { throw .nodeNotFound }
     return node
   }
 
   static func id(_ text: String) throws(ApplyError) -> NodeID {
     do throws(NodeIDError) { return try NodeID(text) } catch { throw .invalidNodeID(error) }
-  }
-
-  static func pairs(
-    of body: RawSpan, _ visit: (RawSpan, inout MessagePackReader) throws(ApplyError) -> Void
-  ) throws(ApplyError) {
-    var reader = MessagePackReader(body)
-    try forEachPair(&reader, visit)
-  }
-
-  static func forEachPair(
-    _ reader: inout MessagePackReader, _ visit: (RawSpan, inout MessagePackReader) throws(ApplyError) -> Void
-  ) throws(ApplyError) {
-    let count: Int
-    do throws(WireError) { count = try reader.readMapHeader() } catch { throw .undecodable(error) }
-    for _ in 0..<count {
-      let key: RawSpan
-      do throws(WireError) { key = try reader.readRaw() } catch { throw .undecodable(error) }
-      try visit(key, &reader)
-    }
   }
 }
 
@@ -161,34 +120,28 @@ extension Node {
     NodeEvent(message, at: WallTime(unixNanoseconds: statusUpdatedAt.multipliedClamping(by: 1_000_000_000)))
   }
 
-  mutating func append(_ event: [UInt8]?, index: UInt64) throws(ApplyError) {
-    guard let event else { return }
-    do throws(WireError) {
-      try events.append(event.bytes, createIndex: index)
-    } catch {
-      throw .undecodable(error)
-    }
+  mutating func append(_ event: Encoded<NodeEvent>, index: UInt64) throws(ApplyError) {
+    if let event = try ApplyError.decoding(event.decoded) { append(event, at: index) }
   }
 
   /// Sets or ends a drain. `ending` is the word for `LastDrain` when a running drain ends.
   mutating func drain(
-    _ strategy: [UInt8]?, markEligible: Bool, at unixSeconds: Int64, meta: [UInt8]?, ending: StaticString
+    _ update: DrainUpdate, at unixSeconds: Int64, meta: NameMap<String>, ending: String
   ) throws(ApplyError) {
-    let wasDraining = isDraining
-    if strategy != nil || wasDraining {
-      let draining = strategy != nil
+    let (wasDraining, draining) = (isDraining, update.strategy != nil)
+    if draining || wasDraining {
       var record = LastDrain()
-      if wasDraining, let lastDrain { record = try LastDrain(decoding: lastDrain) }
-      if draining, !wasDraining { record.startedAt = unixSeconds }
-      record.updatedAt = unixSeconds
-      record.status = draining ? "draining" : String(describing: ending)
-      if let meta { record.meta = meta }
-      lastDrain = record.encoded()
+      if wasDraining { record = try ApplyError.decoding(lastDrain.decoded) ?? record }
+      record.updatedAt = GoTime(unixSeconds: unixSeconds)
+      if !wasDraining { record.startedAt = record.updatedAt }
+      record.status = draining ? "draining" : ending
+      if !meta.isEmpty { record.meta = meta }
+      lastDrain = Encoded(record)
     }
-    drainStrategy = strategy
-    if strategy != nil {
+    drainStrategy = update.strategy.map { Encoded($0) } ?? Encoded()
+    if draining {
       eligibility = Node.ineligible
-    } else if markEligible {
+    } else if update.marksEligible {
       eligibility = Node.eligible
     }
     statusUpdatedAt = unixSeconds

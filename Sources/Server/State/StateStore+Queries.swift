@@ -1,5 +1,6 @@
 import Base
 import Wire
+import Workload
 
 /// Reads. None changes the state; costs other than O(log n) are noted.
 extension StateStore {
@@ -38,10 +39,10 @@ extension StateStore {
   public func packGetNode(_ id: NodeID, _ meta: QueryMeta, into out: inout [UInt8]) {
     var meta = meta
     meta.index = index(ofNode: id)
-    out.packMapHeader(1 + meta.fieldCount)
-    meta.encodeFields(into: &out)
-    out.pack("Node")
-    if let node = nodes[id] { node.pack(into: &out, blankingSecret: true) } else { out.packNil() }
+    Fields.write(into: &out) { field in
+      field.embed(&meta)
+      field.derived("Node", nodes[id]?.withoutSecret)
+    }
   }
 
   /// Appends the reply of `Node.List`. `limit` 0 means all; a shorter page sets the next token. The index of `meta` is
@@ -59,59 +60,47 @@ extension StateStore {
       meta.nextToken = nodes[at: end].id.description
       positions = positions.lowerBound..<end
     }
-    out.packMapHeader(1 + meta.fieldCount)
-    meta.encodeFields(into: &out)
-    out.pack("Nodes")
-    out.packArrayHeader(positions.count)
-    for position in positions { nodes[at: position].packStub(into: &out, fields: fields) }
+    Fields.write(into: &out) { field in
+      field.embed(&meta)
+      field.derived("Nodes", each: positions) { NodeStub(nodes[at: $0], fields) }
+    }
   }
 
   /// Appends the reply of `Operator.SchedulerGetConfiguration`.
   public func packScheduler(_ meta: QueryMeta, into out: inout [UInt8]) {
     var meta = meta
     meta.index = scheduler?.modifyIndex ?? 0
-    out.packMapHeader(1 + meta.fieldCount)
-    meta.encodeFields(into: &out)
-    out.pack("SchedulerConfig")
-    out.pack(encoded: scheduler?.encoded)
+    Fields.write(into: &out) { field in
+      field.embed(&meta)
+      field.derived("SchedulerConfig", scheduler)
+    }
   }
 
   // MARK: Read requests
 
   /// Checks the body of `Node.GetNode` and `Node.GetAllocs` and returns the ID.
   public func checkNodeQuery(_ body: RawSpan) throws(RequestError) -> NodeID {
-    let request = try Self.change(body)
-    guard !request.nodeIDText.isEmpty else { throw .missing(.id) }
-    return try Self.nodeID(request.nodeIDText)
+    let request = try NodeRequest(request: body)
+    guard !request.nodeID.isEmpty else { throw .missing(.id) }
+    return try Self.nodeID(request.nodeID)
   }
 
   /// Checks the body of `Node.GetClientAllocs` and returns the ID. An unknown node is not an error: a lagging server
   /// returns an empty result.
   public func checkAllocationQuery(_ body: RawSpan) throws(RequestError) -> NodeID {
-    let request = try Self.change(body)
-    guard !request.nodeIDText.isEmpty else { throw .missing(.allocationsID) }
+    let request = try NodeRequest(request: body)
+    guard !request.nodeID.isEmpty else { throw .missing(.allocationsID) }
     guard !request.secretID.isEmpty else { throw .missing(.allocationsSecretID) }
-    let id = try Self.nodeID(request.nodeIDText)
+    let id = try Self.nodeID(request.nodeID)
     if let node = nodes[id], node.secretID != request.secretID { throw .secretMismatch }
     return id
   }
 
   /// `Fields` of a `Node.List` request.
   public static func stubFields(of body: RawSpan) throws(RequestError) -> NodeStubFields {
-    try RequestError.decoding { () throws(WireError) in
-      var fields: NodeStubFields = []
-      var reader = MessagePackReader(body)
-      try reader.readPairs { key, values throws(WireError) in
-        guard key.equals("Fields") else { return _ = try values.skip() }
-        try values.readPairs { name, flags throws(WireError) in
-          switch name {
-          case "Resources": if try flags.readBool() { fields.insert(.resources) }
-          case "OS": if try flags.readBool() { fields.insert(.os) }
-          default: try flags.skip()
-          }
-        }
-      }
-      return fields
-    }
+    var fields = NodeStubFields()
+    var reader = MessagePackReader(body)
+    do throws(WireError) { try Fields.read(&reader) { $0("Fields", &fields) } } catch { throw .undecodable(error) }
+    return fields
   }
 }

@@ -1,5 +1,6 @@
 import Base
 import Wire
+import Workload
 
 /// A checked request, ready to be proposed by the leader.
 public struct PreparedChange: Hashable, Sendable {
@@ -25,168 +26,115 @@ extension StateStore {
   public func prepareUpdateStatus(
     _ body: RawSpan, at now: WallTime, proposed: (NodeID) -> String? = { _ in nil }
   ) throws(RequestError) -> PreparedChange {
-    let request = try Self.change(body)
-    guard !request.nodeIDText.isEmpty else { throw .missing(.statusID) }
+    var request = try NodeStatusUpdate(request: body)
+    guard !request.nodeID.isEmpty else { throw .missing(.statusID) }
     guard Self.isValid(status: request.status) else { throw .invalidStatus }
-    let id = try Self.nodeID(request.nodeIDText)
+    let id = try Self.nodeID(request.nodeID)
     guard let applied = status(ofNode: id) else { throw .nodeNotFound }
     let status = proposed(id) ?? applied
     var prepared = PreparedChange(data: nil, nodeID: id, status: request.status)
-    if status == request.status, applied == status, request.event == nil { return prepared }
-    try Self.check(change: body)
-    prepared.data = try RequestError.decoding { () throws(WireError) in
-      try Self.entry(.nodeUpdateStatus, body) { patch in
-        patch.set("UpdatedAt", signed: now.unixSeconds)
-        if status == Node.down, request.event == nil {
-          patch.set("NodeEvent") { NodeEvent(NodeEvent.reregisteredByHeartbeat, at: now).pack(into: &$0) }
-        }
-      }
+    if status == request.status, applied == status, request.event.isEmptyValue { return prepared }
+    try RequestError.checkSize(body.byteCount, of: "the change to the node")
+    try Self.check(request.event)
+    request.updatedAt = now.unixSeconds
+    if status == Node.down, request.event.isEmptyValue {
+      request.event = Encoded(NodeEvent(NodeEvent.reregisteredByHeartbeat, at: now))
     }
+    prepared.data = try Self.entry(.nodeUpdateStatus, request, over: body)
     return prepared
   }
 
   /// `Node.UpdateEligibility`.
   public func prepareEligibility(_ body: RawSpan, at now: WallTime) throws(RequestError) -> PreparedChange {
-    let request = try Self.change(body)
-    guard !request.nodeIDText.isEmpty else { throw .missing(.eligibilityID) }
-    guard request.event == nil else { throw .eventSet }
+    var request = try NodeEligibilityUpdate(request: body)
+    guard !request.nodeID.isEmpty else { throw .missing(.eligibilityID) }
+    guard request.event.isEmptyValue else { throw .eventSet }
     guard request.eligibility == Node.eligible || request.eligibility == Node.ineligible else {
       throw .invalidEligibility(request.eligibility)
     }
-    let node = try knownNode(request.nodeIDText)
+    let node = try knownNode(request.nodeID)
     if node.isDraining, request.eligibility == Node.eligible { throw .eligibleWhileDraining }
     var prepared = PreparedChange(data: nil, nodeID: node.id)
     if node.eligibility == request.eligibility { return prepared }
     let message =
       request.eligibility == Node.eligible ? NodeEvent.markedEligible : NodeEvent.markedIneligible
-    prepared.data = try RequestError.decoding { () throws(WireError) in
-      try Self.entry(.nodeUpdateEligibility, body) { patch in
-        patch.set("UpdatedAt", signed: now.unixSeconds)
-        patch.set("NodeEvent") { NodeEvent(message, at: now).pack(into: &$0) }
-      }
-    }
+    (request.updatedAt, request.event) = (now.unixSeconds, Encoded(NodeEvent(message, at: now)))
+    prepared.data = try Self.entry(.nodeUpdateEligibility, request, over: body)
     return prepared
   }
 
   /// `Node.UpdateDrain`. When the region runs nothing (`hasForeignData` is false) the leader follows up with
   /// `StateMessage.drainsComplete`.
   public func prepareDrain(_ body: RawSpan, at now: WallTime) throws(RequestError) -> PreparedChange {
-    let request = try Self.change(body)
-    guard !request.nodeIDText.isEmpty else { throw .missing(.drainID) }
-    guard request.event == nil else { throw .eventSet }
-    let node = try knownNode(request.nodeIDText)
-    try Self.check(change: body)
-    let data = try RequestError.decoding { () throws(WireError) in
-      let strategy = try Self.strategy(request.drainStrategy, changing: node.drainStrategy, at: now)
-      return try Self.entry(.nodeUpdateDrain, body) { patch in
-        patch.set("UpdatedAt", signed: now.unixSeconds)
-        if let strategy { patch.set("DrainStrategy", encoded: strategy) }
-        if let message = Self.drainMessage(wanted: strategy != nil, isDraining: node.isDraining) {
-          patch.set("NodeEvent") { NodeEvent(message, subsystem: NodeEvent.drain, at: now).pack(into: &$0) }
-        }
-      }
+    try Shape.drainUpdate.check(body, named: "request")
+    var request = try NodeDrainUpdate(request: body)
+    guard !request.nodeID.isEmpty else { throw .missing(.drainID) }
+    guard request.event.isEmptyValue else { throw .eventSet }
+    let node = try knownNode(request.nodeID)
+    try RequestError.checkSize(body.byteCount, of: "the change to the node")
+    let running = try RequestError.decoding(node.drainStrategy.decoded)
+    request.drain.strategy = request.drain.strategy?.started(at: now, changing: running)
+    request.updatedAt = now.unixSeconds
+    if let message = Self.drainMessage(wanted: request.drain.strategy != nil, isDraining: node.isDraining) {
+      request.event = Encoded(NodeEvent(message, subsystem: NodeEvent.drain, at: now))
     }
-    return PreparedChange(data: data, nodeID: node.id)
+    return PreparedChange(data: try Self.entry(.nodeUpdateDrain, request, over: body), nodeID: node.id)
   }
 
   /// `Node.Deregister`.
   public func prepareDeregister(_ body: RawSpan) throws(RequestError) -> PreparedChange {
-    let request = try Self.change(body)
-    guard !request.nodeIDText.isEmpty else { throw .missing(.deregistrationID) }
-    let node = try knownNode(request.nodeIDText)
-    let data = try RequestError.decoding { () throws(WireError) in try Self.entry(.nodeDeregister, body) { _ in } }
-    return PreparedChange(data: data, nodeID: node.id)
+    let request = try NodeRequest(request: body)
+    guard !request.nodeID.isEmpty else { throw .missing(.deregistrationID) }
+    let node = try knownNode(request.nodeID)
+    return PreparedChange(data: try Self.entry(.nodeDeregister, request, over: body), nodeID: node.id)
   }
 
   /// `Node.BatchDeregister`: the entry and the nodes that it removes.
   public func prepareBatchDeregister(
     _ body: RawSpan
   ) throws(RequestError) -> (change: PreparedChange, nodeIDs: [NodeID]) {
-    let texts = try RequestError.decoding { () throws(WireError) in
-      var texts: [String] = []
-      var reader = MessagePackReader(body)
-      try reader.readPairs { key, values throws(WireError) in
-        guard key.equals("NodeIDs") else { return _ = try values.skip() }
-        for _ in 0..<(try values.readArrayHeader()) { texts.append(try values.readString()) }
-      }
-      return texts
-    }
-    guard !texts.isEmpty else { throw .missing(.deregistrationIDs) }
-    var ids: [NodeID] = []
-    for text in texts { ids.append(try knownNode(text).id) }
-    let data = try RequestError.decoding { () throws(WireError) in
-      try Self.entry(.nodeBatchDeregister, body) { _ in }
-    }
-    return (PreparedChange(data: data), ids)
+    let request = try NodeBatchDeregistration(request: body)
+    guard !request.nodeIDs.isEmpty else { throw .missing(.deregistrationIDs) }
+    let ids = try request.nodeIDs.map(knownNode).map(\.id)
+    return (PreparedChange(data: try Self.entry(.nodeBatchDeregister, request, over: body)), ids)
   }
 
   /// `Node.Evaluate`: only checked, there is nothing to evaluate.
   public func prepareEvaluate(_ body: RawSpan) throws(RequestError) -> NodeID {
-    let request = try Self.change(body)
-    guard !request.nodeIDText.isEmpty else { throw .missing(.evaluationID) }
-    return try knownNode(request.nodeIDText).id
+    let request = try NodeRequest(request: body)
+    guard !request.nodeID.isEmpty else { throw .missing(.evaluationID) }
+    return try knownNode(request.nodeID).id
   }
 
   /// `Node.EmitEvents`.
   public func prepareEvents(_ body: RawSpan) throws(RequestError) -> [UInt8] {
-    var empty: String?
-    var all: [[UInt8]] = []
-    var count = 0
-    let data = try RequestError.decoding { () throws(WireError) in
-      var reader = MessagePackReader(body)
-      try reader.readPairs { key, values throws(WireError) in
-        guard key.equals("NodeEvents") else { return _ = try values.skip() }
-        for _ in 0..<(try values.readMapHeader()) {
-          let id = try values.readString()
-          let events = try values.readArrayHeader()
-          if events == 0, empty == nil { empty = id }
-          for _ in 0..<events { all.append(try values.skip().copy()) }
-          count += 1
-        }
-      }
-      return try Self.entry(.upsertNodeEvents, body) { _ in }
-    }
-    guard count > 0 else { throw .noEvents }
-    if let empty { throw .noEventsForNode(empty) }
-    for event in all { try Self.check(event: event.bytes) }
-    return data
+    let request = try NodeEventBatch(request: body)
+    guard !request.events.isEmpty else { throw .noEvents }
+    if let empty = request.events.first(where: \.value.isEmpty) { throw .noEventsForNode(empty.name) }
+    for event in request.events.values.joined() { try Self.check(event) }
+    return try Self.entry(.upsertNodeEvents, request, over: body)
   }
 
   /// `Operator.AutopilotSetConfiguration`; the result of the entry is the reply's bare bool.
   public func prepareAutopilot(_ body: RawSpan) throws(RequestError) -> [UInt8] {
-    let data = try RequestError.decoding { () throws(WireError) in
-      guard let config = try Self.optionalMap("Config", of: body) else { throw .typeMismatch }
-      var reader = MessagePackReader(config.bytes)
-      _ = try AutopilotConfiguration(&reader)
-      return try Self.entry(.autopilot, body) { _ in }
-    }
-    return data
+    try Self.entry(.autopilot, ConfigurationChange<AutopilotConfiguration>(request: body), over: body)
   }
 
   /// `Operator.SchedulerSetConfiguration`; the result of the entry is the reply's `Updated`.
   public func prepareScheduler(_ body: RawSpan) throws(RequestError) -> [UInt8] {
-    let (data, algorithm) = try RequestError.decoding { () throws(WireError) in
-      guard let config = try Self.optionalMap("Config", of: body) else { throw .typeMismatch }
-      var reader = MessagePackReader(config.bytes)
-      let algorithm = try SchedulerConfiguration(&reader).algorithm
-      return (try Self.entry(.schedulerConfiguration, body) { _ in }, algorithm)
-    }
-    guard ["", "binpack", "spread"].contains(algorithm) else { throw .invalidAlgorithm(algorithm) }
     try RequestError.checkSize(body.byteCount, of: "the scheduler configuration")
-    try FieldType.record(["Config": .schedulerConfiguration]).check(body, named: "request")
-    return data
+    try ConfigurationChange<SchedulerConfiguration>.shape.check(body, named: "request")
+    let request = try ConfigurationChange<SchedulerConfiguration>(request: body)
+    let algorithm = request.configuration?.algorithm ?? ""
+    guard ["", "binpack", "spread"].contains(algorithm) else { throw .invalidAlgorithm(algorithm) }
+    return try Self.entry(.schedulerConfiguration, request, over: body)
   }
 
   // MARK: Helpers
 
-  static func check(event: RawSpan) throws(RequestError) {
-    try RequestError.checkSize(event.byteCount, of: "a node event")
-    try FieldType.nodeEvent.check(event, named: "NodeEvent")
-  }
-
-  private static func check(change body: RawSpan) throws(RequestError) {
-    try RequestError.checkSize(body.byteCount, of: "the change to the node")
-    try FieldType.nodeChange.check(body, named: "request")
+  static func check(_ event: Encoded<NodeEvent>) throws(RequestError) {
+    try RequestError.checkSize(event.bytes.count, of: "a node event")
+    try Shape.nodeEvent.check(event, named: "NodeEvent")
   }
 
   /// The statuses that a request may name; `disconnected` is for a leader alone.
@@ -206,39 +154,11 @@ extension StateStore {
     do throws(NodeIDError) { return try NodeID(text) } catch { throw .nodeID(error) }
   }
 
-  static func change(_ body: RawSpan) throws(RequestError) -> NodeChange {
-    do throws(ApplyError) {
-      return try NodeChange(decoding: body)
-    } catch {
-      guard case .undecodable(let error) = error else { throw .undecodable(.malformed) }
+  /// The entry for a request as the leader has completed it. Fields of `body` that it does not know are kept.
+  static func entry(_ type: MessageType, _ request: some Record, over body: RawSpan) throws(RequestError) -> [UInt8] {
+    do throws(WireError) { return try [type.rawValue] + Tokenless(request: request).packed(over: body) } catch {
       throw .undecodable(error)
     }
-  }
-
-  static func mapField(_ name: StaticString, of body: RawSpan) throws(RequestError) -> [UInt8]? {
-    try RequestError.decoding { () throws(WireError) in try optionalMap(name, of: body) }
-  }
-
-  private static func optionalMap(_ name: StaticString, of body: RawSpan) throws(WireError) -> [UInt8]? {
-    var found: [UInt8]?
-    var reader = MessagePackReader(body)
-    try reader.readPairs { key, values throws(WireError) in
-      if key.equals(name) { found = try values.readEncodedMap() } else { try values.skip() }
-    }
-    return found
-  }
-
-  static func entry(
-    _ type: MessageType, _ body: RawSpan, _ set: (inout MessagePackPatch) -> Void
-  ) throws(WireError) -> [UInt8] {
-    var patch = MessagePackPatch()
-    // Logs are kept and copied, and must not hold the secrets of users.
-    patch.set("AuthToken", text: "")
-    set(&patch)
-    var data: [UInt8] = [type.rawValue]
-    data.reserveCapacity(body.byteCount + 256)
-    try patch.apply(to: body, into: &data)
-    return data
   }
 
   private static func drainMessage(wanted: Bool, isDraining: Bool) -> String? {
@@ -249,25 +169,14 @@ extension StateStore {
     case (false, false): nil
     }
   }
+}
 
-  /// The leader sets the times: the start stays that of the drain that is only changed.
-  private static func strategy(
-    _ wanted: [UInt8]?, changing stored: [UInt8]?, at now: WallTime
-  ) throws(WireError) -> [UInt8]? {
-    guard let wanted else { return nil }
-    var reader = MessagePackReader(wanted.bytes)
-    let strategy = try DrainStrategy(&reader)
-    var started = GoTime(now)
-    if let stored {
-      var reader = MessagePackReader(stored.bytes)
-      started = try DrainStrategy(&reader).startedAt
-    }
-    return try .patched(wanted.bytes) { patch in
-      patch.set("StartedAt") { $0.pack(started) }
-      if strategy.deadline > .zero {
-        let (end, overflow) = now.unixNanoseconds.addingReportingOverflow(strategy.deadline.nanoseconds)
-        patch.set("ForceDeadline") { $0.pack(GoTime(WallTime(unixNanoseconds: overflow ? .max : end))) }
-      }
-    }
+/// Logs are kept and copied, and must not hold the secrets of users.
+private struct Tokenless<Request: Record>: Record {
+  var request = Request()
+
+  mutating func declare(_ field: inout Fields) {
+    field.embed(&request)
+    field.derived("AuthToken", "")
   }
 }

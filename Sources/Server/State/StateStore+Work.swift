@@ -70,17 +70,11 @@ extension StateStore {
     var meta = meta
     meta.index = index(ofAllocationsOf: id)
     let allocations = work.allocations(on: id)
-    out.packMapHeader(2 + meta.fieldCount)
-    out.pack("Allocs")
-    out.packMapHeader(allocations.count)
-    for allocation in allocations {
-      out.pack("\(allocation.id)")
-      out.pack(unsigned: allocation.allocModifyIndex)
+    let tokens = allocations.compactMap { one in migrateToken(one).map { (one.id, $0) } }
+    Fields.write(into: &out, .neverNil) { field in
+      field.derived("Allocs", Pairs(allocations.map { ($0.id, $0.allocModifyIndex) }))
+      field.embed(&meta)
+      field.derived("MigrateTokens", Pairs(tokens))
     }
-    meta.encodeFields(into: &out)
-    out.pack("MigrateTokens")
-    var tokens = FieldMap()
-    for allocation in allocations { if let token = migrateToken(allocation) { tokens.set("\(allocation.id)", token) } }
-    out += tokens.encoded
   }
 }

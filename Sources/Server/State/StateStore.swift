@@ -104,7 +104,7 @@ public struct StateStore: Hashable, Sendable {
     case .upsertNodeEvents: try upsertEvents(body, &change)
     case .autopilot: return .checked(try applyAutopilot(body, &change))
     case .schedulerConfiguration: return .checked(try applyScheduler(body, &change))
-    case .clusterMetadata: try applyClusterMetadata(body)
+    case .clusterMetadata: cluster = try ClusterMetadata(entry: body)
     case .jobRegister: try registerJob(body, &change)
     case .jobDeregister:
       let message = try JobDeregistration(entry: body)
@@ -276,9 +276,14 @@ public enum ApplyError: Error, Hashable, Sendable {
 
 /// Last index at which each table changed, ordered by name.
 struct TableIndexes: Hashable, Sendable {
-  struct Row: Hashable, Sendable {
-    var key: String
-    var value: UInt64
+  struct Row: Record, Hashable, Sendable {
+    var key = ""
+    var value: UInt64 = 0
+
+    mutating func declare(_ field: inout Fields) {
+      field("Key", &key)
+      field("Value", &value)
+    }
   }
 
   static let nodes = "nodes"

@@ -1,4 +1,5 @@
 import Wire
+import Workload
 
 /// A record of the replicated state, found by its key.
 protocol TableRecord: Hashable, Sendable {

@@ -42,11 +42,19 @@ struct JobHistory: TableRecord {
 }
 
 /// When a periodic job last launched a child.
-struct PeriodicLaunch: TableRecord {
-  var key: JobKey
-  var time: GoTime
-  var createIndex: UInt64
-  var modifyIndex: UInt64
+struct PeriodicLaunch: TableRecord, Record {
+  var key = JobKey()
+  var time = GoTime.zero
+  var createIndex: UInt64 = 0
+  var modifyIndex: UInt64 = 0
+
+  mutating func declare(_ field: inout Fields) {
+    field("CreateIndex", &createIndex)
+    field("ID", &key.id)
+    field("Launch", &time)
+    field("ModifyIndex", &modifyIndex)
+    field("Namespace", &key.namespace)
+  }
 }
 
 /// How many allocations of a job are not terminal; absent if none.

@@ -69,6 +69,18 @@ public struct Fields: ~Escapable, ~Copyable {
     }
   }
 
+  /// A derived list, never nil. Each element is made when it is written, so a long list is not held twice.
+  @inlinable
+  public mutating func derived<Source: Collection, Value: WireValue>(
+    _ name: StaticString, each source: Source, _ element: (Source.Element) -> Value
+  ) {
+    guard mode == .write else { return derived(name, [Value](), .neverNil) }
+    bytes.pack(name)
+    bytes.packArrayHeader(source.count)
+    for one in source { element(one).pack(into: &bytes) }
+    pairs &+= 1
+  }
+
   /// A field that has another type here than on the wire: `value` is written, and `take` gets what was read.
   @inlinable
   public mutating func converted<Value: WireValue>(
@@ -92,6 +104,13 @@ public struct Fields: ~Escapable, ~Copyable {
     _ name: StaticString, _ type: Value.Type, _ options: FieldOptions = [], json: @autoclosure () -> Shape? = nil
   ) {
     if mode == .describe { describe(name, json() ?? Value.shape, options) }
+  }
+
+  /// The fields of another record, all of them `unread`.
+  public mutating func unread<Part: Record>(_ type: Part.Type) {
+    guard mode == .describe else { return }
+    var part = Part()
+    embed(&part)
   }
 
   /// Keeps the fields that are not declared, so that those of newer peers survive. Without it they are dropped.
@@ -227,6 +246,7 @@ public struct Fields: ~Escapable, ~Copyable {
     swap(&fields.bytes, &out)
     declare(&fields)
     swap(&fields.bytes, &out)
+    if options.contains(.sorted) { sortPairs(of: &out, from: start + 1) }
     // The count is known only now, and most maps have a header of one byte.
     guard fields.pairs > 15 else { return out[start] |= UInt8(fields.pairs) }
     let isLong = fields.pairs > 0xFFFF
@@ -234,6 +254,23 @@ public struct Fields: ~Escapable, ~Copyable {
     out.insert(contentsOf: repeatElement(0, count: isLong ? 4 : 2), at: start + 1)
     if isLong { return out.store(bigEndian: UInt32(fields.pairs), at: start + 1) }
     out.store(bigEndian: UInt16(fields.pairs), at: start + 1)
+  }
+
+  private static func sortPairs(of out: inout [UInt8], from start: Int) {
+    let unsorted = out.bytes.copy(start..<out.count)
+    var pairs: [(name: Range<Int>, whole: Range<Int>)] = []
+    var reader = MessagePackReader(unsorted.bytes)
+    while !reader.isAtEnd {
+      let first = reader.offset
+      // A value that is too deep to be skipped leaves the order as it is, which every reader accepts.
+      guard let length = try? reader.readRaw().byteCount else { return }
+      let name = (reader.offset - length)..<reader.offset
+      guard (try? reader.skip().byteCount) != nil else { return }
+      pairs.append((name, first..<reader.offset))
+    }
+    pairs.sort { unsorted[$0.name].lexicographicallyPrecedes(unsorted[$1.name]) }
+    out.removeLast(unsorted.count)
+    for pair in pairs { out.append(contentsOf: unsorted[pair.whole]) }
   }
 
   @inlinable mutating func write<Value: WireValue>(_ name: StaticString, _ value: Value, _ own: FieldOptions) {

@@ -45,6 +45,31 @@ extension Record {
     Fields.write(into: &out, Self.fieldOptions) { copy.declare(&$0) }
   }
 
+  /// Appends one map with these fields and those of `options`, the common part of a request or a reply.
+  public func pack(with options: some Record, into out: inout [UInt8]) {
+    var (own, options) = (self, options)
+    Fields.write(into: &out, .sorted) { field in
+      field.embed(&own)
+      field.embed(&options)
+    }
+  }
+
+  /// One map with these fields, and those pairs of the map `original` that this type does not declare.
+  public func packed(over original: RawSpan) throws(WireError) -> [UInt8] {
+    var (own, replaced, rest) = (self, Self(), EncodedFields())
+    var reader = MessagePackReader(original)
+    try Fields.read(&reader) { field in
+      replaced.declare(&field)
+      field.rest(&rest)
+    }
+    var out: [UInt8] = []
+    Fields.write(into: &out, .sorted) { field in
+      field.embed(&own)
+      field.rest(&rest)
+    }
+    return out
+  }
+
   public static var shape: Shape {
     var record = Self()
     return Fields.describe(fieldOptions) { record.declare(&$0) }
@@ -71,4 +96,6 @@ public struct FieldOptions: OptionSet, Sendable {
   @inlinable public static var hidden: Self { Self(rawValue: 16) }
   /// An empty list, map or byte string is written and shown as such, and not as nil.
   @inlinable public static var neverNil: Self { Self(rawValue: 32) }
+  /// For a whole map: its pairs are sorted by name, as Nomad sends them, even if it embeds others. Costs a copy.
+  @inlinable public static var sorted: Self { Self(rawValue: 64) }
 }

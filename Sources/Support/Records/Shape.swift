@@ -1,3 +1,5 @@
+import Base
+
 /// The type of a MessagePack value, with what MessagePack itself cannot express: times, byte strings, durations, and
 /// how a missing or nil value looks. JSON, filters and type checks work on encoded values, guided by it.
 public indirect enum Shape: Sendable {
@@ -69,6 +71,13 @@ public indirect enum Shape: Sendable {
     public let sorted: [Field]
 
     init(_ fields: [Field]) { sorted = fields.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) } }
+
+    /// Where a field is in `sorted`. The search begins at `expected`, so names that arrive sorted are found at once.
+    public func position(of name: RawSpan, expected: Int = 0) -> Int? {
+      for index in expected..<sorted.count where name.equals(sorted[index].utf8) { return index }
+      for index in 0..<expected where name.equals(sorted[index].utf8) { return index }
+      return nil
+    }
   }
 
   /// Builds a structure from a table in any order.

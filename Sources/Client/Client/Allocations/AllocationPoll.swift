@@ -49,7 +49,7 @@ struct AllocationPoll: Sendable {
     query.ask(
       RPCMethod.nodeGetClientAllocations.name, core.queryOptions(allowStale: !asksLeader), wait: ClientTiming.pollWait,
       for: .poll, &core, &effects
-    ) { ClientRequest.encodeGetClientAllocations(nodeID: node.nodeID, secretID: node.secretID, $0, into: &$1) }
+    ) { NodeRequest(node.nodeID, secretID: node.secretID).pack(with: $0, into: &$1) }
   }
 
   mutating func finish(

@@ -78,7 +78,7 @@ extension Heartbeats {
     switch round.kind {
     case .registration: node(status: round.nodeStatus, core).encodeRegister(write, into: &plain)
     case .heartbeat:
-      ClientRequest.encodeUpdateStatus(nodeID: core.persisted.nodeID, status: round.nodeStatus, write, into: &plain)
+      NodeStatusUpdate(core.persisted.nodeID, status: round.nodeStatus).pack(with: write, into: &plain)
     }
     let cluster = wantedCluster(core)
     guard !cluster.isEmpty else { return plain }

@@ -1,7 +1,8 @@
 import Base
+import Records
 
 /// Replicated settings of the autopilot.
-public struct AutopilotConfiguration: Hashable, Sendable {
+public struct AutopilotConfiguration: Record, Hashable, Sendable {
   public var cleanupDeadServers = true
   public var serverStabilizationTime = Interval.seconds(10)
   public var lastContactThreshold = Interval.milliseconds(200)
@@ -23,45 +24,19 @@ public struct AutopilotConfiguration: Hashable, Sendable {
     serverStabilizationTime = .zero
     lastContactThreshold = .zero
     maxTrailingLogs = 0
-    try reader.readPairs { key, values throws(WireError) in
-      switch key {
-      case "CleanupDeadServers": cleanupDeadServers = try values.readBool()
-      case "ServerStabilizationTime": serverStabilizationTime = Interval(nanoseconds: try values.readInt64())
-      case "LastContactThreshold": lastContactThreshold = Interval(nanoseconds: try values.readInt64())
-      case "MaxTrailingLogs": maxTrailingLogs = try values.readUInt64()
-      case "MinQuorum": minQuorum = try values.readUInt64()
-      case "EnableRedundancyZones": enableRedundancyZones = try values.readBool()
-      case "DisableUpgradeMigration": disableUpgradeMigration = try values.readBool()
-      case "EnableCustomUpgrades": enableCustomUpgrades = try values.readBool()
-      case "CreateIndex": createIndex = try values.readUInt64()
-      case "ModifyIndex": modifyIndex = try values.readUInt64()
-      default: try values.skip()
-      }
-    }
+    try Fields.read(&reader) { declare(&$0) }
   }
 
-  /// Appends the complete map: also the reply of `Operator.AutopilotGetConfiguration`.
-  public func pack(into out: inout [UInt8]) {
-    out.packMapHeader(10)
-    out.pack("CleanupDeadServers")
-    out.pack(cleanupDeadServers)
-    out.pack("CreateIndex")
-    out.pack(unsigned: createIndex)
-    out.pack("DisableUpgradeMigration")
-    out.pack(disableUpgradeMigration)
-    out.pack("EnableCustomUpgrades")
-    out.pack(enableCustomUpgrades)
-    out.pack("EnableRedundancyZones")
-    out.pack(enableRedundancyZones)
-    out.pack("LastContactThreshold")
-    out.pack(lastContactThreshold)
-    out.pack("MaxTrailingLogs")
-    out.pack(unsigned: maxTrailingLogs)
-    out.pack("MinQuorum")
-    out.pack(unsigned: minQuorum)
-    out.pack("ModifyIndex")
-    out.pack(unsigned: modifyIndex)
-    out.pack("ServerStabilizationTime")
-    out.pack(serverStabilizationTime)
+  public mutating func declare(_ field: inout Fields) {
+    field("CleanupDeadServers", &cleanupDeadServers)
+    field("CreateIndex", &createIndex)
+    field("DisableUpgradeMigration", &disableUpgradeMigration)
+    field("EnableCustomUpgrades", &enableCustomUpgrades)
+    field("EnableRedundancyZones", &enableRedundancyZones)
+    field("LastContactThreshold", &lastContactThreshold, json: .duration)
+    field("MaxTrailingLogs", &maxTrailingLogs)
+    field("MinQuorum", &minQuorum)
+    field("ModifyIndex", &modifyIndex)
+    field("ServerStabilizationTime", &serverStabilizationTime, json: .duration)
   }
 }

@@ -193,3 +193,6 @@ extension LogLevel {
     }
   }
 }
+
+/// The path under which a nomadd client streams the ephemeral disk of an allocation. No file can have it.
+public let diskSnapshotPath = "../snapshot.tar"

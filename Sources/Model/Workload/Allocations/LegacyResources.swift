@@ -1,6 +1,6 @@
 import Wire
 
-/// Go's `Resources`, the format from before Nomad 0.9. Nomad's CLI still reads it, and needs the zeros too.
+/// Go's `Resources`, the format from before Nomad 0.9. Nomad's CLI still reads it.
 public struct LegacyResources: Record, Hashable, Sendable {
   /// MHz.
   public var cpu: Int64 = 0
@@ -8,6 +8,9 @@ public struct LegacyResources: Record, Hashable, Sendable {
   public var memoryMaxMB: Int64 = 0
   public var diskMB: Int64 = 0
   public var networks: [NetworkResource] = []
+
+  /// Also the zeros of the rarer fields are written, as in a node. Allocations save those bytes.
+  var isComplete = false
 
   public init() {}
 
@@ -18,15 +21,16 @@ public struct LegacyResources: Record, Hashable, Sendable {
   }
 
   public mutating func declare(_ field: inout Fields) {
+    let rare: FieldOptions = isComplete ? [] : .sparse
     field("CPU", &cpu)
-    field.unread("Cores", Int.self)
-    field.unread("Devices", [Untyped].self)
+    field.derived("Cores", 0, rare)
+    field.derived("Devices", [Untyped](), rare)
     field("DiskMB", &diskMB)
-    field.unread("IOPS", Int.self)
+    field.derived("IOPS", 0, rare)
     field("MemoryMB", &memoryMB)
-    field("MemoryMaxMB", &memoryMaxMB, .sparse)
+    field("MemoryMaxMB", &memoryMaxMB, rare)
     field.unread("NUMA", Untyped.self)
-    field("Networks", &networks, .sparse)
+    field("Networks", &networks, rare)
     field.unread("SecretsMB", Int.self)
   }
 }

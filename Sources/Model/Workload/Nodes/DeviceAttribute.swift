@@ -2,33 +2,42 @@ import Base
 import Wire
 
 /// A property of a kind of device.
-public enum DeviceAttribute: Hashable, Sendable, DecodedRecord {
+public enum DeviceAttribute: WireValue, Hashable, Sendable {
   /// The unit can be empty.
   case number(Double, unit: String)
   case text(String)
   case flag(Bool)
 
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    var number: Double?
-    var text = ""
+  /// On the wire it is a struct in which one of four pointers is set.
+  private struct Choice: Record {
     var flag: Bool?
+    var float: Double?
+    var integer: Double?
+    var text: String?
     var unit = ""
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "Float", "Int":
-        if try !value.readNil() { number = try value.readDouble() }
-      case "String": text = try value.readString()
-      case "Bool": flag = try value.readFlag()
-      case "Unit": unit = try value.readString()
-      default: try value.skip()
-      }
-    }
-    if let number {
-      self = .number(number, unit: unit)
-    } else if let flag {
-      self = .flag(flag)
-    } else {
-      self = .text(text)
+
+    mutating func declare(_ field: inout Fields) {
+      field("Bool", &flag)
+      field("Float", &float)
+      field("Int", &integer, json: .any)
+      field("String", &text)
+      field("Unit", &unit)
     }
   }
+
+  public init(_ reader: inout MessagePackReader) throws(WireError) {
+    let choice = try Choice(&reader)
+    let number = (choice.integer ?? choice.float).map { Self.number($0, unit: choice.unit) }
+    self = number ?? choice.flag.map(Self.flag) ?? .text(choice.text ?? "")
+  }
+
+  public func pack(into out: inout [UInt8]) {
+    switch self {
+    case .number(let number, let unit): Choice(float: number, unit: unit).pack(into: &out)
+    case .text(let text): Choice(text: text).pack(into: &out)
+    case .flag(let flag): Choice(flag: flag).pack(into: &out)
+    }
+  }
+
+  public static var shape: Shape { Choice.shape }
 }

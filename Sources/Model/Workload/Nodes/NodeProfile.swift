@@ -3,7 +3,7 @@ import Wire
 
 /// The scheduler's view of a node: attributes, resources and eligibility.
 ///
-/// Decoded from the record that a client registered. Nothing is written back: the record itself stays with its table.
+/// Derived from the record that a client registered. Nothing is written back: the record itself stays with its table.
 public struct NodeProfile: Hashable, Sendable {
   public enum Status: String, Sendable {
     case initializing, ready, down, disconnected
@@ -19,7 +19,7 @@ public struct NodeProfile: Hashable, Sendable {
   public var status = Status.unset
   public var isEligible = true
   /// Nil if the node is not draining.
-  public var drain: NodeDrain?
+  public var drain: DrainStrategy?
   public var attributes: NameMap<String> = [:]
   public var meta: NameMap<String> = [:]
   /// By name: detected and healthy.
@@ -37,57 +37,25 @@ public struct NodeProfile: Hashable, Sendable {
   public var isSchedulable: Bool { status == .ready && isEligible && drain == nil }
 }
 
-extension NodeProfile: DecodedRecord {
-  public init(_ reader: inout MessagePackReader) throws(WireError) {
-    self.init(id: RecordID(high: 0, low: 0), name: "")
-    var hasID = false
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "ID":
-        guard let id: RecordID<NodeProfile> = try value.readID() else { throw .malformed }
-        self.id = id
-        hasID = true
-      case "Name": name = try value.readString()
-      case "Datacenter": datacenter = try value.readString()
-      case "NodePool":
-        let name = try value.readString()
-        if !name.isEmpty { pool = name }
-      case "NodeClass": nodeClass = try value.readString()
-      case "Status": status = try value.readWord()
-      case "SchedulingEligibility": isEligible = try !value.readRaw().equals("ineligible")
-      case "DrainStrategy": drain = try value.readRecordIfPresent()
-      case "Attributes": attributes = try value.readTextMap()
-      case "Meta": meta = try value.readTextMap()
-      case "Drivers": drivers = try value.readNamed { reader throws(WireError) in try Self.driver(&reader) }
-      case "HostVolumes":
-        hostVolumes = try value.readNamed { reader throws(WireError) in try Self.volume(&reader) }
-      case "NodeResources": try resources.readNode(&value)
-      case "ReservedResources": try resources.readReserved(&value)
-      case "NodeMaxAllocs": resources.maximumAllocations = try value.readInt()
-      default: try value.skip()
-      }
+extension NodeProfile {
+  /// Nil if a part of the record cannot be decoded, or its status is unknown.
+  public init?(_ node: Node) {
+    guard let status = Status(rawValue: node.status) else { return nil }
+    self.init(id: RecordID(high: node.id.high, low: node.id.low), name: node.name)
+    (datacenter, nodeClass, self.status) = (node.datacenter, node.nodeClass, status)
+    if !node.nodePool.isEmpty { pool = node.nodePool }
+    isEligible = node.eligibility != Node.ineligible
+    do throws(WireError) {
+      drain = try node.drainStrategy.decoded()
+      attributes = try node.attributes.decoded() ?? [:]
+      meta = try node.meta.decoded() ?? [:]
+      drivers = try node.drivers.decoded()?.mapValues { $0.isDetected && $0.isHealthy } ?? [:]
+      hostVolumes = try node.hostVolumes.decoded()?.mapValues(\.isReadOnly) ?? [:]
+      resources = try NodeResources(
+        node.capacity.decoded() ?? NodeCapacity(), node.reservation.decoded() ?? NodeReservation())
+    } catch {
+      return nil
     }
-    guard hasID else { throw .malformed }
-  }
-
-  private static func driver(_ reader: inout MessagePackReader) throws(WireError) -> Bool {
-    var isDetected = false
-    var isHealthy = false
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "Detected": isDetected = try value.readBool()
-      case "Healthy": isHealthy = try value.readBool()
-      default: try value.skip()
-      }
-    }
-    return isDetected && isHealthy
-  }
-
-  private static func volume(_ reader: inout MessagePackReader) throws(WireError) -> Bool {
-    var isReadOnly = false
-    try reader.readFields { key, value throws(WireError) in
-      if key.equals("ReadOnly") { isReadOnly = try value.readBool() } else { try value.skip() }
-    }
-    return isReadOnly
+    resources.maximumAllocations = node.maximumAllocations
   }
 }

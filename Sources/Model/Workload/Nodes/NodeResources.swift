@@ -18,13 +18,31 @@ public struct NodeResources: Hashable, Sendable {
   }
 
   /// Devices of one kind.
-  public struct Devices: Hashable, Sendable {
+  public struct Devices: Record, Hashable, Sendable {
     public var kind = DeviceKind()
     /// Healthy instances.
     public var ids: [String] = []
     public var attributes: NameMap<DeviceAttribute> = [:]
 
+    private struct Instance: Record {
+      var id = ""
+      var isHealthy = false
+
+      mutating func declare(_ field: inout Fields) {
+        field("Healthy", &isHealthy)
+        field("ID", &id)
+      }
+    }
+
     public init() {}
+
+    public mutating func declare(_ field: inout Fields) {
+      field("Attributes", &attributes)
+      field.converted("Instances", ids.map { Instance(id: $0, isHealthy: true) }) {
+        ids = $0.filter(\.isHealthy).map(\.id)
+      }
+      field.embed(&kind)
+    }
   }
 
   /// Total MHz across all cores.
@@ -50,131 +68,19 @@ public struct NodeResources: Hashable, Sendable {
 
   public init() {}
 
-  mutating func readReserved(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "Cpu":
-        try value.readFields { key, value throws(WireError) in
-          switch key {
-          case "CpuShares": reservedCPU = try value.readInt64()
-          case "ReservedCpuCores": reservedCores = try value.readCores()
-          default: try value.skip()
-          }
-        }
-      case "Memory": reservedMemoryMB = try value.readAmount("MemoryMB")
-      case "Disk": reservedDiskMB = try value.readAmount("DiskMB")
-      case "Networks":
-        try value.readFields { key, value throws(WireError) in
-          if key.equals("ReservedHostPorts") {
-            reservedPorts = PortRanges(try value.readString())
-          } else {
-            try value.skip()
-          }
-        }
-      default: try value.skip()
-      }
+  init(_ capacity: NodeCapacity, _ reserved: NodeReservation) {
+    (cpu, coreCount, cores) = (capacity.cpu, Int(capacity.coreCount), capacity.cores)
+    (memoryMB, diskMB, devices) = (capacity.memoryMB, capacity.diskMB, capacity.devices)
+    (reservedCPU, reservedCores, reservedPorts) = (reserved.cpu, reserved.cores, PortRanges(reserved.ports))
+    (reservedMemoryMB, reservedDiskMB) = (reserved.memoryMB, reserved.diskMB)
+    let (first, last) = (capacity.firstDynamicPort, capacity.lastDynamicPort)
+    if first > 0, last >= first, last < 65_536 { dynamicPorts = first...last }
+    var seen: Set<String> = []
+    let modes = capacity.networks.map(\.mode) + capacity.interfaces.map(\.mode)
+    networkModes = modes.map { $0.isEmpty ? "host" : $0 }.filter { seen.insert($0).inserted }
+    megabits = Int64(capacity.networks.reduce(0) { max($0, $1.megabits) })
+    addresses = capacity.interfaces.flatMap(\.addresses).map {
+      Address(alias: $0.alias, address: $0.address, reservedPorts: PortRanges($0.reservedPorts))
     }
-  }
-
-  mutating func readNode(_ reader: inout MessagePackReader) throws(WireError) {
-    var lowest = 0
-    var highest = 0
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "Cpu":
-        try value.readFields { key, value throws(WireError) in
-          switch key {
-          case "CpuShares": cpu = try value.readInt64()
-          case "TotalCpuCores": coreCount = try value.readInt()
-          case "ReservableCpuCores": cores = try value.readCores()
-          default: try value.skip()
-          }
-        }
-      case "Memory": memoryMB = try value.readAmount("MemoryMB")
-      case "Disk": diskMB = try value.readAmount("DiskMB")
-      case "Networks":
-        for network: NetworkResource in try value.readRecords() {
-          add(mode: network.mode)
-          megabits = max(megabits, Int64(network.megabits))
-        }
-      case "NodeNetworks":
-        for _ in 0..<(try value.readArrayHeader()) { try readNetwork(&value) }
-      case "Devices": devices = try value.readList { reader throws(WireError) in try Devices(&reader) }
-      case "MinDynamicPort": lowest = try value.readInt()
-      case "MaxDynamicPort": highest = try value.readInt()
-      default: try value.skip()
-      }
-    }
-    if lowest > 0, highest >= lowest, highest < 65_536 { dynamicPorts = lowest...highest }
-  }
-
-  private mutating func add(mode: String) {
-    let mode = mode.isEmpty ? "host" : mode
-    if !networkModes.contains(mode) { networkModes.append(mode) }
-  }
-
-  private mutating func readNetwork(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "Mode": add(mode: try value.readString())
-      case "Addresses":
-        addresses += try value.readList { reader throws(WireError) in
-          var address = Address(alias: "", address: "")
-          try reader.readFields { key, value throws(WireError) in
-            switch key {
-            case "Alias": address.alias = try value.readString()
-            case "Address": address.address = try value.readString()
-            case "ReservedPorts": address.reservedPorts = PortRanges(try value.readString())
-            default: try value.skip()
-            }
-          }
-          return address
-        }
-      default: try value.skip()
-      }
-    }
-  }
-}
-
-extension NodeResources.Devices {
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    try reader.readFields { key, value throws(WireError) in
-      switch key {
-      case "Vendor": kind.vendor = try value.readString()
-      case "Type": kind.type = try value.readString()
-      case "Name": kind.name = try value.readString()
-      case "Attributes":
-        attributes = try value.readNamed { reader throws(WireError) in try DeviceAttribute(&reader) }
-      case "Instances":
-        for _ in 0..<(try value.readArrayHeader()) {
-          var id = ""
-          var isHealthy = false
-          try value.readFields { key, value throws(WireError) in
-            switch key {
-            case "ID": id = try value.readString()
-            case "Healthy": isHealthy = try value.readBool()
-            default: try value.skip()
-            }
-          }
-          if isHealthy { ids.append(id) }
-        }
-      default: try value.skip()
-      }
-    }
-  }
-}
-
-extension MessagePackReader {
-  fileprivate mutating func readCores() throws(WireError) -> [UInt16] {
-    try readList { reader throws(WireError) in try reader.readInteger(as: UInt16.self) }
-  }
-
-  /// Reads a single integer field from a map.
-  fileprivate mutating func readAmount(_ name: StaticString) throws(WireError) -> Int64 {
-    var amount: Int64 = 0
-    try readFields { key, value throws(WireError) in
-      if key.equals(name) { amount = try value.readInt64() } else { try value.skip() }
-    }
-    return amount
   }
 }

@@ -44,7 +44,7 @@ public indirect enum StateEvent: Sendable {
   public var payload: FieldMap {
     var payload = FieldMap()
     switch self {
-    case .node(let node): payload.set("Node") { node.pack(into: &$0, blankingSecret: true) }
+    case .node(let node): payload.set("Node") { node.withoutSecret.pack(into: &$0) }
     case .nodePool(let pool): payload.set("NodePool", map: pool.fields)
     case .job(let job, let isDeleted):
       payload.set("Job") { job.pack(into: &$0) }

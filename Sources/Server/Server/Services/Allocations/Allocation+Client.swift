@@ -21,14 +21,14 @@ extension Allocation {
   /// client repeats a refused report for ever, together with those of other jobs.
   mutating func checkReport() throws(RequestError) {
     let (statesBytesMax, descriptionBytesMax) = (1 << 20, 16 << 10)
-    try FieldType.taskStates.check(encodedTaskStates.packed.bytes, named: "TaskStates")
+    try Shape.taskStates.check(encodedTaskStates, named: "TaskStates")
     if encodedTaskStates.bytes.count > statesBytesMax {
       var tasks = taskStates()
       for name in tasks.names { tasks[name]?.events = Encoded() }
       encodedTaskStates = Encoded(tasks)
       try RequestError.checkSize(encodedTaskStates.bytes.count, of: "TaskStates", limit: 8 * statesBytesMax)
     }
-    try FieldType.networkStatus.check(networkStatus.packed.bytes, named: "NetworkStatus")
+    try Shape.networkStatus.check(networkStatus, named: "NetworkStatus")
     if networkStatus.bytes.count > statesBytesMax { networkStatus = Encoded() }
     if clientDescription.utf8.count > descriptionBytesMax {
       clientDescription = String(decoding: clientDescription.utf8.prefix(descriptionBytesMax), as: UTF8.self)

@@ -6,7 +6,7 @@ import Workload
 
 extension StateStore {
   /// Operators pause scheduling to get a cluster out of trouble. Evaluations stay queued.
-  var isSchedulingPaused: Bool { scheduler?.isSet("PauseEvalBroker") == true }
+  var isSchedulingPaused: Bool { scheduler?.pausesScheduling == true }
 
   /// Appends an evaluation with its related evaluations.
   func packWithRelated(_ evaluation: Evaluation, into out: inout [UInt8]) throws(WireError) {

@@ -43,24 +43,3 @@ extension PlannerSnapshot {
     return plan
   }
 }
-
-extension SchedulerSettings {
-  init(_ configuration: SchedulerConfiguration?) {
-    self.init()
-    guard let configuration else { return }
-    var bytes: [UInt8] = []
-    configuration.pack(into: &bytes)
-    var reader = MessagePackReader(bytes.bytes)
-    do throws(WireError) { self = try SchedulerSettings(&reader) } catch { return }
-  }
-}
-
-extension NodeProfile {
-  /// Nil only if the record is corrupt.
-  init?(_ node: Node) {
-    var bytes: [UInt8] = []
-    node.pack(into: &bytes, blankingSecret: true)
-    var reader = MessagePackReader(bytes.bytes)
-    do throws(WireError) { try self.init(&reader) } catch { return nil }
-  }
-}

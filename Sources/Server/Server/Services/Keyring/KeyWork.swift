@@ -1,6 +1,7 @@
 import Base
 import State
 import Wire
+import Workload
 
 /// Keys to generate and identities to sign, off the loop.
 public struct KeyWork: Sendable {

@@ -106,7 +106,7 @@ extension Listing<Node> {
   static let nodes = Listing(
     token: { PageToken(name: "\($0.id)") },
     omitted: OmittedFields(containers: "HostNetworks HostVolumes Links Meta", texts: "NodeClass NodePool"),
-    pack: { node, _, out in node.pack(into: &out, blankingSecret: true) })
+    pack: { node, _, out in node.withoutSecret.pack(into: &out) })
 }
 
 extension Listing<Job> {

@@ -42,7 +42,7 @@ struct Overviews {
     query.state.forEachNode {
       if Self.pool(pool, includes: $0.nodePool), prefix.first <= $0.id, $0.id <= prefix.last { nodes.append($0) }
     }
-    return try Listing.nodes.reply("Nodes", pageOf: nodes, query.options) { $0.packStub(into: &$1, fields: fields) }
+    return try Listing.nodes.reply("Nodes", pageOf: nodes, query.options) { NodeStub($0, fields).pack(into: &$1) }
   }
 
   private func jobs() throws -> FieldMap {

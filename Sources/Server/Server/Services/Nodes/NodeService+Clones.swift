@@ -4,6 +4,7 @@ import Raft
 import Region
 import State
 import Wire
+import Workload
 
 /// Registrations waiting for a liveness check of the agent that holds their node ID.
 struct CloneChecks: Sendable {

@@ -4,6 +4,7 @@ import RPC
 import Region
 import State
 import Wire
+import Workload
 
 /// What the reply to a node tells it to present from now on.
 enum NodeCredential: Hashable, Sendable {

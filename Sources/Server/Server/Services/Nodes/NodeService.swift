@@ -5,6 +5,7 @@ import Raft
 import Region
 import State
 import Wire
+import Workload
 
 /// Client nodes: registration, heartbeats, drains, events. The leader tracks their liveness.
 struct NodeService {

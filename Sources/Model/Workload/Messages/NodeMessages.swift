@@ -1,0 +1,154 @@
+import Base
+import Wire
+
+// The requests about nodes, which are also the bodies of their log entries. `pack(with:into:)` adds the options. IDs
+// stay text, because each request has its own words for one that is missing or invalid.
+
+/// `Node.Register` (type 0).
+public struct NodeRegistration: Record, Sendable {
+  public var node = Encoded<Node>()
+  public var event = Encoded<NodeEvent>()
+  /// Set by the leader when the node's pool does not exist yet.
+  public var createsPool = false
+
+  public init() {}
+  public init(_ node: Encoded<Node>) { self.node = node }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("CreateNodePool", &createsPool, .sparse)
+    field("Node", &node)
+    field("NodeEvent", &event)
+  }
+}
+
+/// A request that names one node: `Node.Deregister` (type 1), `Node.Evaluate`, `Node.GetNode`, `Node.GetClientAllocs`.
+public struct NodeRequest: Record, Sendable {
+  public var nodeID = ""
+  /// Only where a client asks for itself.
+  public var secretID = ""
+
+  public init() {}
+  public init(_ nodeID: String, secretID: String = "") { (self.nodeID, self.secretID) = (nodeID, secretID) }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("NodeID", &nodeID)
+    field("SecretID", &secretID, .sparse)
+  }
+}
+
+/// `Node.BatchDeregister` (type 31).
+public struct NodeBatchDeregistration: Record, Sendable {
+  public var nodeIDs: [String] = []
+
+  public init() {}
+  public init(_ nodeIDs: [String]) { self.nodeIDs = nodeIDs }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("NodeIDs", &nodeIDs, .neverNil)
+  }
+}
+
+/// `Node.UpdateStatus`, the heartbeat (type 2).
+public struct NodeStatusUpdate: Record, Sendable {
+  public var nodeID = ""
+  public var status = ""
+  /// Unix seconds; the leader sets it.
+  public var updatedAt: Int64 = 0
+  public var event = Encoded<NodeEvent>()
+
+  public init() {}
+  public init(_ nodeID: String, status: String) { (self.nodeID, self.status) = (nodeID, status) }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("NodeEvent", &event)
+    field("NodeID", &nodeID)
+    field("Status", &status)
+    field("UpdatedAt", &updatedAt)
+  }
+}
+
+/// `Node.UpdateEligibility` (type 28).
+public struct NodeEligibilityUpdate: Record, Sendable {
+  public var nodeID = ""
+  public var eligibility = ""
+  /// Unix seconds; the leader sets it.
+  public var updatedAt: Int64 = 0
+  public var event = Encoded<NodeEvent>()
+
+  public init() {}
+  public init(_ nodeID: String, eligibility: String) { (self.nodeID, self.eligibility) = (nodeID, eligibility) }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Eligibility", &eligibility)
+    field("NodeEvent", &event)
+    field("NodeID", &nodeID)
+    field("UpdatedAt", &updatedAt)
+  }
+}
+
+/// The drain of one node in a batch.
+public struct DrainUpdate: Record, Sendable {
+  /// Nil ends the drain.
+  public var strategy: DrainStrategy?
+  public var marksEligible = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("DrainStrategy", &strategy)
+    field("MarkEligible", &marksEligible)
+  }
+}
+
+/// `Node.UpdateDrain` (type 3).
+public struct NodeDrainUpdate: Record, Sendable {
+  public var nodeID = ""
+  public var drain = DrainUpdate()
+  public var meta: NameMap<String> = [:]
+  /// Unix seconds; the leader sets it.
+  public var updatedAt: Int64 = 0
+  public var event = Encoded<NodeEvent>()
+
+  public init() {}
+
+  public init(_ nodeID: String, strategy: DrainStrategy?, marksEligible: Bool = false) {
+    (self.nodeID, drain.strategy, drain.marksEligible) = (nodeID, strategy, marksEligible)
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field.embed(&drain)
+    field("Meta", &meta, .neverNil)
+    field("NodeEvent", &event)
+    field("NodeID", &nodeID)
+    field("UpdatedAt", &updatedAt)
+  }
+}
+
+/// Drains that end together (type 29).
+public struct DrainBatch: Record, Sendable {
+  /// Both by node ID.
+  public var updates: NameMap<DrainUpdate> = [:]
+  public var events: NameMap<Encoded<NodeEvent>> = [:]
+  /// Unix seconds; the leader sets it.
+  public var updatedAt: Int64 = 0
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("NodeEvents", &events, .neverNil)
+    field("UpdatedAt", &updatedAt)
+    field("Updates", &updates, .neverNil)
+  }
+}
+
+/// `Node.EmitEvents` (type 25).
+public struct NodeEventBatch: Record, Sendable {
+  /// By node ID.
+  public var events: NameMap<[Encoded<NodeEvent>]> = [:]
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("NodeEvents", &events, .neverNil)
+  }
+}

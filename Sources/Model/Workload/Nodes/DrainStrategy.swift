@@ -1,0 +1,60 @@
+import Base
+import Wire
+
+/// How a node is drained, with the times that the leader has set.
+public struct DrainStrategy: Record, Hashable, Sendable {
+  /// From the start. Zero: no deadline. Negative: force the drain immediately.
+  public var deadline = Interval.zero
+  public var ignoresSystemJobs = false
+  /// When the remaining allocations are stopped. Zero: never.
+  public var forceDeadline = GoTime.zero
+  public var startedAt = GoTime.zero
+  private var rest = EncodedFields()
+
+  public init(deadline: Interval, ignoresSystemJobs: Bool = false) {
+    self.deadline = deadline
+    self.ignoresSystemJobs = ignoresSystemJobs
+  }
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Deadline", &deadline)
+    field("ForceDeadline", &forceDeadline)
+    field("IgnoreSystemJobs", &ignoresSystemJobs)
+    field("StartedAt", &startedAt)
+    field.rest(&rest)
+  }
+
+  /// The strategy as the leader accepts it at `now`. A drain that is only changed keeps its start.
+  public func started(at now: WallTime, changing running: DrainStrategy? = nil) -> DrainStrategy {
+    var strategy = self
+    strategy.startedAt = running?.startedAt ?? GoTime(now)
+    if deadline > .zero { strategy.forceDeadline = GoTime(now + deadline) }
+    return strategy
+  }
+
+  public func isForced(at now: WallTime) -> Bool {
+    deadline < .zero || (!forceDeadline.isZero && forceDeadline.wall <= now)
+  }
+}
+
+/// The outcome of a node's last drain. Fields of later versions are not kept: the record is the store's own.
+public struct LastDrain: Record, Hashable, Sendable {
+  public var startedAt = GoTime(unixSeconds: 0)
+  public var updatedAt = GoTime(unixSeconds: 0)
+  /// `draining`, `complete` or `canceled`.
+  public var status = ""
+  public var accessorID = ""
+  public var meta: NameMap<String> = [:]
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("AccessorID", &accessorID)
+    field("Meta", &meta)
+    field("StartedAt", &startedAt, json: .time)
+    field("Status", &status)
+    field("UpdatedAt", &updatedAt, json: .time)
+  }
+}

@@ -1,0 +1,165 @@
+import Base
+import Wire
+
+/// The record of one client node.
+///
+/// What the store changes and queries read is decoded. The large parts stay as the client encoded them, fields of any
+/// version included; `NodeProfile` decodes them for the scheduler.
+public struct Node: Record, Hashable, Sendable {
+  /// Zero unless the record was read and `spelledID` is valid.
+  public private(set) var id = NodeID(high: 0, low: 0)
+  /// The ID as the client wrote it.
+  public var spelledID = ""
+  public var secretID = ""
+  public var name = ""
+  public var datacenter = ""
+  public var nodeClass = ""
+  /// Empty for clients older than node pools.
+  public var nodePool = ""
+  /// `ip:port` of the client's HTTP interface.
+  public var httpAddress = ""
+  public var computedClass = ""
+  /// The attribute `nomad.version`, once the record was read.
+  public private(set) var version = ""
+
+  public var attributes = Encoded<NameMap<String>>()
+  public var meta = Encoded<NameMap<String>>()
+  var drivers = Encoded<NameMap<DriverReport>>()
+  var hostVolumes = Encoded<NameMap<NodeVolume>>()
+  public var capacity = Encoded<NodeCapacity>()
+  var reservation = Encoded<NodeReservation>()
+  /// 0: no limit.
+  var maximumAllocations = 0
+
+  public var status = ""
+  public var statusDescription = ""
+  /// Unix seconds.
+  public var statusUpdatedAt: Int64 = 0
+  /// `eligible` or `ineligible`.
+  public var eligibility = ""
+  /// Empty when the node is not draining.
+  public var drainStrategy = Encoded<DrainStrategy>()
+  public var lastDrain = Encoded<LastDrain>()
+  /// The last `maximumEvents`, oldest first.
+  public var events = Encoded<[NodeEvent]>()
+  public var createIndex: UInt64 = 0
+  public var modifyIndex: UInt64 = 0
+  /// Fields of newer versions that survive a registration; nil when the record never had them.
+  public var lastMissedHeartbeatIndex: UInt64?
+  public var lastAllocUpdateIndex: UInt64?
+  private var rest = EncodedFields()
+
+  public static let maximumEvents = 10
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field.rest(&rest)
+    field.unread(NodeExtras.self)
+    field("Attributes", &attributes)
+    field("ComputedClass", &computedClass)
+    field("CreateIndex", &createIndex)
+    field("Datacenter", &datacenter)
+    field.unread("Drain", Bool.self, json: .presence(of: "DrainStrategy"))
+    field("DrainStrategy", &drainStrategy)
+    field("Drivers", &drivers)
+    field("Events", &events)
+    field("HTTPAddr", &httpAddress)
+    field("HostVolumes", &hostVolumes, .neverNil)
+    field("ID", &spelledID)
+    field("LastAllocUpdateIndex", &lastAllocUpdateIndex, .sparse, json: .unsigned)
+    field("LastDrain", &lastDrain)
+    field("LastMissedHeartbeatIndex", &lastMissedHeartbeatIndex, .sparse, json: .unsigned)
+    field("Meta", &meta)
+    field("ModifyIndex", &modifyIndex)
+    field("Name", &name)
+    field("NodeClass", &nodeClass)
+    field("NodeMaxAllocs", &maximumAllocations, .sparse)
+    field("NodePool", &nodePool, .omitEmpty)
+    field("NodeResources", &capacity)
+    field("ReservedResources", &reservation)
+    field("SchedulingEligibility", &eligibility)
+    field("SecretID", &secretID, json: .blank)
+    field("Status", &status)
+    field("StatusDescription", &statusDescription)
+    field("StatusUpdatedAt", &statusUpdatedAt)
+  }
+
+  /// Refuses attributes that are not a map of strings: queries rely on it.
+  public mutating func finishReading() throws(WireError) {
+    id = (try? NodeID(spelledID)) ?? id
+    version = try readAttribute("nomad.version") ?? ""
+  }
+
+  public var isDraining: Bool { !drainStrategy.isEmptyValue }
+
+  /// The record for readers other than the region's servers.
+  public var withoutSecret: Node {
+    var copy = self
+    copy.secretID = ""
+    return copy
+  }
+
+  /// Host part of `httpAddress`, without brackets: the `Address` of a list stub.
+  public var address: String {
+    let whole = httpAddress
+    guard let colon = whole.lastIndex(of: ":") else { return whole }
+    let host = whole[..<colon]
+    return host.first == "[" && host.last == "]" ? String(host.dropFirst().dropLast()) : String(host)
+  }
+
+  /// One attribute by name; O(number of attributes).
+  public func attribute(_ name: String) -> String? { try? readAttribute(name) }
+
+  private func readAttribute(_ name: String) throws(WireError) -> String? {
+    guard !attributes.isEmptyValue else { return nil }
+    let (bytes, wanted) = (attributes.bytes, Array(name.utf8))
+    var reader = MessagePackReader(bytes.bytes)
+    var found: String?
+    try reader.readPairs { key, values throws(WireError) in
+      let value = try values.readRaw()
+      if key.equals(wanted) { found = value.text() }
+    }
+    return found
+  }
+
+  /// Adds an event of the log entry at `index`, dropping the oldest ones.
+  public mutating func append(_ event: NodeEvent, at index: UInt64) {
+    var event = event
+    event.createIndex = index
+    // Events that cannot be read any more must not keep new ones out.
+    let earlier = (try? events.decoded()) ?? []
+    events = Encoded(earlier.suffix(Self.maximumEvents - 1) + [event])
+  }
+}
+
+extension Node {
+  public static let ready = "ready"
+  public static let down = "down"
+  public static let initializing = "initializing"
+  public static let disconnected = "disconnected"
+  public static let eligible = "eligible"
+  public static let ineligible = "ineligible"
+}
+
+/// The fields of a node that no server reads. They stay in one piece, together with those of later versions.
+struct NodeExtras: Record {
+  var links = Encoded<NameMap<String>>()
+  var hostNetworks: NameMap<NamedNetwork> = [:]
+  var legacyCapacity: LegacyResources?
+  var legacyReservation: LegacyResources?
+  var isTLSEnabled = false
+
+  mutating func declare(_ field: inout Fields) {
+    field.derived("CSIControllerPlugins", Encoded<NameMap<Untyped>>(), .neverNil)
+    field.derived("CSINodePlugins", Encoded<NameMap<Untyped>>(), .neverNil)
+    field.unread("CgroupParent", String.self)
+    field.unread("GCVolumesOnNodeGC", Bool.self)
+    field("HostNetworks", &hostNetworks, .sparse)
+    field.unread("IdentitySigningKeyID", String.self)
+    field("Links", &links, .neverNil)
+    field("Reserved", &legacyReservation, .sparseInJSON)
+    field("Resources", &legacyCapacity, .sparseInJSON)
+    field("TLSEnabled", &isTLSEnabled)
+  }
+}

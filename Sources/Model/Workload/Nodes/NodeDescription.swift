@@ -1,0 +1,149 @@
+import Base
+import Wire
+
+/// What our client agent reports about its machine. Encoded as a complete node of Nomad 1.1 with its 28 fields,
+/// including every struct that a server or a command reads.
+public struct NodeDescription: Hashable, Sendable {
+  /// A UUID of 36 characters.
+  public var id: String
+  public var secretID: String
+  public var name: String
+  public var datacenter: String
+  public var nodeClass = ""
+  /// Sent only when not empty, because older servers do not know it.
+  public var nodePool = ""
+  /// `ip:port`
+  public var httpAddress: String
+  public var isTLSEnabled = false
+  /// Must not be empty: `kernel.name`, `nomad.version`, `unique.hostname`, `cpu.arch` and so on, in the order to send
+  /// them.
+  public var attributes: [NodeAttribute] = []
+  public var links: [NodeAttribute] = []
+  public var meta: [NodeAttribute] = []
+  /// MHz of all cores.
+  public var cpuShares: Int64 = 0
+  public var cores: UInt16 = 0
+  /// Nil: all.
+  public var reservableCores: [UInt16]?
+  public var reserved = NodeReservation()
+  public var volumes: [NodeVolume] = []
+  /// Nil: the scheduler's default.
+  public var dynamicPorts: ClosedRange<Int>?
+  /// 0: no limit.
+  public var allocationsMax = 0
+  public var memoryMB: Int64 = 0
+  public var diskMB: Int64 = 0
+  /// The interface that holds the advertised address; nil if unknown.
+  public var network: NodeNetwork?
+  public var drivers: [NodeDriver] = []
+  /// `initializing` or `ready`
+  public var status = "initializing"
+
+  public init(id: String, secretID: String, name: String, datacenter: String, httpAddress: String) {
+    self.id = id
+    self.secretID = secretID
+    self.name = name
+    self.datacenter = datacenter
+    self.httpAddress = httpAddress
+  }
+
+  /// Appends a complete `Node.Register` request.
+  public func encodeRegister(_ write: WriteRequest, into bytes: inout [UInt8]) {
+    var (node, extras) = (Node(), NodeExtras())
+    (node.spelledID, node.secretID, node.name, node.datacenter) = (id, secretID, name, datacenter)
+    (node.nodeClass, node.nodePool, node.httpAddress) = (nodeClass, nodePool, httpAddress)
+    (node.status, node.eligibility, extras.isTLSEnabled) = (status, Node.eligible, isTLSEnabled)
+    node.attributes = Self.encoded(attributes + drivers.flatMap(\.nodeAttributes))
+    if !links.isEmpty { extras.links = Self.encoded(links) }
+    node.meta = Self.encoded(meta)
+    if !drivers.isEmpty { node.drivers = Encoded(NameMap(drivers.map { ($0.name, $0.report) })) }
+    if !volumes.isEmpty { node.hostVolumes = Encoded(NameMap(volumes.map { ($0.name, $0) })) }
+    extras.hostNetworks = NameMap((network?.named ?? []).map { ($0.name, $0) })
+    node.maximumAllocations = allocationsMax
+    node.capacity = Encoded(capacity)
+    node.reservation = Encoded(reserved)
+    var legacy = LegacyResources(cpu: reserved.cpu, memoryMB: reserved.memoryMB, diskMB: reserved.diskMB)
+    legacy.isComplete = true
+    extras.legacyReservation = legacy
+    (legacy.cpu, legacy.memoryMB, legacy.diskMB) = (cpuShares, memoryMB, diskMB)
+    legacy.networks = network?.resources ?? []
+    extras.legacyCapacity = legacy
+    var record: [UInt8] = []
+    Fields.write(into: &record, .sorted) { field in
+      field.embed(&node)
+      field.embed(&extras)
+    }
+    NodeRegistration(Encoded(bytes: record)).pack(with: write, into: &bytes)
+  }
+
+  private var capacity: NodeCapacity {
+    var capacity = NodeCapacity()
+    (capacity.cpu, capacity.coreCount, capacity.cores) = (cpuShares, cores, reservableCores ?? Array(0..<cores))
+    (capacity.memoryMB, capacity.diskMB) = (memoryMB, diskMB)
+    (capacity.firstDynamicPort, capacity.lastDynamicPort) = (
+      dynamicPorts?.lowerBound ?? 0, dynamicPorts?.upperBound ?? 0
+    )
+    (capacity.networks, capacity.interfaces) = (network?.resources ?? [], network?.interfaces ?? [])
+    capacity.processors = Encoded(bytes: topology.map { ["Topology": $0].packed } ?? [])
+    return capacity
+  }
+
+  /// Nil without the attributes `numa.node0.cores` and so on, which have lists such as `0-3,8`.
+  private var topology: ProcessorTopology? {
+    var zones: [(id: UInt8, bounds: [[UInt16]])] = []
+    for attribute in attributes where attribute.name.hasPrefix("numa.node") {
+      guard let id = UInt8(attribute.name.dropFirst("numa.node".count).prefix { $0 != "." }) else { continue }
+      zones.append(
+        (id, attribute.value.split(separator: ",").map { $0.split(separator: "-").compactMap { UInt16($0) } }))
+    }
+    guard let first = zones.first else { return nil }
+    let list = (0..<cores).map { core in
+      let zone = zones.first { $0.bounds.contains { core >= ($0.first ?? .max) && core <= ($0.last ?? 0) } }
+      return ProcessorTopology.Core(
+        id: core, zone: (zone ?? first).id, megahertz: UInt64(clamping: cpuShares / Int64(cores)),
+        isDisabled: reservableCores?.contains(core) == false)
+    }
+    return ProcessorTopology(
+      cores: list, zones: zones.map { UInt16($0.id) }, total: UInt64(clamping: cpuShares),
+      withheld: UInt64(clamping: reserved.cores.isEmpty ? reserved.cpu : 0))
+  }
+
+  private static func encoded(_ attributes: [NodeAttribute]) -> Encoded<NameMap<String>> {
+    Encoded(bytes: Pairs(attributes.map { ($0.name, $0.value) }).packed)
+  }
+}
+
+/// Since Nomad 1.7, servers place `cores` by this.
+private struct ProcessorTopology: Record {
+  struct Core: Record {
+    var id: UInt16 = 0
+    var zone: UInt8 = 0
+    var megahertz: UInt64 = 0
+    var isDisabled = false
+
+    mutating func declare(_ field: inout Fields) {
+      field("BaseSpeed", &megahertz)
+      field("Disable", &isDisabled)
+      field.derived("Grade", true)
+      field.derived("GuessSpeed", 0)
+      field("ID", &id)
+      field.derived("MaxSpeed", 0)
+      field("NodeID", &zone)
+      field.derived("SocketID", 0)
+    }
+  }
+
+  var cores: [Core] = []
+  var zones: [UInt16] = []
+  /// MHz.
+  var total: UInt64 = 0
+  var withheld: UInt64 = 0
+
+  mutating func declare(_ field: inout Fields) {
+    field("Cores", &cores, .neverNil)
+    field.derived("Distances", Untyped())
+    field("Nodes", &zones)
+    field("OverrideTotalCompute", &total)
+    field("OverrideWitholdCompute", &withheld)
+  }
+}

@@ -1,0 +1,46 @@
+import Base
+import Wire
+
+/// A driver of a client: what its tasks can run with. Schedulers place tasks where their driver is healthy.
+public struct NodeDriver: Hashable, Sendable {
+  public var name: String
+  /// `driver.docker.version` and the like.
+  public var attributes: [NodeAttribute] = []
+  public var isDetected = true
+  public var isHealthy = true
+  public var description = "Healthy"
+  public var updatedAt = GoTime.zero
+
+  public init(_ name: String) { self.name = name }
+
+  /// In the node's own attributes, `driver.NAME` says `1`.
+  var nodeAttributes: [NodeAttribute] { isDetected ? [NodeAttribute("driver.\(name)", "1")] + attributes : [] }
+
+  var report: DriverReport {
+    var report = DriverReport()
+    (report.isDetected, report.isHealthy) = (isDetected, isHealthy)
+    (report.description, report.updatedAt) = (description, updatedAt)
+    guard isDetected, isHealthy else { return report }
+    report.attributes = NameMap([("driver.\(name)", "true")] + attributes.map { ($0.name, $0.value) })
+    return report
+  }
+}
+
+/// A driver as the record of its node has it.
+public struct DriverReport: Record, Hashable, Sendable {
+  public var attributes: NameMap<String> = [:]
+  public var isDetected = false
+  public var isHealthy = false
+  public var description = ""
+  public var updatedAt = GoTime.zero
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Attributes", &attributes, .neverNil)
+    field("Detected", &isDetected)
+    field("HealthDescription", &description)
+    field("Healthy", &isHealthy)
+    field("UpdateTime", &updatedAt, json: .time)
+  }
+}

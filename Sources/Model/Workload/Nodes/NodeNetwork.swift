@@ -1,0 +1,90 @@
+import Base
+import Wire
+
+/// A network interface of a client, as schedulers and commands see it.
+public struct NodeNetwork: Hashable, Sendable {
+  public var device: String
+  /// Empty if the interface has none.
+  public var hardwareAddress = ""
+  public var megabits: Int64 = 1000
+  public var addresses: [IPAddress] = []
+  /// Further networks of the node whose main interface this is.
+  public var named: [NamedNetwork] = []
+  /// What groups can ask for besides `host`: `bridge`, `cni/NAME`.
+  public var groupModes: [String] = []
+
+  public init(device: String) { self.device = device }
+
+  /// One for each address, and one for each mode of groups.
+  var resources: [NetworkResource] {
+    guard !addresses.isEmpty else { return [] }
+    let hosts = addresses.map { address in
+      var network = NetworkResource()
+      (network.mode, network.device, network.megabits) = ("host", device, Int(megabits))
+      (network.ip, network.cidr) = ("\(address)", "\(address)/\(address.networkBytes.count * 8)")
+      return network
+    }
+    return hosts
+      + groupModes.map { mode in
+        var network = NetworkResource()
+        network.mode = mode
+        return network
+      }
+  }
+
+  /// This one, and those of the named networks.
+  var interfaces: [NetworkInterface] {
+    guard !addresses.isEmpty else { return [] }
+    return [interface(alias: "default", reservedPorts: "")]
+      + named.flatMap { named in
+        named.matches.map { $0.interface(alias: named.name, reservedPorts: named.reservedPorts) }
+      }
+  }
+
+  private func interface(alias: String, reservedPorts: String) -> NetworkInterface {
+    var interface = NetworkInterface()
+    (interface.mode, interface.device) = ("host", device)
+    (interface.hardwareAddress, interface.megabits) = (hardwareAddress, megabits)
+    interface.addresses = addresses.map {
+      NetworkInterface.Address(
+        address: "\($0)", alias: alias, family: $0.networkBytes.count == 4 ? "ipv4" : "ipv6",
+        reservedPorts: reservedPorts)
+    }
+    return interface
+  }
+}
+
+/// An interface as the record of its node has it.
+public struct NetworkInterface: Record, Hashable, Sendable {
+  struct Address: Record, Hashable, Sendable {
+    var address = ""
+    /// The name of its host network.
+    var alias = ""
+    var family = ""
+    var reservedPorts = ""
+
+    mutating func declare(_ field: inout Fields) {
+      field("Address", &address)
+      field("Alias", &alias)
+      field("Family", &family)
+      field.derived("Gateway", "")
+      field("ReservedPorts", &reservedPorts)
+    }
+  }
+
+  var addresses: [Address] = []
+  var device = ""
+  var hardwareAddress = ""
+  var mode = ""
+  var megabits: Int64 = 0
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Addresses", &addresses)
+    field("Device", &device)
+    field("MacAddress", &hardwareAddress)
+    field("Mode", &mode)
+    field("Speed", &megabits)
+  }
+}

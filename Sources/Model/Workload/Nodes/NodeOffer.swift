@@ -1,0 +1,107 @@
+import Wire
+
+/// A directory of a node that jobs may mount.
+public struct NodeVolume: Record, Hashable, Sendable {
+  public var name = ""
+  public var path = ""
+  public var isReadOnly = false
+
+  public init(name: String, path: String, isReadOnly: Bool) {
+    self.name = name
+    self.path = path
+    self.isReadOnly = isReadOnly
+  }
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Name", &name)
+    field("Path", &path)
+    field("ReadOnly", &isReadOnly)
+  }
+}
+
+/// What a node keeps back from the scheduler.
+public struct NodeReservation: Record, Hashable, Sendable {
+  public var cpu: Int64 = 0
+  public var cores: [UInt16] = []
+  public var memoryMB: Int64 = 0
+  public var diskMB: Int64 = 0
+  /// `22,8500-8600`
+  public var ports = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field.group("Cpu") { field in
+      field("CpuShares", &cpu)
+      field("ReservedCpuCores", &cores)
+    }
+    field.group("Disk") { $0("DiskMB", &diskMB) }
+    field.group("Memory") { $0("MemoryMB", &memoryMB) }
+    field.group("Networks") { $0("ReservedHostPorts", &ports) }
+  }
+}
+
+/// Addresses that a port can ask for by name, with `host_network`.
+public struct NamedNetwork: Record, Hashable, Sendable {
+  public var name = ""
+  public var range = ""
+  public var interface = ""
+  public var reservedPorts = ""
+  /// The interfaces that match, each with only the addresses that do.
+  public var matches: [NodeNetwork] = []
+
+  public init(name: String, range: String, interface: String, reservedPorts: String) {
+    self.name = name
+    self.range = range
+    self.interface = interface
+    self.reservedPorts = reservedPorts
+  }
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("CIDR", &range)
+    field("Interface", &interface)
+    field("Name", &name)
+    field("ReservedPorts", &reservedPorts)
+  }
+}
+
+/// What a node has: Nomad's `NodeResources`.
+public struct NodeCapacity: Record, Hashable, Sendable {
+  /// MHz of all cores.
+  public var cpu: Int64 = 0
+  public var coreCount: UInt16 = 0
+  /// Those that tasks may reserve.
+  public var cores: [UInt16] = []
+  public var memoryMB: Int64 = 0
+  public var diskMB: Int64 = 0
+  /// Zero: the scheduler's default.
+  public var firstDynamicPort = 0
+  public var lastDynamicPort = 0
+  public var networks: [NetworkResource] = []
+  public var interfaces: [NetworkInterface] = []
+  public var devices: [NodeResources.Devices] = []
+  /// Only Nomad's schedulers read it.
+  public var processors = Encoded<Untyped>()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field.group("Cpu") { field in
+      field("CpuShares", &cpu)
+      field("ReservableCpuCores", &cores, .neverNil)
+      field("TotalCpuCores", &coreCount)
+    }
+    field("Devices", &devices)
+    field.group("Disk") { $0("DiskMB", &diskMB) }
+    field("MaxDynamicPort", &lastDynamicPort, .sparse)
+    field.group("Memory") { $0("MemoryMB", &memoryMB) }
+    field("MinDynamicPort", &firstDynamicPort, .sparse)
+    field("Networks", &networks)
+    field("NodeNetworks", &interfaces)
+    field("Processors", &processors, .omitEmpty)
+  }
+}

@@ -1,0 +1,80 @@
+import Base
+import Wire
+
+/// Replicated scheduler settings.
+public struct SchedulerConfiguration: Record, Hashable, Sendable {
+  /// Which types of job may preempt jobs of a lower priority.
+  public struct Preemption: Record, Hashable, Sendable {
+    public var batch = false
+    public var service = false
+    public var sysbatch = false
+    public var system = false
+    private var rest = EncodedFields()
+
+    public init() {}
+
+    public mutating func declare(_ field: inout Fields) {
+      field("BatchSchedulerEnabled", &batch)
+      field("ServiceSchedulerEnabled", &service)
+      // Nomad 1.1 has no sysbatch jobs.
+      field("SysBatchSchedulerEnabled", &sysbatch, .sparse)
+      field("SystemSchedulerEnabled", &system)
+      field.rest(&rest)
+    }
+  }
+
+  /// `binpack`, `spread` or empty.
+  public var algorithm = ""
+  public var allowsMemoryOversubscription = false
+  public var preemption = Preemption()
+  public var pausesScheduling = false
+  public var rejectsRegistrations = false
+  public var createIndex: UInt64 = 0
+  /// For a check-and-set the index that the stored configuration must have.
+  public var modifyIndex: UInt64 = 0
+  private var rest = EncodedFields()
+
+  /// Nomad's defaults: bin packing, preemption for system jobs only.
+  public static let standard = SchedulerConfiguration(preempting: ["system"])
+
+  /// `types` are the names of job types.
+  public init(algorithm: String = "binpack", allowsMemoryOversubscription: Bool = false, preempting types: [String]) {
+    self.algorithm = algorithm
+    self.allowsMemoryOversubscription = allowsMemoryOversubscription
+    (preemption.batch, preemption.service) = (types.contains("batch"), types.contains("service"))
+    (preemption.sysbatch, preemption.system) = (types.contains("sysbatch"), types.contains("system"))
+  }
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("CreateIndex", &createIndex)
+    field("MemoryOversubscriptionEnabled", &allowsMemoryOversubscription)
+    field("ModifyIndex", &modifyIndex)
+    field.unread("NodeLimitForFeasibilityChecks", UInt64.self)
+    field("PauseEvalBroker", &pausesScheduling, .sparse)
+    field("PreemptionConfig", &preemption)
+    field("RejectJobRegistration", &rejectsRegistrations, .sparse)
+    field("SchedulerAlgorithm", &algorithm)
+    field.rest(&rest)
+  }
+}
+
+/// The request and the log entry that replace a configuration (types 24 and 30).
+public struct ConfigurationChange<Configuration: Record>: Record {
+  /// Never nil in a message that was read.
+  public var configuration: Configuration?
+  /// The stored `ModifyIndex` must equal the configuration's.
+  public var isChecked = false
+
+  public init(_ configuration: Configuration, isChecked: Bool) {
+    (self.configuration, self.isChecked) = (configuration, isChecked)
+  }
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("CAS", &isChecked)
+    field("Config", &configuration, .required)
+  }
+}
