@@ -57,10 +57,11 @@ let package = Package(
     library("CZlib", "zlib1g-dev"),
     library("CMPFR", "libmpfr-dev"),
     library("CRE2", "libre2-dev"),
+    library("CYAML", "libyaml-dev"),
     shim("CSystem", linking: ["resolv"]),
     shim("CSupervisor", ["CSystem"], linking: []),
     // RE2 is C++, and Swift sees a C header.
-    shim("CPatterns", ["CRE2"], linking: ["re2"]),
+    shim("CPatterns", ["CRE2"], linking: ["re2", "m"]),
     shim("CJobFile", ["CMPFR", "COpenSSL"], linking: ["mpfr", "gmp", "crypto", "crypt", "m"]),
 
     module("Support/Base"),
@@ -81,15 +82,15 @@ let package = Package(
     module("Model/JobRules", ["JobSchema"]),
 
     module("Protocols/Gossip", ["MessagePack", "Metrics"]),
-    module("Protocols/Membership", ["Gossip"]),
+    module("Protocols/Membership", ["Gossip", "Patterns"]),
     module("Protocols/Raft", ["MessagePack", "Metrics"]),
     module("Protocols/RPC", ["Wire"]),
     module("Protocols/Joining", ["Crypto", "Records"]),
     module("Protocols/HTTP", ["JSON", "CHTTPParser"]),
 
-    module("Languages/HCL", ["Base"]),
+    module("Languages/HCL", ["JSON"]),
     module("Languages/Policies", ["ACL", "HCL"]),
-    module("Languages/JobFile", ["JobSchema", "Patterns", "CJobFile"]),
+    module("Languages/JobFile", ["JobSchema", "Patterns", "CJobFile", "CYAML"]),
     module("Languages/Templates", ["Crypto", "JobFile", "MessagePack"]),
 
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
@@ -104,7 +105,7 @@ let package = Package(
     module("Client/Client", ["ACLRecords", "Policies", "Gossip", "JobFile", "RPC", "Templates", "Workload"]),
     module("Client/Runner", ["Client", "HTTP", "Reactor"]),
 
-    module("Agent/API", ["ACLRecords", "HTTP", "JobRules", "Wire"]),
+    module("Agent/API", ["ACLRecords", "HTTP", "JobRules", "Workload"]),
     module("Agent/Agent", ["API", "Archive", "Client", "Logging", "Server"]),
     module("Agent/Configuration", ["Agent", "Flags", "HCL"]),
 
@@ -156,7 +157,7 @@ let package = Package(
     tests("Durable", ["Durable"]),
     tests("Simulation", ["Simulator"]),
     tests("Bench", ["Base", "nomad-bench"]),
-    tests("EndToEnd", ["Harness", "HTTP"]),
+    tests("EndToEnd", ["Gossip", "Harness", "RPC", "Raft"]),
     tests("Interop", ["HTTP", "Harness", "Membership", "Raft", "Reactor", "Region"], excluding: ["go", "python"]),
     tests("Tidy", []),
   ]

@@ -11,7 +11,7 @@ libraries=/usr/lib/$(uname -m)-linux-gnu
 # The linker takes the first match, so a directory of nothing but archives wins over the shared libraries.
 archives=$(mktemp -d)
 trap 'rm -rf "$archives"' EXIT
-for name in lmdb ssl crypto http_parser z mpfr gmp re2 crypt; do ln -s "$libraries/lib$name.a" "$archives"; done
+for name in lmdb ssl crypto http_parser z mpfr gmp re2 yaml crypt; do ln -s "$libraries/lib$name.a" "$archives"; done
 ln -s "$libraries/libuv_a.a" "$archives/libuv.a"
 ln -s "$(clang -print-file-name=libstdc++.a)" "$archives"
 # The only function of glibc 2.36 that is called, by libstdc++'s random_device. Without it, glibc 2.35 is enough.

@@ -72,8 +72,8 @@ import Testing
         "the template \"{{ GetInterfaceIP \\\"eth0 }}\" has an unclosed quote; close it"
       ),
       (
-        "{{ GetInterfaceIP \"(a)\" }}",
-        "\"(a)\" is not a supported pattern for GetInterfaceIP; use plain text with . * + ? [ ] ^ $ or |"
+        "{{ GetInterfaceIP \"(a\" }}",
+        "\"(a\" is not a pattern for GetInterfaceIP: missing closing )"
       ),
       (
         "{{ limit 1 }}",
@@ -109,20 +109,6 @@ import Testing
         == "a.hcl:1:13: bind_addr: the template function \"Foo\" is not known; use GetPrivateIP, GetPublicIP, "
         + "GetInterfaceIP \"eth0\", GetAllInterfaces, GetPrivateInterfaces, GetDefaultInterfaces with include, "
         + "exclude, sort, limit, attr or join")
-  }
-
-  @Test func `name patterns match anywhere unless anchored`() {
-    let cases: [(String, String, Bool)] = [
-      ("eth0", "eth0", true), ("eth0", "veth01", true), ("^eth0$", "eth01", false), ("^en(", "en", false),
-      ("e.h[0-9]+", "exh42", true), ("^e[^t]", "eth0", false), ("a|b$", "xb", true), ("wl.*0", "wlan10", true),
-      ("x?y", "y", true), ("br\\-1", "br-1", true), ("", "lo", true),
-    ]
-    for (pattern, name, wanted) in cases {
-      #expect((NamePattern(pattern)?.matches(name) ?? false) == wanted, "\(pattern) \(name)")
-    }
-    for pattern in ["a**", "*", "[", "[]", "a{2}", "\\d", "a^b", String(repeating: "a", count: 65)] {
-      #expect(NamePattern(pattern) == nil, "\(pattern)")
-    }
   }
 
   @Test func `a wildcard bind advertises the private address`() throws {
@@ -337,7 +323,6 @@ import Testing
       _ = try? JoinEntry("provider=" + text, defaultPort: 1)
       _ = try? AddressTemplate("{{" + text + "}}").evaluate(crowded.interfaces)
       _ = try? AddressTemplate(text).evaluate(crowded.interfaces)
-      _ = NamePattern(text)?.matches("eth0")
       _ = GoDuration.parse(text)
     }
   }

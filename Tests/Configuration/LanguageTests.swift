@@ -11,7 +11,7 @@ import Testing
   }
 
   private func json(_ text: String) throws(ConfigurationError) -> Block {
-    try JSONParser.parse(TextCursor(Array(text.utf8), path: "a.json"))
+    try JSONForm.parse(TextCursor(Array(text.utf8), path: "a.json"))
   }
 
   private func value(_ text: String) throws -> ConfigurationValue.Kind? {
@@ -189,7 +189,9 @@ import Testing
         #"1:7: expected a value for "a", found "0x10"; write a "string", a number, true, false, [ ... ] or { "#
           + #"... }"#
       ),
-      (#"{"a": "\ud83d"}"#, #"1:8: "d83d" is not a character code; write 4 digits"#),
+      (#"{"a": "\ud8"}"#, #"1:12: found "\"" in a character code; write 4 digits after \u"#),
+      (#"{"a": "C:\dir"}"#, #"1:11: \ before "dir" is not an escape; write \\ for a backslash"#),
+      ("{\"a\": \"x\n}", #"1:7: this string has no closing quote on its line; add the missing '"'"#),
     ]
     for (text, wanted) in cases { #expect(jsonComplaint(text) == "a.json:" + wanted) }
   }
@@ -218,7 +220,7 @@ import Testing
       for json in [false, true] {
         do {
           let source = try TextCursor(bytes, path: "a")
-          _ = try json ? JSONParser.parse(source) : HCLParser.parse(source)
+          _ = try json ? JSONForm.parse(source) : HCLParser.parse(source)
         } catch {
           if error.place != nil { refusals += 1 } else { Issue.record("no place: \(error)") }
         }

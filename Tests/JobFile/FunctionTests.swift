@@ -54,6 +54,38 @@ import Testing
     #expect(sameWithOtherEnds == expected)
   }
 
+  /// The answers are those of Nomad 1.11.3.
+  @Test(arguments: [
+    ("? a\n: b\n? c", #"{"a":"b","c":null}"#), ("%YAML 1.1\n---\na: 1", #"{"a":1}"#), ("!!binary aGk=", #""aGk=""#),
+    ("<<: [{a: 1}, {a: 2, b: 3}]\nb: 4", #"{"a":2,"b":4}"#), ("b: 4\n<<: {b: 1}", #"{"b":1}"#), ("---", "null"),
+    ("a: 1\n...\n", #"{"a":1}"#),
+  ])
+  func `reads the rarer forms of YAML`(text: String, expected: String) throws {
+    let value = try yaml(text)
+    #expect(value == expected)
+  }
+
+  @Test(arguments: [
+    ("? [a]\n: b", "only strings are allowed as mapping keys"), ("~: 1", "mapping key cannot be null"),
+    ("<<: 1", "cannot merge number into mapping"), ("a:\n\t- 1", "on line 2, column 1: found character that cannot"),
+    ("- &a0 [x]\n" + (1..<30).map { "- &a\($0) [*a\($0 - 1), *a\($0 - 1)]\n" }.joined(), "too many aliases"),
+  ])
+  func `says why YAML is refused`(text: String, reason: String) {
+    let error = #expect(throws: FunctionError.self) { try YAMLReader.value(text) }
+    #expect(error.map { "\($0)" }?.contains(reason) == true)
+  }
+
+  @Test func `a file that is not a job has its errors at their own lines`() throws {
+    func content(_ text: String) throws(JobFileError) -> String {
+      try FreeFormFile.content(of: Array(text.utf8), name: "ns.hcl", random: RandomSource(seed: 1)).text()
+    }
+    #expect(try content("name = upper(\"a\")\nmeta {\n  k = 1\n}") == #"{"meta":[{"k":1}],"name":"A"}"#)
+    for text in ["a = 1\nb = nothing()\n", "a = 1\n}\n"] {
+      let error = #expect(throws: JobFileError.self) { try content(text) }
+      #expect(error?.text.hasPrefix("ns.hcl:2,") == true)
+    }
+  }
+
   @Test func `writes YAML that reads back`() throws {
     let values = [
       #"{"a":[],"b":{"c":[{"d":1,"e":[1,[2,[]]]},"x"]},"f":"one\ntwo","g":"one\n\ntwo\n\n","h":" \nx","i":"\t"}"#,

@@ -75,6 +75,27 @@ import Testing
     #expect(acknowledgements.count == 64)
   }
 
+  /// The tag is missing, and every pattern here but the invalid one matches the empty string.
+  @Test(arguments: [
+    (["(?i)^[[:alpha:]]{0,8}$"], true), (["("], false), (["\\pL{0,1000}"], false),
+    ([String(repeating: "x?", count: 100)], true),
+    (Array(repeating: String(repeating: "x?", count: 100), count: 2), false),
+  ])
+  func `tag filters are RE2 patterns of limited cost`(patterns: [String], isAnswered: Bool) {
+    var single = Single { $0.admission = .anybody }
+    single.alive("b", 1)
+    _ = single.takeResponses()
+    let filters = patterns.map { pattern in
+      var bytes = [SerfFilter.tagKind]
+      bytes.packMapHeader(2)
+      for text in ["Expr", pattern, "Tag", "missing"] { bytes.pack(text) }
+      return bytes
+    }
+    single.query("_serf_ping", filters: filters, id: 1)
+    let responses = single.takeResponses()
+    #expect(responses.count == (isAnswered ? 1 : 0))
+  }
+
   @Test func `queries with too many filters are dropped`() {
     var single = Single { $0.admission = .anybody }
     single.alive("b", 1)

@@ -99,16 +99,16 @@ import Workload
     host.perform(.stop(task.id, signal: "SIGINT", within: .milliseconds(200)))
     #expect(host.wait { host.exit != nil })
     #expect(host.exit == TaskExit(code: 137, signal: 9))
-    let child = Int32(host.text("alloc/logs/web.stdout.0").trimmingCharacters(in: .whitespacesAndNewlines)) ?? 0
-    #expect(child > 1)
-    var isGone = false
-    for _ in 0..<50 where !isGone {
-      let state = try? String(contentsOfFile: "/proc/\(child)/stat", encoding: .utf8)
-      isGone = state == nil || state?.contains(") Z ") == true
-      Thread.sleep(forTimeInterval: 0.02)
-    }
-    #expect(isGone)
+    let child = try #require(host.firstNumber)
+    #expect(host.wait { Self.hasEnded(child) })
   }
+
+  private static func hasEnded(_ process: Int32) -> Bool {
+    (try? String(contentsOfFile: "/proc/\(process)/stat", encoding: .utf8))?.contains(") Z ") ?? true
+  }
+
+  /// A shell command that waits until the test calls `RunnerHost.open`.
+  private static func gate(_ name: String) -> String { "until [ -e \(name) ]; do sleep 0.02; done" }
 
   @Test func `a missing program fails the task permanently`() throws {
     let host = try RunnerHost()
@@ -125,31 +125,36 @@ import Workload
   @Test func `a running process is recovered by a restarted agent, and no output is lost`() throws {
     let host = try RunnerHost()
     defer { host.end() }
-    let task = RunnerHost.task("web", "for i in 1 2 3 4 5 6 7 8; do echo $i; sleep 0.1; done; exit 4")
+    let task = RunnerHost.task(
+      "web", "echo 1; \(Self.gate("a")); echo 2; echo >said; \(Self.gate("b")); echo 3; exit 4")
     host.perform(.start(task))
-    #expect(host.wait { host.text("alloc/logs/web.stdout.0").contains("2") })
+    #expect(host.wait { host.text("alloc/logs/web.stdout.0") == "1\n" })
     host.runner?.close()
-    Thread.sleep(forTimeInterval: 0.2)
+    host.open("a")
+    #expect(host.wait { !host.text("web/said").isEmpty })
     try host.begin()
     host.perform(.recover(task))
     #expect(host.reports == [.recovered])
+    host.open("b")
     #expect(host.wait { host.exit != nil })
     #expect(host.exit == TaskExit(code: 4))
-    #expect(host.text("alloc/logs/web.stdout.0") == "1\n2\n3\n4\n5\n6\n7\n8\n")
+    #expect(host.text("alloc/logs/web.stdout.0") == "1\n2\n3\n")
   }
 
   @Test func `the exit code and last output of a process that exited while the agent was down are kept`() throws {
     let host = try RunnerHost()
     defer { host.end() }
-    let task = RunnerHost.task("web", "sleep 0.2; echo last; exit 5")
+    let task = RunnerHost.task("web", "echo $PPID; \(Self.gate("a")); echo last; exit 5")
     host.perform(.start(task))
-    #expect(host.wait { host.reports == [.started] })
+    #expect(host.wait { host.reports == [.started] && host.firstNumber != nil })
+    let supervisor = try #require(host.firstNumber)
     host.runner?.close()
-    Thread.sleep(forTimeInterval: 0.6)
+    host.open("a")
+    #expect(host.wait { Self.hasEnded(supervisor) })
     try host.begin()
     host.perform(.recover(task))
     #expect(host.wait { host.exit == TaskExit(code: 5) })
-    #expect(host.text("alloc/logs/web.stdout.0") == "last\n")
+    #expect(host.text("alloc/logs/web.stdout.0") == "\(supervisor)\nlast\n")
   }
 
   @Test func `a process that was never started is lost`() throws {
@@ -190,4 +195,11 @@ import Workload
     host.perform(.start(task))
     #expect(host.failure?.text == "file \"../../../x\" escapes the allocation directory")
   }
+}
+
+extension RunnerHost {
+  /// The first line that the task `web` has printed, as the ID of a process.
+  fileprivate var firstNumber: Int32? { Int32(text("alloc/logs/web.stdout.0").prefix { $0 != "\n" }) }
+
+  fileprivate func open(_ gate: String) { FileBytes.replace(path("web/" + gate), with: []) }
 }

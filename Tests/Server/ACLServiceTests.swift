@@ -102,6 +102,18 @@ import Wire
     #expect(refusal(.aclUpsertOneTimeToken, as: "") == "Permission denied")
   }
 
+  @Test func `a change to an auth method counts if it only moves a value, and keeps the secret`() throws {
+    for (field, secret) in [("ClaimMappings", "hidden"), ("ListClaimMappings", "")] {
+      let settings: JSONValue = ["JWKSURL": "https://a", field: ["groups": "g"], "OIDCClientSecret": .string(secret)]
+      let method: JSONValue = [
+        "Name": "m", "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": 600_000_000_000, "Config": settings,
+      ]
+      try call(.aclUpsertAuthMethods, ["AuthMethods": [method]])
+    }
+    let stored = server.state.access.authMethods["m"]?.settings
+    #expect(stored?.claims == [:] && stored?.listClaims == ["groups": "g"] && stored?.clientSecret == "hidden")
+  }
+
   @Test func `a filter cannot ask for a secret`() throws {
     #expect(refusal(.aclListTokens, ["Filter": #"SecretID matches "^1""#]).contains("SecretID"))
     #expect(try call(.aclListTokens, ["Filter": #"Type == "management""#])["Tokens"]?.array?.count == 1)

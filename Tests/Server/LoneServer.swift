@@ -21,6 +21,8 @@ final class LoneServer {
   /// What there is outside the cluster; anything else is empty.
   var lookups: [Lookup: [UInt8]] = [:]
   private(set) var streamed: [UInt8] = []
+  /// For requests that name none.
+  var defaultToken = ""
 
   /// While it is not nil, the planner's work waits here.
   private var heldPlans: [PlanningWork]?
@@ -95,16 +97,19 @@ final class LoneServer {
 
   /// Makes a call, and leaves the disk and the planner where they are.
   func send(_ method: RPCMethod, _ fields: JSONObject) -> UInt64 {
-    var fields = fields
-    fields.members += [
-      .init(name: "Region", value: "global"), .init(name: "Namespace", value: "default"),
-    ]
-    var body: [UInt8] = []
-    fields.packJob(into: &body)
+    let body = encode(fields)
     let id = nextCall
     nextCall += 1
     machine.call(LocalCallID(number: id), method.name, body, at: now, effects: &effects)
     return id
+  }
+
+  func encode(_ fields: JSONObject) -> [UInt8] {
+    var (fields, body) = (fields, [UInt8]())
+    let defaults: JSONObject = ["Region": "global", "Namespace": "default", "AuthToken": .string(defaultToken)]
+    fields.members += defaults.members.filter { fields[$0.name] == nil }
+    fields.packJob(into: &body)
+    return body
   }
 
   func answer(to id: UInt64) throws -> JSONObject {

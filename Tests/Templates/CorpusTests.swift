@@ -10,20 +10,30 @@ import Testing
 @Suite struct CorpusTests {
   private static let now: Int64 = 1_797_492_099
 
-  private enum Verdict { case agrees, refused, accepted, differs }
+  private enum Verdict: String { case agrees, refused, accepted, differs }
 
+  private static func lines(_ name: String) throws -> [ArraySlice<UInt8>] {
+    let url = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appending(path: "Corpus/" + name)
+    return Array(try Data(contentsOf: url)).split(separator: 0x0A)
+  }
+
+  /// `Corpus/differences.txt` names the cases that do not agree. It may only shrink.
   @Test func `templates render as in Nomad`() throws {
-    let url = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appending(path: "Corpus/templates.jsonl")
-    var counts: [Verdict: Int] = [:]
-    for line in Array(try Data(contentsOf: url)).split(separator: 0x0A) {
-      let example = try JSONValue(parsing: Array(line))
-      counts[judge(example), default: 0] += 1
+    var known: [Int: Verdict] = [:]
+    for line in try Self.lines("differences.txt") where line.first != UInt8(ascii: "#") {
+      let words = String(decoding: line, as: UTF8.self).split(separator: " ").map(String.init)
+      let number = try #require(Int(words[0]))
+      known[number] = Verdict(rawValue: words[1])
     }
-    print("conformance: templates: \(counts[.agrees] ?? 0) of \(counts.values.reduce(0, +)) agree")
-    // Refused: Connect, Vault, cryptography, `spew`, complex numbers, bytes that are not text.
-    // Accepted: Nomad is stricter about a type or nil, or fails before its data have arrived.
-    // Differs: Go's types show, as in `%T`; YAML's octal numbers and dates.
-    #expect(counts == [.agrees: 1265, .refused: 18, .accepted: 22, .differs: 7])
+    let examples = try Self.lines("templates.jsonl").map { try JSONValue(parsing: Array($0)) }
+    var agreed = 0
+    for (line, example) in zip(1..., examples) {
+      let (verdict, expected) = (judge(example), known.removeValue(forKey: line) ?? .agrees)
+      #expect(verdict == expected, "templates.jsonl:\(line): \(example["template"]?.text().prefix(200) ?? "")")
+      if verdict == .agrees { agreed += 1 }
+    }
+    #expect(known.isEmpty, "these lines are not in the corpus")
+    print("conformance: templates: \(agreed) of \(examples.count) agree")
   }
 
   private func judge(_ example: JSONValue) -> Verdict {

@@ -5,6 +5,8 @@ import Wire
 /// What `APIMachine` needs to turn the agent's answer into HTTP. The caller keeps it while the call runs.
 public struct APIContext: Sendable {
   let projection: Projection
+  /// Of the route, if it is an RPC.
+  var method: RPCMethod?
   let isPretty: Bool
   /// Whether gossip keys are shown in full instead of as digests.
   public let mayShowKeys: Bool

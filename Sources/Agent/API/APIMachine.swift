@@ -49,7 +49,8 @@ public struct APIMachine: Sendable {
           http: request, route: route, captures: captures, token: sender.token, settings: settings,
           ownNode: sender.ownNode))()
       let context = APIContext(
-        projection: plan.projection, isPretty: isPretty(request), mayShowKeys: settings.mayShowKeys(request, sender),
+        projection: plan.projection, method: route.answerer.method, isPretty: isPretty(request),
+        mayShowKeys: settings.mayShowKeys(request, sender),
         host: request.remote.host)
       if case .call(let call) = plan.action, call.isPassedOn { return .call(call, context) }
       guard try isAllowed(route, request, sender) else { return .identify }
@@ -100,6 +101,9 @@ public struct APIMachine: Sendable {
 
   private func project(_ answer: APIAnswer, _ context: APIContext) throws(APIFailure) -> HTTPResponse {
     switch answer {
+    // How Nomad refuses an allocation. The same text from a client's endpoint means that there is none.
+    case .failure(let failure) where context.method == .allocationGetAllocation && failure.status == 404:
+      throw APIFailure(failure.text)
     case .failure(let failure):
       guard case .variable = context.projection else { throw normalized(failure) }
       // Nomad leaves the code in the text when it refuses a variable.

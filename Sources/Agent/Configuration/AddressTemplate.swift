@@ -1,4 +1,5 @@
 import Base
+import Patterns
 
 /// A go-sockaddr template: text in which each `{{ ... }}` stands for addresses of this machine. Supports what real
 /// configurations use; anything else is rejected with a specific error.
@@ -164,14 +165,10 @@ struct AddressTemplate {
     ["include", "exclude", "limit", "offset", "sort", "unique", "join", "attr"].contains(name)
   }
 
-  private static func pattern(_ text: String, for function: String) throws(EndpointError) -> NamePattern {
-    guard let pattern = NamePattern(text) else {
-      throw EndpointError(
-        description:
-          "\(text.quoted) is not a supported pattern for \(function); use plain text with . * + ? [ ] ^ $ or |"
-      )
+  private static func pattern(_ text: String, for function: String) throws(EndpointError) -> Pattern {
+    do throws(PatternError) { return try Pattern(text) } catch {
+      throw EndpointError(description: "\(text.quoted) is not a pattern for \(function): \(error.reason)")
     }
-    return pattern
   }
 
   private static func test(

@@ -65,6 +65,7 @@ extension Command {
       "raft-multiplier", .string, "<number>", "Multiplier for the Raft timeouts, 1 to 10."),
     "client.node_class": Option("node-class", .string, "<name>", "Class of this client node."),
     "client.node_pool": Option("node-pool", .string, "<name>", "Node pool of this client."),
+    "client.intro_token": Option("client-intro-token", .string, "<token>", "Introduces this client to the servers."),
     "client.state_dir": Option(
       "state-dir", .string, "<directory>", "Absolute path of the directory for the client's identity."),
     "client.network_interface": Option(
@@ -90,7 +91,7 @@ extension Command {
     let reason = Option.Use.ignored("nomadd does not use this setting")
     let withValue = [
       "network-speed", "acl-replication-token", "alloc-mounts-dir", "preferred-address-family", "host-volumes-dir",
-      "host-volume-plugin-dir", "client-intro-token",
+      "host-volume-plugin-dir",
       "consul-address", "consul-auth", "consul-ca-file", "consul-cert-file", "consul-key-file",
       "consul-client-service-name", "consul-client-http-check-name", "consul-server-service-name",
       "consul-server-http-check-name", "consul-server-serf-check-name", "consul-server-rpc-check-name", "consul-token",

@@ -23,7 +23,6 @@ extension AgentConfiguration {
     agent.name = host.hostName
     try readRoles(&settings)
     try SettingBlock.agent.store(settings, in: &self)
-    try refuseUnsupported(settings)
     guard !name.isEmpty else {
       throw ConfigurationError("name is empty, and this machine has no host name to use instead; set name")
     }
@@ -80,15 +79,6 @@ extension AgentConfiguration {
     }
     if acl.isEnabled, let place = settings.place("operator_token") {
       settings.warn("\(place): operator_token has no effect because ACLs are on; use a management token")
-    }
-  }
-
-  /// Refuses what would be unsafe to ignore: an operator who asks for protection must not run without it.
-  private func refuseUnsupported(_ settings: Settings) throws(ConfigurationError) {
-    if introduction.enforcement == "strict" {
-      throw settings.refused(
-        "enforcement = \"strict\" asks for introduction tokens, which nomadd does not check yet; use \"warn\"",
-        "server.client_introduction.enforcement")
     }
   }
 

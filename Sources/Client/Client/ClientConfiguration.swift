@@ -12,6 +12,8 @@ public struct ClientConfiguration: Sendable {
   public var node: NodeDescription
   /// Distinguishes this machine from its clones; empty if nothing does.
   public var machineID = ""
+  /// Presented when the node registers without an identity; empty for none.
+  public var introductionToken = ""
   public var rules = AllocationRules()
   /// Servers given as addresses, in the order to try them.
   public var servers: [SocketAddress] = []

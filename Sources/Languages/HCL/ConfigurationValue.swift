@@ -22,7 +22,7 @@ public struct ConfigurationValue: Hashable, Sendable {
 
   /// Parses a JSON document that is one list. `name` is what errors call the list, `path` the document.
   public static func list(parsing bytes: [UInt8], path: String, of name: String) throws(ConfigurationError) -> [Self] {
-    try JSONParser.parseList(TextCursor(bytes, path: path), of: name)
+    try JSONForm.parseList(TextCursor(bytes, path: path), of: name)
   }
 
   /// How error messages name this value.
@@ -47,7 +47,7 @@ public struct Block: Hashable, Sendable {
   public init(parsing bytes: [UInt8], path: String) throws(ConfigurationError) {
     let source = try TextCursor(bytes, path: path)
     let isJSON = bytes.first { !$0.isBlank && $0 != 10 } == UInt8(ascii: "{")
-    self = try isJSON ? JSONParser.parse(source) : HCLParser.parse(source)
+    self = try isJSON ? JSONForm.parse(source) : HCLParser.parse(source)
   }
 
   /// An attribute or a nested block.

@@ -66,7 +66,8 @@ extension TextCursor {
   }
 
   /// Reads `digits` digits that name one Unicode scalar; returns it as UTF-8.
-  mutating func scalarEscape(digits: Int, radix: Int, from opening: ConfigurationLocation) throws(ConfigurationError)
+  private mutating func scalarEscape(digits: Int, radix: Int, from opening: ConfigurationLocation)
+    throws(ConfigurationError)
     -> [UInt8]
   {
     let start = offset
@@ -117,54 +118,5 @@ extension TextCursor {
       shared = min(shared, line.utf8.prefix { $0 == 32 || $0 == 9 }.count)
     }
     return lines.reduce(into: "") { $0 += $1.dropFirst(min(shared, $1.count)) + "\n" }
-  }
-
-  /// Reads a JSON string; the position is on its opening quote.
-  mutating func jsonString() throws(ConfigurationError) -> String {
-    let opening = place
-    advance()
-    var bytes: [UInt8] = []
-    while true {
-      switch next {
-      case nil, 10:
-        throw ConfigurationError("this string has no closing quote on its line; add the missing '\"'", at: opening)
-      case UInt8(ascii: "\""):
-        advance()
-        return String(decoding: bytes, as: UTF8.self)
-      case UInt8(ascii: "\\"):
-        bytes += try jsonEscape()
-      case let byte?:
-        bytes.append(byte)
-        advance()
-      }
-    }
-  }
-
-  private mutating func jsonEscape() throws(ConfigurationError) -> [UInt8] {
-    let opening = place
-    advance()
-    guard next == UInt8(ascii: "u") else {
-      guard let next, next == UInt8(ascii: "/") || "bfnrt\\\"".utf8.contains(next) else {
-        throw ConfigurationError("\\ before \(found) is not an escape; write \\\\ for a backslash", at: opening)
-      }
-      advance()
-      return [Self.simpleEscape(next) ?? next]
-    }
-    advance()
-    // A character outside the basic plane is written as two escapes, a surrogate pair.
-    if let high = surrogate(0xD800..<0xDC00, at: 0), starts(with: "\\u", at: 4),
-      let low = surrogate(0xDC00..<0xE000, at: 6),
-      let scalar = Unicode.Scalar(0x10000 + (high - 0xD800) << 10 + (low - 0xDC00))
-    {
-      advance(10)
-      return Array(String(Character(scalar)).utf8)
-    }
-    return try scalarEscape(digits: 4, radix: 16, from: opening)
-  }
-
-  private func surrogate(_ range: Range<UInt32>, at distance: Int) -> UInt32? {
-    let digits = text(from: offset + distance, to: offset + distance + 4)
-    guard let number = UInt32(digits, radix: 16), range.contains(number) else { return nil }
-    return number
   }
 }

@@ -1,14 +1,14 @@
 import Base
 
-/// A configuration document with a reading position, used by both parsers.
+/// A configuration document with a reading position, for both forms.
 struct TextCursor {
   /// Configuration is written by hand. A larger file is a mistake (a log, an image) and is refused unread.
   static let maximumBytes = 4 << 20
-  /// Deepest nesting of blocks and lists; the parsers recurse once per level.
+  /// Deepest nesting of blocks and lists; reading recurses once per level.
   static let maximumDepth = 32
 
   let path: String
-  private let bytes: [UInt8]
+  let bytes: [UInt8]
   private(set) var offset = 0
   private var line = 1
   private var column = 1

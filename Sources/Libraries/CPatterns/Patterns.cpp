@@ -14,14 +14,15 @@ static re2::StringPiece piece(const uint8_t *bytes, size_t count) {
   return bytes == nullptr ? re2::StringPiece("", 0) : re2::StringPiece(reinterpret_cast<const char *>(bytes), count);
 }
 
-static RE2::Options options() {
+static RE2::Options options(int64_t memory) {
   RE2::Options options;
   options.set_log_errors(false);
+  options.set_max_mem(memory);
   return options;
 }
 
-cpatterns_pattern *cpatterns_compile(const uint8_t *text, size_t count) {
-  return new cpatterns_pattern{RE2(piece(text, count), options())};
+cpatterns_pattern *cpatterns_compile(const uint8_t *text, size_t count, int64_t memory) {
+  return new cpatterns_pattern{RE2(piece(text, count), options(memory))};
 }
 
 void cpatterns_free(cpatterns_pattern *pattern) { delete pattern; }

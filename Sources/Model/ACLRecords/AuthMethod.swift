@@ -83,15 +83,6 @@ public struct AuthMethod: ACLObject {
       field("VerboseLogging", &logsVerbosely)
       field.rest(&rest)
     }
-
-    fileprivate var hashed: [String] {
-      var texts = [keySetURL, keySetAuthority, discoveryURL, clientID, clientSecret]
-      texts += [enablesPKCE, disablesUserInfo, logsVerbosely].map { "\($0)" }
-      texts += [expirationLeeway, notBeforeLeeway, clockSkewLeeway].map(GoDuration.text)
-      texts += [audiences, issuers, redirectURIs, discoveryAuthorities, scopes, algorithms, publicKeys].joined()
-      for map in [claims, listClaims] { texts += map.sorted { $0.key < $1.key }.map { $0.key + $0.value } }
-      return texts + clientAssertion.bytes.map { "\($0)" }
-    }
   }
 
   public init() {}
@@ -118,10 +109,10 @@ public struct AuthMethod: ACLObject {
 
   public var key: String { name }
 
-  /// Not always Nomad's. That does no harm: a replica keeps the hash that it was given.
+  /// Not Nomad's, which does no harm: a replica keeps the hash that it was given. A write with an equal hash is
+  /// ignored, so it has to notice a value that moves from one setting to the next.
   public var computedHash: [UInt8] {
-    contentHash(
-      [name, type, tokenLocality, tokenNameFormat, GoDuration.text(tokenTTL), "\(isDefault)"] + (settings?.hashed ?? [])
-    )
+    let own = [name, type, tokenLocality, tokenNameFormat, GoDuration.text(tokenTTL), "\(isDefault)"]
+    return contentHash(bytes: own.packed + settings.packed)
   }
 }

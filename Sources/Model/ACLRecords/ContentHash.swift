@@ -1,7 +1,9 @@
 /// BLAKE2b-256 (RFC 7693) of texts that are joined without a separator. Regions compare it to see what they must
 /// replicate; it protects nothing. OpenSSL has this length only from version 3.2 on.
-func contentHash(_ texts: [String]) -> [UInt8] {
-  var message = texts.flatMap(\.utf8)
+func contentHash(_ texts: [String]) -> [UInt8] { contentHash(bytes: texts.flatMap(\.utf8)) }
+
+func contentHash(bytes: [UInt8]) -> [UInt8] {
+  var message = bytes
   let length = message.count
   message += repeatElement(0, count: length == 0 ? 128 : (128 - length % 128) % 128)
   var state = initialVector

@@ -265,6 +265,17 @@ private struct AgentStart {
     return result
   }
 
+  /// From the environment, the configuration or the client's directory, in Nomad's order.
+  private func introductionToken() throws(StartFailure) -> String {
+    let given = [ProcessEnvironment.all["NOMAD_CLIENT_INTRO_TOKEN"] ?? "", configuration.introduction.token]
+    if let token = given.first(where: { !$0.isEmpty }) { return token }
+    guard let directory = configuration.clientDirectory else { return "" }
+    let bytes = try StartFailure.reporting { () throws(DurableError) in
+      try SmallFile(directory + "/intro_token.jwt").read()
+    }
+    return String(decoding: bytes ?? [], as: UTF8.self).filter { !$0.isWhitespace }
+  }
+
   private func makeClient(
     _ storage: ClientStorage, _ resolved: ResolvedAddresses, at now: Moment, _ effects: inout Effects
   ) throws(StartFailure) -> ClientMachine {
@@ -285,6 +296,7 @@ private struct AgentStart {
     var result = configuration.client
     result.node = node
     result.machineID = machine
+    result.introductionToken = try introductionToken()
     result.stopwatch = .real
     result.servesStatistics = true
     result.hostReport = configuration.hostReport

@@ -1,6 +1,7 @@
 import Base
 import Gossip
 import MessagePack
+import Patterns
 
 /// A key query waiting for the machine, which owns the keyring.
 struct KeyOperation {
@@ -43,12 +44,17 @@ extension SerfLayer {
     var isForUs = true
     let ownName = localName
     var isWellFormed = true
+    var patternBytes = 0
     try query.forEachFilter { filter in
       let body = filter.extracting(1..<filter.byteCount)
       do throws(WireError) {
         switch filter.byte(at: 0) {
         case SerfFilter.nodeKind: if !(try SerfFilter.names(body, contain: ownName.bytes)) { isForUs = false }
-        case SerfFilter.tagKind: if !matches(try SerfFilter.tag(body)) { isForUs = false }
+        case SerfFilter.tagKind:
+          let (tag, pattern) = try SerfFilter.tag(body)
+          // Anyone who can gossip has them compiled on the loop, so the limit of one also holds for all together.
+          patternBytes += pattern.utf8.count
+          isForUs = isForUs && patternBytes <= SerfLimits.maximumPatternBytes && matches(tag, pattern)
         default: isForUs = false
         }
       } catch {
@@ -137,10 +143,12 @@ extension SerfLayer {
     }
   }
 
-  /// A missing tag counts as empty; an unsupported pattern matches nothing.
-  private func matches(_ filter: (tag: String, pattern: String)) -> Bool {
-    guard let pattern = TagPattern(filter.pattern), let id = members.find(localName.bytes) else { return false }
-    return pattern.matches(members[id].member.tags[filter.tag] ?? "")
+  /// A missing tag counts as empty. As on peers, an invalid pattern matches nothing; nor does a very costly one.
+  private func matches(_ tag: String, _ text: String) -> Bool {
+    guard let pattern = try? Pattern(text, memoryMax: 32 << 10), let id = members.find(localName.bytes) else {
+      return false
+    }
+    return pattern.matches(members[id].member.tags[tag] ?? "")
   }
 
   private func isMemberAddress(_ address: SocketAddress) -> Bool {

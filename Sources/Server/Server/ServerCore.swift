@@ -140,7 +140,7 @@ struct ServerCore: ~Copyable {
       let index = try region.raft.proposeLater(data, at: now.instant, effects: &effects)
       requests.proposals[index] = RequestTable.Proposal(caller: caller, answer: answer)
     } catch {
-      fail(caller, error.text, invitesRetry: answer == .repeatable, &effects)
+      fail(caller, error.text, invitesRetry: answer.isRepeatable, &effects)
     }
   }
 

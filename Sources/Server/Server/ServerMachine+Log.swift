@@ -85,7 +85,7 @@ extension ServerMachine {
       let response = NodeChangeResponse(index: index, nodeModifyIndex: fillsModifyIndex ? index : 0)
       planning.nodeChanges.append(AppliedNodeChange(node: node, caller: caller, response: response))
     case .node(let answer): nodes.respond(caller, answer, index: index, &core, &effects)
-    case .job(let answer): core.respond(answer, index: index, to: caller, &effects)
+    case .reply(let answer): core.respond(answer, index: index, to: caller, &effects)
     case .removal(let removal): removal.proceed(for: caller, &core, &effects)
     case .variable(let answer):
       if isChecked { locks.restart(answer.key, core) }
@@ -115,7 +115,7 @@ extension ServerMachine {
     for index in lost {
       guard let proposal = core.requests.proposals.removeValue(forKey: index) else { continue }
       core.fail(
-        proposal.caller, "leadership lost while committing log", invitesRetry: proposal.answer == .repeatable, &effects)
+        proposal.caller, "leadership lost while committing log", invitesRetry: proposal.answer.isRepeatable, &effects)
     }
   }
 

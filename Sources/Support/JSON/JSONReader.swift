@@ -33,206 +33,238 @@ public enum JSONError: Error, Hashable, Sendable {
   }
 }
 
-extension JSONValue {
-  /// Reads the first value and ignores the rest, as Go's stream decoder does.
-  public init(parsing bytes: RawSpan) throws(JSONError) {
-    var reader = JSONReader(bytes)
-    reader.skipWhitespace()
-    guard reader.peek != nil else { throw .empty }
-    self = try reader.value(depth: 0)
+extension JSONError {
+  fileprivate init(_ mistake: JSONMistake, in bytes: RawSpan) {
+    let context =
+      switch mistake.expected {
+      case .value, .depth: "looking for beginning of value"
+      case .letter(let letter, let word): "in literal \(word) (expecting '\(Unicode.Scalar(letter))')"
+      case .digit(let context): context
+      case .key: "looking for beginning of object key string"
+      case .colon: "after object key"
+      case .commaOrBrace: "after object key:value pair"
+      case .commaOrBracket: "after array element"
+      case .quote: "in string literal"
+      case .escape: "in string escape code"
+      case .hexadecimalDigit: "in \\u hexadecimal character escape"
+      case .end: "after top-level value"
+      }
+    if mistake.expected == .depth {
+      self = .tooDeep
+    } else {
+      self = mistake.offset < bytes.byteCount ? .invalid(bytes.byte(at: mistake.offset), context: context) : .truncated
+    }
   }
-
-  public init(parsing bytes: [UInt8]) throws(JSONError) { try self.init(parsing: bytes.bytes) }
 }
 
-/// A recursive descent parser with a depth limit. Every index is checked, because the input is untrusted.
-struct JSONReader: ~Escapable {
-  let bytes: RawSpan
-  var offset = 0
+extension JSONValue: JSONTree {
+  /// Reads the first value and ignores the rest, as Go's stream decoder does.
+  public init(parsing bytes: RawSpan) throws(JSONError) {
+    var reader = JSONReader<JSONValue>(bytes, maximumDepth: 64)
+    reader.skipWhitespace()
+    guard reader.peek != nil else { throw .empty }
+    do throws(JSONMistake) { self = try reader.value(depth: 0) } catch { throw JSONError(error, in: bytes) }
+  }
 
-  static let maximumDepth = 64
+  /// The same for an array.
+  public init(parsing bytes: [UInt8]) throws(JSONError) { try self.init(parsing: bytes.bytes) }
+
+  init(literal: Bool?, at _: Range<Int>) { self = literal.map { .bool($0) } ?? .null }
+  init(string: String, at _: Range<Int>) { self = .string(string) }
+  init(elements: [JSONValue], at _: Range<Int>) { self = .array(elements) }
+  init(members: [JSONObject.Member], at _: Range<Int>) { self = .object(JSONObject(members: members)) }
+
+  init(number text: String, isInteger: Bool, at _: Range<Int>) {
+    if isInteger, let value = Int64(text) {
+      self = .integer(value)
+    } else if isInteger, let value = UInt64(text) {
+      self = .unsigned(value)
+    } else {
+      self = .number(Double(text) ?? 0)
+    }
+  }
+
+  static func member(_ name: String, at _: Range<Int>, _ value: JSONValue) -> JSONObject.Member {
+    JSONObject.Member(name: name, value: value)
+  }
+}
+
+/// What the reader builds. Each part comes with the bytes that it covers.
+protocol JSONTree {
+  associatedtype Member
+
+  /// Nil is `null`.
+  init(literal: Bool?, at range: Range<Int>)
+  /// `isInteger`: it has neither a point nor an exponent.
+  init(number: String, isInteger: Bool, at range: Range<Int>)
+  init(string: String, at range: Range<Int>)
+  init(elements: [Self], at range: Range<Int>)
+  init(members: [Member], at range: Range<Int>)
+  static func member(_ name: String, at range: Range<Int>, _ value: Self) -> Member
+}
+
+/// The one JSON parser: recursive descent with a depth limit. Every index is checked, because the input is untrusted.
+struct JSONReader<Tree: JSONTree>: ~Escapable {
+  let bytes: RawSpan
+  private let maximumDepth: Int
+  var offset = 0
+  /// For `JSONMistake`.
+  private var valueStart = 0
+  private var key = 0..<0
 
   @_lifetime(copy bytes)
-  init(_ bytes: RawSpan) { self.bytes = bytes }
+  init(_ bytes: RawSpan, maximumDepth: Int) {
+    self.bytes = bytes
+    self.maximumDepth = maximumDepth
+  }
 
   var peek: UInt8? { offset < bytes.byteCount ? bytes.byte(at: offset) : nil }
 
-  mutating func next() throws(JSONError) -> UInt8 {
-    guard let byte = peek else { throw .truncated }
-    offset += 1
-    return byte
+  func mistake(_ expected: JSONMistake.Expected) -> JSONMistake {
+    JSONMistake(expected: expected, offset: offset, valueStart: valueStart, key: key)
   }
 
   mutating func skipWhitespace() {
     while let byte = peek, byte == 0x20 || byte == 0x0A || byte == 0x0D || byte == 0x09 { offset += 1 }
   }
 
-  mutating func value(depth: Int) throws(JSONError) -> JSONValue {
-    guard depth < Self.maximumDepth else { throw .tooDeep }
+  private mutating func take(_ byte: UInt8) -> Bool {
+    guard peek == byte else { return false }
+    offset += 1
+    return true
+  }
+
+  mutating func value(depth: Int) throws(JSONMistake) -> Tree {
     skipWhitespace()
-    switch try next() {
-    case 0x7B: return .object(try object(depth: depth))
-    case 0x5B: return .array(try array(depth: depth))
-    case 0x22: return .string(try string())
-    case 0x74: return try literal("true", .bool(true))
-    case 0x66: return try literal("false", .bool(false))
-    case 0x6E: return try literal("null", .null)
-    case let byte where byte == 0x2D || (0x30...0x39).contains(byte):
-      offset -= 1
-      return try number()
-    case let byte: throw .invalid(byte, context: "looking for beginning of value")
+    guard depth < maximumDepth else { throw mistake(.depth) }
+    let start = offset
+    valueStart = start
+    switch peek ?? 0 {
+    case 0x7B: return Tree(members: try members(depth: depth), at: start..<offset)
+    case 0x5B: return Tree(elements: try elements(depth: depth), at: start..<offset)
+    case 0x22: return Tree(string: try string(), at: start..<offset)
+    case 0x74: return try literal("true", true)
+    case 0x66: return try literal("false", false)
+    case 0x6E: return try literal("null", nil)
+    case 0x2D, 0x30...0x39: return try number()
+    default: throw mistake(.value)
     }
   }
 
-  private mutating func object(depth: Int) throws(JSONError) -> JSONObject {
-    var members: [JSONObject.Member] = []
+  private mutating func members(depth: Int) throws(JSONMistake) -> [Tree.Member] {
+    let (opening, outerKey) = (offset, key)
+    var members: [Tree.Member] = []
+    offset += 1
     skipWhitespace()
-    if peek == 0x7D {
-      offset += 1
-      return JSONObject()
-    }
-    while true {
+    if take(0x7D) { return members }
+    repeat {
       skipWhitespace()
-      let quote = try next()
-      guard quote == 0x22 else { throw .invalid(quote, context: "looking for beginning of object key string") }
+      guard peek == 0x22 else { throw mistake(.key) }
+      let start = offset
       let name = try string()
+      let range = start..<offset
+      key = start + 1..<offset - 1
       skipWhitespace()
-      let colon = try next()
-      guard colon == 0x3A else { throw .invalid(colon, context: "after object key") }
-      members.append(JSONObject.Member(name: name, value: try value(depth: depth + 1)))
+      guard take(0x3A) else { throw mistake(.colon) }
+      members.append(Tree.member(name, at: range, try value(depth: depth + 1)))
       skipWhitespace()
-      switch try next() {
-      case 0x2C: continue
-      case 0x7D: return JSONObject(members: members)
-      case let byte: throw .invalid(byte, context: "after object key:value pair")
-      }
-    }
+    } while take(0x2C)
+    guard take(0x7D) else { throw mistake(.commaOrBrace(opening: opening)) }
+    key = outerKey
+    return members
   }
 
-  private mutating func array(depth: Int) throws(JSONError) -> [JSONValue] {
-    var elements: [JSONValue] = []
+  private mutating func elements(depth: Int) throws(JSONMistake) -> [Tree] {
+    let opening = offset
+    var elements: [Tree] = []
+    offset += 1
     skipWhitespace()
-    if peek == 0x5D {
-      offset += 1
-      return []
-    }
-    while true {
+    if take(0x5D) { return elements }
+    repeat {
       elements.append(try value(depth: depth + 1))
       skipWhitespace()
-      switch try next() {
-      case 0x2C: continue
-      case 0x5D: return elements
-      case let byte: throw .invalid(byte, context: "after array element")
-      }
-    }
+    } while take(0x2C)
+    guard take(0x5D) else { throw mistake(.commaOrBracket(opening: opening)) }
+    return elements
   }
 
-  /// After the opening quote.
-  private mutating func string() throws(JSONError) -> String {
+  /// At the opening quote.
+  private mutating func string() throws(JSONMistake) -> String {
+    offset += 1
     let start = offset
     while let byte = peek, byte != 0x22, byte != 0x5C, byte >= 0x20 { offset += 1 }
-    if peek == 0x22 {
-      defer { offset += 1 }
-      return bytes.extracting(start..<offset).text()
-    }
+    if take(0x22) { return bytes.extracting(start..<offset - 1).text() }
     var unescaped = bytes.copy(start..<offset)
-    while true {
-      let byte = try next()
-      switch byte {
-      case 0x22: return String(decoding: unescaped, as: UTF8.self)
-      case 0x5C: try escape(into: &unescaped)
-      case 0..<0x20: throw .invalid(byte, context: "in string literal")
-      default: unescaped.append(byte)
-      }
+    while !take(0x22) {
+      guard let byte = peek, byte >= 0x20 else { throw mistake(.quote(opening: start - 1)) }
+      offset += 1
+      if byte == 0x5C { try escape(into: &unescaped) } else { unescaped.append(byte) }
     }
+    return String(decoding: unescaped, as: UTF8.self)
   }
 
-  private mutating func escape(into text: inout [UInt8]) throws(JSONError) {
-    let byte = try next()
-    switch byte {
-    case 0x22, 0x5C, 0x2F: text.append(byte)
+  /// After the backslash.
+  private mutating func escape(into text: inout [UInt8]) throws(JSONMistake) {
+    if take(0x75) { return text.append(contentsOf: String(try scalar()).utf8) }
+    switch peek ?? 0 {
+    case let byte where byte == 0x22 || byte == 0x5C || byte == 0x2F: text.append(byte)
     case 0x62: text.append(0x08)
     case 0x66: text.append(0x0C)
     case 0x6E: text.append(0x0A)
     case 0x72: text.append(0x0D)
     case 0x74: text.append(0x09)
-    case 0x75:
-      var code = try hexadecimal()
-      if (0xD800..<0xDC00).contains(code), peek == 0x5C {
-        let mark = offset
-        offset += 1
-        if try next() == 0x75 {
-          let low = try hexadecimal()
-          if (0xDC00..<0xE000).contains(low) {
-            code = 0x10000 + (code - 0xD800) << 10 + (low - 0xDC00)
-          } else {
-            offset = mark
-          }
-        } else {
-          offset = mark
-        }
-      }
-      text.append(contentsOf: String(Character(Unicode.Scalar(code) ?? "\u{FFFD}")).utf8)
-    default: throw .invalid(byte, context: "in string escape code")
+    default: throw mistake(.escape)
     }
+    offset += 1
   }
 
-  private mutating func hexadecimal() throws(JSONError) -> UInt32 {
+  /// After `\u`. As in Go, half a surrogate pair is the replacement character.
+  private mutating func scalar() throws(JSONMistake) -> Unicode.Scalar {
+    let code = try hexadecimal()
+    let mark = offset
+    if (0xD800..<0xDC00).contains(code), take(0x5C), take(0x75) {
+      let low = try hexadecimal()
+      if (0xDC00..<0xE000).contains(low), let pair = Unicode.Scalar(0x10000 + (code - 0xD800) << 10 + (low - 0xDC00)) {
+        return pair
+      }
+    }
+    offset = mark
+    return Unicode.Scalar(code) ?? "\u{FFFD}"
+  }
+
+  private mutating func hexadecimal() throws(JSONMistake) -> UInt32 {
     var code: UInt32 = 0
     for _ in 0..<4 {
-      let byte = try next()
-      guard let digit = hexadecimalValue(byte) else {
-        throw .invalid(byte, context: "in \\u hexadecimal character escape")
-      }
+      guard let digit = peek.flatMap(hexadecimalValue) else { throw mistake(.hexadecimalDigit) }
+      offset += 1
       code = code << 4 | UInt32(digit)
     }
     return code
   }
 
-  private mutating func number() throws(JSONError) -> JSONValue {
+  private mutating func number() throws(JSONMistake) -> Tree {
     let start = offset
-    if peek == 0x2D { offset += 1 }
-    let first = try next()
-    guard (0x30...0x39).contains(first) else { throw .invalid(first, context: "in numeric literal") }
-    if first != 0x30 { skipDigits() }
-    var isInteger = true
-    if peek == 0x2E {
-      offset += 1
-      isInteger = false
-      try digits(context: "after decimal point in numeric literal")
-    }
-    if peek == 0x65 || peek == 0x45 {
-      offset += 1
-      isInteger = false
-      if peek == 0x2B || peek == 0x2D { offset += 1 }
+    _ = take(0x2D)
+    if !take(0x30) { try digits(context: "in numeric literal") }
+    let wholeEnd = offset
+    if take(0x2E) { try digits(context: "after decimal point in numeric literal") }
+    if take(0x65) || take(0x45) {
+      _ = take(0x2B) || take(0x2D)
       try digits(context: "in exponent of numeric literal")
     }
-    let text = bytes.extracting(start..<offset).text()
-    if isInteger {
-      if let value = Int64(text) { return .integer(value) }
-      if let value = UInt64(text) { return .unsigned(value) }
-    }
-    return .number(Double(text) ?? 0)
+    return Tree(number: bytes.extracting(start..<offset).text(), isInteger: offset == wholeEnd, at: start..<offset)
   }
 
-  private mutating func digits(context: String) throws(JSONError) {
-    let byte = try next()
-    guard (0x30...0x39).contains(byte) else { throw .invalid(byte, context: context) }
-    skipDigits()
+  /// At least one.
+  private mutating func digits(context: String) throws(JSONMistake) {
+    let start = offset
+    while let byte = peek, byte >= 0x30, byte <= 0x39 { offset += 1 }
+    if offset == start { throw mistake(.digit(context: context)) }
   }
 
-  private mutating func skipDigits() {
-    while let byte = peek, (0x30...0x39).contains(byte) { offset += 1 }
-  }
-
-  /// After the first letter.
-  private mutating func literal(_ name: String, _ value: JSONValue) throws(JSONError) -> JSONValue {
-    for expected in name.utf8.dropFirst() {
-      let byte = try next()
-      guard byte == expected else {
-        throw .invalid(byte, context: "in literal \(name) (expecting '\(Unicode.Scalar(expected))')")
-      }
-    }
-    return value
+  private mutating func literal(_ word: String, _ value: Bool?) throws(JSONMistake) -> Tree {
+    let start = offset
+    for letter in word.utf8 where !take(letter) { throw mistake(.letter(letter, of: word)) }
+    return Tree(literal: value, at: start..<offset)
   }
 }

@@ -10,10 +10,11 @@ public final class Pattern: Sendable {
   public let groupCount: Int
 
   /// Throws the reason worded as in Go's `regexp`, as in ``error parsing regexp: missing closing ): `(` ``.
-  public init(_ text: String) throws(PatternError) {
+  /// Compiling is given up when the program would take more than `memoryMax` bytes, which also bounds its time.
+  public init(_ text: String, memoryMax: Int = 8 << 20) throws(PatternError) {
     guard text.utf8.count <= Self.maximumBytes else { throw PatternError(reason: "expression too large", part: "") }
     let bytes = Array(text.utf8)
-    let handle = unsafe Handle(cpatterns_compile(bytes, bytes.count))
+    let handle = unsafe Handle(cpatterns_compile(bytes, bytes.count, Int64(memoryMax)))
     self.handle = handle
     groupCount = unsafe Int(cpatterns_groups(handle.pattern))
     let code = unsafe cpatterns_get_error(handle.pattern)

@@ -10,9 +10,9 @@ import csv
 import re
 import shlex
 
-from harness import Agent, Failure, sandbox, wait
+from harness import Agent, Authority, Failure, sandbox, wait
 
-from . import known, table, world
+from . import calls, known, table, world
 
 
 def shorten(status, data, is_stream):
@@ -63,10 +63,10 @@ def is_refusal(answer):
     return answer.startswith(("403", "500 Unknown allocation")) or answer in ("200 []", "200 null")
 
 
-def start(options, capabilities):
-    agent = Agent(shlex.split(options.agent), "server", "127.0.0.1", world.SETTINGS).start()
+def start(options, capabilities, settings="", context=None):
+    agent = Agent(shlex.split(options.agent), "server", "127.0.0.1", world.SETTINGS + settings).start()
     wait("a leader with a root key", lambda: agent.request("/.well-known/jwks.json")[2].count(b"kid"))
-    return world.World(agent, capabilities)
+    return world.World(agent, capabilities, context)
 
 
 def replay(options):
@@ -97,14 +97,29 @@ def replay(options):
     return 1 if counts["DIFFERENT"] or not counts else 0
 
 
+def replay_calls(options):
+    settings, contexts = "", {}
+    if options.tls:
+        authority = Authority([options.tls], "authority")
+        roles = {"tls-client": ["client"], "tls-server": ["server"], "tls-foreign": ["server", "other"]}
+        contexts = {column: authority.issue(*role).context() for column, role in roles.items()}
+        settings = authority.issue("server").block(http=False, verify_https_client=False)
+    place = start(options, [], settings, contexts.get("tls-client"))
+    return calls.replay(place, options.calls, contexts, options.only, options.verbose)
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--agent", default=str(sandbox.ROOT / ".build/debug/nomadd"), help="the words that start it")
     parser.add_argument("--corpus", metavar="authorisation.tsv")
+    parser.add_argument("--calls", metavar="authorisation-rpc.tsv", help="the same for RPC")
+    parser.add_argument("--tls", metavar="NOMAD", help="with --calls: certificates, made by this command")
     parser.add_argument("--only", default="", help="a regular expression for the routes")
     parser.add_argument("--verbose", action="store_true", help="also list the cells that differ only in their text")
     options = parser.parse_args()
     sandbox.enter()
+    if options.calls:
+        return replay_calls(options)
     if options.corpus:
         return replay(options)
     place = start(options, [])

@@ -55,8 +55,9 @@ def rules(capability):
 
 
 class World:
-    def __init__(self, agent, capabilities):
-        self.agent, self.numbers, self.fresh = agent, itertools.count(), {}
+    def __init__(self, agent, capabilities, context=None):
+        """`context` has the certificate of the played nodes, if the server demands one."""
+        self.agent, self.context, self.numbers, self.fresh, self.records = agent, context, itertools.count(), {}, {}
         agent.token = agent.ask("acl/bootstrap", method="PUT")["SecretID"]
         self.tokens = {"none": "", "unknown": str(uuid.uuid4()), "garbled": "nonsense", "management": agent.token}
         for name, text in (COLUMNS | {f"single {each}": rules(each) for each in capabilities}).items():
@@ -68,6 +69,7 @@ class World:
             self.things[name], self.tokens[name], self.tokens[f"{name}-jwt"] = self.register(pool)
         self.add_jobs()
         self.things |= {"policy": "auth-ns-read", "accessor": self.token()["AccessorID"], "role": self.role()}
+        self.things["key"] = agent.ask("operator/keyring/keys")[0]["KeyID"]
         self.rule()
         time.sleep(max(0, expiry - time.monotonic()))
 
@@ -116,7 +118,7 @@ class World:
         return self.agent.ask(path, body, "PUT")
 
     def as_node(self, method, **fields):
-        return rpc.call(self.agent.address, method, self.tokens["node"], **fields)
+        return rpc.call(self.agent.address, method, self.tokens["node"], self.context, **fields)
 
     def name(self):
         return f"auth-x{next(self.numbers)}"
@@ -174,11 +176,10 @@ class World:
     def allocation(self, job):
         return wait("an allocation", lambda: self.agent.ask(f"job/{job}/allocations"), pause=0.01)[0]
 
-    def register(self, pool):
-        """Plays a node that keeps no connection. Returns its ID, its secret and its signed identity."""
+    def record(self, pool):
         node, secret = str(uuid.uuid4()), str(uuid.uuid4())
         cores = [{"ID": 0, "BaseSpeed": 100000, "MaxSpeed": 100000, "Grade": True}]
-        record = {
+        return {
             "ID": node, "SecretID": secret, "Name": self.name(), "Datacenter": "dc1", "NodePool": pool,
             "Status": "initializing", "HTTPAddr": "127.0.0.1:1",
             "Attributes": {"kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "1.11.3"},
@@ -189,6 +190,12 @@ class World:
                 "Networks": [{"Mode": "host", "Device": "lo", "IP": "127.0.0.1", "CIDR": "127.0.0.1/32"}],
             },
         }
-        identity = rpc.call(self.agent.address, "Node.Register", Node=record).get("SignedIdentity")
-        rpc.call(self.agent.address, "Node.UpdateStatus", secret, NodeID=node, Status="ready")
+
+    def register(self, pool):
+        """Plays a node that keeps no connection. Returns its ID, its secret and its signed identity."""
+        record = self.record(pool)
+        node, secret = record["ID"], record["SecretID"]
+        self.records[node] = record
+        identity = rpc.call(self.agent.address, "Node.Register", "", self.context, Node=record).get("SignedIdentity")
+        rpc.call(self.agent.address, "Node.UpdateStatus", secret, self.context, NodeID=node, Status="ready")
         return node, secret, identity

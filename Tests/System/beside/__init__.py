@@ -6,7 +6,7 @@ virtual host of its own, so that it is not trusted for being local. This needs r
 import argparse
 import os
 
-from harness import sandbox
+from harness import Authority, sandbox
 
 from . import access, access_answers, change_over, clients
 from .hosts import Site
@@ -24,6 +24,7 @@ def options():
     parser.add_argument("--nomad", metavar="PATH", required=True, help="HashiCorp's program, 1.1 or later")
     parser.add_argument("--bin", metavar="DIR", default=".build/dist", help="directory of nomadd")
     parser.add_argument("--part", choices=PARTS, action="append", help="run only this part")
+    parser.add_argument("--secure", action="store_true", help="with ACLs, and TLS on RPC; needs Nomad 1.11")
     parser.add_argument("--keep", action="store_true", help="keep the logs even if all checks pass")
     parser.add_argument("--play", help=argparse.SUPPRESS)
     return parser.parse_args()
@@ -34,6 +35,11 @@ def main():
     if not wanted.play:
         return any([sandbox.run("--play", part, keep=wanted.keep) for part in wanted.part or PARTS])
     site = Site(wanted.play, wanted.nomad, os.path.join(wanted.bin, "nomadd"))
+    if wanted.secure:
+        site.authority = Authority([wanted.nomad], "authority")
+        if not wanted.play.startswith("acl-"):
+            access.enable(site)
+            site.prepare = access.bootstrap
     PARTS[wanted.play](site)
     print(f"{wanted.play}: {sum(site.results)} of {len(site.results)} checks pass with {site.version_text}")
     return not all(site.results)

@@ -34,7 +34,8 @@ def run(site, are_nomad):
     region = Region(site, servers, [site.client(number, are_nomad, servers) for number in (101, 102)])
     if not site.check("clients register", region.form) or not site.check("service job", region.roll_out):
         return
-    far = [site.server(11, False, [1], 1, "north"), site.server(12, True, [1], 1, "south")]
+    home = 'authoritative_region = "global"' if site.token else ""
+    far = [site.server(11, False, [1], 1, "north", home), site.server(12, True, [1], 1, "south", home)]
     site.check("batch job", region.run_batch)
     site.check("system job", region.run_system)
     site.check("rolling update", region.roll_out)
@@ -47,6 +48,10 @@ def run(site, are_nomad):
                        lambda: [step(server, region.instance("web")) for server in entries])
     site.check("everyday commands", commands, region, servers[0])
     site.check("everyday commands through another region", commands, region, far[0])
+    if site.token:
+        site.check("a template reads only what its task may", forbidden_template, region)
+        site.check("a user's token gives only its capabilities", narrow_token, region)
+        site.check("node identity get and renew", renew_identity, region)
     site.check("kill -9 of all servers: the same processes", region.undisturbed, region.restart, servers)
     site.check("kill -9 of the clients: the same processes", region.undisturbed, region.restart, region.clients)
     site.check("templates still follow", region.change_variable, since=(1, 4))
@@ -106,6 +111,38 @@ def commands(region, server):
     for since, line, text in COMMANDS:
         if region.site.version >= since:
             expect_in(server.command(line.format(**names)), text)
+
+
+def forbidden_template(region):
+    region.command("var put other word=hush")
+    template = r'{{ with nomadVar \"other\" }}{{ .word }}{{ end }}'
+    region.command("job run -detach -", job_file("curious", template=template))
+    eventually(lambda: expect(any("Permission denied" in each.log.read_text() for each in region.clients), True))
+    expect(region.running("curious"), [])
+    rules = 'namespace "default" {\nvariables {\npath "other" { capabilities = ["read"] }\n}\n}'
+    region.command("acl policy apply -namespace default -job curious curious -", rules)
+    allocation = eventually(lambda: region.instance("curious"))
+    expect(region.command(f"alloc fs {allocation} main/local/file"), "hush")
+    region.command("job stop -purge curious")
+
+
+def narrow_token(region):
+    allocation, server = region.instance("web"), region.servers[0]
+    rules = 'namespace "default" { capabilities = ["read-job", "read-logs", "alloc-exec"] }'
+    region.ask("acl/policy/narrow", {"Name": "narrow", "Rules": rules})
+    token = region.ask("acl/token", {"Type": "client", "Policies": ["narrow"]})["SecretID"]
+    eventually(lambda: expect_in(server.command(f"alloc logs -token {token} {allocation}"), "started"))
+    expect_in(server.command(f"alloc fs -token {token} {allocation}", status=1), "Permission denied")
+    # raw_exec has no isolation, and so needs alloc-node-exec.
+    expect_in(server.command(f"alloc exec -token {token} {allocation} /bin/true", status=1), "Permission denied")
+
+
+def renew_identity(region):
+    node = region.node(region.clients[0])
+    before = region.command(f"node identity get {node}")
+    expect_in(before, f"node:global:default:{node}:default")
+    region.command(f"node identity renew {node}")
+    eventually(lambda: expect(region.command(f"node identity get {node}") == before, False))
 
 
 def purge(region):

@@ -18,6 +18,13 @@ class Site:
         found = re.search(r"Nomad v(\d+)\.(\d+)\.\d+", subprocess.check_output([nomad, "version"], text=True))
         self.version_text, self.version = found[0], (int(found[1]), int(found[2]))
         self.has_variables = self.version >= (1, 4)
+        # For TLS on RPC, and what to do with the first server before it can be asked anything.
+        self.authority, self.prepare = None, None
+
+    def tls(self, role, region="global"):
+        if not self.authority:
+            return ""
+        return self.authority.issue(role, region).block(http=False, verify_https_client=False)
 
     def check(self, title, step, *arguments, since=(1, 1)):
         """Runs one check, prints its line, and returns whether it passed."""
@@ -47,10 +54,10 @@ class Site:
                 retry_join = {json.dumps([f"10.0.0.{each}" for each in known])}
                 retry_interval = "1s"
               }}
-            }}""")
+            }}""", self.tls("server", region))
 
     def client(self, number, is_nomad, servers):
-        return Host(self, number, is_nomad, client_role(number, servers))
+        return Host(self, number, is_nomad, client_role(number, servers), self.tls("client"))
 
 
 def client_role(number, servers, more=""):
@@ -78,18 +85,18 @@ def client_role(number, servers, more=""):
 class Host(Agent):
     """A running agent of either program, on a machine of its own."""
 
-    def __init__(self, site, number, is_nomad, role):
+    def __init__(self, site, number, is_nomad, role, tls=""):
         self.site, self.number, self.is_nomad, self.role = site, number, is_nomad, role
         name, address = f"{'nomad' if is_nomad else 'nomadd'}-{number}", f"10.0.0.{number}"
         program = [site.nomad, "agent"] if is_nomad else [site.nomadd]
         super().__init__([*sandbox.add_machine(name, address), *program], name, address)
-        self.token = site.token
+        self.token, self.tls = site.token, tls
         self.start()
 
     def start(self):
         alone = "consul {\nauto_advertise = false\nserver_auto_join = false\nclient_auto_join = false\n}"
         self.settings = (alone if self.is_nomad else f'trusted_networks = ["{sandbox.ADDRESS}/32"]') + "\n" + self.role
-        self.settings += "\n" + self.site.common
+        self.settings += f"\n{self.site.common}\n{self.tls}"
         super().start()
 
     def follow(self, line, output):

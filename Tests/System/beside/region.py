@@ -94,6 +94,9 @@ class Region:
         eventually(lambda: expect(sorted(processes().values()), sorted(each["ID"] for each in self.running())))
 
     def form(self):
+        if self.site.prepare:
+            self.site.prepare(self.servers[0])
+            self.site.prepare = None
         self.await_voters()
         self.await_clients()
 

@@ -1,4 +1,4 @@
-"""Nomad's RPC without TLS and without yamux, and as much MessagePack as that needs."""
+"""Nomad's RPC without yamux, and as much MessagePack as that needs."""
 import socket
 import struct
 
@@ -46,9 +46,18 @@ def unpack(file):
     return file.read(length).decode(errors="replace")
 
 
-def call(address, method, token="", **fields):
+def connect(address, context=None):
+    """A connection to the RPC port; with an ssl.SSLContext, inside TLS."""
+    connection = socket.create_connection((address, 4647), timeout=20)
+    if context is None:
+        return connection
+    connection.sendall(b"\x04")
+    return context.wrap_socket(connection)
+
+
+def call(address, method, token="", context=None, **fields):
     """Returns the reply of the server at `address`, on a connection of its own, or raises RPCError."""
-    with socket.create_connection((address, 4647), timeout=20) as connection:
+    with connect(address, context) as connection:
         body = {"Region": "global", "Namespace": "default", "AuthToken": token} | fields
         connection.sendall(b"\x01" + pack({"ServiceMethod": method, "Seq": 1}) + pack(body))
         file = connection.makefile("rb")

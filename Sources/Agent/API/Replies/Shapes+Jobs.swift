@@ -25,17 +25,6 @@ extension Shapes {
 
   /// A reply that includes the metadata of a query.
   static let withMeta = Shape.fields(["NextToken": .string])
-  // nomadd's servers send the reply of a registration for all changes to jobs; the others have fewer fields.
-  static let deregistration = Shape.fields([
-    "NextToken": .string, "VolumeEvalID": .string, "VolumeEvalIndex": .integer, "Warnings": .hidden,
-  ])
-  static let change = Shape.record([
-    "JobModifyIndex": .hidden, "KnownLeader": .hidden, "LastContact": .hidden, "Warnings": .hidden,
-  ])
-  static let allocationStop = Shape.record([
-    "EvalCreateIndex": .hidden, "JobModifyIndex": .hidden, "KnownLeader": .hidden, "LastContact": .hidden,
-    "Warnings": .hidden,
-  ])
 
   /// The metadata of a variable, and its items if the caller may see them.
   static let variable = Shape.record(

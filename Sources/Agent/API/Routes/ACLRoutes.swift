@@ -8,7 +8,10 @@ import Wire
 extension APIRequest {
   static let aclRoutes: [Route] =
     tokenRoutes + policyRoutes + roleRoutes + loginRoutes + [
-      Route(.any, "/v1/acl/*rest", .agent(.anyone, unknownACLPath), "")
+      Route(
+        .write, "/v1/acl/identity/client-introduction-token", .rpc(.aclCreateClientIntroductionToken, introduce),
+        "Makes a token with which new nodes may register. Works without ACLs, too."),
+      Route(.any, "/v1/acl/*rest", .agent(.anyone, unknownACLPath), ""),
     ]
 
   private static let tokenRoutes: [Route] = [
@@ -129,6 +132,18 @@ extension APIRequest {
     let secret = try OneTimeToken(posted: http.body).secretID
     return try write(.whole(.fields(["Index": .unsigned, "Token": ACLToken.shape]), .index)) {
       $0.add("OneTimeSecretID", secret)
+    }
+  }
+
+  private func introduce() throws(APIFailure) -> RouteAction {
+    let body = try RequestBody(http.body, type: "ACLCreateClientIntroductionTokenRequest")
+    var lifetime = body.any("TTL").integer
+    if lifetime == nil { lifetime = try body.duration("TTL").nanoseconds }
+    let (name, pool) = (try body.string("NodeName"), try body.string("NodePool"))
+    return try write(.whole(.any, .none)) {
+      $0.add("NodeName", name)
+      $0.add("NodePool", pool)
+      $0.add("TTL", JSONValue.integer(lifetime ?? 0))
     }
   }
 

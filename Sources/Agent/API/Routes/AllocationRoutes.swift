@@ -1,6 +1,7 @@
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// Allocations and evaluations.
 extension APIRequest {
@@ -70,7 +71,7 @@ extension APIRequest {
     let skipsDelay = try flag("no_shutdown_delay")
     let reschedules = try flag("reschedule")
     try checkAllocationID()
-    return try write(.whole(Shapes.allocationStop, .index)) {
+    return try write(.whole(AllocationStopReply.shape, .index)) {
       $0.add("AllocID", id)
       $0.add("NoShutdownDelay", skipsDelay)
       $0.add("Reschedule", reschedules)
@@ -115,7 +116,7 @@ extension APIRequest {
     let hasIDs = ids?.isEmpty == false
     if !hasIDs, filter.isEmpty { throw APIFailure("evals must be deleted by either ID or filter", status: 400) }
     if hasIDs, !filter.isEmpty { throw APIFailure("evals cannot be deleted by both ID and filter", status: 400) }
-    return try write(.whole(.any, .index)) {
+    return try write(.whole(EvaluationDeletionReply.shape, .index)) {
       $0.add("EvalIDs", ids)
       $0.add("Filter", filter)
     }

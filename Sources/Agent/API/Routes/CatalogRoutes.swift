@@ -25,6 +25,7 @@ extension APIRequest {
     Route(.get, "/v1/volumes?type=csi", .rpc(.csiVolumeList, volumes), "Lists CSI volumes."),
     Route(refusing: "/v1/volumes?type", .get, with: .notFound),
     Route(.get, "/v1/volumes", .rpc(.csiVolumeList, volumesWithoutType), "The same."),
+    Route(refusing: "/v1/volumes", .write, with: .noVolumes),
     Route(refusing: "/v1/volumes/*rest", with: .noVolumes),
     Route(refusing: "/v1/volume/*rest", with: .noVolumes),
   ]

@@ -10,10 +10,10 @@ extension APIRequest {
     Route(
       .any, "/v1/client/gc", .rpc(.clientAllocationsCollectAll, collectAll),
       "Removes the directories of a node's ended allocations."),
-    Route(.get, "/v1/client/metadata", .rpc(.nodeMetaRead, readMeta), "Shows the metadata of a node."),
+    Route(.get, "/v1/client/metadata", .rpc(.nodeMetaRead, describeNode), "Shows the metadata of a node."),
     Route(.post, "/v1/client/metadata", .rpc(.nodeMetaApply, applyMeta), "Changes it while the node runs."),
-    Route(refusing: "/v1/client/identity", with: .noIdentities),
-    Route(refusing: "/v1/client/identity/*rest", with: .noIdentities),
+    Route(.get, "/v1/client/identity", .rpc(.nodeIdentityGet, describeNode), "Shows what the identity of a node says."),
+    Route(.write, "/v1/client/identity/renew", .rpc(.nodeIdentityRenew, renewIdentity), "Has the node get a new one."),
 
     Route(
       .any, "/v1/client/allocation/:id/stats", .rpc(.clientAllocationsStats, allocationStatistics),
@@ -27,7 +27,10 @@ extension APIRequest {
       .any, "/v1/client/allocation/:id/gc", .rpc(.clientAllocationsCollect, collect),
       "Removes the directory of an ended allocation."),
     Route(.any, "/v1/client/allocation/:id/exec", .upgrade(.allocationsExec, exec), "Runs a command in a task."),
-    Route(.any, "/v1/client/allocation/:id/pause", .agent(.anyone, pause), "Fails: Nomad Enterprise only."),
+    Route(.get, "/v1/client/allocation/:id/pause", .agent(.namespace([.readJob]), pause), "Nomad Enterprise only."),
+    Route(
+      .write, "/v1/client/allocation/:id/pause", .agent(.namespace([.submitJob, .pauseAllocation]), pause),
+      "Nomad Enterprise only."),
     Route(
       .any, "/v1/client/allocation/:id/snapshot", .stream(.fileSystemStream, diskSnapshot),
       "Sends the ephemeral disk as a tar archive."),
@@ -62,8 +65,14 @@ extension APIRequest {
     }
   }
 
-  private func readMeta() throws(APIFailure) -> RouteAction {
+  private func describeNode() throws(APIFailure) -> RouteAction {
     let node = try node()
+    return try read(.whole(.any, .none), ofNode: node) { $0.add("NodeID", node) }
+  }
+
+  private func renewIdentity() throws(APIFailure) -> RouteAction {
+    let named = http.body.isEmpty ? "" : try RequestBody(http.body, type: "NodeIdentityRenewReq").string("NodeID")
+    let node = try node(or: named)
     return try read(.whole(.any, .none), ofNode: node) { $0.add("NodeID", node) }
   }
 
@@ -309,9 +318,4 @@ extension APIRequest {
       $0.add("Follow", follows)
     }
   }
-}
-
-extension APIFailure {
-  fileprivate static let noIdentities = APIFailure(
-    "nomadd does not issue node identities; nodes use their secret", status: 501)
 }

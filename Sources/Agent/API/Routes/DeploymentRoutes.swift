@@ -1,6 +1,7 @@
 import Base
 import HTTP
 import Wire
+import Workload
 
 /// Deployments. Here the operation comes before the ID.
 extension APIRequest {
@@ -73,7 +74,7 @@ extension APIRequest {
       fields = try read(body)
     }
     try checkID("deployment lookup failed: ")
-    return try write(.whole(Shapes.change, .index)) {
+    return try write(.whole(DeploymentChangeReply.shape, .index)) {
       $0.add("DeploymentID", id)
       for (name, value) in fields { $0.add(name, value) }
     }

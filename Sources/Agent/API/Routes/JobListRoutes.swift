@@ -3,6 +3,7 @@ import Base
 import HTTP
 import JobRules
 import Wire
+import Workload
 
 /// Job lists, registration, and endpoints for jobs that are not stored yet.
 extension APIRequest {
@@ -33,7 +34,7 @@ extension APIRequest {
       ("PreserveCounts", try body.bool("PreserveCounts")), ("PreserveResources", try body.bool("PreserveResources")),
     ]
     let source = try submission(body)
-    return try write(.whole(Shapes.withMeta, .index), with: posted.parameters) {
+    return try write(.whole(JobRegistrationReply.shape, .index), with: posted.parameters) {
       posted.add(to: &$0)
       for (name, value) in flags { $0.add(name, value) }
       $0.add("JobModifyIndex", index)
@@ -84,10 +85,7 @@ extension APIRequest {
 
   private func validate() throws(APIFailure) -> RouteAction {
     let posted = try PostedJob(self, type: "JobValidateRequest")
-    let shape = Shape.fields([
-      "DriverConfigValidated": .bool, "Error": .string, "ValidationErrors": .list(.string), "Warnings": .string,
-    ])
-    return try write(.whole(shape, .none), with: posted.parameters) { posted.add(to: &$0) }
+    return try write(.whole(JobValidationReply.shape, .none), with: posted.parameters) { posted.add(to: &$0) }
   }
 
   private func parse() throws(APIFailure) -> RouteAction {

@@ -2,6 +2,7 @@ import Base
 import HTTP
 import JobRules
 import Wire
+import Workload
 
 /// One job and everything below it. The operation is taken from the end of the path, as in Nomad: an ID may contain
 /// slashes.
@@ -114,7 +115,7 @@ extension APIRequest {
   private func registerNamed() throws(APIFailure) -> RouteAction { try register(at: id) }
 
   private func launch() throws(APIFailure) -> RouteAction {
-    try write(.whole(Shapes.change, .index)) { $0.add("JobID", id) }
+    try write(.whole(EvaluationReply.shape, .index)) { $0.add("JobID", id) }
   }
 
   private func deregister() throws(APIFailure) -> RouteAction {
@@ -127,7 +128,7 @@ extension APIRequest {
     }
     try check(priority: priority)
     let skipsDelay = try flag("no_shutdown_delay")
-    return try write(.whole(Shapes.deregistration, .index)) {
+    return try write(.whole(JobDeregistrationReply.shape, .index)) {
       $0.add("JobID", id)
       $0.add("Purge", purges)
       $0.add("Global", isGlobal)
@@ -149,7 +150,7 @@ extension APIRequest {
         "EvalOptions", type: "JobEvaluateRequest.EvalOptions", goType: "api.EvalOptions")
       isForced = try options?.bool("ForceReschedule") ?? false
     }
-    return try write(.whole(Shapes.withMeta, .index)) {
+    return try write(.whole(JobRegistrationReply.shape, .index)) {
       $0.add("JobID", id)
       $0.add("EvalOptions", ["ForceReschedule": .bool(isForced)] as JSONValue)
     }
@@ -173,7 +174,7 @@ extension APIRequest {
   private func dispatch(
     _ payload: [UInt8]?, meta: [(key: String, value: String)]?, prefix: String, priority: Int64
   ) throws(APIFailure) -> RouteAction {
-    try write(.whole(Shapes.change, .index)) {
+    try write(.whole(JobDispatchReply.shape, .index)) {
       $0.add("JobID", id)
       $0.add("Payload", payload)
       $0.add("Meta", JSONValue(map: meta))
@@ -194,7 +195,7 @@ extension APIRequest {
   private func revert() throws(APIFailure) -> RouteAction {
     let (body, version) = try versionBody(type: "JobRevertRequest")
     let prior: JSONValue = body.has("EnforcePriorVersion") ? .unsigned(try body.unsigned("EnforcePriorVersion")) : nil
-    return try write(.whole(Shapes.withMeta, .all)) {
+    return try write(.whole(JobRegistrationReply.shape, .all)) {
       $0.add("JobID", id)
       $0.add("JobVersion", version)
       $0.add("EnforcePriorVersion", prior)
@@ -224,7 +225,7 @@ extension APIRequest {
       ("EnforceIndex", try body.bool("EnforceIndex")), ("Error", try body.bool("Error")),
       ("PolicyOverride", try body.bool("PolicyOverride")),
     ]
-    return try write(.whole(Shapes.withMeta, .index)) {
+    return try write(.whole(JobRegistrationReply.shape, .index)) {
       $0.add("JobID", id)
       $0.add("Count", count)
       $0.add("Target", JSONValue(map: target.filter { $0.key != "Job" } + [("Job", id)]))

@@ -132,13 +132,7 @@ extension SettingType where Value: FixedWidthInteger {
   /// Bytes, written with or without a unit.
   static var size: Self {
     SettingType<String>.text.converted(name: "size") { text throws(ValueRefusal) in
-      let units: [String: Double] = [
-        "": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12, "ki": 0x1p10, "mi": 0x1p20, "gi": 0x1p30, "ti": 0x1p40,
-      ]
-      let digits = text.prefix { $0.isNumber || $0 == "." }
-      guard let number = Double(digits),
-        let unit = units[text[digits.endIndex...].lowercased().filter { !" b".contains($0) }],
-        let bytes = Value(exactly: (number * unit).rounded())
+      guard let bytes = ByteSize.parse(text).flatMap({ Value(exactly: $0) })
       else { throw ValueRefusal("{path} is \(text.quoted), which is not a size; write it like \"100MB\"") }
       return bytes
     } back: { bytes in

@@ -1,4 +1,5 @@
 import Base
+import JSON
 import RPC
 import Wire
 import Workload
@@ -93,12 +94,18 @@ extension ClientMachine {
       return configuration.hostReport.map { .reply($0.reply(agentID: persisted.nodeID)) } ?? .error(HostReport.refusal)
     }
     var reply: [UInt8] = []
-    if method == .nodeIdentityGet || method == .nodeIdentityRenew {
-      let text =
-        persisted.signedIdentity.isEmpty
-        ? "nomadd clients have no node identity; they use their secret"
-        : "nomadd clients do not show their node identity; their heartbeats renew it"
-      return .error(RPCErrorText.coded(501, text))
+    if method == .nodeIdentityRenew {
+      heartbeats.renewIdentity(core)
+      reply.packMapHeader(0)
+      return .reply(reply)
+    }
+    if method == .nodeIdentityGet {
+      guard let claims = JSONValue(claimsOf: persisted.signedIdentity) else {
+        let text = "this node has no identity and presents its secret; `nomad node identity renew` gives it one"
+        return .error(RPCErrorText.coded(404, text))
+      }
+      (["Claims": claims] as JSONObject).packJob(into: &reply)
+      return .reply(reply)
     }
     guard method == .nodeMetaRead || method == .nodeMetaApply else {
       for id in core.allocations.garbage.map(\.id) { core.emit(core.allocations.collect(id)) }

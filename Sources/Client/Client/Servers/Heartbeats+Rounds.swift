@@ -71,9 +71,11 @@ extension Heartbeats {
 
   private func request(of round: Round, _ core: ClientCore) -> [UInt8] {
     var write = WriteRequest(region: core.configuration.region)
-    // A node that is unknown to the region must register without a token.
-    write.authToken =
-      round.kind == .registration && !core.status.isRegistered ? core.persisted.signedIdentity : core.token
+    write.authToken = core.token
+    // A region that does not know the node would refuse its secret.
+    if round.kind == .registration, !core.status.isRegistered, core.persisted.signedIdentity.isEmpty {
+      write.authToken = skipsIntroduction ? "" : core.configuration.introductionToken
+    }
     var plain: [UInt8] = []
     switch round.kind {
     case .registration: node(status: round.nodeStatus, core).encodeRegister(write, into: &plain)
@@ -81,9 +83,13 @@ extension Heartbeats {
       NodeStatusUpdate(core.persisted.nodeID, status: round.nodeStatus).pack(with: write, into: &plain)
     }
     let cluster = wantedCluster(core)
-    guard !cluster.isEmpty else { return plain }
+    guard !cluster.isEmpty || wantsIdentity else { return plain }
+    let patched = try? [UInt8].patched(plain.bytes) { patch in
+      if !cluster.isEmpty { patch.set("\(ClusterMismatch.field)", text: cluster) }
+      if wantsIdentity { patch.set("ForceIdentityRenewal") { $0.pack(true) } }
+    }
     // Our own encoding is always a map.
-    return (try? [UInt8].patched(plain.bytes) { $0.set("\(ClusterMismatch.field)", text: cluster) }) ?? plain
+    return patched ?? plain
   }
 
   private func node(status: String, _ core: ClientCore) -> NodeDescription {
@@ -192,7 +198,10 @@ extension Heartbeats {
     probes.forget(address)
     // Without a leader the region may be only a fragment, so the other servers are looked up in advance.
     if response.leaderRPCAddress.isEmpty { requestResolution(&core) }
-    if !response.signedIdentity.isEmpty { keep(identity: response.signedIdentity, &core) }
+    if !response.signedIdentity.isEmpty {
+      wantsIdentity = false
+      keep(identity: response.signedIdentity, &core)
+    }
     let period = Self.period(response.heartbeatTTL)
     switch kind {
     case .registration:
@@ -254,6 +263,13 @@ extension Heartbeats {
       keep(identity: "", &core)
       nextRound = core.now
     case .registration, .heartbeat:
+      if text.contains(ServerFailure.permissionDenied) {
+        skipsIntroduction.toggle()
+        effects.log.logSparingly(
+          .error, ClientCore.logModule,
+          "the servers refuse this node: it needs a client certificate of their region, or a valid introduction token",
+          ["remedy": "run `nomad node intro create`, and pass the token as NOMAD_CLIENT_INTRO_TOKEN"], at: core.now)
+      }
       if text.contains(NodeIDTaken.prefix), core.isCopy { core.emit(.newIdentityNeeded) }
       let wait = backoff.next(using: &effects.random)
       nextRound = core.now + wait

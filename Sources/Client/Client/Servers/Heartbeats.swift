@@ -45,6 +45,10 @@ struct Heartbeats: Sendable {
   var announcedStatus = "ready"
   /// As last reported by the servers.
   var eligibility = "eligible"
+  /// An operator has asked for a new identity, and none has arrived since.
+  var wantsIdentity = false
+  /// The last registration was refused with the introduction token, which a known node does not need.
+  var skipsIntroduction = false
 
   /// The shell's answers to `.resolve`, one row per name.
   var resolved: [(name: String, addresses: [SocketAddress])] = []
@@ -89,6 +93,12 @@ struct Heartbeats: Sendable {
   /// The node's description has changed, and is registered again.
   mutating func revise(_ core: ClientCore) {
     nodeRevision += 1
+    if core.status.isRegistered, round == nil { nextRound = core.now }
+  }
+
+  /// Asks for a new identity with a heartbeat that is sent at once.
+  mutating func renewIdentity(_ core: ClientCore) {
+    wantsIdentity = true
     if core.status.isRegistered, round == nil { nextRound = core.now }
   }
 

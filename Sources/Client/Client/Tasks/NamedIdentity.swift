@@ -47,15 +47,21 @@ enum NamedIdentity {
 
   /// Nil if it never expires. Without `now` the token counts as new, so the servers' clocks need not agree with ours.
   static func timeToRenewal(of token: String, at now: WallTime? = nil) -> Interval? {
-    let part = token.split(separator: ".").dropFirst().first ?? ""
-    let text =
-      String(part.map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 }) + String(repeating: "=", count: -part.count & 3)
-    guard let claims = try? JSONValue(parsing: Base64.decode(text)),
+    guard let claims = JSONValue(claimsOf: token),
       let start = claims["iat"]?.integer, let end = claims["exp"]?.integer
     else { return nil }
     let half = min(max(1, (end &- start) / 2), 365 * 86400)
     let age = now.map { $0.unixSeconds &- start } ?? 0
     return .seconds(half - min(max(0, age), half))
+  }
+}
+
+extension JSONValue {
+  /// What a JSON Web Token says, unverified.
+  init?(claimsOf token: String) {
+    let part = token.utf8.split(separator: UInt8(ascii: ".")).dropFirst().first
+    guard let part, let claims = try? JSONValue(parsing: Base64.decodeFromURL(Array(part)[...])) else { return nil }
+    self = claims
   }
 }
 

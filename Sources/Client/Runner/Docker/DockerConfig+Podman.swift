@@ -62,15 +62,12 @@ extension DockerConfig {
     return result
   }
 
-  /// A number with `b`, `k`, `m` or `g`; without, bytes.
+  /// A number with `b`, `k`, `m` or `g`; without, bytes. -1 lifts a limit.
   private static func bytes(_ name: String, _ value: DriverValue) throws(TaskFailure) -> Int64 {
     let text = try value.text(name).lowercased()
     guard !text.isEmpty else { return 0 }
-    let digits = text.prefix { $0.isNumber || $0 == "-" }
-    let shifts: [Substring: Int64] = ["": 0, "b": 0, "k": 10, "kb": 10, "m": 20, "mb": 20, "g": 30, "gb": 30]
-    guard let number = Int64(digits), let shift = shifts[text[digits.endIndex...]], number >= -1,
-      number <= Int64.max >> shift
+    guard let size = text == "-1" ? -1 : ByteSize.parse(text, kilo: 1024)
     else { throw TaskFailure(.driver, "\(name) is \(text.quoted), which is not a size; write it like \"64m\"") }
-    return number < 0 ? number : number << shift
+    return size
   }
 }

@@ -1,11 +1,10 @@
+import JSON
+
 /// `jsondecode`: numbers keep all their digits.
 enum JSONText {
   static func value(_ text: String) throws(FunctionError) -> Value {
-    do {
-      return value(try JSONNodeReader.document(SourceText(name: "", bytes: Array(text.utf8))))
-    } catch {
-      throw .call(error.brief)
-    }
+    let source = SourceText(name: "", bytes: Array(text.utf8))
+    do { return value(try JSONNode(source)) } catch { throw .call(error.brief(in: source)) }
   }
 
   private static func value(_ node: JSONNode) -> Value {

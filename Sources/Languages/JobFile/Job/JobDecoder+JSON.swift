@@ -1,3 +1,5 @@
+import JSON
+
 /// HCL's JSON syntax: members are arguments or blocks, depending on context; strings are templates.
 extension JobDecoder {
   mutating func items(of body: Body, _ schema: BodySchema) -> [Body.Item] {

@@ -135,7 +135,7 @@ extension JobDecoder {
     return value
   }
 
-  private mutating func free(_ body: Body, in scope: Scope) -> JSONValue {
+  mutating func free(_ body: Body, in scope: Scope) -> JSONValue {
     if let node = body.json { return known(expression(from: node), in: scope) ?? .null }
     var members: [JSONObject.Member] = []
     var blocks: [String: [JSONValue]] = [:]

@@ -115,10 +115,10 @@ extension Body {
       return Parser.body(of: source)
     }
     do {
-      let node = try JSONNodeReader.document(source)
+      let node = try JSONNode(source)
       return (Body(start: node.range, json: node), [])
     } catch {
-      return (Body(), [Diagnostic(error.summary, error.detail, at: source.place(error.range))])
+      return (Body(), [error.diagnostic(in: source)])
     }
   }
 }

@@ -1,3 +1,5 @@
+import JSON
+
 /// Arguments and blocks between braces, or a whole file, as they were written.
 struct Body: Sendable {
   struct Argument: Sendable {

@@ -31,8 +31,8 @@ typedef enum {
   cpatterns_too_large,
 } cpatterns_error;
 
-/// Never NULL; the caller frees it. A pattern with an error matches nothing.
-cpatterns_pattern *cpatterns_compile(const uint8_t *text, size_t count);
+/// Never NULL; the caller frees it. A pattern with an error matches nothing. It may take `memory` bytes.
+cpatterns_pattern *cpatterns_compile(const uint8_t *text, size_t count, int64_t memory);
 void cpatterns_free(cpatterns_pattern *pattern);
 
 cpatterns_error cpatterns_get_error(const cpatterns_pattern *pattern);

@@ -141,7 +141,7 @@ struct Dispatcher {
   /// Nomad's commands that are not implemented here, each with what to use instead.
   private static let unavailable: KeyValuePairs<String, String> = [
     "plugin": "", "quota": "", "recommendation": "", "sentinel": "", "license": "",
-    "setup": "", "node identity": "", "node intro": "", "operator client-state": "",
+    "setup": "", "operator client-state": "",
     "operator utilization": "", "operator snapshot redact": "", "volume init": "", "volume claim": "",
     "volume deregister": "", "volume detach": "", "volume snapshot": "",
     "operator debug": " See 'nomad operator quorum', 'nomad agent-info' and 'nomad monitor'.",
@@ -189,6 +189,7 @@ struct Dispatcher {
     "namespace": "Interact with namespaces", "service": "Interact with registered services",
     "node pool": "Interact with node pools", "job tag": "Manage job version tags", "var": "Interact with variables",
     "server": "Interact with servers", "node": "Interact with nodes", "node meta": "Interact with node metadata",
+    "node identity": "Interact with node identities", "node intro": "Tooling for managing node introduction tokens",
     "operator": "Provides cluster-level tools for Nomad operators", "system": "Interact with the system API",
     "system reconcile": "Perform system reconciliation tasks", "operator raft": "Provides access to the Raft subsystem",
     "operator autopilot": "Provides tools for modifying Autopilot configuration",

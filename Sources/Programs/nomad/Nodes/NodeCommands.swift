@@ -17,7 +17,7 @@ enum NodeCommands {
           .init("self", help: "Use the local node."),
         ], run: eligibility),
       config, config.formerly("client-config"), NodeMetaCommands.read, NodeMetaCommands.apply,
-    ]
+    ] + NodeIdentityCommands.all
   }
 
   // MARK: Eligibility

@@ -2,7 +2,7 @@ import Base
 import HTTP
 import JobFile
 
-/// Files in the configuration language that are not jobs: variables and namespaces.
+/// Files in the configuration language that are not jobs: variables, namespaces, node pools and volumes.
 enum SettingsFile {
   struct Failure: Error {
     var text: String
@@ -22,34 +22,11 @@ enum SettingsFile {
   }
 
   /// Returns arguments and blocks as they are named in the file.
-  ///
-  /// The `config` block of a task accepts any content, so the file is read as one.
   static func read(_ bytes: [UInt8], name: String) throws(Failure) -> JSONValue {
-    let head = "job \"x\" {\ngroup \"x\" {\ntask \"x\" {\ndriver = \"x\"\nconfig {\n"
     var seed = SystemRandomNumberGenerator()
-    let request = JobFileRequest(
-      name: name, bytes: Array(head.utf8) + bytes + Array("\n}\n}\n}\n}\n".utf8),
-      random: RandomSource(seed: seed.next()))
-    switch request.parse() {
-    case .failure(let error): throw Failure(text: renumbered(error.text, in: name, by: head.count { $0 == "\n" }))
-    case .success(let job):
-      let group = JSONValue.object(job).rows("TaskGroups").first ?? nil
-      return group.rows("Tasks").first?["Config"] ?? nil
+    do { return try FreeFormFile.content(of: bytes, name: name, random: RandomSource(seed: seed.next())) } catch {
+      throw Failure(text: error.text)
     }
-  }
-
-  /// Takes the added lines out of the places in a message: `name:line,column-column`, or `-line,column` at the end.
-  private static func renumbered(_ message: String, in name: String, by added: Int) -> String {
-    let parts = message.split(separator: name + ":", omittingEmptySubsequences: false)
-    let rest = parts.dropFirst().map { part in
-      let place = part.prefix { $0.isNumber || $0 == "," || $0 == "-" }
-      let ends = place.split(separator: "-", omittingEmptySubsequences: false).map { end in
-        guard let comma = end.firstIndex(of: ","), let line = Int(end[..<comma]) else { return String(end) }
-        return "\(max(1, line - added))" + end[comma...]
-      }
-      return ends.joined(separator: "-") + part[place.endIndex...]
-    }
-    return ([String(parts[0])] + rest).joined(separator: name + ":")
   }
 }
 

@@ -1,3 +1,4 @@
+import Base
 import Flags
 import HTTP
 
@@ -127,14 +128,7 @@ enum VolumeCommands {
 
   /// `10MiB`, `1.5 GB`, `2g` or a number.
   private static func bytes(_ text: String) throws(SettingsFile.Failure) -> Int64 {
-    let digits = text.prefix { $0.isNumber || $0 == "." }
-    var unit = text.dropFirst(digits.count).drop { $0 == " " }.lowercased()
-    if unit.hasSuffix("b") { unit.removeLast() }
-    let factors: [String: Double] = [
-      "": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12, "ki": 0x1p10, "mi": 0x1p20, "gi": 0x1p30, "ti": 0x1p40,
-    ]
-    guard let number = Double(digits), let factor = factors[unit],
-      let size = Int64(exactly: (number * factor).rounded())
+    guard let size = ByteSize.parse(text)
     else { throw SettingsFile.Failure(text: "\(text.goQuoted) is not a size, such as \"10GiB\"") }
     return size
   }

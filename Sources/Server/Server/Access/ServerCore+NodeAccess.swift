@@ -30,14 +30,14 @@ extension ServerCore {
     throw .refused("the node's identity is no longer valid: " + NodeService.notFoundText(for: body))
   }
 
-  /// The caller of `Node.Register`. A known node proves itself by the secret in its record, so its identity may have
-  /// expired. What a new node needs is decided by `NodeService`.
+  /// The caller of `Node.Register`. A known node proves itself by the secret in its record, so an expired identity counts as
+  /// none. What a new node needs is decided by `NodeService`.
   mutating func registrant(presenting token: String, _ body: RawSpan, from origin: Origin) throws(RequestError)
     -> Caller
   {
     var caller = Caller(address: origin.host, certificate: origin.certificate, identity: .anonymous, rights: .none)
-    if case .node(let id)? = authenticator.claims(of: token, in: replica.state)?.subject {
-      caller.identity = .node(id, isSigned: true)
+    if let claims = authenticator.claims(of: token, in: replica.state), case .node(let id) = claims.subject {
+      if claims.expiry >= now.wall.unixSeconds { caller.identity = .node(id, isSigned: true) }
       return caller
     }
     if let (identity, _) = try? authenticator.identify(token, in: replica.state, at: now.wall) {

@@ -126,7 +126,8 @@ extension ServerCore {
     // The connection will get the node's `alloc exec` sessions, with the tokens of their users.
     if request.method != .nodeUpdateStatus {
       let secret = names?.secret ?? request.body.text(at: "SecretID")
-      if let known = replica.state.node(id), known.secretID != secret { return }
+      // With ACLs, a node that is not in our state yet is remembered by a later request.
+      guard replica.state.node(id).map({ $0.secretID == secret }) ?? !configuration.acl.isEnabled else { return }
     } else if configuration.acl.isEnabled {
       // Without ACLs, heartbeats are checked on arrival.
       guard (try? caller(presenting: request.options.authToken, from: origin(of: session)))?.node == id else { return }

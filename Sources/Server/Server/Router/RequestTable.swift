@@ -189,9 +189,9 @@ struct RequestTable: Sendable {
 }
 
 /// What the caller of a proposal is told when its entry is applied.
-enum ProposalAnswer: Hashable, Sendable {
+enum ProposalAnswer: Sendable {
   case node(NodeAnswer)
-  case job(JobReply)
+  case reply(any WriteReply)
   /// No answer yet: another entry follows.
   case removal(JobRemoval)
   case variable(VariableAnswer)
@@ -208,6 +208,8 @@ enum ProposalAnswer: Hashable, Sendable {
   case updated
   /// `{}`
   case empty
+
+  var isRepeatable: Bool { if case .repeatable = self { true } else { false } }
 }
 
 enum NodeAnswer: Hashable, Sendable {

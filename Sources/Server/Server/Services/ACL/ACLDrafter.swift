@@ -145,6 +145,13 @@ struct ACLDrafter {
     for text in [\AuthMethod.type, \.tokenLocality, \.tokenNameFormat] where !posted[keyPath: text].isEmpty {
       method[keyPath: text] = posted[keyPath: text]
     }
+    // Whoever sends back what the API has shown does not know the secrets.
+    if let known = old?.settings {
+      if ["", "redacted"].contains(method.settings?.clientSecret) {
+        method.settings?.clientSecret = known.clientSecret
+      }
+      method.settings?.clientAssertion = known.clientAssertion
+    }
     if posted.tokenTTL != .zero { method.tokenTTL = posted.tokenTTL }
     if method.tokenNameFormat.isEmpty { method.tokenNameFormat = "${auth_method_type}-${auth_method_name}" }
     (method.createTime, method.modifyTime) = (old?.createTime ?? GoTime(now), GoTime(now))

@@ -53,9 +53,11 @@ enum AllocationReads {
     let found = id.flatMap(state.allocation)
     var showsJob = true
     if let found, let node = query.caller.node, found.nodeID.map({ NodeID($0) }) != node {
-      let pool = found.nodeID.flatMap { state.node(NodeID($0)) }?.nodePool
+      let pools = [found.nodeID.map { NodeID($0) }, node].map { $0.flatMap(state.node)?.nodePool ?? "" }.map {
+        $0.isEmpty ? "default" : $0
+      }
       guard
-        pool == state.node(node)?.nodePool
+        pools[0] == pools[1]
           || state.allocations(on: node).contains(where: { $0.previousAllocation == id })
       else { throw RequestError.unknownAllocation(request.id) }
       showsJob = false

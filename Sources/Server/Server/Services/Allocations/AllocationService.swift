@@ -85,7 +85,7 @@ struct AllocationService {
     transition.migrates = true
     if wanted.skipsShutdownDelay { transition.skipsShutdownDelay = true }
     if wanted.reschedules { transition.reschedules = true }
-    core.write(.allocationTransition, JobReply(evaluation: evaluation.id), caller, &effects) {
+    core.write(.allocationTransition, AllocationStopReply(evaluation.id), caller, &effects) {
       TransitionUpdate([(id, transition)], [evaluation]).pack($0, into: &$1)
     }
   }

@@ -100,9 +100,7 @@ struct DeploymentService {
       change.evaluation = evaluation
     }
     try decide(order, deployment, &change, state)
-    var answer = JobReply(evaluation: change.evaluation?.id)
-    answer.isForDeployment = true
-    answer.revertedVersion = change.job?.version
+    let answer = DeploymentChangeReply(change.evaluation?.id, revertedVersion: change.job?.version)
     core.write(type, answer, request.caller, &effects) { change.pack($0, into: &$1) }
     core.noteChange(to: [.job(deployment.jobKey)])
   }

@@ -50,8 +50,7 @@ extension EvaluationService {
 
   static func delete(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let ids = try deletable(StateQuery(request, core))
-    var answer = JobReply(evaluation: nil)
-    answer.deletedCount = ids.count
+    let answer = EvaluationDeletionReply(count: ids.count)
     var rest = ids[...]
     repeat {
       let part = Array(rest.prefix(Self.deletionsPerEntry))

@@ -71,32 +71,32 @@ struct JobDrafter: Sendable {
   mutating func register(_ request: JobRequest) throws(JobRejection) -> Result {
     guard let posted = request.job else { throw JobRejection("missing job for registration") }
     var (job, stored, warnings) = try admit(posted)
-    if request.flag("PolicyOverride") { try submitter?.requireOverride(in: job.namespace) }
-    if request.flag("EnforceIndex"),
+    if request.overridesPolicies { try submitter?.requireOverride(in: job.namespace) }
+    if request.enforcesIndex,
       let text = StoredJob.refusal(
-        of: request.unsigned("JobModifyIndex"), stored: state.job(job.key)?.jobModifyIndex)
+        of: request.modifyIndex, stored: state.job(job.key)?.jobModifyIndex)
     {
       throw JobRejection(text)
     }
     if let stored = stored.map(StoredJob.init) {
       if let text = stored.refusal(of: job) { throw JobRejection(text) }
-      stored.preserve(counts: request.flag("PreserveCounts"), resources: request.flag("PreserveResources"), in: &job)
-      if request.flag("PreserveCounts") { try checkLimits(of: job) }
+      stored.preserve(counts: request.preservesCounts, resources: request.preservesResources, in: &job)
+      if request.preservesCounts { try checkLimits(of: job) }
     }
     var draft = try draft(job)
-    draft.file = VersionService.submission(request.object("Submission"), limit: sourceBytesMax, warnings: &warnings)
+    draft.file = VersionService.submission(request.submission, limit: sourceBytesMax, warnings: &warnings)
     draft.warnings = warnings
-    draft.priority = request.integer("EvalPriority")
+    draft.priority = request.evaluationPriority
     return .draft(draft)
   }
 
   mutating func plan(_ request: JobRequest) throws(JobRejection) -> Result {
     guard let posted = request.job else { throw JobRejection("Job required for plan") }
     let (job, _, warnings) = try admit(posted)
-    if request.flag("PolicyOverride") { try submitter?.requireOverride(in: job.namespace) }
+    if request.overridesPolicies { try submitter?.requireOverride(in: job.namespace) }
     var draft = try draft(job)
     draft.warnings = warnings
-    draft.wantsDiff = request.flag("Diff")
+    draft.wantsDiff = request.wantsDiff
     if let periodic = job.periodic, periodic.isEnabled,
       let launch = PeriodicSchedule(periodic, zones: zones)?.next(after: now)
     {
@@ -116,9 +116,9 @@ struct JobDrafter: Sendable {
 
   mutating func revert(_ request: JobRequest) throws(JobRejection) -> Result {
     let job = try stored(request.key, orElse: "job \"\(request.key.id)\" not found")
-    let number = request.unsigned("JobVersion")
+    let number = request.version ?? 0
     let version = state.versions(of: request.key).first { $0.version == number }?.definition
-    var reverted = try job.reverted(to: number, version, enforcing: request.fields["EnforcePriorVersion"]?.unsigned)
+    var reverted = try job.reverted(to: number, version, enforcing: request.priorVersion)
     // The new version gets the job file of this one.
     reverted.version = number
     // Its namespace or pool may be gone, or a limit lower. A dispatched job could never be submitted as it is.
@@ -131,7 +131,7 @@ struct JobDrafter: Sendable {
 
   mutating func scale(_ request: JobRequest) throws(JobRejection) -> Result {
     let job = try stored(request.key, orElse: "job \"\(request.key.id)\" not found")
-    let wanted = try ScalingRequest(request.fields, job: request.key.id)
+    let wanted = try ScalingRequest(request.action, job: request.key.id)
     let count = wanted.count ?? 0
     let scaled = try job.scaled(group: wanted.group, to: count)
     // Scaling down is always allowed.
@@ -144,10 +144,10 @@ struct JobDrafter: Sendable {
   mutating func dispatch(_ request: JobRequest) throws(JobRejection) -> Result {
     let parent = try stored(request.key, orElse: "parameterized job not found")
     let limit = admission.settings.priorityMax
-    guard request.integer("Priority") >= 0, request.integer("Priority") <= limit else {
+    let wanted = DispatchRequest(request.action, idempotencyToken: request.idempotencyToken)
+    guard wanted.priority >= 0, wanted.priority <= limit else {
       throw JobRejection("dispatch job priority must be between [1, \(limit)]")
     }
-    let wanted = DispatchRequest(request.fields, idempotencyToken: request.idempotencyToken)
     let child = try parent.dispatched(wanted, now: now, using: &random)
     try checkLimits(of: child)
     return .draft(try draft(child))

@@ -17,15 +17,15 @@ struct JobRemoval: Hashable, Sendable {
 
   init(_ request: JobRequest) {
     key = request.key
-    purges = request.flag("Purge")
-    skipsShutdownDelay = request.flag("NoShutdownDelay")
-    priority = Int(clamping: request.integer("EvalPriority"))
+    purges = request.purges
+    skipsShutdownDelay = request.skipsShutdownDelay
+    priority = Int(clamping: request.evaluationPriority)
   }
 
   /// Writes the next entry. The caller is answered after the last one.
   func proceed(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let job = core.replica.state.job(key) else {
-      return core.respond(JobReply(evaluation: nil), index: 0, to: caller, &effects)
+      return core.respond(JobDeregistrationReply(), index: 0, to: caller, &effects)
     }
     let limit = core.configuration.allocationsPerWrite
     let isLast = !purges || !core.replica.state.hasMoreAllocations(than: limit, of: key)
@@ -41,7 +41,7 @@ struct JobRemoval: Hashable, Sendable {
     message.skipsShutdownDelay = skipsShutdownDelay
     message.submitTime = core.now.wall
     let data = core.workEntry(.jobDeregister, message.pack)
-    core.propose(data, isLast ? .job(JobReply(evaluation: evaluation?.id)) : .removal(self), caller, &effects)
+    core.propose(data, isLast ? .reply(JobDeregistrationReply(evaluation?.id)) : .removal(self), caller, &effects)
   }
 
   private func evaluation(of job: Job, at now: WallTime, using random: inout RandomSource) -> Evaluation {

@@ -12,7 +12,7 @@ extension JobService {
   func markStable(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let caller = request.caller
     guard let request = try settled(request, &core, &effects) else { return }
-    let (key, version) = (request.key, request.unsigned("JobVersion"))
+    let (key, version) = (request.key, request.version ?? 0)
     guard core.replica.state.versions(of: key).contains(where: { $0.version == version }) else {
       throw JobRejection("job \(key.id.quoted) in namespace \(key.namespace.quoted) at version \(version) not found")
     }
@@ -24,7 +24,7 @@ extension JobService {
     }
     var message = FieldMap(texts: ["JobID": key.id, "Namespace": key.namespace])
     message.set("JobVersion", unsigned: version)
-    message.set("Stable", flag: request.flag("Stable"))
+    message.set("Stable", flag: request.isStable)
     core.propose([MessageType.jobStability.rawValue] + message.encoded, .writeMeta, caller, &effects)
     core.noteChange(to: [.job(key)])
   }
@@ -54,8 +54,7 @@ extension JobService {
       previousCount: Int64(group.count), evaluation: evaluation?.description, now: core.now.wall)
     var message = FieldMap(texts: ["JobID": job.key.id, "Namespace": job.key.namespace, "TaskGroup": group.name])
     message.set("ScalingEvent") { event.packJob(into: &$0) }
-    var answer = JobReply(evaluation: nil)
-    answer.jobModifyIndex = job.jobModifyIndex
+    let answer = JobRegistrationReply(nil, jobModifyIndex: job.jobModifyIndex)
     core.write(.scalingEvent, answer, caller, &effects) { $1 += message.encoded }
   }
 

@@ -314,7 +314,8 @@ struct PlanningService {
     core.events.append(
       .plan(
         PlanningWork(
-          task: task, snapshot: snapshot, now: core.now.wall, seed: seed, issuer: core.configuration.identityIssuer)))
+          task: task, snapshot: snapshot, now: core.now.wall, seed: seed, issuer: core.configuration.identityIssuer,
+          hasACLs: core.configuration.acl.isEnabled)))
     return true
   }
 

@@ -20,6 +20,7 @@ public struct PlanningWork: Sendable {
   let now: WallTime
   let seed: UInt64
   var issuer = ""
+  var hasACLs = false
 
   public enum Outcome: Sendable {
     case batch(PlanBatch, seed: UInt64)
@@ -51,7 +52,7 @@ public struct PlanningWork: Sendable {
       let plan = snapshot.addingClassEligibility(Scheduler.plan(evaluation, on: snapshot, at: now, using: &random))
       guard plan.evicted.isEmpty || batch.writes.isEmpty else { return }
       batch.unplanned.removeFirst()
-      batch.add(signer.signing(plan, using: &random), at: now)
+      batch.add(signer.signing(plan, hasACLs: hasACLs, using: &random), at: now)
       guard plan.evicted.isEmpty, batch.allocations < batch.limit, !batch.unplanned.isEmpty else { return }
       for new in plan.placed { snapshot.fleet.note(new, replacing: nil) }
       for new in plan.updated { snapshot.fleet.note(new, replacing: snapshot.state.allocation(new.id)) }

@@ -8,12 +8,12 @@ import Workload
 
 /// The default identities of tasks, which are stored in their allocations. A signature takes thirty times as long as a
 /// placement and adds 800 bytes to every copy of the state, so an allocation is signed only if it uses its identities
-/// or its node expects them.
+/// or its node expects them. With ACLs, every node does that is not ours.
 extension IdentitySigner {
   /// A placeholder for when no root key can sign: a Nomad client would otherwise give the task its node secret.
   private static let unsigned = "unsigned"
 
-  func signing(_ plan: Plan, using random: inout RandomSource) -> Plan {
+  func signing(_ plan: Plan, hasACLs: Bool, using random: inout RandomSource) -> Plan {
     guard let job = plan.job, !plan.placed.isEmpty || !plan.updated.isEmpty else { return plan }
     var plan = plan
     // Replacements during a canary deployment carry an older version of the job.
@@ -31,7 +31,9 @@ extension IdentitySigner {
           wanted.append(position)
           continue
         }
-        if expects[allocation.nodeID] == nil { expects[allocation.nodeID] = node(of: allocation)?.expectsIdentities }
+        if expects[allocation.nodeID] == nil {
+          expects[allocation.nodeID] = node(of: allocation).map { hasACLs ? !$0.runsNomadd : $0.expectsIdentities }
+        }
         if expects[allocation.nodeID] == true { wanted.append(position) }
       }
       if !wanted.isEmpty { sign(&plan[keyPath: list], at: wanted, of: job, &random) }

@@ -1,0 +1,171 @@
+import Wire
+
+/// The reply to a write. It is made when the write is decided, and completed when its log entry has been applied.
+public protocol WriteReply: Record, Sendable {
+  /// Fills in what follows from the index of the entry, which is 0 if nothing had to be written.
+  mutating func written(at index: UInt64)
+}
+
+/// What the replies have in common whose write may have made an evaluation. Alone, it is the reply to `Periodic.Force`.
+public struct EvaluationReply: WriteReply {
+  /// Empty if there is none.
+  public var evaluation = ""
+  public var evaluationIndex: UInt64 = 0
+  public var index: UInt64 = 0
+
+  public init() {}
+  public init(_ id: EvaluationID?) { evaluation = id?.description ?? "" }
+
+  public mutating func written(at index: UInt64) {
+    (self.index, evaluationIndex) = (index, evaluation.isEmpty ? 0 : index)
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("EvalCreateIndex", &evaluationIndex)
+    field("EvalID", &evaluation)
+    field("Index", &index)
+  }
+}
+
+/// The reply to `Job.Register`, `Evaluate`, `Revert` and `Scale`.
+public struct JobRegistrationReply: WriteReply {
+  public var change = EvaluationReply()
+  /// Set beforehand if the job itself is not written.
+  public var jobModifyIndex: UInt64 = 0
+  public var warnings = ""
+
+  public init() {}
+
+  public init(_ evaluation: EvaluationID?, jobModifyIndex: UInt64 = 0, warnings: String = "") {
+    (change, self.jobModifyIndex, self.warnings) = (EvaluationReply(evaluation), jobModifyIndex, warnings)
+  }
+
+  public mutating func written(at index: UInt64) {
+    change.written(at: index)
+    if jobModifyIndex == 0 { jobModifyIndex = index }
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field.embed(&change)
+    field("JobModifyIndex", &jobModifyIndex)
+    field.addQueryMetaOfLeader()
+    field("Warnings", &warnings)
+  }
+}
+
+/// The reply to `Job.Deregister`.
+public struct JobDeregistrationReply: WriteReply {
+  public var change = EvaluationReply()
+
+  public init() {}
+  public init(_ evaluation: EvaluationID?) { change = EvaluationReply(evaluation) }
+
+  public mutating func written(at index: UInt64) { change.written(at: index) }
+
+  public mutating func declare(_ field: inout Fields) {
+    field.embed(&change)
+    field.derived("JobModifyIndex", change.index)
+    field.addQueryMetaOfLeader()
+    field.derived("VolumeEvalID", "")
+    field.derived("VolumeEvalIndex", 0 as UInt64)
+  }
+}
+
+/// The reply to `Job.Dispatch`.
+public struct JobDispatchReply: WriteReply {
+  public var change = EvaluationReply()
+  /// The ID of the new job.
+  public var child = ""
+
+  public init() {}
+  public init(_ evaluation: EvaluationID?, child: String) {
+    (change, self.child) = (EvaluationReply(evaluation), child)
+  }
+
+  public mutating func written(at index: UInt64) { change.written(at: index) }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("DispatchedJobID", &child)
+    field.embed(&change)
+    field.derived("JobCreateIndex", change.index)
+  }
+}
+
+/// The reply to `Job.Validate`, which writes nothing.
+public struct JobValidationReply: Record, Sendable {
+  /// All of `errors` as one text.
+  public var summary = ""
+  public var errors: [String] = []
+  public var warnings = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field.derived("DriverConfigValidated", true)
+    field("Error", &summary)
+    field("ValidationErrors", &errors)
+    field("Warnings", &warnings)
+  }
+}
+
+/// The reply to every change of a deployment.
+public struct DeploymentChangeReply: WriteReply {
+  public var change = EvaluationReply()
+  /// The version that a failed deployment rolls back to.
+  public var revertedVersion: UInt64?
+
+  public init() {}
+
+  public init(_ evaluation: EvaluationID?, revertedVersion: UInt64?) {
+    (change, self.revertedVersion) = (EvaluationReply(evaluation), revertedVersion)
+  }
+
+  public mutating func written(at index: UInt64) { change.written(at: index) }
+
+  public mutating func declare(_ field: inout Fields) {
+    field.derived("DeploymentModifyIndex", change.index)
+    field.embed(&change)
+    field("RevertedJobVersion", &revertedVersion)
+  }
+}
+
+/// The reply to `Alloc.Stop`.
+public struct AllocationStopReply: WriteReply {
+  public var evaluation: EvaluationID?
+  public var index: UInt64 = 0
+
+  public init() {}
+  public init(_ evaluation: EvaluationID) { self.evaluation = evaluation }
+
+  public mutating func written(at index: UInt64) { self.index = index }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("EvalID", &evaluation)
+    field("Index", &index)
+  }
+}
+
+/// The reply to `Eval.Delete`.
+public struct EvaluationDeletionReply: WriteReply {
+  public var count = 0
+  public var index: UInt64 = 0
+
+  public init() {}
+  public init(count: Int) { self.count = count }
+
+  public mutating func written(at index: UInt64) { self.index = index }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Count", &count)
+    field("Index", &index)
+  }
+}
+
+extension Fields {
+  /// Some replies to writes have the fields of a query's reply.
+  fileprivate mutating func addQueryMetaOfLeader() {
+    derived("KnownLeader", true)
+    derived("LastContact", 0)
+    derived("NextToken", "", .sparse)
+  }
+}

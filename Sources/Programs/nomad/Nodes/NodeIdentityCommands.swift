@@ -1,0 +1,86 @@
+import Base
+import Flags
+import HTTP
+
+/// `nomad node identity get|renew` and `nomad node intro create`.
+enum NodeIdentityCommands {
+  static var all: [Subcommand] {
+    [
+      Subcommand(
+        words: ["node", "identity", "get"], synopsis: "Detail a node's identity claims", usage: "[options] <node_id>",
+        help: "Shows what the signed identity of a node says.", options: [JobCommands.json], run: show),
+      Subcommand(
+        words: ["node", "identity", "renew"], synopsis: "Force a node to renew its identity",
+        usage: "[options] <node_id>", help: "Has a node ask for a new identity with its next heartbeat.", options: [],
+        run: renew),
+      Subcommand(
+        words: ["node", "intro", "create"], synopsis: "Generate a new node introduction token", usage: "[options]",
+        help: "Makes a token with which new nodes may register until it expires.",
+        options: [
+          .init("node-name", .string, "<name>", "Admit only nodes of this name."),
+          .init("node-pool", .string, "<name>", "The pool that they must join. Default: default"),
+          .init("ttl", .string, "<duration>", "How long it is valid. Default: the servers' default_identity_ttl."),
+          JobCommands.json,
+        ], run: introduce),
+    ]
+  }
+
+  /// Runs `body` with the ID of the node that the only argument names.
+  private static func withNode(
+    _ call: inout Invocation, failure: String, _ body: (APIClient, String, Invocation) throws(ClientError) -> Int32
+  ) -> Int32 {
+    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <node_id>") }
+    guard let client = call.client(),
+      case .found(let id) = NodeLookup.find(
+        call.arguments[0], noun: "prefix or id", length: 36, failure: "Error querying node", client, call)
+    else { return 1 }
+    do throws(ClientError) { return try body(client, id, call) } catch { return call.fail("\(failure): \(error.text)") }
+  }
+
+  private static func show(_ call: inout Invocation) -> Int32 {
+    withNode(&call, failure: "Error requesting node identity") { (client, id, call) throws(ClientError) in
+      let claims = try client.get("/v1/client/identity", [("node_id", id)])["Claims"] ?? .null
+      if call.wantsData { return call.printData(claims) }
+      let rows = (claims.object?.members ?? []).map { claim in
+        let time = claim.value.number.flatMap { Int64(exactly: $0) }.map {
+          CalendarTime(clamping: $0).text + "Z"
+        }
+        return [claim.name, time ?? claim.value.string ?? claim.value.text()]
+      }
+      // The standard claims come first.
+      let sorted = rows.sorted {
+        ($0[0].hasPrefix("nomad_") ? 1 : 0, $0[0]) < ($1[0].hasPrefix("nomad_") ? 1 : 0, $1[0])
+      }
+      call.console.print(table([["Claim Key", "Claim Value"]] + sorted))
+      return 0
+    }
+  }
+
+  private static func renew(_ call: inout Invocation) -> Int32 {
+    withNode(&call, failure: "Error requesting node identity renewal") { (client, id, _) throws(ClientError) in
+      _ = try client.send("PUT", "/v1/client/identity/renew", [("node_id", id)], body: [])
+      return 0
+    }
+  }
+
+  private static func introduce(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    let lifetime = call.flags.string("ttl")
+    guard lifetime.isEmpty || GoDuration.parse(lifetime) != nil else {
+      return call.fail("Error parsing TTL: time: invalid duration \(lifetime.quoted)")
+    }
+    guard let client = call.client() else { return 1 }
+    let body: JSONValue = [
+      "NodeName": .string(call.flags.string("node-name")), "NodePool": .string(call.flags.string("node-pool")),
+      "TTL": .string(lifetime),
+    ]
+    do throws(ClientError) {
+      let answer = try client.json(client.put("/v1/acl/identity/client-introduction-token", [], body))
+      if call.wantsData { return call.printData(answer) }
+      call.console.print("Successfully generated client introduction token:\n\n\(answer.text("JWT"))")
+      return 0
+    } catch {
+      return call.fail("Error generating introduction token: \(error.text)")
+    }
+  }
+}

@@ -1,0 +1,196 @@
+import ACL
+import Base
+import JSON
+import State
+import Testing
+import Wire
+import Workload
+
+@testable import Server
+
+/// What callers see and may do beyond a method's permission. The job `web` runs in `default`, and `secret` in `prod`.
+@Suite struct AccessTests {
+  private let server: LoneServer
+  private let developer: String
+  private let hidden: Allocation
+
+  init() throws {
+    server = try .withACLs()
+    try server.addNode()
+    try server.run()
+    _ = try server.call(.namespaceUpsertNamespaces, ["Namespaces": [["Name": "prod"]]])
+    _ = try server.call(
+      .jobRegister,
+      registration("secret", ["Namespace": "prod", "Type": "service"], group: ["Update": ["MaxParallel": 1]]))
+    server.pass(.seconds(1))
+    hidden = try #require(server.state.allocations(of: JobKey(namespace: "prod", id: "secret")).first)
+    developer = try server.token(
+      """
+      namespace "default" {
+        policy = "write"
+        variables {
+          path "app/*" { capabilities = ["read", "write"] }
+          path "drop/*" { capabilities = ["write"] }
+        }
+      }
+      node { policy = "read" }
+      node_pool "default" { policy = "read" }
+      """)
+  }
+
+  @discardableResult
+  private func put(
+    _ path: String, _ more: JSONObject = [:], op: JSONValue = "set", as token: String = LoneServer.management
+  )
+    throws -> JSONObject
+  {
+    var variable: JSONObject = ["Path": .string(path), "Items": ["key": "hush"]]
+    variable.members += more.members
+    return try server.call(.variablesApply, ["Op": op, "Var": .object(variable)], as: token)
+  }
+
+  @Test(arguments: [
+    RPCMethod.jobList, .jobStatuses, .allocationList, .evalList, .deploymentList, .nodeGetAllocations,
+    .nodePoolListJobs, .namespaceListNamespaces, .searchFuzzySearch, .variablesList,
+  ])
+  func `lists leave out other namespaces`(method: RPCMethod) throws {
+    try put("secret", ["Namespace": "prod"])
+    let request: JSONObject = [
+      "Namespace": "*", "NodeID": LoneServer.nodeID, "Name": "default", "Context": "all", "Text": "secret",
+    ]
+    func showsIt(to token: String) throws -> Bool {
+      JSONValue.object(try server.call(method, request, as: token)).text().contains("\"prod\"")
+    }
+    #expect(try showsIt(to: LoneServer.management))
+    #expect(try !showsIt(to: developer))
+  }
+
+  @Test func `the namespace of an object counts, not that of the request`() throws {
+    let request: JSONObject = [
+      "AllocID": .string("\(hidden.id)"), "EvalID": .string("\(try #require(hidden.evaluationID))"),
+      "DeploymentID": .string("\(try #require(hidden.deploymentID))"), "Task": "t",
+    ]
+    for method in RPCMethod.allCases where [.allocation, .evaluation, .deployment].contains(method.permission.object) {
+      #expect(try server.denies(method, request, as: developer), "\(method.name)")
+    }
+    for method in [RPCMethod.jobRegister, .jobPlan, .jobValidate] {
+      #expect(try server.denies(method, registration("x", ["Namespace": "prod"]), as: developer))
+      #expect(try server.denies(method, registration("x", ["namespace": "prod"]), as: developer))
+    }
+    let named = try server.call(.jobStatuses, ["Jobs": [["ID": "secret", "Namespace": "prod"]]], as: developer)
+    #expect(named["Jobs"]?.array?.isEmpty ?? true)
+  }
+
+  @Test func `a repeated key cannot show the check one object and the handler another`() throws {
+    var request: JSONObject = [
+      "AllocID": .string("\(try #require(server.allocation).id)"), "AuthToken": .string(developer),
+    ]
+    request.members.append(.init(name: "AllocID", value: .string("\(hidden.id)")))
+    #expect(try server.refusal(.allocationGetAllocation, request).contains("decode error"))
+  }
+
+  @Test func `a job needs rights for what it reaches outside its namespace`() throws {
+    func mounting(readOnly: Bool) -> JSONObject {
+      registration(
+        "v", group: ["Volumes": ["v": ["Name": "v", "Type": "host", "Source": "data", "ReadOnly": .bool(readOnly)]]])
+    }
+    let reader = try server.token(#"namespace "default" { policy = "write" } host_volume "data" { policy = "read" }"#)
+    #expect(try server.denies(.jobRegister, mounting(readOnly: true), as: developer))
+    #expect(try server.denies(.jobRegister, mounting(readOnly: false), as: reader))
+    _ = try server.call(.jobRegister, mounting(readOnly: true), as: reader)
+    // Going back to a version is submitting it.
+    _ = try server.call(.jobRegister, registration("v"), as: developer)
+    #expect(try server.denies(.jobRevert, ["JobID": "v", "JobVersion": 0], as: developer))
+    var overriding = registration()
+    overriding["PolicyOverride"] = true
+    #expect(try server.denies(.jobPlan, overriding, as: developer))
+    let stopper = try server.token(#"namespace "default" { capabilities = ["deregister-job"] }"#)
+    #expect(try server.denies(.jobDeregister, ["JobID": "v", "Purge": true], as: stopper))
+  }
+
+  @Test func `operators can close the region to new jobs`() throws {
+    _ = try server.call(.operatorSchedulerSetConfiguration, ["Config": ["RejectJobRegistration": true]])
+    var request = registration("new")
+    _ = try server.call(.jobRegister, request)
+    request["AuthToken"] = .string(developer)
+    #expect(try server.refusal(.jobRegister, request).hasSuffix("disabled by the scheduler configuration"))
+  }
+
+  @Test func `who may only write a variable never learns its items or its lock`() throws {
+    try put("drop/a")
+    let conflict = try put("drop/a", ["ModifyIndex": 1], op: "cas", as: developer)
+    #expect(conflict["Result"] == "conflict-redacted" && !JSONValue.object(conflict).text().contains("hush"))
+    let locked = try server.call(.variablesApply, ["Op": "lock-acquire", "Var": ["Path": "drop/a"]], as: developer)
+    #expect(locked["Result"] == "ok" && !JSONValue.object(locked).text().contains("hush"))
+    #expect(try server.denies(.variablesApply, ["Op": "delete", "Var": ["Path": "app/a"]], as: developer))
+
+    let lock = try #require(put("app/a", op: "lock-acquire")["Output"]?["Lock"]?["ID"]?.string)
+    for method in [RPCMethod.variablesRead, .variablesList] {
+      let text = JSONValue.object(try server.call(method, ["Path": "app/a"], as: developer)).text()
+      #expect(text.contains("app/a") && !text.contains(lock))
+    }
+  }
+
+  @Test func `a task reads its own variables and what its job is given, until it ends`() throws {
+    let allocation: JSONValue = .string("\(try #require(server.allocation).id)")
+    let pulled = try server.call(.allocationGetAllocations, ["AllocIDs": [allocation], "AuthToken": LoneServer.secret])
+    let task = try #require(pulled["Allocs"]?.array?.first?["SignedIdentities"]?["t"]?.string)
+    func mayRead(_ path: JSONValue) throws -> Bool { try !server.denies(.variablesRead, ["Path": path], as: task) }
+    #expect(
+      try ["nomad/jobs/web/g/t", "nomad/jobs/web/g/t/x", "nomad/jobs/secret", "app"].map(mayRead) == [
+        true, false, false, false,
+      ])
+    #expect(try !server.denies(.serviceRegistrationList, as: task) && server.denies(.jobList, as: task))
+    _ = try server.policy(
+      #"namespace "default" { variables { path "app" { capabilities = ["read"] } } }"#,
+      job: ["Namespace": "default", "JobID": "web"])
+    #expect(try mayRead("app"))
+    let report: JSONValue = [["ID": allocation, "ClientStatus": "complete"]]
+    _ = try server.call(.nodeUpdateAllocation, ["Alloc": report, "AuthToken": LoneServer.secret])
+    #expect(try !mayRead("nomad/jobs/web"))
+  }
+
+  // MARK: Requests that last
+
+  private func events(since start: Int) -> String { String(decoding: server.streamed[start...], as: UTF8.self) }
+
+  @Test func `an event stream shows only what its token may read`() throws {
+    let start = server.open(
+      .eventStream, ["Namespace": "*", "Topics": ["Job": ["*"], "Variable": ["*"]]], as: developer
+    ).start
+    try put("app/shown")
+    try put("other/hidden")
+    _ = try server.call(.jobRegister, registration("hidden", ["Namespace": "prod"]))
+    _ = try server.call(.jobRegister, registration("listed"))
+    #expect(["app/shown", "listed", "hidden"].map(events(since: start).contains) == [true, true, false])
+    #expect(try server.denies(.eventStream, ["Topics": ["*": ["*"]]], as: developer))
+  }
+
+  @Test(arguments: [RPCMethod.eventStream, .agentMonitor], ["expiry", "policy"])
+  func `a stream ends with its token`(method: RPCMethod, cause: String) throws {
+    let policy = try server.policy(#"namespace "default" { policy = "read" } agent { policy = "read" }"#)
+    let token = try server.token(policies: [policy], lifetime: .minutes(2))
+    let start = server.open(method, ["Topics": ["Job": ["*"]]], as: token).start
+    server.pass(.minutes(1))
+    #expect(!events(since: start).contains(Permission.denied))
+    if cause == "expiry" {
+      server.pass(.seconds(62))
+    } else {
+      _ = try server.call(.aclDeletePolicies, ["Names": [.string(policy)]])
+    }
+    _ = try server.call(.jobRegister, registration("later"))
+    server.pass(.seconds(1))
+    #expect(events(since: start).contains(Permission.denied) && !events(since: start).contains("later"))
+    #expect(server.machine.streams.tasks.isEmpty)
+  }
+
+  @Test func `a blocking query is checked again when it wakes`() throws {
+    let policy = try server.policy(#"namespace "default" { policy = "read" }"#)
+    let token = try server.token(policies: [policy])
+    let waiting = server.send(
+      .jobList, ["MinQueryIndex": .unsigned(server.state.jobsIndex), "AuthToken": .string(token)])
+    _ = try server.call(.aclDeletePolicies, ["Names": [.string(policy)]])
+    _ = try server.call(.jobRegister, registration("later"))
+    #expect(throws: RPCErrorMessage(Permission.denied)) { try server.answer(to: waiting) }
+  }
+}

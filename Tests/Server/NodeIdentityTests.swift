@@ -1,0 +1,110 @@
+import ACL
+import Base
+import JSON
+import State
+import Testing
+import Wire
+import Workload
+
+@testable import Server
+
+/// The identities of nodes, introductions, and what the thief of a node's secret gets.
+@Suite struct NodeIdentityTests {
+  private static let thiefID: JSONValue = "22222222-2222-4333-8444-555555555555"
+  private static let thief = "88888888-2222-4333-8444-555555555555"
+  private let heartbeat: JSONObject = ["NodeID": LoneServer.nodeID, "Status": "ready"]
+
+  private func newNode(name: JSONValue = "new", pool: JSONValue = "default") -> JSONObject {
+    let node: JSONValue = [
+      "ID": Self.thiefID, "SecretID": .string(Self.thief), "Name": name, "NodePool": pool, "Datacenter": "dc1",
+      "Attributes": ["nomad.version": "1.11.3"],
+    ]
+    return ["Node": node]
+  }
+
+  @Test func `a node gets an identity, has it renewed, and has a way back when it has expired`() throws {
+    let server = try LoneServer.withACLs()
+    let first = try #require(server.addNode()["SignedIdentity"]?.string)
+    #expect(try server.call(.nodeUpdateStatus, heartbeat, as: first)["SignedIdentity"] == nil)
+    server.sleep(.hours(13))
+    let second = try #require(server.call(.nodeUpdateStatus, heartbeat, as: first)["SignedIdentity"]?.string)
+    server.sleep(.hours(12))
+    #expect(try server.denies(.nodeList, as: first) && !server.denies(.nodeList, as: second))
+    var late = heartbeat
+    late["AuthToken"] = .string(first)
+    #expect(try server.refusal(.nodeUpdateStatus, late).hasSuffix("node not found"))
+    #expect(try server.addNode(token: first)["SignedIdentity"]?.string != nil)
+
+    _ = try server.call(.nodeDeregister, ["NodeID": LoneServer.nodeID])
+    #expect(try server.denies(.nodeList, as: second) && server.denies(.nodeList, as: LoneServer.secret.string ?? ""))
+    #expect(try server.refusal(.nodeUpdateStatus, heartbeat) == "node not found")
+  }
+
+  @Test func `a node that ignores its identity cannot keep the leader signing`() throws {
+    let server = try LoneServer.withACLs()
+    try server.addNode()
+    let replies = try (0..<3).map { _ in
+      try server.call(.nodeUpdateStatus, heartbeat, as: LoneServer.secret.string ?? "")
+    }
+    #expect(replies.map { $0["SignedIdentity"] != nil } == [true, false, false])
+  }
+
+  @Test(arguments: [false, true]) func `strict enforcement admits only introduced nodes`(hasACLs: Bool) throws {
+    let server =
+      hasACLs
+      ? try LoneServer.withACLs { $0.introduction.enforcement = "strict" }
+      : try LoneServer { $0.introduction.enforcement = "strict" }
+    func introduction() throws -> String {
+      let wanted: JSONObject = ["NodeName": "new", "TTL": .integer(Interval.hours(9).nanoseconds)]
+      return try #require(server.call(.aclCreateClientIntroductionToken, wanted)["JWT"]?.string)
+    }
+    let old = try introduction()
+    server.pass(.minutes(32))
+    let token = try introduction()
+    for other in ["", Self.thief, old, LoneServer.management, String(token.dropLast(4)) + "AAAA"] {
+      #expect(try server.denies(.nodeRegister, newNode(), as: other))
+    }
+    #expect(try server.denies(.nodeRegister, newNode(name: "other"), as: token))
+    #expect(try server.denies(.nodeRegister, newNode(pool: "gpu"), as: token))
+    let identity = try #require(server.call(.nodeRegister, newNode(), as: token)["SignedIdentity"]?.string)
+    _ = try server.call(.nodeRegister, newNode(), as: "")
+    _ = try server.call(.nodeDeregister, ["NodeID": Self.thiefID])
+    #expect(
+      try server.denies(.nodeRegister, newNode(), as: "") && !server.denies(.nodeRegister, newNode(), as: identity))
+    _ = try server.call(.nodeDeregister, ["NodeID": Self.thiefID])
+    if hasACLs { #expect(try server.denies(.nodeList, as: token)) }
+    server.sleep(.hours(25))
+    #expect(try server.denies(.nodeRegister, newNode(), as: identity))
+  }
+
+  @Test func `one node gets nothing of another`() throws {
+    let server = try LoneServer.withACLs()
+    try server.addNode()
+    let allocation = try server.run(task: ["Env": ["PASSWORD": "hush"]])
+    let service: JSONValue = [
+      "ID": "s", "ServiceName": "s", "Namespace": "default", "NodeID": LoneServer.nodeID, "JobID": "web",
+      "AllocID": allocation, "Address": "10.0.0.1",
+    ]
+    _ = try server.call(.serviceRegistrationUpsert, ["Services": [service], "AuthToken": LoneServer.secret])
+    let identity = try #require(server.call(.nodeRegister, newNode(), as: "")["SignedIdentity"]?.string)
+    var twice: JSONObject = ["NodeID": Self.thiefID, "Status": "down"]
+    twice.members.append(.init(name: "NodeID", value: LoneServer.nodeID))
+    let attempts: [(RPCMethod, JSONObject)] = [
+      (.nodeUpdateStatus, heartbeat), (.nodeUpdateStatus, twice), (.nodeUpdateDrain, ["NodeID": LoneServer.nodeID]),
+      (.nodeGetClientAllocations, ["NodeID": LoneServer.nodeID, "SecretID": .string(Self.thief)]),
+      (.nodeUpdateAllocation, ["Alloc": [["ID": allocation, "NodeID": Self.thiefID, "ClientStatus": "failed"]]]),
+      (.allocationGetAllocations, ["AllocIDs": [allocation]]),
+      (.allocationSignIdentities, ["Identities": [["AllocID": allocation]]]),
+      (.serviceRegistrationUpsert, ["Services": [service]]), (.serviceRegistrationDeleteByID, ["ID": "s"]),
+      (.jobGetJob, ["JobID": "web"]), (.keyringGet, [:]),
+    ]
+    #expect(try server.denies(.variablesRead, ["Path": "nomad/jobs/web"], as: Self.thief))
+    for token in [Self.thief, identity] {
+      for (method, request) in attempts { #expect(try server.denies(method, request, as: token), "\(method.name)") }
+      for method in [RPCMethod.allocationGetAllocation, .nodeGetAllocations, .nodeGetNode] {
+        let reply = try server.call(method, ["AllocID": allocation, "NodeID": LoneServer.nodeID], as: token)
+        #expect(!["hush", "eyJ", "99999999"].contains(where: JSONValue.object(reply).text().contains))
+      }
+    }
+  }
+}

@@ -1,0 +1,121 @@
+"""What the thief of a client's key and secret gets, and a client that plays a server.
+
+Two servers have TLS and ACLs. Each attempt is made at the leader, and at the follower, which forwards it under its own
+certificate. With `--leader` the first server is another program, and only what the follower must refuse by itself is
+tried.
+"""
+import argparse
+import shlex
+import socket
+
+from authorisation import world
+from harness import Agent, Authority, Failure, eventually, expect, rpc, sandbox, wait
+
+FOLLOWER = """
+server {
+  enabled = true
+  server_join { retry_join = ["127.0.0.1"] }
+}
+acl { enabled = true }
+advertise {
+  http = "127.0.0.2"
+  rpc = "127.0.0.2"
+  serf = "127.0.0.2"
+}
+"""
+
+
+def for_servers(place):
+    """Methods that need a server's certificate, and their requests."""
+    node, allocation = place.things["node"], place.things["alloc"]
+    key = place.agent.ask("operator/keyring/keys")[0]["KeyID"]
+    return [
+        ("Keyring.Get", {"KeyID": key}), ("Keyring.Get", {"KeyID": key, "AllowStale": True}),
+        ("Keyring.Get", {"KeyID": key, "Forwarded": True}),
+        ("Eval.Dequeue", {"Schedulers": ["service"], "SchedulerVersion": 1, "Timeout": 1000000}),
+        ("Eval.Reap", {"Allocs": [allocation]}), ("Plan.Submit", {"Plan": {}}),
+        ("ClientHostVolume.Delete", {"NodeID": node, "ID": "v"}), ("ClientCSI.NodeDetachVolume", {"NodeID": node}),
+        ("Nomadd.Bootstrap", {}), ("Nomadd.CheckState", {}),
+    ]
+
+
+def for_users(place):
+    """What needs a token that no node has."""
+    node = place.things["node"]
+    return [
+        ("ACL.ListTokens", {}), ("Job.List", {}),
+        ("Node.Deregister", {"NodeID": node}), ("Node.UpdateDrain", {"NodeID": node, "MarkEligible": True}),
+    ]
+
+
+def attempts_as_node(place):
+    """What only the node itself may do."""
+    node, allocation = place.things["node"], place.things["alloc"]
+    return [
+        ("Node.UpdateStatus", {"NodeID": node, "Status": "down"}),
+        ("Node.UpdateAlloc", {"Alloc": [{"ID": allocation, "NodeID": place.things["peer"], "ClientStatus": "failed"}]}),
+        ("Alloc.GetAllocs", {"AllocIDs": [allocation]}),
+        ("Alloc.GetAllocs", {"AllocIDs": [allocation], "AllowStale": True}),
+        ("Alloc.SignIdentities", {"Identities": [{"AllocID": allocation, "IdentityName": "x"}]}),
+    ]
+
+
+def is_denied(server, method, token, context, fields):
+    try:
+        rpc.call(server.address, method, token, context, **fields)
+    except rpc.RPCError as error:
+        return str(error).endswith("Permission denied")
+    return False
+
+
+def speaks_raft(server, context):
+    """A server that takes the connection for Raft waits for its first message."""
+    with rpc.connect(server.address, context) as connection:
+        connection.sendall(b"\x02")
+        connection.settimeout(2)
+        try:
+            return connection.recv(1) != b""
+        except socket.timeout:
+            return True
+        except OSError:
+            return False
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--bin", metavar="DIR", default=str(sandbox.ROOT / ".build/debug"), help="of nomadd and nomad")
+    parser.add_argument("--leader", metavar="WORDS", help="the words that start it")
+    options = parser.parse_args()
+    sandbox.enter()
+    authority, nomadd = Authority([f"{options.bin}/nomad"], "authority"), [f"{options.bin}/nomadd"]
+    client, server, foreign = (authority.issue(*each) for each in (["client"], ["server"], ["server", "other"]))
+    block = server.block(http=False, verify_https_client=False)
+    leader = Agent(shlex.split(options.leader or nomadd[0]), "leader", "127.0.0.1", world.SETTINGS + block).start()
+    wait("a leader with a root key", lambda: leader.request("/.well-known/jwks.json")[2].count(b"kid"))
+    place = world.World(leader, [], client.context())
+    follower = Agent(nomadd, "follower", "127.0.0.2", FOLLOWER + block).start()
+    follower.token = leader.token
+    eventually(lambda: expect(len(follower.ask("jobs?stale")), len(leader.ask("jobs"))))
+
+    thieves = [(f"a client's key with {name}", client, place.tokens[name]) for name in ("none", "peer", "peer-jwt")]
+    thieves.append(("a server of another region", foreign, place.tokens["peer"]))
+    count, wrong = 0, 0
+    for target in [follower] if options.leader else [leader, follower]:
+        # The honest calls pass, so a refusal is not an accident of the set-up.
+        rpc.call(target.address, "Node.UpdateStatus", place.tokens["peer-jwt"], client.context(),
+                 NodeID=place.things["peer"], Status="ready")
+        rpc.call(target.address, "Keyring.Get", "", server.context(), **for_servers(place)[0][1])
+        if not speaks_raft(target, server.context()) or speaks_raft(target, client.context()):
+            raise Failure(f"{target.name} does not keep Raft to servers")
+        calls = for_servers(place) + ([] if options.leader else for_users(place) + attempts_as_node(place))
+        cases = [(*thief, *call) for thief in thieves for call in calls]
+        # No token replaces a server's certificate, and another region's does not make a node.
+        cases += [("a client's key with management", client, leader.token, *call) for call in for_servers(place)]
+        cases.append(("another region, as the node", foreign, place.tokens["node"], *attempts_as_node(place)[0]))
+        for who, certificate, token, method, fields in cases:
+            count += 1
+            if not is_denied(target, method, token, certificate.context(), fields):
+                wrong += 1
+                print(f"{target.name}: {method} is not denied to {who}")
+    print(f"{count} attempts, {wrong} not denied")
+    return 1 if wrong else 0
