@@ -41,7 +41,8 @@ import Testing
     var text = "\n## Defaults that depend on the type of the job\n\nAn empty cell: the group has no such block.\n\n"
     text += "| | \(types.joined(separator: " | ")) |\n|---|---|---|---|---|\n"
     for block in GroupFields.schema.declared where Set(groups.map { $0[block.name] }).count > 1 {
-      for field in block.kind.schema?.declared ?? [] {
+      guard case .block(let schema) = block.kind else { continue }
+      for field in schema.declared {
         let cells = groups.map { $0[block.name]?[field.name].map { PageWriter.cell($0, of: field) } ?? "" }
         text += "| `\(block.fileName ?? "").\(field.fileName ?? "")` | \(cells.joined(separator: " | ")) |\n"
       }
