@@ -32,7 +32,7 @@ for program in nomadd nomad nomad-bench; do
       "$scratch/release.yaml" | sed 's/","/\n/g'
   )
   "${command[0]}" -L "$archives" "${command[@]:1}" -Xclang-linker -static-libgcc "$archives/random.o" \
-    -Xlinker -lstdc++ -o "$target/$program"
+    -Xlinker -lssl -Xlinker -lcrypto -Xlinker -lstdc++ -o "$target/$program"
   strip "$target/$program"
   if readelf -d "$target/$program" | grep NEEDED | grep -vE '\[(ld-linux.*|lib(c|m|resolv))\.so\.[0-9]+\]'; then
     echo "$program needs these shared libraries, which other distributions may not have" >&2

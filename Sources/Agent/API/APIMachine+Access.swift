@@ -73,21 +73,22 @@ extension APISettings {
   // MARK: Operators
 
   /// Who may change things, in words.
-  public var operators: String {
+  public func operators(demandingCertificates: Bool) -> String {
     if hasACLs { return "callers whose ACL token allows them" }
     guard operatorToken.isEmpty else { return "callers with the operator_token" }
+    if demandingCertificates { return "callers with a certificate" }
     return (["this machine", "the cluster's servers"] + trustedNetworks.map(\.description)).joined(separator: ", ")
   }
 
-  /// Whether the caller may change things: with an `operator_token`, callers that know it; without one, callers on this
-  /// machine, on a server, or in `trusted_networks`.
+  /// Whether the caller may change things: with an `operator_token`, callers that know it; without one, callers with
+  /// a certificate, on this machine, on a server, or in `trusted_networks`.
   private func isOperator(_ request: HTTPRequest, _ sender: Sender) -> Bool {
     guard operatorToken.isEmpty else {
       return Self.areEqual(sender.token, operatorToken)
     }
     guard !sender.isTask else { return false }
     let host = request.remote.host
-    return host.isLoopback || addresses.contains(host)
+    return request.isCertified || host.isLoopback || addresses.contains(host)
       || trustedNetworks.contains { $0.contains(host) } || sender.isServer
   }
 

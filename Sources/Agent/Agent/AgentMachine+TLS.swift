@@ -8,7 +8,7 @@ extension AgentMachine {
   public mutating func handleSecured(_ id: ConnectionID, _ peer: TLSPeer, at now: Moment) {
     self.now = now
     if http.isOpen(id) {
-      http.handleSecured(id, at: now.instant)
+      http.handleSecured(id, peer, at: now.instant)
     } else if membership.owns(id) {
       joiningSecured(id, peer)
     } else if client?.owns(id) ?? false {

@@ -132,7 +132,9 @@ private struct AgentStart {
     shell.agent.membership = membership.machines
     greet(resolved, &shell.agent.effects.log)
     if let certificates { shell.announce(certificates) }
-    shell.agent.effects.log.log(.info, "http", "accepting changes from: " + configuration.agent.api.operators)
+    let operators = configuration.agent.api.operators(
+      demandingCertificates: configuration.agent.https == .acceptHTTPS(verifiesClient: true))
+    shell.agent.effects.log.log(.info, "http", "accepting changes from: " + operators)
     for warning in warnings + directory.warnings { shell.agent.effects.log.log(.warn, "agent", warning) }
     if !configuration.tls.rpc, !configuration.acl.isEnabled {
       shell.agent.effects.log.log(

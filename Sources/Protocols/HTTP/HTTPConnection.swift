@@ -15,6 +15,7 @@ struct HTTPConnection {
   private var exchanges: [Exchange] = []
   private var nextSequence: UInt64 = 0
   private var isPaused = false
+  private var isCertified = false
   private var hasSentContinue = false
   private var input = Input.open
   private var upgraded: Upgraded?
@@ -141,8 +142,9 @@ struct HTTPConnection {
     effects.outbox.secure(id, handshake, received: bytes, within: limit)
   }
 
-  mutating func handleSecured(at now: Instant) {
+  mutating func handleSecured(_ peer: TLSPeer, at now: Instant) {
     guard awaited == .handshake else { return }
+    isCertified = !peer.certificate.isEmpty
     (awaited, awaitedSince) = (.head, now)
   }
 
@@ -255,7 +257,7 @@ struct HTTPConnection {
     if message.minorVersion > 0, message.headers.first(named: "host") == nil {
       return refuse(status: 400, "400 Bad Request: missing required Host header", isReason: true)
     }
-    let request: HTTPRequest
+    var request: HTTPRequest
     do throws(HTTPTargetError) {
       request = try HTTPRequest(
         method: HTTPMethod(name: message.methodName), target: String(decoding: message.url, as: UTF8.self),
@@ -263,6 +265,7 @@ struct HTTPConnection {
     } catch {
       return refuse(status: 400, "400 Bad Request")
     }
+    request.isCertified = isCertified
     let keepAlive = message.keepAlive && request.method != .connect
     guard mayDispatch(request) else {
       held = request

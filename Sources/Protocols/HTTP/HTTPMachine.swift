@@ -121,7 +121,9 @@ public struct HTTPMachine {
   }
 
   /// The handshake has succeeded; ignored if the connection is unknown.
-  public mutating func handleSecured(_ id: ConnectionID, at now: Instant) { connections[id]?.handleSecured(at: now) }
+  public mutating func handleSecured(_ id: ConnectionID, _ peer: TLSPeer, at now: Instant) {
+    connections[id]?.handleSecured(peer, at: now)
+  }
 
   /// Handles bytes of a connection; ignored if it is unknown.
   public mutating func handleReceived(

@@ -62,6 +62,8 @@ public struct HTTPRequest: Hashable, Sendable {
   public var headers: [HTTPHeader]
   public var body: [UInt8]
   public var remote: SocketAddress
+  /// The caller has shown a certificate of our CA.
+  public var isCertified = false
 
   public init(
     method: HTTPMethod, target: String, headers: [HTTPHeader] = [], body: [UInt8] = [],

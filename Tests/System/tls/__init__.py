@@ -10,8 +10,10 @@ from harness import sandbox
 from . import mixed, own
 from .site import Site
 
-PARTS = {"refusals": own.refusals, "reload": own.reload, "upgrade": own.upgrade, "crowd": own.crowd}
-WITH_NOMAD = {"our-certificates": mixed.with_ours, "their-certificates": mixed.with_theirs}
+PARTS = {
+    "refusals": own.refusals, "reload": own.reload, "upgrade": own.upgrade, "openssl": own.openssl, "crowd": own.crowd,
+}
+WITH_NOMAD = {"our-certificates": mixed.with_ours, "their-certificates": mixed.with_theirs, "fallback": mixed.fallback}
 
 
 def main():

@@ -34,6 +34,17 @@ def with_theirs(site):
     run(site, site.make_authority(site.nomad))
 
 
+def fallback(site):
+    authority = site.make_authority()
+    theirs = site.server("theirs", 2, site.theirs).start()
+    ours = site.server("ours", 2).secure(authority.issue("server"), rpc_upgrade_mode=True).start()
+    client = site.client("client", theirs).secure(authority.issue("client"), rpc_upgrade_mode=True).start()
+    with site.check("during an upgrade our agents work with a Nomad server that has no TLS yet"):
+        site.formed([theirs, ours], [client])
+        for host in (ours, client):
+            host.ask("jobs")
+
+
 def run(site, authority):
     def start(host, role):
         return host.secure(authority.issue(role, host.region)).start()
@@ -58,13 +69,6 @@ def run(site, authority):
         for kind, file in (("ca", authority.file), ("cert", site.user.file)):
             expect(*[nomad(command, ours, "tls", kind, "info", file) for command in (site.command, site.nomad)])
         shell(f"openssl verify -CAfile {authority.file} {site.user.file}")
-    with site.check("each server can lead, and is asked through every agent"):
-        for server in servers:
-            if site.formed(servers, [ours, theirs]) is not server:
-                server.ask(f"operator/raft/transfer-leadership?address={server.address}:4647", {}, "PUT")
-            eventually(lambda: expect(site.formed(servers, [ours, theirs]).name, server.name), 30)
-            for host in (*servers, ours, theirs):
-                eventually(lambda: host.ask("jobs"), 15)
     with site.check("regions ask each other"):
         for host, region in [(servers[0], "west"), (servers[1], "east"), (west, "east"), (east, "global")]:
             eventually(lambda: host.ask(f"jobs?region={region}"), 30)
@@ -85,3 +89,10 @@ def run(site, authority):
                 for host in (servers[0], servers[1], client):
                     eventually(lambda: expect(nomad(command, host, "alloc", "logs", allocation), trail), 15)
                     expect_in(nomad(command, host, "alloc", "exec", allocation, "cat", text="hello"), "hello")
+    with site.check("without Nomad's server one of ours leads, and is asked through every agent"):
+        servers[1].kill()
+        for host in (servers[0], servers[2], ours, theirs):
+            eventually(lambda: host.ask("jobs"))
+    with site.check("Nomad's server comes back"):
+        servers[1].start()
+        site.formed(servers, [ours, theirs])

@@ -1,11 +1,13 @@
 """nomadd alone."""
 import concurrent.futures
+import contextlib
 import dataclasses
 import pathlib
 import socket
 import ssl
 
-from harness import Agent, Authority, eventually, expect, expect_in, request
+from harness import Agent, Authority, eventually, expect, expect_in, request, shell
+from harness.certificates import Certificate
 
 
 def dial(server, context):
@@ -142,6 +144,83 @@ def upgrade(site):
         node = leader.ask("nodes")[0]["ID"]
         eventually(lambda: expect(leader.ask(f"node/{node}")["TLSEnabled"], True))
         expect([server.raft()["term"] for server in servers], [term] * 3)
+
+
+CHECKED = """job "checked" {
+  group "main" {
+    network {
+      port "agent" { static = 4646 }
+    }
+    dynamic "service" {
+      for_each = ["trusting", "careful"]
+      content {
+        name = service.value
+        port = "agent"
+        provider = "nomad"
+        check {
+          type = "http"
+          protocol = "https"
+          path = "/v1/agent/health"
+          tls_skip_verify = service.value == "trusting"
+          interval = "1s"
+          timeout = "5s"
+        }
+      }
+    }
+    task "main" {
+      driver = "raw_exec"
+      config {
+        command = "sleep"
+        args = ["9999"]
+      }
+    }
+  }
+}"""
+
+
+def openssl(site):
+    folder = site.make_authority().folder
+
+    def issue(name, issuer, *extensions):
+        signer = f"-CA {issuer}.pem -CAkey {issuer}.key" if issuer else ""
+        shell(f"""cd {folder}
+            openssl req -x509 {signer} -newkey rsa:2048 -noenc -subj /CN={name} -out {name}.pem -keyout {name}.key \\
+              {" ".join(f"-addext {extension}" for extension in extensions)} 2> /dev/null""")
+
+    def leaf(name):
+        issue(name, "middle", "basicConstraints=CA:FALSE", f"subjectAltName=DNS:{name}",
+              "extendedKeyUsage=serverAuth,clientAuth")
+        shell(f"cd {folder} && cat middle.pem >> {name}.pem")
+        return Certificate(f"{folder}/root.pem", f"{folder}/{name}.pem", f"{folder}/{name}.key")
+
+    issue("root", None)
+    issue("middle", "root")
+    site.user = leaf("client.global.nomad")
+    suite = "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305"
+    server = site.server("server").secure(leaf("server.global.nomad"), tls_cipher_suites=suite).start()
+    client = site.client("client", server).secure(site.user, verify_https_client=False).start()
+    with site.check("RSA keys and an intermediate CA work"):
+        site.formed([server], [client])
+    with site.check("the cipher suites and the oldest version can be chosen"):
+        old = site.user.context()
+        old.maximum_version = ssl.TLSVersion.TLSv1_2
+        expect(dial(server, old).cipher()[0], "ECDHE-RSA-CHACHA20-POLY1305")
+        server.secure(leaf("server.global.nomad"), tls_min_version="tls13").reload()
+        with contextlib.suppress(ssl.SSLError):
+            expect(dial(server, old).version(), "no connection")
+        server.logs("no common version", "tls_min_version")
+    with site.check("only a caller with a certificate changes things from another machine"):
+        expect(client.request("/v1/system/gc", method="PUT")[0], 403)
+        server.run(site.command, ["job", "run", "-detach", *site.user.flags, "-tls-skip-verify", "-"], CHECKED)
+    with site.check("checks of services speak HTTPS"):
+        def outcomes():
+            found = [client.ask(f"client/allocation/{one['ID']}/checks") for one in server.ask("allocations")]
+            by_name = {check["Service"]: check for checks in found for check in checks.values()}
+            expect({name: check["Status"] for name, check in by_name.items()},
+                   {"trusting": "success", "careful": "failure"})
+            expect_in(by_name["careful"]["Output"], "unknown CA")
+
+        eventually(outcomes, 30)
 
 
 def crowd(site):

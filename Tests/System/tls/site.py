@@ -13,8 +13,6 @@ class Host(Agent):
         super().__init__([*sandbox.add_machine(name, address), *program], name, address)
         self.site, self.region = site, region
         self.role = f'region = "{region}"\n{role}\n'
-        if program == site.ours:
-            self.role += f'trusted_networks = ["{sandbox.ADDRESS}/32"]\n'
         self.settings = self.role
 
     def secure(self, certificate, **changes):

@@ -55,7 +55,7 @@ import COpenSSL
     if [.tls10, .tls11].contains(minimumVersion) { unsafe SSL_CTX_set_security_level(raw, 0) }
     unsafe TLSSession.installCallbacks(in: raw)
     if let cipherSuites { try choose(cipherSuites, for: minimumVersion == .tls13 ? nil : credentials?.key) }
-    if let authorities { try trust(authorities) } else { unsafe SSL_CTX_set_default_verify_paths(raw) }
+    if let authorities { try trust(authorities) } else { trustSystem() }
     if let credentials { try show(credentials) }
   }
 
@@ -63,6 +63,14 @@ import COpenSSL
     unsafe SSL_CTX_free(raw)
     unsafe BIO_meth_free(transport)
     unsafe scratch.deallocate()
+  }
+
+  /// The portable programs carry Debian's OpenSSL, and with it Debian's paths, to other distributions.
+  private func trustSystem() {
+    unsafe SSL_CTX_set_default_verify_paths(raw)
+    unsafe SSL_CTX_load_verify_dir(raw, "/etc/ssl/certs")
+    unsafe SSL_CTX_load_verify_file(raw, "/etc/pki/tls/certs/ca-bundle.crt")
+    ERR_clear_error()
   }
 
   private func trust(_ authorities: [Certificate]) throws(CryptoError) {
