@@ -1,6 +1,7 @@
 import Base
 import RPC
 import Testing
+import Wire
 
 /// Which first bytes are accepted with TLS, and from whom.
 @Suite struct SecuringTests {
@@ -23,7 +24,7 @@ import Testing
 
   @Test(arguments: [
     (PeerIdentity(.server, of: "global"), PeerStanding.server), (PeerIdentity(.client, of: "global"), .client),
-    (PeerIdentity(.server, of: "west"), .stranger), (PeerIdentity(names: ["*.global.nomad"]), .stranger),
+    (PeerIdentity(.server, of: "west"), .other), (PeerIdentity(names: ["*.global.nomad"]), .other),
   ])
   func `only a server of the region gets to Raft`(identity: PeerIdentity, standing: PeerStanding) throws {
     var caller = secured(as: identity)
@@ -76,7 +77,7 @@ import Testing
     let session = try #require(found)
     #expect(driver.machine.standing(of: session) == .unchecked)
     driver.machine.setSecurity(RPCSecurity(region: "global"))
-    #expect(driver.machine.standing(of: session) == .stranger)
+    #expect(driver.machine.standing(of: session) == .other)
   }
 
   @Test func `a connection serves only the region that it was checked for`() {

@@ -3,18 +3,6 @@ import Wire
 
 /// Who asks: where a request comes from, what its connection and its token prove, and the rights that follow.
 public struct Caller: Sendable {
-  /// What the certificate of a connection says, for the region that judges it.
-  public enum Certificate: Hashable, Sendable {
-    /// No TLS, or the names in certificates are not verified.
-    case unchecked
-    /// `server.<region>.nomad`
-    case server
-    /// `client.<region>.nomad`
-    case client
-    /// Any other: a server of another region, or a user.
-    case other
-  }
-
   /// What a token proves.
   public enum Identity: Hashable, Sendable {
     /// ACLs are off, and the token was not looked at.
@@ -46,12 +34,12 @@ public struct Caller: Sendable {
 
   /// The other end of the connection.
   public var address: IPAddress
-  public var certificate: Certificate
+  public var certificate: PeerStanding
   public var identity: Identity
   /// Everything while ACLs are off.
   public var rights: Rights
 
-  public init(address: IPAddress, certificate: Certificate = .unchecked, identity: Identity, rights: Rights) {
+  public init(address: IPAddress, certificate: PeerStanding = .unchecked, identity: Identity, rights: Rights) {
     (self.address, self.certificate, self.identity, self.rights) = (address, certificate, identity, rights)
   }
 

@@ -1,4 +1,5 @@
 import Base
+import Wire
 
 /// One TCP connection that this machine owns.
 struct RPCConnection: Sendable {

@@ -1,4 +1,5 @@
 import Base
+import Wire
 
 /// What `tls { rpc = true }` means for the RPC port and for our dials.
 public struct RPCSecurity: Hashable, Sendable {
@@ -21,23 +22,12 @@ public struct RPCSecurity: Hashable, Sendable {
   }
 }
 
-/// What the certificate of a connection proves.
-public enum PeerStanding: Hashable, Sendable {
-  /// Certificates prove no roles here: TLS or `verify_server_hostname` is off, or the connection is a plain one during
-  /// an upgrade.
-  case unchecked
-  /// Of our region.
-  case server, client
-  /// Anybody else, such as a server of another region.
-  case stranger
-}
-
 /// TLS is the shell's work. This machine says when, and keeps what it has proved.
 extension RPCMachine {
-  /// `.stranger` if the session is over and roles are checked.
+  /// `.other` if the session is over and roles are checked.
   public func standing(of session: SessionID) -> PeerStanding {
     guard configuration.tls?.verifiesNames == true else { return .unchecked }
-    return connections.find(session.slot).map { connections[$0].standing } ?? .stranger
+    return connections.find(session.slot).map { connections[$0].standing } ?? .other
   }
 
   /// Nil if the session is plain or over.
@@ -82,10 +72,10 @@ extension RPCMachine {
 
   private func standing(of identity: PeerIdentity?) -> PeerStanding {
     guard let tls = configuration.tls else { return .unchecked }
-    guard let identity else { return tls.isUpgrading ? .unchecked : .stranger }
+    guard let identity else { return tls.isUpgrading ? .unchecked : .other }
     guard tls.verifiesNames else { return .unchecked }
     if identity.isNamed(.server, of: tls.region) { return .server }
-    return identity.isNamed(.client, of: tls.region) ? .client : .stranger
+    return identity.isNamed(.client, of: tls.region) ? .client : .other
   }
 
   /// Looks at a first byte as far as TLS is concerned. Returns false if that has used it up: a handshake has begun, or

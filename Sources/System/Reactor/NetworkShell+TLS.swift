@@ -40,9 +40,12 @@ extension NetworkShell {
   /// Buffers for records that have grown beyond this are given back.
   static let keptScratchBytes = 1 << 20
 
-  /// Ends (`.local`) every stream without TLS that we have dialed, or accepted on this listener.
+  /// Ends (`.local`) every stream that has no TLS or may yet go without, if it was dialed, or accepted there.
   public func endPlainStreams(acceptedOn tag: ListenerTag) {
-    for stream in streams.values where stream.tls == nil && (stream.listener ?? tag) == tag { stream.endLater(.local) }
+    for stream in streams.values where (stream.listener ?? tag) == tag {
+      if case .dialServer(_, orPlain: true) = stream.tls?.handshake, stream.isShakingHands { stream.endLater(.local) }
+      if stream.tls == nil { stream.endLater(.local) }
+    }
   }
 
   /// Carries out the directive.

@@ -8,7 +8,7 @@ import Workload
 /// The connection over which a request has arrived.
 struct Origin: Sendable {
   let host: IPAddress
-  let certificate: Caller.Certificate
+  let certificate: PeerStanding
   /// Nil for a request of this agent's own HTTP API.
   let session: SessionID?
 }
@@ -29,14 +29,7 @@ extension ServerCore {
   /// A caller that has hung up proves nothing.
   func origin(of session: SessionID) -> Origin {
     guard let peer = rpc.peer(of: session) else { return Origin(host: .any4, certificate: .other, session: session) }
-    let certificate: Caller.Certificate =
-      switch rpc.standing(of: session) {
-      case .unchecked: .unchecked
-      case .server: .server
-      case .client: .client
-      case .stranger: .other
-      }
-    return Origin(host: peer.host, certificate: certificate, session: session)
+    return Origin(host: peer.host, certificate: rpc.standing(of: session), session: session)
   }
 
   /// With ACLs, a user of the HTTP API is never taken for a server.

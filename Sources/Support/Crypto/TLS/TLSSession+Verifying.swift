@@ -14,8 +14,9 @@ extension TLSSession {
         return session.objection == nil ? 1 : 0
       }, nil)
     unsafe SSL_CTX_set_info_callback(context) { raw, event, value in
-      guard event & SSL_CB_ALERT != 0, event & SSL_CB_READ != 0 else { return }
-      unsafe TLSSession.of(stream: SSL_get_rbio(raw)).alert = value & 0xFF
+      let session = unsafe TLSSession.of(stream: SSL_get_rbio(raw))
+      if event & SSL_CB_LOOP != 0, session.peer != nil { session.stepsLeft -= 1 }
+      if event & SSL_CB_ALERT != 0, event & SSL_CB_READ != 0 { session.alert = value & 0xFF }
     }
     // Like Nomad we ignore what else is offered, such as HTTP/2.
     unsafe SSL_CTX_set_alpn_select_cb(

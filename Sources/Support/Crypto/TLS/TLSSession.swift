@@ -31,8 +31,12 @@ import COpenSSL
   var identity: PeerIdentity?
   /// The alert that the peer has sent (RFC 8446, 6).
   var alert: Int32?
+  /// Steps that OpenSSL may still take in this call for messages after the handshake. A key update is 27 bytes to
+  /// send and much work to follow.
+  var stepsLeft = TLSSession.maximumSteps
 
   static let joinProtocol = "nomadd-join/1"
+  private static let maximumSteps = 64
   private static let exporterLabel = "EXPORTER-nomadd-join"
 
   /// Throws only if memory runs out, or a host name is not one.
@@ -60,6 +64,7 @@ import COpenSSL
     swap(&output, &reply)
     unsafe ciphertext.withUnsafeBytes { bytes in
       unsafe input = bytes
+      stepsLeft = Self.maximumSteps
       if peer == nil { shakeHands() }
       // OpenSSL does not read ahead, and `scratch` holds any record, so nothing is left inside when the input is used.
       while peer != nil, ending == nil, unsafe !input.isEmpty {
@@ -171,6 +176,10 @@ import COpenSSL
     guard let method = unsafe BIO_meth_new(BIO_TYPE_SOURCE_SINK, "session") else { return nil }
     unsafe BIO_meth_set_read(method) { stream, buffer, size in
       let session = unsafe TLSSession.of(stream: stream)
+      guard session.stepsLeft > 0 else {
+        session.objection = .broken("too many messages without data")
+        return -1
+      }
       let count = unsafe min(Int(size), session.input.count)
       guard count > 0, let start = unsafe session.input.baseAddress else {
         session.isStarved = true
