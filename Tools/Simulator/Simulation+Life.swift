@@ -222,7 +222,7 @@ extension Simulation {
     var bytes: [UInt8] = []
     body(&bytes)
     guard let process = agent.process else { return LocalCallID(number: 0) }
-    let id = process.machine.call(method.rawValue, bytes, at: moment(agent))
+    let id = process.machine.call(method, bytes, at: moment(agent))
     agent.answerHandlers[id] = then
     endTurn(agent)
     return id
