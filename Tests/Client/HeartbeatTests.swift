@@ -254,13 +254,33 @@ import Workload
     #expect(world.count(.nodeRegister) == 4)
   }
 
-  @Test func `an identity request is refused with the reason`() {
+  @Test func `a node without an identity says so, and asks for one until it has it`() {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
+    func forced() -> Int {
+      server.requests.count { String(decoding: $0.body, as: UTF8.self).contains("ForceIdentity") }
+    }
     world.run(.seconds(1))
     server.call(.nodeIdentityGet, at: world.now)
     world.run(.seconds(1))
-    #expect(server.answers.first?.hasSuffix("they use their secret") == true)
+    #expect(server.answers.first?.contains("has no identity") == true && forced() == 0)
+    server.call(.nodeIdentityRenew, at: world.now)
+    world.run(.seconds(1))
+    #expect(forced() == 1)
+    server.signedIdentity = "signed"
+    world.run(.seconds(60))
+    #expect(forced() == 2 && world.client.persisted.signedIdentity == "signed")
+  }
+
+  /// The token may have expired, and a node that is known needs none.
+  @Test func `a refused registration is tried with and without the introduction token`() throws {
+    var configuration = World.configuration([1])
+    configuration.introductionToken = "introduced"
+    let world = World(configuration)
+    let server = world.addServer(1, list: [1])
+    server.errors[.nodeRegister] = "Permission denied"
+    world.run(.seconds(5))
+    #expect(try tokens(server).prefix(3) == ["introduced", "", "introduced"])
   }
 
   /// The record was purged, or the signed identity has expired.

@@ -30,8 +30,8 @@ extension ServerCore {
     throw .refused("the node's identity is no longer valid: " + NodeService.notFoundText(for: body))
   }
 
-  /// The caller of `Node.Register`. A known node proves itself by the secret in its record, so an expired identity counts as
-  /// none. What a new node needs is decided by `NodeService`.
+  /// The caller of `Node.Register`. A known node proves itself by the secret in its record, so an expired identity is
+  /// taken for no token. What a new node needs is decided by `NodeService`.
   mutating func registrant(presenting token: String, _ body: RawSpan, from origin: Origin) throws(RequestError)
     -> Caller
   {
