@@ -15,6 +15,7 @@ import time
 from harness import Failure, expect, expect_in, sandbox, wait
 
 PROGRAMS = None
+START = time.monotonic()
 
 
 class Machine:
@@ -152,7 +153,7 @@ def before_the_quorum(servers, clients, stranger):
     printed = tokens(first.set_up("init", "--bootstrap-expect", "3"))
     expect(modes(*(first.config / name for name in ("secure.hcl", "management.token", "tls/agent-key.pem")),
                  first.data / "server/ca-key.pem"), ["600"] * 4)
-    expect_in(first.nomad("server", "members"), "server1.global")
+    expect_in(first.nomad("server", "members", status=1), "server1.global", "1 of 3 present")
     expect_in(first.nomad("server", "members", status=1, NOMAD_TOKEN=""), "Permission denied")
 
     clients[0].set_up("join", printed["c"])
@@ -162,7 +163,7 @@ def before_the_quorum(servers, clients, stranger):
     stranger.is_refused(printed["c"], "already been used")
 
     servers[1].set_up("join", printed["s"])
-    wait("gossip", lambda: "server1" in servers[1].nomad("server", "members"))
+    wait("gossip", lambda: "server1" in servers[1].nomad("server", "members", status=1))
     # Only the first server counts these uses, and the second one leads there.
     stranger.is_refused(via(printed["c"], servers[1].address), "already been used")
     clients[1].set_up("join", servers[1].token("client"))
@@ -247,6 +248,23 @@ def after_a_month(servers, clients, stranger, used):
     await_cluster(servers[0], 3, 1)
 
 
+def closing_an_open_cluster():
+    """Two servers keep their state, although neither has a leader until the other has joined."""
+    first, second = Machine("open1", 21), Machine("open2", 22)
+    for machine in (first, second):
+        machine.start("--server", "--bootstrap-expect", "2", "--retry-join", first.address, "--name", machine.name,
+                      "--data-dir", str(machine.data))
+    wait("a leader", lambda: first.run("nomad", "namespace", "apply", "kept"))
+    for machine in (first, second):
+        expect(machine.log.read_text().count("`nomadd init`"), 1)
+        machine.stop()
+    second.set_up("join", tokens(first.set_up("init", "--bootstrap-expect", "2"))["s"])
+    wait("the state", lambda: "kept" in second.nomad("namespace", "list"))
+    expect_in(second.nomad("operator", "raft", "list-peers", status=1, NOMAD_TOKEN=""), "Permission denied")
+    for machine in (first, second):
+        machine.stop()
+
+
 def as_a_service(stranger):
     """The package's unit without systemd: a stand-in for systemctl keeps to its user and to its writable paths."""
     home, unit = sandbox.HOME, (sandbox.ROOT / "deploy/nomadd.service").read_text()
@@ -257,12 +275,15 @@ def as_a_service(stranger):
         cp {sandbox.ROOT}/deploy/nomadd.service /etc/systemd/system
         systemd-sysusers {sandbox.ROOT}/deploy/nomadd.sysusers 2>&1
         systemd-tmpfiles --create {sandbox.ROOT}/deploy/nomadd.tmpfiles""")
-    control = pathlib.Path(home, "bin/systemctl")
+    control, clock = pathlib.Path(home, "bin/systemctl"), pathlib.Path(home, "clock")
+    clock.write_text("+0")
     control.write_text(f"""#!/bin/sh
         echo "$2 $3" >>{home}/systemctl.log
         [ "$2" = restart ] || exit 0
         unshare --mount sh -c 'mount --bind {writable} {writable}; mount -o remount,bind,ro /etc
-          exec setpriv --reuid nomadd --regid nomadd --clear-groups $CLOCK {home}/bin/nomadd {start}
+          exec setpriv --reuid nomadd --regid nomadd --clear-groups faketime -f +0 env -u FAKETIME \\
+            FAKETIME_TIMESTAMP_FILE={clock} FAKETIME_CACHE_DURATION=1 FAKETIME_DONT_FAKE_MONOTONIC=1 \\
+            {home}/bin/nomadd {start}
         ' >>{home}/service.log 2>&1 &""")
     control.chmod(0o755)
     environment = {"PATH": f"{home}/bin:{os.environ['PATH']}"}
@@ -272,14 +293,17 @@ def as_a_service(stranger):
     stranger.run("nomadd", "init", environment=environment)
     expect(pathlib.Path(home, "systemctl.log").read_text().split()[::2], ["enable", "restart", "enable", "start"])
 
-    for pid, line in sandbox.processes().items():
-        if line.startswith(f"{home}/bin/nomadd"):
-            os.kill(pid, signal.SIGKILL)
-    wait("its directory", lambda: subprocess.call(["flock", "-n", "/var/lib/nomadd", "true"]) == 0)
-    clock = "env FAKETIME_DONT_FAKE_MONOTONIC=1 faketime -f +8d"
-    old = pathlib.Path("/etc/nomadd.d/tls/agent.pem").read_text()
-    subprocess.run([*stranger.inside, control, "--quiet", "restart"], env=environment | {"CLOCK": clock}, check=True)
-    wait("the renewal", lambda: pathlib.Path("/etc/nomadd.d/tls/agent.pem").read_text() != old)
+    certificate = pathlib.Path("/etc/nomadd.d/tls/agent.pem")
+    old = certificate.read_text()
+    clock.write_text("+8d")
+    wait("the renewal", lambda: "renewed the certificate" in pathlib.Path(home, "service.log").read_text(), 90)
+    stranger.clock = ["faketime", "-f", "+15d"]
+    expect_in(stranger.run("nomad", "acl", "token", "self"), "management")
+    expect(certificate.read_text() != old, True)
+
+
+def report(text):
+    print(f"{time.monotonic() - START:4.0f} s  {text}")
 
 
 def main():
@@ -293,16 +317,18 @@ def main():
     stranger = Machine("stranger", 66)
 
     printed = before_the_quorum(servers, clients, stranger)
-    print("three servers and two clients have joined")
+    report("three servers and two clients have joined")
     twice(servers, clients, printed)
-    print("running the commands again changes nothing")
+    report("running the commands again changes nothing")
     used = bad_tokens(servers, stranger)
-    print("used, changed and expired tokens are refused, and one of three machines wins a race")
+    report("used, changed and expired tokens are refused, and one of three machines wins a race")
     in_the_middle(servers, clients, stranger)
-    print("a man in the middle gets nothing")
+    report("a man in the middle gets nothing")
     after_a_month(servers, clients, stranger, used)
-    print("after a month the cluster returns by itself, without the banned client")
+    report("after a month the cluster returns by itself, without the banned client")
     for machine in servers + clients:
         machine.stop()
+    closing_an_open_cluster()
+    report("an open cluster is closed with its state")
     as_a_service(stranger)
-    print("the service's user can read its files and renew its certificate, and root needs no variables")
+    report("the service's user can read its files and renew its certificate, and root needs no variables")

@@ -77,7 +77,7 @@ extension AgentConfiguration {
       }
       settings.warn("\(place): bootstrap_expect has no effect because server mode is not enabled")
     }
-    if acl.isEnabled, let place = settings.place("operator_token") {
+    if settings.boolean("acl.enabled") == true, let place = settings.place("operator_token") {
       settings.warn("\(place): operator_token has no effect because ACLs are on; use a management token")
     }
   }

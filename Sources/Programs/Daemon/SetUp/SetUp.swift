@@ -182,7 +182,9 @@ struct SetUp {
       try writer.write(head + options.text, to: directory.options, mode: 0o600, .both)
       hasChanged = true
     }
-    let variables = try given.commandEnvironment().map { "\($0.name)=\($0.value)\n" }.joined()
+    var variables = try given.commandEnvironment().map { "\($0.name)=\($0.value)\n" }.joined()
+    // Every certificate is valid for loopback, and the management token must go to no holder of a client's.
+    if given.isServer { variables += "NOMAD_TLS_SERVER_NAME=\(PeerIdentity.Role.server.name(in: given.region))\n" }
     if try SmallFile(directory.commandEnvironment).text() != variables {
       try writer.write(variables, to: directory.commandEnvironment, mode: 0o644, .operator)
     }

@@ -107,9 +107,12 @@ private func initialize(_ flags: Flags) throws -> Int32 {
 
   let configuration = try setUp.configuration()
   let joined = try files.founderUses()?.count { $0.role == "server" } ?? 0
-  let expected = files.hasFormed ? 0 : configuration.server.region.bootstrapExpect - 1 - joined
+  let expected = files.hasFormed && !isNew ? 0 : configuration.server.region.bootstrapExpect - 1 - joined
   func line(_ role: PeerIdentity.Role, uses: Int) throws -> String {
-    let token = try files.token(of: authority, for: role, uses: uses, life: .hours(1), addresses: [])
+    // An open cluster that is being closed has formed, but has no leader until its servers have joined.
+    let token = try files.token(
+      of: authority, for: role, uses: uses, life: .hours(1), addresses: [],
+      needsNoLeader: !files.hasFormed || SmallFile.exists(files.usesFile.path))
     return "      nomadd join \(token.text.forShell)\n"
   }
   var text =
@@ -172,7 +175,7 @@ private func printToken(_ flags: Flags) throws {
   }
   let token = try files.token(
     of: authority, for: role, uses: flags.integer("uses"), life: flags.duration("for"),
-    addresses: flags.strings("address"))
+    addresses: flags.strings("address"), needsNoLeader: !files.hasFormed)
   printText(isatty(STDOUT_FILENO) == 1 ? "nomadd join " + token.text.forShell : token.text, to: STDOUT_FILENO)
 }
 

@@ -98,9 +98,10 @@ struct ServerSecrets {
     }
   }
 
-  /// `addresses` default to this server's.
+  /// `addresses` default to this server's. With `needsNoLeader` the first server counts the uses.
   func token(
-    of authority: ClusterAuthority, for role: PeerIdentity.Role, uses: Int, life: Interval, addresses: [String]
+    of authority: ClusterAuthority, for role: PeerIdentity.Role, uses: Int, life: Interval, addresses: [String],
+    needsNoLeader: Bool
   ) throws -> JoinToken {
     guard addresses.count <= JoinToken.addressesMax else {
       throw FlagError.misuse("name at most \(JoinToken.addressesMax) addresses")
@@ -110,7 +111,7 @@ struct ServerSecrets {
       addresses.isEmpty ? [configuration.advertise.rpc] : try addresses.map { try HostAndPort($0, defaultPort: usual) }
     return try authority.token(
       for: role, uses: UInt8(clamping: uses),
-      until: WallTime(unixNanoseconds: Loop.wallNow().unixNanoseconds + life.nanoseconds), beforeQuorum: !hasFormed,
+      until: WallTime(unixNanoseconds: Loop.wallNow().unixNanoseconds + life.nanoseconds), beforeQuorum: needsNoLeader,
       addresses: endpoints.map { $0.port == usual ? $0.host.description : $0.description })
   }
 }
