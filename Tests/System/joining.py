@@ -45,7 +45,8 @@ class Machine:
         """Runs nomadd in the foreground, and returns what it has printed when it listens."""
         with open(self.log, "ab") as log:
             offset = log.tell()
-            self.process = subprocess.Popen(self.words("nomadd", *words), stdout=log, stderr=log, start_new_session=True)
+            self.process = subprocess.Popen(
+                self.words("nomadd", *words), stdout=log, stderr=log, start_new_session=True)
 
         def output():
             text = self.log.read_bytes()[offset:].decode()
@@ -148,6 +149,28 @@ def intercept(joiner, token, certificate, key, authority, server):
     return output, b"".join(seen)
 
 
+def in_one_packet(server, request):
+    """Sends the request together with the end of the handshake, and returns the answer."""
+    context, incoming, outgoing = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.MemoryBIO(), ssl.MemoryBIO()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.set_alpn_protocols(["nomadd-join/1"])
+    session = context.wrap_bio(incoming, outgoing)
+    with socket.create_connection((server.address, 4647), timeout=20) as connection:
+        def complete(step):
+            while True:
+                try:
+                    return step()
+                except ssl.SSLWantReadError:
+                    connection.sendall(outgoing.read())
+                    if not incoming.write(connection.recv(8192)):
+                        raise Failure("the server hung up")
+
+        connection.sendall(b"\x4a")
+        complete(session.do_handshake)
+        session.write(request)
+        return complete(session.read)
+
+
 def before_the_quorum(servers, clients, stranger):
     first = servers[0]
     printed = tokens(first.set_up("init", "--bootstrap-expect", "3"))
@@ -156,6 +179,8 @@ def before_the_quorum(servers, clients, stranger):
     expect_in(first.nomad("server", "members", status=1), "server1.global", "1 of 3 present")
     expect_in(first.nomad("server", "members", status=1, NOMAD_TOKEN=""), "Permission denied")
 
+    expect_in(in_one_packet(first, b"\0\0\0\1\x80"), b"not valid")
+    expect_in(stranger.run("nomadd", "join", "--help"), "Usage: nomadd join")
     clients[0].set_up("join", printed["c"])
     expect(any("nj1." in line for line in sandbox.processes().values()), False)
     stranger.is_refused(printed["c"], "already been used")
@@ -202,9 +227,11 @@ def bad_tokens(servers, stranger):
     stranger.is_refused(brief, "expired at")
 
     # None of that has spent it. Three machines use it at once, each through another server.
-    racers = [subprocess.Popen(
-        stranger.words("nomadd", "join", via(token, server.address), "--no-start", "--config",
-                       f"{sandbox.HOME}/race-{server.name}"), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    racers = [
+        subprocess.Popen(
+            stranger.words("nomadd", "join", via(token, server.address), "--no-start", "--config",
+                           f"{sandbox.HOME}/race-{server.name}"),
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         for server in servers]
     outputs = [racer.communicate()[0] for racer in racers]
     expect((sorted(racer.returncode for racer in racers), "".join(outputs).count("already been used")), ([0, 1, 1], 2))
@@ -244,7 +271,8 @@ def after_a_month(servers, clients, stranger, used):
         machine.start("--config", str(machine.config))
     wait("the renewal", lambda: "renewed the certificate" in clients[0].log.read_text(), 120)
     wait("the refusal", lambda: "is banned" in "".join(machine.log.read_text() for machine in servers + clients), 120)
-    expect([machine.file("tls/agent.pem") != text for machine, text in zip(servers + clients, old)], [True] * 4 + [False])
+    are_new = [machine.file("tls/agent.pem") != text for machine, text in zip(servers + clients, old)]
+    expect(are_new, [True] * 4 + [False])
     await_cluster(servers[0], 3, 1)
 
 
@@ -287,7 +315,8 @@ def as_a_service(stranger):
         ' >>{home}/service.log 2>&1 &""")
     control.chmod(0o755)
     environment = {"PATH": f"{home}/bin:{os.environ['PATH']}"}
-    expect_in(stranger.run("nomadd", "init", environment=environment), "nomadd join nj1.c.", "service nomadd is running")
+    output = stranger.run("nomadd", "init", environment=environment)
+    expect_in(output, "nomadd join nj1.c.", "service nomadd is running")
     # No variable is set.
     wait("the token", lambda: "Bootstrap Token" in stranger.run("nomad", "acl", "token", "list"))
     stranger.run("nomadd", "init", environment=environment)

@@ -15,6 +15,8 @@ extension AgentMachine {
       client?.handleSecured(id, peer, at: now.instant)
     } else {
       server?.handleSecured(id, peer, at: now, effects: &effects)
+      // A joiner's request may follow in the same read, so its connection must change hands before the turn ends.
+      if !peer.sessionSecret.isEmpty { _ = drainServer() }
     }
   }
 

@@ -78,6 +78,10 @@ public func runSetUp(arguments words: ArraySlice<String>) -> Int32? {
     default: return nil
     }
     return 0
+  } catch FlagError.help(let text) {
+    // The process ends without flushing what `print` has buffered.
+    printText(text, to: STDOUT_FILENO)
+    return 0
   } catch {
     return exitStatus(of: "nomadd", after: error)
   }
