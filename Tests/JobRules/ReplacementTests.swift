@@ -55,6 +55,17 @@ import Workload
     #expect(try !job { $0.tree["Novelty"] = 1 }.isSame(as: job()))
   }
 
+  @Test func `a stored job keeps unknown fields that JSON cannot express`() throws {
+    var bytes: [UInt8] = []
+    bytes.packMapHeader(2)
+    for text in ["ID", "web", "Novelty"] { bytes.pack(text) }
+    // A map from a number to a boolean, and from a string to an extension type.
+    let novelty: [UInt8] = [0x82, 0x01, 0xC3, 0xA1, 0x61, 0xD4, 0x05, 0x00]
+    bytes += novelty
+    let job = try Job(decoding: bytes.bytes)
+    #expect(job.key.id == "web" && job.packed.contains(novelty))
+  }
+
   @Test func `only the payload of the job itself is bytes`() throws {
     var definition = try job { $0.tasks[0].environment = ["Payload": "text"] }.definition
     definition.storedPayload = Base64.encode(Snappy.wrap([0xFF, 0]).bytes)

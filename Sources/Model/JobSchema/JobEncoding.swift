@@ -25,6 +25,11 @@ extension JSONObject {
     let count = try reader.readMapHeader()
     members.reserveCapacity(min(count, 256))
     for _ in 0..<count {
+      guard try reader.peekKind() == .raw else {
+        // No declared field has such keys; see `.ext` below.
+        for _ in 0..<2 { try reader.skip() }
+        continue
+      }
       members.append(try Member(try reader.readString(), &reader, depth: depth, mayBePayload: mayHavePayload))
     }
   }
@@ -75,7 +80,10 @@ extension JSONValue {
       for _ in 0..<(try reader.readArrayHeader()) { elements.append(try JSONValue(&reader, depth: depth + 1)) }
       self = .array(elements)
     case .map: self = .object(try JSONObject(&reader, depth: depth, mayHavePayload: mayHavePayload))
-    case .ext: throw .typeMismatch
+    case .ext:
+      // No declared field has one. A newer server's job must still be applied, and its bytes keep the value.
+      try reader.skip()
+      self = .null
     }
   }
 
