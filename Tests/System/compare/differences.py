@@ -100,7 +100,7 @@ DELIBERATE = {
     "an allocation is lost when `lost_after` passes": lambda case:
         case.has("disconnect") == "short" and having(case.only_theirs, "^alloc.* unknown"),
     "a stopped batch allocation without attempts does not run again": lambda case:
-        case.job.type == "batch" and "reschedule-alloc" in case.verbs[:-1]
+        case.job.type == "batch" and {"reschedule-alloc", "drain"} & set(case.verbs[:-1])
         and not case.only_ours - having(case.only_ours, "^jobs"),
     "a disconnected allocation is updated when its node returns": lambda case:
         case.is_frozen and case.verbs[-1] in ("run", "touch", "revert") and having(case.only_ours, "^alloc.* unknown")
