@@ -85,13 +85,14 @@ import Workload
     ]
     _ = try server.call(.serviceRegistrationUpsert, ["Services": [service], "AuthToken": LoneServer.secret])
     for grant in Grant.all { policies[grant] = try server.policy(grant.rules) }
+    let once = try server.call(.aclUpsertOneTimeToken, [:])["OneTimeToken"]?["OneTimeSecretID"]
     // One request serves all methods, since each ignores what it does not know.
     request = [
       "AllocID": .string("\(allocation.id)"), "EvalID": .string("\(try #require(allocation.evaluationID))"),
       "DeploymentID": .string("\(try #require(allocation.deploymentID))"), "NodeID": LoneServer.nodeID, "JobID": "web",
       "ID": "s", "Name": "default", "Names": ["default"], "NodePools": [["Name": "default"]], "Task": "t",
       "Job": registration("other")["Job"] ?? nil, "Path": "a", "Op": "set", "Var": ["Path": "a", "Items": ["a": "b"]],
-      "Context": "jobs", "Text": "web", "Topics": ["Job": ["*"]],
+      "Context": "jobs", "Text": "web", "Topics": ["Job": ["*"]], "OneTimeSecretID": once ?? nil,
     ]
   }
 
