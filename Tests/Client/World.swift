@@ -318,7 +318,7 @@ final class FakeServer {
       if let refusedReport, body.contains(refusedReport.utf8) {
         return rpc.fail(id, error: "invalid report", at: now, effects: &effects)
       }
-      rpc.respond(to: id, at: now, effects: &effects) { WriteMeta(index: allocationIndex).encode(into: &$0) }
+      rpc.respond(to: id, at: now, effects: &effects) { WriteMeta(index: allocationIndex).pack(into: &$0) }
     default:
       rpc.reject(id, at: now, effects: &effects)
     }
@@ -327,15 +327,8 @@ final class FakeServer {
   private func respondWithList(_ id: RequestID, at now: Instant) {
     let meta = QueryMeta(index: allocationIndex, knownLeader: true)
     rpc.respond(to: id, at: now, effects: &effects) { bytes in
-      guard let allocations else { return meta.encode(into: &bytes) }
-      bytes.packMapHeader(meta.fieldCount + 1)
-      meta.encodeFields(into: &bytes)
-      bytes.pack("Allocs")
-      bytes.packMapHeader(allocations.count)
-      for allocation in allocations {
-        bytes.pack(allocation.id)
-        bytes.pack(signed: allocation.index)
-      }
+      guard let allocations else { return meta.pack(into: &bytes) }
+      EncodedFields("Allocs", Pairs(allocations.map { ($0.id, $0.index) }), .neverNil).pack(with: meta, into: &bytes)
     }
   }
 
@@ -347,7 +340,7 @@ final class FakeServer {
     response.leaderRPCAddress = "127.0.0.1:4647"
     response.servers = infos
     var encoded: [UInt8] = []
-    response.encode(into: &encoded)
+    response.pack(into: &encoded)
     if !signedIdentity.isEmpty {
       // One more pair than in the header of the fixed map.
       encoded[0] += 1
@@ -384,7 +377,7 @@ final class FakeServer {
     guard let session else { return }
     let push = ServersChanged(servers: infos, leaderRPCAddress: "127.0.0.2:4647", index: index)
     _ = rpc.call(.clientServersChanged, overSession: session, deadline: now + .seconds(5), at: now, effects: &effects) {
-      push.encode(into: &$0)
+      push.pack(into: &$0)
     }
   }
 }

@@ -39,7 +39,7 @@ import Workload
   }
 
   @Test func `Nomad's root key decrypts its variables and verifies its identities`() throws {
-    let sealed = try #require(state.variables.first).fields.bytes("Data")
+    let sealed = try #require(state.variables.first).data
     #expect(try RootKey(state.activeRootKey).decrypt(sealed) != nil)
     var allocations: [Allocation] = []
     state.forEachAllocation { allocations.append($0) }

@@ -24,7 +24,7 @@ import Wire
     var bytes: [UInt8] = [1]
     for _ in 0..<count {
       RPCRequestHeader.encode(method: method.name, sequence: 1, into: &bytes)
-      options.encode(into: &bytes)
+      options.pack(into: &bytes)
     }
     let id = ConnectionID(number: 1 << 40 + number)
     return answers(to: method) {
@@ -60,7 +60,7 @@ import Wire
     var options = QueryOptions(region: "global", allowStale: true)
     (options.minimumQueryIndex, options.maximumQueryTime) = (1000, .milliseconds(100))
     var body: [UInt8] = []
-    options.encode(into: &body)
+    options.pack(into: &body)
     let calls = (1...6).map { LocalCallID(number: $0) }
     for call in calls { server.drive { $0.call(call, "Node.List", body, at: $1, effects: &$2) } }
     server.sleep(.seconds(1))

@@ -75,11 +75,9 @@ import Workload
   // MARK: Events
 
   private func subscribe(to topic: String, _ key: String) {
-    var topics = FieldMap()
-    topics.set(topic, texts: [key])
-    var request = FieldMap("Topics", map: topics)
-    request.set("Region", "global")
-    server.drive { $0.openStream(stream, .eventStream, request: request.encoded, at: $1, effects: &$2) }
+    var request = EncodedFields("Topics", [topic: [key]])
+    request.append("Region", "global")
+    server.drive { $0.openStream(stream, .eventStream, request: request.packed, at: $1, effects: &$2) }
   }
 
   /// The events after the first heartbeat; the test server leaves them in MessagePack.
@@ -92,7 +90,9 @@ import Workload
       let piece = try StreamPiece(&reader)
       if let error = piece.error { return events + [error.text] }
       let line = piece.payload
-      events += try FieldMap(line.bytes).maps("Events").map { try $0.text("Topic") + " " + $0.text("Type") }
+      for event in try line.bytes.field("Events", or: [Encoded<Untyped>]()).map(\.bytes) {
+        events.append(try event.bytes.field("Topic", or: "") + " " + event.bytes.field("Type", or: ""))
+      }
     }
     return events
   }
@@ -115,8 +115,8 @@ import Workload
     #expect(try received().count == 150)
 
     server.drive { $0.pauseStream(stream, true, at: $1, effects: &$2) }
-    let pools = Array(repeating: FieldMap(texts: ["Name": "a"]), count: 1024)
-    let entry = [MessageType.nodePoolUpsert.rawValue] + FieldMap("NodePools", maps: pools).encoded
+    let pools = Array(repeating: ["Name": "a"], count: 1024)
+    let entry = [MessageType.nodePoolUpsert.rawValue] + EncodedFields("NodePools", pools).packed
     for _ in 0...EventJournal.maximumUnread / 1024 + 1 { server.drive { $0.writeForeign(entry, at: $1, effects: &$2) } }
     server.drive { $0.pauseStream(stream, false, at: $1, effects: &$2) }
     #expect(try received().last == "subscription closed by server, client should resubscribe")

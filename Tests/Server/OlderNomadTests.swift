@@ -20,17 +20,17 @@ import Workload
   }
 
   @Test func `a root key from Nomad's files is stored, used and handed back`() throws {
-    let metadata = FieldMap(texts: ["KeyID": "old", "Algorithm": RootKey.algorithm, "State": "active"])
-    let entry = [MessageType.legacyKeyUpsert.rawValue] + FieldMap("RootKeyMeta", map: metadata).encoded
+    let metadata = ["KeyID": "old", "Algorithm": RootKey.algorithm, "State": "active"]
+    let entry = [MessageType.legacyKeyUpsert.rawValue] + EncodedFields("RootKeyMeta", metadata).packed
     let variable: JSONObject = ["Op": "set", "Var": ["Path": "a", "Namespace": "default", "Items": ["b": "c"]]]
     server.drive { machine, _, effects in machine.core.proposeOwn(entry, &effects) }
     try server.addNode()
     #expect(try server.refusal(.variablesApply, variable) == RequestError.unsupported.text)
 
     let secret = String(repeating: "k", count: 32)
-    var key = FieldMap("Meta", map: metadata)
-    key.set("Key", secret)
-    let reply = FieldMap("Key", map: key).encoded
+    var key = EncodedFields("Meta", metadata)
+    key.append("Key", secret)
+    let reply = EncodedFields("Key", key).packed
     server.drive { machine, _, effects in machine.keyring.legacyKeyFetched(reply.bytes, &machine.core, &effects) }
     server.pass(.seconds(2))
     _ = try server.call(.variablesApply, variable)

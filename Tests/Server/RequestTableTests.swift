@@ -83,7 +83,7 @@ import Wire
 
   @Test func `only so many snapshots are made at once`() throws {
     let server = try LoneServer()
-    let request = FieldMap(texts: ["Region": "global"]).encoded
+    let request = ["Region": "global"].packed
     for number in 1...17 as ClosedRange<UInt64> {
       #expect(server.streamed.isEmpty)
       server.drive {

@@ -106,7 +106,7 @@ import Workload
     var answers: [Instant: Int] = [:]
     for _ in 0..<1000 {
       simulation.call(server, .nodeList) {
-        options.encode(into: &$0)
+        options.pack(into: &$0)
       } then: { _ in
         answers[simulation.now, default: 0] += 1
       }

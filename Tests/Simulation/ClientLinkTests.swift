@@ -52,16 +52,13 @@ import Workload
     options.authToken = client.client?.persisted.secretID ?? ""
     for (limit, count) in [(1, 1), (1 << 20, 2)] as [(Int64, Int)] {
       let call = story.simulation.call(server, .allocationGetAllocations) { out in
-        out.packMapHeader(2 + options.fieldCount)
-        out.pack("AllocIDs")
-        out.pack(ids)
-        out.pack("MaxBytes")
-        out.pack(signed: limit)
-        options.encodeFields(into: &out)
+        var request = EncodedFields("AllocIDs", ids)
+        request.append("MaxBytes", limit)
+        request.pack(with: options, into: &out)
       }
       story.run(.seconds(1))
       let reply = try #require(server.answers[call]?.bytes)
-      #expect(try FieldMap(reply.bytes).maps("Allocs").count == count)
+      #expect(try reply.bytes.field("Allocs", or: [Allocation]()).count == count)
     }
   }
 
@@ -130,7 +127,7 @@ import Workload
     }
     var options = QueryOptions(region: "global", allowStale: true)
     options.authToken = "eyJhbGciOiJSUzI1NiIsImtpZCI6ImsiLCJ0eXAiOiJKV1QifQ.e30.c2ln"
-    let template = story.simulation.call(survivor, .serviceRegistrationList) { options.encode(into: &$0) }
+    let template = story.simulation.call(survivor, .serviceRegistrationList) { options.pack(into: &$0) }
     story.run(.seconds(6))
     for call in [poll, template] { #expect(survivor.answers[call]?.errorText?.contains("No cluster leader") == true) }
     #expect(client.taskCount == 1)

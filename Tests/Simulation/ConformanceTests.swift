@@ -95,7 +95,7 @@ import Wire
     let time = story.simulation.now - asked
     #expect(time >= .seconds(5) && time <= .milliseconds(5400), "\(time.seconds) s")
     let options = QueryOptions(region: "global", allowStale: true)
-    let id = story.simulation.call(leader, .nodeList) { options.encode(into: &$0) }
+    let id = story.simulation.call(leader, .nodeList) { options.pack(into: &$0) }
     #expect(leader.answers[id]?.bytes != nil)
   }
 

@@ -4,6 +4,7 @@ import Simulator
 import State
 import Testing
 import Wire
+import Workload
 
 /// Regions in which Nomad servers have written data that we do not model.
 @Suite struct ForeignDataTests {
@@ -50,12 +51,7 @@ import Wire
     let client = try #require(story.clients.first)
     let id = story.simulation.call(follower, .nodeGetClientAllocations) { out in
       let options = QueryOptions(region: "global", allowStale: true)
-      out.packMapHeader(2 + options.fieldCount)
-      options.encodeFields(into: &out)
-      out.pack("NodeID")
-      out.pack(client.nodeID)
-      out.pack("SecretID")
-      out.pack(client.client?.persisted.secretID ?? "")
+      NodeRequest(client.nodeID, secretID: client.client?.persisted.secretID ?? "").pack(with: options, into: &out)
     }
     try story.wait("an answer") { follower.answers[id] != nil }
     #expect(follower.answers[id]?.errorText?.contains("501,") == true)

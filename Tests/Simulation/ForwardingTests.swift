@@ -36,7 +36,7 @@ import Workload
     let follower = story.followers[0]
     var options = QueryOptions(region: "global")
     options.minimumQueryIndex = 1_000_000
-    let calls = (0..<4200).map { _ in story.simulation.call(follower, .nodeList) { options.encode(into: &$0) } }
+    let calls = (0..<4200).map { _ in story.simulation.call(follower, .nodeList) { options.pack(into: &$0) } }
     #expect(try story.ask(follower, .jobDeregister, within: .seconds(1), ("JobID", "web")).errorText == nil)
     #expect(try story.ask(follower, .nodeList).errorText?.contains("too many reads") == true)
     for call in calls { story.simulation.cancel(call, at: follower) }

@@ -72,7 +72,7 @@ import Wire
     story.simulation.crash(second)
     for _ in 0..<10 {
       let options = QueryOptions(region: "west", allowStale: true)
-      let id = story.simulation.call(story.servers[0], .nodeList) { options.encode(into: &$0) }
+      let id = story.simulation.call(story.servers[0], .nodeList) { options.pack(into: &$0) }
       try story.wait("an answer of west") { story.servers[0].answers[id] != nil }
       #expect(story.servers[0].answers[id]?.errorText == nil)
     }

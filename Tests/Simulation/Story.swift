@@ -91,16 +91,12 @@ final class Story {
   /// One server's response to an operator request.
   func ask(
     _ agent: VirtualAgent, _ method: RPCMethod, within limit: Interval = .seconds(15),
-    at place: SourceLocation = #_sourceLocation, _ fields: (String, String)...
+    at place: SourceLocation = #_sourceLocation, _ fields: (StaticString, String)...
   ) throws -> Result<[UInt8], RPCErrorMessage> {
     let options = QueryOptions(region: agent.plan.region)
     let id = simulation.call(agent, method) { out in
-      out.packMapHeader(fields.count + options.fieldCount)
-      for (key, value) in fields {
-        out.pack(key)
-        out.pack(value)
-      }
-      options.encodeFields(into: &out)
+      EncodedFields { field in for (name, text) in fields { field.derived(name, text) } }.pack(
+        with: options, into: &out)
     }
     try wait("an answer to \(method)", within: limit, at: place) { agent.answers[id] != nil }
     return try #require(agent.answers[id], sourceLocation: place)

@@ -65,7 +65,7 @@ import Workload
     }
     #expect(state.apply(3, upsert("web")) == .done)
     #expect(state.apply(4, upsert("web")) == .done)
-    let list = try state.namespaces.map { try Value($0.fields.encoded) }
+    let list = try state.namespaces.map { try Value($0.packed) }
     #expect(list.map { $0["Name"]?.string } == ["default", "web"])
     #expect(list[1]["CreateIndex"] == .number(3))
     #expect(list[1]["ModifyIndex"] == .number(4))

@@ -29,7 +29,7 @@ import Workload
     reply.leaderRPCAddress = "127.0.5.1:14647"
     reply.servers = [ServerInfo(rpcAdvertiseAddress: "127.0.5.1:14647", datacenter: "dc1")]
     var out: [UInt8] = []
-    reply.encode(into: &out)
+    reply.pack(into: &out)
     #expect(out == Self.registerReply)
     var reader = MessagePackReader(out.bytes)
     #expect(try NodeUpdateResponse(&reader) == reply)
@@ -104,7 +104,7 @@ import Workload
     let push = ServersChanged(
       servers: [ServerInfo(rpcAdvertiseAddress: "[::1]:4647", datacenter: "dc2")], leaderRPCAddress: "x", index: 9)
     var out: [UInt8] = []
-    push.encode(into: &out)
+    push.pack(into: &out)
     var reader = MessagePackReader(out.bytes)
     #expect(try ServersChanged(&reader) == push)
   }

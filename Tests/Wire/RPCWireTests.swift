@@ -105,7 +105,7 @@ import Wire
 
   @Test func `query options match their bytes`() throws {
     let options = QueryOptions(region: "global", allowStale: true)
-    #expect(packedText { options.encode(into: &$0) } == Self.generic)
+    #expect(packedText { options.pack(into: &$0) } == Self.generic)
     #expect(try unpacked(Self.generic) { r throws(WireError) in try QueryOptions(&r) } == options)
     var full = options
     full.namespace = "default"
@@ -118,7 +118,7 @@ import Wire
     full.forwarded = true
     full.filter = "f"
     full.reverse = true
-    let text = packedText { full.encode(into: &$0) }
+    let text = packedText { full.pack(into: &$0) }
     #expect(text.hasPrefix("8c"))
     #expect(try unpacked(text) { r throws(WireError) in try QueryOptions(&r) } == full)
   }
@@ -138,7 +138,7 @@ import Wire
     full.authToken = "t"
     full.forwarded = true
     full.idempotencyToken = "i"
-    let text = packedText { full.encode(into: &$0) }
+    let text = packedText { full.pack(into: &$0) }
     #expect(try unpacked(text) { r throws(WireError) in try WriteRequest(&r) } == full)
     #expect(try unpacked("c0") { r throws(WireError) in try WriteRequest(&r) } == WriteRequest())
   }
@@ -146,9 +146,9 @@ import Wire
   @Test func `reply fields match their bytes`() throws {
     let query = QueryMeta(index: 7, knownLeader: true)
     let text = "83a5496e64657807ab4b6e6f776e4c6561646572c3ab4c617374436f6e7461637400"
-    #expect(packedText { query.encode(into: &$0) } == text)
+    #expect(packedText { query.pack(into: &$0) } == text)
     #expect(try unpacked(text) { r throws(WireError) in try QueryMeta(&r) } == query)
-    #expect(packedText { WriteMeta(index: 7).encode(into: &$0) } == "81a5496e64657807")
+    #expect(packedText { WriteMeta(index: 7).pack(into: &$0) } == "81a5496e64657807")
     #expect(try unpacked("81a5496e64657807") { r throws(WireError) in try WriteMeta(&r) }.index == 7)
   }
 

@@ -67,7 +67,7 @@ import Wire
     var expected = Sample(
       id: Self.id, colour: .red, data: [1, 2], parts: [Part(size: 3)], pointer: false, meta: ["a": "b"], inner: 7,
       options: WriteMeta(index: 9))
-    expected.rest.append("Newer") { [1, 2].pack(into: &$0) }
+    expected.rest.append("Newer", [1, 2])
     var random = RandomSource(seed: 1)
     for _ in 0..<100 {
       #expect(try read(map(pairs)) == expected)

@@ -14,18 +14,18 @@ import Wire
 
   @Test func `a piece can carry bytes`() throws {
     #expect(try decode(Self.payload) == StreamPiece(payload: Array("{}".utf8)))
-    #expect(packedText { StreamPiece(payload: Array("{}".utf8)).encode(into: &$0) } == Self.payload)
+    #expect(packedText { StreamPiece(payload: Array("{}".utf8)).pack(into: &$0) } == Self.payload)
   }
 
   @Test func `a piece can carry an error`() throws {
     let piece = StreamPiece(error: .init(text: "Unknown log level", code: 400))
     #expect(try decode(Self.failure) == piece)
-    #expect(try decode(packedText { piece.encode(into: &$0) }) == piece)
+    #expect(try decode(packedText { piece.pack(into: &$0) }) == piece)
   }
 
   @Test func `a keepalive is empty`() throws {
     #expect(try decode("82a54572726f72c0a75061796c6f6164c0") == StreamPiece(payload: []))
-    #expect(packedText { StreamPiece(payload: []).encode(into: &$0) } == "82a54572726f72c0a75061796c6f6164c0")
+    #expect(packedText { StreamPiece(payload: []).pack(into: &$0) } == "82a54572726f72c0a75061796c6f6164c0")
   }
 
   @Test(arguments: [0, 1, 32 << 10, (32 << 10) + 1, 100_000])
@@ -55,7 +55,7 @@ import Wire
     let request = try unpacked(hex) { (reader) throws(WireError) in try MonitorRequest(&reader) }
     #expect(request.serverID == "leader" && request.level == .info && request.options.region == "global")
     #expect(!request.isJSON && !request.isPlain && request.nodeID.isEmpty)
-    let again = try unpacked(packedText { request.encode(into: &$0) }) { (reader) throws(WireError) in
+    let again = try unpacked(packedText { request.pack(into: &$0) }) { (reader) throws(WireError) in
       try MonitorRequest(&reader)
     }
     #expect(again == request)
@@ -73,7 +73,7 @@ import Wire
     reply.checksum = "sha-256=abc"
     reply.meta = QueryMeta(index: 7, knownLeader: true)
     for value in [reply, SnapshotReply(errorCode: 500, errorText: "No cluster leader")] {
-      let again = try unpacked(packedText { value.encode(into: &$0) }) { (reader) throws(WireError) in
+      let again = try unpacked(packedText { value.pack(into: &$0) }) { (reader) throws(WireError) in
         try SnapshotReply(&reader)
       }
       #expect(again == value)

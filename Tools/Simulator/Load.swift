@@ -51,13 +51,7 @@ public final class Load {
       return
     }
     simulation.call(server, .nodeUpdateStatus) { out in
-      let write = WriteRequest(region: region)
-      out.packMapHeader(2 + write.fieldCount)
-      out.pack("NodeID")
-      out.pack(node.id)
-      out.pack("Status")
-      out.pack("ready")
-      write.encodeFields(into: &out)
+      NodeStatusUpdate(node.id, status: "ready").pack(with: WriteRequest(region: region), into: &out)
     }
     simulation.after(.milliseconds(200)) { [self] in beat(until: end) }
   }

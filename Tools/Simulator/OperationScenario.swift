@@ -292,7 +292,7 @@ public final class OperationScenario: Scenario {
       var answer: Result<[UInt8], RPCErrorMessage>?
       let request = simulation.request(server, "GET", "/v1/nodes")
       simulation.call(server, .operatorSchedulerGetConfiguration) {
-        QueryOptions(region: "global").encode(into: &$0)
+        QueryOptions(region: "global").pack(into: &$0)
       } then: {
         answer = $0
       }

@@ -81,7 +81,7 @@ public final class RegionScenario: Scenario {
   /// The nodes of each region, queried through one server.
   private func ask(_ agent: VirtualAgent) {
     for region in Self.regions {
-      let call = simulation.call(agent, .nodeList) { QueryOptions(region: region).encode(into: &$0) }
+      let call = simulation.call(agent, .nodeList) { QueryOptions(region: region).pack(into: &$0) }
       simulation.demand("\(agent.plan.name) lists the nodes of \(region)", within: .seconds(5)) {
         switch agent.answers[call] {
         case nil: return "no answer"

@@ -304,7 +304,7 @@ extension AgentMachine {
     }
     let call = expect(id, context, .health(answer))
     var body: [UInt8] = []
-    QueryOptions(region: query.region, allowStale: query.allowStale).encode(into: &body)
+    QueryOptions(region: query.region, allowStale: query.allowStale).pack(into: &body)
     start(.statusLeader, body, call)
   }
 }

@@ -90,7 +90,7 @@ struct ClientCore: Sendable {
 
   /// Answers a server's request that has no result.
   mutating func confirm(_ request: RequestID, _ effects: inout Effects) {
-    rpc.respond(to: request, at: now, effects: &effects) { WriteMeta(index: 0).encode(into: &$0) }
+    rpc.respond(to: request, at: now, effects: &effects) { WriteMeta(index: 0).pack(into: &$0) }
   }
 
   mutating func makeForwardID() -> ForwardID {

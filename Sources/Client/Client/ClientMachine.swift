@@ -348,7 +348,7 @@ public struct ClientMachine: Sendable {
     case .reports: reports.finish(answer, from: server, &core, &effects)
     case .drain: follow(drain?.finish(answer, core, &effects), &effects)
     case .peerQuery(let id):
-      peerQueries.finish(id, answer, migrateToken: poll.migrateTokens["\(id)"].string, &core, &effects)
+      peerQueries.finish(id, answer, migrateToken: poll.migrateTokens["\(id)"] ?? "", &core, &effects)
     case .service(let id): catalogue.finish(id, answer, &core, &effects)
     case .watch(let key): watches.finish(key, answer, &core, &effects)
     case .token(let token): tokens.finish(token, answer, &core, &effects)

@@ -72,7 +72,7 @@ public struct AuthMethod: ACLObject {
       field("JWTValidationPubKeys", &publicKeys)
       field("ListClaimMappings", &listClaims)
       field("NotBeforeLeeway", &notBeforeLeeway, json: .durationOrEmpty)
-      field("OIDCClientAssertion", &clientAssertion, json: .hidden)
+      field("OIDCClientAssertion", &clientAssertion, .hidden)
       field("OIDCClientID", &clientID)
       field("OIDCClientSecret", &clientSecret, json: .blank)
       field("OIDCDisableUserInfo", &disablesUserInfo)

@@ -42,67 +42,6 @@ public struct QueryOptions: Record, Hashable, Sendable {
     field("Region", &region)
     field("Reverse", &reverse, .sparse)
   }
-
-  /// Decodes the value if `key` is one of these fields. Otherwise returns false and leaves the reader at the value.
-  public mutating func decode(field key: RawSpan, from reader: inout MessagePackReader) throws(WireError) -> Bool {
-    switch key {
-    case "Region": region = try reader.readString()
-    case "Namespace": namespace = try reader.readString()
-    case "MinQueryIndex": minimumQueryIndex = try reader.readUInt64()
-    case "MaxQueryTime": maximumQueryTime = Interval(nanoseconds: try reader.readInt64())
-    case "AllowStale": allowStale = try reader.readBool()
-    case "Prefix": prefix = try reader.readString()
-    case "AuthToken": authToken = try reader.readString()
-    case "PerPage": perPage = try reader.readInteger(as: Int32.self)
-    case "NextToken": nextToken = try reader.readString()
-    case "Forwarded": forwarded = try reader.readBool()
-    case "Filter": filter = try reader.readString()
-    case "Reverse": reverse = try reader.readBool()
-    default: return false
-    }
-    return true
-  }
-
-  /// Number of pairs that `encodeFields` appends; add it to your own in the map header.
-  public var fieldCount: Int { 10 + (filter.isEmpty ? 0 : 1) + (reverse ? 1 : 0) }
-
-  /// Appends the pairs without a map header, in Go's sorted order.
-  public func encodeFields(into bytes: inout [UInt8]) {
-    bytes.pack("AllowStale" as StaticString)
-    bytes.pack(allowStale)
-    bytes.pack("AuthToken" as StaticString)
-    bytes.pack(authToken)
-    if !filter.isEmpty {
-      bytes.pack("Filter" as StaticString)
-      bytes.pack(filter)
-    }
-    bytes.pack("Forwarded" as StaticString)
-    bytes.pack(forwarded)
-    bytes.pack("MaxQueryTime" as StaticString)
-    bytes.pack(maximumQueryTime)
-    bytes.pack("MinQueryIndex" as StaticString)
-    bytes.pack(unsigned: minimumQueryIndex)
-    bytes.pack("Namespace" as StaticString)
-    bytes.pack(namespace)
-    bytes.pack("NextToken" as StaticString)
-    bytes.pack(nextToken)
-    bytes.pack("PerPage" as StaticString)
-    bytes.pack(signed: Int64(perPage))
-    bytes.pack("Prefix" as StaticString)
-    bytes.pack(prefix)
-    bytes.pack("Region" as StaticString)
-    bytes.pack(region)
-    if reverse {
-      bytes.pack("Reverse" as StaticString)
-      bytes.pack(reverse)
-    }
-  }
-
-  /// Appends a complete `GenericRequest`.
-  public func encode(into bytes: inout [UInt8]) {
-    bytes.packMapHeader(fieldCount)
-    encodeFields(into: &bytes)
-  }
 }
 
 /// The common fields of write requests, flattened into the request's own map.
@@ -123,43 +62,6 @@ public struct WriteRequest: Record, Hashable, Sendable {
     field("IdempotencyToken", &idempotencyToken, .sparse)
     field("Namespace", &namespace)
     field("Region", &region)
-  }
-
-  /// Decodes the value if `key` is one of these fields. Otherwise returns false and leaves the reader at the value.
-  public mutating func decode(field key: RawSpan, from reader: inout MessagePackReader) throws(WireError) -> Bool {
-    switch key {
-    case "Region": region = try reader.readString()
-    case "Namespace": namespace = try reader.readString()
-    case "AuthToken": authToken = try reader.readString()
-    case "Forwarded": forwarded = try reader.readBool()
-    case "IdempotencyToken": idempotencyToken = try reader.readString()
-    default: return false
-    }
-    return true
-  }
-
-  /// Number of pairs that `encodeFields` appends.
-  public var fieldCount: Int { 4 + (idempotencyToken.isEmpty ? 0 : 1) }
-
-  /// Appends the pairs without a map header, in Go's sorted order.
-  public func encodeFields(into bytes: inout [UInt8]) {
-    bytes.pack("AuthToken" as StaticString)
-    bytes.pack(authToken)
-    bytes.pack("Forwarded" as StaticString)
-    bytes.pack(forwarded)
-    if !idempotencyToken.isEmpty {
-      bytes.pack("IdempotencyToken" as StaticString)
-      bytes.pack(idempotencyToken)
-    }
-    bytes.pack("Namespace" as StaticString)
-    bytes.pack(namespace)
-    bytes.pack("Region" as StaticString)
-    bytes.pack(region)
-  }
-
-  public func encode(into bytes: inout [UInt8]) {
-    bytes.packMapHeader(fieldCount)
-    encodeFields(into: &bytes)
   }
 }
 
@@ -186,40 +88,6 @@ public struct QueryMeta: Record, Hashable, Sendable {
     field("LastContact", &lastContact)
     field("NextToken", &nextToken, .sparse)
   }
-
-  /// Decodes the value if `key` is one of these fields. Otherwise returns false and leaves the reader at the value.
-  public mutating func decode(field key: RawSpan, from reader: inout MessagePackReader) throws(WireError) -> Bool {
-    switch key {
-    case "Index": index = try reader.readUInt64()
-    case "LastContact": lastContact = Interval(nanoseconds: try reader.readInt64())
-    case "KnownLeader": knownLeader = try reader.readBool()
-    case "NextToken": nextToken = try reader.readString()
-    default: return false
-    }
-    return true
-  }
-
-  /// Number of pairs that `encodeFields` appends.
-  public var fieldCount: Int { 3 + (nextToken.isEmpty ? 0 : 1) }
-
-  /// Appends the pairs without a map header, in Go's sorted order.
-  public func encodeFields(into bytes: inout [UInt8]) {
-    bytes.pack("Index" as StaticString)
-    bytes.pack(unsigned: index)
-    bytes.pack("KnownLeader" as StaticString)
-    bytes.pack(knownLeader)
-    bytes.pack("LastContact" as StaticString)
-    bytes.pack(lastContact)
-    if !nextToken.isEmpty {
-      bytes.pack("NextToken" as StaticString)
-      bytes.pack(nextToken)
-    }
-  }
-
-  public func encode(into bytes: inout [UInt8]) {
-    bytes.packMapHeader(fieldCount)
-    encodeFields(into: &bytes)
-  }
 }
 
 /// The common field of write replies.
@@ -231,24 +99,5 @@ public struct WriteMeta: Record, Hashable, Sendable {
 
   public mutating func declare(_ field: inout Fields) {
     field("Index", &index)
-  }
-
-  /// Decodes the value if `key` is `Index`. Otherwise returns false and leaves the reader at the value.
-  public mutating func decode(field key: RawSpan, from reader: inout MessagePackReader) throws(WireError) -> Bool {
-    guard key.equals("Index") else { return false }
-    index = try reader.readUInt64()
-    return true
-  }
-
-  public let fieldCount = 1
-
-  public func encodeFields(into bytes: inout [UInt8]) {
-    bytes.pack("Index" as StaticString)
-    bytes.pack(unsigned: index)
-  }
-
-  public func encode(into bytes: inout [UInt8]) {
-    bytes.packMapHeader(fieldCount)
-    encodeFields(into: &bytes)
   }
 }

@@ -58,6 +58,8 @@ public struct Evaluation: Record, Hashable, Sendable {
   public var classEligibility: NameMap<Bool> = [:]
   /// The job's constraints tell nodes of one class apart.
   public var escapesClasses = false
+  /// Only in a reply that was asked for them: the evaluations that led to it and followed from it.
+  public var related: [EvaluationStub] = []
   public var snapshotIndex: UInt64 = 0
   public var createIndex: UInt64 = 0
   public var modifyIndex: UInt64 = 0
@@ -91,6 +93,7 @@ public struct Evaluation: Record, Hashable, Sendable {
     field("Priority", &priority)
     field("QueuedAllocations", &queuedAllocations)
     field.unread("QuotaLimitReached", String.self)
+    field("RelatedEvals", &related)
     field("SnapshotIndex", &snapshotIndex)
     field("Status", &status)
     field("StatusDescription", &statusDescription)
@@ -120,5 +123,35 @@ public struct PlanAnnotations: Record, Hashable, Sendable {
   public mutating func declare(_ field: inout Fields) {
     field("DesiredTGUpdates", &desiredUpdates, .sparse)
     field.unread("PreemptedAllocs", [Untyped].self)
+  }
+}
+
+/// What an evaluation shows of those that are related to it.
+public struct EvaluationStub: Record, Hashable, Sendable {
+  private var whole = Evaluation()
+
+  public init(_ evaluation: Evaluation) { whole = evaluation }
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("BlockedEval", &whole.blockedEvaluation)
+    field("CreateIndex", &whole.createIndex)
+    field("CreateTime", &whole.createTime)
+    field("DeploymentID", &whole.deploymentID)
+    field("ID", &whole.id)
+    field("JobID", &whole.jobKey.id)
+    field("ModifyIndex", &whole.modifyIndex)
+    field("ModifyTime", &whole.modifyTime)
+    field("Namespace", &whole.jobKey.namespace)
+    field("NextEval", &whole.nextEvaluation)
+    field("NodeID", &whole.nodeID)
+    field("PreviousEval", &whole.previousEvaluation)
+    field("Priority", &whole.priority)
+    field("Status", &whole.status)
+    field("StatusDescription", &whole.statusDescription)
+    field("TriggeredBy", &whole.triggeredBy)
+    field("Type", &whole.type)
+    field("WaitUntil", &whole.waitUntil)
   }
 }

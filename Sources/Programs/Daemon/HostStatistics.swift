@@ -39,13 +39,11 @@ struct HostStatistics {
   private var takenAt: Instant?
 
   /// Appends the reply of `ClientStats.Stats`. `directory` is where the agent's data is stored, if anywhere.
-  mutating func pack(directory: String?, at now: Moment, into out: inout [UInt8]) {
+  mutating func pack(directory: String?, at now: Moment, into reply: inout [UInt8]) {
     refreshShares(at: now.instant)
     let disks = Self.disks()
     let own = directory.flatMap { Self.disk(device: "", mountPoint: $0) }
-    let meta = QueryMeta(index: 0, knownLeader: false)
-    out.packMapHeader(1 + meta.fieldCount)
-    out.pack("HostStats" as StaticString)
+    var out: [UInt8] = []
     out.packMapHeader(8)
     out.pack("AllocDirStats" as StaticString)
     if let own { Self.pack(own, into: &out) } else { out.packNil() }
@@ -65,7 +63,7 @@ struct HostStatistics {
     out.pack(signed: now.wall.unixNanoseconds)
     out.pack("Uptime" as StaticString)
     out.pack(unsigned: Self.uptime)
-    meta.encodeFields(into: &out)
+    EncodedFields("HostStats", Encoded<Untyped>(bytes: out)).pack(with: QueryMeta(), into: &reply)
   }
 
   mutating func report(_ labels: Metrics.Labels, into metrics: inout Metrics) {

@@ -149,7 +149,7 @@ extension RegionMachine {
   /// Answered with `PeerAnswer.raftServers`.
   mutating func askForConfiguration(at address: SocketAddress, _ purpose: RegionQuery.Purpose) {
     var body: [UInt8] = []
-    QueryOptions(region: configuration.name, allowStale: true).encode(into: &body)
+    QueryOptions(region: configuration.name, allowStale: true).pack(into: &body)
     queries.append(
       RegionQuery(
         purpose: purpose, method: .operatorRaftGetConfiguration, address: address, timeout: .seconds(1), body: body))

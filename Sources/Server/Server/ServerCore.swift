@@ -113,11 +113,11 @@ struct ServerCore: ~Copyable {
   // MARK: The log
 
   /// Builds a log entry, unless a server in the region is too old for it.
-  func entry(_ type: MessageType, _ message: FieldMap, since first: String? = nil) throws(RequestError) -> [UInt8] {
+  func entry(_ type: MessageType, _ message: some Record, since first: String? = nil) throws(RequestError) -> [UInt8] {
     if let release = first ?? Self.firstReleases[type] { try requireServers(since: release) }
-    var message = message
-    message.set("Region", configuration.region.name)
-    return [type.rawValue] + message.encoded
+    var message = EncodedFields(of: message)
+    message.append("Region", configuration.region.name)
+    return [type.rawValue] + message.packed
   }
 
   /// Refuses while the region has a Nomad server from before this release.

@@ -91,9 +91,9 @@ extension ServerMachine {
       if isChecked { locks.restart(answer.key, core) }
       answer.send(to: caller, isApplied: isChecked, index: index, &core, &effects)
     case .fields(var reply):
-      reply.set("Index", unsigned: index)
-      core.respond(caller, &effects) { $0 += reply.encoded }
-    case .writeMeta, .repeatable: core.respond(caller, &effects) { WriteMeta(index: index).encode(into: &$0) }
+      reply.append("Index", index)
+      core.respond(caller, &effects) { reply.pack(into: &$0) }
+    case .writeMeta, .repeatable: core.respond(caller, &effects) { WriteMeta(index: index).pack(into: &$0) }
     case .access(let answer):
       let reply = answer.reply(core.replica.state.access, index: index)
       core.respond(caller, &effects) { $0 += reply }

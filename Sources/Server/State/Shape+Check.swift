@@ -32,7 +32,7 @@ extension Shape {
       switch self {
       case .optional(let inner): return inner.misfit(&reader)
       case .any: try reader.skip()
-      case .string, .base64, .compressed, .address, .blank, .hidden:
+      case .string, .base64, .compressed, .address, .blank:
         expected = "a string"
         _ = try reader.readRaw()
       case .integer, .duration, .durationOrEmpty, .serfStatus:

@@ -78,7 +78,12 @@ public struct SnapshotDecoder: Sendable {
       state.indexSecret(of: node)
       state.nodes.store(node)
     case SnapshotRecord.index:
-      try SnapshotError.decoding { () throws(WireError) in try readIndex(record.encoded) }
+      let index = try Self.read(IndexRecord.self, record.encoded)
+      if let submission = try SnapshotError.decoding(index.submission.decoded) {
+        state.catalog.submissions.store(submission)
+      } else {
+        state.indexes[index.row.key] = index.row.value
+      }
     case SnapshotRecord.scalingPolicy: break
     case SnapshotRecord.scheduler: state.scheduler = try Self.read(SchedulerConfiguration.self, record.encoded)
     case SnapshotRecord.cluster: state.cluster = try Self.read(ClusterMetadata.self, record.encoded)
@@ -89,23 +94,6 @@ public struct SnapshotDecoder: Sendable {
       state.foreignRecords.append(record)
       state.foreignTables.formUnion(record.foreignTables)
     }
-  }
-
-  private mutating func readIndex(_ value: [UInt8]) throws(WireError) {
-    var key = ""
-    var index: UInt64 = 0
-    var reader = MessagePackReader(value.bytes)
-    for _ in 0..<(try reader.readMapHeader()) {
-      switch try reader.readRaw() {
-      case "Key": key = try reader.readString()
-      case "Value": index = try reader.readUInt64()
-      case "NomaddSubmission":
-        state.catalog.submissions.store(try JobSubmission(try FieldMap(try reader.skip())))
-        return
-      default: try reader.skip()
-      }
-    }
-    state.indexes[key] = index
   }
 }
 

@@ -68,8 +68,8 @@ public struct SnapshotEncoder: Sendable {
       }
     case .catalog(let number, let position):
       guard let table = CatalogTable.allCases.dropFirst(number).first else { return stage = .access(0, 0) }
-      guard let fields = state.catalog.fields(of: table, at: position) else { return stage = .catalog(number + 1, 0) }
-      pack(fields, of: table, at: position, &out)
+      guard let record = state.catalog.packed(table, at: position) else { return stage = .catalog(number + 1, 0) }
+      pack(record, of: table, at: position, &out)
       stage = .catalog(number, position + 1)
     case .access(let number, let position):
       guard let table = AccessTable.allCases.dropFirst(number).first else { return stage = .settings }
@@ -88,18 +88,15 @@ public struct SnapshotEncoder: Sendable {
     }
   }
 
-  private func pack(_ fields: FieldMap, of table: CatalogTable, at position: Int, _ out: inout [UInt8]) {
-    var (type, record) = (table.snapshotType, fields)
-    if table == .rootKeys, state.catalog.rootKeys[at: position].isLegacy {
-      type = SnapshotRecord.legacyKey
-    } else if table == .submissions, state.activeRootKey?.isLegacy == true {
-      // The Nomad version this region migrated from may reject a snapshot with job sources. It ignores unknown fields.
-      (type, record) = (SnapshotRecord.index, FieldMap(texts: ["Key": table.rawValue]))
-      record.set("Value", unsigned: state.index(ofCatalog: table))
-      record.set("NomaddSubmission", map: fields)
+  private func pack(_ record: [UInt8], of table: CatalogTable, at position: Int, _ out: inout [UInt8]) {
+    if table == .submissions, state.activeRootKey?.isLegacy == true {
+      let row = TableIndexes.Row(key: table.rawValue, value: state.index(ofCatalog: table))
+      out.append(SnapshotRecord.index)
+      return IndexRecord(row: row, submission: Encoded(bytes: record)).pack(into: &out)
     }
-    out.append(type)
-    out += record.encoded
+    let isLegacyKey = table == .rootKeys && state.catalog.rootKeys[at: position].isLegacy
+    out.append(isLegacyKey ? SnapshotRecord.legacyKey : table.snapshotType)
+    out += record
   }
 
   private func packSettings(_ out: inout [UInt8]) {
@@ -180,6 +177,18 @@ extension WorkTables {
     default: return false
     }
     return true
+  }
+}
+
+/// The last index of a table. The Nomad version that a region migrated from may reject a snapshot with job sources,
+/// but ignores unknown fields. So such a record can carry one instead.
+struct IndexRecord: Record {
+  var row = TableIndexes.Row()
+  var submission = Encoded<JobSubmission>()
+
+  mutating func declare(_ field: inout Fields) {
+    field.embed(&row)
+    field("NomaddSubmission", &submission, .sparse)
   }
 }
 

@@ -6,12 +6,8 @@ import Workload
 extension StateStore {
   mutating func registerJob(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
     let message = try JobRegistration(entry: body)
-    var file: FieldMap?
-    if let encoded = message.submission {
-      file = try ApplyError.decoding { () throws(WireError) in try FieldMap(encoded.bytes) }
-    }
     guard let wanted = message.job else { throw .undecodable(.malformed) }
-    let job = storeVersion(of: wanted, file: file, &change)
+    let job = storeVersion(of: wanted, file: message.submission, &change)
     if var evaluation = message.evaluation {
       evaluation.jobModifyIndex = job.jobModifyIndex
       store(evaluation, &change)
@@ -20,7 +16,7 @@ extension StateStore {
 
   /// Stores the job as a new version. Its status is updated at the end of the entry.
   @discardableResult
-  mutating func storeVersion(of wanted: Job, file: FieldMap? = nil, _ change: inout Change) -> Job {
+  mutating func storeVersion(of wanted: Job, file: JobSubmission? = nil, _ change: inout Change) -> Job {
     let old = work.jobs[wanted.key]
     var job = wanted
     if let old {
@@ -113,7 +109,7 @@ extension StateStore {
     work.histories.remove(key)
     work.summaries.remove(key)
     work.launches.remove(key)
-    catalog.scalingEvents.remove(ScopedName(key.id, in: key.namespace))
+    catalog.scalingEvents.remove(key)
     noteChild(job, from: JobStatus(rawValue: job.status), to: nil, change.index)
     indexes[TableIndexes.jobs] = change.index
     indexes[TableIndexes.jobSummary] = change.index

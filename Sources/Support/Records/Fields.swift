@@ -242,18 +242,24 @@ public struct Fields: ~Escapable, ~Copyable {
   public static func write(into out: inout [UInt8], _ options: FieldOptions = [], _ declare: (inout Fields) -> Void) {
     let start = out.count
     out.append(0x80)
+    let count = writePairs(into: &out, options, declare)
+    if options.contains(.sorted) { sortPairs(of: &out, from: start + 1) }
+    // The count is known only now, and most maps have a header of one byte.
+    guard count > 15 else { return out[start] |= UInt8(count) }
+    let isLong = count > 0xFFFF
+    out[start] = isLong ? 0xDF : 0xDE
+    out.insert(contentsOf: repeatElement(0, count: isLong ? 4 : 2), at: start + 1)
+    if isLong { return out.store(bigEndian: UInt32(count), at: start + 1) }
+    out.store(bigEndian: UInt16(count), at: start + 1)
+  }
+
+  /// Appends the pairs alone, and returns their number.
+  static func writePairs(into out: inout [UInt8], _ options: FieldOptions, _ declare: (inout Fields) -> Void) -> Int {
     var fields = Fields(.write, options, MessagePackReader(RawSpan()))
     swap(&fields.bytes, &out)
     declare(&fields)
     swap(&fields.bytes, &out)
-    if options.contains(.sorted) { sortPairs(of: &out, from: start + 1) }
-    // The count is known only now, and most maps have a header of one byte.
-    guard fields.pairs > 15 else { return out[start] |= UInt8(fields.pairs) }
-    let isLong = fields.pairs > 0xFFFF
-    out[start] = isLong ? 0xDF : 0xDE
-    out.insert(contentsOf: repeatElement(0, count: isLong ? 4 : 2), at: start + 1)
-    if isLong { return out.store(bigEndian: UInt32(fields.pairs), at: start + 1) }
-    out.store(bigEndian: UInt16(fields.pairs), at: start + 1)
+    return fields.pairs
   }
 
   private static func sortPairs(of out: inout [UInt8], from start: Int) {

@@ -99,3 +99,13 @@ public struct FieldOptions: OptionSet, Sendable {
   /// For a whole map: its pairs are sorted by name, as Nomad sends them, even if it embeds others. Costs a copy.
   @inlinable public static var sorted: Self { Self(rawValue: 64) }
 }
+
+extension RawSpan {
+  /// One field of the encoded map that these bytes are, for a message that has no others; `fallback` if it is absent.
+  public func field<Value: WireValue>(_ name: StaticString, or fallback: Value) throws(WireError) -> Value {
+    var value = fallback
+    var reader = MessagePackReader(self)
+    try Fields.read(&reader) { $0(name, &value) }
+    return value
+  }
+}

@@ -28,8 +28,6 @@ public indirect enum Shape: Sendable {
   case serfStatus
   /// Always the empty string, for secrets.
   case blank
-  /// Left out of a record, for secrets.
-  case hidden
   /// In a structure: whether another of its fields is not nil.
   case presence(of: String)
   /// nil is null.
@@ -80,13 +78,25 @@ public indirect enum Shape: Sendable {
     }
   }
 
-  /// Builds a structure from a table in any order.
-  public static func fields(_ fields: KeyValuePairs<String, Shape>, omittingNil omitted: Set<String> = []) -> Shape {
-    .structure(Members(fields.map { Field($0.key, $0.value, omitted.contains($0.key) ? .omitEmpty : []) }))
+  /// A structure of these fields, for a reply that has no type.
+  public static func fields(_ fields: KeyValuePairs<String, Shape>) -> Shape {
+    .structure(Members(fields.map { Field($0.key, $0.value, []) }))
   }
 
-  /// Builds a record from the fields that `any` would render incorrectly.
-  public static func record(_ fields: KeyValuePairs<String, Shape>, omittingEmpty omitted: Set<String> = []) -> Shape {
-    .record(Members(fields.map { Field($0.key, $0.value, omitted.contains($0.key) ? .omitEmpty : []) }))
+  /// A record with these fields, which `any` would show incorrectly.
+  public static func record(_ fields: [String: Shape]) -> Shape {
+    .record(Members(fields.map { Field($0.key, $0.value, []) }))
+  }
+
+  /// This structure or record with one more field, or with another shape for one.
+  public func with(_ name: String, _ shape: Shape, _ options: FieldOptions = []) -> Shape {
+    func changed(_ members: Members) -> Members {
+      Members(members.sorted.filter { $0.name != name } + [Field(name, shape, options)])
+    }
+    return switch self {
+    case .structure(let members): .structure(changed(members))
+    case .record(let members): .record(changed(members))
+    default: self
+    }
   }
 }

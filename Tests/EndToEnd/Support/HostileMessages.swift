@@ -82,7 +82,7 @@ extension HostileMessage {
     registration.pack(raw: [UInt8](repeating: 0x61, count: 4 << 20))
     var list: [UInt8] = []
     RPCRequestHeader.encode(method: "Status.Members", sequence: 1, into: &list)
-    QueryOptions(region: region, allowStale: true).encode(into: &list)
+    QueryOptions(region: region, allowStale: true).pack(into: &list)
     return [
       HostileMessage(
         name: "pipelined lists", port: .rpc, bytes: [1] + repeatElement(list, count: 2000).joined(), times: 30,
@@ -114,7 +114,7 @@ extension HostileMessage {
     options.maximumQueryTime = .seconds(300)
     var question: [UInt8] = [1]
     RPCRequestHeader.encode(method: "Node.List", sequence: 1, into: &question)
-    options.encode(into: &question)
+    options.pack(into: &question)
     var bytes: [UInt8] = [6]
     for number in 0..<streams {
       YamuxHeader(.windowUpdate, flags: .synchronize, stream: 2 * number + 1).encode(into: &bytes)
@@ -149,7 +149,7 @@ extension HostileMessage {
     let liar = "127.0.0.66:4647"
     func message(_ request: RaftRequest) -> [UInt8] {
       var bytes: [UInt8] = [RaftWire.streamByte]
-      request.encode(into: &bytes)
+      request.pack(into: &bytes)
       return bytes
     }
     let contradiction = AppendEntriesRequest(

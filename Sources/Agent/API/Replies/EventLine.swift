@@ -1,6 +1,7 @@
 import ACLRecords
 import Base
 import Wire
+import Workload
 
 /// One line of `/v1/event/stream`.
 public enum EventLine {
@@ -13,7 +14,8 @@ public enum EventLine {
 
   private static let shape = Shape.record(["Events": .list(.record(["Payload": payload]))])
   private static let payload = Shape.record([
-    "Allocation": Shapes.embeddedAllocation, "Job": Shapes.embeddedJob, "Node": Shapes.node,
+    "Allocation": Shapes.embeddedAllocation, "Job": Job.shape, "Deployment": Shapes.deployment,
+    "Evaluation": Shapes.evaluation, "Node": Shapes.node,
     "NodePool": Shapes.nodePool, "ACLToken": ACLToken.shape, "ACLPolicy": ACLPolicy.shape, "ACLRole": ACLRole.shape,
     "AuthMethod": AuthMethod.shape, "ACLBindingRule": BindingRule.shape,
   ])

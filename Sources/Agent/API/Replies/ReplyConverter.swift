@@ -58,7 +58,7 @@ struct ReplyConverter {
       json.write(nanoseconds == 0 ? "" : GoDuration.text(.nanoseconds(nanoseconds)))
     case .address: json.write(addressText(try reader.readRaw()))
     case .serfStatus: json.write(serfStatus(try reader.readInt64()))
-    case .blank, .hidden:
+    case .blank:
       try reader.skip()
       json.write("")
     case .optional(let inner): return try convert(bytes, at: offset, as: inner, depth: depth)
@@ -70,7 +70,7 @@ struct ReplyConverter {
       json.endArray()
       return next
     case .map(let value): return try convertMap(bytes, at: offset, as: value, depth: depth)
-    case .record(let fields): return try convertRecord(bytes, at: offset, fields.sorted, depth: depth)
+    case .record(let fields): return try convertRecord(bytes, at: offset, fields, depth: depth)
     case .structure(let fields): return try convertStructure(bytes, at: offset, fields, depth: depth)
     }
     return reader.offset
@@ -80,7 +80,7 @@ struct ReplyConverter {
   mutating func writeZero(_ shape: Shape) {
     switch shape {
     case .any, .timeOrNull, .base64, .compressed, .list, .map, .record, .optional: json.null()
-    case .string, .blank, .hidden, .address, .durationOrEmpty: json.write("")
+    case .string, .blank, .address, .durationOrEmpty: json.write("")
     case .bool, .presence: json.write(false)
     case .integer, .unsigned: json.write(0)
     case .float: json.write(0.0)
@@ -94,9 +94,17 @@ struct ReplyConverter {
       json.beginObject()
       for field in fields.sorted where field.options.isDisjoint(with: [.sparseInJSON, .hidden]) {
         json.name(field.name)
-        writeZero(field.shape)
+        writeZero(of: field)
       }
       json.endObject()
+    }
+  }
+
+  private mutating func writeZero(of field: Shape.Field) {
+    switch (field.options.contains(.neverNil), field.shape) {
+    case (true, .map), (true, .optional(.map)): json.write(JSONValue.object([:]))
+    case (true, .list), (true, .optional(.list)): json.write(JSONValue.array([]))
+    default: writeZero(field.shape)
     }
   }
 
@@ -117,7 +125,7 @@ struct ReplyConverter {
         continue
       }
       let name = try reader.readRaw()
-      if let index = index(of: name, in: fields.sorted, startingAt: expected) {
+      if let index = fields.position(of: name, expected: expected) {
         offsets[index] = reader.offset
         expected = index + 1
       } else {
@@ -134,19 +142,18 @@ struct ReplyConverter {
         try convert(bytes, at: unknown[nextUnknown].offset, as: .any, depth: depth + 1)
         nextUnknown += 1
       }
-      if case .hidden = field.shape { continue }
       if field.options.contains(.hidden) { continue }
       if field.options.contains(.sparseInJSON) {
         if offsets[index] < 0 { continue }
-        if try isNil(bytes, at: offsets[index]) { continue }
+        if try isEmpty(bytes, at: offsets[index]) { continue }
       }
       json.name(field.name)
       if case .presence(let name) = field.shape, let other = fields.sorted.firstIndex(where: { $0.name == name }),
         offsets[other] >= 0
       {
         json.write(try !isNil(bytes, at: offsets[other]))
-      } else if offsets[index] < 0 {
-        writeZero(field.shape)
+      } else if offsets[index] < 0 ? true : try isNil(bytes, at: offsets[index]) {
+        writeZero(of: field)
       } else {
         try convert(bytes, at: offsets[index], as: field.shape, depth: depth + 1)
       }
@@ -162,7 +169,7 @@ struct ReplyConverter {
   /// Writes the members in their original order, in one pass: lists of jobs and allocations are long. `special` are the
   /// members that are not `any`.
   private mutating func convertRecord(
-    _ bytes: RawSpan, at offset: Int, _ special: [Shape.Field], depth: Int
+    _ bytes: RawSpan, at offset: Int, _ special: Shape.Members?, depth: Int
   ) throws(WireError) -> Int {
     var header = MessagePackReader(bytes, at: offset)
     let count = try header.readMapHeader()
@@ -174,11 +181,10 @@ struct ReplyConverter {
       switch try reader.peekKind() {
       case .raw:
         let name = try reader.readRaw()
-        if let field = special.first(where: { name.equals($0.utf8.bytes) }) {
+        if let special, let position = special.position(of: name) {
+          let field = special.sorted[position]
           shape = field.shape
-          var isOmitted = field.options.contains(.sparseInJSON) ? try isEmpty(bytes, at: reader.offset) : false
-          if case .hidden = shape { isOmitted = true }
-          if isOmitted {
+          if field.options.contains(.sparseInJSON), try isEmpty(bytes, at: reader.offset) {
             try reader.skip()
             next = reader.offset
             continue
@@ -227,7 +233,7 @@ struct ReplyConverter {
   private mutating func convertAny(_ bytes: RawSpan, at offset: Int, depth: Int) throws(WireError) -> Int {
     var reader = MessagePackReader(bytes, at: offset)
     switch try reader.peekKind() {
-    case .map: return try convertRecord(bytes, at: offset, [], depth: depth)
+    case .map: return try convertRecord(bytes, at: offset, nil, depth: depth)
     case .array: return try convert(bytes, at: offset, as: .list(.any), depth: depth)
     case .bool: json.write(try reader.readBool())
     case .integer: try writeInteger(&reader)
@@ -281,16 +287,6 @@ private func isEmpty(_ bytes: RawSpan, at offset: Int) throws(WireError) -> Bool
   case .array: return try reader.readArrayHeader() == 0
   default: return false
   }
-}
-
-/// Finds a field on the first try when the reply is sorted; otherwise searches all fields from the expected one on.
-private func index(of name: RawSpan, in fields: [Shape.Field], startingAt expected: Int) -> Int? {
-  for step in 0..<fields.count {
-    let index = (expected + step) % fields.count
-    let candidate = fields[index].utf8
-    if name.equals(candidate.bytes) { return index }
-  }
-  return nil
 }
 
 private func serfStatus(_ number: Int64) -> String {

@@ -18,7 +18,7 @@ extension Record {
 extension [UInt8] {
   fileprivate mutating func pack(json value: JSONValue, as shape: Shape, named name: String) throws(APIFailure) {
     switch (shape, value) {
-    case (_, .null), (.any, _), (.hidden, _), (.string, .string), (.blank, .string), (.bool, .bool),
+    case (_, .null), (.any, _), (.string, .string), (.blank, .string), (.bool, .bool),
       (.integer, .integer), (.unsigned, .integer), (.unsigned, .unsigned), (.duration, .integer),
       (.durationOrEmpty, .integer):
       pack(json: value)

@@ -24,7 +24,7 @@ struct AllocationPoll: Sendable {
   /// A list contradicted the client's state, so only the leader's answer counts.
   private(set) var asksLeader = false
   /// By allocation: the token for fetching the previous allocation's disk.
-  private(set) var migrateTokens = DriverValue.null
+  private(set) var migrateTokens: NameMap<String> = [:]
   var failure = FetchFailure()
   /// The last query failed for want of a server or a leader, which the next answered heartbeat ends.
   private var awaitsHeartbeat = false

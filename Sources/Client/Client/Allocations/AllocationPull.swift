@@ -36,12 +36,9 @@ struct AllocationPull: Sendable {
     (server, self.ids) = (address, ids)
     call = core.call(RPCMethod.allocationGetAllocations.name, to: address, for: .pull, within: Self.timeout, &effects) {
       bytes in
-      bytes.packMapHeader(2 + query.fieldCount)
-      bytes.pack("AllocIDs")
-      bytes.pack(ids.map { "\($0)" })
-      bytes.pack("MaxBytes")
-      bytes.pack(signed: Int64(Self.maximumBytes))
-      query.encodeFields(into: &bytes)
+      var request = EncodedFields("AllocIDs", Array(ids), .neverNil)
+      request.append("MaxBytes", Self.maximumBytes)
+      request.pack(with: query, into: &bytes)
     }
   }
 

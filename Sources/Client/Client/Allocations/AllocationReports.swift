@@ -49,13 +49,11 @@ struct AllocationReports: Sendable {
     let write = core.writeRequest
     call = core.call(RPCMethod.nodeUpdateAllocation.name, to: address, for: .reports, within: Self.timeout, &effects) {
       bytes in
-      bytes.packMapHeader(write.fieldCount + 2)
-      bytes.pack("Alloc")
-      bytes.packArrayHeader(count)
-      bytes += packed
-      bytes.pack("Evals")
-      bytes.packNil()
-      write.encodeFields(into: &bytes)
+      var list: [UInt8] = []
+      list.packArrayHeader(count)
+      var request = EncodedFields("Alloc", Encoded<[AllocationReport]>(bytes: list + packed))
+      request.append("Evals", Untyped())
+      request.pack(with: write, into: &bytes)
     }
   }
 

@@ -56,7 +56,7 @@ struct PeerQueries: Sendable {
   private mutating func start(_ id: AllocationID, _ core: inout ClientCore, _ effects: inout Effects) {
     guard let subject = entries[id]?.subject else { return }
     var options = core.queryOptions()
-    let (method, field, value): (RPCMethod, String, String)
+    let (method, field, value): (RPCMethod, StaticString, String)
     switch subject {
     case .allocation(let other): (method, field, value) = (.allocationGetAllocation, "AllocID", "\(other)")
     case .node(let node): (method, field, value) = (.nodeGetNode, "NodeID", node)
@@ -67,10 +67,7 @@ struct PeerQueries: Sendable {
     }
     entries[id]?.query.ask(method.name, options, wait: Self.wait, for: .peerQuery(id), &core, &effects) {
       options, bytes in
-      bytes.packMapHeader(options.fieldCount + 1)
-      bytes.pack(field)
-      bytes.pack(value)
-      options.encodeFields(into: &bytes)
+      EncodedFields(field, value).pack(with: options, into: &bytes)
     }
   }
 
@@ -84,7 +81,7 @@ struct PeerQueries: Sendable {
     var failure = answer.errorText
     if case .reply(let bytes) = answer {
       do throws(WireError) {
-        let reply = try PeerQueryReply(bytes.bytes)
+        let reply = try PeerQueryReply(decoding: bytes.bytes)
         entries[id]?.query.answered(index: reply.meta.index, nextAt: now.instant + Self.spacing)
         if case .siblings = subject {
           let siblings = reply.allocations.map(RestartTurn.Sibling.init)
@@ -113,27 +110,19 @@ struct PeerQueries: Sendable {
   }
 }
 
-private struct PeerQueryReply {
+private struct PeerQueryReply: Record {
   var meta = QueryMeta()
   var allocations: [Allocation] = []
   var httpAddress = ""
   var servesHTTPS = false
 
-  init(_ bytes: RawSpan) throws(WireError) {
-    var reader = MessagePackReader(bytes)
-    for _ in 0..<(try reader.readMapHeader()) {
-      let key = try reader.readRaw()
-      if try meta.decode(field: key, from: &reader) { continue }
-      if try reader.readNil() { continue }
-      switch key {
-      case "Alloc": allocations = [try Allocation(&reader)]
-      case "Allocations": for _ in 0..<(try reader.readArrayHeader()) { allocations.append(try Allocation(&reader)) }
-      case "Node":
-        let node = try reader.skip()
-        httpAddress = try DriverValue(member: "HTTPAddr", of: node).string
-        servesHTTPS = try DriverValue(member: "TLSEnabled", of: node) == .bool(true)
-      default: try reader.skip()
-      }
+  mutating func declare(_ field: inout Fields) {
+    field.converted("Alloc", allocations.first) { if let one = $0 { allocations = [one] } }
+    field("Allocations", &allocations)
+    field.embed(&meta)
+    field.group("Node") { field in
+      field("HTTPAddr", &httpAddress)
+      field("TLSEnabled", &servesHTTPS)
     }
   }
 }

@@ -186,10 +186,10 @@ extension ClientMachine {
 
   private mutating func send(_ piece: StreamPiece, to id: FileReaderID, _ effects: inout Effects) {
     switch id.asker {
-    case .server(let handle): core.rpc.sendStream(handle, at: core.now, effects: &effects) { piece.encode(into: &$0) }
+    case .server(let handle): core.rpc.sendStream(handle, at: core.now, effects: &effects) { piece.pack(into: &$0) }
     case .own(let stream):
       var bytes: [UInt8] = []
-      piece.encode(into: &bytes)
+      piece.pack(into: &bytes)
       core.emit(.streamBytes(stream, bytes))
     }
   }

@@ -109,7 +109,7 @@ extension ClientMachine {
     }
     guard method == .nodeMetaRead || method == .nodeMetaApply else {
       for id in core.allocations.garbage.map(\.id) { core.emit(core.allocations.collect(id)) }
-      WriteMeta(index: 0).encode(into: &reply)
+      WriteMeta(index: 0).pack(into: &reply)
       return .reply(reply)
     }
     if method == .nodeMetaApply {

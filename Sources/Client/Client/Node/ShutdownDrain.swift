@@ -103,30 +103,17 @@ struct DrainProgress: Sendable {
   }
 
   private func request(_ core: ClientCore) -> [UInt8] {
-    let write = core.writeRequest
-    var bytes: [UInt8] = []
-    bytes.packMapHeader(write.fieldCount + 3)
-    bytes.pack("NodeID")
-    bytes.pack(core.persisted.nodeID)
-    bytes.pack("DrainStrategy")
-    bytes.packMapHeader(2)
-    bytes.pack("Deadline")
-    bytes.pack(settings.isForced ? Interval.seconds(-1) : settings.deadline)
-    bytes.pack("IgnoreSystemJobs")
-    bytes.pack(settings.ignoresSystemJobs)
-    bytes.pack("Meta")
-    bytes.pack(meta: ["message": .text("shutting down")])
-    write.encodeFields(into: &bytes)
+    let strategy = DrainStrategy(
+      deadline: settings.isForced ? .seconds(-1) : settings.deadline, ignoresSystemJobs: settings.ignoresSystemJobs)
+    var (update, bytes) = (NodeDrainUpdate(core.persisted.nodeID, strategy: strategy), [UInt8]())
+    update.meta = ["message": "shutting down"]
+    update.pack(with: core.writeRequest, into: &bytes)
     return bytes
   }
 
   private func nodeQuery(_ core: ClientCore) -> [UInt8] {
-    let query = core.queryOptions()
     var bytes: [UInt8] = []
-    bytes.packMapHeader(query.fieldCount + 1)
-    bytes.pack("NodeID")
-    bytes.pack(core.persisted.nodeID)
-    query.encodeFields(into: &bytes)
+    NodeRequest(core.persisted.nodeID).pack(with: core.queryOptions(), into: &bytes)
     return bytes
   }
 }

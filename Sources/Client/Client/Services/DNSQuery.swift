@@ -73,10 +73,7 @@ public struct DNSQuery: Sendable {
     var options = QueryOptions(region: region, allowStale: true)
     (options.namespace, options.authToken) = (namespace, token)
     var bytes: [UInt8] = []
-    bytes.packMapHeader(options.fieldCount + 1)
-    bytes.pack("ServiceName")
-    bytes.pack(service)
-    options.encodeFields(into: &bytes)
+    EncodedFields("ServiceName", service).pack(with: options, into: &bytes)
     return bytes
   }
 

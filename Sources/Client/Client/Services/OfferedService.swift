@@ -89,19 +89,12 @@ struct OfferedService: Hashable, Sendable {
     ]
   }
 
-  func packRegistration(on host: TaskHost, into bytes: inout [UInt8]) {
-    let texts: [(String, String)] = [
-      ("ID", id), ("ServiceName", name), ("Namespace", namespace), ("NodeID", host.nodeID),
-      ("Datacenter", host.datacenter), ("JobID", jobID), ("AllocID", "\(owner.allocation)"), ("Address", address),
-    ]
-    bytes.packMapHeader(texts.count + 2)
-    for (key, text) in texts {
-      bytes.pack(key)
-      bytes.pack(text)
-    }
-    bytes.pack("Tags")
-    bytes.pack(tags)
-    bytes.pack("Port")
-    bytes.pack(signed: Int64(port))
+  func registration(on host: TaskHost) -> ServiceRegistration {
+    var record = ServiceRegistration()
+    (record.key, record.name, record.tags) = (ScopedName(id, in: namespace), name, tags)
+    (record.jobID, record.allocationID) = (jobID, "\(owner.allocation)")
+    (record.nodeID, record.datacenter) = (host.nodeID, host.datacenter)
+    (record.address, record.port) = (address, Int64(port))
+    return record
   }
 }

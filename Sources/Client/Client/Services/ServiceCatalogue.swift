@@ -90,16 +90,8 @@ struct ServiceCatalogue: Sendable {
       entry.isWanted ? "ServiceRegistration.Upsert" : "ServiceRegistration.DeleteByID", to: address,
       for: .service(entry.service.id), within: CatalogueEntry.timeout, &effects
     ) { bytes in
-      bytes.packMapHeader(write.fieldCount + 1)
-      if entry.isWanted {
-        bytes.pack("Services")
-        bytes.packArrayHeader(1)
-        entry.service.packRegistration(on: host, into: &bytes)
-      } else {
-        bytes.pack("ID")
-        bytes.pack(entry.service.id)
-      }
-      write.encodeFields(into: &bytes)
+      guard entry.isWanted else { return EncodedFields("ID", entry.service.id).pack(with: write, into: &bytes) }
+      EncodedFields("Services", [entry.service.registration(on: host)]).pack(with: write, into: &bytes)
     }
   }
 

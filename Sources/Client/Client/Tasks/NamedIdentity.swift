@@ -28,14 +28,11 @@ struct TemplateDefinition: Hashable, Sendable {
 
 /// A token that the servers sign on request. It is renewed halfway through its lifetime.
 enum NamedIdentity {
-  /// Appends one field of `Alloc.SignIdentities`.
-  static func packRequest(for name: String, of task: TaskID, into bytes: inout [UInt8]) {
-    bytes.pack("Identities")
-    bytes.packArrayHeader(1)
-    bytes.packMapHeader(3)
-    for text in ["AllocID", "\(task.allocation)", "IdentityName", name, "WorkloadIdentifier", task.task] {
-      bytes.pack(text)
-    }
+  /// What `Alloc.SignIdentities` is asked for.
+  static func request(for name: String, of task: TaskID) -> IdentityRequest {
+    var request = IdentityRequest()
+    (request.allocationID, request.workload, request.name) = ("\(task.allocation)", task.task, name)
+    return request
   }
 
   static func token(in reply: DriverValue) throws(TaskFailure) -> String {

@@ -171,7 +171,7 @@ struct TemplateWatches: Sendable {
     options.authToken = core.allocations.machines[key.task.allocation]?.identity(of: key.task.task) ?? ""
     if query.kind == .identity { (options.region, options.authToken) = (core.allocations.host.region, core.token) }
     if query.kind == .variables { options.prefix = query.name }
-    let (method, fields): (String, [(String, String)]) =
+    let (method, fields): (String, [(StaticString, String)]) =
       switch query.kind {
       case .identity: ("Alloc.SignIdentities", [])
       case .file, .addresses, .consul: preconditionFailure("the shell answers local queries")
@@ -184,13 +184,12 @@ struct TemplateWatches: Sendable {
       method, options, wait: watch.isBlocking ? rules.queryWait : nil, for: .watch(key),
       &core, &effects
     ) { options, bytes in
-      bytes.packMapHeader(options.fieldCount + fields.count + (query.kind == .identity ? 1 : 0))
-      if query.kind == .identity { NamedIdentity.packRequest(for: query.name, of: key.task, into: &bytes) }
-      for (name, text) in fields {
-        bytes.pack(name)
-        bytes.pack(text)
+      var request = EncodedFields()
+      if query.kind == .identity {
+        request.append("Identities", [NamedIdentity.request(for: query.name, of: key.task)])
       }
-      options.encodeFields(into: &bytes)
+      for (name, text) in fields { request.append(name, text) }
+      request.pack(with: options, into: &bytes)
     }
   }
 

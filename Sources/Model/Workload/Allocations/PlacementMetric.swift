@@ -69,20 +69,3 @@ public struct PlacementMetric: Record, Hashable, Sendable {
     field.derived("Scores", NameMap<Double>())
   }
 }
-
-extension MessagePackReader {
-  mutating func readCounts() throws(WireError) -> NameMap<Int> {
-    try readNamed { reader throws(WireError) in try reader.readInt() }
-  }
-}
-
-extension [UInt8] {
-  mutating func pack(counts: NameMap<Int>) {
-    guard !counts.isEmpty else { return packNil() }
-    packMapHeader(counts.count)
-    for (name, count) in counts {
-      pack(name)
-      pack(signed: Int64(count))
-    }
-  }
-}

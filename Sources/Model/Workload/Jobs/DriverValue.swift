@@ -42,9 +42,15 @@ public indirect enum DriverValue: Hashable, Sendable {
     case .float: self = .number(try reader.readDouble())
     case .raw: self = .text(try reader.readString())
     case .array:
-      self = .list(try reader.readList { reader throws(WireError) in try DriverValue(&reader, depth: depth + 1) })
+      var list: [DriverValue] = []
+      for _ in 0..<(try reader.readArrayHeader()) { list.append(try DriverValue(&reader, depth: depth + 1)) }
+      self = .list(list)
     case .map:
-      self = .map(try reader.readNamed { reader throws(WireError) in try DriverValue(&reader, depth: depth + 1) })
+      var pairs: [(name: String, value: DriverValue)] = []
+      try reader.readPairs { name, value throws(WireError) in
+        pairs.append((name.text(), try DriverValue(&value, depth: depth + 1)))
+      }
+      self = .map(NameMap(pairs))
     case .ext: throw .malformed
     }
   }

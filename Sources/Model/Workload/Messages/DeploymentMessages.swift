@@ -53,6 +53,10 @@ public struct JobStability: WorkMessage {
 
   public init() {}
 
+  public init(_ key: JobKey, version: UInt64, isStable: Bool) {
+    (self.key, self.version, self.isStable) = (key, version, isStable)
+  }
+
   public mutating func declare(_ field: inout Fields) {
     field("JobID", &key.id)
     field("JobVersion", &version)

@@ -23,12 +23,12 @@ public struct JobRegistration: WorkMessage {
   /// Never nil in a message that was read.
   public var job: Job?
   public var evaluation: Evaluation?
-  /// The job file, encoded.
-  public var submission: [UInt8]?
+  /// The job file. Its job and version are those of the entry.
+  public var submission: JobSubmission?
 
   public init() {}
 
-  public init(_ job: Job, _ evaluation: Evaluation?, submission: [UInt8]? = nil) {
+  public init(_ job: Job, _ evaluation: Evaluation?, submission: JobSubmission? = nil) {
     (self.job, self.evaluation, self.submission) = (job, evaluation, submission)
   }
 
@@ -36,7 +36,7 @@ public struct JobRegistration: WorkMessage {
     field("Eval", &evaluation)
     field("Job", &job, .required)
     field.derived("Namespace", job?.specification.key.namespace)
-    field.converted("Submission", Encoded<Untyped>(bytes: submission ?? [])) { submission = $0.bytes }
+    field("Submission", &submission)
   }
 }
 
@@ -67,7 +67,7 @@ public struct JobDeregistration: WorkMessage {
   public mutating func finishReading() { if key.namespace.isEmpty { key.namespace = "default" } }
 }
 
-/// Several jobs are stopped or deleted (type 26). Only Nomad's leaders write it.
+/// Several jobs are stopped or deleted (type 26). This is how garbage is collected.
 public struct JobBatchDeregistration: WorkMessage {
   private struct Options: Record {
     var purges = false
@@ -81,6 +81,7 @@ public struct JobBatchDeregistration: WorkMessage {
   public var jobs: [JobDeregistration] { options.list.map { JobDeregistration($0, purges: $1.purges, nil) } }
 
   public init() {}
+  public init(_ key: JobKey, purges: Bool) { options = Pairs([(key, Options(purges: purges))]) }
 
   public mutating func declare(_ field: inout Fields) {
     field("Evals", &evaluations)

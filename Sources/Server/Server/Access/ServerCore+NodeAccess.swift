@@ -68,10 +68,10 @@ extension ServerCore {
           let text = try reader.readRaw()
           add(RecordID<NodeProfile>(text).map { NodeID($0) } ?? (try? NodeID(text.text())))
         case "NodeEvents":
-          for text in try FieldMap(try reader.skip()).names { add(try? NodeID(text)) }
+          for text in try NameMap<Untyped>(&reader).names { add(try? NodeID(text)) }
         case "Services":
           for _ in 0..<(try reader.readArrayHeader()) {
-            let text = try FieldMap(try reader.skip()).text("NodeID")
+            let text = try ServiceRegistration(&reader).nodeID
             add(try? NodeID(text))
           }
         case "Alloc":
@@ -85,7 +85,7 @@ extension ServerCore {
           }
         case "Identities":
           for _ in 0..<(try reader.readArrayHeader()) {
-            add(nodeOf: allocation(try FieldMap(try reader.skip()).text("AllocID")))
+            add(nodeOf: allocation(try IdentityRequest(&reader).allocationID))
           }
         default: try reader.skip()
         }

@@ -105,7 +105,7 @@ extension ServerCore {
       servers: region.serversForClients, leaderRPCAddress: region.raft.leader?.address ?? "",
       index: clients.nextListIndex())
     var body: [UInt8] = []
-    change.encode(into: &body)
+    change.pack(into: &body)
     for (session, id) in clients.sessions {
       guard replica.state.node(id)?.attribute(ServersChanged.attribute.name) == ServersChanged.attribute.value
       else { continue }

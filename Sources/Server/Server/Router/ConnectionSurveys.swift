@@ -102,14 +102,9 @@ extension ServerCore {
         .statusHasNodeConnection, to: server.address, deadline: now.instant + ConnectionSurveys.timeout,
         at: now.instant, effects: &effects
       ) { out in
-        out.packMapHeader((purpose.wantsPing ? 2 : 1) + options.fieldCount)
-        out.pack("NodeID" as StaticString)
-        out.pack("\(node)")
-        if purpose.wantsPing {
-          out.pack(ConnectionSurveys.pingField)
-          out.pack(true)
-        }
-        options.encodeFields(into: &out)
+        var request = EncodedFields("NodeID", "\(node)")
+        request.append(ConnectionSurveys.pingField, purpose.wantsPing, .sparse)
+        request.pack(with: options, into: &out)
       }
       calls[call] = .survey(id, server: server.address)
       surveys.asked(id)
@@ -162,18 +157,12 @@ extension ServerCore {
   /// `peer` is sent to nomadd servers only.
   mutating func respondConnection(_ caller: CallerID, since: WallTime?, peer: String = "", _ effects: inout Effects) {
     let meta = queryMeta
-    respond(caller, &effects) {
-      $0.packMapHeader((peer.isEmpty ? 2 : 3) + meta.fieldCount)
-      $0.pack("Connected" as StaticString)
-      $0.pack(since != nil)
-      $0.pack("Established" as StaticString)
-      $0.pack(since.map { GoTime($0) } ?? .zero)
-      if !peer.isEmpty {
-        $0.pack(ConnectionSurveys.peerField)
-        $0.pack(peer)
-      }
-      meta.encodeFields(into: &$0)
+    let reply = EncodedFields { field in
+      field.derived("Connected", since != nil)
+      field.derived("Established", since.map { GoTime($0) } ?? .zero)
+      field.derived(ConnectionSurveys.peerField, peer, .sparse)
     }
+    respond(caller, &effects) { reply.pack(with: meta, into: &$0) }
   }
 }
 

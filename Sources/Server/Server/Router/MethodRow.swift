@@ -68,9 +68,17 @@ extension Reading {
   /// A reply of these fields and those of `QueryMeta`.
   init(
     _ topic: WatchTopic?, index: UInt64, isLong: @autoclosure @escaping () -> Bool = false,
-    _ fields: @escaping @Sendable () throws -> FieldMap
+    _ fields: @escaping @Sendable () throws -> EncodedFields
   ) {
-    self.init(topic: topic, index: index, isLong: isLong) { try fields().encoded(with: $0) }
+    self.init(topic: topic, index: index, isLong: isLong) { meta in
+      var (fields, meta, reply) = (try fields(), meta, [UInt8]())
+      reply.reserveCapacity(fields.bytes.count + 64)
+      Fields.write(into: &reply) { field in
+        field.rest(&fields)
+        field.embed(&meta)
+      }
+      return reply
+    }
   }
 
   /// A complete reply that never blocks.
@@ -89,7 +97,7 @@ struct Writing {
   var changes: [PendingWrites.Subject] = []
   var answer = ProposalAnswer.writeMeta
   /// Checks the request, and returns the log message.
-  let message: () throws -> FieldMap
+  let message: () throws -> EncodedFields
 }
 
 /// The common forms of rows.
@@ -121,7 +129,7 @@ extension MethodRow {
   /// A read that waits for any change to one table.
   static func read(
     _ table: CatalogTable, of tables: ForeignTables = [], with traits: ReadRow.Traits = [],
-    _ fields: @escaping @Sendable (StateQuery) throws -> FieldMap
+    _ fields: @escaping @Sendable (StateQuery) throws -> EncodedFields
   ) -> MethodRow {
     read(of: tables, with: traits) { query in
       Reading(.catalog(table), index: query.state.index(ofCatalog: table)) { try fields(query) }
@@ -129,8 +137,8 @@ extension MethodRow {
   }
 
   /// Data that nomadd does not model: an empty list is right as long as the region has none.
-  static func empty(_ field: String, index: UInt64) -> MethodRow {
-    read(of: .other) { _ in Reading(nil, index: index) { FieldMap(field, maps: nil) } }
+  static func empty(_ field: StaticString, index: UInt64) -> MethodRow {
+    read(of: .other) { _ in Reading(nil, index: index) { EncodedFields(field, Untyped()) } }
   }
 
   static func write(_ prepare: @escaping (StateQuery) throws -> Writing) -> MethodRow {

@@ -197,7 +197,7 @@ enum ProposalAnswer: Sendable {
   case variable(VariableAnswer)
   case access(ACLAnswer)
   /// These and `Index`.
-  case fields(FieldMap)
+  case fields(EncodedFields)
   /// `{Index}`
   case writeMeta
   /// The same, for a write that the caller may safely repeat.

@@ -14,13 +14,25 @@ struct StateQuery: Sendable {
   let now: WallTime
   let caller: Caller
   let options: QueryOptions
-  let fields: FieldMap
+  private let body: [UInt8]
 
-  init(_ request: borrowing Request, _ core: borrowing ServerCore) throws(WireError) {
+  init(_ request: borrowing Request, _ core: borrowing ServerCore) {
     (state, configuration, now) = (core.replica.state, core.configuration, core.now.wall)
     (caller, options) = (request.from, request.options)
-    fields = try FieldMap(request.body)
+    body = request.body.copy()
   }
+
+  /// The request as a record.
+  func decoded<Body: Record>(as type: Body.Type = Body.self) throws(WireError) -> Body {
+    try Body(decoding: body.bytes)
+  }
+
+  /// The one field that a request has besides its options; `fallback` if it is absent.
+  func field<Value: WireValue>(_ name: StaticString, or fallback: Value) throws(WireError) -> Value {
+    try body.bytes.field(name, or: fallback)
+  }
+
+  func text(_ name: StaticString) throws(WireError) -> String { try field(name, or: "") }
 
   var namespace: String { options.namespace.isEmpty ? "default" : options.namespace }
 
@@ -38,52 +50,16 @@ struct StateQuery: Sendable {
   /// One record of a table. It is returned with its own index: callers use that for check-and-set, and their blocking
   /// queries ignore changes to other records.
   func reading(
-    _ record: FieldMap?, in table: CatalogTable, _ fields: @escaping @Sendable () throws -> FieldMap
-  ) throws -> Reading {
-    let index = try record.map { max(1, try $0.unsigned("ModifyIndex")) }
-    return Reading(.catalog(table), index: index ?? state.index(ofCatalog: table), fields)
+    _ indexes: RecordIndexes?, in table: CatalogTable, _ fields: @escaping @Sendable () throws -> EncodedFields
+  ) -> Reading {
+    Reading(.catalog(table), index: indexes.map { max(1, $0.modify) } ?? state.index(ofCatalog: table), fields)
   }
 
-  func jobKey() throws(WireError) -> JobKey { JobKey(namespace: namespace, id: try fields.text("JobID")) }
+  func jobKey() throws(WireError) -> JobKey { JobKey(namespace: namespace, id: try text("JobID")) }
 
   /// Refuses the request if the region holds data in these tables that is missing from the state.
   func require(_ tables: ForeignTables) throws(RequestError) {
     guard state.foreignTables.isDisjoint(with: tables) else { throw .unsupported }
-  }
-}
-
-extension FieldMap {
-  /// As the reply to a query.
-  func encoded(with meta: QueryMeta) -> [UInt8] {
-    var out: [UInt8] = []
-    out.packMapHeader(names.count + meta.fieldCount)
-    packFields(into: &out)
-    meta.encodeFields(into: &out)
-    return out
-  }
-
-  init(_ name: String, map: FieldMap?) {
-    self.init()
-    set(name, map: map)
-  }
-
-  init(_ name: String, maps: [FieldMap]?, nextToken: String = "") {
-    self.init()
-    set(name, maps: maps)
-    if !nextToken.isEmpty { set("NextToken", nextToken) }
-  }
-
-  init<Item>(_ name: String, one: Item?, pack: (Item, inout [UInt8]) -> Void) {
-    self.init()
-    set(name) { out in if let one { pack(one, &out) } else { out.packNil() } }
-  }
-
-  init<Item>(_ name: String, list: [Item], pack: (Item, inout [UInt8]) -> Void) {
-    self.init()
-    set(name) { out in
-      out.packArrayHeader(list.count)
-      for one in list { pack(one, &out) }
-    }
   }
 }
 

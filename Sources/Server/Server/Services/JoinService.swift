@@ -6,6 +6,7 @@ import Raft
 import Region
 import State
 import Wire
+import Workload
 
 /// What machines that join need from the region: a count of the uses of tokens, bans, and the other servers. Uses and
 /// bans are variables, which every release of Nomad since 1.4 replicates.
@@ -30,7 +31,7 @@ public enum JoinService {
         free = free ?? name
         continue
       }
-      guard try taken.textMap("Items")["key"] == use.key else { continue }
+      guard taken.items?["key"] == use.key else { continue }
       return core.respond(request.caller, &effects) { Fields.write(into: &$0) { $0.derived("Result", "ok") } }
     }
     guard let free else { throw RequestError.refused(usedUp) }

@@ -21,18 +21,19 @@ public struct ACLStorage: Sendable {
   /// Of its events, whose types add `Upserted` or `Deleted`.
   let topic: String
   /// The field of an event's payload.
-  let payload: String
+  let payload: StaticString
   /// As errors call one.
   public let noun: String
   /// The first Nomad that understands its log entries; nil if all do.
   public let firstRelease: String?
 
   fileprivate init(
-    log: UInt8, snapshot: UInt8, topic: String, payload: String? = nil, noun: String, since: String? = nil
+    log: UInt8, snapshot: UInt8, topic: StaticString, payload: StaticString? = nil, noun: String,
+    since: String? = nil
   ) {
     firstRelease = since
     (upsert, delete) = (MessageType(rawValue: log), MessageType(rawValue: log + 1))
-    (snapshotType, self.topic, self.payload, self.noun) = (snapshot, topic, payload ?? topic, noun)
+    (snapshotType, self.topic, self.payload, self.noun) = (snapshot, "\(topic)", payload ?? topic, noun)
   }
 }
 

@@ -28,19 +28,19 @@ public enum CatalogTable: String, CaseIterable, Sendable {
 
 /// The records that servers store and look up, but never schedule.
 struct CatalogTables: Hashable, Sendable {
-  var namespaces = Table<NamedRecord>()
-  var nodePools = Table<NamedRecord>()
-  var variables = Table<ScopedRecord>()
+  var namespaces = Table<Namespace>()
+  var nodePools = Table<NodePool>()
+  var variables = Table<VariableRecord>()
   /// Only kept for Nomad servers that restore our snapshots.
-  var variableSizes = Table<NamedRecord>()
+  var variableSizes = Table<VariableSize>()
   var rootKeys = Table<WrappedRootKey>()
-  var scalingEvents = Table<ScopedRecord>()
+  var scalingEvents = Table<JobScalingEvents>()
   var submissions = Table<JobSubmission>()
   private(set) var services = Table<ServiceRegistration>()
   private(set) var servicesByName = GroupIndex<ScopedName, ScopedName>()
   private(set) var servicesOfAllocation = GroupIndex<AllocationID, ScopedName>()
 
-  init() { namespaces.store(.defaultNamespace) }
+  init() { namespaces.store(.standard) }
 
   mutating func store(_ registration: ServiceRegistration) {
     removeService(registration.key)
@@ -56,9 +56,9 @@ struct CatalogTables: Hashable, Sendable {
   }
 
   /// A record for a snapshot; nil after the last one.
-  func fields(of table: CatalogTable, at position: Int) -> FieldMap? {
-    func pick(_ table: Table<some CatalogRecord>) -> FieldMap? {
-      position < table.count ? table[at: position].fields : nil
+  func packed(_ table: CatalogTable, at position: Int) -> [UInt8]? {
+    func pick(_ table: Table<some WireValue>) -> [UInt8]? {
+      position < table.count ? table[at: position].packed : nil
     }
     return switch table {
     case .namespaces: pick(namespaces)
@@ -73,6 +73,37 @@ struct CatalogTables: Hashable, Sendable {
   }
 }
 
+/// A record whose indexes are set when it is stored.
+protocol CatalogRecord: TableRecord {
+  var indexes: RecordIndexes { get set }
+}
+
+extension Namespace: CatalogRecord { var key: String { name } }
+extension NodePool: CatalogRecord { var key: String { name } }
+extension VariableRecord: CatalogRecord {}
+extension ServiceRegistration: CatalogRecord {}
+extension JobScalingEvents: TableRecord { var key: JobKey { job } }
+
+extension WrappedRootKey: CatalogRecord {
+  var indexes: RecordIndexes {
+    get { metadata.indexes }
+    set { metadata.indexes = newValue }
+  }
+}
+
+/// The total size of a namespace's variables.
+struct VariableSize: CatalogRecord, Record {
+  var key = ""
+  var bytes: Int64 = 0
+  var indexes = RecordIndexes()
+
+  mutating func declare(_ field: inout Fields) {
+    field.embed(&indexes)
+    field("Namespace", &key)
+    field("Size", &bytes)
+  }
+}
+
 extension Table where Record: CatalogRecord {
   var all: [Record] {
     var records: [Record] = []
@@ -82,7 +113,7 @@ extension Table where Record: CatalogRecord {
 
   mutating func store(_ record: Record, at index: UInt64) {
     var stamped = record
-    stamped.fields.stamp(index, replacing: self[record.key]?.fields)
+    stamped.indexes = RecordIndexes(at: index, replacing: self[record.key]?.indexes)
     store(stamped)
   }
 }
@@ -93,17 +124,19 @@ extension StateStore {
     let isLegacyKey = record.type == SnapshotRecord.legacyKey
     guard let table = isLegacyKey ? .rootKeys : CatalogTable.allCases.first(where: { $0.snapshotType == record.type })
     else { return false }
-    let fields = try FieldMap(record.encoded.bytes)
+    let encoded = record.encoded
+    var reader = MessagePackReader(encoded.bytes)
     switch table {
-    case .namespaces: catalog.namespaces.store(try NamedRecord(fields))
-    case .nodePools: catalog.nodePools.store(try NamedRecord(fields))
-    case .variableSizes: catalog.variableSizes.store(try NamedRecord(fields, by: "Namespace"))
-    case .scalingEvents: catalog.scalingEvents.store(try ScopedRecord(fields, by: "JobID"))
-    case .services: catalog.store(try ServiceRegistration(fields))
-    case .submissions: catalog.submissions.store(try JobSubmission(fields))
-    case .variables: catalog.variables.store(try ScopedRecord(fields, by: "Path"))
+    case .namespaces: catalog.namespaces.store(try Namespace(&reader))
+    case .nodePools: catalog.nodePools.store(try NodePool(&reader))
+    case .variableSizes: catalog.variableSizes.store(try VariableSize(&reader))
+    case .scalingEvents: catalog.scalingEvents.store(try JobScalingEvents(&reader))
+    case .services: catalog.store(try ServiceRegistration(&reader))
+    case .submissions: catalog.submissions.store(try JobSubmission(&reader))
+    case .variables: catalog.variables.store(try VariableRecord(&reader))
     case .rootKeys:
-      let key = try WrappedRootKey(fields, isLegacy: isLegacyKey)
+      var key = try WrappedRootKey(&reader)
+      key.isLegacy = isLegacyKey
       catalog.rootKeys.store(key)
       if key.isExternal { foreignTables.insert(.variables) }
     }
@@ -115,17 +148,17 @@ extension StateStore {
   /// At least 1, as every index of a reply.
   public func index(ofCatalog table: CatalogTable) -> UInt64 { max(1, indexes[table.rawValue]) }
 
-  public var namespaces: [NamedRecord] { catalog.namespaces.all }
-  public func namespace(_ name: String) -> NamedRecord? { catalog.namespaces[name] }
+  public var namespaces: [Namespace] { catalog.namespaces.all }
+  public func namespace(_ name: String) -> Namespace? { catalog.namespaces[name] }
   public func hasNamespace(_ name: String) -> Bool { namespace(name) != nil }
 
-  public var nodePools: [NamedRecord] {
-    let builtIn = NamedRecord.builtInPools.filter { catalog.nodePools[$0.key] == nil }
+  public var nodePools: [NodePool] {
+    let builtIn = NodePool.builtIn.filter { catalog.nodePools[$0.key] == nil }
     return (builtIn + catalog.nodePools.all).sorted { $0.key < $1.key }
   }
 
-  public func nodePool(_ name: String) -> NamedRecord? {
-    catalog.nodePools[name] ?? NamedRecord.builtInPools.first { $0.key == name }
+  public func nodePool(_ name: String) -> NodePool? {
+    catalog.nodePools[name] ?? NodePool.builtIn.first { $0.key == name }
   }
 
   public var services: [ServiceRegistration] { catalog.services.all }
@@ -137,14 +170,12 @@ extension StateStore {
     catalog.servicesOfAllocation[allocation].compactMap(service)
   }
 
-  public var variables: [ScopedRecord] { catalog.variables.all }
-  public func variable(_ key: ScopedName) -> ScopedRecord? { catalog.variables[key] }
+  public var variables: [VariableRecord] { catalog.variables.all }
+  public func variable(_ key: ScopedName) -> VariableRecord? { catalog.variables[key] }
   public var rootKeys: [WrappedRootKey] { catalog.rootKeys.all }
   public var activeRootKey: WrappedRootKey? { rootKeys.first(where: \.isActive) }
   public func rootKey(_ id: String) -> WrappedRootKey? { catalog.rootKeys[id] }
 
   /// Group names to their events, newest first.
-  public func scalingEvents(of job: JobKey) throws(WireError) -> FieldMap {
-    try catalog.scalingEvents[ScopedName(job.id, in: job.namespace)]?.fields.map("ScalingEvents") ?? FieldMap()
-  }
+  public func scalingEvents(of job: JobKey) -> NameMap<[ScalingEvent]> { catalog.scalingEvents[job]?.events ?? [:] }
 }

@@ -12,44 +12,42 @@ extension StateStore {
   ) throws(WireError) -> ApplyResult? {
     switch type {
     case .namespaceUpsert:
-      for record in try Self.records("Namespaces", body) { catalog.namespaces.store(record, at: change.index) }
+      for record in try body.field("Namespaces", or: [Namespace]()) {
+        catalog.namespaces.store(record, at: change.index)
+      }
       touch(.namespaces, &change)
     case .namespaceDelete:
-      let names = try FieldMap(body).texts("Namespaces")
-      if names.contains(NamedRecord.defaultNamespace.key) { return .failed(.defaultNamespace) }
+      let names = try body.field("Namespaces", or: [String]())
+      if names.contains(Namespace.standard.name) { return .failed(.defaultNamespace) }
       for name in names { catalog.namespaces.remove(name) }
       touch(.namespaces, &change)
     case .nodePoolUpsert:
-      for record in try Self.records("NodePools", body) {
+      for record in try body.field("NodePools", or: [NodePool]()) {
         catalog.nodePools.store(record, at: change.index)
         change.announce(catalog.nodePools[record.key].map(StateEvent.nodePool))
       }
       touch(.nodePools, &change)
     case .nodePoolDelete:
-      for name in try FieldMap(body).texts("Names") {
+      for name in try body.field("Names", or: [String]()) {
         change.announce(catalog.nodePools.remove(name).map(StateEvent.nodePool))
       }
       touch(.nodePools, &change)
-    case .serviceUpsert: try upsertServices(try FieldMap(body), &change)
-    case .serviceDelete: removeServices([try ScopedName("ID", of: try FieldMap(body))], &change)
+    case .serviceUpsert: upsertServices(try body.field("Services", or: []), &change)
+    case .serviceDelete: removeServices([try ServiceRegistration(decoding: body).key], &change)
     case .serviceDeleteByNode:
-      let node = try FieldMap(body).text("NodeID")
+      let node = try NodeRequest(decoding: body).nodeID
       removeServices(services.filter { $0.nodeID == node }.map(\.key), &change)
-    case .scalingEvent: try addScalingEvent(try FieldMap(body), &change)
-    case .jobVersionTag: return try tagVersion(try FieldMap(body), &change)
-    case .variable: return try applyVariable(try FieldMap(body), &change)
+    case .scalingEvent: addScalingEvent(try ScalingEventChange(decoding: body), &change)
+    case .jobVersionTag: return try tagVersion(try VersionTagChange(decoding: body), &change)
+    case .variable: return applyVariable(try VariableChange(decoding: body), &change)
     case .rootKeyUpsert, .legacyKeyUpsert:
-      try upsertRootKey(try FieldMap(body), isLegacy: type == .legacyKeyUpsert, &change)
+      upsertRootKey(try RootKeyChange(decoding: body), isLegacy: type == .legacyKeyUpsert, &change)
     case .rootKeyDelete:
-      guard catalog.rootKeys.remove(try FieldMap(body).text("KeyID")) != nil else { return nil }
+      guard catalog.rootKeys.remove(try body.field("KeyID", or: "")) != nil else { return nil }
       rootKeysChanged(&change)
     default: return nil
     }
     return .done
-  }
-
-  private static func records(_ field: String, _ body: RawSpan) throws(WireError) -> [NamedRecord] {
-    try FieldMap(body).maps(field).map { fields throws(WireError) in try NamedRecord(fields) }
   }
 
   private mutating func touch(_ table: CatalogTable, _ change: inout Change) {
@@ -60,39 +58,30 @@ extension StateStore {
   /// A client may name a pool that does not exist yet.
   mutating func ensureNodePool(_ name: String, _ change: inout Change) {
     guard !name.isEmpty, nodePool(name) == nil else { return }
-    catalog.nodePools.store(.pool(name), at: change.index)
+    catalog.nodePools.store(NodePool(name), at: change.index)
     touch(.nodePools, &change)
   }
 
-  private mutating func addScalingEvent(_ message: FieldMap, _ change: inout Change) throws(WireError) {
-    let name = try ScopedName("JobID", of: message)
-    let group = try message.text("TaskGroup")
-    var event = try message.map("ScalingEvent")
-    event.set("CreateIndex", unsigned: change.index)
-    var fields = catalog.scalingEvents[name]?.fields ?? FieldMap()
-    var groups = try fields.map("ScalingEvents")
-    let earlier = try groups.maps(group).prefix(Self.maximumScalingEvents - 1)
-    groups.set(group, maps: [event] + earlier)
-    fields.adopt("Namespace", "JobID", from: message)
-    fields.set("ScalingEvents", map: groups)
-    fields.set("ModifyIndex", unsigned: change.index)
-    catalog.scalingEvents.store(try ScopedRecord(fields, by: "JobID"))
+  private mutating func addScalingEvent(_ message: ScalingEventChange, _ change: inout Change) {
+    var (record, event) = (catalog.scalingEvents[message.job] ?? JobScalingEvents(), message.event)
+    (record.job, record.modifyIndex, event.createIndex) = (message.job, change.index, change.index)
+    record.events[message.group] = [event] + (record.events[message.group] ?? []).prefix(Self.maximumScalingEvents - 1)
+    catalog.scalingEvents.store(record)
     touch(.scalingEvents, &change)
-    change.touch(.job(JobKey(namespace: name.namespace, id: name.name)))
+    change.touch(.job(message.job))
   }
 
   // MARK: Services
 
-  private mutating func upsertServices(_ message: FieldMap, _ change: inout Change) throws(WireError) {
-    let registrations = try message.maps("Services").map { fields throws(WireError) in try ServiceRegistration(fields) }
+  private mutating func upsertServices(_ registrations: [ServiceRegistration], _ change: inout Change) {
     for var new in registrations {
       // The allocation may have ended while the entry was on its way, and nothing would remove the service then.
       if new.allocation.flatMap(allocation)?.clientStatus.hasEnded == true { continue }
-      let old = service(new.key)?.fields
+      let old = service(new.key)
       // A restarted client registers everything again, which must not wake every template.
-      new.fields.adopt("CreateIndex", "ModifyIndex", from: old)
-      if new.fields == old { continue }
-      new.fields.stamp(change.index, replacing: old)
+      new.indexes = old?.indexes ?? new.indexes
+      if new == old { continue }
+      new.indexes = RecordIndexes(at: change.index, replacing: old?.indexes)
       catalog.store(new)
       change.announce(.service(new))
       touch(.services, &change)
@@ -113,50 +102,42 @@ extension StateStore {
 
   // MARK: Variables
 
-  private mutating func applyVariable(_ message: FieldMap, _ change: inout Change) throws(WireError) -> ApplyResult? {
-    var new = try ScopedRecord(try message.map("Var"), by: "Path")
-    guard let operation = VariableOperation(rawValue: try message.text("Op")) else { return nil }
-    let stored = variable(new.key)
-    let old = stored?.fields
-    if let lock = stored?.lock, lock.id != new.lock?.id { return .checked(false) }
+  private mutating func applyVariable(_ message: VariableChange, _ change: inout Change) -> ApplyResult? {
+    guard let operation = VariableOperation(rawValue: message.operation) else { return nil }
+    var new = message.variable
+    let old = variable(new.key)
+    if let lock = old?.heldLock, lock.id != new.lock?.id { return .checked(false) }
     if operation == .releaseLock {
-      guard var released = old else { return .failed(.refused("variable doesn't exist")) }
-      guard stored?.lock != nil else { return .failed(.refused("variable doesn't hold a lock")) }
-      released.remove("Lock")
-      new = try ScopedRecord(released, by: "Path")
+      guard let old else { return .failed(.refused("variable doesn't exist")) }
+      guard old.heldLock != nil else { return .failed(.refused("variable doesn't hold a lock")) }
+      new = old.withoutLock
     }
     // A lock without items leaves them alone, including those of a write that was still under way.
-    if try message.flag("KeepItems") { new.fields.adopt("KeyID", "Data", from: old) }
-    if operation.isChecked, try new.fields.unsigned("ModifyIndex") != (old?.unsigned("ModifyIndex") ?? 0) {
-      return .checked(false)
-    }
+    if message.keepsItems, let old { (new.keyID, new.data) = (old.keyID, old.data) }
+    if operation.isChecked, new.indexes.modify != old?.indexes.modify ?? 0 { return .checked(false) }
     if operation.deletes, old == nil { return .checked(true) }
-    let growth = try (operation.deletes ? 0 : new.fields.bytes("Data").count) - (old?.bytes("Data").count ?? 0)
-    let namespace = new.key.namespace
-    var total = catalog.variableSizes[namespace]?.fields ?? FieldMap(texts: ["Namespace": namespace])
-    total.set("Size", signed: max(0, try total.signed("Size") &+ Int64(growth)))
-    catalog.variableSizes.store(NamedRecord(key: namespace, fields: total), at: change.index)
+    let growth = (operation.deletes ? 0 : new.data.count) - (old?.data.count ?? 0)
+    var total = catalog.variableSizes[new.key.namespace] ?? VariableSize(key: new.key.namespace)
+    total.bytes = max(0, total.bytes &+ Int64(growth))
+    catalog.variableSizes.store(total, at: change.index)
     if operation.deletes {
       catalog.variables.remove(new.key)
     } else {
-      new.fields.adopt("CreateTime", from: old)
+      new.createTime = old?.createTime ?? new.createTime
       catalog.variables.store(new, at: change.index)
     }
-    change.announce((variable(new.key) ?? stored).map { .variable($0, isDeleted: operation.deletes) })
+    change.announce((variable(new.key) ?? old).map { .variable($0, isDeleted: operation.deletes) })
     touch(.variables, &change)
     return .checked(true)
   }
 
-  private mutating func upsertRootKey(_ message: FieldMap, isLegacy: Bool, _ change: inout Change) throws(WireError) {
-    var fields = try message.map(isLegacy ? "RootKeyMeta" : "WrappedRootKeys")
-    if isLegacy, !fields.has("WrappedKeys") {
-      fields.adopt("WrappedKeys", from: rootKey(try fields.text("KeyID"))?.fields)
-    }
-    let key = try WrappedRootKey(fields, isLegacy: isLegacy)
-    let rekeys = try message.flag("Rekey")
+  private mutating func upsertRootKey(_ message: RootKeyChange, isLegacy: Bool, _ change: inout Change) {
+    var key = message.key
+    key.isLegacy = isLegacy
+    if isLegacy, key.wrapped.isEmpty { key.wrapped = rootKey(key.key)?.wrapped ?? [] }
     if key.isActive, rootKey(key.key)?.isActive != true {
-      for var other in rootKeys where other.isActive || rekeys && other.state == "inactive" {
-        other.retire(as: rekeys ? "rekeying" : "inactive")
+      for var other in rootKeys where other.isActive || message.rekeys && other.state == "inactive" {
+        other.metadata.state = message.rekeys ? "rekeying" : "inactive"
         catalog.rootKeys.store(other, at: change.index)
       }
     }
@@ -173,16 +154,4 @@ extension StateStore {
       foreignTables = []
     }
   }
-}
-
-/// An operation on a variable.
-public enum VariableOperation: String, Sendable {
-  case set, delete
-  case checkedSet = "cas"
-  case checkedDelete = "delete-cas"
-  case acquireLock = "lock-acquire"
-  case releaseLock = "lock-release"
-
-  public var deletes: Bool { self == .delete || self == .checkedDelete }
-  public var isChecked: Bool { self == .checkedSet || self == .checkedDelete }
 }

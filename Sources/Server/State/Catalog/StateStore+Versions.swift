@@ -4,18 +4,15 @@ import Workload
 
 /// Per-version job data: the submitted source and the tag.
 extension StateStore {
-  public func submission(of job: JobKey, version: UInt64) -> FieldMap? {
-    catalog.submissions[JobSubmission.Key(job: job, version: version)]?.fields
+  public func submission(of job: JobKey, version: UInt64) -> JobSubmission? {
+    catalog.submissions[JobSubmission.Key(job: job, version: version)]
   }
 
   /// Stores the file of a new version, and deletes those of the `earlier` versions that are no longer kept.
-  mutating func keep(_ file: FieldMap?, for job: Job, earlier: [Job]) {
+  mutating func keep(_ file: JobSubmission?, for job: Job, earlier: [Job]) {
     if var file {
-      file.set("JobID", job.key.id)
-      file.set("Namespace", job.key.namespace)
-      file.set("Version", unsigned: job.version)
-      file.set("JobModifyIndex", unsigned: job.jobModifyIndex)
-      catalog.submissions.store(JobSubmission(key: .init(job: job.key, version: job.version), fields: file))
+      (file.job, file.version, file.jobModifyIndex) = (job.key, job.version, job.jobModifyIndex)
+      catalog.submissions.store(file)
     }
     let kept = Set(versions(of: job.key).map(\.version))
     for old in earlier where !kept.contains(old.version) {
@@ -30,15 +27,12 @@ extension StateStore {
     }
   }
 
-  /// A message without `Tag` removes the tag of that name.
-  mutating func tagVersion(_ message: FieldMap, _ change: inout Change) throws(WireError) -> ApplyResult {
-    let key = JobKey(namespace: try message.text("Namespace"), id: try message.text("JobID"))
-    let name = try message.text("Name")
-    let tag = message.has("Tag") ? try message.map("Tag") : nil
+  mutating func tagVersion(_ message: VersionTagChange, _ change: inout Change) throws(WireError) -> ApplyResult {
+    let (key, name, tag) = (message.job, message.name, message.tag)
     let all = versions(of: key)
     var target = all.first { $0.tagName == name }
     if tag != nil {
-      let number = try message.flag("Latest") ? job(key)?.version ?? 0 : try message.unsigned("Version")
+      let number = message.isLatest ? job(key)?.version ?? 0 : message.version
       if let target, target.version != number {
         return .failed(.refused("tag \(name.quoted) already exists on a different version of job \(key.id.quoted)"))
       }
@@ -48,7 +42,7 @@ extension StateStore {
     guard let target, var history = work.histories[key] else {
       return .failed(.refused("tag \(name.quoted) not found on job \(key.id.quoted)"))
     }
-    guard var tagged = target.changed({ $0.set("VersionTag") { $0.pack(encoded: tag?.encoded) } }) else {
+    guard var tagged = target.changed({ $0.set("VersionTag") { tag.pack(into: &$0) } }) else {
       throw .malformed
     }
     tagged.modifyIndex = change.index
@@ -71,20 +65,13 @@ extension MessageType {
 extension JobHistory {
   /// How many versions the entry asks to keep. There is always room for the current and a stable one.
   static func length(in body: RawSpan) throws(ApplyError) -> Int {
-    try ApplyError.decoding { () throws(WireError) in
-      var length = defaultLength
-      var reader = MessagePackReader(body)
-      try reader.readPairs { key, values throws(WireError) in
-        guard key.equals("TrackedVersions") else { return _ = try values.skip() }
-        length = max(2, Int(clamping: try values.readInt64()))
-      }
-      return length
+    do throws(WireError) { return max(2, try body.field("TrackedVersions", or: defaultLength)) } catch {
+      throw .undecodable(error)
     }
   }
 }
 
-/// The source of one job version.
-struct JobSubmission: CatalogRecord {
+extension JobSubmission: TableRecord {
   struct Key: Hashable, Comparable {
     let job: JobKey
     let version: UInt64
@@ -92,13 +79,5 @@ struct JobSubmission: CatalogRecord {
     static func < (a: Key, b: Key) -> Bool { (a.job, a.version) < (b.job, b.version) }
   }
 
-  let key: Key
-  var fields: FieldMap
-}
-
-extension JobSubmission {
-  init(_ fields: FieldMap) throws(WireError) {
-    let job = JobKey(namespace: try fields.text("Namespace"), id: try fields.text("JobID"))
-    self.init(key: Key(job: job, version: try fields.unsigned("Version")), fields: fields)
-  }
+  var key: Key { Key(job: job, version: version) }
 }

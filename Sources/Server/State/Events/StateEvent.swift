@@ -5,13 +5,13 @@ import Workload
 /// A record after a log entry was applied, or as it was before the entry deleted it.
 public indirect enum StateEvent: Sendable {
   case node(Node)
-  case nodePool(NamedRecord)
+  case nodePool(NodePool)
   case job(Job, isDeleted: Bool)
   case evaluation(Evaluation)
   case allocation(Allocation)
   case deployment(Deployment)
   case service(ServiceRegistration)
-  case variable(ScopedRecord, isDeleted: Bool)
+  case variable(VariableRecord, isDeleted: Bool)
   case access(any StoredACLObject)
 
   /// The fields that subscribers filter on.
@@ -41,25 +41,24 @@ public indirect enum StateEvent: Sendable {
   }
 
   /// The record without its secrets.
-  public var payload: FieldMap {
-    var payload = FieldMap()
-    switch self {
-    case .node(let node): payload.set("Node") { node.withoutSecret.pack(into: &$0) }
-    case .nodePool(let pool): payload.set("NodePool", map: pool.fields)
-    case .job(let job, let isDeleted):
-      payload.set("Job") { job.pack(into: &$0) }
-      if isDeleted { payload.set("Deleted", flag: true) }
-    case .evaluation(let one): payload.set("Evaluation") { one.pack(into: &$0) }
-    case .allocation(let one): payload.set("Allocation") { one.withoutIdentities.withoutJob.pack(into: &$0) }
-    case .deployment(let one): payload.set("Deployment") { one.pack(into: &$0) }
-    case .service(let one): payload.set("Service", map: one.fields)
-    case .variable(let one, let isDeleted):
-      var metadata = one.fields
-      for name in ["Data", "KeyID", "Lock"] { metadata.remove(name) }
-      payload.set("Metadata", map: metadata)
-      payload.set("Deleted", flag: isDeleted)
-    case .access(let one): payload.set(type(of: one).storage.payload) { one.withoutSecrets.pack(into: &$0) }
+  public var payload: EncodedFields {
+    EncodedFields { field in
+      switch self {
+      case .node(let node): field.derived("Node", node.withoutSecret)
+      case .nodePool(let pool): field.derived("NodePool", pool)
+      case .job(let job, let isDeleted):
+        field.derived("Deleted", isDeleted, .sparse)
+        field.derived("Job", job)
+      case .evaluation(let one): field.derived("Evaluation", one)
+      case .allocation(let one): field.derived("Allocation", one.withoutIdentities.withoutJob)
+      case .deployment(let one): field.derived("Deployment", one)
+      case .service(let one): field.derived("Service", one)
+      case .variable(let one, let isDeleted):
+        field.derived("Deleted", isDeleted)
+        field.derived("Metadata", one.metadata.withoutLock)
+      case .access(let one):
+        field.derived(type(of: one).storage.payload, Encoded<Untyped>(bytes: one.withoutSecrets.packed))
+      }
     }
-    return payload
   }
 }

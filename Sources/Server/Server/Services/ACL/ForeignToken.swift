@@ -127,7 +127,7 @@ struct MappedClaims: Record {
   func matches(_ selector: String) -> Bool {
     if selector.isEmpty { return true }
     guard let expression = try? FilterParser.parse(selector) else { return false }
-    var filter = ListFilter(expression, omitted: OmittedFields())
+    var filter = ListFilter(expression, shape: .any)
     return (try? filter.matches { pack(into: &$0) }) ?? false
   }
 

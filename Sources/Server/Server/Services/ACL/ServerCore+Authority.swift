@@ -19,19 +19,13 @@ extension ServerCore {
     guard configuration.acl.isEnabled else { throw RequestError.invalid("ACL support disabled") }
     guard !isAuthoritative, try isGlobalWrite(request) else { return false }
     let home = configuration.acl.authoritativeRegion
-    let earlier = request.body.text(at: "NomaddRedirectedBy")
+    let earlier = try Redirection(decoding: request.body).by
     guard earlier.isEmpty else {
       throw RequestError.refused(
         "the region \(earlier.quoted) takes \(configuration.region.name.quoted) for authoritative, and that one takes "
           + "\(home.quoted); set the same server.authoritative_region on all servers")
     }
-    var body: [UInt8] = []
-    var rest = try EncodedFields(of: request.body, without: ["Region", "NomaddRedirectedBy"])
-    Fields.write(into: &body) {
-      $0.derived("NomaddRedirectedBy", configuration.region.name)
-      $0.derived("Region", home)
-      $0.rest(&rest)
-    }
+    let body = try Redirection(region: home, by: configuration.region.name).packed(over: request.body)
     forward(Request(request.caller, request.method, request.name, body.bytes), toRegion: home, &effects)
     return true
   }
@@ -62,5 +56,17 @@ extension ServerCore {
 extension RPCMethod {
   fileprivate var needsACLs: Bool {
     self != .aclWhoAmI && self != .aclCreateClientIntroductionToken && name.utf8.starts(with: "ACL.".utf8)
+  }
+}
+
+/// What changes in a request that is passed on to the authoritative region.
+private struct Redirection: Record {
+  var region = ""
+  /// The region that passed it on.
+  var by = ""
+
+  mutating func declare(_ field: inout Fields) {
+    field("NomaddRedirectedBy", &by)
+    field("Region", &region)
   }
 }

@@ -34,8 +34,7 @@ enum AllocationReads {
       return try Listing.allocations.reply("Allocations", pageOf: all, query.options) {
         AllocationStub(
           $0, withResources: request.extras?.resources ?? false,
-          withTaskStates: request.extras?.taskStates ?? true
-        ).pack(into: &$1)
+          withTaskStates: request.extras?.taskStates ?? true)
       }
     }
   }
@@ -66,7 +65,7 @@ enum AllocationReads {
     return Reading(topic, index: max(1, found?.modifyIndex ?? state.allocationsIndex)) { [showsJob] in
       var record = found
       if !showsJob { record?.job = nil }
-      return FieldMap("Alloc", one: record) { $0.forReaders.pack(into: &$1) }
+      return EncodedFields("Alloc", record?.forReaders)
     }
   }
 
@@ -89,30 +88,21 @@ enum AllocationReads {
       .compactMap(query.state.allocation)
     let limit = request.maximumBytes > 0 ? request.maximumBytes : .max
     return Reading(.allocationList, index: max(1, found.map(\.modifyIndex).max() ?? 0)) {
-      var (count, packed) = (0, [UInt8]())
+      var (size, all) = (0, [Encoded<Allocation>]())
       // A client can do nothing with an allocation that lacks its job.
-      for allocation in found where packed.count < limit && allocation.job != nil {
+      for allocation in found where size < limit && allocation.job != nil {
+        var packed: [UInt8] = []
         allocation.pack(forClientIn: query.state, into: &packed)
-        count += 1
+        size += packed.count
+        all.append(Encoded(bytes: packed))
       }
-      var reply = FieldMap()
-      reply.set("Allocs") {
-        $0.packArrayHeader(count)
-        $0 += packed
-      }
-      return reply
+      return EncodedFields("Allocs", all, .neverNil)
     }
-  }
-
-  struct NodeRequest: Record {
-    var id = ""
-
-    mutating func declare(_ field: inout Fields) { field("NodeID", &id) }
   }
 
   /// `Node.GetAllocs`.
   static func ofNode(_ request: NodeRequest, _ query: StateQuery) -> Reading {
-    let node = try? NodeID(request.id)
+    let node = try? NodeID(request.nodeID)
     let all = (node.map { query.state.allocations(on: $0) } ?? []).filter {
       query.caller.rights.allows(.readJob, in: $0.jobKey.namespace)
     }
@@ -121,7 +111,7 @@ enum AllocationReads {
       index: max(1, node.map { query.state.index(ofAllocationsOf: $0) } ?? 0),
       isLong: all.reduce(0) { $0 + ($1.job?.byteCount ?? 0) } > LongList.jobBytes
     ) {
-      FieldMap("Allocs", list: try Listing.allocations.filter(all, query.options)) { $0.forReaders.pack(into: &$1) }
+      EncodedFields("Allocs", each: try Listing.allocations.filter(all, query.options)) { $0.forReaders }
     }
   }
 
@@ -156,7 +146,7 @@ enum AllocationReads {
       let sorted = try Listing.allocations.filter(all, query.options).sorted {
         ($0.createIndex, $0.id) < ($1.createIndex, $1.id)
       }
-      return FieldMap("Allocations", list: sorted) { AllocationStub($0).pack(into: &$1) }
+      return EncodedFields("Allocations", each: sorted) { AllocationStub($0) }
     }
   }
 }

@@ -41,7 +41,7 @@ struct AllocationService {
     }
     guard !reports.isEmpty else {
       let index = state.lastIndex
-      return core.respond(caller, &effects) { WriteMeta(index: index).encode(into: &$0) }
+      return core.respond(caller, &effects) { WriteMeta(index: index).pack(into: &$0) }
     }
     var data = [MessageType.allocationClientUpdate.rawValue]
     ClientReport(reports, evaluations.sorted { $0.key < $1.key }.map(\.value)).pack(
@@ -53,9 +53,9 @@ struct AllocationService {
   /// Clients before 1.10 ask for Vault and Consul tokens. They would retry a failed call forever; this reply fails the
   /// task instead.
   func refuseToken(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
-    var error = FieldMap(texts: ["Err": "nomadd servers cannot derive Vault or Consul tokens"])
-    error.set("Recoverable", flag: false)
-    core.respond(request.caller, &effects) { $0 += FieldMap("Error", map: error).encoded }
+    var error = EncodedFields("Err", "nomadd servers cannot derive Vault or Consul tokens")
+    error.append("Recoverable", false)
+    core.respond(request.caller, &effects) { EncodedFields("Error", error).pack(into: &$0) }
   }
 
   private struct StopRequest: Record {

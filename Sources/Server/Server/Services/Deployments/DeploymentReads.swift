@@ -22,7 +22,7 @@ enum DeploymentReads {
       state.forEachDeployment {
         if query.shows($0.jobKey.namespace), "\($0.id)".hasPrefix(query.options.prefix) { all.append($0) }
       }
-      return try Listing.deployments.reply("Deployments", pageOf: all, query.options) { $0.pack(into: &$1) }
+      return try Listing.deployments.reply("Deployments", pageOf: all, query.options) { $0 }
     }
   }
 
@@ -33,7 +33,7 @@ enum DeploymentReads {
     let found = id.flatMap(query.state.deployment)
     let topic = id.map(WatchTopic.deployment) ?? .deployments
     var reading = Reading(topic, index: max(1, found?.modifyIndex ?? query.state.deploymentsIndex)) {
-      FieldMap("Deployment", one: found) { $0.pack(into: &$1) }
+      EncodedFields("Deployment", found)
     }
     reading.leaderMayKnowMore = id != nil && found == nil
     return reading
@@ -44,7 +44,7 @@ enum DeploymentReads {
     let key = request.key(query)
     return Reading(.job(key), index: index(of: key, query.state)) {
       let all = try Listing.deployments.filter(query.state.deployments(of: key), query.options)
-      return FieldMap("Deployments", list: all) { $0.pack(into: &$1) }
+      return EncodedFields("Deployments", all, .neverNil)
     }
   }
 
@@ -52,7 +52,7 @@ enum DeploymentReads {
   static func latest(_ request: JobQuery, _ query: StateQuery) -> Reading {
     let key = request.key(query)
     return Reading(.job(key), index: index(of: key, query.state)) {
-      FieldMap("Deployment", one: query.state.latestDeployment(of: key)) { $0.pack(into: &$1) }
+      EncodedFields("Deployment", query.state.latestDeployment(of: key))
     }
   }
 

@@ -12,7 +12,7 @@ struct DiscoveryService {
   let query: StateQuery
 
   /// The names of the services in each namespace, with the tags of all their instances.
-  func list() throws -> FieldMap {
+  func list() throws -> EncodedFields {
     var tags: [String: [String: Set<String>]] = [:]
     // The identity of a task opens any one namespace, but not all at once.
     let visible = query.state.services.filter {
@@ -21,25 +21,25 @@ struct DiscoveryService {
     for one in try Listing.services.filter(visible, query.options) {
       tags[one.key.namespace, default: [:]][one.service.name, default: []].formUnion(one.tags)
     }
-    var namespaces: [FieldMap] = []
-    for (namespace, services) in tags.sorted(by: { $0.key < $1.key }) {
-      let stubs = services.keys.sorted().map { name in
-        var stub = FieldMap(texts: ["ServiceName": name])
-        stub.set("Tags", texts: services[name]?.sorted())
-        return stub
+    return EncodedFields("Services", each: tags.sorted { $0.key < $1.key }) { namespace, services in
+      EncodedFields { field in
+        field.derived("Namespace", namespace)
+        field.derived("Services", each: services.sorted { $0.key < $1.key }) { name, tags in
+          EncodedFields { field in
+            field.derived("ServiceName", name)
+            field.derived("Tags", tags.sorted(), .neverNil)
+          }
+        }
       }
-      var entry = FieldMap("Services", maps: stubs)
-      entry.set("Namespace", namespace)
-      namespaces.append(entry)
     }
-    return FieldMap("Services", maps: namespaces)
   }
 
-  func instances() throws -> FieldMap {
-    let name = ScopedName(try query.fields.text("ServiceName"), in: query.namespace)
+  func instances() throws -> EncodedFields {
+    let name = ScopedName(try query.text("ServiceName"), in: query.namespace)
     let page = try Listing.services.page(query.state.services(named: name), query.options)
-    let chosen = try choose(try query.fields.text("Choose"), from: page.records)
-    return FieldMap("Services", maps: chosen.map(\.fields), nextToken: page.next)
+    var reply = EncodedFields("Services", try choose(query.text("Choose"), from: page.records), .neverNil)
+    reply.append("NextToken", page.next, .sparse)
+    return reply
   }
 
   /// Rendezvous hashing as in Nomad 2.0 (1.11 uses MD5), so that a template gets the same choice from every server.
@@ -53,7 +53,7 @@ struct DiscoveryService {
     for one in all {
       var bytes: [UInt8] = []
       bytes.append(bigEndian: UInt64(bitPattern: one.port))
-      let texts = [try one.fields.text("AllocID"), one.key.name, one.key.namespace, one.address, one.service.name]
+      let texts = [one.allocationID, one.key.name, one.key.namespace, one.address, one.service.name]
       for text in texts + one.tags { bytes += text.utf8 }
       bytes += parts[1].utf8
       guard let hash = SHA256.digest(bytes) else { throw RequestError.refused("SHA-256 is not available") }
@@ -62,41 +62,38 @@ struct DiscoveryService {
     return ranked.sorted { $0.hash.lexicographicallyPrecedes($1.hash) }.prefix(count).map(\.instance)
   }
 
-  func ofJob() throws -> FieldMap {
+  func ofJob() throws -> EncodedFields {
     let key = try query.jobKey()
     return try reply(query.state.job(key) == nil ? nil : query.state.allocations(of: key))
   }
 
-  func ofAllocation() throws -> FieldMap {
-    try reply(AllocationID(try query.fields.text("AllocID")).flatMap(query.state.allocation).map { [$0] })
+  func ofAllocation() throws -> EncodedFields {
+    try reply(AllocationID(try query.text("AllocID")).flatMap(query.state.allocation).map { [$0] })
   }
 
   /// Nil tells the caller that the job or allocation does not exist.
-  private func reply(_ allocations: [Allocation]?) throws -> FieldMap {
-    guard let all = allocations?.flatMap({ query.state.services(of: $0.id) }) else {
-      return FieldMap("Services", maps: nil)
-    }
-    return FieldMap("Services", maps: try Listing.services.filter(all, query.options).map(\.fields))
+  private func reply(_ allocations: [Allocation]?) throws -> EncodedFields {
+    let all = allocations?.flatMap { query.state.services(of: $0.id) }
+    return EncodedFields("Services", try all.map { try Listing.services.filter($0, query.options) })
   }
 
   // MARK: Writes
 
   static func upsert(_ query: StateQuery) throws -> Writing {
+    let posted = try query.field("Services", or: [ServiceRegistration]())
     // The allocation may be about to be purged with its job.
-    let jobs = try query.fields.maps("Services").map {
-      JobKey(namespace: try $0.text("Namespace"), id: try $0.text("JobID"))
+    let jobs = posted.map { JobKey(namespace: $0.key.namespace, id: $0.jobID) }
+    return Writing(type: .serviceUpsert, needs: jobs.map { .job($0) }, answer: .repeatable) {
+      try Self(query: query).update(posted)
     }
-    return Writing(
-      type: .serviceUpsert, needs: jobs.map { .job($0) }, answer: .repeatable, message: Self(query: query).update)
   }
 
-  private func update() throws -> FieldMap {
+  private func update(_ posted: [ServiceRegistration]) throws -> EncodedFields {
     try query.require(.allocations)
-    var accepted: [FieldMap] = []
-    for var fields in try query.fields.maps("Services") {
-      for name in ["CreateIndex", "ModifyIndex"] { fields.set(name, unsigned: 0) }
-      let new = try ServiceRegistration(fields)
-      try RequestError.checkSize(fields.encoded.count, of: "the registration of a service", limit: 256 << 10)
+    var accepted: [ServiceRegistration] = []
+    for var new in posted {
+      new.indexes = RecordIndexes()
+      try RequestError.checkSize(new.packed.count, of: "the registration of a service", limit: 256 << 10)
       if new.key.name.isEmpty || new.service.name.isEmpty {
         throw RequestError.invalid("a service registration needs an ID and a service name")
       }
@@ -111,15 +108,20 @@ struct DiscoveryService {
         throw RequestError.invalid("an allocation can register at most \(Self.maximumPerAllocation) services")
       }
       // A terminal allocation's services are removed; a late request must not bring them back.
-      if !allocation.clientStatus.hasEnded { accepted.append(fields) }
+      if !allocation.clientStatus.hasEnded { accepted.append(new) }
     }
-    return FieldMap("Services", maps: accepted)
+    return EncodedFields("Services", accepted, .neverNil)
   }
 
   static func delete(_ query: StateQuery) throws -> Writing {
-    let key = ScopedName(try query.fields.text("ID"), in: query.namespace)
+    let key = ScopedName(try query.text("ID"), in: query.namespace)
     // Clients stop retrying on this exact message.
     guard query.state.service(key) != nil else { throw RequestError.refused("service registration not found") }
-    return Writing(type: .serviceDelete) { FieldMap(texts: ["ID": key.name, "Namespace": key.namespace]) }
+    return Writing(type: .serviceDelete) {
+      EncodedFields { field in
+        field.derived("ID", key.name)
+        field.derived("Namespace", key.namespace)
+      }
+    }
   }
 }

@@ -8,8 +8,8 @@ extension StateStore {
   /// Operators pause scheduling to get a cluster out of trouble. Evaluations stay queued.
   var isSchedulingPaused: Bool { scheduler?.pausesScheduling == true }
 
-  /// Appends an evaluation with its related evaluations.
-  func packWithRelated(_ evaluation: Evaluation, into out: inout [UInt8]) throws(WireError) {
+  /// The evaluation with its related evaluations.
+  func addingRelated(_ evaluation: Evaluation) -> Evaluation {
     var (related, seen, next) = ([evaluation], Set([evaluation.id]), 0)
     while next < related.count {
       let one = related[next]
@@ -18,22 +18,8 @@ extension StateStore {
       }
       next += 1
     }
-    var maps: [FieldMap] = []
-    for one in related {
-      var bytes: [UInt8] = []
-      one.pack(into: &bytes)
-      maps.append(try FieldMap(bytes.bytes))
-    }
-    let stubs = maps.dropFirst().map { record in
-      var stub = FieldMap()
-      stub.adopt(
-        "BlockedEval", "CreateIndex", "CreateTime", "DeploymentID", "ID", "JobID", "ModifyIndex", "ModifyTime",
-        "Namespace", "NextEval", "NodeID", "PreviousEval", "Priority", "Status", "StatusDescription", "TriggeredBy",
-        "Type", "WaitUntil", from: record)
-      return stub
-    }
-    if !stubs.isEmpty { maps[0].set("RelatedEvals", maps: stubs) }
-    out += maps[0].encoded
+    related[0].related = related.dropFirst().map(EvaluationStub.init)
+    return related[0]
   }
 
   /// An evaluation is kept while any of its allocations is non-terminal.
@@ -72,7 +58,7 @@ extension EvaluationService {
       query.state.forEachEvaluation { if !inUse.contains($0.id) { unused.append($0) } }
       return try Listing.evaluations.filter(unused, query.options).map(\.id)
     }
-    return try Set(query.fields.texts("EvalIDs")).sorted().map { text in
+    return try Set(query.field("EvalIDs", or: [String]())).sorted().map { text in
       guard text.utf8.count == 36 else {
         throw RequestError.refused("failed to lookup eval: eval lookup failed: index error: UUID must be 36 characters")
       }

@@ -31,21 +31,19 @@ enum EvaluationReads {
   /// `Eval.List`.
   static func list(_ request: ListRequest, _ query: StateQuery) -> Reading {
     select(request, query) {
-      try Listing.evaluations.reply("Evaluations", pageOf: $0, query.options) { $0.pack(into: &$1) }
+      try Listing.evaluations.reply("Evaluations", pageOf: $0, query.options) { $0 }
     }
   }
 
   /// `Eval.Count`.
   static func count(_ query: StateQuery) -> Reading {
     select(ListRequest(), query) { all in
-      var reply = FieldMap()
-      reply.set("Count", signed: Int64(try Listing.evaluations.filter(all, query.options).count))
-      return reply
+      EncodedFields("Count", try Listing.evaluations.filter(all, query.options).count)
     }
   }
 
   private static func select(
-    _ request: ListRequest, _ query: StateQuery, _ reply: @escaping @Sendable ([Evaluation]) throws -> FieldMap
+    _ request: ListRequest, _ query: StateQuery, _ reply: @escaping @Sendable ([Evaluation]) throws -> EncodedFields
   ) -> Reading {
     let state = query.state
     let isLong = state.workCounts.evaluations > LongList.length
@@ -67,10 +65,7 @@ enum EvaluationReads {
     let found = id.flatMap(state.evaluation)
     let topic = id.map(WatchTopic.evaluation) ?? .evaluations
     return Reading(topic, index: max(1, found?.modifyIndex ?? state.evaluationsIndex)) {
-      guard request.withRelated, let found else { return FieldMap("Eval", one: found) { $0.pack(into: &$1) } }
-      var packed: [UInt8] = []
-      try state.packWithRelated(found, into: &packed)
-      return FieldMap("Eval", one: packed) { $1 += $0 }
+      EncodedFields("Eval", request.withRelated ? found.map(state.addingRelated) : found)
     }
   }
 
@@ -79,7 +74,7 @@ enum EvaluationReads {
     let key = request.key(query)
     let all = query.state.evaluations(of: key)
     return Reading(.job(key), index: max(1, all.map(\.modifyIndex).max() ?? query.state.evaluationsIndex)) {
-      FieldMap("Evaluations", list: try Listing.evaluations.filter(all, query.options)) { $0.pack(into: &$1) }
+      EncodedFields("Evaluations", try Listing.evaluations.filter(all, query.options), .neverNil)
     }
   }
 }

@@ -35,14 +35,10 @@ struct EvaluationService {
   }
 
   private static func packNothing(into out: inout [UInt8]) {
-    let meta = QueryMeta(index: 0, knownLeader: false)
-    out.packMapHeader(3 + meta.fieldCount)
-    out.pack("Eval" as StaticString)
-    out.packNil()
-    meta.encodeFields(into: &out)
-    out.pack("Token" as StaticString)
-    out.pack("")
-    out.pack("WaitIndex" as StaticString)
-    out.pack(unsigned: 0)
+    EncodedFields { field in
+      field.derived("Eval", Untyped())
+      field.derived("Token", "")
+      field.derived("WaitIndex", 0)
+    }.pack(with: QueryMeta(), into: &out)
   }
 }

@@ -14,7 +14,7 @@ struct JobDraft: Sendable {
   var isUnchanged: Bool
   var warnings = ""
   /// The job file, encoded.
-  var file: [UInt8]?
+  var file: JobSubmission?
   /// Of the evaluation; 0: the job's.
   var priority: Int64 = 0
   /// For a dry run.
@@ -207,11 +207,7 @@ struct JobDrafter: Sendable {
     let verdict = admission.verdict(on: job, in: surroundings)
     var errors = verdict.errors
     if let namespace = state.namespace(job.key.namespace) {
-      do throws(WireError) {
-        errors += try NamespaceCapabilities(of: namespace.fields).violations(to: job, in: namespace.key)
-      } catch {
-        throw JobRejection("cannot read the capabilities of the namespace: \(error)")
-      }
+      errors += namespace.capabilities?.violations(to: job, in: namespace.name) ?? []
     }
     return (job, errors, verdict.warningText)
   }

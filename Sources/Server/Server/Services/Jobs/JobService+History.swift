@@ -22,10 +22,8 @@ extension JobService {
     {
       throw JobRejection("only the current version can be marked while the region has Nomad servers", status: 400)
     }
-    var message = FieldMap(texts: ["JobID": key.id, "Namespace": key.namespace])
-    message.set("JobVersion", unsigned: version)
-    message.set("Stable", flag: request.isStable)
-    core.propose([MessageType.jobStability.rawValue] + message.encoded, .writeMeta, caller, &effects)
+    let message = JobStability(key, version: version, isStable: request.isStable)
+    core.propose([MessageType.jobStability.rawValue] + message.packed, .writeMeta, caller, &effects)
     core.noteChange(to: [.job(key)])
   }
 
@@ -52,31 +50,48 @@ extension JobService {
     }
     let event = request.event(
       previousCount: Int64(group.count), evaluation: evaluation?.description, now: core.now.wall)
-    var message = FieldMap(texts: ["JobID": job.key.id, "Namespace": job.key.namespace, "TaskGroup": group.name])
-    message.set("ScalingEvent") { event.packJob(into: &$0) }
+    var message = ScalingEventChange()
+    (message.job, message.group) = (job.key, group.name)
+    do throws(WireError) { message.event = try ScalingEvent(json: event) } catch {
+      throw JobRejection("the Meta of a scaling action cannot be stored: \(error)", status: 400)
+    }
     let answer = JobRegistrationReply(nil, jobModifyIndex: job.jobModifyIndex)
-    core.write(.scalingEvent, answer, caller, &effects) { $1 += message.encoded }
+    core.write(.scalingEvent, answer, caller, &effects) { message.pack(into: &$1) }
+  }
+
+  private struct DiffRequest: Record {
+    var isWanted = false
+    var tag = ""
+    var version: UInt64?
+
+    mutating func declare(_ field: inout Fields) {
+      field("DiffTagName", &tag)
+      field("DiffVersion", &version)
+      field("Diffs", &isWanted)
+    }
   }
 
   /// Compares each version with the one before it, or with the one that the request names. Nil if not requested.
-  static func differences(_ query: StateQuery) throws -> [FieldMap]? {
+  static func differences(_ query: StateQuery) throws -> [EncodedFields]? {
     let versions = query.state.versions(of: try query.jobKey())
-    guard try query.fields.flag("Diffs"), !versions.isEmpty else { return nil }
+    let request: DiffRequest = try query.decoded()
+    guard request.isWanted, !versions.isEmpty else { return nil }
     var bases = Array(versions.dropFirst())
-    let tag = try query.fields.text("DiffTagName")
+    let tag = request.tag
     if !tag.isEmpty {
       guard let base = versions.first(where: { $0.tagName == tag }) else {
         throw RequestError.refused("tag \(tag.quoted) not found")
       }
       bases = versions.map { _ in base }
-    } else if query.fields.has("DiffVersion") {
-      let number = try query.fields.unsigned("DiffVersion")
+    } else if let number = request.version {
       guard let base = versions.first(where: { $0.version == number }) else {
         throw RequestError.refused("version \(number) not found")
       }
       bases = versions.map { _ in base }
     }
     if bases.isEmpty { return nil }
-    return try zip(bases, versions).map { try FieldMap(json: JobDiff(from: $0.definition, to: $1.definition).json) }
+    return try zip(bases, versions).map {
+      try EncodedFields(json: JobDiff(from: $0.definition, to: $1.definition).json)
+    }
   }
 }

@@ -202,10 +202,10 @@ extension ServerCore {
     var data = [type.rawValue]
     body(WriteRequest(region: configuration.region.name), &data)
     guard let count = configuration.retention.versions, type.addsJobVersion,
-      var fields = try? FieldMap(data.bytes(1..<data.count))
+      var fields = try? EncodedFields(decoding: data.bytes(1..<data.count))
     else { return data }
-    fields.set("TrackedVersions", signed: Int64(count))
-    return [type.rawValue] + fields.encoded
+    fields.append("TrackedVersions", count)
+    return [type.rawValue] + fields.packed
   }
 
   mutating func respond(_ answer: any WriteReply, index: UInt64, to caller: CallerID?, _ effects: inout Effects) {

@@ -181,13 +181,8 @@ extension PlanningService {
       && core.replica.state.versions(of: job.key).allSatisfy({ $0.tagName == nil })
     {
       // Nomad's entry for collected jobs, which determines the event type.
-      core.writeOwn(.jobBatchDeregister, &effects) { _, out in
-        var options = FieldMap()
-        options.set("Purge", flag: purges)
-        out.packMapHeader(1)
-        out.pack("Jobs")
-        out.packMapHeader(1)
-        out += FieldMap(texts: ["ID": job.key.id, "Namespace": job.key.namespace]).encoded + options.encoded
+      core.writeOwn(.jobBatchDeregister, &effects) {
+        JobBatchDeregistration(job.key, purges: purges).pack($0, into: &$1)
       }
       core.noteChange(to: [.job(job.key)])
     }

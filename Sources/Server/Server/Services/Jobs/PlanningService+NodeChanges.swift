@@ -27,13 +27,14 @@ extension PlanningService {
       write(caused, &core, &effects)
       let index = core.region.raft.lastLogIndex
       guard index > before else {
-        core.respond(change.caller, &effects) { change.response.encode(into: &$0) }
+        core.respond(change.caller, &effects) { change.response.pack(into: &$0) }
         continue
       }
-      var reply = FieldMap()
-      reply.set("EvalCreateIndex", unsigned: index.value)
-      reply.set("EvalIDs", texts: caused.map(\.id.description))
-      reply.set("NodeModifyIndex", unsigned: change.response.nodeModifyIndex)
+      let reply = EncodedFields { field in
+        field.derived("EvalCreateIndex", index.value)
+        field.derived("EvalIDs", caused.map(\.id))
+        field.derived("NodeModifyIndex", change.response.nodeModifyIndex)
+      }
       core.requests.proposals[index] = RequestTable.Proposal(caller: change.caller, answer: .fields(reply))
     }
     nodeChanges = []

@@ -18,56 +18,54 @@ struct ScalingService {
   }
 
   /// A read of policies, which change with their jobs.
-  static func policies(_ query: StateQuery, _ reply: @escaping @Sendable (Self) throws -> FieldMap) -> Reading {
+  static func policies(_ query: StateQuery, _ reply: @escaping @Sendable (Self) throws -> EncodedFields) -> Reading {
     var index = max(1, query.state.index(ofTable: "jobs"))
     query.state.forEachJob { index = max(index, $0.jobModifyIndex) }
     return Reading(.jobs, index: index, isLong: query.state.hasMuchWork) { try reply(Self(query: query)) }
   }
 
-  private func counts() throws -> FieldMap {
+  private func counts() throws -> EncodedFields {
     let key = try query.jobKey()
-    guard let job = query.state.job(key) else { return FieldMap("JobScaleStatus", map: nil) }
+    guard let job = query.state.job(key) else { return EncodedFields("JobScaleStatus", Untyped()) }
     let live = query.state.allocations(of: key).filter { !$0.isTerminal && $0.health?.isCanary != true }
-    let events = try query.state.scalingEvents(of: key)
-    var groups = FieldMap()
-    for group in job.groups {
+    let events = query.state.scalingEvents(of: key)
+    let groups = job.groups.map { group in
       let placed = live.filter { $0.groupName == group.name }
-      var counts = FieldMap("Events", maps: events.has(group.name) ? try events.maps(group.name) : nil)
-      counts.set("Desired", signed: Int64(group.count))
-      counts.set("Placed", signed: Int64(placed.count))
-      counts.set("Running", signed: Int64(placed.count { $0.clientStatus == .running }))
-      counts.set("Healthy", signed: Int64(placed.count { $0.health?.isHealthy == true }))
-      counts.set("Unhealthy", signed: Int64(placed.count { $0.health?.isHealthy == false }))
-      groups.set(group.name, map: counts)
-    }
-    var status = FieldMap(texts: ["JobID": key.id, "Namespace": key.namespace])
-    status.set("JobCreateIndex", unsigned: job.createIndex)
-    status.set("JobModifyIndex", unsigned: job.modifyIndex)
-    status.set("JobStopped", flag: job.isStopped)
-    status.set("TaskGroups", map: groups)
-    return FieldMap("JobScaleStatus", map: status)
-  }
-
-  func list() throws -> FieldMap {
-    let (job, type) = (try query.fields.text("Job"), try query.fields.text("Type"))
-    var stubs: [FieldMap] = []
-    for policy in try policies(where: { isListed($0) && (job.isEmpty || $0.id == job) }) {
-      guard try policy.text("Type").hasPrefix(type), try policy.text("ID").hasPrefix(query.options.prefix) else {
-        continue
+      let counts = EncodedFields { field in
+        field.derived("Desired", group.count)
+        field.derived("Events", events[group.name])
+        field.derived("Healthy", placed.count { $0.health?.isHealthy == true })
+        field.derived("Placed", placed.count)
+        field.derived("Running", placed.count { $0.clientStatus == .running })
+        field.derived("Unhealthy", placed.count { $0.health?.isHealthy == false })
       }
-      var stub = FieldMap()
-      stub.adopt("ID", "Enabled", "Type", "Target", "CreateIndex", "ModifyIndex", from: policy)
-      stubs.append(stub)
+      return (name: group.name, value: counts)
     }
-    return FieldMap("Policies", maps: try Listing.entries.filter(stubs, query.options))
+    let status = EncodedFields { field in
+      field.derived("JobCreateIndex", job.createIndex)
+      field.derived("JobID", key.id)
+      field.derived("JobModifyIndex", job.modifyIndex)
+      field.derived("JobStopped", job.isStopped)
+      field.derived("Namespace", key.namespace)
+      field.derived("TaskGroups", NameMap(groups), .neverNil)
+    }
+    return EncodedFields("JobScaleStatus", status)
   }
 
-  func policy() throws -> FieldMap {
-    let id = try query.fields.text("ID")
-    let readable = try policies {
+  func list() throws -> EncodedFields {
+    let (job, type) = (try query.text("Job"), try query.text("Type"))
+    let stubs = try policies { isListed($0) && (job.isEmpty || $0.id == job) }
+      .map { try ScalingPolicyStub(json: $0.tree) }
+      .filter { $0.type.hasPrefix(type) && $0.id.hasPrefix(query.options.prefix) }
+    return EncodedFields("Policies", try Listing.scalingPolicies.filter(stubs, query.options), .neverNil)
+  }
+
+  func policy() throws -> EncodedFields {
+    let id = try query.text("ID")
+    let readable = policies {
       query.caller.may(RPCMethod.scalingGetPolicy.permission, on: .init(namespace: $0.namespace))
     }
-    return FieldMap("Policy", map: try readable.first { try $0.text("ID") == id })
+    return EncodedFields("Policy", try readable.first { $0.id == id }.map { try EncodedFields(json: $0.tree.sorted) })
   }
 
   /// Whether a list includes the policies of this job.
@@ -76,17 +74,35 @@ struct ScalingService {
       && query.caller.may(RPCMethod.scalingListPolicies.permission, on: .init(namespace: job.namespace))
   }
 
-  func policies(where isWanted: (JobKey) -> Bool) throws -> [FieldMap] {
+  func policies(where isWanted: (JobKey) -> Bool) -> [ScalingBlock] {
     var jobs: [Job] = []
     query.state.forEachJob { if isWanted($0.key) { jobs.append($0) } }
-    return try jobs.flatMap(\.scalingPolicies).map { try FieldMap(json: $0.tree) }
+    return jobs.flatMap(\.scalingPolicies)
   }
 }
 
-extension FieldMap {
+/// What lists show of a scaling policy.
+struct ScalingPolicyStub: Record {
+  var id = ""
+  var isEnabled = false
+  var type = ""
+  var target: NameMap<String> = [:]
+  var indexes = RecordIndexes()
+
+  mutating func declare(_ field: inout Fields) {
+    field("Enabled", &isEnabled)
+    field("ID", &id)
+    field.embed(&indexes)
+    field("Target", &target)
+    field("Type", &type)
+  }
+}
+
+extension Record {
+  /// Reads a part of a job, or something that the rules about jobs have made.
   init(json: JSONObject) throws(WireError) {
     var bytes: [UInt8] = []
     json.packJob(into: &bytes)
-    try self.init(bytes.bytes)
+    try self.init(decoding: bytes.bytes)
   }
 }

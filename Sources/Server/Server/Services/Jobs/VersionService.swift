@@ -10,46 +10,44 @@ enum VersionService {
   private static let maximumTagBytes = 1000
 
   static func submission(_ query: StateQuery) throws -> Reading {
-    let version = try query.fields.unsigned("Version")
+    let version = try query.field("Version", or: UInt64(0))
     return Reading(.jobs, index: query.state.jobsIndex) {
-      FieldMap("Submission", map: query.state.submission(of: try query.jobKey(), version: version))
+      EncodedFields("Submission", query.state.submission(of: try query.jobKey(), version: version))
     }
   }
 
-  /// The encoded file of a registration. Only known fields with the right types get into the log.
-  static func submission(_ posted: JSONObject?, limit: Int, warnings: inout String) -> [UInt8]? {
+  /// The file of a registration. Only known fields with the right types get into the log.
+  static func submission(_ posted: JSONObject?, limit: Int, warnings: inout String) -> JobSubmission? {
     guard let posted, limit > 0 else { return nil }
-    var file = FieldMap()
-    for name in ["Format", "Source", "Variables"] { file.set(name, posted[name]?.string ?? "") }
-    var flags = FieldMap()
-    for flag in posted["VariableFlags"]?.object?.members ?? [] { flags.set(flag.name, flag.value.string ?? "") }
-    file.set("VariableFlags", map: flags.names.isEmpty ? nil : flags)
-    let encoded = file.encoded
-    if encoded.count <= limit { return encoded }
+    var file = JobSubmission()
+    (file.source.format, file.source.text) = (posted["Format"]?.string ?? "", posted["Source"]?.string ?? "")
+    file.source.variables = posted["Variables"]?.string ?? ""
+    let flags = posted["VariableFlags"]?.object?.members ?? []
+    file.source.flags = NameMap(flags.map { ($0.name, $0.value.string ?? "") })
+    let encoded = file.source.packed
+    if encoded.count <= limit { return file }
     warnings += warnings.isEmpty ? "1 warning:\n\n" : "\n"
     warnings += "* job source size of \(encoded.count) B exceeds maximum of \(limit) B and will be discarded"
     return nil
   }
 
   static func tag(_ query: StateQuery) throws -> Writing {
-    let (key, name) = (try query.jobKey(), try query.fields.text("Name"))
-    let description = try query.fields.map("Tag").text("Description")
+    var message: VersionTagChange = try query.decoded()
+    let (key, name, description) = (try query.jobKey(), message.name, message.tag?.description ?? "")
     if name.isEmpty { throw RequestError.invalid("a version tag needs a name") }
     guard max(name.utf8.count, description.utf8.count) <= Self.maximumTagBytes else {
       throw RequestError.invalid("the name and description of a tag are limited to \(Self.maximumTagBytes) bytes each")
     }
-    let isSet = query.fields.has("Tag")
-    var tag = FieldMap(texts: ["Name": isSet ? name : "", "Description": description])
-    tag.set("TaggedTime", signed: isSet ? query.now.unixNanoseconds : 0)
-    var message = FieldMap(texts: ["JobID": key.id, "Namespace": key.namespace, "Name": name])
-    message.set("Tag", map: isSet ? tag : nil)
-    // Nomad before 2.0 does not know `Latest`.
-    let latest = try query.fields.flag("Latest") ? query.state.job(key)?.version : nil
-    message.set("Version", unsigned: try latest ?? query.fields.unsigned("Version"))
-    var reply = tag
-    reply.set("KnownLeader", flag: false)
-    reply.set("LastContact", signed: 0)
-    reply.set("NextToken", "")
-    return Writing(type: .jobVersionTag, needs: [.job(key)], changes: [.job(key)], answer: .fields(reply)) { message }
+    message.tag?.name = name
+    message.tag?.time = query.now
+    if message.isLatest, let latest = query.state.job(key)?.version { message.version = latest }
+    (message.job, message.isLatest) = (key, false)
+    var reply = EncodedFields(of: message.tag ?? VersionTag())
+    reply.append("KnownLeader", false)
+    reply.append("LastContact", 0)
+    reply.append("NextToken", "")
+    return Writing(type: .jobVersionTag, needs: [.job(key)], changes: [.job(key)], answer: .fields(reply)) {
+      EncodedFields(of: message)
+    }
   }
 }

@@ -19,7 +19,7 @@ enum IdentityService {
     case .node, .workload, .introduction: reply.claims = WebToken(query.options.authToken)?.claims
     }
     return Reading(nil, index: max(1, query.state.lastIndex)) { [reply] in
-      FieldMap("Identity", one: reply) { $0.pack(into: &$1) }
+      EncodedFields("Identity", reply)
     }
   }
 

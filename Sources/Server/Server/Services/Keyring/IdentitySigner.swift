@@ -15,30 +15,33 @@ struct IdentitySigner: Sendable {
   let now: WallTime
 
   /// `Alloc.SignIdentities`: the named identities of tasks and services, which their clients request and renew.
-  func answer(_ request: FieldMap, checkedAt index: UInt64, using random: inout RandomSource) throws -> FieldMap {
-    let wanted = try request.maps("Identities")
+  func answer(
+    _ wanted: [IdentityRequest], checkedAt index: UInt64, using random: inout RandomSource
+  ) throws -> EncodedFields {
     if wanted.isEmpty { throw RequestError.refused("no identities requested") }
-    var granted: [(request: FieldMap, claims: JSONObject)] = []
-    var rejected: [FieldMap] = []
-    for var one in wanted {
+    var granted: [(request: IdentityRequest, claims: JSONObject)] = []
+    var rejected: [EncodedFields] = []
+    for one in wanted {
       do {
         granted.append((one, try claims(for: one, checkedAt: index, &random)))
       } catch let rejection as Rejection {
-        one.set("Reason", rejection.rawValue)
-        rejected.append(one)
+        var fields = EncodedFields(of: one)
+        fields.append("Reason", rejection.rawValue)
+        rejected.append(fields)
       }
     }
     let tokens = try WebToken.sign(granted.map(\.claims), with: try RootKey(state.activeRootKey))
     let signed = zip(granted, tokens).map { grant, token in
-      var one = grant.request
-      one.set("JWT", token)
-      one.set("Expiration") { $0.pack(grant.claims["exp"]?.integer.map { GoTime(unixSeconds: $0) } ?? GoTime.zero) }
-      return one
+      var fields = EncodedFields(of: grant.request)
+      fields.append("JWT", token)
+      fields.append("Expiration", grant.claims["exp"]?.integer.map { GoTime(unixSeconds: $0) } ?? GoTime.zero)
+      return fields
     }
-    var reply = FieldMap("SignedIdentities", maps: signed)
-    reply.set("Rejections", maps: rejected)
-    reply.set("Index", unsigned: state.allocationsIndex)
-    return reply
+    return EncodedFields { field in
+      field.derived("Index", state.allocationsIndex)
+      field.derived("Rejections", rejected, .neverNil)
+      field.derived("SignedIdentities", signed, .neverNil)
+    }
   }
 
   /// A token with which new nodes may register.
@@ -54,10 +57,10 @@ struct IdentitySigner: Sendable {
   /// What a node presents instead of its secret.
   func identity(of node: Node, region: String, using random: inout RandomSource) throws -> String {
     let pool = node.nodePool.isEmpty ? "default" : node.nodePool
-    let lifetime = try state.nodePool(pool)?.fields.signed("NodeIdentityTTL") ?? 0
+    let lifetime = state.nodePool(pool)?.identityLifetime ?? .zero
     var claims = common(
       subject: ["node", region, pool, "\(node.id)", "default"], audience: ["nomadproject.io"],
-      lifetime: lifetime > 0 ? .nanoseconds(lifetime) : NamedRecord.defaultIdentityLifetime, &random)
+      lifetime: lifetime > .zero ? lifetime : NodePool.defaultIdentityLifetime, &random)
     claims.claim("nomad_node_id", "\(node.id)")
     claims.claim("nomad_node_pool", pool)
     claims.claim("nomad_node_class", node.nodeClass)
@@ -73,14 +76,15 @@ struct IdentitySigner: Sendable {
     case identity = "identity not found"
   }
 
-  private func claims(for request: FieldMap, checkedAt index: UInt64, _ random: inout RandomSource) throws -> JSONObject
+  private func claims(for request: IdentityRequest, checkedAt index: UInt64, _ random: inout RandomSource) throws
+    -> JSONObject
   {
-    guard let allocation = AllocationID(try request.text("AllocID")).flatMap(state.allocation),
+    guard let allocation = AllocationID(request.allocationID).flatMap(state.allocation),
       allocation.createIndex <= index, let job = allocation.job, let group = allocation.group
     else { throw Rejection.allocation }
-    let (workload, name) = (try request.text("WorkloadIdentifier"), try request.text("IdentityName"))
+    let (workload, name) = (request.workload, request.name)
     var result: JSONObject
-    if try request.signed("WorkloadType") == 0 {
+    if request.workloadType == 0 {
       guard let task = group.tasks.first(where: { $0.name == workload }) else { throw Rejection.task }
       guard let identity = task.identities.first(where: { $0.name == name }) else {
         throw Rejection.identity
@@ -97,7 +101,7 @@ struct IdentitySigner: Sendable {
         throw Rejection.identity
       }
       result = claims(identity, of: workload, in: allocation, job, &random)
-      let interpolated = try request.text("InterpolatedWorkloadIdentifier")
+      let interpolated = request.interpolatedWorkload
       result.claim("nomad_service", interpolated.isEmpty ? workload : interpolated)
     }
     if name.hasPrefix("consul") { result.claim("consul_namespace", group.consul?.namespace ?? "") }

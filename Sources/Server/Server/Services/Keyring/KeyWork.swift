@@ -9,23 +9,31 @@ public struct KeyWork: Sendable {
     /// The caller is nil for the region's first key.
     case generate(Rotation, CallerID?)
     /// Only for allocations that existed at `checkedAt`, when the request was found to come from their node.
-    case identities(request: FieldMap, checkedAt: UInt64, CallerID)
+    case identities([IdentityRequest], checkedAt: UInt64, CallerID)
     /// Adds a new identity to the reply to a node that has proved itself.
     case nodeIdentity(Node, reply: [UInt8], CallerID)
     case introduction(NodeIntroduction, CallerID)
   }
 
-  struct Rotation {
+  struct Rotation: Record {
+    /// Empty: the only one.
+    var algorithm = ""
     /// Re-encrypt all variables.
     var isFull = false
     /// Unix nanoseconds at which the key becomes active; 0: immediately.
     var publishTime: Int64 = 0
+
+    mutating func declare(_ field: inout Fields) {
+      field("Algorithm", &algorithm)
+      field("Full", &isFull)
+      field("PublishTime", &publishTime)
+    }
   }
 
   public struct Outcome: Sendable {
     enum Item {
       /// The log message for a new key.
-      case key(FieldMap, CallerID?)
+      case key(RootKeyChange, CallerID?)
       case reply([UInt8], CallerID)
       case failure(String, CallerID?)
     }
@@ -50,23 +58,23 @@ public struct KeyWork: Sendable {
         return .failure(error.text, caller)
       }
     case .identities(let request, let index, let caller):
-      do { return .reply(try signer.answer(request, checkedAt: index, using: &random).encoded, caller) } catch {
+      do { return .reply(try signer.answer(request, checkedAt: index, using: &random).packed, caller) } catch {
         return .failure(RequestError(error).text, caller)
       }
     case .introduction(let wanted, let caller):
       do {
         return .reply(
-          FieldMap(texts: ["JWT": try signer.token(for: wanted, region: region, using: &random)]).encoded, caller)
+          EncodedFields("JWT", try signer.token(for: wanted, region: region, using: &random)).packed, caller)
       } catch {
         return .failure(RequestError(error).text, caller)
       }
     case .nodeIdentity(let node, let reply, let caller):
       // The heartbeat succeeds even if its token cannot be renewed.
       guard let identity = try? signer.identity(of: node, region: region, using: &random),
-        var fields = try? FieldMap(reply.bytes)
+        var response = try? NodeUpdateResponse(decoding: reply.bytes)
       else { return .reply(reply, caller) }
-      fields.set("SignedIdentity", identity)
-      return .reply(fields.encoded, caller)
+      response.signedIdentity = identity
+      return .reply(response.packed, caller)
     }
   }
 }

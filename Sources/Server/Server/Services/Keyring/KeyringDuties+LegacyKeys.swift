@@ -3,6 +3,7 @@ import RPC
 import Region
 import State
 import Wire
+import Workload
 
 /// The secrets of legacy root keys that this server has fetched, but that are not in its state.
 struct KeyCopies {
@@ -49,12 +50,11 @@ extension KeyringDuties {
     for key in missing.prefix(Self.copiesPerStep) { fetch(key, &core, &effects) }
     if !missing.isEmpty { warnAboutForeignTables(&core, &effects) }
     guard core.region.isEstablished else { return }
-    for key in wanted {
+    for var key in wanted {
       guard let copy = copies.keys[key.key] else { continue }
       do throws(RequestError) {
-        var fields = key.fields
-        fields.set("WrappedKeys", maps: [try copy.wrapped()])
-        core.proposeOwn(try core.entry(.legacyKeyUpsert, FieldMap("RootKeyMeta", map: fields)), &effects)
+        key.wrapped = [try copy.wrapped()]
+        core.proposeOwn(try core.entry(.legacyKeyUpsert, RootKeyChange(key)), &effects)
       } catch {
         effects.log.log(.error, "nomad.keyring", "cannot store a root key", ["key": key.key, "error": error.text])
       }
@@ -68,19 +68,18 @@ extension KeyringDuties {
         && core.region.raft.configuration.server(id: $0.raftID)?.address == "\($0.address)"
     }
     guard !servers.isEmpty else { return }
-    var request = FieldMap(texts: ["KeyID": key.key, "Region": core.configuration.region.name])
-    request.set("AllowStale", flag: true)
+    let options = QueryOptions(region: core.configuration.region.name, allowStale: true)
     let call = core.rpc.call(
       .keyringGet, to: servers[copies.attempts % servers.count].address, deadline: core.now.instant + .seconds(5),
       at: core.now.instant, effects: &effects
-    ) { $0 += request.encoded }
+    ) { EncodedFields("KeyID", key.key).pack(with: options, into: &$0) }
     core.calls[call] = .legacyKey
   }
 
   /// Failed calls can be ignored: the next step asks another server.
   mutating func legacyKeyFetched(_ reply: RawSpan, _ core: inout ServerCore, _ effects: inout Effects) {
     do {
-      let key = try RootKey(exported: try FieldMap(reply).map("Key"))
+      let key = try RootKey(reply.field("Key", or: RootKey.Exported()))
       guard copies.keys[key.id] == nil, incompleteKeys(core).contains(where: { $0.key == key.id }) else { return }
       copies.keys[key.id] = key
       publish(&core)

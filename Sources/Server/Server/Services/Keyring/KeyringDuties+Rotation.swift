@@ -12,7 +12,7 @@ extension KeyringDuties {
     guard !core.replica.state.foreignTables.contains(.variables) else { return }
     do {
       for key in core.replica.state.rootKeys where key.state == "prepublished" {
-        let wait = WallTime(unixNanoseconds: try key.fields.signed("PublishTime")) - core.now.wall
+        let wait = key.metadata.publishTime - core.now.wall
         if wait <= .zero { return try change(key, to: "active", &core, &effects) }
         deadline = earliest(deadline, core.now.instant + min(wait, .hours(1)))
       }
@@ -27,17 +27,15 @@ extension KeyringDuties {
 
   /// Re-encrypts some of the key's variables with the active key. A concurrent write fails the check-and-set.
   private mutating func retire(_ key: WrappedRootKey, _ core: inout ServerCore, _ effects: inout Effects) throws {
-    let variables = try core.replica.state.variables.filter { try $0.fields.text("KeyID") == key.key }
+    let variables = core.replica.state.variables.filter { $0.keyID == key.key }
     if variables.isEmpty { return try change(key, to: "inactive", &core, &effects) }
     let (old, active) = (try RootKey(key), try RootKey(core.replica.state.activeRootKey))
-    for variable in variables.prefix(Self.variablesPerStep) {
-      var fields = variable.fields
-      guard let plain = old.decrypt(try fields.bytes("Data")) else {
+    for var variable in variables.prefix(Self.variablesPerStep) {
+      guard let plain = old.decrypt(variable.data) else {
         throw RequestError.refused("variable \(variable.key.name.quoted) cannot be decrypted")
       }
-      fields.set("KeyID", active.id)
-      fields.set("Data", bytes: try active.encrypt(plain))
-      core.proposeOwn(try VariableService.entry(.checkedSet, of: fields, core), &effects)
+      (variable.keyID, variable.data) = (active.id, try active.encrypt(plain))
+      core.proposeOwn(try VariableService.entry(.checkedSet, of: variable, core), &effects)
     }
     deadline = core.now.instant + .milliseconds(500)
   }
@@ -45,9 +43,8 @@ extension KeyringDuties {
   private mutating func change(
     _ key: WrappedRootKey, to state: String, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
-    var fields = key.fields
-    fields.set("State", state)
-    let message = FieldMap(key.isLegacy ? "RootKeyMeta" : "WrappedRootKeys", map: fields)
+    var message = RootKeyChange(key)
+    message.key.metadata.state = state
     core.proposeOwn(try core.entry(key.isLegacy ? .legacyKeyUpsert : .rootKeyUpsert, message), &effects)
   }
 }

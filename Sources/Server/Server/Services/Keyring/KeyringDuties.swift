@@ -60,7 +60,7 @@ struct KeyringDuties {
   private mutating func requestFirstKey(_ core: inout ServerCore) throws(RequestError) {
     defer { publish(&core) }
     guard !awaitsFirstKey else { return }
-    _ = try core.entry(.rootKeyUpsert, FieldMap())
+    _ = try core.entry(.rootKeyUpsert, EncodedFields())
     try core.keyOrders.add(.generate(KeyWork.Rotation(), nil))
     awaitsFirstKey = true
   }
@@ -130,13 +130,14 @@ struct KeyringDuties {
     isWorking = false
   }
 
-  private func store(key message: FieldMap, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects)
+  private func store(
+    key message: RootKeyChange, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects
+  )
     throws
   {
     let data = try core.entry(.rootKeyUpsert, message)
     if let caller {
-      let metadata = KeyringService.metadata(of: try message.map("WrappedRootKeys"))
-      core.propose(data, .fields(FieldMap("Key", map: metadata)), caller, &effects)
+      core.propose(data, .fields(EncodedFields("Key", message.key.metadata)), caller, &effects)
     } else if awaitsFirstKey {
       core.proposeOwn(data, &effects)
     }

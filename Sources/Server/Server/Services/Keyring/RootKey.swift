@@ -2,6 +2,7 @@ import Base
 import Crypto
 import State
 import Wire
+import Workload
 
 /// A key that encrypts variables and signs identities. As with Nomad's default provider, the log holds it next to the
 /// key that wraps it, so logs and snapshots are as secret as the variables.
@@ -23,12 +24,11 @@ struct RootKey {
 
   /// Fails for a key that only an external key service can unwrap.
   init(_ stored: WrappedRootKey?) throws {
-    guard let stored, try stored.fields.text("Algorithm") == Self.algorithm else { throw RequestError.unsupported }
-    for wrapped in try stored.fields.maps("WrappedKeys") {
-      let sealed = try wrapped.map("WrappedDataEncryptionKey").bytes("Ciphertext")
-      let wrapper = AESGCM(key: try wrapped.bytes("KeyEncryptionKey"))
-      if let key = wrapper?.decrypt(sealed), let cipher = AESGCM(key: key) {
-        signingKey = wrapper?.decrypt(try wrapped.map("WrappedRSAKey").bytes("Ciphertext")).map(RSAKey.init)
+    guard let stored, stored.metadata.algorithm == Self.algorithm else { throw RequestError.unsupported }
+    for wrapped in stored.wrapped {
+      let wrapper = AESGCM(key: wrapped.wrappingKey)
+      if let key = wrapper?.decrypt(wrapped.encryptionKey?.ciphertext ?? []), let cipher = AESGCM(key: key) {
+        signingKey = wrapper?.decrypt(wrapped.signingKey?.ciphertext ?? []).map(RSAKey.init)
         id = stored.key
         self.cipher = cipher
         return
@@ -37,20 +37,28 @@ struct RootKey {
     throw RequestError.unsupported
   }
 
-  /// From the answer to `Keyring.Get`.
-  init(exported fields: FieldMap) throws {
-    guard let cipher = AESGCM(key: try fields.bytes("Key")) else { throw RequestError.refused("root key not found") }
-    let signingKey = try fields.bytes("RSAKey")
-    id = try fields.map("Meta").text("KeyID")
-    self.cipher = cipher
-    self.signingKey = signingKey.isEmpty ? nil : RSAKey(encoded: signingKey)
+  /// The answer to `Keyring.Get`: the secrets in the clear.
+  struct Exported: Record {
+    var metadata = RootKeyMetadata()
+    var key: [UInt8] = []
+    var signingKey: [UInt8] = []
+
+    mutating func declare(_ field: inout Fields) {
+      field("Key", &key)
+      field("Meta", &metadata)
+      field("RSAKey", &signingKey, .sparse)
+    }
   }
 
-  func exported(with metadata: FieldMap) -> FieldMap {
-    var fields = FieldMap("Meta", map: metadata)
-    fields.set("Key", bytes: cipher.key)
-    if let signingKey { fields.set("RSAKey", bytes: signingKey.encoded) }
-    return fields
+  init(_ exported: Exported) throws {
+    guard let cipher = AESGCM(key: exported.key) else { throw RequestError.refused("root key not found") }
+    id = exported.metadata.id
+    self.cipher = cipher
+    signingKey = exported.signingKey.isEmpty ? nil : RSAKey(encoded: exported.signingKey)
+  }
+
+  func exported(with metadata: RootKeyMetadata) -> Exported {
+    Exported(metadata: metadata, key: cipher.key, signingKey: signingKey?.encoded ?? [])
   }
 
   var signingAlgorithm: String { signingKey == nil ? "EdDSA" : "RS256" }
@@ -70,30 +78,23 @@ struct RootKey {
   var publicKey: [UInt8]? { signingKey == nil ? Ed25519.publicKey(seed: cipher.key) : signingKey?.publicKey }
 
   /// The secret as stored in the log.
-  func wrapped() throws(RequestError) -> FieldMap {
+  func wrapped() throws(RequestError) -> WrappedSecret {
     let wrapper = try AESGCM.generate()
-    var sealed = FieldMap("KeyInfo", map: FieldMap(texts: ["KeyId": id]))
-    sealed.set("Ciphertext", bytes: try wrapper.encrypt(cipher.key))
-    var wrapped = FieldMap(texts: ["Provider": "aead", "ProviderID": "aead"])
-    wrapped.set("KeyEncryptionKey", bytes: wrapper.key)
-    wrapped.set("WrappedDataEncryptionKey", map: sealed)
-    if let signingKey {
-      sealed.set("Ciphertext", bytes: try wrapper.encrypt(signingKey.encoded))
-      wrapped.set("WrappedRSAKey", map: sealed)
-    }
+    var wrapped = WrappedSecret()
+    (wrapped.provider, wrapped.providerID, wrapped.wrappingKey) = ("aead", "aead", wrapper.key)
+    wrapped.encryptionKey = SealedKey(try wrapper.encrypt(cipher.key), of: id)
+    if let signingKey { wrapped.signingKey = SealedKey(try wrapper.encrypt(signingKey.encoded), of: id) }
     return wrapped
   }
 
   /// The log message that adds this key.
-  func message(_ rotation: KeyWork.Rotation, at now: WallTime) throws(RequestError) -> FieldMap {
-    var key = FieldMap(texts: ["KeyID": id, "Algorithm": Self.algorithm])
-    key.set("State", rotation.publishTime > 0 ? "prepublished" : "active")
-    key.set("PublishTime", signed: rotation.publishTime)
-    key.set("CreateTime", signed: now.unixNanoseconds)
-    key.set("WrappedKeys", maps: [try wrapped()])
-    var message = FieldMap("WrappedRootKeys", map: key)
-    message.set("Rekey", flag: rotation.isFull)
-    return message
+  func message(_ rotation: KeyWork.Rotation, at now: WallTime) throws(RequestError) -> RootKeyChange {
+    var key = WrappedRootKey()
+    (key.metadata.id, key.metadata.algorithm, key.metadata.createTime) = (id, Self.algorithm, now)
+    key.metadata.state = rotation.publishTime > 0 ? "prepublished" : "active"
+    key.metadata.publishTime = WallTime(unixNanoseconds: max(0, rotation.publishTime))
+    key.wrapped = [try wrapped()]
+    return RootKeyChange(key, rekeys: rotation.isFull)
   }
 
   func encrypt(_ plain: [UInt8]) throws(RequestError) -> [UInt8] { try cipher.encrypt(plain, label: Array(id.utf8)) }

@@ -10,38 +10,31 @@ enum FilterValue {
   case integer(Int64)
   case float(Double)
   case text(String)
-  case list(at: Int)
-  case map(at: Int)
-  case structure(at: Int)
+  case list(at: Int, of: Shape)
+  case map(at: Int, of: Shape)
+  case structure(at: Int, Shape.Members?)
 
-  /// MessagePack does not tell a map from a struct, nor an empty list from a missing block; the field's name does.
-  private static let maps: Set<Substring> = Set(
-    """
-    Attributes CSIControllerPlugins CSINodePlugins CanaryMeta ClassEligibility ClassExhausted ClassFiltered Config \
-    ConstraintFiltered Details DimensionExhausted Drivers Env FailedTGAllocs GetterHeaders GetterOptions Header \
-    HostNetworks HostVolumes Links Meta NodesAvailable Policy QueuedAllocations ResourcesExhausted TaggedAddresses \
-    Target TaskGroups TaskLifecycles TaskResources TaskStates Tasks Volumes
-    """.split(separator: " "))
-  private static let lists: Set<Substring> = Set(
-    """
-    Actions Affinities AllocStates Args Artifacts CanaryTags Checks Constraints Datacenters Devices DynamicPorts \
-    Events Identities MetaOptional MetaRequired Networks Payload PlacedCanaries Ports PreemptedAllocations \
-    ReservedCores ReservedPorts ScalingPolicies Secrets Services Specs Spreads Tags Templates VolumeMounts
-    """.split(separator: " "))
+  /// A nil comes before every record, so that a field that is left out has an offset too.
+  static let prefix: [UInt8] = [0xC0]
 
-  init(_ bytes: RawSpan, at offset: Int, field: String = "") throws(WireError) {
+  /// MessagePack does not tell a map from a struct, nor an empty value from a missing block; the shape does.
+  init(_ bytes: RawSpan, at offset: Int, _ shape: Shape) throws(WireError) {
     var reader = MessagePackReader(bytes, at: offset)
-    switch try reader.peekKind() {
-    case .bool: self = .flag(try reader.readBool())
-    case .integer:
+    switch (try reader.peekKind(), shape) {
+    case (.nil, .optional(.structure)), (.nil, .optional(.bool)): self = .absent
+    case (_, .optional(let inner)): try self.init(bytes, at: offset, inner)
+    case (.bool, _), (.nil, .bool): self = .flag(try reader.readBool())
+    case (.integer, _), (.nil, .integer), (.nil, .unsigned), (.nil, .duration):
       do throws(WireError) { self = .integer(try reader.readInt64()) } catch { self = .float(try reader.readDouble()) }
-    case .float: self = .float(try reader.readDouble())
-    case .raw: self = .text(try reader.readString())
-    case .array: self = .list(at: offset)
-    case .map: self = Self.maps.contains(field[...]) ? .map(at: offset) : .structure(at: offset)
-    case .nil where Self.maps.contains(field[...]): self = .map(at: offset)
-    case .nil where Self.lists.contains(field[...]): self = .list(at: offset)
-    case .nil, .ext: self = .absent
+    case (.float, _), (.nil, .float): self = .float(try reader.readDouble())
+    case (.raw, _), (.nil, .string), (.nil, .blank): self = .text(try reader.readString())
+    case (.array, .list(let element)), (.nil, .list(let element)): self = .list(at: offset, of: element)
+    case (.array, _), (.nil, .base64): self = .list(at: offset, of: .any)
+    case (.map, .map(let value)), (.nil, .map(let value)): self = .map(at: offset, of: value)
+    case (.map, .structure(let members)), (.nil, .structure(let members)), (.map, .record(let members)):
+      self = .structure(at: offset, members)
+    case (.map, _): self = .structure(at: offset, nil)
+    case (.nil, _), (.ext, _): self = .absent
     }
   }
 
@@ -63,17 +56,17 @@ enum FilterValue {
   func entries(in bytes: RawSpan) throws(WireError) -> [(key: FilterValue, value: FilterValue)]? {
     var entries: [(key: FilterValue, value: FilterValue)] = []
     switch self {
-    case .list(let offset):
+    case .list(let offset, let shape):
       var reader = MessagePackReader(bytes, at: offset)
       for index in 0..<(try reader.readArrayHeader()) {
-        entries.append((.integer(Int64(index)), try FilterValue(bytes, at: reader.offset)))
+        entries.append((.integer(Int64(index)), try FilterValue(bytes, at: reader.offset, shape)))
         try reader.skip()
       }
-    case .map(let offset):
+    case .map(let offset, let shape):
       var reader = MessagePackReader(bytes, at: offset)
       for _ in 0..<(try reader.readMapHeader()) {
         let key = try reader.readString()
-        entries.append((.text(key), try FilterValue(bytes, at: reader.offset)))
+        entries.append((.text(key), try FilterValue(bytes, at: reader.offset, shape)))
         try reader.skip()
       }
     case .absent, .flag, .integer, .float, .text, .structure: return nil
@@ -100,20 +93,5 @@ enum FilterValue {
       return Int64(text.dropFirst(2), radix: radix)
     }
     return Int64(text, radix: text.hasPrefix("0") ? 8 : 10)
-  }
-}
-
-/// The fields, at any depth, that a kind of record leaves out when they are empty.
-struct OmittedFields: Sendable {
-  /// A nil, a 0, a false and an empty string. They come before every record, so that omitted fields have an offset too.
-  static let zeros: [UInt8] = [0xC0, 0x00, 0xC2, 0xA0]
-
-  private(set) var offsets: [String: Int] = [:]
-
-  /// Names are separated by whitespace.
-  init(containers: String = "", numbers: String = "", flags: String = "", texts: String = "") {
-    for (offset, names) in [containers, numbers, flags, texts].enumerated() {
-      for name in names.split(whereSeparator: \.isWhitespace) { offsets[String(name)] = offset }
-    }
   }
 }

@@ -14,21 +14,21 @@ struct ListFilter {
   private static let maximumPatternSize = 20_000
 
   private let expression: FilterExpression
-  private let omitted: OmittedFields
+  private let shape: Shape
   private var budget = allowance
   private var listBytes = 0
   private var patterns: [String: Pattern] = [:]
   /// The names of the enclosing loops, innermost last.
   private var bindings: [(name: String, value: FilterValue)] = []
 
-  init(_ expression: FilterExpression, omitted: OmittedFields) {
+  init(_ expression: FilterExpression, shape: Shape) {
     self.expression = expression
-    self.omitted = omitted
+    self.shape = shape
   }
 
   /// `pack` appends the record.
   mutating func matches(_ pack: (inout [UInt8]) -> Void) throws -> Bool {
-    var record = OmittedFields.zeros
+    var record = FilterValue.prefix
     record.reserveCapacity(2048)
     pack(&record)
     listBytes += record.count
@@ -108,23 +108,25 @@ struct ListFilter {
   private mutating func find(_ selector: [String], _ record: RawSpan) throws -> FilterValue? {
     try spend(selector.reduce(bindings.count) { $0 + $1.utf8.count })
     let bound = bindings.last { $0.name == selector.first }?.value
-    if case .list(let offset)? = bound { try spend(record.byteCount - offset) }
-    var value = bound ?? .structure(at: OmittedFields.zeros.count)
+    if case .list(let offset, _)? = bound { try spend(record.byteCount - offset) }
+    var value = try bound ?? FilterValue(record, at: FilterValue.prefix.count, shape)
     for (number, part) in selector.enumerated().dropFirst(bound == nil ? 0 : 1) {
       var context: String { "error finding value in datum: /" + selector.joined(separator: "/") }
       func failure(_ text: String) -> FilterError { FilterError("\(context) at part \(number): \(text)") }
       switch value {
-      case .structure(let start):
+      case .structure(let start, let members):
+        let declared = members?.sorted.first { $0.name == part }
         // A filter could leak a secret, one query at a time.
-        guard part != "SignedIdentities", let offset = try member(part, at: start, record) ?? omitted.offsets[part]
+        guard declared?.options.contains(.hidden) != true,
+          let offset = try member(part, at: start, record) ?? (declared == nil ? nil : 0)
         else { throw failure("couldn't find key: struct field with name \(part.quoted)") }
-        value = try FilterValue(record, at: offset, field: part)
-      case .map(let start):
+        value = try FilterValue(record, at: offset, declared?.shape ?? .any)
+      case .map(let start, let element):
         guard let offset = try member(part, at: start, record) else {
           if number == selector.count - 1 { return nil }
           throw failure("couldn't find key \(part.quoted)")
         }
-        value = try FilterValue(record, at: offset)
+        value = try FilterValue(record, at: offset, element)
       case .list:
         guard let index = Int(part) else { throw failure("couldn't convert value \(part.quoted) to type int") }
         let entries = try value.entries(in: record) ?? []

@@ -7,7 +7,8 @@ import Workload
 struct Listing<Record>: Sendable {
   /// Unique, and ordered like the list, so that a page can start where a record has since been deleted.
   let token: @Sendable (Record) -> PageToken
-  var omitted = OmittedFields()
+  /// The type of what `pack` appends.
+  let shape: Shape
   /// Appends the record as a filter sees it. Fields that the expression does not read may be omitted.
   let pack: @Sendable (Record, FilterExpression, inout [UInt8]) -> Void
 
@@ -17,7 +18,7 @@ struct Listing<Record>: Sendable {
     do throws(FilterError) { expression = try FilterParser.parse(options.filter) } catch {
       throw .invalid("failed to create result paginator: failed to read filter expression: \(error)")
     }
-    var filter = ListFilter(expression, omitted: omitted)
+    var filter = ListFilter(expression, shape: shape)
     do {
       return try records.filter { record in try filter.matches { pack(record, expression, &$0) } }
     } catch {
@@ -38,13 +39,20 @@ struct Listing<Record>: Sendable {
   }
 
   /// A reply with the wanted page in the field `name`.
-  func reply(
-    _ name: String, pageOf records: [Record], _ options: QueryOptions, pack: (Record, inout [UInt8]) -> Void
-  ) throws(RequestError) -> FieldMap {
+  func reply<Item: WireValue>(
+    _ name: StaticString, pageOf records: [Record], _ options: QueryOptions, _ item: (Record) -> Item
+  ) throws(RequestError) -> EncodedFields {
     let page = try page(records, options)
-    var reply = FieldMap(name, list: page.records, pack: pack)
-    if !page.next.isEmpty { reply.set("NextToken", page.next) }
+    var reply = EncodedFields(name, each: page.records, item)
+    reply.append("NextToken", page.next, .sparse)
     return reply
+  }
+}
+
+extension Listing where Record: WireValue {
+  /// Of records that filters see as they are.
+  init(token: @escaping @Sendable (Record) -> PageToken) where Record: Sendable {
+    self.init(token: token, shape: Record.shape) { $0.pack(into: &$2) }
   }
 }
 
@@ -72,78 +80,45 @@ extension QueryOptions {
   }
 }
 
-extension Listing<NamedRecord> {
-  static let named = Listing(
-    token: { PageToken(name: $0.key) },
-    omitted: OmittedFields(containers: "Capabilities Meta NodePoolConfiguration SchedulerConfiguration"),
-    pack: { $2 += $0.fields.encoded })
+extension PageToken {
+  fileprivate init(_ key: ScopedName) { self.init(name: "\(key.namespace).\(key.name)") }
 }
 
-extension Listing<ScopedRecord> {
+extension Listing<Namespace> { static let namespaces = Listing { PageToken(name: $0.name) } }
+extension Listing<NodePool> { static let nodePools = Listing { PageToken(name: $0.name) } }
+extension Listing<ServiceRegistration> { static let services = Listing { PageToken($0.key) } }
+extension Listing<ScalingPolicyStub> { static let scalingPolicies = Listing { PageToken(name: $0.id) } }
+
+extension Listing<VariableRecord> {
   /// Nomad only knows `VariableMetadata.Path`; the plain `Path` is what people try first.
   static let variables = Listing(
-    token: { PageToken(name: "\($0.key.namespace).\($0.key.name)") }, omitted: OmittedFields(containers: "Lock"),
-    pack: { variable, _, out in
-      var fields = variable.metadata
-      fields.set("VariableMetadata", map: variable.metadata)
-      out += fields.encoded
-    })
-}
-
-extension Listing<ServiceRegistration> {
-  static let services = Listing(
-    token: { PageToken(name: "\($0.key.namespace).\($0.key.name)") },
-    omitted: OmittedFields(containers: "Tags", numbers: "Port", texts: "Address Datacenter"),
-    pack: { $2 += $0.fields.encoded })
-}
-
-extension Listing<FieldMap> {
-  /// For unpaginated lists.
-  static let entries = Listing(token: { _ in PageToken(name: "") }, pack: { $2 += $0.encoded })
+    token: { PageToken($0.key) }, shape: VariableRecord.shape.with("VariableMetadata", VariableRecord.shape)
+  ) { $0.metadata.pack(with: EncodedFields("VariableMetadata", $0.metadata), into: &$2) }
 }
 
 extension Listing<Node> {
-  static let nodes = Listing(
-    token: { PageToken(name: "\($0.id)") },
-    omitted: OmittedFields(containers: "HostNetworks HostVolumes Links Meta", texts: "NodeClass NodePool"),
-    pack: { node, _, out in node.withoutSecret.pack(into: &out) })
+  static let nodes = Listing(token: { PageToken(name: "\($0.id)") }, shape: Node.shape) {
+    $0.withoutSecret.pack(into: &$2)
+  }
 }
 
 extension Listing<Job> {
-  static let jobs = Listing(
-    token: { PageToken(name: "\($0.key.namespace).\($0.key.id)") }, pack: { $0.pack(into: &$2) })
-  static let jobsByChange = Listing(
-    token: { PageToken(index: $0.modifyIndex, name: "\($0.key.namespace).\($0.key.id)") }, pack: jobs.pack)
+  static let jobs = Listing { PageToken(name: "\($0.key.namespace).\($0.key.id)") }
+  static let jobsByChange = Listing { PageToken(index: $0.modifyIndex, name: "\($0.key.namespace).\($0.key.id)") }
 }
 
 extension Listing<Allocation> {
   static let allocations = Listing(
-    token: { PageToken(index: $0.createIndex, name: "\($0.id)") },
-    omitted: OmittedFields(
-      containers: """
-        AllocStates DeploymentStatus DesiredTransition Details Devices Events Healthy Job NetworkStatus Networks Ports
-        PreemptedAllocations RescheduleTracker ReservedCores TaskStates
-        """,
-      numbers: "CpuShares DiskMB ExitCode MemoryMB MemoryMaxMB Restarts Signal To", flags: "Canary Failed FailsTask",
-      texts: """
-        ClientDescription DeploymentID DesiredDescription DisplayMessage EvalID FollowupEvalID Message NextAllocation
-        NodeName PreemptedByAllocation PreviousAllocation
-        """),
-    pack: { ($1.reads("Job") ? $0 : $0.withoutJob).withoutIdentities.pack(into: &$2) })
+    token: { PageToken(index: $0.createIndex, name: "\($0.id)") }, shape: Allocation.shape
+  ) {
+    ($1.reads("Job") ? $0 : $0.withoutJob).withoutIdentities.pack(into: &$2)
+  }
 }
 
 extension Listing<Evaluation> {
-  static let evaluations = Listing(
-    token: { PageToken(index: $0.createIndex, name: "\($0.id)") },
-    omitted: OmittedFields(
-      containers: "ClassEligibility FailedTGAllocs PlanAnnotations QueuedAllocations",
-      numbers: "JobModifyIndex NodeModifyIndex Priority SnapshotIndex Wait", flags: "AnnotatePlan EscapedComputedClass",
-      texts: "BlockedEval DeploymentID NextEval NodeID PreviousEval QuotaLimitReached StatusDescription"),
-    pack: { $0.pack(into: &$2) })
+  static let evaluations = Listing { PageToken(index: $0.createIndex, name: "\($0.id)") }
 }
 
 extension Listing<Deployment> {
-  static let deployments = Listing(
-    token: { PageToken(index: $0.createIndex, name: "\($0.id)") },
-    omitted: OmittedFields(containers: "PlacedCanaries", flags: "IsMultiregion"), pack: { $0.pack(into: &$2) })
+  static let deployments = Listing { PageToken(index: $0.createIndex, name: "\($0.id)") }
 }

@@ -10,7 +10,7 @@ struct Overviews {
 
   /// `NodePool.ListNodes`, and a filtered `Node.List`, which names no pool.
   static func nodes(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> Reading {
-    let (query, fields) = (try StateQuery(request, core), try StateStore.stubFields(of: request.body))
+    let (query, fields) = (StateQuery(request, core), try StateStore.stubFields(of: request.body))
     return Reading(.nodes, index: max(1, query.state.nodesIndex), isLong: query.state.nodeCount > LongList.length) {
       try Overviews(query: query).nodes(fields)
     }
@@ -35,25 +35,25 @@ struct Overviews {
     }
   }
 
-  private func nodes(_ fields: NodeStubFields) throws -> FieldMap {
-    let pool = try query.fields.text("Name")
+  private func nodes(_ fields: NodeStubFields) throws -> EncodedFields {
+    let pool = try query.text("Name")
     let prefix = try NodeIDPrefix(query.options.prefix)
     var nodes: [Node] = []
     query.state.forEachNode {
       if Self.pool(pool, includes: $0.nodePool), prefix.first <= $0.id, $0.id <= prefix.last { nodes.append($0) }
     }
-    return try Listing.nodes.reply("Nodes", pageOf: nodes, query.options) { NodeStub($0, fields).pack(into: &$1) }
+    return try Listing.nodes.reply("Nodes", pageOf: nodes, query.options) { NodeStub($0, fields) }
   }
 
-  private func jobs() throws -> FieldMap {
-    let pool = try query.fields.text("Name")
-    let withMeta = try query.fields.map("Fields").flag("Meta")
+  private func jobs() throws -> EncodedFields {
+    let pool = try query.text("Name")
+    let withMeta = try query.decoded(as: JobReads.ListRequest.self).withMeta
     var jobs: [Job] = []
     query.state.forEachJob {
       if query.shows($0.key.namespace, to: .listJobs), Self.pool(pool, includes: $0.nodePool) { jobs.append($0) }
     }
     return try Listing.jobs.reply("Jobs", pageOf: jobs, query.options) {
-      $0.packStub(query.state.summary(of: $0.key), withMeta: withMeta, into: &$1)
+      JobStub($0, summary: query.state.summary(of: $0.key), withMeta: withMeta)
     }
   }
 
@@ -62,35 +62,55 @@ struct Overviews {
     ["", "all", recordPool.isEmpty ? "default" : recordPool].contains(name)
   }
 
-  private func actions() throws -> FieldMap {
+  private func actions() throws -> EncodedFields {
     try query.options.refuseFilter()
     let key = try query.jobKey()
     guard let job = query.state.job(key) else { throw RequestError.refused("Unknown job \(key.id.quoted)") }
-    var entries: [FieldMap] = []
+    var entries: [EncodedFields] = []
     for group in job.groups {
       for task in group.tasks {
         for action in task.actions {
-          var entry = FieldMap(texts: [
-            "Name": action.name, "Command": action.command, "TaskName": task.name, "TaskGroupName": group.name,
-          ])
-          entry.set("Args", texts: action.arguments.isEmpty ? nil : action.arguments)
-          entries.append(entry)
+          entries.append(
+            EncodedFields { field in
+              field.derived("Args", action.arguments)
+              field.derived("Command", action.command)
+              field.derived("Name", action.name)
+              field.derived("TaskGroupName", group.name)
+              field.derived("TaskName", task.name)
+            })
         }
       }
     }
-    return FieldMap("Actions", maps: entries)
+    return EncodedFields("Actions", entries, .neverNil)
   }
 
   // MARK: The web UI's job list
 
-  private func statuses() throws -> FieldMap {
-    var named: Set<JobKey> = []
-    for one in try query.fields.maps("Jobs") {
-      let namespace = try one.text("Namespace")
-      let fallback = query.namespace == "*" ? "default" : query.namespace
-      named.insert(JobKey(namespace: namespace.isEmpty ? fallback : namespace, id: try one.text("ID")))
+  private struct StatusRequest: Record {
+    /// A job without a namespace is in that of the request.
+    var jobs: [JobName] = []
+    var includesChildren = false
+
+    mutating func declare(_ field: inout Fields) {
+      field("IncludeChildren", &includesChildren)
+      field("Jobs", &jobs)
     }
-    let includesChildren = try query.fields.flag("IncludeChildren")
+  }
+
+  private struct JobName: Record {
+    var id = ""
+    var namespace = ""
+
+    mutating func declare(_ field: inout Fields) {
+      field("ID", &id)
+      field("Namespace", &namespace)
+    }
+  }
+
+  private func statuses() throws -> EncodedFields {
+    let request: StatusRequest = try query.decoded()
+    let (fallback, includesChildren) = (query.namespace == "*" ? "default" : query.namespace, request.includesChildren)
+    let named = Set(request.jobs.map { JobKey(namespace: $0.namespace.isEmpty ? fallback : $0.namespace, id: $0.id) })
     var jobs: [Job] = []
     query.state.forEachJob {
       let isWanted = named.isEmpty ? query.covers($0.key.namespace) : named.contains($0.key)
@@ -104,57 +124,59 @@ struct Overviews {
     if options.reverse, let index = UInt64(options.nextToken), index < .max { options.nextToken = String(index + 1) }
     // A token without an index counts as index 0.
     if options.nextToken.first?.isNumber == false { options.nextToken = "0" }
-    let page = try Listing.jobsByChange.page(jobs, options)
-    return FieldMap("Jobs", maps: try page.records.map(status), nextToken: page.next)
+    return try Listing.jobsByChange.reply("Jobs", pageOf: jobs, options, status)
   }
 
-  private func status(of job: Job) throws -> FieldMap {
-    var entry = FieldMap(texts: [
-      "ID": job.key.id, "Name": job.name, "Namespace": job.key.namespace, "NodePool": job.nodePool,
-      "ParentID": job.parentID, "Status": job.status, "Type": job.type.rawValue,
-    ])
-    let allocations = query.state.allocations(of: job.key)
-    let meta = job.encodedMeta
-    entry.set("Allocs", maps: allocations.isEmpty ? nil : allocations.map(Self.brief(ofAllocation:)))
-    entry.set("ChildStatuses", texts: job.isParent ? query.state.children(of: job.key).map(\.status) : nil)
-    entry.set("Datacenters", texts: job.datacenters)
-    entry.set("GroupCountSum", signed: job.groups.reduce(0) { $0 &+ Int64($1.count) })
-    entry.set("IsPack", flag: try FieldMap(meta.bytes).has("pack.name"))
-    entry.set("LatestDeployment", map: query.state.latestDeployment(of: job.key).map(Self.brief(ofDeployment:)))
-    entry.set("ModifyIndex", unsigned: job.modifyIndex)
-    entry.set("Priority", signed: Int64(job.priority))
-    entry.set("Stop", flag: job.isStopped)
-    entry.set("SubmitTime", signed: job.submitTime.unixNanoseconds)
-    entry.set("Version", unsigned: job.version)
-    return entry
+  private func status(of job: Job) -> EncodedFields {
+    EncodedFields { field in
+      field.derived("Allocs", query.state.allocations(of: job.key).map(Self.brief(ofAllocation:)))
+      field.derived("ChildStatuses", job.isParent ? query.state.children(of: job.key).map(\.status) : nil)
+      field.derived("Datacenters", job.datacenters, .neverNil)
+      field.derived("GroupCountSum", job.groups.reduce(0) { $0 &+ Int64($1.count) })
+      field.derived("ID", job.key.id)
+      field.derived("IsPack", job.meta["pack.name"] != nil)
+      field.derived("LatestDeployment", query.state.latestDeployment(of: job.key).map(Self.brief(ofDeployment:)))
+      field.derived("ModifyIndex", job.modifyIndex)
+      field.derived("Name", job.name)
+      field.derived("Namespace", job.key.namespace)
+      field.derived("NodePool", job.nodePool)
+      field.derived("ParentID", job.parentID)
+      field.derived("Priority", job.priority)
+      field.derived("Status", job.status)
+      field.derived("Stop", job.isStopped)
+      field.derived("SubmitTime", job.submitTime)
+      field.derived("Type", job.type)
+      field.derived("Version", job.version)
+    }
   }
 
-  private static func brief(ofAllocation allocation: Allocation) -> FieldMap {
-    var health = FieldMap("Healthy", map: nil)
-    health.set("Canary", flag: allocation.health?.isCanary ?? false)
-    if let isHealthy = allocation.health?.isHealthy { health.set("Healthy", flag: isHealthy) }
-    var entry = FieldMap(texts: [
-      "ID": allocation.id.description, "Group": allocation.groupName, "ClientStatus": allocation.clientStatus.rawValue,
-    ])
-    entry.set("DeploymentStatus", map: health)
-    entry.set("FollowupEvalID", allocation.followUpEvaluation?.description ?? "")
-    entry.set("HasPausedTask", flag: false)
-    entry.set("JobVersion", unsigned: allocation.job?.version ?? 0)
-    entry.set("NodeID", allocation.nodeID?.description ?? "")
-    return entry
+  private static func brief(ofAllocation allocation: Allocation) -> EncodedFields {
+    EncodedFields { field in
+      field.derived("ClientStatus", allocation.clientStatus)
+      field.group("DeploymentStatus") { field in
+        field.derived("Canary", allocation.health?.isCanary ?? false)
+        field.derived("Healthy", allocation.health?.isHealthy)
+      }
+      field.derived("FollowupEvalID", allocation.followUpEvaluation)
+      field.derived("Group", allocation.groupName)
+      field.derived("HasPausedTask", false)
+      field.derived("ID", allocation.id)
+      field.derived("JobVersion", allocation.job?.version ?? 0)
+      field.derived("NodeID", allocation.nodeID)
+    }
   }
 
-  private static func brief(ofDeployment deployment: Deployment) -> FieldMap {
-    var entry = FieldMap(texts: [
-      "ID": deployment.id.description, "Status": deployment.status.rawValue,
-      "StatusDescription": deployment.statusDescription,
-    ])
+  private static func brief(ofDeployment deployment: Deployment) -> EncodedFields {
     let isRunning = deployment.status == .running
     let isAutomatic = deployment.groups.allSatisfy { $0.value.autoPromote || $0.value.desiredCanaries == 0 }
-    entry.set("AllAutoPromote", flag: isRunning && isAutomatic)
-    entry.set("IsActive", flag: !deployment.status.isFinal)
-    entry.set("JobVersion", unsigned: deployment.jobVersion)
-    entry.set("RequiresPromotion", flag: isRunning && deployment.waitsForPromotion)
-    return entry
+    return EncodedFields { field in
+      field.derived("AllAutoPromote", isRunning && isAutomatic)
+      field.derived("ID", deployment.id)
+      field.derived("IsActive", !deployment.status.isFinal)
+      field.derived("JobVersion", deployment.jobVersion)
+      field.derived("RequiresPromotion", isRunning && deployment.waitsForPromotion)
+      field.derived("Status", deployment.status)
+      field.derived("StatusDescription", deployment.statusDescription)
+    }
   }
 }

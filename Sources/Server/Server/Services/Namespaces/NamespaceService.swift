@@ -10,58 +10,57 @@ struct NamespaceService {
   let query: StateQuery
 
   /// Nomad does not paginate this list, so callers never request a second page.
-  func list() throws -> FieldMap {
+  func list() throws -> EncodedFields {
     let all = query.state.namespaces.filter {
-      $0.key.hasPrefix(query.options.prefix) && query.caller.rights.allowsSeeing(namespace: $0.key)
+      $0.name.hasPrefix(query.options.prefix) && query.caller.rights.allowsSeeing(namespace: $0.name)
     }
-    return FieldMap("Namespaces", maps: try Listing.named.filter(all, query.options).map(\.fields))
+    return EncodedFields("Namespaces", try Listing.namespaces.filter(all, query.options), .neverNil)
   }
 
   static func namespace(_ query: StateQuery) throws -> Reading {
-    let record = query.state.namespace(try query.fields.text("Name"))?.fields
-    return try query.reading(record, in: .namespaces) { FieldMap("Namespace", map: record) }
+    let record = query.state.namespace(try query.text("Name"))
+    return query.reading(record?.indexes, in: .namespaces) { EncodedFields("Namespace", record) }
   }
 
   static func upsert(_ query: StateQuery) throws -> Writing {
-    let names = try query.fields.maps("Namespaces").map { try $0.text("Name") }
-    return Writing(type: .namespaceUpsert, changes: names.map { .namespace($0) }, message: Self(query: query).update)
+    let posted = try query.field("Namespaces", or: [Namespace]())
+    return Writing(type: .namespaceUpsert, changes: posted.map { .namespace($0.name) }) {
+      if posted.isEmpty { throw RequestError.refused("must specify at least one namespace") }
+      return EncodedFields("Namespaces", try posted.map(checked))
+    }
   }
 
   static func delete(_ query: StateQuery) throws -> Writing {
-    let names = try query.fields.texts("Namespaces")
+    let names = try query.field("Namespaces", or: [String]())
     return Writing(
       type: .namespaceDelete, needs: names.flatMap { [.namespace($0), .namespaceUse($0)] },
       changes: names.map { .namespace($0) }, message: Self(query: query).deletion)
   }
 
-  private func update() throws -> FieldMap {
-    let posted = try query.fields.maps("Namespaces")
-    if posted.isEmpty { throw RequestError.refused("must specify at least one namespace") }
-    return FieldMap("Namespaces", maps: try posted.map(checked))
-  }
-
-  private func checked(_ posted: FieldMap) throws -> FieldMap {
-    let name = try posted.text("Name")
+  private static func checked(_ posted: Namespace) throws -> Namespace {
+    let (name, quota) = (posted.name, posted.quota)
     var reasons: [String] = []
     if !name.isName(allowing: "-") {
       reasons.append("invalid name \(name.quoted). Must match regex ^[a-zA-Z0-9-]{1,128}$")
     }
-    if try posted.text("Description").utf8.count > 256 { reasons.append("description longer than 256") }
+    if posted.description.utf8.count > 256 { reasons.append("description longer than 256") }
     guard reasons.isEmpty else {
       throw RequestError.refused("Invalid namespace \(name.quoted): \(RequestError.list(reasons))")
     }
-    let quota = try posted.text("Quota")
     guard quota.isEmpty else {
       throw RequestError.refused("namespace \(name.quoted) using non-existent quota \(quota.quoted)")
     }
-    var posted = posted
-    if posted.has("Capabilities") { posted.set("Capabilities", map: try NamespaceCapabilities(of: posted).fields) }
-    return try FieldMap(describing: posted, noun: "namespace", alsoKnown: "Quota", "Capabilities")
+    var namespace = posted
+    try RequestError.refuse(posted.rest, in: "namespace")
+    namespace.capabilities?.rest = EncodedFields()
+    (namespace.rest, namespace.indexes, namespace.hash) = (EncodedFields(), RecordIndexes(), [])
+    namespace.hash = try namespace.digest(as: "namespace")
+    return namespace
   }
 
-  private func deletion() throws -> FieldMap {
+  private func deletion() throws -> EncodedFields {
     try query.require([.allocations, .variables, .other])
-    let names = try query.fields.texts("Namespaces")
+    let names = try query.field("Namespaces", or: [String]())
     if names.isEmpty { throw RequestError.refused("must specify at least one namespace to delete") }
     for name in Set(names).sorted() {
       if name == "default" { throw RequestError.refused("can not delete default namespace") }
@@ -71,9 +70,7 @@ struct NamespaceService {
       }
       guard reasons.isEmpty else { throw RequestError.refused(RequestError.list(reasons)) }
     }
-    var message = FieldMap()
-    message.set("Namespaces", texts: Set(names).sorted())
-    return message
+    return EncodedFields("Namespaces", Set(names).sorted())
   }
 
   private func contents(of name: String) -> [String] {
@@ -92,20 +89,19 @@ struct NamespaceService {
   }
 }
 
-extension FieldMap {
-  /// The fields that namespaces and node pools share. Any other setting is refused: it would be a restriction that
-  /// nothing enforces.
-  init(describing posted: FieldMap, noun: String, alsoKnown: String...) throws {
-    let known = ["Name", "Description", "Meta", "Hash", "CreateIndex", "ModifyIndex"] + alsoKnown
-    if let other = posted.names.first(where: { posted.has($0) && !known.contains($0) }) {
-      throw RequestError.unsupported("\(other.quoted) in a \(noun)")
-    }
-    self.init(texts: ["Name": try posted.text("Name"), "Description": try posted.text("Description")])
-    set("Meta", map: posted.has("Meta") ? FieldMap(texts: try posted.textMap("Meta")) : nil)
-    for name in alsoKnown { adopt(name, from: posted) }
-    try RequestError.checkSize(encoded.count, of: "the \(noun)", limit: 256 << 10)
-    // Nomad compares hashes to see what it must replicate to other regions.
-    guard let hash = SHA256.digest(encoded) else { throw RequestError.refused("SHA-256 is not available") }
-    set("Hash", bytes: hash)
+extension RequestError {
+  /// Refuses settings that we do not know: they would be restrictions that nothing enforces.
+  static func refuse(_ others: EncodedFields, in noun: String) throws(RequestError) {
+    if let name = others.namesInUse.first { throw .unsupported("\(name.quoted) in a \(noun)") }
+  }
+}
+
+extension Record {
+  /// The hash of a namespace or a node pool, which is refused if it is too large.
+  func digest(as noun: String) throws(RequestError) -> [UInt8] {
+    let bytes = packed
+    try RequestError.checkSize(bytes.count, of: "the \(noun)", limit: 256 << 10)
+    guard let hash = SHA256.digest(bytes) else { throw .refused("SHA-256 is not available") }
+    return hash
   }
 }

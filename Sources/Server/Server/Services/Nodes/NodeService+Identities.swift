@@ -114,7 +114,7 @@ extension NodeService {
     let cluster = id == nil ? nil : core.replica.state.cluster?.clusterID
     func pack(into bytes: inout [UInt8]) {
       let start = bytes.count
-      response.encode(into: &bytes)
+      response.pack(into: &bytes)
       guard let cluster else { return }
       // The reply has fewer than 15 fields, so its header is one byte that holds their number.
       bytes[start] += 1

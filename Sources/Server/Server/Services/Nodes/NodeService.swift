@@ -151,7 +151,7 @@ struct NodeService {
       respondUpdate(caller, nodeID: nil, status: "", index: index, evaluations: ids, &core, &effects)
     case .change(_, let fillsModifyIndex):
       core.respond(caller, &effects) {
-        NodeChangeResponse(index: index, nodeModifyIndex: fillsModifyIndex ? index : 0).encode(into: &$0)
+        NodeChangeResponse(index: index, nodeModifyIndex: fillsModifyIndex ? index : 0).pack(into: &$0)
       }
     }
   }

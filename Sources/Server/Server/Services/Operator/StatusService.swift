@@ -87,17 +87,9 @@ struct StatusService {
   }
 
   static func packVersion(_ core: borrowing ServerCore, into out: inout [UInt8]) {
-    let meta = core.queryMeta
-    out.packMapHeader(2 + meta.fieldCount)
-    out.pack("Build" as StaticString)
-    out.pack(core.region.build)
-    out.pack("Versions" as StaticString)
-    out.packMapHeader(3)
-    for key in ["api.major", "api.minor", "protocol"] {
-      out.pack(key)
-      out.pack(signed: 1)
-    }
-    meta.encodeFields(into: &out)
+    var reply = EncodedFields("Build", core.region.build)
+    reply.append("Versions", ["api.major": 1, "api.minor": 1, "protocol": 1])
+    reply.pack(with: core.queryMeta, into: &out)
   }
 
   // MARK: The first quorum

@@ -43,45 +43,44 @@ struct SearchService {
     var hasNames: Bool { ![.evaluations, .deployment, .volumes, .hostVolumes, .scalingPolicy].contains(self) }
   }
 
-  private struct Match {
-    let position: Int
-    let name: String
-    let scope: [String]
+  private struct Match: Record {
+    var position = 0
+    var name = ""
+    var scope: [String] = []
 
-    var fields: FieldMap {
-      var fields = FieldMap(texts: ["ID": name])
-      if !scope.isEmpty { fields.set("Scope", texts: scope) }
-      return fields
+    mutating func declare(_ field: inout Fields) {
+      field("ID", &name)
+      field("Scope", &scope, .sparse)
     }
   }
 
   let query: StateQuery
 
   /// A search looks at everything, so any change ends a blocking one.
-  static func search(_ query: StateQuery, _ reply: @escaping @Sendable (Self) throws -> FieldMap) -> Reading {
+  static func search(_ query: StateQuery, _ reply: @escaping @Sendable (Self) throws -> EncodedFields) -> Reading {
     Reading(.jobs, index: max(1, query.state.lastIndex), isLong: query.state.hasMuchWork) {
       try reply(Self(query: query))
     }
   }
 
-  func byPrefix() throws -> FieldMap {
-    var (matches, truncations) = (FieldMap(), FieldMap())
+  func byPrefix() throws -> EncodedFields {
+    var (matches, truncations) = (NameMap<[String]?>(), NameMap<Bool>())
     let isHexadecimal = query.options.prefix.allSatisfy { $0.isHexDigit || $0 == "-" }
     for context in try contexts() where isHexadecimal || !context.hasUUIDs {
       var ids: [String] = []
-      try forEach(in: context) { id, _, _ in
+      forEach(in: context) { id, _, _ in
         if ids.count <= Self.maximumMatches, id.hasPrefix(query.options.prefix) { ids.append(id) }
       }
-      matches.set(context.rawValue, texts: ids.isEmpty ? nil : Array(ids.prefix(Self.maximumMatches)))
-      truncations.set(context.rawValue, flag: ids.count > Self.maximumMatches)
+      matches[context.rawValue] = .some(ids.isEmpty ? nil : Array(ids.prefix(Self.maximumMatches)))
+      truncations[context.rawValue] = ids.count > Self.maximumMatches
     }
     return reply(matches, truncations)
   }
 
-  func fuzzy() throws -> FieldMap {
+  func fuzzy() throws -> EncodedFields {
     let settings = query.configuration.search
     guard settings.isEnabled else { throw RequestError.refused("fuzzy search is not enabled") }
-    let text = try query.fields.text("Text").lowercased()
+    let text = try query.text("Text").lowercased()
     guard text.utf8.count >= settings.lengthMin else {
       throw RequestError.refused(
         "fuzzy search query must be at least \(settings.lengthMin) characters, got \(text.utf8.count)")
@@ -92,12 +91,12 @@ struct SearchService {
       guard let position = bytes.indices.first(where: { bytes[$0...].starts(with: text.utf8) }) else { return }
       found[kind, default: []].append(Match(position: position, name: name, scope: scope))
     }
-    var (matches, truncations) = (FieldMap(), FieldMap())
+    var (matches, truncations) = (NameMap<[Match]>(), NameMap<Bool>())
     for context in try contexts() {
       let (kind, hasNames) = (context.rawValue, context.hasNames)
-      truncations.set(kind, flag: false)
+      truncations[kind] = false
       if !hasNames { found[kind] = [] }
-      try forEach(in: context) { id, name, namespace in
+      forEach(in: context) { id, name, namespace in
         if hasNames {
           consider(kind, name, context == .namespaces ? [] : [namespace, id].compactMap(\.self))
         } else if id.hasPrefix(text) {
@@ -108,20 +107,20 @@ struct SearchService {
     }
     for (kind, all) in found {
       let best = all.sorted { ($0.position, $0.name) < ($1.position, $1.name) }.prefix(settings.resultsMax)
-      matches.set(kind, maps: best.map(\.fields))
-      if all.count > best.count { truncations.set(kind, flag: true) }
+      matches[kind] = Array(best)
+      if all.count > best.count { truncations[kind] = true }
     }
     return reply(matches, truncations)
   }
 
-  private func reply(_ matches: FieldMap, _ truncations: FieldMap) -> FieldMap {
-    var reply = FieldMap("Matches", map: matches)
-    reply.set("Truncations", map: truncations)
+  private func reply(_ matches: NameMap<some WireValue>, _ truncations: NameMap<Bool>) -> EncodedFields {
+    var reply = EncodedFields("Matches", matches, .neverNil)
+    reply.append("Truncations", truncations, .neverNil)
     return reply
   }
 
   private func contexts() throws -> [Context] {
-    let name = try query.fields.text("Context")
+    let name = try query.text("Context")
     let contexts = Context.allCases.filter { name == "all" || name == $0.rawValue }
     if contexts.isEmpty {
       let names = Context.allCases.map(\.rawValue).joined(separator: " ")
@@ -149,8 +148,7 @@ struct SearchService {
     }
   }
 
-  private func forEach(in context: Context, _ body: (_ id: String, _ name: String, _ namespace: String?) -> Void) throws
-  {
+  private func forEach(in context: Context, _ body: (_ id: String, _ name: String, _ namespace: String?) -> Void) {
     let state = query.state
     func visit(_ id: String, _ name: String, _ namespace: String) {
       if query.shows(namespace) { body(id, name, namespace) }
@@ -164,16 +162,16 @@ struct SearchService {
       for one in VariableService(query: query).listable { body(one.key.name, one.key.name, one.key.namespace) }
     case .nodes: state.forEachNode { body("\($0.id)", $0.name, nil) }
     case .nodePools:
-      for one in state.nodePools where query.caller.rights.allows(.read, nodePool: one.key) {
-        body(one.key, one.key, nil)
+      for one in state.nodePools where query.caller.rights.allows(.read, nodePool: one.name) {
+        body(one.name, one.name, nil)
       }
     case .namespaces:
-      for one in state.namespaces where query.caller.rights.allowsSeeing(namespace: one.key) {
-        body(one.key, one.key, nil)
+      for one in state.namespaces where query.caller.rights.allowsSeeing(namespace: one.name) {
+        body(one.name, one.name, nil)
       }
     case .scalingPolicy:
       let scaling = ScalingService(query: query)
-      for policy in try scaling.policies(where: scaling.isListed) { body(try policy.text("ID"), "", nil) }
+      for policy in scaling.policies(where: scaling.isListed) { body(policy.id, "", nil) }
     // `contexts` has verified that the region has none.
     case .plugins, .volumes, .hostVolumes: break
     }

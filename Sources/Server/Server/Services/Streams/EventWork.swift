@@ -2,6 +2,7 @@ import ACL
 import Base
 import State
 import Wire
+import Workload
 
 /// What a subscriber to the event stream has asked for.
 struct EventFilter: Sendable {
@@ -11,12 +12,25 @@ struct EventFilter: Sendable {
   /// Gets only the events that it may read.
   var reader: Caller
 
-  init(_ request: FieldMap, for reader: Caller) throws(WireError) {
+  /// The request of `Event.Stream`.
+  struct Subscription: Record {
+    var namespace = ""
+    /// Keys by topic.
+    var topics: [String: [String]] = [:]
+    /// Of the first event.
+    var index: UInt64 = 0
+
+    mutating func declare(_ field: inout Fields) {
+      field("Index", &index)
+      field("Namespace", &namespace)
+      field("Topics", &topics)
+    }
+  }
+
+  init(_ request: Subscription, for reader: Caller) {
     self.reader = reader
-    let given = try request.text("Namespace")
-    namespace = given.isEmpty ? "default" : given
-    let topics = try request.map("Topics")
-    for topic in topics.names { keys[topic] = Set(try topics.texts(topic)) }
+    namespace = request.namespace.isEmpty ? "default" : request.namespace
+    keys = request.topics.mapValues(Set.init)
   }
 
   /// Whether the caller may read something of every topic.
@@ -84,29 +98,30 @@ public struct EventWork: Sendable {
   }
 
   static func frame(_ json: [UInt8]) -> [UInt8] {
-    var event = FieldMap()
-    event.set("Data", bytes: json)
-    return FieldMap("Event", map: event).encoded
+    EncodedFields("Event", EncodedFields("Data", json, .neverNil)).packed
   }
 
   private static func encode(_ line: EventJournal.Line, _ filter: EventFilter) -> [UInt8]? {
-    var events: [FieldMap] = []
+    var events: [EncodedFields] = []
     for event in line.events {
       let subject = event.subject
       guard filter.matches(subject) else { continue }
       // Services are also removed with their allocation or job; subscribers know only one event type for that.
       let type = subject.topic == "Service" && line.type != "ServiceRegistration" ? "ServiceDeregistration" : line.type
-      var fields = FieldMap(texts: [
-        "Topic": subject.topic, "Type": type, "Key": subject.key, "Namespace": subject.namespace,
-      ])
-      fields.set("FilterKeys", texts: subject.filterKeys)
-      fields.set("Index", unsigned: line.index)
-      fields.set("Payload", map: event.payload)
-      events.append(fields)
+      events.append(
+        EncodedFields { field in
+          field.derived("FilterKeys", subject.filterKeys)
+          field.derived("Index", line.index)
+          field.derived("Key", subject.key)
+          field.derived("Namespace", subject.namespace)
+          field.derived("Payload", event.payload)
+          field.derived("Topic", subject.topic)
+          field.derived("Type", type)
+        })
     }
     if events.isEmpty { return nil }
-    var result = FieldMap("Events", maps: events)
-    result.set("Index", unsigned: line.index)
-    return result.encoded
+    var result = EncodedFields("Events", events)
+    result.append("Index", line.index)
+    return result.packed
   }
 }

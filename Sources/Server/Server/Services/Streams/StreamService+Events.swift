@@ -41,9 +41,9 @@ extension StreamService {
       return failStream(id, 500, "the event stream is disabled on this server", &core, &effects)
     }
     do throws(WireError) {
-      let fields = try FieldMap(request.body.bytes)
-      let position = core.replica.watches.journal.position(ofIndex: try fields.unsigned("Index"))
-      let filter = try EventFilter(fields, for: request.from)
+      let fields = try EventFilter.Subscription(decoding: request.body.bytes)
+      let position = core.replica.watches.journal.position(ofIndex: fields.index)
+      let filter = EventFilter(fields, for: request.from)
       guard filter.isAllowed(request.from) else { return failStream(id, 403, Permission.denied, &core, &effects) }
       subscribers.list.append(.init(stream: id, filter: filter, position: position))
     } catch {

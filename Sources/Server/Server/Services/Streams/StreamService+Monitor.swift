@@ -66,7 +66,7 @@ extension StreamService {
     guard let id = monitors[monitor], let task = tasks[id] else { return true }
     guard task.toCaller.count < StreamPipe.maximumBacklog else { return false }
     var piece: [UInt8] = []
-    StreamPiece(payload: payload).encode(into: &piece)
+    StreamPiece(payload: payload).pack(into: &piece)
     tasks[id]?.toCaller.append(piece)
     pump(id, &core, &effects)
     return true

@@ -388,9 +388,9 @@ extension StreamService {
     }
     var answer: [UInt8] = []
     if !isSnapshot {
-      StreamPiece(error: .init(text: text, code: code)).encode(into: &answer)
+      StreamPiece(error: .init(text: text, code: code)).pack(into: &answer)
     } else {
-      SnapshotReply(errorCode: code, errorText: text).encode(into: &answer)
+      SnapshotReply(errorCode: code, errorText: text).pack(into: &answer)
     }
     tasks[id]?.stage = .ending
     tasks[id]?.toCaller.append(answer)

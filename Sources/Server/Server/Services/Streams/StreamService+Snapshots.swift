@@ -37,7 +37,7 @@ extension StreamService {
       reply.checksum = packed.digest
       reply.meta = core.queryMeta
       var answer: [UInt8] = []
-      reply.encode(into: &answer)
+      reply.pack(into: &answer)
       tasks[id]?.toCaller.append(answer)
       tasks[id]?.toCaller.append(packed.archive)
       finishStream(id, &core, &effects)
@@ -160,7 +160,7 @@ extension StreamService {
     var reply = SnapshotReply()
     reply.meta = core.queryMeta
     var answer: [UInt8] = []
-    reply.encode(into: &answer)
+    reply.pack(into: &answer)
     tasks[id]?.toCaller.append(answer)
     finishStream(id, &core, &effects)
   }

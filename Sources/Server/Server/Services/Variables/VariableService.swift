@@ -4,6 +4,7 @@ import JSON
 import Region
 import State
 import Wire
+import Workload
 
 /// Variables: the leader encrypts their items, and whichever server answers a read decrypts them.
 struct VariableService {
@@ -12,77 +13,72 @@ struct VariableService {
   let query: StateQuery
 
   /// The variables of the request's namespace whose paths the caller may know.
-  var listable: [ScopedRecord] {
+  var listable: [VariableRecord] {
     query.state.variables.filter { query.covers($0.key.namespace) && query.caller.may(.list, onVariable: $0.key) }
   }
 
-  func list() throws -> FieldMap {
-    let page = try Listing.variables.page(
-      listable.filter { $0.key.name.hasPrefix(query.options.prefix) }.map(withoutLock), query.options)
-    return FieldMap("Data", maps: page.records.map(\.metadata), nextToken: page.next)
+  func list() throws -> EncodedFields {
+    let all = listable.filter { $0.key.name.hasPrefix(query.options.prefix) }.map(withoutLock)
+    return try Listing.variables.reply("Data", pageOf: all, query.options, \.metadata)
   }
 
   static func read(_ query: StateQuery) throws -> Reading {
-    let key = ScopedName(try query.fields.text("Path"), in: query.namespace)
+    let key = ScopedName(try query.text("Path"), in: query.namespace)
     try query.caller.require(.read, onVariable: key)
-    return try query.reading(query.state.variable(key)?.fields, in: .variables) {
-      var variable = try query.state.decrypted(key)
-      if !query.caller.rights.isManagement { variable?.remove("Lock") }
-      return FieldMap("Data", map: variable)
+    return query.reading(query.state.variable(key)?.indexes, in: .variables) {
+      EncodedFields("Data", try query.state.decrypted(key).map(Self(query: query).withoutLock))
     }
   }
 
   /// Whoever knows the ID of a lock can release it. It is removed before filters could probe it.
-  private func withoutLock(_ variable: ScopedRecord) -> ScopedRecord {
+  private func withoutLock(_ variable: VariableRecord) -> VariableRecord {
     query.caller.rights.isManagement ? variable : variable.withoutLock
   }
 
   func apply(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try query.require(.secrets)
-    let posted = try query.fields.map("Var")
-    let name = try query.fields.text("Op")
+    let request: VariableChange = try query.decoded()
+    let (posted, name) = (request.variable, request.operation)
     guard let operation = VariableOperation(rawValue: name) else {
       throw RequestError.invalid("unknown variable operation \(name.quoted)")
     }
-    let namespace = try posted.text("Namespace")
-    let key = ScopedName(try posted.text("Path"), in: namespace.isEmpty ? query.namespace : namespace)
+    let namespace = posted.key.namespace
+    let key = ScopedName(posted.key.name, in: namespace.isEmpty ? query.namespace : namespace)
     try query.caller.require(operation.deletes ? .destroy : .write, onVariable: key)
     try Self.check(key)
-    var variable = FieldMap(texts: ["Namespace": key.namespace, "Path": key.name])
-    var keepsItems = false
-    let expected = try posted.unsigned("ModifyIndex")
-    variable.set("ModifyIndex", unsigned: expected)
+    var (variable, keepsItems) = (VariableRecord(key), false)
+    let expected = posted.indexes.modify
+    variable.indexes.modify = expected
     if operation == .releaseLock {
-      variable.set("Lock", map: try Self.lock(releasing: posted))
+      variable.lock = try Self.lock(releasing: posted)
     } else if !operation.deletes {
-      let items = try posted.textMap("Items")
+      let items = posted.items ?? [:]
       if items.isEmpty, operation != .acquireLock { throw RequestError.invalid("empty variables are invalid") }
-      if operation == .acquireLock || posted.has("Lock") {
-        variable.set("Lock", map: try Self.lock(posted.map("Lock")))
+      if operation == .acquireLock || posted.lock != nil {
+        variable.lock = try Self.lock(posted.lock ?? VariableLock())
       }
       keepsItems = items.isEmpty
-      if keepsItems, let stored = query.state.variable(key)?.fields {
+      if keepsItems, let stored = query.state.variable(key) {
         // For Nomad's servers, which do not know `KeepItems`.
-        variable.adopt("KeyID", "Data", from: stored)
+        (variable.keyID, variable.data) = (stored.keyID, stored.data)
       } else {
         let root = try RootKey(query.state.activeRootKey)
-        variable.set("KeyID", root.id)
-        variable.set("Data", bytes: try root.encrypt(Self.encode(items)))
+        (variable.keyID, variable.data) = (root.id, try root.encrypt(Self.encode(items)))
       }
-      for name in ["CreateTime", "ModifyTime"] { variable.set(name, signed: core.now.wall.unixNanoseconds) }
+      (variable.createTime, variable.modifyTime) = (core.now.wall, core.now.wall)
     }
     let answer = VariableAnswer(
       operation: operation, key: key, expectedIndex: expected, mayRead: query.caller.may(.read, onVariable: key),
       seesLocks: query.caller.rights.isManagement)
     core.propose(
       try Self.entry(operation, of: variable, keepingItems: keepsItems, core), .variable(answer), caller, &effects)
-    core.noteChange(to: [.namespaceUse(key.namespace), .rootKeyUse(try variable.text("KeyID"))])
+    core.noteChange(to: [.namespaceUse(key.namespace), .rootKeyUse(variable.keyID)])
   }
 
-  private static func encode(_ items: [String: String]) throws(RequestError) -> [UInt8] {
+  private static func encode(_ items: NameMap<String>) throws(RequestError) -> [UInt8] {
     var size = 0
     var object = JSONObject()
-    for (name, value) in items.sorted(by: { $0.key < $1.key }) {
+    for (name, value) in items {
       size += name.utf8.count + value.utf8.count
       object.members.append(.init(name: name, value: .string(value)))
     }
@@ -121,50 +117,39 @@ struct VariableAnswer: Hashable, Sendable {
   let seesLocks: Bool
 
   func send(to caller: CallerID, isApplied: Bool, index: UInt64, _ core: inout ServerCore, _ effects: inout Effects) {
-    var current: FieldMap?
+    var current: VariableRecord?
     do {
       current = try core.replica.state.decrypted(key)
-      if operation == .releaseLock || !mayRead && (!isApplied || operation == .acquireLock) { current?.remove("Items") }
-      if !isApplied, !seesLocks { current?.remove("Lock") }
+      if operation == .releaseLock || !mayRead && (!isApplied || operation == .acquireLock) { current?.items = nil }
+      if !isApplied, !seesLocks { current?.lock = nil }
       // A caller that was only blocked by a lock learns nothing about the variable.
-      if !isApplied, try !operation.isChecked || current?.unsigned("ModifyIndex") == expectedIndex { current = nil }
+      if !isApplied, !operation.isChecked || current?.indexes.modify == expectedIndex { current = nil }
     } catch {
       return core.fail(caller, RequestError(error).text, &effects)
     }
-    var absent = FieldMap(texts: ["Namespace": key.namespace, "Path": key.name])
-    for name in ["CreateIndex", "CreateTime", "ModifyIndex", "ModifyTime"] { absent.set(name, unsigned: 0) }
-    var reply = FieldMap(texts: [
-      "Op": operation.rawValue, "Result": isApplied ? "ok" : mayRead ? "conflict" : "conflict-redacted",
-    ])
-    reply.set("Index", unsigned: index)
-    reply.set("Output", map: isApplied ? current : nil)
-    reply.set("Conflict", map: isApplied ? nil : current ?? absent)
-    core.respond(caller, &effects) { $0 += reply.encoded }
-  }
-}
-
-extension ScopedRecord {
-  var metadata: FieldMap {
-    var metadata = fields
-    metadata.remove("Data")
-    metadata.remove("KeyID")
-    return metadata
+    let reply = EncodedFields { field in
+      field.derived("Conflict", isApplied ? nil : current ?? VariableRecord(key))
+      field.derived("Index", index)
+      field.derived("Op", operation.rawValue)
+      field.derived("Output", isApplied ? current : nil)
+      field.derived("Result", isApplied ? "ok" : mayRead ? "conflict" : "conflict-redacted")
+    }
+    core.respond(caller, &effects) { reply.pack(into: &$0) }
   }
 }
 
 extension StateStore {
-  func decrypted(_ key: ScopedName) throws -> FieldMap? {
+  /// The variable with its items; nil if there is none.
+  func decrypted(_ key: ScopedName) throws -> VariableRecord? {
     guard let stored = variable(key) else { return nil }
-    let root = try RootKey(rootKey(try stored.fields.text("KeyID")))
     let damaged = RequestError.refused("variable \(key.name.quoted) cannot be decrypted")
-    guard let plain = root.decrypt(try stored.fields.bytes("Data")) else { throw damaged }
-    var items = FieldMap()
-    for member in try JSONValue(parsing: plain).object?.members ?? [] {
-      guard let text = member.value.string else { throw damaged }
-      items.set(member.name, text)
-    }
+    guard let plain = try RootKey(rootKey(stored.keyID)).decrypt(stored.data) else { throw damaged }
     var variable = stored.metadata
-    variable.set("Items", map: items)
+    variable.items = NameMap(
+      try (JSONValue(parsing: plain).object?.members ?? []).map { member in
+        guard let text = member.value.string else { throw damaged }
+        return (member.name, text)
+      })
     return variable
   }
 }

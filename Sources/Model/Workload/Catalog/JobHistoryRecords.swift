@@ -1,0 +1,126 @@
+import Base
+import Wire
+
+/// A job file as it was submitted.
+public struct JobSource: Record, Hashable, Sendable {
+  /// `hcl1`, `hcl2` or `json`.
+  public var format = ""
+  public var text = ""
+  /// The content of variable files.
+  public var variables = ""
+  public var flags: NameMap<String> = [:]
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Format", &format)
+    field("Source", &text)
+    field("VariableFlags", &flags)
+    field("Variables", &variables)
+  }
+}
+
+/// The source of one job version.
+public struct JobSubmission: Record, Hashable, Sendable {
+  public var job = JobKey()
+  public var version: UInt64 = 0
+  public var jobModifyIndex: UInt64 = 0
+  public var source = JobSource()
+  private var rest = EncodedFields()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("JobID", &job.id)
+    field("JobModifyIndex", &jobModifyIndex)
+    field("Namespace", &job.namespace)
+    field.embed(&source)
+    field("Version", &version)
+    field.rest(&rest)
+  }
+}
+
+/// The name of a job version that is kept for ever.
+public struct VersionTag: Record, Hashable, Sendable {
+  public var name = ""
+  public var description = ""
+  public var time = WallTime(unixNanoseconds: 0)
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Description", &description)
+    field("Name", &name)
+    field("TaggedTime", &time)
+  }
+}
+
+/// `Job.TagVersion`, and its log entry.
+public struct VersionTagChange: Record, Hashable, Sendable {
+  public var job = JobKey()
+  public var name = ""
+  /// Nil removes the tag of that name.
+  public var tag: VersionTag?
+  public var version: UInt64 = 0
+  /// The current version is meant. Nomad before 2.0 does not know it.
+  public var isLatest = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("JobID", &job.id)
+    field("Latest", &isLatest, .sparse)
+    field("Name", &name)
+    field("Namespace", &job.namespace)
+    field("Tag", &tag)
+    field("Version", &version)
+  }
+}
+
+/// A request to scale a group. Only people and autoscalers read what it says.
+public struct ScalingEvent: Record, Hashable, Sendable {
+  public var createIndex: UInt64 = 0
+  private var rest = EncodedFields()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("CreateIndex", &createIndex)
+    field.rest(&rest)
+  }
+}
+
+/// The log entry that adds a scaling event.
+public struct ScalingEventChange: Record, Hashable, Sendable {
+  public var job = JobKey()
+  public var group = ""
+  public var event = ScalingEvent()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("JobID", &job.id)
+    field("Namespace", &job.namespace)
+    field("ScalingEvent", &event)
+    field("TaskGroup", &group)
+  }
+}
+
+/// The last scaling events of a job.
+public struct JobScalingEvents: Record, Hashable, Sendable {
+  public var job = JobKey()
+  /// By group, newest first.
+  public var events: NameMap<[ScalingEvent]> = [:]
+  public var modifyIndex: UInt64 = 0
+  private var rest = EncodedFields()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("JobID", &job.id)
+    field("ModifyIndex", &modifyIndex)
+    field("Namespace", &job.namespace)
+    field("ScalingEvents", &events, .neverNil)
+    field.rest(&rest)
+  }
+}

@@ -1,0 +1,43 @@
+import Base
+import Wire
+
+/// A set of nodes that jobs can ask for by name.
+public struct NodePool: Record, Hashable, Sendable {
+  public var name = ""
+  /// Of the identities of its nodes.
+  public var identityLifetime = Interval.zero
+  public var description = ""
+  public var meta: NameMap<String>?
+  /// Nomad compares it to see what it must replicate to other regions.
+  public var hash: [UInt8] = []
+  public var indexes = RecordIndexes()
+  /// Settings of other editions and versions.
+  public var rest = EncodedFields()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Description", &description)
+    field("Hash", &hash, .sparse)
+    field.embed(&indexes)
+    field("Meta", &meta)
+    field("Name", &name)
+    field("NodeIdentityTTL", &identityLifetime)
+    field.unread("SchedulerConfiguration", Untyped.self)
+    field.rest(&rest)
+  }
+
+  /// A pool with the defaults.
+  public init(_ name: String, description: String = "") {
+    (self.name, self.description) = (name, description)
+    (identityLifetime, indexes) = (Self.defaultIdentityLifetime, RecordIndexes(at: 1))
+  }
+
+  public static let defaultIdentityLifetime = Interval.hours(24)
+
+  /// Kept outside the table: Nomad before 1.6 cannot restore a snapshot that holds a node pool.
+  public static let builtIn = [
+    NodePool("all", description: "Node pool with all nodes in the cluster."),
+    NodePool("default", description: "Default node pool."),
+  ]
+}

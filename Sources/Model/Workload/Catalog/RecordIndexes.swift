@@ -1,0 +1,29 @@
+import Wire
+
+/// The log entries that created a record and that last changed it.
+public struct RecordIndexes: Record, Hashable, Sendable {
+  public var create: UInt64 = 0
+  public var modify: UInt64 = 0
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("CreateIndex", &create)
+    field("ModifyIndex", &modify)
+  }
+
+  /// Those of a record that is written at `index` in place of `old`.
+  public init(at index: UInt64, replacing old: RecordIndexes? = nil) {
+    (create, modify) = (old?.create ?? index, index)
+  }
+}
+
+/// A name within a namespace.
+public struct ScopedName: Hashable, Comparable, Sendable {
+  public var namespace: String
+  public var name: String
+
+  public init(_ name: String, in namespace: String) { (self.name, self.namespace) = (name, namespace) }
+
+  public static func < (a: ScopedName, b: ScopedName) -> Bool { (a.namespace, a.name) < (b.namespace, b.name) }
+}

@@ -1,0 +1,96 @@
+import Base
+import Wire
+
+/// A variable. The state has its `data`, which is encrypted; requests and replies have its `items`.
+public struct VariableRecord: Record, Hashable, Sendable {
+  public var key = ScopedName("", in: "")
+  public var lock: VariableLock?
+  /// The root key that encrypted `data`.
+  public var keyID = ""
+  public var data: [UInt8] = []
+  public var items: NameMap<String>?
+  public var createTime = WallTime(unixNanoseconds: 0)
+  public var modifyTime = WallTime(unixNanoseconds: 0)
+  public var indexes = RecordIndexes()
+  private var rest = EncodedFields()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("CreateTime", &createTime)
+    field("Data", &data, [.sparse, .hidden])
+    field.embed(&indexes)
+    field("Items", &items, .omitEmpty)
+    field("KeyID", &keyID, [.sparse, .hidden])
+    field("Lock", &lock, .omitEmpty)
+    field("ModifyTime", &modifyTime)
+    field("Namespace", &key.namespace)
+    field("Path", &key.name)
+    field.rest(&rest)
+  }
+
+  public init(_ key: ScopedName) { self.key = key }
+
+  /// The lock, if somebody holds it.
+  public var heldLock: VariableLock? { lock?.id.isEmpty == false ? lock : nil }
+
+  /// Without its content, in either form.
+  public var metadata: VariableRecord {
+    var copy = self
+    (copy.keyID, copy.data, copy.items) = ("", [], nil)
+    return copy
+  }
+
+  /// As it is shown to those who may not know who holds it.
+  public var withoutLock: VariableRecord {
+    var copy = self
+    copy.lock = nil
+    return copy
+  }
+}
+
+/// Whoever knows its ID holds it.
+public struct VariableLock: Record, Hashable, Sendable {
+  public var id = ""
+  public var lifetime = Interval.zero
+  /// How long the lock stays unavailable after it expires.
+  public var delay = Interval.zero
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("ID", &id)
+    field("LockDelay", &delay, json: .duration)
+    field("TTL", &lifetime, json: .duration)
+  }
+}
+
+/// An operation on a variable.
+public enum VariableOperation: String, Sendable {
+  case set, delete
+  case checkedSet = "cas"
+  case checkedDelete = "delete-cas"
+  case acquireLock = "lock-acquire"
+  case releaseLock = "lock-release"
+
+  public var deletes: Bool { self == .delete || self == .checkedDelete }
+  public var isChecked: Bool { self == .checkedSet || self == .checkedDelete }
+}
+
+/// `Variables.Apply`, and its log entry.
+public struct VariableChange: Record, Hashable, Sendable {
+  /// A `VariableOperation`, or one of a later version.
+  public var operation = ""
+  public var variable = VariableRecord()
+  /// nomadd only: the stored items stay.
+  public var keepsItems = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("KeepItems", &keepsItems, .sparse)
+    field.derived("Namespace", variable.key.namespace)
+    field("Op", &operation)
+    field("Var", &variable)
+  }
+}

@@ -1,0 +1,116 @@
+import Base
+import Wire
+
+/// What anybody may know about a root key.
+public struct RootKeyMetadata: Record, Hashable, Sendable {
+  public var id = ""
+  public var algorithm = ""
+  /// `active`, `inactive`, `rekeying`, `prepublished` or `deprecated`.
+  public var state = ""
+  public var createTime = WallTime(unixNanoseconds: 0)
+  /// When a prepublished key becomes active.
+  public var publishTime = WallTime(unixNanoseconds: 0)
+  public var indexes = RecordIndexes()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Algorithm", &algorithm)
+    field("CreateTime", &createTime)
+    field.embed(&indexes)
+    field("KeyID", &id)
+    field("PublishTime", &publishTime)
+    field("State", &state)
+  }
+}
+
+/// A root key as the log holds it.
+public struct WrappedRootKey: Record, Hashable, Sendable {
+  public var metadata = RootKeyMetadata()
+  /// The secret, once for each provider.
+  public var wrapped: [WrappedSecret] = []
+  /// Created by Nomad 1.4 to 1.8, which keep the secret in files. nomadd adds it to the record; they ignore it. The
+  /// type of the entry or the snapshot record says so.
+  public var isLegacy = false
+  private var rest = EncodedFields()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field.embed(&metadata)
+    field("WrappedKeys", &wrapped, [.sparse, .hidden])
+    field.rest(&rest)
+  }
+
+  public var key: String { metadata.id }
+  public var state: String { metadata.state }
+  public var isActive: Bool { state == "active" }
+  /// It comes with an RSA key, or must stay active because the Nomad version that created it could not read a new one.
+  public var signsIdentities: Bool { wrapped.contains { isLegacy || $0.signingKey != nil } }
+  /// The log does not hold the key that unwraps it.
+  public var isExternal: Bool { wrapped.allSatisfy(\.wrappingKey.isEmpty) }
+}
+
+/// The secrets of a root key, encrypted by one provider.
+public struct WrappedSecret: Record, Hashable, Sendable {
+  public var provider = ""
+  public var providerID = ""
+  /// Empty if an external key service has it.
+  public var wrappingKey: [UInt8] = []
+  public var encryptionKey: SealedKey?
+  /// Nil in keys from before Nomad 1.7.
+  public var signingKey: SealedKey?
+  private var rest = EncodedFields()
+
+  public init() {}
+
+  public static var fieldOptions: FieldOptions { .sparse }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("KeyEncryptionKey", &wrappingKey)
+    field("Provider", &provider)
+    field("ProviderID", &providerID)
+    field("WrappedDataEncryptionKey", &encryptionKey)
+    field("WrappedRSAKey", &signingKey)
+    field.rest(&rest)
+  }
+}
+
+/// One encrypted key.
+public struct SealedKey: Record, Hashable, Sendable {
+  /// Nonce, ciphertext and tag.
+  public var ciphertext: [UInt8] = []
+  private var rest = EncodedFields()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Ciphertext", &ciphertext)
+    field.rest(&rest)
+  }
+
+  /// `id` names the root key that it belongs to.
+  public init(_ ciphertext: [UInt8], of id: String) {
+    self.ciphertext = ciphertext
+    rest = EncodedFields("KeyInfo", ["KeyId": id])
+  }
+}
+
+/// The log entry that stores a root key.
+public struct RootKeyChange: Record, Hashable, Sendable {
+  public var key = WrappedRootKey()
+  /// All variables are to be encrypted again.
+  public var rekeys = false
+
+  public init() {}
+
+  public static var fieldOptions: FieldOptions { .sparse }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Rekey", &rekeys)
+    field.converted("RootKeyMeta", key.isLegacy ? key : nil) { key = $0 ?? key }
+    field.converted("WrappedRootKeys", key.isLegacy ? nil : key) { key = $0 ?? key }
+  }
+
+  public init(_ key: WrappedRootKey, rekeys: Bool = false) { (self.key, self.rekeys) = (key, rekeys) }
+}
