@@ -158,6 +158,10 @@ def replicate(home, away, key):
     expect([status(away, "nodes", each.token["SecretID"]) for each in (early, late)], [403, 403])
     expect([status(server, "nodes", local[owner]) for server in (home, away) for owner in (home, away)],
            [200, 403, 403, 200])
+    if away.is_nomad:
+        home.ask("namespace/copied", {"Name": "copied"})
+        home.ask("node/pool/copied", {"Name": "copied"}, "PUT")
+        eventually(lambda: [away.ask(path) for path in ("namespace/copied", "node/pool/copied")], 60)
     # What changes while the region is down.
     away.kill()
     early.delete(home)

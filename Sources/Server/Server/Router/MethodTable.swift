@@ -127,6 +127,7 @@ extension RPCMethod {
 
     // MARK: Namespaces and search
     case .namespaceListNamespaces: .read(.namespaces) { try NamespaceService(query: $0).list() }
+    case .namespaceGetNamespaces: .read(NamespaceService.several)
     case .namespaceGetNamespace: .read(NamespaceService.namespace)
     case .namespaceUpsertNamespaces: .write(NamespaceService.upsert)
     case .namespaceDeleteNamespaces: .write(NamespaceService.delete)
@@ -202,7 +203,7 @@ extension RPCMethod {
     case .csiVolumeList: .empty("Volumes", index: 0)
     case .csiPluginList: .empty("Plugins", index: 0)
     case .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit, .deploymentReap,
-      .jobBatchDeregister, .allocationUpdateDesiredTransition, .namespaceGetNamespaces, .keyringUpdate, .agentProfile,
+      .jobBatchDeregister, .allocationUpdateDesiredTransition, .keyringUpdate, .agentProfile,
       .unrecognized:
       .nomad
     case .clientServersChanged, .allocationsChecks, .allocationsStats, .allocationsRestart, .allocationsSignal,

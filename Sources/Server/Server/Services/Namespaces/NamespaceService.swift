@@ -22,6 +22,14 @@ struct NamespaceService {
     return query.reading(record?.indexes, in: .namespaces) { EncodedFields("Namespace", record) }
   }
 
+  /// A map by name. With it, Nomad's leaders of other regions copy the namespaces of the authoritative one.
+  static func several(_ query: StateQuery) throws -> Reading {
+    let found = Set(try query.field("Namespaces", or: [String]())).compactMap(query.state.namespace)
+    return query.reading(nil, in: .namespaces) {
+      EncodedFields("Namespaces", NameMap(found.map { ($0.name, $0) }), .neverNil)
+    }
+  }
+
   static func upsert(_ query: StateQuery) throws -> Writing {
     let posted = try query.field("Namespaces", or: [Namespace]())
     return Writing(type: .namespaceUpsert, changes: posted.map { .namespace($0.name) }) {
