@@ -1,10 +1,11 @@
 import ACLRecords
 import Base
 import JSON
-import Server
 import State
 import Testing
 import Wire
+
+@testable import Server
 
 /// What needs control of the clock, or of the order of requests. `Tests/System` compares the answers with Nomad's.
 @Suite struct ACLServiceTests {
@@ -112,6 +113,15 @@ import Wire
     }
     let stored = server.state.access.authMethods["m"]?.settings
     #expect(stored?.claims == [:] && stored?.listClaims == ["groups": "g"] && stored?.clientSecret == "hidden")
+  }
+
+  @Test func `a selector with a name that is not mapped selects nobody`() {
+    let claims = MappedClaims(values: ["who": "ada"], lists: ["groups": ["dev"], "none": []])
+    let selectors = [
+      #"value.who != "bob""#, #""dev" in list.groups"#, "list.none is empty", #"value.how != "bob""#,
+      #""ops" not in list.group"#, #"value.who == "bob""#,
+    ]
+    #expect(selectors.map(claims.matches) == [true, true, true, false, false, false])
   }
 
   @Test func `a filter cannot ask for a secret`() throws {

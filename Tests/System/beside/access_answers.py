@@ -105,7 +105,6 @@ def requests(server, key):
                  {"BindType": "management", "BindName": "a"},
                  {"Description": "1", "BindType": "policy", "BindName": "${value.who}"},
                  {"Description": "2", "BindType": "role", "BindName": "q", "Selector": '"dev" in list.groups'},
-                 {"Description": "4", "BindType": "policy", "BindName": "q", "Selector": 'value.unmapped != "a"'},
                  {"Description": "5", "BindType": "role", "BindName": "p", "Selector": 'other.name != "a"'},
                  {"Description": "3", "BindType": "management", "Selector": 'value.n == "7"'}]:
         ask("binding-rule", {"AuthMethod": "ci"} | more)

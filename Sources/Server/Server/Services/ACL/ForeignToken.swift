@@ -123,7 +123,8 @@ struct MappedClaims: Record {
     field("value", &values, .neverNil)
   }
 
-  /// A selector that cannot be evaluated, say because it has a name that is not mapped, selects nobody.
+  /// A selector that cannot be evaluated selects nobody. Unlike in Nomad, that includes a name that is not mapped: a
+  /// typing mistake before `!=` would select everybody.
   func matches(_ selector: String) -> Bool {
     if selector.isEmpty { return true }
     guard let expression = try? FilterParser.parse(selector) else { return false }
