@@ -276,6 +276,19 @@ def after_a_month(servers, clients, stranger, used):
     await_cluster(servers[0], 3, 1)
 
 
+def with_one_server():
+    """The leader itself renews a certificate."""
+    server, client = Machine("single", 31), Machine("client3", 32)
+    client.set_up("join", tokens(server.set_up("init"))["c"])
+    await_cluster(server, 1, 1)
+    for machine in (server, client):
+        machine.clock = ["env", "FAKETIME_DONT_FAKE_MONOTONIC=1", "faketime", "-f", "+8d"]
+        machine.restart()
+    wait("the renewal", lambda: "renewed the certificate" in client.log.read_text(), 30)
+    for machine in (server, client):
+        machine.stop()
+
+
 def closing_an_open_cluster():
     """Two servers keep their state, although neither has a leader until the other has joined."""
     first, second = Machine("open1", 21), Machine("open2", 22)
@@ -341,6 +354,8 @@ def main():
     parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad")
     PROGRAMS = os.path.abspath(parser.parse_args().bin)
     sandbox.enter()
+    # A faketime that is killed leaves files there which are named by its PID, and PIDs repeat in a sandbox.
+    sandbox.shell("mount -t tmpfs shm /dev/shm")
     servers = [Machine(f"server{number}", number) for number in (1, 2, 3)]
     clients = [Machine(f"client{number}", 10 + number) for number in (1, 2)]
     stranger = Machine("stranger", 66)
@@ -357,6 +372,8 @@ def main():
     report("after a month the cluster returns by itself, without the banned client")
     for machine in servers + clients:
         machine.stop()
+    with_one_server()
+    report("a single server renews its client's certificate")
     closing_an_open_cluster()
     report("an open cluster is closed with its state")
     as_a_service(stranger)

@@ -81,7 +81,7 @@ extension ServerMachine {
     cluster.gossipKey = core.region.membership.gossip.cipher?.keys.first ?? []
     cluster.gossipAddresses = [own.gossipAdvertise] + others.map(\.gossipAddress)
     cluster.rpcAddresses = [own.rpcAdvertise] + others.map(\.clientAddress)
-    let isCurrent = core.region.raft.leader != nil && core.region.raft.hasCaughtUp
+    let isCurrent = core.region.isEstablished || core.region.raft.leader != nil && core.region.raft.hasCaughtUp
     cluster.isBanned = { isCurrent ? state.variable(JoinService.variable("banned/" + $0)) != nil : nil }
     return cluster
   }
