@@ -19,7 +19,7 @@ KNOWN = {
     r"client_(allocations_start|allocated_iops|allocs_(cpu_usage|start_latency|terminal))": NOT_IN_NOMAD,
     r"nomad_(job_summary(_pending)?|leader_leadership_lost_total)|raft_boltdb_writeDuration": NOT_IN_NOMAD,
     r"raft_boltdb_(free|num|openRead|totalRead|txstats_(?!writeTime)).*": "internals of BoltDB; the log is in LMDB",
-    r"nomad_vault_.*|agent_tls_.*": "there is no Vault or TLS",
+    r"nomad_vault_.*|agent_tls_.*": "there is no Vault, and the expiry of certificates is not a metric",
     r"runtime_(heap_objects|free_count|.*gc_.*)": "there is no garbage collector, and malloc does not count objects",
     r"nomad_(eval_(ack|create|dequeue)|rpc_plan_write|worker_(dequeue_eval|send_ack)|(plan|worker)_wait_for_index)":
         "the leader plans by itself: there are no workers that call it or wait for its state",
