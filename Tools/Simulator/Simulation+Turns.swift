@@ -84,6 +84,7 @@ extension Simulation {
     case .storeAllocation(let id, let record):
       if let runner = agent.runner { runner.store(id, record) } else { agent.disk.allocations[id] = record }
     case .files: break
+    case .storeCertificate, .storeTokenUses: preconditionFailure("simulated agents are given their certificates")
     case .task(let directive): if agent.runner?.perform(directive) != true { carryOut(directive, agent, life) }
     case .work(let work):
       // The thread pool takes a while, and the agent continues meanwhile.
