@@ -137,16 +137,35 @@ def difference(row, found):
     return None if row["type"] in ("", kind) else f"UNEXPECTED: a {kind} instead of a {row['type']}"
 
 
+def write_page(found):
+    rows = [f"| `{name}` | {kind} | {', '.join(sorted(labels - {'host'}))} |\n"
+            for name, (kind, labels) in sorted(found.items())]
+    (sandbox.ROOT / "docs/reference/metrics.md").write_text("""# Metrics
+
+<!-- Made by `python3 Tests/System conformance metrics CORPUS --page`. -->
+
+What two servers and a client export at `/v1/metrics?format=prometheus` after a few jobs. Names and units are Nomad's:
+timers are in milliseconds, and those that begin with `nomad_` also have the label `host`. More appear with use, such as
+a timer for each RPC method. [The guide](../guide/observe.md) has the settings, and the differences from Nomad.
+
+| name | type | labels |
+|---|---|---|
+""" + "".join(rows))
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("corpus")
     parser.add_argument("--bin", default=".build/dist", help="the directory of nomadd")
     parser.add_argument("--nomad", help="HashiCorp's program, to count what it prints in the same run")
+    parser.add_argument("--page", action="store_true", help="also write docs/reference/metrics.md")
     options = parser.parse_args()
     sandbox.enter()
     with open(os.path.join(options.corpus, "metrics.tsv")) as file:
         rows = [row for row in csv.DictReader(file, delimiter="\t") if int(row["sources"])]
     found = measure([os.path.join(options.bin, "nomadd")])
+    if options.page:
+        write_page(found)
     groups = collections.defaultdict(list)
     for row in rows:
         groups[difference(row, found)].append(row["name"])
