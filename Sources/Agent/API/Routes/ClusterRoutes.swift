@@ -7,6 +7,7 @@ extension APIRequest {
   static let clusterRoutes: [Route] = [
     Route(.get, "/v1/status/leader", .rpc(.statusLeader, leader), "Shows the address of the leader."),
     Route(.get, "/v1/status/peers", .rpc(.statusPeers, peers), "Lists the servers of Raft's configuration."),
+    Route(.get, "/v1/status/version", .rpc(.statusVersion, version), "Shows the version of a server (nomadd only)."),
     Route(.get, "/v1/regions", .rpc(.regionList, regions), "Lists the regions."),
     Route(.put, "/v1/system/gc", .rpc(.systemGarbageCollect, maintain), "Collects garbage now."),
     Route(
@@ -19,6 +20,7 @@ extension APIRequest {
 
   private func leader() throws(APIFailure) -> RouteAction { try read(.whole(.string, .none)) }
   private func peers() throws(APIFailure) -> RouteAction { try read(.whole(Shapes.texts, .none)) }
+  private func version() throws(APIFailure) -> RouteAction { try read(.member("Build", .string, .none, missing: nil)) }
   private func maintain() throws(APIFailure) -> RouteAction { try read(.nothing(.none)) }
 
   private func regions() throws(APIFailure) -> RouteAction {
