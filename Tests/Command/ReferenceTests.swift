@@ -1,7 +1,7 @@
-import Flags
 import Foundation
 import Testing
 
+@testable import Flags
 @testable import nomad
 
 @Suite struct CommandReferenceTests {

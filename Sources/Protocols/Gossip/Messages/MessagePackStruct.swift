@@ -63,7 +63,9 @@ extension MessagePackReader {
   }
 
   /// The index in `fields` of the next value; -1 for an unknown field, which must be skipped.
-  package mutating func readField(_ header: StructHeader, _ position: Int, _ fields: StructFields) throws(WireError) -> Int {
+  package mutating func readField(_ header: StructHeader, _ position: Int, _ fields: StructFields) throws(WireError)
+    -> Int
+  {
     if header.isPositional { return position < fields.names.count ? position : -1 }
     return fields.index(of: try readRaw())
   }
