@@ -21,6 +21,7 @@ extension ConfigurationLocation: CustomStringConvertible {
 public struct ConfigurationError: Error, Hashable, Sendable, CustomStringConvertible {
   /// `nil` when there is no single place to blame, such as when neither mode is enabled.
   public var place: ConfigurationLocation?
+  /// What is wrong and how to fix it, without the place.
   public var message: String
 
   public init(_ message: String, at place: ConfigurationLocation? = nil) {

@@ -2,6 +2,8 @@ import JSON
 
 /// The output of a template with `env = true`: lines of `NAME=value`.
 public enum EnvironmentFile {
+  /// The variables in the order of their lines; blank lines and `#` comments are skipped. Throws, with the line, if one
+  /// is malformed or there are too many.
   public static func parse(_ text: String) throws(TemplateError) -> [(name: String, value: String)] {
     var variables: [(name: String, value: String)] = []
     for (index, bytes) in text.utf8.split(separator: 0x0A, omittingEmptySubsequences: false).enumerated() {

@@ -1,6 +1,8 @@
 import JSON
 
+/// Why a template cannot be parsed or rendered, or why its output is not a valid environment file.
 public struct TemplateError: Error, Hashable, Sendable {
+  /// The message, without the line and the pipeline.
   public var text: String
   /// One-based; 0 if not yet known.
   public var line = 0
@@ -48,11 +50,13 @@ public struct Template: Sendable {
     case fields(Operand, [String])
   }
 
+  /// The outcome of one run: the text or the error, and the data that the template asked for.
   public struct Rendering: Sendable {
     /// Meaningless unless `missing` is empty.
     public let result: Result<String, TemplateError>
     /// Every query that the template made.
     public let queries: Set<TemplateQuery>
+    /// The queries that the inputs had no answer to yet.
     public let missing: Set<TemplateQuery>
     /// The work that it took, in the units of `maximumWork`.
     public let work: Int
@@ -64,6 +68,7 @@ public struct Template: Sendable {
   static let maximumDepth = 32
   /// For one rendering, in units of roughly five nanoseconds. It also bounds the bytes that a rendering allocates.
   public static let maximumWork = 64 << 20
+  /// The most that one rendering may produce: 8 MiB.
   public static let maximumOutputBytes = 8 << 20
 
   /// Empty delimiters mean the defaults.
@@ -74,6 +79,7 @@ public struct Template: Sendable {
     definitions = parser.definitions
   }
 
+  /// Runs the template once, within `maximumWork` and `maximumOutputBytes`. Errors are part of the result.
   public func render(_ inputs: TemplateInputs) -> Rendering {
     var run = TemplateRun(self, inputs, budget: Self.maximumWork, maximumBytes: Self.maximumOutputBytes)
     let result = Result { () throws(TemplateError) in try run.text(of: .null) }

@@ -6,6 +6,7 @@ public struct TemplateInputs {
   public var namespace = "default"
   public var region = "global"
   public var time = WallTime(unixNanoseconds: 0)
+  /// The `template` block's `error_on_missing_key`: reading a key that a map lacks is an error.
   public var failsOnMissingKey = false
   /// Functions that fail when they are called. A name may end in `*`.
   public var deniedFunctions: [String] = []
@@ -13,6 +14,7 @@ public struct TemplateInputs {
   public var seed: UInt64 = 0
   /// Turns the argument of `file` into the name of a query; nil if the task may not read it.
   public var place: (String) -> String? = { _ in nil }
+  /// Looks up an environment variable by name; nil if it is not set.
   public var environment: (String) -> String? = { _ in nil }
   /// The result of a query, in the HTTP API's format; nil until it arrives.
   public var answer: (TemplateQuery) -> JSONValue? = { _ in nil }
@@ -26,6 +28,7 @@ public struct TemplateInputs {
 
 /// Data that a template needs from the servers or from the host.
 public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvertible {
+  /// Where the data comes from.
   public enum Kind: String, Sendable {
     case file, consul, identity
     case addresses = "sockaddr"
@@ -62,6 +65,7 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
 }
 
 extension TemplateQuery {
+  /// A query with an empty namespace and region.
   public init(_ kind: Kind, _ name: String) { self.init(kind: kind, name: name, namespace: "", region: "") }
 
   /// Resolved on the host, to a string or to an object with an `Error`. A Consul query resolves to Consul's JSON.

@@ -119,6 +119,7 @@ public struct BroadcastQueue: Sendable {
     return used
   }
 
+  /// Drops every message; their tokens are listed in `finished`.
   public mutating func removeAll() {
     for place in places { finish(place) }
     places.removeAll()

@@ -5,8 +5,11 @@ public struct GossipActivities: OptionSet, Sendable {
   public let rawValue: UInt8
   public init(rawValue: UInt8) { self.rawValue = rawValue }
 
+  /// Failure detection: pinging one node after the other.
   public static let probing = GossipActivities(rawValue: 1)
+  /// Sending queued broadcasts to random nodes.
   public static let gossiping = GossipActivities(rawValue: 2)
+  /// The periodic exchange of full state (push/pull).
   public static let exchanging = GossipActivities(rawValue: 4)
   public static let all: GossipActivities = [.probing, .gossiping, .exchanging]
 }

@@ -12,6 +12,7 @@ public struct GossipConfiguration: Sendable {
   public var bindPort: UInt16
   /// The encoded tags announced at start; at most 512 bytes.
   public var metadata: [UInt8] = []
+  /// The protocol versions that we announce.
   public var versions = ProtocolVersions.nomad
   /// Separates pools that share a network. Nomad does not use one.
   public var label: [UInt8] = []
@@ -20,9 +21,13 @@ public struct GossipConfiguration: Sendable {
   public var streamTimeout: Interval = .seconds(30)
   /// Applies only to the dial.
   public var dialTimeout: Interval = .seconds(3)
+  /// Number of helpers asked to ping a node that has not answered us (`k` in the SWIM paper).
   public var indirectChecks = 3
+  /// A broadcast is sent in this many packets times `ceil(log10(nodes + 1))`.
   public var retransmitMultiplier = 4
+  /// A suspicion lasts at least this many probe intervals, times `log10(nodes)` in a pool of more than ten.
   public var suspicionMultiplier = 6
+  /// An unconfirmed suspicion lasts this many times as long as the shortest one.
   public var suspicionMaximumMultiplier = 6
   /// Number of independent confirmations, besides the first accuser, that end a suspicion soonest; nil means
   /// `suspicionMultiplier` minus two.
@@ -30,15 +35,20 @@ public struct GossipConfiguration: Sendable {
   /// Whether a suspicion that we learn from a state exchange counts as confirmed by us, as in memberlist. That is
   /// hearsay: with it, a single accusation that spreads soon collects all the confirmations it needs.
   public var hearsayConfirms = false
+  /// Time between state exchanges in a pool of up to `pushPullScaleThreshold` nodes.
   public var pushPullInterval: Interval = .seconds(60)
+  /// Above this many nodes, each doubling of the pool adds one `pushPullInterval` between exchanges.
   public var pushPullScaleThreshold = 32
   /// Approximate time between state exchanges with random nodes while the pool grows fast; nil means only the regular
   /// exchanges.
   public var catchUpInterval: Interval? = .seconds(1)
   /// Number of new nodes since the last such exchange that justify another one.
   public var catchUpStrangers = 16
+  /// Time between the starts of two probes, while our own health is good.
   public var probeInterval: Interval = .seconds(5)
+  /// How long to wait for a direct ack before helpers are asked.
   public var probeTimeout: Interval = .seconds(3)
+  /// Also pings over TCP when a direct ping gets no ack, if the target supports it.
   public var usesStreamPings = true
   /// Tells a suspect about the suspicion together with the next ping (Lifeguard's buddy system).
   public var tellsSuspects = true
@@ -54,6 +64,7 @@ public struct GossipConfiguration: Sendable {
   /// In a large pool, a node that died again within `probationMemory` is reported as back only after it has stayed for
   /// this long, and twice as long after each further death. Nil means always at once. Does not apply to neighbours.
   public var probation: Interval? = .seconds(60)
+  /// A death within this time of the node's previous one counts as a repeated death; see `probation`.
   public var probationMemory: Interval = .minutes(10)
   /// In a large pool, a poor health score also stretches the time between probes and the wait for a direct ack, as in
   /// the Lifeguard paper. In memberlist it stretches only the total time of a probe.
@@ -70,11 +81,15 @@ public struct GossipConfiguration: Sendable {
   public var near: NearTiming? = NearTiming()
   /// The health score stays below this value.
   public var awarenessMaximum = 8
+  /// Time between two regular rounds of gossip.
   public var gossipInterval: Interval = .milliseconds(500)
   /// Gossip interval while we leave, so that our last messages go out soon. Peers cannot tell the difference.
   public var leaveGossipInterval: Interval = .milliseconds(100)
+  /// Number of random nodes that receive each round of gossip.
   public var gossipNodes = 4
+  /// How long a dead node still receives gossip, so that it can refute its death.
   public var gossipToTheDeadTime: Interval = .seconds(60)
+  /// The most bytes that we put into one packet.
   public var packetBudget = GossipLimits.packetBudget
   /// How long a dead node keeps its name when another address claims it; zero means until it is purged.
   public var deadNodeReclaimTime: Interval = .zero
@@ -88,19 +103,25 @@ public struct GossipConfiguration: Sendable {
   /// Number of urgent rounds in a row; each takes `urgentGossipRefill` to be earned again. Messages from peers cause
   /// them too, so without this limit an outsider could make us flood the pool.
   public var urgentGossipBurst = 50
+  /// Time in which one round of `urgentGossipBurst` is earned again.
   public var urgentGossipRefill: Interval = .milliseconds(200)
 
   /// Without a gossip key, replies go only to the packet's source or to known members, because anyone can write a
   /// victim's address into an unencrypted packet.
   public var verifiesReplyAddresses = true
+  /// With this many nodes on record, new ones are refused.
   public var maximumNodes = 10_000
+  /// With this many streams open in either direction, inbound ones are refused.
   public var maximumStreams = 128
+  /// Inbound streams that one host may have open at once; loopback is exempt.
   public var maximumStreamsPerHost = 16
   /// Streams that one host may open in a burst, and then per second; loopback is exempt.
   public var streamBurst = 64
+  /// The rate at which a host's `streamBurst` refills.
   public var streamsPerSecond = 16
   /// Bytes that the compressed packets and streams of one host may expand to in a burst, and then per second.
   public var expansionBurstBytes = 64 << 20
+  /// The rate at which a host's `expansionBurstBytes` refills.
   public var expandedBytesPerSecond = 8 << 20
   /// Indirect pings that we carry out for others at the same time.
   public var maximumRelays = 1024
@@ -113,8 +134,10 @@ public struct GossipConfiguration: Sendable {
   }
 
   private static let encryptionBytes = 29
+  /// The clock for timing metrics; the default measures nothing.
   public var stopwatch = Stopwatch()
 
+  /// The `wan` defaults, with the port of `address` as `bindPort`.
   public init(name: String, address: SocketAddress) {
     self.name = Array(name.utf8)
     self.address = address
@@ -145,9 +168,11 @@ public struct GossipConfiguration: Sendable {
 /// Failure detection among neighbours: as fast as in one local network, even if the rest of the pool is far away.
 public struct NearTiming: Hashable, Sendable {
   public var probeInterval: Interval = .seconds(1)
+  /// How long to wait for a direct ack before helpers are asked.
   public var probeTimeout: Interval = .milliseconds(500)
   /// Shorter than `probeInterval` minus `probeTimeout`, so that a helper's answer arrives in time.
   public var nackTimeout: Interval = .milliseconds(400)
+  /// Takes the place of `GossipConfiguration.suspicionMultiplier` among neighbours.
   public var suspicionMultiplier = 8
   /// Direct pings of one probe: the first at the start, the last when helpers are asked, the others in between.
   public var pings = 3

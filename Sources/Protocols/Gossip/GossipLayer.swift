@@ -53,9 +53,13 @@ public protocol GossipLayer {
 }
 
 extension GossipLayer {
+  /// By default, no claim counts as a return.
   public func isReturn(of record: NodeRecord, _ claim: AliveMessage) -> Bool { false }
+  /// By default, every node is a stranger.
   public func kinship(of metadata: RawSpan) -> Kinship { .stranger }
+  /// By default, no node is shunned.
   public func shuns(_ node: AliveMessage) -> Bool { false }
+  /// By default, round trips and the payloads of acks are ignored.
   public mutating func handleProbed(
     _ node: NodeRecord, roundTrip: Interval, payload: RawSpan, effects: inout Effects
   ) {}

@@ -337,6 +337,7 @@ extension GossipMachine {
   /// True if reply addresses are checked. Anyone can write a victim's address into an unencrypted packet.
   public var verifiesAddresses: Bool { !isEncrypted && configuration.verifiesReplyAddresses }
 
+  /// Whether a node on record, in any state, has this address. Takes linear time.
   public func isKnown(_ address: SocketAddress) -> Bool {
     nodes.records.contains { $0.address == address && !$0.name.isEmpty }
   }

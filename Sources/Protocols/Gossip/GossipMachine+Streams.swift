@@ -22,6 +22,7 @@ struct GossipStream {
 extension GossipMachine {
   // MARK: Events
 
+  /// Starts reading an inbound stream, or aborts it if a limit on streams or on its host is reached.
   public mutating func handleAccepted(
     _ id: ConnectionID, from peer: SocketAddress, at now: Instant, effects: inout Effects
   ) {
@@ -42,6 +43,7 @@ extension GossipMachine {
         reader: StreamReader(expectsLabel: true)))
   }
 
+  /// A dial has succeeded: sends our state or the ping that the stream was opened for.
   public mutating func handleConnected(
     _ id: ConnectionID, at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {
@@ -60,6 +62,7 @@ extension GossipMachine {
     }
   }
 
+  /// Takes a chunk of any size, and acts on the stream's message once it is complete. Ignores unknown streams.
   public mutating func handleReceived(
     _ id: ConnectionID, _ bytes: RawSpan, at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {
@@ -88,6 +91,7 @@ extension GossipMachine {
     noteFreshBroadcasts(at: now, above: above)
   }
 
+  /// A stream ended before its message was complete, so its exchange or ping has failed. Ignores unknown streams.
   public mutating func handleDisconnected(
     _ id: ConnectionID, _ end: StreamEnd, at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {

@@ -84,6 +84,8 @@ public struct GossipMachine {
 
   static let logModule = "nomad"
 
+  /// Without a `cipher`, gossip is not encrypted. Precondition: the name is not empty, and name and metadata are within
+  /// `GossipLimits`.
   public init(
     configuration: GossipConfiguration, cipher: (any PacketCipher)? = nil, at now: Instant, effects: inout Effects
   ) {
@@ -118,6 +120,7 @@ public struct GossipMachine {
   var poolSize: Int { ring.count }
   var isLargePool: Bool { poolSize > configuration.smallPoolMaximum }
 
+  /// Our own record.
   public var local: NodeRecord { nodes[localID] }
 
   /// True while this stream belongs to the machine.

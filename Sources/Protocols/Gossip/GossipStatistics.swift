@@ -46,6 +46,7 @@ public struct GossipStatistics: Hashable, Sendable {
   public internal(set) var exchangesRefused: UInt64 = 0
   public internal(set) var probesSucceeded: UInt64 = 0
   public internal(set) var probesFailed: UInt64 = 0
+  /// How often we contradicted a claim about ourselves.
   public internal(set) var refutations: UInt64 = 0
   /// Suspicions started, by our own probes or by reports from others.
   public internal(set) var suspicions: UInt64 = 0
@@ -53,13 +54,17 @@ public struct GossipStatistics: Hashable, Sendable {
   public internal(set) var datagramVerdicts: UInt64 = 0
   /// Time to the direct ack of the last probe that got one. `roundTripSum` adds up all of them.
   public internal(set) var lastRoundTrip = Interval.zero
+  /// The total of the measured round trips; divide by `roundTrips` for the mean.
   public internal(set) var roundTripSum = Interval.zero
+  /// Number of measurements in `roundTripSum`.
   public internal(set) var roundTrips: UInt64 = 0
   private var drops = InlineCounters()
 
   public init() {}
 
+  /// Number of drops for one cause.
   public subscript(cause: DropCause) -> UInt64 { drops.values[cause.rawValue] }
+  /// Number of drops for all causes together.
   public var dropped: UInt64 { drops.values.reduce(0, &+) }
 
   mutating func count(_ cause: DropCause) { drops.values[cause.rawValue] &+= 1 }

@@ -24,6 +24,7 @@ public enum GossipTiming {
     return max(minimum, .milliseconds(Int64(1000 * seconds + 1e-6)))
   }
 
+  /// Time between state exchanges: `base` up to `threshold` nodes, and one more `base` for each doubling beyond.
   public static func pushPullInterval(base: Interval, threshold: Int, nodes n: Int) -> Interval {
     guard n > threshold else { return base }
     return base * (Logarithm.binaryCeiling(n) - Logarithm.binaryCeiling(threshold) + 1)

@@ -27,11 +27,13 @@ public struct NameTable<Record: NameTableRecord> {
   /// The ID at a position in that order.
   public func id(at position: Int) -> Int { Int(order[position]) }
 
+  /// The record with an ID that is in use. Its name must not be changed through this.
   public subscript(id: Int) -> Record {
     _read { yield records[id] }
     _modify { yield &records[id] }
   }
 
+  /// The ID of the record with this name, or nil if there is none.
   public func find(_ name: RawSpan) -> Int? {
     let position = lowerBound(name)
     guard position < order.count else { return nil }
@@ -72,6 +74,7 @@ public struct NameTable<Record: NameTableRecord> {
     return id
   }
 
+  /// Frees the ID for reuse. Precondition: it is in use.
   public mutating func remove(_ id: Int) {
     let position = lowerBound(records[id].name.bytes)
     precondition(position < order.count && order[position] == Int32(id))

@@ -8,6 +8,7 @@ public struct NodeRecord: NameTableRecord, Sendable {
   /// Encoded tags.
   public internal(set) var metadata: [UInt8]
   public internal(set) var versions: ProtocolVersions
+  /// The node's own counter that orders the claims about it; it raises it to refute one.
   public internal(set) var incarnation: UInt32
   public internal(set) var state: NodeState
   /// When `state` last changed.
@@ -44,6 +45,7 @@ public struct NodeRecord: NameTableRecord, Sendable {
   /// The name as text, for log lines.
   public var displayName: String { name.bytes.text() }
 
+  /// The placeholder in a free slot of the table: dead, and with an empty name.
   public static var vacant: NodeRecord {
     NodeRecord(
       name: [], address: SocketAddress(.any4, port: 0), metadata: [], versions: .nomad, incarnation: 0, state: .dead,

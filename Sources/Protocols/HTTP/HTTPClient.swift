@@ -15,6 +15,7 @@ public struct HTTPClient {
     case truncated
   }
 
+  /// `maximumBodyBytes` limits the body of one response; the default is 256 MiB.
   public init(maximumBodyBytes: Int = 256 << 20) {
     var limits = HTTPBodyLimits()
     limits.ordinaryBytes = maximumBodyBytes

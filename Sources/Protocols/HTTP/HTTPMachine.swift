@@ -32,6 +32,7 @@ public struct HTTPLimits: Hashable, Sendable {
   public var answerBytesPerSecond = 16 << 10
   /// After this time, a body must keep arriving at `bodyBytesPerSecond`.
   public var bodyGrace = Interval.seconds(10)
+  /// The slowest average rate at which a body may arrive after `bodyGrace`. Must be positive.
   public var bodyBytesPerSecond = 1024
 
   public init() {}
@@ -61,8 +62,10 @@ public struct HTTPMachine {
   /// Open connections.
   public var connectionCount: Int { connections.count }
 
+  /// In no particular order.
   public var openConnections: [ConnectionID] { Array(connections.keys) }
 
+  /// Whether the connection was accepted and the machine has not dropped it since.
   public func isOpen(_ id: ConnectionID) -> Bool { connections.keys.contains(id) }
 
   /// The body of the answer when an address has too many connections, beginning as in newer versions of Nomad.

@@ -14,6 +14,7 @@ public enum HTTPMethod: String, Hashable, Sendable {
   /// A method that the parser knows (WebDAV and the like) but no endpoint accepts.
   case other = "OTHER"
 
+  /// Case-sensitive; an unknown name becomes `.other`.
   public init(name: String) { self = HTTPMethod(rawValue: name) ?? .other }
 }
 
@@ -61,10 +62,12 @@ public struct HTTPRequest: Hashable, Sendable {
   public var query: HTTPQuery
   public var headers: [HTTPHeader]
   public var body: [UInt8]
+  /// The address of the peer that sent the request.
   public var remote: SocketAddress
   /// The caller has shown a certificate of our CA.
   public var isCertified = false
 
+  /// Splits `target` into path and query; throws if it is malformed.
   public init(
     method: HTTPMethod, target: String, headers: [HTTPHeader] = [], body: [UInt8] = [],
     remote: SocketAddress = SocketAddress(.loopback, port: 0)

@@ -2,6 +2,7 @@ import Base
 
 /// A response with its whole body.
 public struct HTTPResponse: Hashable, Sendable {
+  /// The status code, such as 200.
   public var status: Int
   /// Without `Content-Length` and `Connection`, which the machine adds.
   public var headers: [HTTPHeader]

@@ -31,6 +31,7 @@ struct HTTPTarget {
 
 /// The decoded parameters of a query string, in order.
 public struct HTTPQuery: Hashable, Sendable {
+  /// One `name=value` pair, decoded.
   public struct Item: Hashable, Sendable {
     public var name: String
     public var value: String

@@ -19,13 +19,18 @@ public struct WebSocket: Sendable {
 
   /// Why a WebSocket is closed (section 7.4).
   public struct Status: Hashable, Sendable {
+    /// The status code of the close frame, as in RFC 6455.
     public let code: UInt16
 
+    /// The connection has served its purpose.
     public static let normal = Status(code: 1000)
+    /// The peer broke the protocol.
     public static let protocolError = Status(code: 1002)
     /// A close frame without content.
     public static let absent = Status(code: 1005)
+    /// A message was against the endpoint's rules, and no more specific code applies.
     public static let policyViolation = Status(code: 1008)
+    /// The server met an unexpected condition.
     public static let internalError = Status(code: 1011)
   }
 

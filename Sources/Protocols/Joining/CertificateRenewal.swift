@@ -36,6 +36,7 @@ public struct CertificateRenewal: Sendable {
     checksAt = now
   }
 
+  /// Whether the connection belongs to a renewal that is under way.
   public func owns(_ id: ConnectionID) -> Bool { dialer?.owns(id) ?? false }
 
   /// When `handleTimeout` must be called next.

@@ -8,7 +8,9 @@ public struct ClusterAuthority: Sendable {
   /// The region for which it acts here. Tokens of one region mean nothing in another, which counts its own uses.
   public let region: String
 
+  /// How long the CA's own certificate is valid: ten years.
   public static let life = Interval.hours(10 * 365 * 24)
+  /// How long an agent's certificate is valid: two weeks.
   public static let certificateLife = Interval.hours(14 * 24)
   /// Certificates begin this much earlier, for machines whose clocks are behind.
   public static let clockTolerance = Interval.hours(1)

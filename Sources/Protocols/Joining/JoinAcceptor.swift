@@ -53,7 +53,9 @@ public struct JoinAcceptor: Sendable {
     var deadline: Instant
   }
 
+  /// With this many joining connections open, further ones are refused.
   public static let connectionsMax = 1024
+  /// The same limit for one address, where an IPv6 /64 counts as one.
   public static let connectionsPerAddressMax = 16
   /// From the handshake to the end of the request.
   public static let requestTime = Interval.seconds(5)
@@ -74,11 +76,13 @@ public struct JoinAcceptor: Sendable {
     self.founderUses = founderUses
   }
 
+  /// Whether the events of this connection must be passed to this machine.
   public func owns(_ id: ConnectionID) -> Bool { connections[id] != nil }
 
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? { connections.isEmpty ? nil : connections.values.map(\.deadline).min() }
 
+  /// Returns the events since the last call, oldest first, and forgets them.
   public mutating func takeEvents() -> [Event] {
     defer { events = [] }
     return events
@@ -98,6 +102,7 @@ public struct JoinAcceptor: Sendable {
     connections[id] = Connection(from: from, sessionSecret: sessionSecret, deadline: now + Self.requestTime)
   }
 
+  /// Takes a chunk of any size. A complete request is a renewal if it carries a certificate, and otherwise a join.
   public mutating func handleReceived(
     _ id: ConnectionID, _ bytes: RawSpan, in cluster: Cluster, at now: Moment, effects: inout Effects
   ) {
@@ -140,8 +145,10 @@ public struct JoinAcceptor: Sendable {
     }
   }
 
+  /// Forgets the connection; an unknown one is ignored.
   public mutating func handleDisconnected(_ id: ConnectionID) { forget(id) }
 
+  /// Aborts the connections whose deadline has passed.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     for id in connections.filter({ $0.value.deadline <= now }).keys.sorted() {
       forget(id)

@@ -65,6 +65,7 @@ public struct JoinDialer: Sendable {
   /// The server that is being asked, or that has answered.
   public var server: SocketAddress? { position < servers.count ? servers[position] : nil }
 
+  /// Whether this is the connection to the server that is being asked now.
   public func owns(_ id: ConnectionID) -> Bool { connection == id }
 
   /// When `handleTimeout` must be called next.
@@ -98,6 +99,7 @@ public struct JoinDialer: Sendable {
     }
   }
 
+  /// Takes a chunk of the reply. A valid grant or a final refusal sets `outcome`; otherwise the next server is asked.
   public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {
     guard case .asking(id, var frame, let until) = state else { return }
     do throws(JoinFailure) {
@@ -116,6 +118,7 @@ public struct JoinDialer: Sendable {
     }
   }
 
+  /// Moves on to the next server if this was the connection to the current one.
   public mutating func handleDisconnected(_ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects)
   {
     guard owns(id) else { return }
@@ -138,6 +141,7 @@ public struct JoinDialer: Sendable {
     }
   }
 
+  /// Gives up on a silent server, or starts the next round after a pause. Does nothing before `deadline`.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     guard let deadline, deadline <= now else { return }
     guard case .pausing = state else {

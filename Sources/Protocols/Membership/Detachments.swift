@@ -17,10 +17,12 @@ public struct Detachments: Hashable, Sendable {
 
   public init() {}
 
+  /// Whether no region is detached now; records of earlier commands may remain.
   public var isEmpty: Bool { !verdicts.values.contains { $0.isDetached } }
   /// Sorted.
   public var regions: [String] { verdicts.filter { $0.value.isDetached }.keys.sorted() }
 
+  /// Whether the latest command for this region detached it.
   public func contains(_ region: String) -> Bool { verdicts[region]?.isDetached ?? false }
 
   /// Records a command. Returns false if it changes nothing.

@@ -22,18 +22,24 @@ public struct MembershipConfiguration: Sendable {
   /// Whether to rejoin the members recorded before a graceful leave after a restart.
   public var rejoinAfterLeave = false
 
+  /// The longest wait for each of our leave messages to be gossiped.
   public var broadcastTimeout: Interval = .seconds(5)
   /// Minimum time between our leave intent and memberlist's own leave message. A peer that gets the latter first takes
   /// it for a failure, and datagrams can overtake each other.
   public var leaveIntentLeadTime: Interval = .milliseconds(200)
+  /// How long we stay after our leave messages, so that they can spread.
   public var leavePropagateDelay: Interval = .seconds(1)
+  /// Time between checks for failed and departed members that can be forgotten.
   public var reapInterval: Interval = .seconds(15)
+  /// Time between attempts to reach a failed member.
   public var reconnectInterval: Interval = .seconds(30)
   /// How long a failed member is remembered.
   public var reconnectTimeout: Interval = .hours(72)
   /// How long a member that left is remembered.
   public var tombstoneTimeout: Interval = .hours(24)
+  /// How long a join or leave intent is kept for a member that we do not know yet.
   public var recentIntentTimeout: Interval = .minutes(5)
+  /// A query waits this many gossip intervals times `ceil(log10(members + 1))` for responses.
   public var queryTimeoutMultiplier = 16
   /// If set, a keyring change is confirmed only after `MembershipMachine.keyringStored`.
   public var awaitsKeyringStorage = false
@@ -54,6 +60,7 @@ public struct MembershipConfiguration: Sendable {
   public var rejoinDelays: [Interval] = [
     .milliseconds(200), .milliseconds(500), .seconds(1), .seconds(2), .seconds(4), .seconds(8), .seconds(15),
   ]
+  /// After this many rounds, rejoining the members of the snapshot is given up.
   public var maximumRejoinRounds = 20
   /// Members of the snapshot to dial in one round.
   public var maximumRejoinMembers = 16

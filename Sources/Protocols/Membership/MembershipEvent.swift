@@ -9,6 +9,7 @@ public struct JoinID: Hashable, Sendable {
 
 /// The result for one address of a `join`.
 public struct JoinOutcome: Hashable, Sendable {
+  /// Whether the address was joined, and why not.
   public enum Result: Hashable, Sendable {
     /// State was exchanged and merged; `nodes` is the number of entries in the peer's list.
     case joined(nodes: Int)
@@ -30,6 +31,7 @@ public struct JoinOutcome: Hashable, Sendable {
     self.result = result
   }
 
+  /// True only for `.joined`; reaching our own address is no success.
   public var isSuccess: Bool {
     switch result {
     case .joined: true
@@ -108,6 +110,7 @@ public struct KeyringResult: Hashable, Sendable {
   public var remarks: [String: String] = [:]
   /// In the order in which they were first reported.
   public var keys: [Tally] = []
+  /// For each key, how many members reported it as their primary one.
   public var primaryKeys: [Tally] = []
 
   /// True if every live member reported success.

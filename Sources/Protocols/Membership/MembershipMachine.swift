@@ -80,6 +80,7 @@ public struct MembershipMachine {
     (0..<serf.members.count).map { serf.members[serf.members.id(at: $0)].member }
   }
 
+  /// The member with this name in any status, or nil if none is remembered.
   public func member(named name: String) -> Member? {
     let bytes = Array(name.utf8)
     return serf.members.find(bytes.bytes).map { serf.members[$0].member }
@@ -138,6 +139,7 @@ public struct MembershipMachine {
 
   // MARK: External events
 
+  /// Processes one UDP packet from the gossip port.
   public mutating func handleDatagram(
     _ bytes: RawSpan, from peer: SocketAddress, at now: Instant, effects: inout Effects
   ) {
@@ -145,17 +147,20 @@ public struct MembershipMachine {
     afterCall(at: now, effects: &effects)
   }
 
+  /// Starts reading an inbound gossip stream, or aborts it if a limit is reached.
   public mutating func handleAccepted(
     _ id: ConnectionID, from peer: SocketAddress, at now: Instant, effects: inout Effects
   ) {
     gossip.handleAccepted(id, from: peer, at: now, effects: &effects)
   }
 
+  /// One of our dials has succeeded: sends the state or ping that it was made for.
   public mutating func handleConnected(_ id: ConnectionID, at now: Instant, effects: inout Effects) {
     gossip.handleConnected(id, at: now, above: &serf, effects: &effects)
     afterCall(at: now, effects: &effects)
   }
 
+  /// Takes a chunk of any size from a gossip stream.
   public mutating func handleReceived(
     _ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects
   ) {
@@ -163,6 +168,7 @@ public struct MembershipMachine {
     afterCall(at: now, effects: &effects)
   }
 
+  /// A gossip stream has ended or a dial has failed; a join that waited for it fails.
   public mutating func handleDisconnected(
     _ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects
   ) {
@@ -170,6 +176,7 @@ public struct MembershipMachine {
     afterCall(at: now, effects: &effects)
   }
 
+  /// Does what is due: gossip's timers, expiring queries, reaping, reconnecting, rejoining and recording the clocks.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     gossip.handleTimeout(at: now, above: &serf, effects: &effects)
     serf.pruneDue(now: now, effects: &effects)

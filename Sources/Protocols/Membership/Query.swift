@@ -10,6 +10,7 @@ public struct Query: Sendable {
   public var nodes: [String] = []
   /// Only members whose tags match all of these patterns respond.
   public var tags: [(name: String, pattern: String)] = []
+  /// Asks every member to confirm receipt, apart from any answer.
   public var wantsAcknowledgements = false
   /// Number of members that forward a copy of each response, for networks that lose packets.
   public var relayFactor: UInt8 = 0
@@ -55,6 +56,7 @@ public struct ReceivedQuery: Hashable, Sendable {
 public struct QueryResult: Hashable, Sendable {
   /// Number of members that received it, if acknowledgements were requested.
   public var acknowledgements: Int
+  /// Number of responses, not counting acknowledgements.
   public var answers: Int
 
   public init(acknowledgements: Int = 0, answers: Int = 0) {

@@ -8,6 +8,7 @@ public struct ClusterMismatch: Hashable, Sendable {
   /// The RPC addresses that its servers advertise.
   public var servers: [SocketAddress]
 
+  /// The key in the MessagePack map of a request or reply.
   public static let field: StaticString = "ClusterID"
   private static let prefix = "the node belongs to another cluster than this one:"
 

@@ -30,6 +30,7 @@ public struct RPCConfiguration: Hashable, Sendable {
   public var streamsPerSession = RPCConfiguration.callsPerSession + 2 * StreamLimits().total
   /// Of these, the ones that streaming RPCs never take, so that heartbeats and reports always have room.
   public static let callsPerSession = 4096
+  /// Setting it recomputes `streamsPerSession`.
   public var streams = StreamLimits() {
     // Both ends of a session open them.
     didSet { streamsPerSession = Self.callsPerSession + 2 * streams.total }

@@ -108,6 +108,7 @@ public enum RPCFailure: Error, Hashable, Sendable {
 /// traffic allocates nothing, and the machine may be called while the batch is read.
 public struct RPCEventBatch: Sendable {
   public internal(set) var events: [RPCEvent] = []
+  /// The bytes that the ranges in `events` refer to.
   public internal(set) var arena: [UInt8] = []
 
   static let keptArenaBytes = 1 << 20

@@ -39,6 +39,8 @@ extension RPCMachine {
     call(named: method.name, overSession: session, deadline: deadline, at: now, effects: &effects, body: body)
   }
 
+  /// Calls a method over an existing session; `body` appends the encoded request. Never dials: the call fails with
+  /// `.noStream` if the session is gone or draining, and with `.tooManyCalls` at `maximumCalls`.
   public mutating func call(
     named name: String, overSession session: SessionID, deadline: Instant, at now: Instant, effects: inout Effects,
     body: (inout [UInt8]) -> Void

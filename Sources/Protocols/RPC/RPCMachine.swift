@@ -47,13 +47,16 @@ public struct RPCMachine: Sendable {
     swap(&batch, &pending)
   }
 
+  /// Whether `takeEvents` has anything to hand out.
   public var hasEvents: Bool { !pending.isEmpty }
 
   /// When `handleTimeout` should be called; may be earlier than anything is due.
   public var deadline: Instant? { timers.next }
 
+  /// Whether the events of this connection must be passed to this machine.
   public func owns(_ id: ConnectionID) -> Bool { slots[id] != nil }
 
+  /// Accepted and dialed connections together.
   public var connectionCount: Int { connections.count }
 
   /// The peer's address as seen by the connection; nil if the session is over.

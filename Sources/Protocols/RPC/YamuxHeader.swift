@@ -3,10 +3,12 @@ import MessagePack
 
 /// The 12-byte header of every yamux frame. Only data frames are followed by a payload.
 public struct YamuxHeader: Hashable, Sendable {
+  /// The frame type; the raw value is the header's second byte.
   public enum Kind: UInt8, Sendable {
     case data, windowUpdate, ping, goAway
   }
 
+  /// The 16 flag bits of a frame: SYN, ACK, FIN and RST in the yamux specification.
   public struct Flags: OptionSet, Hashable, Sendable {
     public let rawValue: UInt16
     @inlinable public init(rawValue: UInt16) { self.rawValue = rawValue }
@@ -45,6 +47,7 @@ public struct YamuxHeader: Hashable, Sendable {
       kind, flags: Flags(rawValue: bytes.uint16(at: 2)), stream: bytes.uint32(at: 4), length: bytes.uint32(at: 8))
   }
 
+  /// Appends the 12 bytes, big-endian, beginning with version 0.
   public func encode(into bytes: inout [UInt8]) {
     bytes.append(bigEndian: UInt16(kind.rawValue))
     bytes.append(bigEndian: flags.rawValue)

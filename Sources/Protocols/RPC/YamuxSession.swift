@@ -12,7 +12,9 @@ public struct YamuxSession: Sendable {
   public static let initialWindow = 262_144
   /// Maximum number of our streams that the peer has not acknowledged; the same as in Go.
   public static let maximumUnacknowledged = 256
+  /// A ping is sent after this long without receiving anything.
   public static let keepaliveInterval = Interval.seconds(30)
+  /// The session fails if a ping is not answered within this time.
   public static let keepaliveTimeout = Interval.seconds(10)
   /// Streams that may exist at once in one session, opened by either side. Further ones from the peer are reset.
   public let maximumStreams: Int
@@ -253,6 +255,7 @@ public struct YamuxSession: Sendable {
     return find(stream) == nil
   }
 
+  /// Whether the session still tracks a stream with this ID.
   public func contains(_ stream: UInt32) -> Bool { find(stream) != nil }
 
   /// The owner's tag of the stream at a position in `0 ..< streamCount`, in order of the IDs.

@@ -35,6 +35,7 @@ extension RaftNode {
   /// Disk directives. Take all of them and carry them out strictly in order.
   public var storage: [StorageDirective] { machine.storage }
 
+  /// Returns the pending disk directives in order and forgets them. Call it when the disk is idle.
   public mutating func takeStorage() -> [StorageDirective] {
     if machine.storage.isEmpty { return [] }
     defer { machine.storage.removeAll(keepingCapacity: true) }

@@ -52,11 +52,13 @@ public struct RaftNode {
     transport.handleAccepted(id, from: peer, at: now, effects: &effects)
   }
 
+  /// A dial to a peer has succeeded.
   public mutating func handleConnected(_ id: ConnectionID, at now: Instant, effects: inout Effects) {
     transport.handleConnected(id, at: now, effects: &effects)
     settle(at: now, effects: &effects)
   }
 
+  /// Takes a chunk of any size from a Raft connection, and processes the requests or replies that it completes.
   public mutating func handleReceived(
     _ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects
   ) {
@@ -64,6 +66,7 @@ public struct RaftNode {
     settle(at: now, effects: &effects)
   }
 
+  /// A Raft connection has ended or a dial has failed; the requests that waited on it fail.
   public mutating func handleDisconnected(
     _ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects
   ) {
@@ -71,6 +74,7 @@ public struct RaftNode {
     settle(at: now, effects: &effects)
   }
 
+  /// Runs the timers that are due: first those of the connections, then Raft's own.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     transport.handleTimeout(at: now, effects: &effects)
     settle(at: now, effects: &effects)
@@ -78,6 +82,7 @@ public struct RaftNode {
     settle(at: now, effects: &effects)
   }
 
+  /// When to call `handleTimeout` next; nil if no timer runs.
   public var deadline: Instant? { earliest(machine.deadline, transport.deadline) }
 
   // MARK: Commands
@@ -177,8 +182,10 @@ public struct RaftNode {
 
   // MARK: Outputs
 
+  /// The pending events; reading them does not drain them.
   public var events: [RaftEvent] { machine.events }
 
+  /// Returns the events since the last call, oldest first, and forgets them.
   public mutating func takeEvents() -> [RaftEvent] {
     defer { machine.events.removeAll(keepingCapacity: true) }
     return machine.events
@@ -213,10 +220,12 @@ public struct RaftNode {
   public var cluster: String? { machine.cluster }
   public var role: RaftRole { machine.role }
   public var term: Term { machine.term }
+  /// Nil while no leader is known.
   public var leader: RaftLeader? { machine.leader }
   public var lastLogIndex: LogIndex { machine.log.lastIndex }
   public var lastLogTerm: Term { machine.log.lastTerm }
   public var firstLogIndex: LogIndex { machine.log.firstIndex }
+  /// The highest index known to be committed.
   public var commitIndex: LogIndex { machine.commitIndex }
   /// Last index that was put into `events`. Only the owner knows how far it has applied them.
   public var deliveredIndex: LogIndex { machine.deliveredIndex }
@@ -226,7 +235,9 @@ public struct RaftNode {
   package func entry(at index: LogIndex) -> LogEntry? {
     machine.log.entries(from: index, through: index, count: 1, bytes: .max).first
   }
+  /// The last index that the latest snapshot covers; 0 if there is none.
   public var snapshotIndex: LogIndex { machine.log.snapshotIndex }
+  /// The term of the last log entry that the snapshot covers.
   public var snapshotTerm: Term { machine.log.snapshotTerm }
   /// True if a peer needs a snapshot before it can receive entries again.
   public var isSnapshotAwaited: Bool { machine.leadership.peers.contains { $0.state == .awaitingSnapshot } }
@@ -242,7 +253,9 @@ public struct RaftNode {
   public var isContradicted: Bool { machine.isContradicted }
   /// The configuration in effect, which may not be committed yet.
   public var configuration: RaftConfiguration { machine.history.latest }
+  /// The index of the log entry that set `configuration`.
   public var configurationIndex: LogIndex { machine.history.latestIndex }
+  /// The configuration in force at `commitIndex`; a later one may be in the log already.
   public var committedConfiguration: RaftConfiguration { machine.history.item(at: machine.commitIndex).configuration }
   /// No term, no log, no snapshot.
   public var isPristine: Bool { machine.isPristine }
@@ -253,6 +266,7 @@ public struct RaftNode {
 
   /// The timeouts currently in effect, which may be longer than the configured ones.
   public var heartbeatTimeout: Interval { machine.pace.heartbeatTimeout }
+  /// The current value, which grows if peers or the disk are slow; see `RaftPace`.
   public var electionTimeout: Interval { machine.pace.electionTimeout }
 
   /// Time since we last heard from the leader; zero on the leader itself, `nil` if there never was one.

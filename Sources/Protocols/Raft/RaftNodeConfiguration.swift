@@ -16,6 +16,7 @@ public struct RaftNodeConfiguration: Hashable, Sendable {
   /// Deviations for simulations; a server never sets this.
   package var deviations = Deviations()
 
+  /// `multiplier` is the setting `raft_multiplier`, which scales the timings.
   public init(
     id: String, address: String, protocolVersion: Int64 = 3, multiplier: Int = 1, limits: RaftLimits = RaftLimits(),
     standsLast: Bool = false
@@ -66,6 +67,7 @@ public struct RaftTimings: Hashable, Sendable {
 
   /// First delay after a failed exchange; doubles up to `retryDelayMax`.
   public var retryDelayMin = Interval.milliseconds(10)
+  /// The longest delay before a failed exchange is tried again.
   public var retryDelayMax = Interval.milliseconds(500)
   /// Delay between the first attempts of servers that bootstrap together; the one with the lowest ID goes first.
   public var campaignStagger = Interval.milliseconds(150)
@@ -101,6 +103,7 @@ public struct RaftLimits: Hashable, Sendable {
   public var entriesPerDelivery = 1024
   /// Durable entries, and their bytes, to keep in memory.
   public var cachedEntries = 512
+  /// Size to which the entries in memory are trimmed once they reach twice as much.
   public var cachedBytes = 4 << 20
   /// Largest snapshot accepted from a leader, in bytes.
   public var snapshotBytes = RaftWire.maximumSnapshotBytes

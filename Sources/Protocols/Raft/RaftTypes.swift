@@ -1,13 +1,16 @@
 import Base
 import MessagePack
 
+/// A server's part in the current term. A pre-candidate asks whether it could win before it raises the term.
 public enum RaftRole: String, Hashable, Sendable {
   case follower, preCandidate, candidate, leader
 }
 
+/// The server that a node takes for the leader.
 public struct RaftLeader: Hashable, Sendable {
   /// Empty if the leader is an older server and not in our configuration.
   public var id: String
+  /// The Raft address, `ip:port`.
   public var address: String
 
   public init(id: String, address: String) {
@@ -18,7 +21,9 @@ public struct RaftLeader: Hashable, Sendable {
 
 /// When a peer last answered, and when it last failed to.
 public struct RaftContact: Hashable, Sendable {
+  /// Nil if the peer has never answered.
   public var answeredAt: Instant?
+  /// Nil if no exchange has failed.
   public var failedAt: Instant?
 
   public init() {}
@@ -38,9 +43,13 @@ public struct HardState: Hashable, Sendable {
 
 /// What a snapshot covers. The state itself is opaque here.
 public struct SnapshotMetadata: Hashable, Sendable {
+  /// The index of the last log entry that the snapshot covers.
   public var index: LogIndex
+  /// The term of the last log entry that the snapshot covers.
   public var term: Term
+  /// The servers as of the snapshot's last entry.
   public var configuration: RaftConfiguration
+  /// The index of the log entry that set `configuration`.
   public var configurationIndex: LogIndex
   /// See `RaftNode.cluster`: the snapshot keeps it when the first entry is gone.
   public var cluster: String?
@@ -73,6 +82,7 @@ public struct RaftRestoredState: Hashable, Sendable {
   }
 }
 
+/// Why a node refuses a command or cannot start.
 public enum RaftError: Error, Hashable, Sendable {
   case notLeader
   case leadershipTransferInProgress
@@ -109,6 +119,7 @@ public enum RaftError: Error, Hashable, Sendable {
   }
 }
 
+/// How the stored log and snapshot are unusable.
 public enum RaftDamage: Hashable, Sendable {
   /// Entries between the snapshot and the log are missing.
   case gapAfterSnapshot
@@ -131,6 +142,7 @@ public enum StorageDirective: Hashable, Sendable {
   /// Delete all entries up to and including the index.
   case compact(StorageTicket, through: LogIndex)
 
+  /// What to pass to `storageCompleted` when the directive has been carried out.
   public var ticket: StorageTicket {
     switch self {
     case .write(let ticket, _): ticket
@@ -142,6 +154,7 @@ public enum StorageDirective: Hashable, Sendable {
 
 /// One atomic change: first the hard state, then the truncation, then the entries.
 public struct LogWrite: Hashable, Sendable {
+  /// Nil if term and vote are unchanged.
   public var hardState: HardState?
   /// Delete this entry and everything after it.
   public var truncateFrom: LogIndex?
@@ -165,6 +178,7 @@ public struct LogWrite: Hashable, Sendable {
   }
 }
 
+/// The outcome of one `StorageDirective`.
 public enum StorageResult: Hashable, Sendable {
   case done
   /// The text is for the operator. After a failed write, the node no longer takes part.
@@ -201,14 +215,18 @@ public enum RaftEvent: Hashable, Sendable {
 /// Replication state of one peer, for operators.
 public struct RaftPeerProgress: Hashable, Sendable {
   public var id: String
+  /// The Raft address, `ip:port`.
   public var address: String
   public var isVoter: Bool
+  /// The highest index known to be replicated on the peer.
   public var matchIndex: LogIndex
+  /// The index of the next entry to send to the peer.
   public var nextIndex: LogIndex
   /// Time since the peer last answered anything.
   public var lastContact: Interval
 }
 
+/// A change to one server of the configuration.
 public enum RaftConfigurationChange: Hashable, Sendable {
   /// Adds a voter, promotes a non-voter, or changes the address of a voter.
   case addVoter(RaftServer)

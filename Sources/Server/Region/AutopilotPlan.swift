@@ -5,8 +5,10 @@ import Wire
 /// One server of the Raft configuration as the leader sees it.
 public struct ServerHealth: Hashable, Sendable {
   public var server: RaftServer
+  /// What gossip says about the server; nil if gossip does not show it.
   public var entry: ServerEntry?
   public var isLeader: Bool
+  /// Time since the server last answered the leader: zero for the leader itself, an hour if unknown.
   public var lastContact: Interval
   public var lastIndex: LogIndex
   public var isHealthy: Bool

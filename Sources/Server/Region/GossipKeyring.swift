@@ -24,9 +24,13 @@ public struct GossipKeyring: PacketCipher {
     }
   }
 
+  /// The raw keys, primary first; never empty.
   public var keys: [[UInt8]] { ring.map(\.key) }
+  /// Bytes that `seal` adds: version, nonce and tag.
   public var overhead: Int { Self.prefixBytes + AESGCM.tagBytes }
 
+  /// Encrypts the bytes from `start` in place under the primary key. If that fails, they are removed and nothing takes
+  /// their place.
   public mutating func seal(_ buffer: inout [UInt8], from start: Int, header: RawSpan, label: RawSpan) {
     let plain = buffer.bytes(start..<buffer.count).copy()
     buffer.removeSubrange(start...)
@@ -39,6 +43,7 @@ public struct GossipKeyring: PacketCipher {
     buffer.append(contentsOf: sealed)
   }
 
+  /// Tries every key, and accepts version 0 (padded) and version 1. False if none decrypts the message.
   public mutating func open(_ sealed: RawSpan, header: RawSpan, label: RawSpan, into plain: inout [UInt8]) -> Bool {
     guard sealed.byteCount >= overhead, sealed.byte(at: 0) <= 1 else { return false }
     let isPadded = sealed.byte(at: 0) == 0
@@ -62,6 +67,7 @@ public struct GossipKeyring: PacketCipher {
     return true
   }
 
+  /// Adds a key at the end unless it is there already. Throws `.badKeyLength` or `.full`.
   public mutating func install(_ key: [UInt8]) throws(KeyringError) {
     guard let cipher = AESGCM(key: key) else { throw .badKeyLength }
     guard !ring.contains(cipher) else { return }
@@ -69,11 +75,13 @@ public struct GossipKeyring: PacketCipher {
     ring.append(cipher)
   }
 
+  /// Makes a key the primary. Throws `.notInstalled`.
   public mutating func use(_ key: [UInt8]) throws(KeyringError) {
     guard let position = ring.firstIndex(where: { $0.key == key }) else { throw .notInstalled }
     ring.insert(ring.remove(at: position), at: 0)
   }
 
+  /// Removes a key; an unknown one is no error. Throws `.isPrimary`.
   public mutating func remove(_ key: [UInt8]) throws(KeyringError) {
     guard ring[0].key != key else { throw .isPrimary }
     ring.removeAll { $0.key == key }

@@ -11,11 +11,13 @@ import Membership
 /// it returns: `.resolve` is answered by `resolved`, and `.join` by `joined` for every address. A round does not wait
 /// long for a silent address: that dial goes on, and later rounds leave the address out until it has ended.
 public struct JoinLoop: Sendable {
+  /// The settings for joining, and the members that the previous run knew.
   public struct Configuration: Hashable, Sendable {
     /// Whether there is anything to resolve: `retry_join` or `start_join` entries, kept by the shell.
     public var hasEntries = false
     /// `start_join`: the first round decides, and failing it ends the agent.
     public var firstRoundIsFatal = false
+    /// `retry_interval`: the pause that attempts back off to.
     public var retryInterval = Interval.seconds(30)
     /// 0: forever. K: the agent exits after K intervals without a success.
     public var retryMax = 0
@@ -25,6 +27,7 @@ public struct JoinLoop: Sendable {
     public init() {}
   }
 
+  /// What the owner must do next; see the calling order of `JoinLoop`.
   public enum Directive: Hashable, Sendable {
     case resolve
     case join([SocketAddress])
@@ -67,6 +70,7 @@ public struct JoinLoop: Sendable {
   public private(set) var hasSucceeded = false
   private var lastFailure = "no address has answered"
 
+  /// The first round is due at once. With no entries and no remembered members, the loop starts out stopped.
   public init(configuration: Configuration, own: [SocketAddress], foundsAlone: Bool = false, at now: Instant) {
     self.configuration = configuration
     self.foundsAlone = foundsAlone
@@ -77,6 +81,7 @@ public struct JoinLoop: Sendable {
     addresses.replace(with: configuration.remembered, names: [], at: now)
   }
 
+  /// When to call `poll` next; nil while names are being resolved or the loop is stopped.
   public var deadline: Instant? {
     switch state {
     case .waiting(let until), .joining(_, let until): until

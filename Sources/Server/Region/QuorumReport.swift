@@ -4,6 +4,7 @@ import Wire
 
 /// Explains why there is no leader, or reports health if there is one. Needs no quorum.
 public struct QuorumReport: Hashable, Sendable {
+  /// One server's line in the report.
   public struct Server: Hashable, Sendable {
     public var name: String
     public var id: String
@@ -11,6 +12,7 @@ public struct QuorumReport: Hashable, Sendable {
     /// Gossip status, or `unknown` for a Raft peer that gossip does not show.
     public var status: String
     public var isVoter: Bool
+    /// The server's `bootstrap_expect`.
     public var expect: Int
     /// What stands in the way, if anything.
     public var note: String
@@ -18,11 +20,15 @@ public struct QuorumReport: Hashable, Sendable {
 
   /// Raft address, empty when none is known.
   public var leader: String
+  /// Our current Raft term.
   public var term: UInt64
+  /// Our own `bootstrap_expect`.
   public var expected: Int
   /// Alive servers of the region, our own one included.
   public var present: Int
+  /// Number of voters in the Raft configuration.
   public var voters: Int
+  /// Number of voters that make a quorum; 0 while there is no configuration.
   public var needed: Int
   public var servers: [Server]
   /// One sentence.
@@ -32,6 +38,7 @@ public struct QuorumReport: Hashable, Sendable {
 }
 
 extension RegionMachine {
+  /// Built anew on each read, from what this server knows by itself.
   public var quorumReport: QuorumReport {
     let configuration = raft.configuration
     let alive = directory.localAlive

@@ -31,17 +31,22 @@ public struct RegionConfiguration: Sendable {
   public var isVoter = true
   /// Votes, and leads only while no other server can.
   public var isWitness = false
+  /// The setting `raft_protocol`.
   public var raftProtocol: Int = 3
+  /// The setting `raft_multiplier`, which scales Raft's timers.
   public var raftMultiplier: Int = 1
   public var raftLimits = RaftLimits()
   /// Written by the first leader; the replicated settings apply from then on.
   public var autopilot = AutopilotConfiguration()
   /// Port of the gossip listener, which replaces a missing one in messages of other members.
   public var gossipBindPort: UInt16?
+  /// The setting `rejoin_after_leave`: rejoin the previous members even after a graceful leave.
   public var rejoinAfterLeave = false
   /// Other regions whose servers may be in the pool; nil: all.
   public var federation: [String]?
+  /// The setting `redundancy_zone`; empty if there is none.
   public var redundancyZone: String = ""
+  /// The setting `upgrade_version`; empty if there is none.
   public var upgradeVersion: String = ""
   public var join = JoinLoop.Configuration()
   /// Nil: gossip is not encrypted.
@@ -49,6 +54,7 @@ public struct RegionConfiguration: Sendable {
 
   /// What a simulation does differently; empty in a real server.
   package var deviations = Deviations()
+  /// The clock for timing metrics; the default measures nothing.
   public var stopwatch = Stopwatch()
 
   public init(
@@ -64,7 +70,9 @@ public struct RegionConfiguration: Sendable {
     self.rpcAdvertise = rpcAdvertise
   }
 
+  /// The name in the gossip pool: `<server>.<region>`.
   public var gossipName: String { serverName + "." + name }
+  /// The host advertised for gossip with the port advertised for RPC, which is how peers derive it.
   public var raftAddress: SocketAddress { SocketAddress(gossipAdvertise.host, port: rpcAdvertise.port) }
   /// The server's ID under Raft protocol 3, its address under protocol 2.
   public var raftID: String { raftProtocol >= 3 ? id : "\(raftAddress)" }

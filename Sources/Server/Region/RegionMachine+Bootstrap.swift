@@ -40,6 +40,7 @@ extension RegionMachine {
     return nil
   }
 
+  /// Gives the bootstrap machine the current view, and logs its standing if that changed.
   public mutating func updateBootstrapView(_ effects: inout Effects) {
     guard !bootstrap.isFinished else { return }
     bootstrap.update(view: bootstrapView, at: now.instant, random: &effects.random)

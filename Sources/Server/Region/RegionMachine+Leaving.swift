@@ -23,6 +23,7 @@ extension RegionMachine {
       + "would lose its leader for good; start the others, or remove those that are lost, first"
   }
 
+  /// Whether an orderly leave is under way.
   public var isLeaving: Bool { leaving.isUnderWay }
 
   /// Leaves the cluster permanently. Ends with `.left`.

@@ -18,6 +18,7 @@ public struct RegionMachine {
   public static let protocolVersion = 1
 
   public let configuration: RegionConfiguration
+  /// The owner sets it before passing anything to the machine.
   public var now: Moment
   public internal(set) var membership: MembershipMachine
   public var raft: RaftNode
@@ -140,6 +141,7 @@ public struct RegionMachine {
     membership.handleAccepted(id, from: from, at: now.instant, effects: &effects)
   }
 
+  /// Passes a successful dial to Raft if it owns the connection, and otherwise to gossip.
   public mutating func handleConnected(_ id: ConnectionID, effects: inout Effects) {
     if raft.owns(id) {
       raft.handleConnected(id, at: now.instant, effects: &effects)
@@ -148,6 +150,7 @@ public struct RegionMachine {
     }
   }
 
+  /// Passes the bytes to Raft if it owns the connection, and otherwise to gossip.
   public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, effects: inout Effects) {
     if raft.owns(id) {
       raft.handleReceived(id, bytes, at: now.instant, effects: &effects)
@@ -156,6 +159,7 @@ public struct RegionMachine {
     }
   }
 
+  /// Passes the end of a connection to Raft if it owns it, and otherwise to gossip.
   public mutating func handleDisconnected(_ id: ConnectionID, _ end: StreamEnd, effects: inout Effects) {
     if raft.owns(id) {
       raft.handleDisconnected(id, end, at: now.instant, effects: &effects)
@@ -187,6 +191,7 @@ public struct RegionMachine {
 
   // MARK: Time
 
+  /// Runs what is due at `now`: gossip, Raft, bootstrap, joining, leaving and the leader's duties.
   public mutating func handleTimeout(_ effects: inout Effects) {
     let instant = now.instant
     if membership.deadline.isDue(at: instant) { membership.handleTimeout(at: instant, effects: &effects) }
@@ -213,12 +218,14 @@ public struct RegionMachine {
     drainMembership(&effects) || drainBootstrap(&effects)
   }
 
+  /// Returns the events since the last call, oldest first, and forgets them.
   public mutating func takeEvents() -> [RegionEvent] {
     if events.isEmpty { return [] }
     defer { events = [] }
     return events
   }
 
+  /// Returns the requests to send to other servers, oldest first, and forgets them.
   public mutating func takeQueries() -> [RegionQuery] {
     if queries.isEmpty { return [] }
     defer { queries = [] }

@@ -71,6 +71,7 @@ public enum RegionEvent: Sendable {
 
 /// A request to another server over RPC. The answer goes to `handleAnswer` with the same purpose.
 public struct RegionQuery: Sendable {
+  /// Why the request is made, which decides who gets the answer.
   public enum Purpose: Hashable, Sendable {
     case bootstrap(BootstrapCallID)
     case identity(IdentityClaim)
@@ -84,6 +85,7 @@ public struct RegionQuery: Sendable {
   public var method: RPCMethod
   public var address: SocketAddress
   public var timeout: Interval
+  /// The request, encoded as MessagePack.
   public var body: [UInt8]
 }
 

@@ -18,6 +18,7 @@ public struct ServerDirectory: Sendable {
 
   public init(ownRegion: String) { self.ownRegion = ownRegion }
 
+  /// The server with this gossip name (`<server>.<region>`), in any region and status.
   public subscript(name: String) -> ServerEntry? {
     let position = self.position(of: name)
     return position < all.count && all[position].gossipName == name ? all[position] : nil
@@ -37,6 +38,7 @@ public struct ServerDirectory: Sendable {
     return true
   }
 
+  /// Removes the server with this gossip name; false if there was none.
   @discardableResult
   public mutating func remove(_ name: String) -> Bool {
     let position = self.position(of: name)
@@ -81,6 +83,7 @@ public struct ServerDirectory: Sendable {
     return full.isEmpty ? members : full
   }
 
+  /// The alive servers of a region; empty if the region is unknown.
   public func alive(inRegion region: String) -> [ServerEntry] {
     region == ownRegion ? localAlive : all.filter { $0.region == region && $0.status == .alive }
   }
@@ -96,6 +99,8 @@ public struct ServerDirectory: Sendable {
     all.contains { $0.address.host == host || $0.clientAddress.host == host }
   }
 
+  /// The server of our own region with this ID, if any.
   public func server(id: String) -> ServerEntry? { local.first { $0.id == id } }
+  /// The server of our own region with this Raft address, if any.
   public func server(address: SocketAddress) -> ServerEntry? { local.first { $0.address == address } }
 }

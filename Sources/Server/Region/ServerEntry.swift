@@ -4,6 +4,7 @@ import Wire
 
 /// What the gossip tags of one member say, if it is a Nomad server.
 public struct ServerEntry: Hashable, Sendable {
+  /// The member's status in gossip.
   public enum Status: String, Hashable, Sendable {
     case alive, leaving, left, failed
   }
@@ -12,14 +13,21 @@ public struct ServerEntry: Hashable, Sendable {
   public var gossipName: String
   public var gossipAddress: SocketAddress
   public var status: Status
+  /// The tag `id`, or `unknown` without one.
   public var id: String
+  /// The tag `region`; empty without one.
   public var region: String
+  /// The tag `dc`; empty without one.
   public var datacenter: String
+  /// The tag `build`: a version, beginning with a digit.
   public var build: String
+  /// The tag `raft_vsn`; 0 without one.
   public var raftVersion: Int
   /// 0 when not announced.
   public var expect: Int
+  /// Whether the tag `bootstrap` is present.
   public var bootstrapsAlone: Bool
+  /// Whether the tag `nonvoter` is absent. It does not say whether Raft has made the server a voter.
   public var isVoter: Bool
   /// Tag `witness`: it votes but does not serve clients.
   public var isWitness: Bool
@@ -40,6 +48,7 @@ public struct ServerEntry: Hashable, Sendable {
     case tag(String)
   }
 
+  /// Throws if `role` is not `nomad`, if `port` or `build` is missing or invalid, or if a numeric tag is no number.
   public init(
     name: String, gossipAddress: SocketAddress, tags: SerfTags, status: Status
   ) throws(Refusal) {
@@ -76,6 +85,7 @@ public struct ServerEntry: Hashable, Sendable {
   /// A Nomad server. They know jobs and all else that a region may hold.
   public var isNomad: Bool { nomaddVersion == 0 }
 
+  /// The ID in the Raft configuration: `id` from Raft protocol 3 on, and the address before that.
   public var raftID: String { raftVersion >= 3 ? id : "\(address)" }
 
   /// Starts like a version: digits, then a dot or the end.

@@ -14,9 +14,14 @@ public struct DryRunSnapshot<Base: SchedulerSnapshot>: SchedulerSnapshot {
   public var settings: SchedulerSettings { base.settings }
   public var fleet: Fleet { base.fleet }
 
+  /// The substituted job for its own key, and the stored job for any other.
   public func job(_ key: JobKey) -> Job? { key == job.key ? job : base.job(key) }
+  /// The stored allocations, unaffected by the substitution.
   public func allocations(of job: JobKey) -> [Allocation] { base.allocations(of: job) }
+  /// The stored allocations, unaffected by the substitution.
   public func allocations(on node: RecordID<NodeProfile>) -> [Allocation] { base.allocations(on: node) }
+  /// The stored deployment, unaffected by the substitution.
   public func latestDeployment(of job: JobKey) -> Deployment? { base.latestDeployment(of: job) }
+  /// The stored evaluation, unaffected by the substitution.
   public func evaluation(_ id: EvaluationID) -> Evaluation? { base.evaluation(id) }
 }

@@ -4,6 +4,7 @@
 /// whole data centre, so the tally only picks who gives way once the resource runs out; it is not a limit before that.
 public struct AddressTally: Sendable {
   private var amounts: [IPAddress: Int] = [:]
+  /// The sum over all addresses.
   public private(set) var total = 0
 
   public init() {}
@@ -11,6 +12,7 @@ public struct AddressTally: Sendable {
   /// Number of addresses that hold anything.
   public var holders: Int { amounts.count }
 
+  /// What the address holds, together with the rest of its /64; 0 if nothing.
   public subscript(_ host: IPAddress) -> Int { amounts[host.network] ?? 0 }
 
   /// A negative amount returns what was held.

@@ -1,5 +1,6 @@
 /// CRC-32/IEEE, used in the checksum wrapper of a packet.
 public enum CRC32 {
+  /// The checksum as zlib and Go's `crc32.ChecksumIEEE` compute it.
   public static func checksum(_ bytes: RawSpan) -> UInt32 {
     let tables = tables
     var crc: UInt32 = 0xFFFF_FFFF

@@ -4,8 +4,11 @@
 /// years that begin on 1 March, so that a leap day is the last day of its year.
 public struct CalendarTime: Hashable, Sendable {
   public var year: Int
+  /// 1 to 12.
   public var month: Int
+  /// The day of the month, from 1.
   public var day: Int
+  /// 0 to 23.
   public var hour: Int
   public var minute: Int
   public var second: Int
@@ -74,6 +77,7 @@ public struct CalendarTime: Hashable, Sendable {
     return Int(shifted - floorDivide(shifted, 7) * 7)
   }
 
+  /// 28 to 31, counting leap years; January is month 1.
   public static func daysInMonth(_ year: Int, _ month: Int) -> Int {
     switch month {
     case 2: (year % 4 == 0 && year % 100 != 0) || year % 400 == 0 ? 29 : 28

@@ -33,16 +33,19 @@ public struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
 
   public init() {}
 
+  /// Number of keys with a deadline; stale entries do not count.
   @inlinable public var count: Int { timers.count }
   @inlinable public var isEmpty: Bool { timers.isEmpty }
 
   /// Entries in memory, stale ones included: at most twice `count` plus `spare`.
   @inlinable public var entryCount: Int { heap.count }
+  /// Number of heap entries tolerated beyond twice `count` before the stale ones are removed.
   public static var spare: Int { 64 }
 
   /// When to call `popDue` next. May be earlier than the first deadline, never later.
   @inlinable public var next: Instant? { heap.first?.at }
 
+  /// The key's deadline, or nil if it has none.
   @inlinable public subscript(key: Key) -> Instant? { timers[key]?.deadline }
 
   /// Reserves memory for `count` keys, so that no later call has to move them all.
@@ -66,6 +69,7 @@ public struct DeadlineQueue<Key: Hashable & Sendable>: Sendable {
     removeStaleEntries()
   }
 
+  /// Cancels the key's deadline, if it has one.
   @inlinable public mutating func remove(_ key: Key) {
     if timers.removeValue(forKey: key) != nil { removeStaleEntries() }
   }

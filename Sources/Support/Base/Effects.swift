@@ -8,6 +8,7 @@ public struct Effects: Sendable {
   public var log: LogSink
   public var random: RandomSource
 
+  /// Equal seeds give equal random numbers. Lines below `minimumLogLevel` are not recorded.
   public init(seed: UInt64, minimumLogLevel: LogLevel = .info) {
     random = RandomSource(seed: seed)
     log = LogSink(minimum: minimumLogLevel)

@@ -21,8 +21,10 @@ public struct EventQueue<Event> {
 
   public init() {}
 
+  /// The time of the event that `pop` would return; nil if the queue is empty.
   @inlinable public var nextTime: Instant? { heap.first?.time }
 
+  /// Schedules an event behind all others of the same time.
   @inlinable public mutating func push(_ event: Event, at time: Instant) {
     let slot = freeSlots.popLast() ?? slots.count
     if slot == slots.count { slots.append(event) } else { slots[slot] = event }
@@ -30,6 +32,7 @@ public struct EventQueue<Event> {
     heap.insert(Entry(time, counter, slot))
   }
 
+  /// Removes and returns the earliest event; nil if the queue is empty.
   @inlinable public mutating func pop() -> Event? {
     guard let slot = heap.popFirst()?.slot else { return nil }
     freeSlots.append(slot)

@@ -27,6 +27,7 @@ public struct FairQueue<Key: Hashable, Item> {
     return true
   }
 
+  /// Removes the oldest item of the lane whose turn it is; nil if all lanes are empty.
   public mutating func popFirst() -> Item? {
     guard let key = order.popFirst(), var lane = lanes.removeValue(forKey: key), let first = lane.items.popFirst()
     else { return nil }

@@ -5,10 +5,13 @@ public struct Heap<Element: Comparable> {
   public init() {}
 
   @inlinable public var count: Int { elements.count }
+  /// The least element; nil if the heap is empty.
   @inlinable public var first: Element? { elements.first }
 
+  /// Allocates room for `count` elements in total.
   @inlinable public mutating func reserve(_ count: Int) { elements.reserveCapacity(count) }
 
+  /// Adds an element in logarithmic time; duplicates are kept.
   @inlinable public mutating func insert(_ element: Element) {
     elements.append(element)
     var child = elements.count - 1
@@ -18,6 +21,7 @@ public struct Heap<Element: Comparable> {
     }
   }
 
+  /// Removes and returns the least element in logarithmic time; nil if the heap is empty.
   @discardableResult @inlinable public mutating func popFirst() -> Element? {
     guard !elements.isEmpty else { return nil }
     elements.swapAt(0, elements.count - 1)

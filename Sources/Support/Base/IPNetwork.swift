@@ -3,6 +3,7 @@ public struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
   private let base: IPAddress
   private let prefixLength: Int
 
+  /// Nil unless the text is `address/length` with a length that fits the address. Host bits may be set.
   public init?(_ text: String) {
     guard let slash = text.firstIndex(of: "/"), let address = IPAddress(text[..<slash]),
       let length = Int(text[text.index(after: slash)...]), length >= 0, length <= address.networkBytes.count * 8
@@ -13,6 +14,7 @@ public struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
 
   public var description: String { "\(base)/\(prefixLength)" }
 
+  /// Whether the address has the network's prefix; always false for an address of the other family.
   public func contains(_ address: IPAddress) -> Bool {
     let (bytes, base) = (address.networkBytes, base.networkBytes)
     guard bytes.count == base.count else { return false }

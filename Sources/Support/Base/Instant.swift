@@ -6,6 +6,7 @@ public struct Instant: Comparable, Hashable, Sendable {
 
   @inlinable public init(nanoseconds: Int64) { self.nanoseconds = nanoseconds }
 
+  /// The zero of the clock.
   public static let start = Instant(nanoseconds: 0)
   /// Later than any instant a clock can return; stands for "no deadline" in comparisons.
   public static let distantFuture = Instant(nanoseconds: .max)
@@ -18,16 +19,19 @@ public struct Instant: Comparable, Hashable, Sendable {
     return Instant(nanoseconds: overflow ? (b.nanoseconds > 0 ? .max : .min) : sum)
   }
 
+  /// The instant that is `b` earlier; saturates.
   @inlinable public static func - (a: Instant, b: Interval) -> Instant {
     let (difference, overflow) = a.nanoseconds.subtractingReportingOverflow(b.nanoseconds)
     return Instant(nanoseconds: overflow ? (b.nanoseconds > 0 ? .min : .max) : difference)
   }
 
+  /// The time from `b` to `a`, negative if `a` is earlier; saturates.
   @inlinable public static func - (a: Instant, b: Instant) -> Interval {
     let (difference, overflow) = a.nanoseconds.subtractingReportingOverflow(b.nanoseconds)
     return Interval(nanoseconds: overflow ? (a > b ? .max : .min) : difference)
   }
 
+  /// Moves the instant later by `b`; saturates.
   @inlinable public static func += (a: inout Instant, b: Interval) { a = a + b }
 }
 

@@ -7,11 +7,17 @@ public struct Interval: Comparable, Hashable, Sendable {
 
   public static let zero = Interval(nanoseconds: 0)
 
+  /// Exactly `n` nanoseconds; `n` may be negative.
   @inlinable public static func nanoseconds(_ n: Int64) -> Interval { Interval(nanoseconds: n) }
+  /// Saturates at about 292 years in either direction.
   @inlinable public static func microseconds(_ n: Int64) -> Interval { scaled(n, 1_000) }
+  /// Saturates at about 292 years in either direction.
   @inlinable public static func milliseconds(_ n: Int64) -> Interval { scaled(n, 1_000_000) }
+  /// Saturates at about 292 years in either direction.
   @inlinable public static func seconds(_ n: Int64) -> Interval { scaled(n, 1_000_000_000) }
+  /// Saturates at about 292 years in either direction.
   @inlinable public static func minutes(_ n: Int64) -> Interval { scaled(n, 60_000_000_000) }
+  /// Saturates at about 292 years in either direction.
   @inlinable public static func hours(_ n: Int64) -> Interval { scaled(n, 3_600_000_000_000) }
 
   /// Truncates to a whole nanosecond and saturates; NaN counts as zero.
@@ -23,22 +29,28 @@ public struct Interval: Comparable, Hashable, Sendable {
     return Interval(nanoseconds: Int64(nanoseconds))
   }
 
+  /// Including the fraction.
   @inlinable public var seconds: Double { Double(nanoseconds) / 1e9 }
+  /// Including the fraction.
   @inlinable public var milliseconds: Double { Double(nanoseconds) / 1e6 }
 
   @inlinable public static func < (a: Interval, b: Interval) -> Bool { a.nanoseconds < b.nanoseconds }
 
+  /// The sum; saturates instead of overflowing.
   @inlinable public static func + (a: Interval, b: Interval) -> Interval {
     let (sum, overflow) = a.nanoseconds.addingReportingOverflow(b.nanoseconds)
     return Interval(nanoseconds: overflow ? (b.nanoseconds > 0 ? .max : .min) : sum)
   }
 
+  /// The difference, which may be negative; saturates instead of overflowing.
   @inlinable public static func - (a: Interval, b: Interval) -> Interval {
     let (difference, overflow) = a.nanoseconds.subtractingReportingOverflow(b.nanoseconds)
     return Interval(nanoseconds: overflow ? (b.nanoseconds > 0 ? .min : .max) : difference)
   }
 
+  /// The exact multiple; saturates instead of overflowing.
   @inlinable public static func * (a: Interval, b: Int) -> Interval { scaled(a.nanoseconds, Int64(b)) }
+  /// Scales in floating point, so long intervals lose nanoseconds.
   public static func * (a: Interval, b: Double) -> Interval { .seconds(fraction: a.seconds * b) }
   /// Precondition: `b` is not zero.
   @inlinable public static func / (a: Interval, b: Int) -> Interval {

@@ -14,6 +14,7 @@ public struct LogLine: Hashable, Sendable {
   /// In the order given. The formatter quotes values that contain spaces.
   public var fields: [Field]
 
+  /// One `key=value` after the message.
   public struct Field: Hashable, Sendable {
     public var key: String
     public var value: String
@@ -23,7 +24,9 @@ public struct LogLine: Hashable, Sendable {
 /// Where machines put log lines; the shell drains it once per turn. Machines need not check the level first: `log`
 /// evaluates its arguments only when the level is enabled.
 public struct LogSink: Sendable {
+  /// Lines below this level are not recorded.
   public var minimum: LogLevel
+  /// The lines since the last `drain`, oldest first.
   public private(set) var lines: [LogLine] = []
   /// Lines lost because one turn produced more than `maximumLines`; the shell reports the number.
   public private(set) var dropped = 0
@@ -36,6 +39,7 @@ public struct LogSink: Sendable {
 
   public init(minimum: LogLevel = .info) { self.minimum = minimum }
 
+  /// Records a line if its level is enabled. Beyond `maximumLines` it is only counted in `dropped`.
   public mutating func log(
     _ level: LogLevel, _ module: @autoclosure () -> String, _ message: @autoclosure () -> String,
     _ fields: @autoclosure () -> KeyValuePairs<String, String> = [:]
@@ -66,6 +70,7 @@ public struct LogSink: Sendable {
     lines[line].fields.append(LogLine.Field(key: "more_since_last", value: "\(leftOut)"))
   }
 
+  /// Passes each line to `body`, oldest first, then forgets them and resets `dropped`.
   public mutating func drain(_ body: (LogLine) -> Void) {
     for line in lines { body(line) }
     lines.removeAll(keepingCapacity: true)

@@ -25,6 +25,7 @@ public enum StreamEnd: Hashable, Sendable, Error {
 /// The machine appends. When control returns to the shell, it walks `directives`, reads the payloads from `arena` and
 /// calls `removeAll()`.
 public struct Outbox: Sendable {
+  /// One action on the network. Ranges refer to `arena`.
   public enum Directive: Hashable, Sendable {
     case datagram(to: SocketAddress, payload: Range<Int>)
     /// Dial; answered by `connected` or `disconnected` with this ID. `within` limits the dial, not the stream.
@@ -45,6 +46,7 @@ public struct Outbox: Sendable {
   }
 
   public private(set) var directives: [Directive] = []
+  /// The payloads that the ranges in `directives` refer to.
   public private(set) var arena: [UInt8] = []
   private var nextConnection: UInt64 = 1
 
@@ -96,14 +98,19 @@ public struct Outbox: Sendable {
     }
   }
 
+  /// Queues bytes on a stream. Large arrays are handed over as they are, and others are copied into the arena.
   public mutating func send(_ id: ConnectionID, bytes: [UInt8]) {
     guard bytes.count <= Self.largeBytes else { return directives.append(.sendLarge(id, bytes)) }
     send(id) { $0.append(contentsOf: bytes) }
   }
 
+  /// Ends the stream after what is queued has been sent. No event follows for this ID.
   public mutating func close(_ id: ConnectionID) { directives.append(.close(id)) }
+  /// Ends the stream at once; queued bytes may be lost. No event follows for this ID.
   public mutating func abort(_ id: ConnectionID) { directives.append(.abort(id)) }
+  /// Stops the delivery of received bytes until `resumeReading`.
   public mutating func pauseReading(_ id: ConnectionID) { directives.append(.pauseReading(id)) }
+  /// Undoes `pauseReading`.
   public mutating func resumeReading(_ id: ConnectionID) { directives.append(.resumeReading(id)) }
 
   /// Called by the shell after it has carried out the directives.

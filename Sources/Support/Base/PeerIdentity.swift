@@ -13,6 +13,7 @@ public struct PeerIdentity: Hashable, Sendable {
 
   public init(names: [String]) { self.names = names }
 
+  /// An identity with the single name that this role has in the region.
   public init(_ role: Role, of region: String) { names = [role.name(in: region)] }
 
   /// Whether it has exactly this role name. Wildcards give no role.

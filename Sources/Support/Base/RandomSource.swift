@@ -18,6 +18,7 @@ public struct RandomSource: RandomNumberGenerator, Sendable {
     state = (split(), split(), split(), split())
   }
 
+  /// The next 64 uniformly distributed bits.
   public mutating func next() -> UInt64 {
     func rotateLeft(_ v: UInt64, _ k: UInt64) -> UInt64 { (v << k) | (v >> (64 - k)) }
     let result = rotateLeft(state.1 &* 5, 7) &* 9

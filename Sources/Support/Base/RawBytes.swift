@@ -6,14 +6,17 @@ extension RawSpan {
     unsafe unsafeLoad(fromByteOffset: offset, as: UInt8.self)
   }
 
+  /// Big-endian, at any alignment. Precondition: both bytes are inside the span.
   @inlinable public func uint16(at offset: Int) -> UInt16 {
     UInt16(bigEndian: unsafe unsafeLoadUnaligned(fromByteOffset: offset, as: UInt16.self))
   }
 
+  /// Big-endian, at any alignment. Precondition: all four bytes are inside the span.
   @inlinable public func uint32(at offset: Int) -> UInt32 {
     UInt32(bigEndian: unsafe unsafeLoadUnaligned(fromByteOffset: offset, as: UInt32.self))
   }
 
+  /// Big-endian, at any alignment. Precondition: all eight bytes are inside the span.
   @inlinable public func uint64(at offset: Int) -> UInt64 {
     UInt64(bigEndian: unsafe unsafeLoadUnaligned(fromByteOffset: offset, as: UInt64.self))
   }
@@ -55,6 +58,7 @@ extension RawSpan {
     return true
   }
 
+  /// Whether both have the same length and the same bytes.
   @inlinable public func equals(_ other: [UInt8]) -> Bool { equals(other.bytes) }
 
   /// The bytes as UTF-8 text. Malformed sequences become U+FFFD, so that names sent by peers can always be shown.

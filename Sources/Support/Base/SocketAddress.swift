@@ -42,8 +42,11 @@ public enum IPAddress: Hashable, Sendable {
   /// `zone` is the interface index of a link-local address, otherwise 0.
   case v6(high: UInt64, low: UInt64, zone: UInt32)
 
+  /// `127.0.0.1`.
   public static let loopback = IPAddress.v4(0x7F00_0001)
+  /// `0.0.0.0`.
   public static let any4 = IPAddress.v4(0)
+  /// `::`.
   public static let any6 = IPAddress.v6(high: 0, low: 0, zone: 0)
 
   /// From 4 or 16 network-order bytes (Go's `net.IP`); an IPv4-mapped address becomes IPv4. `nil` for other lengths.
@@ -79,6 +82,7 @@ public enum IPAddress: Hashable, Sendable {
     }
   }
 
+  /// Whether this is `0.0.0.0` or `::`.
   public var isUnspecified: Bool {
     switch self {
     case .v4(let value): value == 0
@@ -86,6 +90,7 @@ public enum IPAddress: Hashable, Sendable {
     }
   }
 
+  /// Whether this is in `127.0.0.0/8`, or is `::1`.
   public var isLoopback: Bool {
     switch self {
     case .v4(let value): value >> 24 == 127

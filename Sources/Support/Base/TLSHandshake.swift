@@ -17,10 +17,12 @@ public enum TLSHandshake: Hashable, Sendable {
 
   /// The first bytes on the RPC port that ask for `acceptAgent` and `acceptJoiner`.
   public static let agentByte: UInt8 = 0x04
+  /// The first byte of a connection on which a machine asks to join.
   public static let joinerByte: UInt8 = 0x4A
   /// The first byte of a ClientHello.
   public static let recordByte: UInt8 = 0x16
 
+  /// Whether we are the TLS client.
   public var isDialer: Bool {
     switch self {
     case .dialServer, .dialToJoin, .dialHost: true

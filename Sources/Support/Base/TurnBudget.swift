@@ -12,6 +12,7 @@ public struct TurnBudget {
     self.clock = clock
   }
 
+  /// A budget whose clock stands still, so that it never runs out.
   public static var unlimited: TurnBudget { TurnBudget(.seconds(1)) { .start } }
 
   /// For runs that must be repeatable: every request takes the same time.
@@ -30,5 +31,6 @@ public struct TurnBudget {
     return true
   }
 
+  /// Makes the whole budget available again, for the next turn.
   public mutating func renew() { end = nil }
 }

@@ -8,6 +8,7 @@ public struct AESGCM: Hashable, Sendable {
   public static let nonceBytes = 12
   public static let tagBytes = 16
 
+  /// 16, 24 or 32 bytes.
   public let key: [UInt8]
 
   /// Nil unless the key has 16, 24 or 32 bytes (AES-128, -192, -256).

@@ -5,6 +5,7 @@ public struct RSAKey: Hashable, Sendable {
   /// PKCS #1 in DER.
   public let encoded: [UInt8]
 
+  /// Does not check the bytes; a damaged key shows when it is used.
   public init(encoded: [UInt8]) { self.encoded = encoded }
 
   /// A new key of 2048 bits. Takes up to a second.
@@ -44,6 +45,7 @@ public struct RSAKey: Hashable, Sendable {
     return signatures
   }
 
+  /// Whether `signature` is this key's signature of `message`; also false if the key is damaged.
   public func hasSigned(_ message: [UInt8], with signature: [UInt8]) -> Bool {
     guard let key = unsafe load() else { return false }
     defer { unsafe EVP_PKEY_free(key) }

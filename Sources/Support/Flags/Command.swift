@@ -34,12 +34,14 @@ public struct Command: Sendable {
     self.options = options
   }
 
+  /// Whether the word is `-h` or `-help`, with one dash or two.
   public static func isHelp(_ word: String) -> Bool { ["-h", "-help", "--help", "--h"].contains(word) }
 
   func option(_ name: some StringProtocol) -> Option? {
     options.first { $0.name == name || $0.aliases.contains(String(name)) }
   }
 
+  /// The usage line, the description, then the general options and the command's own. Hidden options are left out.
   public var helpText: String {
     var text = "Usage: \(name)" + (usage.isEmpty ? "" : " " + usage) + "\n\n" + Self.block(help, indentation: "  ")
     let title = name.split(separator: " ").dropFirst().map { $0.prefix(1).uppercased() + $0.dropFirst() + " " }.joined()

@@ -72,12 +72,19 @@ public struct Flags: Sendable {
 
   // MARK: Values
 
+  /// Whether the option was on the command line; a default does not count.
   public func isGiven(_ name: String) -> Bool { given[name] != nil }
+  /// The last value or the default as a truth value; false if there is neither.
   public func bool(_ name: String) -> Bool { Bool(word: string(name)) ?? false }
+  /// Every value given, in order; the default is not included.
   public func strings(_ name: String) -> [String] { given[name] ?? [] }
+  /// The last value given, or the default, or the empty string.
   public func string(_ name: String) -> String { given[name]?.last ?? command.option(name)?.defaultValue ?? "" }
+  /// The last value or the default as a number; 0 if there is neither.
   public func integer(_ name: String) -> Int { Int(string(name)) ?? 0 }
+  /// The last value or the default as a number; 0 if there is neither.
   public func decimal(_ name: String) -> Double { Double(string(name)) ?? 0 }
+  /// The last value or the default, read as a Go duration such as `1m30s`; zero if there is neither.
   public func duration(_ name: String) -> Interval { GoDuration.parse(string(name)) ?? .zero }
 
   /// For options where "not given" has its own meaning: `flags.ifGiven("seed", flags.integer) ?? random`.

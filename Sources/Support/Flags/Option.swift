@@ -2,6 +2,7 @@ import Base
 
 /// One option of a command. Parsing, help, completion and error messages are all derived from it.
 public struct Option: Sendable {
+  /// The values that an option accepts.
   public enum Kind: Sendable {
     /// On or off. Never consumes the next argument.
     case `switch`
@@ -35,12 +36,14 @@ public struct Option: Sendable {
   public let defaultValue: String?
   /// One or two sentences. Options without help work but are not listed anywhere.
   public let help: String
+  /// Other names for the same option.
   public var aliases: [String] = []
   public var use = Use.honoured
   public var isRequired = false
   /// Shared by all commands of a program; help texts list these separately.
   public var isGeneral = false
 
+  /// `value` is the placeholder in the help; for a choice, its words are shown instead.
   public init(
     _ name: String, _ kind: Kind, _ value: String, default defaultValue: String? = nil, _ help: String,
     aliases: [String] = [], use: Use = .honoured, isRequired: Bool = false

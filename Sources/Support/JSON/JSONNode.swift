@@ -72,6 +72,7 @@ public struct JSONMistake: Error, Hashable, Sendable {
     case end
   }
 
+  /// What should have been at that place.
   public let expected: Expected
   /// Of the byte that does not fit; the size of the text if that ends too early.
   public let offset: Int

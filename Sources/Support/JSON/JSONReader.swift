@@ -9,6 +9,7 @@ public enum JSONError: Error, Hashable, Sendable {
   case invalid(UInt8, context: String)
   case tooDeep
 
+  /// The message in Go's words, such as `unexpected EOF`.
   public var text: String {
     switch self {
     case .empty: "EOF"

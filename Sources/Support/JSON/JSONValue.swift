@@ -15,9 +15,13 @@ public enum JSONValue: Hashable, Sendable {
     if case .object(let object) = self { object[name] } else { nil }
   }
 
+  /// Nil for any other kind of value; nothing is converted.
   public var string: String? { if case .string(let text) = self { text } else { nil } }
+  /// Nil for any other kind of value; nothing is converted.
   public var bool: Bool? { if case .bool(let flag) = self { flag } else { nil } }
+  /// Nil for any other kind of value; nothing is converted.
   public var array: [JSONValue]? { if case .array(let elements) = self { elements } else { nil } }
+  /// Nil for any other kind of value; nothing is converted.
   public var object: JSONObject? { if case .object(let object) = self { object } else { nil } }
   public var isNull: Bool { self == .null }
 
@@ -31,6 +35,7 @@ public enum JSONValue: Hashable, Sendable {
     }
   }
 
+  /// Nil unless this is a whole, non-negative number that fits.
   public var unsigned: UInt64? {
     switch self {
     case .integer(let value): UInt64(exactly: value)
@@ -47,6 +52,7 @@ public enum JSONValue: Hashable, Sendable {
     return Double(whole) == value ? whole : nil
   }
 
+  /// Any kind of number, rounded if it is a large integer; nil for other values.
   public var number: Double? {
     switch self {
     case .integer(let value): Double(value)
@@ -59,6 +65,7 @@ public enum JSONValue: Hashable, Sendable {
 
 /// The members of a JSON object, in order.
 public struct JSONObject: Hashable, Sendable {
+  /// One name with its value.
   public struct Member: Hashable, Sendable {
     public var name: String
     public var value: JSONValue

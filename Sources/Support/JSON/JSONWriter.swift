@@ -2,6 +2,7 @@
 ///
 /// As in Nomad's output, `<`, `>` and `&` are not escaped, and floats always have a decimal point.
 public struct JSONWriter: Sendable {
+  /// The UTF-8 text written so far.
   public private(set) var bytes: [UInt8]
   /// Indents with 4 spaces per level and writes `": "` between name and value.
   private let isPretty: Bool
@@ -9,6 +10,7 @@ public struct JSONWriter: Sendable {
   private var isFirst = true
   private var followsName = false
 
+  /// `pretty` adds line breaks and indentation. `capacity` is in bytes and is no limit.
   public init(pretty: Bool = false, reserving capacity: Int = 256) {
     isPretty = pretty
     bytes = []
@@ -23,9 +25,13 @@ public struct JSONWriter: Sendable {
 
   // MARK: Structure
 
+  /// Writes `{`. Follow it with a `name` and a value for each member, then `endObject`.
   public mutating func beginObject() { begin(0x7B) }
+  /// Writes the `}` of the innermost open object.
   public mutating func endObject() { end(0x7D) }
+  /// Writes `[`. Follow it with the elements, then `endArray`.
   public mutating func beginArray() { begin(0x5B) }
+  /// Writes the `]` of the innermost open array.
   public mutating func endArray() { end(0x5D) }
 
   /// The name of the next value; only inside an object.
@@ -37,6 +43,7 @@ public struct JSONWriter: Sendable {
     followsName = true
   }
 
+  /// Writes a member's name and the colon. The text is not escaped.
   public mutating func name(_ text: StaticString) {
     separate()
     bytes.append(0x22)
@@ -49,14 +56,18 @@ public struct JSONWriter: Sendable {
 
   // MARK: Values
 
+  /// Writes `null` as the next value.
   public mutating func null() { literal("null") }
+  /// Writes `true` or `false` as the next value.
   public mutating func write(_ flag: Bool) { literal(flag ? "true" : "false") }
 
+  /// Writes a string, quoted and escaped.
   public mutating func write(_ text: some StringProtocol) {
     separate()
     quote(text.utf8)
   }
 
+  /// Writes an integer in decimal, with all its digits.
   public mutating func write(_ value: some FixedWidthInteger) {
     separate()
     bytes.append(contentsOf: String(value).utf8)
@@ -68,6 +79,7 @@ public struct JSONWriter: Sendable {
     bytes.append(contentsOf: (value.isFinite ? value : 0).description.utf8)
   }
 
+  /// Writes a whole tree, with the members of objects in their order.
   public mutating func write(_ value: JSONValue) {
     switch value {
     case .null: null()

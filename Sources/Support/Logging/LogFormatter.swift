@@ -2,6 +2,7 @@ import Base
 
 /// Turns log lines into bytes, in the two formats Nomad has.
 public struct LogFormatter: Sendable {
+  /// Plain text, or one JSON object for each line.
   public enum Form: Hashable, Sendable {
     /// `2026-01-02T03:04:05.678Z [INFO]  nomad.raft: election won: term=2 tally=2`
     case text

@@ -68,6 +68,7 @@ public struct LogPrinter: ~Copyable {
     flush()
   }
 
+  /// Writes the buffer out and empties it. What cannot be written is added to `lostBytes`.
   public mutating func flush() {
     guard !buffer.isEmpty else { return }
     var offset = 0

@@ -14,14 +14,17 @@ public struct GoTime: Hashable, Sendable {
 
   /// Seconds from the year 1 to 1970.
   public static let unixEpoch: Int64 = 62_135_596_800
+  /// Go's zero time: the start of the year 1, in UTC.
   public static let zero = GoTime(seconds: 0, nanoseconds: 0)
 
+  /// `seconds` count from the year 1. `zoneMinutes` is the offset east of UTC, where -1 stands for UTC itself.
   public init(seconds: Int64, nanoseconds: UInt32, zoneMinutes: Int16 = -1) {
     self.seconds = seconds
     self.nanoseconds = nanoseconds
     self.zoneMinutes = zoneMinutes
   }
 
+  /// The same moment, in UTC.
   public init(_ wall: WallTime) {
     self.init(seconds: wall.unixSeconds + Self.unixEpoch, nanoseconds: UInt32(wall.nanosecondOfSecond))
   }

@@ -47,8 +47,12 @@ extension MessagePackReader {
 }
 
 extension MessagePackPatch {
+  /// Replaces or adds a field with an unsigned integer.
   public mutating func set(_ key: String, unsigned value: UInt64) { set(key) { $0.pack(unsigned: value) } }
+  /// Replaces or adds a field with a signed integer.
   public mutating func set(_ key: String, signed value: Int64) { set(key) { $0.pack(signed: value) } }
+  /// Replaces or adds a field with a string.
   public mutating func set(_ key: String, text: String) { set(key) { $0.pack(text) } }
+  /// Replaces or adds a field with bytes that must be exactly one MessagePack value; they are not checked.
   public mutating func set(_ key: String, encoded: [UInt8]) { set(key) { $0.append(contentsOf: encoded) } }
 }

@@ -19,10 +19,13 @@ public struct MessagePackReader: ~Escapable {
   @_lifetime(copy bytes)
   public init(_ bytes: RawSpan) { input = ByteReader(bytes) }
 
+  /// Starts reading `offset` bytes into the input.
   @_lifetime(copy bytes)
   public init(_ bytes: RawSpan, at offset: Int) { input = ByteReader(bytes, at: offset) }
 
+  /// The position of the next byte, counted from the start of the input.
   public var offset: Int { input.offset }
+  /// Number of bytes not read yet.
   public var remaining: Int { input.remaining }
   public var isAtEnd: Bool { input.isAtEnd }
 
@@ -118,7 +121,9 @@ public struct MessagePackReader: ~Escapable {
     }
   }
 
+  /// Reads a string or binary value as text; nil reads as empty.
   public mutating func readString() throws(WireError) -> String { try readRaw().text() }
+  /// Reads a string or binary value and copies its bytes; nil reads as empty.
   public mutating func readByteArray() throws(WireError) -> [UInt8] { try readRaw().copy() }
 
   // MARK: Containers
@@ -208,6 +213,7 @@ public struct MessagePackReader: ~Escapable {
   }
 }
 
+/// The family of an encoded value, whatever its width. `raw` covers both strings and binary.
 public enum MessagePackKind: Hashable, Sendable {
   case `nil`, bool, integer, float, raw, array, map, ext
 }

@@ -5,7 +5,9 @@ import Base
 ///
 /// An extension of `[UInt8]`, so that messages can be encoded straight into an `Outbox` arena.
 extension [UInt8] {
+  /// Appends the single byte 0xC0.
   public mutating func packNil() { append(0xC0) }
+  /// Appends one byte: 0xC3 for true, 0xC2 for false.
   public mutating func pack(_ value: Bool) { append(value ? 0xC3 : 0xC2) }
 
   /// An unsigned Go integer: fixint, cc, cd, ce, cf.
@@ -46,16 +48,19 @@ extension [UInt8] {
     }
   }
 
+  /// Appends a float 64, even if the value is whole.
   public mutating func pack(_ value: Double) {
     append(0xCB)
     append(bigEndian: value.bitPattern)
   }
 
+  /// Appends a float 32.
   public mutating func pack(_ value: Float) {
     append(0xCA)
     append(bigEndian: value.bitPattern)
   }
 
+  /// Appends the nanoseconds as a signed integer, like Go's `time.Duration`.
   public mutating func pack(_ value: Interval) { pack(signed: value.nanoseconds) }
 
   /// String literals use the overload for `StaticString`, which allocates no string.
@@ -65,16 +70,19 @@ extension [UInt8] {
     append(contentsOf: text.utf8)
   }
 
+  /// Appends a literal as a raw string, without making a `String`.
   public mutating func pack(_ text: StaticString) {
     packRawHeader(text.utf8CodeUnitCount)
     text.withUTF8Buffer { unsafe append(contentsOf: $0) }
   }
 
+  /// Appends the bytes as a raw string, with its header.
   public mutating func pack(raw bytes: [UInt8]) {
     packRawHeader(bytes.count)
     append(contentsOf: bytes)
   }
 
+  /// Appends the bytes as a raw string, with its header.
   public mutating func pack(raw bytes: RawSpan) {
     packRawHeader(bytes.byteCount)
     append(contentsOf: bytes)
@@ -85,6 +93,7 @@ extension [UInt8] {
     if let bytes { pack(raw: bytes) } else { packNil() }
   }
 
+  /// Starts a raw string; the caller appends exactly `count` bytes.
   public mutating func packRawHeader(_ count: Int) {
     switch count {
     case 0...31: append(0xA0 | UInt8(count))
@@ -97,6 +106,7 @@ extension [UInt8] {
     }
   }
 
+  /// Starts a map; the caller appends `count` keys, each followed by its value.
   public mutating func packMapHeader(_ count: Int) {
     switch count {
     case 0...15: append(0x80 | UInt8(count))
@@ -109,6 +119,7 @@ extension [UInt8] {
     }
   }
 
+  /// Starts an array; the caller appends `count` values.
   public mutating func packArrayHeader(_ count: Int) {
     switch count {
     case 0...15: append(0x90 | UInt8(count))

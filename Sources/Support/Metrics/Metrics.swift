@@ -3,14 +3,17 @@ import Base
 /// The answer to one request for metrics. Gauges are read from the state when someone asks, so they cost nothing in
 /// between and leave no stale series behind.
 public struct Metrics: Sendable {
+  /// The dimensions that tell apart the entries of one name, in order.
   public typealias Labels = [(key: String, value: String)]
 
+  /// A current level, a running total with its last finished interval, or a series of measurements.
   public enum Value: Sendable {
     case gauge(Double)
     case counter(total: Double, interval: Summary)
     case sample(Series)
   }
 
+  /// One metric with one set of labels.
   public struct Entry: Sendable {
     /// Nomad's name, with dots: `nomad.raft.apply`.
     public let name: String
@@ -19,18 +22,22 @@ public struct Metrics: Sendable {
   }
 
   public var entries: [Entry] = []
+  /// The time of the request, which decides what the last finished interval is.
   public let now: Instant
 
   public init(at now: Instant) { self.now = now }
 
+  /// Adds an entry for a value as it is now.
   public mutating func gauge(_ name: String, _ value: Double, _ labels: Labels = []) {
     entries.append(Entry(name: name, labels: labels, value: .gauge(value)))
   }
 
+  /// Adds an entry for a count as it is now, converted to `Double`.
   public mutating func gauge(_ name: String, _ value: some BinaryInteger, _ labels: Labels = []) {
     gauge(name, Double(value), labels)
   }
 
+  /// Adds an entry without labels: the sum of the series and its last finished interval.
   public mutating func counter(_ name: String, _ series: Series) {
     entries.append(Entry(name: name, labels: [], value: .counter(total: series.sum, interval: series.last(at: now))))
   }
@@ -47,6 +54,7 @@ public struct Metrics: Sendable {
     entries.append(Entry(name: name, labels: labels, value: .counter(total: total, interval: Summary())))
   }
 
+  /// Adds an entry for the distribution of the measurements in a series.
   public mutating func sample(_ name: String, _ series: Series, _ labels: Labels = []) {
     entries.append(Entry(name: name, labels: labels, value: .sample(series)))
   }

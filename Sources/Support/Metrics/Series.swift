@@ -3,11 +3,14 @@ import Base
 /// Events or measurements over time, in constant space. Prometheus wants totals and recent quantiles; Nomad's JSON
 /// format wants the last finished interval.
 public struct Series: Sendable {
+  /// Length of the intervals that Nomad's JSON format reports.
   public static let interval = Interval.seconds(10)
   private static let maximumRecent = 128
   private static let recency = Interval.minutes(1)
 
+  /// Number of values recorded since the start.
   public private(set) var count = 0
+  /// The total of the values recorded since the start.
   public private(set) var sum = 0.0
   private var current = Summary()
   private var previous = Summary()
@@ -61,10 +64,13 @@ public struct Series: Sendable {
 public struct Summary: Hashable, Sendable {
   public private(set) var count = 0
   public private(set) var sum = 0.0
+  /// 0 while `count` is 0.
   public private(set) var minimum = 0.0
+  /// 0 while `count` is 0.
   public private(set) var maximum = 0.0
   /// Sum of squared distances from the mean (Welford's method, which avoids cancellation).
   private var squares = 0.0
+  /// 0 while `count` is 0.
   public private(set) var mean = 0.0
 
   public init() {}

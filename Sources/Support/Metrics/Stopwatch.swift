@@ -16,11 +16,13 @@ public struct Stopwatch: Sendable {
 
   private let clock: (@Sendable () -> Instant)?
 
+  /// Without a clock, nothing is measured.
   public init(clock: (@Sendable () -> Instant)? = nil) { self.clock = clock }
 
   /// Nil without a clock.
   public func start() -> Start? { clock.map { Start(instant: $0()) } }
 
+  /// The time from `start` until now; nil without a start or a clock.
   public func stop(_ start: Start?) -> Lap? {
     guard let start, let clock else { return nil }
     return Lap(start: start.instant, end: clock())
@@ -28,6 +30,7 @@ public struct Stopwatch: Sendable {
 }
 
 extension Series {
+  /// Records the lap's duration at the time of its end; nil records nothing.
   public mutating func record(_ lap: Stopwatch.Lap?) {
     if let lap { record(lap.end - lap.start, at: lap.end) }
   }

@@ -21,6 +21,7 @@ public struct Encoded<Value: WireValue>: WireValue, Hashable, Sendable {
     bytes = packed
   }
 
+  /// Copies the bytes of the next value without decoding them; nil is kept as no bytes.
   @inlinable public init(_ reader: inout MessagePackReader) throws(WireError) { bytes = try reader.readEncoded() ?? [] }
 
   /// Nil for nil.
@@ -28,6 +29,7 @@ public struct Encoded<Value: WireValue>: WireValue, Hashable, Sendable {
     bytes.isEmpty ? nil : try Value(decoding: bytes.bytes)
   }
 
+  /// Appends the stored bytes unchanged, or nil if there are none.
   @inlinable public func pack(into out: inout [UInt8]) {
     if bytes.isEmpty { out.packNil() } else { out.append(contentsOf: bytes) }
   }
@@ -40,7 +42,9 @@ public struct Encoded<Value: WireValue>: WireValue, Hashable, Sendable {
 public struct Untyped: WireValue, Hashable, Sendable {
   /// Nil on the wire.
   public init() {}
+  /// Skips one value of any type.
   public init(_ reader: inout MessagePackReader) throws(WireError) { try reader.skip() }
+  /// Always appends nil.
   public func pack(into out: inout [UInt8]) { out.packNil() }
   public var isEmptyValue: Bool { true }
   public static var shape: Shape { .any }

@@ -4,7 +4,9 @@ import MessagePack
 /// Encoded pairs without a map header: the fields of a record that nobody declared, which are kept so that a record
 /// from a newer server passes through without loss, or the own fields of a reply.
 public struct EncodedFields: Record, Hashable, Sendable {
+  /// Number of pairs in `bytes`.
   public private(set) var count = 0
+  /// Keys and values in turn, as MessagePack.
   public private(set) var bytes: [UInt8] = []
 
   public init() {}

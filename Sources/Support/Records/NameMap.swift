@@ -20,7 +20,9 @@
 
   @inlinable public var isEmpty: Bool { pairs.isEmpty }
   @inlinable public var count: Int { pairs.count }
+  /// In ascending order.
   @inlinable public var names: [String] { pairs.map(\.name) }
+  /// In the order of their names.
   @inlinable public var values: [Value] { pairs.map(\.value) }
 
   /// The same names with other values.
@@ -28,6 +30,7 @@
     NameMap<Other>(sorted: pairs.map { ($0.name, transform($0.value)) })
   }
 
+  /// Found by binary search; nil if the name is absent. Assigning nil removes the name.
   @inlinable public subscript(name: String) -> Value? {
     get {
       let position = position(of: name)
@@ -45,6 +48,7 @@
     }
   }
 
+  /// The value, or the default if the name is absent. Only assigning adds the name.
   @inlinable public subscript(name: String, default value: @autoclosure () -> Value) -> Value {
     get { self[name] ?? value() }
     set { self[name] = newValue }
@@ -64,6 +68,7 @@
 }
 
 extension NameMap: Sequence {
+  /// Visits the pairs in the order of their names.
   @inlinable public func makeIterator() -> IndexingIterator<[(name: String, value: Value)]> { pairs.makeIterator() }
 }
 

@@ -31,15 +31,19 @@ public protocol Record: WireValue {
 }
 
 extension Record {
+  /// By default, no options.
   @inlinable public static var fieldOptions: FieldOptions { [] }
+  /// By default, a record needs no checks or repairs after it was read.
   @inlinable public mutating func finishReading() throws(WireError) {}
 
+  /// Starts from `init()`, reads the declared fields from a map, then calls `finishReading`.
   @inlinable public init(_ reader: inout MessagePackReader) throws(WireError) {
     self.init()
     try Fields.read(&reader) { declare(&$0) }
     try finishReading()
   }
 
+  /// Appends a map of the declared fields.
   @inlinable public func pack(into out: inout [UInt8]) {
     var copy = self
     Fields.write(into: &out, Self.fieldOptions) { copy.declare(&$0) }

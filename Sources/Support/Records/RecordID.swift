@@ -3,7 +3,9 @@ import MessagePack
 
 /// The key of a stored record: a UUID in 16 bytes. `Subject` only keeps the IDs of different records apart.
 public struct RecordID<Subject>: Hashable, Comparable, Sendable, CustomStringConvertible {
+  /// The first eight bytes of the UUID.
   public let high: UInt64
+  /// The last eight bytes of the UUID.
   public let low: UInt64
 
   public init(high: UInt64, low: UInt64) {
@@ -81,11 +83,13 @@ public struct RecordID<Subject>: Hashable, Comparable, Sendable, CustomStringCon
 
 /// Its text on the wire, where the empty string stands for no ID.
 extension RecordID: WireValue {
+  /// Throws `.malformed` unless the value is the text of a UUID.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     guard let id = try Self.readIfPresent(&reader) else { throw .malformed }
     self = id
   }
 
+  /// Nil for the empty string or nil. Throws `.malformed` for other text that is no UUID.
   public static func readIfPresent(_ reader: inout MessagePackReader) throws(WireError) -> Self? {
     let text = try reader.readRaw()
     if text.byteCount == 0 { return nil }
@@ -98,6 +102,7 @@ extension RecordID: WireValue {
     packText(into: &out)
   }
 
+  /// Appends the empty string instead of nil.
   public static func packAbsent(into out: inout [UInt8]) { out.pack("") }
   public static var shape: Shape { .string }
   public static var optionalShape: Shape { .string }

@@ -3,6 +3,7 @@ import MessagePack
 
 /// A Go pointer.
 extension Optional: WireValue where Wrapped: WireValue {
+  /// Nil where the wrapped type reads the value as absent.
   @inlinable public init(_ reader: inout MessagePackReader) throws(WireError) {
     self = try Wrapped.readIfPresent(&reader)
   }
@@ -29,6 +30,7 @@ extension Array: WireValue where Element: WireValue {
 }
 
 extension NameMap: WireValue where Value: WireValue {
+  /// Reads a map with its names in any order; nil reads as empty.
   @inlinable public init(_ reader: inout MessagePackReader) throws(WireError) {
     let count = try reader.readMapHeader()
     var pairs: [(name: String, value: Value)] = []
@@ -57,6 +59,7 @@ extension NameMap: WireValue where Value: WireValue {
 
 /// Written sorted by name, so that the order of a hash table never reaches the wire.
 extension Dictionary: WireValue where Key == String, Value: WireValue {
+  /// Reads a map; of two equal names, the later one wins.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     self.init()
     for _ in 0..<(try reader.readMapHeader()) {
@@ -80,6 +83,7 @@ public struct Pairs<Key: WireValue, Value: WireValue>: WireValue {
 
   @inlinable public init(_ list: [(Key, Value)] = []) { self.list = list }
 
+  /// Reads a map, keeping the order and any repeated keys.
   @inlinable public init(_ reader: inout MessagePackReader) throws(WireError) {
     list = []
     for _ in 0..<(try reader.readMapHeader()) { list.append((try Key(&reader), try Value(&reader))) }

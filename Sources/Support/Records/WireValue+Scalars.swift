@@ -24,6 +24,7 @@ extension Double: WireValue {
 
 /// A number that does not fit is out of range.
 extension WireValue where Self: FixedWidthInteger {
+  /// Reads an integer of any width. Throws `.outOfRange` if it does not fit.
   @inlinable public init(_ reader: inout MessagePackReader) throws(WireError) {
     let value = Self.isSigned ? Self(exactly: try reader.readInt64()) : Self(exactly: try reader.readUInt64())
     guard let value else { throw .outOfRange }
@@ -53,10 +54,12 @@ extension Int: WireValue {
 
 /// `[UInt8]` is Go's `[]byte`: a string in MessagePack, base64 in JSON.
 extension UInt8: WireValue {
+  /// Reads a string or binary value instead of an array.
   public static func readList(_ reader: inout MessagePackReader) throws(WireError) -> [UInt8] {
     try reader.readByteArray()
   }
 
+  /// Appends one raw string instead of an array.
   public static func pack(list: [UInt8], into out: inout [UInt8]) { out.pack(raw: list) }
   public static var listShape: Shape { .base64 }
 }

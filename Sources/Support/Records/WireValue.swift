@@ -45,17 +45,21 @@ extension WireValue {
     return bytes
   }
 
+  /// By default, no value counts as empty.
   @inlinable public var isEmptyValue: Bool { false }
   @inlinable public static var isNilWhenEmpty: Bool { false }
+  /// By default, an absent value is written as nil.
   @inlinable public static func packAbsent(into out: inout [UInt8]) { out.packNil() }
   public static var optionalShape: Shape { .optional(shape) }
   public static var listShape: Shape { .list(shape) }
 
+  /// By default, only nil on the wire stands for an absent value.
   @inlinable public static func readIfPresent(_ reader: inout MessagePackReader) throws(WireError) -> Self? {
     if try reader.readNil() { return nil }
     return try Self(&reader)
   }
 
+  /// By default, a list is read from an array; nil reads as empty.
   @inlinable public static func readList(_ reader: inout MessagePackReader) throws(WireError) -> [Self] {
     let count = try reader.readArrayHeader()
     var list: [Self] = []
@@ -65,6 +69,7 @@ extension WireValue {
     return list
   }
 
+  /// By default, a list is written as an array.
   @inlinable public static func pack(list: [Self], into out: inout [UInt8]) {
     out.packArrayHeader(list.count)
     for element in list { element.pack(into: &out) }
@@ -75,11 +80,13 @@ extension WireValue {
 public protocol WireWord: WireValue, RawRepresentable<String> {}
 
 extension WireWord {
+  /// Throws `.malformed` unless the text is the raw value of a case.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     guard let word = try Self.readIfPresent(&reader) else { throw .malformed }
     self = word
   }
 
+  /// Nil for empty text, unless a case has that raw value. Throws `.malformed` for an unknown word.
   @inlinable public static func readIfPresent(_ reader: inout MessagePackReader) throws(WireError) -> Self? {
     let text = try reader.readString()
     if let word = Self(rawValue: text) { return word }
@@ -89,6 +96,7 @@ extension WireWord {
 
   @inlinable public func pack(into out: inout [UInt8]) { out.pack(rawValue) }
   @inlinable public var isEmptyValue: Bool { rawValue.isEmpty }
+  /// Appends the empty string instead of nil.
   public static func packAbsent(into out: inout [UInt8]) { out.pack("") }
   public static var shape: Shape { .string }
   public static var optionalShape: Shape { .string }

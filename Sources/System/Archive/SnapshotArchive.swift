@@ -23,6 +23,7 @@ public struct SnapshotArchive: Hashable, Sendable {
     self.state = state
   }
 
+  /// Why an archive cannot be used.
   public enum Failure: Error, Hashable, Sendable {
     /// Nomad's message, without the name of the operation that failed.
     case unusable(String)

@@ -7,14 +7,20 @@ import Raft
 public struct SnapshotArchiveMetadata: Hashable, Sendable {
   /// `<term>-<index>-<unix milliseconds>`
   public var id: String
+  /// The index of the last log entry that the snapshot covers.
   public var index: LogIndex
+  /// The term of the last log entry that the snapshot covers.
   public var term: Term
+  /// The servers as of the snapshot's last entry.
   public var configuration: RaftConfiguration
+  /// The index of the log entry that set `configuration`.
   public var configurationIndex: LogIndex
   /// Size of the state in bytes.
   public var size: Int
+  /// The version of the snapshot format.
   public var version: Int64 = 1
 
+  /// Makes the ID `<term>-<index>-<unixMilliseconds>`. `size` is the length of the state in bytes.
   public init(
     index: LogIndex, term: Term, configuration: RaftConfiguration, configurationIndex: LogIndex, size: Int,
     unixMilliseconds: Int64

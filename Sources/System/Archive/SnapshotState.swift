@@ -8,6 +8,7 @@ public struct SnapshotState {
   /// The records of one type, under the name of their table.
   public struct Table {
     public var name: String
+    /// One value for each record, in the order of the snapshot.
     public var rows: [JSONValue]
   }
 
@@ -16,6 +17,7 @@ public struct SnapshotState {
   /// Members of the header object; empty in snapshots written by HashiCorp Nomad.
   public private(set) var header: JSONValue = .object(JSONObject())
 
+  /// The state cannot be decoded; `at` is the byte offset at which reading stopped.
   public enum Failure: Error, Hashable, Sendable {
     case malformed(at: Int)
 
@@ -42,6 +44,8 @@ public struct SnapshotState {
   ]
   static let hidden = JSONValue.string("<hidden>")
 
+  /// Reads a header, then records of one type byte and one MessagePack value each. An unknown type gets a table named
+  /// `Type<number>`. Throws if a value cannot be decoded.
   public init(decoding state: [UInt8]) throws(Failure) {
     var reader = MessagePackReader(state.bytes)
     do throws(WireError) {

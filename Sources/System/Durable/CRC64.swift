@@ -7,8 +7,10 @@ public struct CRC64: Sendable {
 
   public init() {}
 
+  /// The checksum of everything added so far; more may be added afterwards.
   public var value: UInt64 { ~state }
 
+  /// Continues the checksum; how the input is split into calls does not matter.
   public mutating func add(_ bytes: RawSpan) {
     var crc = state
     var offset = 0
@@ -32,6 +34,7 @@ public struct CRC64: Sendable {
     state = crc
   }
 
+  /// Continues the checksum with the eight big-endian bytes of the value.
   public mutating func add(_ value: UInt64) {
     var bytes: [UInt8] = []
     bytes.append(bigEndian: value)
@@ -57,6 +60,7 @@ public struct CRC64: Sendable {
 }
 
 extension CRC64 {
+  /// The checksum of these bytes alone.
   public static func of(_ bytes: RawSpan) -> UInt64 {
     var checksum = CRC64()
     checksum.add(bytes)

@@ -11,7 +11,9 @@ import Synchronization
 public final class LogStore: Sendable {
   /// Maximum size of the log in bytes. The file grows with its content; only the journal is allocated in advance.
   public struct Limits: Hashable, Sendable {
+    /// The size of LMDB's memory map at first; it doubles when it is full.
     public var initialMapBytes = 64 << 20
+    /// The map does not grow beyond this; writes then fail with `.full`.
     public var maximumMapBytes = 16 << 30
     /// 0 disables the journal, so that every batch goes into the database.
     public var journalBytes = 4 << 20

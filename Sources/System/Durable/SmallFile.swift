@@ -8,6 +8,7 @@ public struct SmallFile: Hashable, Sendable {
   /// The parent directory must exist; see `makeDirectory`.
   public init(_ path: String) { self.path = path }
 
+  /// Creates the directory and any missing parents with mode 0700. A path that exists already is no error.
   public static func makeDirectory(_ path: String) throws(DurableError) { try Files.makeDirectory(path) }
 
   /// Nil if the file does not exist.
@@ -48,6 +49,7 @@ public struct SmallFile: Hashable, Sendable {
     try Files.synchronizeDirectory(String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)]))
   }
 
+  /// False if the path is missing or is something other than a directory.
   public static func directoryExists(_ path: String) -> Bool { Files.isDirectory(path) }
 
   /// Like `replace`, with a checksum that `readChecked` verifies.
@@ -68,6 +70,7 @@ public struct SmallFile: Hashable, Sendable {
     return body.copy()
   }
 
+  /// Whether anything is at the path, following symbolic links.
   public static func exists(_ path: String) -> Bool { Files.exists(path) }
 
   /// Appends without making it durable, for records that only speed up a restart.
@@ -97,6 +100,7 @@ public final class DirectoryLock: Sendable {
 public final class EphemeralDirectory: Sendable {
   public let path: String
 
+  /// Creates `<name>-<random>` in `/dev/shm`, or in `/tmp` if that is not writable. Throws if it cannot.
   public init(name: String) throws(DurableError) {
     path = try Files.makeUnique(name)
   }

@@ -2,7 +2,9 @@ import Base
 
 /// A snapshot as plain data; `metadata` is defined by the owner.
 public struct StoredSnapshot: Hashable, Sendable {
+  /// The index of the last log entry that the snapshot covers.
   public var index: UInt64
+  /// The term of the last log entry that the snapshot covers.
   public var term: UInt64
   public var metadata: [UInt8]
   public var state: [UInt8]

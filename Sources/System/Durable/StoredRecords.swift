@@ -1,9 +1,11 @@
 /// A log entry as plain data, because the store knows nothing about Raft.
 public struct StoredEntry: Hashable, Sendable {
   public var index: UInt64
+  /// The term of the leader that created the entry.
   public var term: UInt64
   public var kind: UInt8
   public var data: [UInt8]
+  /// Opaque bytes that travel with the entry; usually empty.
   public var extensions: [UInt8]
 
   public init(index: UInt64, term: UInt64, kind: UInt8, data: [UInt8], extensions: [UInt8] = []) {
@@ -18,6 +20,7 @@ public struct StoredEntry: Hashable, Sendable {
 /// Term and vote.
 public struct StoredHardState: Hashable, Sendable {
   public var term: UInt64
+  /// Nil if no vote was cast in `term`.
   public var vote: [UInt8]?
 
   public init(term: UInt64, vote: [UInt8]? = nil) {
@@ -39,6 +42,7 @@ public enum StoreOperation: Hashable, Sendable {
 
 /// The content of a store at start.
 public struct StoredState: Hashable, Sendable {
+  /// Nil if none was ever stored.
   public var hardState: StoredHardState?
   /// First and last index; `nil` if no entry is stored.
   public var bounds: ClosedRange<UInt64>?

@@ -3,10 +3,12 @@ import CLibUV
 
 /// A listening socket could not be opened. The description is one sentence for the operator.
 public struct BindError: Error, Hashable, Sendable, CustomStringConvertible {
+  /// The protocol of the socket; the raw value is the word used in messages.
   public enum Transport: String, Hashable, Sendable {
     case tcp, udp
   }
 
+  /// The system's error, sorted by what the operator can do about it.
   public enum Reason: Hashable, Sendable {
     /// Another socket uses this port.
     case inUse

@@ -51,6 +51,7 @@ import Glibc
     }
   }
 
+  /// Stops the callbacks and closes the socket. A second call does nothing.
   public func close() {
     guard !isClosed else { return }
     isClosed = true

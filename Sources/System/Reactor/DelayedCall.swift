@@ -4,6 +4,7 @@ import Base
 public final class DelayedCall {
   private var timer: LoopTimer?
 
+  /// Calls `body` on the loop's thread. The caller must keep the object until then.
   public init(on loop: Loop, after delay: Interval, _ body: @escaping () -> Void) {
     timer = unsafe LoopTimer(on: loop.raw) { [weak self] in
       self?.cancel()
@@ -13,6 +14,7 @@ public final class DelayedCall {
     timer?.arm(loop.moment.instant + delay)
   }
 
+  /// Prevents the call; does nothing if it has happened or was cancelled already.
   public func cancel() {
     timer?.close()
     timer = nil

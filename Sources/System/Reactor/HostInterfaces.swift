@@ -7,6 +7,7 @@ import Glibc
 public struct HostInterface: Hashable, Sendable {
   public var name: String
   public var address: IPAddress
+  /// Number of bits in the network part of `address`.
   public var prefixLength: Int
   public var hasDefaultRoute: Bool
 }
@@ -100,6 +101,7 @@ public enum HostSystem {
 
   /// Physical memory in bytes, and logical processors.
   public static var memoryBytes: UInt64 { uv_get_total_memory() }
+  /// Number of processors that this process may use, as libuv estimates it; at least 1.
   public static var processorCount: Int { Int(uv_available_parallelism()) }
 
   /// The interface of the IPv4 default route; nil if there is none.

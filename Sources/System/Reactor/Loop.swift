@@ -34,6 +34,7 @@ import Glibc
   /// Number of unfinished blocking jobs and name lookups.
   public var pendingWork: Int { work.count }
 
+  /// Also makes the process ignore SIGPIPE. Throws if libuv cannot create a loop.
   public init() throws(LoopError) {
     unsafe raw = UnsafeMutablePointer<uv_loop_t>.allocate(capacity: 1)
     let code = unsafe uv_loop_init(raw)

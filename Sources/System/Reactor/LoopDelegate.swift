@@ -29,7 +29,9 @@ public protocol LoopDelegate: AnyObject {
 }
 
 extension LoopDelegate {
+  /// By default, a completed TLS handshake is ignored.
   public func secured(_ id: ConnectionID, _ peer: TLSPeer) {}
+  /// By default, an emptied send queue is ignored.
   public func drained(_ id: ConnectionID) {}
 }
 

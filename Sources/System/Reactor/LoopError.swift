@@ -3,7 +3,9 @@ import CLibUV
 
 /// An operation on the loop itself failed: a negative errno from libuv, with libuv's message for it.
 public struct LoopError: Error, Hashable, Sendable, CustomStringConvertible {
+  /// A negative errno.
   public let code: Int32
+  /// What failed, in words such as `cannot create an event loop`.
   public let operation: String
 
   init(_ code: Int32, _ operation: String) {

@@ -9,7 +9,9 @@ public enum NetworkNamespace {
     guard code == 0 else { throw LoopError(code, "cannot create the network namespace \(path)") }
   }
 
+  /// Unmounts the namespace and deletes its file. Errors are ignored.
   public static func release(_ path: String) { unsafe csystem_network_release(path) }
 
+  /// Whether a namespace is mounted at the path; a plain file there does not count.
   public static func exists(_ path: String) -> Bool { unsafe csystem_is_namespace(path) != 0 }
 }

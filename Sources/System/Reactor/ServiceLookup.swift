@@ -4,11 +4,13 @@ import Glibc
 
 /// Looks up SRV records with the C library's resolver. Blocks, so use it on the thread pool.
 public enum ServiceLookup {
+  /// The host name and port of one SRV record.
   public struct Target: Hashable, Sendable {
     public var host: String
     public var port: UInt16
   }
 
+  /// Why a lookup failed, in words.
   public struct Failure: Error, Hashable, Sendable {
     public var text: String
   }

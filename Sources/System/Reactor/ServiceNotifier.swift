@@ -7,6 +7,7 @@ import Glibc
 public struct ServiceNotifier: Sendable {
   /// A message did not reach the service manager: a negative errno. Log it, but carry on.
   public struct Failure: Error, Hashable, Sendable, CustomStringConvertible {
+    /// A negative errno.
     public let code: Int32
     public var description: String { "cannot notify the service manager: \(systemErrorText(code))" }
   }
@@ -36,7 +37,9 @@ public struct ServiceNotifier: Sendable {
 
   /// The service is ready; `status` is one line for `systemctl status`.
   public func ready(status: String) throws(Failure) { try send("READY=1\nSTATUS=\(Self.line(status))") }
+  /// Sets the line that `systemctl status` shows. Throws if the datagram cannot be sent.
   public func status(_ status: String) throws(Failure) { try send("STATUS=\(Self.line(status))") }
+  /// Reports that the shutdown has begun, with a status line. Throws if the datagram cannot be sent.
   public func stopping(status: String) throws(Failure) { try send("STOPPING=1\nSTATUS=\(Self.line(status))") }
   /// Asks for more time to start or stop than the unit allows, counted from now.
   public func extendTimeout(_ interval: Interval) throws(Failure) {

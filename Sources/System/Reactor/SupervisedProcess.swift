@@ -10,6 +10,7 @@ public struct ProcessRequest: Sendable {
   public var record: String
   /// Empty: the agent's.
   public var user = ""
+  /// The working directory of the process.
   public var directory = "/"
   /// An absolute path.
   public var program: String
@@ -25,6 +26,7 @@ public struct ProcessRequest: Sendable {
   public var groups = (memory: "", cpu: "")
   /// Closed when the process has them.
   public var output: Int32
+  /// The file descriptor that becomes the standard error of the process.
   public var errors: Int32
 
   public init(record: String, program: String, arguments: [String], output: Int32, errors: Int32) {
@@ -41,6 +43,8 @@ public enum ProcessRecord: Hashable, Sendable {
   case running(process: Int32, start: UInt64, parent: Int32, parentStart: UInt64)
   case exited(code: Int, signal: Int)
 
+  /// Reads `running <pid> <start> <parent pid> <parent start>` or `exited <code> <signal>`. Nil for anything else, and
+  /// for process IDs below 2.
   public init?(_ text: String) {
     let words = text.split { $0 == " " || $0 == "\n" }
     switch (words.first, words.count) {
@@ -164,6 +168,7 @@ public func runSupervisor() -> Int32 { unsafe supervisor_main(CommandLine.argume
     }
   }
 
+  /// Stops watching; the process is not affected. A second call does nothing.
   public func close() {
     guard !isClosed else { return }
     isClosed = true
@@ -194,6 +199,7 @@ extension HostSystem {
     unsafe -csystem_mount_memory(path, options, isMounted ? 1 : 0)
   }
 
+  /// Detaches the mount lazily, without following a symbolic link. Errors are ignored.
   public static func unmount(_ path: String) { unsafe csystem_unmount(path) }
 
   /// Deletes a directory with all that is in it. Does not follow links or leave the file system; blocks.

@@ -1,5 +1,6 @@
 /// The files that a job file may read while it is parsed. The caller does the reading.
 public struct JobFileSystem: Sendable {
+  /// Why a file could not be read.
   public enum Problem: Error, Hashable, Sendable {
     case missing
     /// A directory, or no permission.

@@ -4,6 +4,7 @@ import JobSchema
 
 /// A job file and all its inputs. Nothing else is read, so the same request always produces the same job.
 public struct JobFileRequest: Sendable {
+  /// The notation that the job is written in.
   public enum Format: Sendable {
     /// HCL, or its JSON syntax when the text begins with `{`.
     case language

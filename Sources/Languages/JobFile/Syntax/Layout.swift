@@ -1,5 +1,7 @@
 /// The canonical layout of a document, as `nomad fmt` writes it. Only the spaces between tokens change.
 public enum Layout {
+  /// The document in the canonical layout; `name` is for messages. Throws if the text is too large or has a syntax
+  /// error, or if formatting would make it so.
   public static func formatted(_ bytes: [UInt8], name: String) throws(JobFileError) -> [UInt8] {
     guard bytes.count <= SourceText.maximumBytes else {
       throw JobFileError(message: "\(name) is larger than \(SourceText.maximumBytes >> 20) MiB")

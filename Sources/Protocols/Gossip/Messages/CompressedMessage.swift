@@ -5,6 +5,7 @@ import MessagePack
 public struct CompressedMessage: ~Escapable {
   /// 0 means LZW, the only algorithm defined.
   public let algorithm: UInt64
+  /// The bytes that are still compressed, borrowed from the input.
   public let buffer: RawSpan
 
   static let fields: StructFields = ["Algo", "Buf"]

@@ -4,8 +4,11 @@ import MessagePack
 /// Announces that a node is alive, with its address and tags (type 4). Entries of a push/pull list are merged in this
 /// form too.
 public struct AliveMessage: ~Escapable {
+  /// The node's own counter that orders the claims about it; it raises it to refute one.
   public let incarnation: UInt32
+  /// The name of the node that the message is about.
   public let node: RawSpan
+  /// The IP address in network byte order, without the port (`Addr`).
   public let address: RawSpan
   /// 0 means the same port that the receiver listens on.
   public let port: UInt16
@@ -57,6 +60,7 @@ public struct AliveMessage: ~Escapable {
     versions = entry.versions
   }
 
+  /// Appends the type byte and the MessagePack body to `out`.
   public static func encode(
     incarnation: UInt32, node: [UInt8], address: SocketAddress, metadata: [UInt8], versions: ProtocolVersions,
     into out: inout [UInt8]
@@ -88,8 +92,11 @@ extension [UInt8] {
 /// Body of `suspect` (type 3) and `dead` (type 5): `from` reports that `node` does not answer. A `dead` message from
 /// the node itself means that it left voluntarily.
 public struct AccusationMessage: ~Escapable {
+  /// The node's own counter that orders the claims about it; it raises it to refute one.
   public let incarnation: UInt32
+  /// The name of the node that the message is about.
   public let node: RawSpan
+  /// The name of the accuser.
   public let from: RawSpan
 
   static let fields: StructFields = ["Incarnation", "Node", "From"]

@@ -3,12 +3,15 @@ import MessagePack
 
 /// Asks whether a node is there (type 0). Names and addresses borrow from the packet.
 public struct PingMessage: ~Escapable {
+  /// Chosen by the sender and repeated in the answer (`SeqNo`).
   public let sequence: UInt32
   /// The intended recipient; empty means anyone.
   public let node: RawSpan
   /// Where to send the ack; empty means to the packet's source.
   public let sourceAddress: RawSpan
+  /// The port to which the answer goes.
   public let sourcePort: UInt16
+  /// The name of the sender.
   public let sourceNode: RawSpan
 
   static let fields: StructFields = ["SeqNo", "Node", "SourceAddr", "SourcePort", "SourceNode"]
@@ -40,6 +43,7 @@ public struct PingMessage: ~Escapable {
     self.sourceNode = source
   }
 
+  /// Appends the type byte and the MessagePack body to `out`.
   public static func encode(
     sequence: UInt32, node: [UInt8], source: SocketAddress, sourceNode: [UInt8], into out: inout [UInt8]
   ) {
@@ -55,13 +59,19 @@ public struct PingMessage: ~Escapable {
 
 /// Asks a third node to ping the target for us (type 1).
 public struct IndirectPingMessage: ~Escapable {
+  /// Chosen by the sender and repeated in the answer (`SeqNo`).
   public let sequence: UInt32
+  /// The IP address of the node to ping, in network byte order.
   public let target: RawSpan
   /// 0 means the same port that the receiver listens on.
   public let port: UInt16
+  /// The name of the node to ping.
   public let node: RawSpan
+  /// Whether the helper should send a nack if the target does not answer (`Nack`).
   public let wantsNack: Bool
+  /// The IP address to which the answer goes, in network byte order.
   public let sourceAddress: RawSpan
+  /// The port to which the answer goes.
   public let sourcePort: UInt16
 
   static let fields: StructFields = [
@@ -101,6 +111,7 @@ public struct IndirectPingMessage: ~Escapable {
     self.sourcePort = sourcePort
   }
 
+  /// Appends the type byte and the MessagePack body to `out`.
   public static func encode(
     sequence: UInt32, target: SocketAddress, node: [UInt8], wantsNack: Bool, source: SocketAddress,
     sourceNode: [UInt8], into out: inout [UInt8]
@@ -134,6 +145,7 @@ extension [UInt8] {
 
 /// Answers a ping (type 2).
 public struct AckMessage: ~Escapable {
+  /// The sequence number of the ping that is answered (`SeqNo`).
   public let sequence: UInt32
   /// The network coordinate in direct UDP acks, otherwise empty.
   public let payload: RawSpan
@@ -171,6 +183,7 @@ public struct AckMessage: ~Escapable {
 
 /// Reports that an indirect ping got no answer either (type 11).
 public struct NackMessage {
+  /// The sequence number of the indirect ping (`SeqNo`).
   public let sequence: UInt32
 
   static let fields: StructFields = ["SeqNo"]
@@ -189,6 +202,7 @@ public struct NackMessage {
     self.sequence = sequence
   }
 
+  /// Appends the type byte and the MessagePack body to `out`.
   public static func encode(sequence: UInt32, into out: inout [UInt8]) {
     out.append(GossipMessageKind.nack.rawValue)
     out.packMapHeader(1)

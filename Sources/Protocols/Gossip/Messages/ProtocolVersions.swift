@@ -4,11 +4,15 @@ import Base
 public struct ProtocolVersions: Hashable, Sendable {
   /// Lowest and highest supported, and current memberlist protocol.
   public var protocolMin: UInt8
+  /// The newest version of memberlist's protocol that the node understands.
   public var protocolMax: UInt8
+  /// The version of memberlist's protocol that the node speaks.
   public var protocolCurrent: UInt8
   /// Lowest and highest supported, and current Serf ("delegate") protocol.
   public var delegateMin: UInt8
+  /// The newest version of the layer above (Serf) that the node understands.
   public var delegateMax: UInt8
+  /// The version of the layer above (Serf) that the node speaks.
   public var delegateCurrent: UInt8
 
   public init(
@@ -46,6 +50,7 @@ public struct ProtocolVersions: Hashable, Sendable {
 }
 
 extension [UInt8] {
+  /// Appends a raw string of six bytes: minimum, maximum and current of the protocol, then of the delegate.
   public mutating func pack(_ versions: ProtocolVersions) {
     packRawHeader(6)
     append(versions.protocolMin)

@@ -14,7 +14,9 @@ public enum NodeState: UInt8, Hashable, Sendable {
 
 /// First value after the type byte of a state exchange.
 public struct PushPullHeader: Hashable, Sendable {
+  /// Number of `PushPullNode` entries that follow.
   public let nodes: Int
+  /// Length of the upper layer's state, which follows the entries.
   public let userStateBytes: Int
   /// True for an explicit join, which the receiver may reject.
   public let isJoin: Bool
@@ -66,9 +68,12 @@ public struct PushPullHeader: Hashable, Sendable {
 /// One entry of a push/pull list, borrowed.
 public struct PushPullNode: ~Escapable {
   public let name: RawSpan
+  /// The IP address in network byte order, without the port (`Addr`).
   public let address: RawSpan
   public let port: UInt16
+  /// The node's encoded tags (`Meta`).
   public let metadata: RawSpan
+  /// The node's own counter that orders the claims about it; it raises it to refute one.
   public let incarnation: UInt32
   /// `nil` for an unknown number; such entries are ignored.
   public let state: NodeState?
@@ -110,6 +115,7 @@ public struct PushPullNode: ~Escapable {
     self.versions = versions
   }
 
+  /// Appends one entry as a MessagePack map, without a type byte.
   public static func encode(
     name: [UInt8], address: SocketAddress, metadata: [UInt8], incarnation: UInt32, state: NodeState,
     versions: ProtocolVersions, into out: inout [UInt8]
@@ -181,6 +187,7 @@ public enum ErrorMessage {
     return text
   }
 
+  /// Appends the type byte and the MessagePack body to `out`.
   public static func encode(_ text: String, into out: inout [UInt8]) {
     out.append(GossipMessageKind.error.rawValue)
     out.packMapHeader(1)

@@ -6,6 +6,7 @@ import MessagePack
 /// Everything is in seconds except `error`, which has no unit. Nomad itself does not use coordinates, but `serf rtt`
 /// does.
 public struct NetworkCoordinate: Hashable, Sendable {
+  /// The Euclidean part of the coordinate, in seconds.
   public var vector: [Double]
   /// Uncertainty of the coordinate; `initialError` means that nothing is known yet.
   public var error: Double
@@ -14,9 +15,12 @@ public struct NetworkCoordinate: Hashable, Sendable {
   /// Correction learned from recent errors.
   public var adjustment: Double
 
+  /// Length of `vector` in Serf's coordinate space.
   public static let dimensions = 8
   static let payloadVersion: UInt8 = 1
+  /// The `error` of a coordinate that no measurement has moved yet.
   public static let initialError = 1.5
+  /// The lower bound of the height: 10 microseconds, in seconds.
   public static let minimumHeight = 1e-5
   static let fields: StructFields = ["Vec", "Error", "Adjustment", "Height"]
 

@@ -4,7 +4,9 @@ import MessagePack
 
 /// Announces that a member joins or leaves (types 1 and 0), ordered by Lamport time.
 public struct SerfIntent: ~Escapable {
+  /// The member clock at which the intent was made (`LTime`).
   public let lamportTime: UInt64
+  /// The name of the member that joins or leaves.
   public let node: RawSpan
   /// Only in leave intents: forget the member completely. Older peers do not send it.
   public let prune: Bool
@@ -32,6 +34,7 @@ public struct SerfIntent: ~Escapable {
     self.prune = prune
   }
 
+  /// Appends the type byte and the MessagePack body to `out`.
   public static func encodeJoin(lamportTime: UInt64, node: [UInt8], into out: inout [UInt8]) {
     out.append(SerfMessageKind.join.rawValue)
     out.packMapHeader(2)
@@ -41,6 +44,7 @@ public struct SerfIntent: ~Escapable {
     out.pack(raw: node)
   }
 
+  /// Appends the type byte and the MessagePack body to `out`.
   public static func encodeLeave(lamportTime: UInt64, node: [UInt8], prune: Bool, into out: inout [UInt8]) {
     out.append(SerfMessageKind.leave.rawValue)
     out.packMapHeader(3)

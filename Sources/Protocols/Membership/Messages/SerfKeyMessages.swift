@@ -21,6 +21,7 @@ public enum SerfKeyRequest {
     return key
   }
 
+  /// Appends the type byte and the MessagePack body to `out`. `key` is the raw key, not base64.
   public static func encode(key: [UInt8], into out: inout [UInt8]) {
     out.append(SerfMessageKind.keyRequest.rawValue)
     out.packMapHeader(1)
@@ -31,10 +32,13 @@ public enum SerfKeyRequest {
 
 /// Payload of the responses to key queries (type 8). Keys are text in standard base64.
 public struct SerfKeyResponse: Hashable, Sendable {
+  /// Whether the operation succeeded on the member.
   public var result: Bool
+  /// The member's explanation, usually of a failure; may be empty.
   public var message: String
   /// Primary key first; `nil` unless the query asked for the list.
   public var keys: [String]?
+  /// Empty unless the response lists keys.
   public var primaryKey: String
 
   static let fields: StructFields = ["Result", "Message", "Keys", "PrimaryKey"]
@@ -66,6 +70,7 @@ public struct SerfKeyResponse: Hashable, Sendable {
     }
   }
 
+  /// Appends the type byte and the MessagePack body to `out`.
   public func encode(into out: inout [UInt8]) {
     out.append(SerfMessageKind.keyResponse.rawValue)
     out.packMapHeader(4)

@@ -4,8 +4,11 @@ import MessagePack
 
 /// Serf's part of a state exchange. The lists stay encoded and are decoded while they are merged.
 public struct SerfPushPull: ~Escapable {
+  /// The sender's Lamport clock for joins and leaves.
   public let lamportTime: UInt64
+  /// The sender's Lamport clock for user events.
   public let eventTime: UInt64
+  /// The sender's Lamport clock for queries.
   public let queryTime: UInt64
   private let statusTimes: RawSpan
   private let leftMembers: RawSpan
@@ -106,11 +109,17 @@ public struct SerfPushPull: ~Escapable {
 
   /// The input of `encode`; borrowed from the owner's tables for the call.
   public struct Content {
+    /// The sender's Lamport clock for joins and leaves.
     public var lamportTime: UInt64 = 0
+    /// The sender's Lamport clock for user events.
     public var eventTime: UInt64 = 0
+    /// The sender's Lamport clock for queries.
     public var queryTime: UInt64 = 0
+    /// For each member, the Lamport time of its latest join or leave.
     public var statusTimes: [(name: [UInt8], time: UInt64)] = []
+    /// The names of the members that have left.
     public var leftMembers: [[UInt8]] = []
+    /// The remembered user events, grouped by Lamport time.
     public var events: [(time: UInt64, items: [(name: [UInt8], payload: [UInt8])])] = []
 
     public init() {}

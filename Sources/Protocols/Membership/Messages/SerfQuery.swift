@@ -4,21 +4,30 @@ import MessagePack
 
 /// A question to all members (type 4).
 public struct SerfQuery: ~Escapable {
+  /// The sender's query clock (`LTime`); with `id` it identifies the query.
   public let lamportTime: UInt64
+  /// Tells apart the queries of one Lamport time.
   public let id: UInt32
   /// Where to send responses.
   public let address: RawSpan
+  /// The port to which responses go.
   public let port: UInt16
+  /// The name of the member that asks.
   public let sourceNode: RawSpan
   /// The encoded array of filters; iterate with `forEachFilter`.
   public let filters: RawSpan
+  /// A bit set of `wantsAck` and `noBroadcast`.
   public let flags: UInt32
+  /// Number of other members through which each response is also relayed.
   public let relayFactor: UInt8
+  /// How long the sender waits for responses, in nanoseconds.
   public let timeout: Int64
   public let name: RawSpan
   public let payload: RawSpan
 
+  /// Bit of `flags`: members acknowledge the query when they receive it.
   public static let wantsAck: UInt32 = 1
+  /// Bit of `flags`: members do not gossip the query further.
   public static let noBroadcast: UInt32 = 2
 
   static let fields: StructFields = [
@@ -85,6 +94,7 @@ public struct SerfQuery: ~Escapable {
     }
   }
 
+  /// Appends the type byte and the MessagePack body to `out`.
   public static func encode(
     lamportTime: UInt64, id: UInt32, source: SocketAddress, sourceNode: [UInt8], filters: [[UInt8]], flags: UInt32,
     relayFactor: UInt8, timeout: Interval, name: [UInt8], payload: [UInt8]?, into out: inout [UInt8]
@@ -119,12 +129,17 @@ public struct SerfQuery: ~Escapable {
 
 /// Response to a query, or only an acknowledgement of it (type 5).
 public struct SerfQueryResponse: ~Escapable {
+  /// The Lamport time of the query that is answered.
   public let lamportTime: UInt64
+  /// The ID of the query that is answered.
   public let id: UInt32
+  /// The name of the member that responds.
   public let from: RawSpan
+  /// A bit set; see `isAck`.
   public let flags: UInt32
   public let payload: RawSpan
 
+  /// Bit of `flags`: this only acknowledges the query.
   public static let isAck: UInt32 = 1
 
   static let fields: StructFields = ["LTime", "ID", "From", "Flags", "Payload"]
@@ -156,6 +171,7 @@ public struct SerfQueryResponse: ~Escapable {
     self.payload = payload
   }
 
+  /// Appends the type byte and the MessagePack body to `out`.
   public static func encode(
     lamportTime: UInt64, id: UInt32, from: [UInt8], flags: UInt32, payload: [UInt8]?, into out: inout [UInt8]
   ) {
@@ -176,7 +192,9 @@ public struct SerfQueryResponse: ~Escapable {
 
 /// A condition that limits which members respond to a query.
 public enum SerfFilter {
+  /// First byte of a filter that lists members by name.
   public static let nodeKind: UInt8 = 0
+  /// First byte of a filter that matches a tag against a regular expression.
   public static let tagKind: UInt8 = 1
 
   static let tagFields: StructFields = ["Tag", "Expr"]

@@ -3,6 +3,7 @@ import MessagePack
 
 /// The tags of a member in ascending order of their keys, so that equal tags have equal bytes.
 public struct SerfTags: Hashable, Sendable {
+  /// One key with its value, such as `role` and `nomad`.
   public struct Tag: Hashable, Sendable {
     public let key: String
     public let value: String
@@ -16,6 +17,7 @@ public struct SerfTags: Hashable, Sendable {
 
   public init() {}
 
+  /// Sorts the pairs by key.
   public init(_ dictionary: [String: String]) {
     tags = dictionary.map { Tag(key: $0.key, value: $0.value) }.sorted { $0.key < $1.key }
   }
@@ -38,6 +40,7 @@ public struct SerfTags: Hashable, Sendable {
     }
   }
 
+  /// The value of a tag, or nil if it is absent. Assigning nil removes the tag.
   public subscript(key: String) -> String? {
     get { tags.first { $0.key == key }?.value }
     set {
@@ -68,6 +71,7 @@ public struct SerfTags: Hashable, Sendable {
     }
   }
 
+  /// Appends the form that memberlist carries as metadata: the magic byte, then a MessagePack map.
   public func encode(into out: inout [UInt8]) {
     out.append(Self.magic)
     encodeMap(into: &out)

@@ -4,9 +4,11 @@ import MessagePack
 
 /// An application event that is broadcast to the whole pool (type 3).
 public struct SerfUserEvent: ~Escapable {
+  /// The sender's event clock (`LTime`).
   public let lamportTime: UInt64
   public let name: RawSpan
   public let payload: RawSpan
+  /// Whether receivers may keep only the latest of several events with this name (`CC`).
   public let mayCoalesce: Bool
 
   static let fields: StructFields = ["LTime", "Name", "Payload", "CC"]
@@ -35,6 +37,7 @@ public struct SerfUserEvent: ~Escapable {
     self.mayCoalesce = coalesce
   }
 
+  /// Appends the type byte and the MessagePack body to `out`.
   public static func encode(
     lamportTime: UInt64, name: [UInt8], payload: [UInt8], mayCoalesce: Bool, into out: inout [UInt8]
   ) {

@@ -4,12 +4,17 @@ import MessagePack
 /// Replicates entries, announces the commit index and serves as heartbeat (type 00).
 public struct AppendEntriesRequest: Hashable, Sendable {
   public var header: RaftHeader
+  /// The leader's term.
   public var term: Term
   /// Address of the leader; older and newer senders both fill it in.
   public var leader: String
+  /// The index of the entry just before `entries`; the follower's log must contain it.
   public var previousIndex: LogIndex
+  /// The term of the entry at `previousIndex`.
   public var previousTerm: Term
+  /// Consecutive entries after `previousIndex`; empty in a heartbeat.
   public var entries: [LogEntry]
+  /// The leader's commit index.
   public var commitIndex: LogIndex
 
   public init(
@@ -76,9 +81,11 @@ public struct AppendEntriesRequest: Hashable, Sendable {
 /// Answer to `AppendEntriesRequest`.
 public struct AppendEntriesResponse: Hashable, Sendable {
   public var header: RaftHeader
+  /// The responder's term; a higher one makes the sender step down.
   public var term: Term
   /// Last index of the receiver *before* it applied this request; after a rejection, a hint where to retry.
   public var lastIndex: LogIndex
+  /// False if the term was stale or the follower's log does not match at `previousIndex`.
   public var success: Bool
   /// The rejection is about the log, not about load, so the leader may retry at once.
   public var noRetryBackoff: Bool

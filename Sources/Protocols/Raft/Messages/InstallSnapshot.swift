@@ -7,15 +7,21 @@ public struct InstallSnapshotRequest: Hashable, Sendable {
   public var header: RaftHeader
   /// 1 for every protocol version in use.
   public var snapshotVersion: Int64
+  /// The leader's term.
   public var term: Term
   /// Address of the leader.
   public var leader: String
+  /// The index of the last log entry that the snapshot covers.
   public var lastIndex: LogIndex
+  /// The term of the last log entry that the snapshot covers.
   public var lastTerm: Term
+  /// The servers as of the snapshot's last entry.
   public var configuration: RaftConfiguration
+  /// The index of the log entry that set `configuration`.
   public var configurationIndex: LogIndex
   /// Left empty if the state is sent separately or is too large to keep; `size` still has its size.
   public var state: [UInt8]
+  /// Length of the state in bytes.
   public var size: Int
 
   public init(
@@ -94,6 +100,7 @@ public struct InstallSnapshotRequest: Hashable, Sendable {
 /// Answer to `InstallSnapshotRequest`. Go nodes send version 0 in its header, and no peer checks it.
 public struct InstallSnapshotResponse: Hashable, Sendable {
   public var header: RaftHeader
+  /// The responder's term; a higher one makes the sender step down.
   public var term: Term
   public var success: Bool
 

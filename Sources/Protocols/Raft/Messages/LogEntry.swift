@@ -5,6 +5,7 @@ import MessagePack
 public struct LogEntry: Hashable, Sendable {
   /// Type of an entry. Unknown types are stored and replicated unchanged, but never interpreted.
   public struct Kind: Hashable, Sendable {
+    /// The type number on the wire.
     public let value: UInt8
     public init(_ value: UInt8) { self.value = value }
 
@@ -16,7 +17,9 @@ public struct LogEntry: Hashable, Sendable {
     public static let addPeer = Kind(2)
     /// Deprecated, but still written when bootstrapping with protocol 2: the complete new set of peers, as addresses.
     public static let removePeer = Kind(3)
+    /// An entry without effect, whose commit shows that everything before it is committed.
     public static let barrier = Kind(4)
+    /// The entry's data is an encoded `RaftConfiguration`.
     public static let configuration = Kind(5)
 
     /// One of the above. We cannot tell what an unknown type does to the replicated state.
@@ -27,10 +30,12 @@ public struct LogEntry: Hashable, Sendable {
   }
 
   public var index: LogIndex
+  /// The term of the leader that created the entry.
   public var term: Term
   public var kind: Kind
   /// Sent as nil when empty.
   public var data: [UInt8]
+  /// Opaque bytes that travel with the entry; usually empty.
   public var extensions: [UInt8]
 
   public init(index: LogIndex, term: Term, kind: Kind, data: [UInt8] = [], extensions: [UInt8] = []) {

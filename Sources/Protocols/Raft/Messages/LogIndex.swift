@@ -7,8 +7,10 @@ public struct LogIndex: Hashable, Comparable, Sendable, ExpressibleByIntegerLite
   @inlinable public init(_ value: UInt64) { self.value = value }
   @inlinable public init(integerLiteral value: UInt64) { self.value = value }
 
+  /// Index 0, before the first entry.
   public static let none = LogIndex(0)
 
+  /// The following index; saturates at the maximum.
   @inlinable public var next: LogIndex { self + 1 }
   /// 0 stays 0.
   @inlinable public var previous: LogIndex { LogIndex(value == 0 ? 0 : value - 1) }
@@ -36,6 +38,7 @@ public struct Term: Hashable, Comparable, Sendable, ExpressibleByIntegerLiteral,
   @inlinable public init(_ value: UInt64) { self.value = value }
   @inlinable public init(integerLiteral value: UInt64) { self.value = value }
 
+  /// Term 0, before any election.
   public static let none = Term(0)
 
   /// Saturates. A node whose term has reached the maximum can never be elected again, but only an attack can cause

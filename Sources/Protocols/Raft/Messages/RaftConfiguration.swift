@@ -3,6 +3,7 @@ import MessagePack
 
 /// A server in the Raft configuration.
 public struct RaftServer: Hashable, Sendable {
+  /// Whether a server counts in elections and commits. The raw value is the wire field `Suffrage`.
   public enum Suffrage: Int64, Hashable, Sendable {
     case voter = 0
     case nonvoter = 1
@@ -22,6 +23,7 @@ public struct RaftServer: Hashable, Sendable {
     self.suffrage = suffrage
   }
 
+  /// False for staging servers too.
   public var isVoter: Bool { suffrage == .voter }
 }
 
@@ -36,9 +38,12 @@ public struct RaftConfiguration: Hashable, Sendable {
   /// Number of voters that must agree.
   public var quorum: Int { voterCount / 2 + 1 }
 
+  /// The server with this Raft ID, voter or not; nil if there is none.
   public func server(id: String) -> RaftServer? { servers.first { $0.id == id } }
+  /// The server whose Raft address is exactly this text; nil if there is none.
   public func server(address: String) -> RaftServer? { servers.first { $0.address == address } }
 
+  /// Why a set of servers is not a valid configuration.
   public enum Defect: Error, Hashable, Sendable {
     case emptyID, emptyAddress, duplicateID, duplicateAddress, noVoter, tooManyServers
   }
@@ -113,6 +118,7 @@ extension RaftConfiguration {
     return server
   }
 
+  /// Appends the MessagePack map `{Servers: [{Address, ID, Suffrage}]}`.
   public func encode(into out: inout [UInt8]) {
     out.packMapHeader(1)
     out.pack("Servers" as StaticString)
@@ -134,12 +140,14 @@ extension RaftConfiguration {
     for server in servers where server.isVoter { out.pack(server.address) }
   }
 
+  /// The bytes of `encode(into:)`: the data of a configuration entry.
   public var encoded: [UInt8] {
     var out: [UInt8] = []
     encode(into: &out)
     return out
   }
 
+  /// The bytes of `encodePeers(into:)`, the legacy form.
   public var encodedPeers: [UInt8] {
     var out: [UInt8] = []
     encodePeers(into: &out)

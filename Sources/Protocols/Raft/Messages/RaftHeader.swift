@@ -32,6 +32,7 @@ public struct RaftHeader: Hashable, Sendable {
     }
   }
 
+  /// The version of the Raft protocol that the sender speaks.
   public var protocolVersion: Int64
   /// If `nil`, the keys are omitted on the wire; from a peer, it means an older version of the library.
   public var identity: Identity?

@@ -18,6 +18,7 @@ public enum RaftRequest: Hashable, Sendable {
   case timeoutNow(TimeoutNowRequest)
   case requestPreVote(RequestPreVoteRequest)
 
+  /// The type that precedes the request on the wire.
   public var kind: RaftRequestKind {
     switch self {
     case .appendEntries: .appendEntries
@@ -83,6 +84,7 @@ public enum RaftResponse: Hashable, Sendable {
 
 /// A reply always consists of two objects: an error text (empty if there is no error), and the response or nil.
 public struct RaftReply: Hashable, Sendable {
+  /// Empty if there is no error.
   public var error: String
   public var response: RaftResponse?
 
@@ -96,9 +98,11 @@ public struct RaftReply: Hashable, Sendable {
     self.response = response
   }
 
+  /// The refusal of a request whose protocol version we do not support.
   public static let unsupportedVersion = RaftReply(
     error: "operation not supported with current protocol version")
 
+  /// Appends the two MessagePack objects: the error text, then the response or nil.
   public func encode(into out: inout [UInt8]) {
     out.pack(error)
     switch response {

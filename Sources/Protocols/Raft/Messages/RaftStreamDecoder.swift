@@ -22,6 +22,7 @@ public struct RaftRequestDecoder: Sendable {
   /// A snapshot has started and is not complete.
   public var isReceivingState: Bool { snapshot != nil }
 
+  /// Takes the next chunk of the connection; `next` decodes it.
   public mutating func append(_ bytes: RawSpan) {
     // A state is collected directly, because it can be large, and must be consumed even if it is too large to keep.
     let direct = buffer.count == 0 ? min(stateBytesLeft, bytes.byteCount) : 0
@@ -88,6 +89,7 @@ public struct RaftReplyDecoder: Sendable {
   /// Bytes held for an incomplete reply. If there are any while no request is outstanding, the peer is faulty.
   public var bufferedBytes: Int { buffer.count }
 
+  /// Buffers the next chunk of the connection without decoding it.
   public mutating func append(_ bytes: RawSpan) { buffer.append(bytes) }
 
   /// The next complete reply; `kind` is that of the oldest unanswered request.

@@ -6,7 +6,9 @@ public struct RequestPreVoteRequest: Hashable, Sendable {
   public var header: RaftHeader
   /// The term that the real election would have: the sender's current term plus 1.
   public var term: Term
+  /// The index of the last entry in the candidate's log.
   public var lastIndex: LogIndex
+  /// The term of the last entry in the candidate's log.
   public var lastTerm: Term
 
   public init(header: RaftHeader, term: Term, lastIndex: LogIndex, lastTerm: Term) {
@@ -46,6 +48,7 @@ public struct RequestPreVoteRequest: Hashable, Sendable {
 public struct RequestPreVoteResponse: Hashable, Sendable {
   public var header: RaftHeader
   public var term: Term
+  /// Whether the responder would vote for the candidate; it promises nothing.
   public var granted: Bool
 
   public init(header: RaftHeader, term: Term, granted: Bool) {

@@ -4,10 +4,13 @@ import MessagePack
 /// Asks for a vote in a real election (type 01).
 public struct RequestVoteRequest: Hashable, Sendable {
   public var header: RaftHeader
+  /// The term in which the candidate stands.
   public var term: Term
   /// Address of the candidate.
   public var candidate: String
+  /// The index of the last entry in the candidate's log.
   public var lastIndex: LogIndex
+  /// The term of the last entry in the candidate's log.
   public var lastTerm: Term
   /// The leader asked the candidate to take over, so a known leader is no reason to refuse the vote.
   public var leadershipTransfer: Bool
@@ -58,6 +61,7 @@ public struct RequestVoteRequest: Hashable, Sendable {
 /// Answer to `RequestVoteRequest`. The legacy field `Peers` is sent as nil and ignored.
 public struct RequestVoteResponse: Hashable, Sendable {
   public var header: RaftHeader
+  /// The responder's term; a higher one makes the sender step down.
   public var term: Term
   public var granted: Bool
 

@@ -16,6 +16,7 @@ extension BootstrapMachine {
     for server in asked { call(server, request(.prepare, ballot: ballot, servers: [])) }
   }
 
+  /// Takes the answer to one of our calls. An answer to an unknown call is ignored.
   public mutating func handle(
     reply: BootstrapReply, to id: BootstrapCallID, at now: Instant, random: inout RandomSource
   ) {

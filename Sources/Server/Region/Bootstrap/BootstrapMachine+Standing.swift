@@ -20,6 +20,7 @@ extension BootstrapMachine {
     case finished
   }
 
+  /// Whether this server could propose the first configuration now, or what it waits for.
   public var standing: Standing {
     if phase == .done { return .finished }
     if configuration.expect == 0 || !configuration.isVoter { return .waitsForLeader }

@@ -11,7 +11,9 @@ import Base
 /// `handleNoReply` and `persisted` as the outside happens; `handleTimeout` at `deadline`. After each call the owner
 /// drains `directives`. When the view says that Raft is no longer pristine the machine stops permanently.
 public struct BootstrapMachine: Sendable {
+  /// This server's identity and its `bootstrap_expect`.
   public struct Configuration: Hashable, Sendable {
+    /// This server as the first configuration would list it.
     public var own: BootstrapServer
     public var name: String
     /// 0: never bootstraps. 1: alone, as soon as it is sure that there is no other cluster.
@@ -97,8 +99,10 @@ public struct BootstrapMachine: Sendable {
   var postponed: [(BootstrapRequest, BootstrapRequestToken)] = []
   /// Refusals and silences of the last attempt by server ID, for the quorum report.
   public internal(set) var obstacles: [String: String] = [:]
+  /// What the owner must do, in order; the owner empties it.
   public var directives: [BootstrapDirective] = []
 
+  /// Resumes from the stored `record`. If the view says that Raft is not pristine, there is nothing left to do.
   public init(
     configuration: Configuration, restoring record: BootstrapRecord, view: BootstrapView, at now: Instant
   ) {
@@ -116,6 +120,7 @@ public struct BootstrapMachine: Sendable {
     }
   }
 
+  /// Whether the machine has stopped for good.
   public var isFinished: Bool { phase == .done }
 
   /// How long the owner waits for the answer to a call before it reports `handleNoReply`.
@@ -135,6 +140,7 @@ public struct BootstrapMachine: Sendable {
   /// The ID of the cluster that was agreed on. Nil for a server that founds one alone, and draws the ID itself.
   public var promisedCluster: String? { record.promise?.cluster }
 
+  /// When to call `handleTimeout` next; nil if no timer runs.
   public var deadline: Instant? {
     switch phase {
     case .done, .persisting: nil
@@ -147,6 +153,7 @@ public struct BootstrapMachine: Sendable {
 
   // MARK: Inputs
 
+  /// Takes the latest view, and proposes if that is due. An unchanged view does nothing.
   public mutating func update(view: BootstrapView, at now: Instant, random: inout RandomSource) {
     guard view != self.view else { return }
     self.view = view
@@ -156,6 +163,7 @@ public struct BootstrapMachine: Sendable {
     proposeIfDue(at: now, random: &random)
   }
 
+  /// Proposes, resends, aborts or asks for the outcome, as the phase requires. Does nothing before `deadline`.
   public mutating func handleTimeout(at now: Instant, random: inout RandomSource) {
     guard let deadline, now >= deadline else { return }
     switch phase {

@@ -4,6 +4,7 @@ import Wire
 // The bootstrap protocol's RPC bodies: maps with string keys, unknown keys ignored, as everywhere on this port.
 
 extension BootstrapRequest {
+  /// Appends the request as a MessagePack map.
   public func encode(into out: inout [UInt8]) {
     out.packMapHeader(9)
     out.pack("Cluster" as StaticString)
@@ -26,6 +27,7 @@ extension BootstrapRequest {
     servers.encode(into: &out)
   }
 
+  /// Reads the map, skipping unknown fields. Throws `.malformed` for an unknown kind.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     var request = BootstrapRequest(
       kind: .prepare, ballot: Ballot(counter: 0, proposer: ""), sender: BootstrapServer(id: "", address: ""), expect: 0,
@@ -52,6 +54,7 @@ extension BootstrapRequest {
 }
 
 extension BootstrapReply {
+  /// Appends the MessagePack map `{Answer, Reason}`.
   public func encode(into out: inout [UInt8]) {
     out.packMapHeader(2)
     out.pack("Answer" as StaticString)
@@ -60,6 +63,7 @@ extension BootstrapReply {
     out.pack(reason)
   }
 
+  /// Reads the map, skipping unknown fields. Throws `.malformed` if the answer is missing or unknown.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     var answer: Answer?
     var reason = ""

@@ -17,6 +17,7 @@ public struct BootstrapServer: Hashable, Comparable, Sendable {
 /// record.
 public struct Ballot: Hashable, Sendable {
   public var counter: UInt64
+  /// The Raft ID of the server that proposes.
   public var proposer: String
 
   public init(counter: UInt64, proposer: String) {
@@ -30,12 +31,15 @@ public struct Ballot: Hashable, Sendable {
 /// `nil` ballot: nothing is promised. The counter only grows, so that a ballot is never used twice by its proposer.
 public struct BootstrapRecord: Hashable, Sendable {
   public var counter: UInt64 = 0
+  /// Nil if nothing is promised.
   public var promise: Promise?
 
+  /// The one proposal that this server is bound to.
   public struct Promise: Hashable, Sendable {
     public var ballot: Ballot
     /// Sorted by ID.
     public var servers: [BootstrapServer]
+    /// Whether every server is known to have promised, so that the configuration may be written.
     public var isDecided: Bool
     /// The ID that the cluster gets; empty if the proposer is too old to draw one.
     public var cluster = ""
@@ -97,6 +101,7 @@ public struct BootstrapView: Hashable, Sendable {
 
 /// One request of the bootstrap protocol; travels as RPC `Nomadd.Bootstrap`.
 public struct BootstrapRequest: Hashable, Sendable {
+  /// The step of the protocol; the raw value is the wire field `Kind`.
   public enum Kind: String, Hashable, Sendable, CaseIterable {
     /// Checks availability; promises nothing.
     case prepare
@@ -113,7 +118,9 @@ public struct BootstrapRequest: Hashable, Sendable {
   public var kind: Kind
   public var ballot: Ballot
   public var sender: BootstrapServer
+  /// The sender's `bootstrap_expect`.
   public var expect: Int
+  /// The proposed first configuration.
   public var servers: [BootstrapServer]
   /// The ID that the cluster gets, in an `accept`.
   public var cluster = ""
@@ -129,7 +136,9 @@ public struct BootstrapRequest: Hashable, Sendable {
   }
 }
 
+/// The answer to a `BootstrapRequest`.
 public struct BootstrapReply: Hashable, Sendable {
+  /// The verdict; the raw value is the wire field `Answer`.
   public enum Answer: String, Hashable, Sendable, CaseIterable {
     case yes
     /// Refused; `reason` says why in words for the quorum report.
@@ -141,6 +150,7 @@ public struct BootstrapReply: Hashable, Sendable {
   }
 
   public var answer: Answer
+  /// Why the answer is `no`, in words; may be empty.
   public var reason: String
 
   public init(_ answer: Answer, reason: String = "") {
@@ -161,6 +171,7 @@ public enum BootstrapDirective: Hashable, Sendable {
   case bootstrap([BootstrapServer], campaign: Bool)
 }
 
+/// Matches a reply, or its absence, to the request that the machine sent.
 public struct BootstrapCallID: Hashable, Sendable {
   public var number: UInt64
   public init(number: UInt64) { self.number = number }

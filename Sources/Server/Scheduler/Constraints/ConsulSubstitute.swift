@@ -7,6 +7,7 @@ import Workload
 public enum ConsulSubstitute {
   static let impliedCondition = "${attr.consul.version} semver >= 1.8.0"
 
+  /// Whether a node with these attributes has no Consul but supports native service discovery.
   public static func isNeeded(_ attributes: NameMap<String>) -> Bool {
     attributes["consul.version"] == nil && attributes["nomad.service_discovery"] == "true"
   }

@@ -3,6 +3,7 @@ import Workload
 
 /// Decides the leader's next step for a running deployment as allocations change and time passes.
 public struct DeploymentWatch: Sendable {
+  /// A step that the leader must take for the deployment.
   public enum Action: Hashable, Sendable {
     /// Re-evaluate the job: an allocation became healthy, so the rollout can continue.
     case evaluate

@@ -35,6 +35,7 @@ public struct BlockedEvaluations: Sendable {
     if waiting[key]?.id == evaluation.id { waiting[key] = nil }
   }
 
+  /// Drops every waiting evaluation of the job.
   public mutating func remove(_ job: JobKey) { _ = take { $0.job == job } }
 
   /// Capacity was freed: unblocks all evaluations, highest priority first.

@@ -66,6 +66,7 @@ public struct EvaluationQueue: Sendable {
     }
   }
 
+  /// Drops a queued evaluation; an unknown one is ignored.
   public mutating func remove(_ id: EvaluationID, of job: JobKey) {
     items[job]?.removeAll { $0.evaluation.id == id }
     if items[job]?.isEmpty == true { items[job] = nil }
@@ -111,6 +112,7 @@ public struct EvaluationQueue: Sendable {
       < (b.evaluation.priority, b.evaluation.modifyIndex, b.number)
   }
 
+  /// Ends the processing of the job's current evaluation, so that its next one can be handed out.
   public mutating func finish(_ job: JobKey) {
     busy.remove(job)
     for position in items[job]?.indices ?? 0..<0 {

@@ -2,6 +2,7 @@ import Workload
 
 /// A one-sentence explanation of a placement failure: the closest node, and what it lacks.
 public struct PlacementFailure: Hashable, Sendable {
+  /// What kept the allocations from being placed. The strings after `on` name the closest node.
   public enum Reason: Hashable, Sendable {
     /// The exhausted resources: how much is needed and how much is free.
     case amounts([Amount], on: String)
@@ -14,8 +15,11 @@ public struct PlacementFailure: Hashable, Sendable {
     case tooLarge(allocations: Int)
   }
 
+  /// One resource that is short on a node.
   public struct Amount: Hashable, Sendable {
+    /// What the allocation asks for, in `unit`.
     public var needed: Int64
+    /// What the node has left, in `unit`.
     public var free: Int64
     /// `MB of memory`
     public var unit: String
@@ -28,6 +32,7 @@ public struct PlacementFailure: Hashable, Sendable {
     case initializing = "is still initializing"
   }
 
+  /// The name of the task group.
   public var group: String
   public var wanted: Int
   public var placed: Int

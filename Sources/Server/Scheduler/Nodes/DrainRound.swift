@@ -4,7 +4,9 @@ import Workload
 /// One pass over all draining nodes that picks the allocations to migrate now. Allocations are only marked; the
 /// evaluation of their job moves them.
 public struct DrainRound: Sendable {
+  /// What the round decided for one node.
   public struct Decision: Hashable, Sendable {
+    /// The transitions to write, by allocation.
     public var marks: [AllocationID: DesiredTransition] = [:]
     /// Nothing is left to migrate.
     public var isDone = false

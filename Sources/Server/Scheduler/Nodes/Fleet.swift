@@ -24,6 +24,7 @@ public struct Fleet: Sendable {
 
   public init() {}
 
+  /// Number of nodes, whether schedulable or not.
   public var count: Int { ids.count }
 
   func details(at slot: Int) -> NodeDetails { nodeDetails[slot] }
@@ -77,6 +78,7 @@ public struct Fleet: Sendable {
     occupancies.insert(occupancy, at: slot)
   }
 
+  /// Removes a node in linear time; an unknown one is ignored.
   public mutating func remove(_ id: RecordID<NodeProfile>) {
     guard let slot = slot(of: id) else { return }
     releaseKind(kindIndexes[slot])

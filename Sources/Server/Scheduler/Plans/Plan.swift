@@ -16,9 +16,11 @@ public struct Plan: Hashable, Sendable {
   /// An allocation preempted by one of higher priority.
   public struct Eviction: Hashable, Sendable {
     public var id: AllocationID
+    /// The allocation that takes its place.
     public var by: AllocationID
   }
 
+  /// A new status for an existing deployment.
   public struct DeploymentUpdate: Hashable, Sendable {
     public var id: DeploymentID
     public var status: DeploymentStatus

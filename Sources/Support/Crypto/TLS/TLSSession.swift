@@ -16,6 +16,7 @@ import COpenSSL
   public let handshake: TLSHandshake
   /// Set when the handshake has succeeded.
   public private(set) var peer: TLSPeer?
+  /// Nil until the session has ended.
   public private(set) var ending: Ending?
 
   private let context: TLSContext

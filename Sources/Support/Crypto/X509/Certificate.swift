@@ -3,6 +3,7 @@ import COpenSSL
 
 /// An X.509 certificate and what it says. Reading one does not verify it.
 public struct Certificate: Hashable, Sendable {
+  /// The binary (DER) encoding.
   public let der: [UInt8]
   public let publicKey: PublicKey
   /// In decimal.
@@ -11,11 +12,13 @@ public struct Certificate: Hashable, Sendable {
   public let issuer: DistinguishedName
   /// The first and last second of its life, counted from 1970.
   public let notBefore: Int64
+  /// The last second of its life, counted from 1970.
   public let notAfter: Int64
   /// Whether it may sign certificates.
   public let isAuthority: Bool
   /// The subject's alternative names.
   public let dnsNames: [String]
+  /// The IP addresses among the subject's alternative names.
   public let addresses: [IPAddress]
   /// The domains to which an authority is limited; empty if it is not.
   public let permittedDomains: [String]
@@ -23,10 +26,12 @@ public struct Certificate: Hashable, Sendable {
   /// Roles and regions.
   public var identity: PeerIdentity { PeerIdentity(names: dnsNames + (subject.commonName.map { [$0] } ?? [])) }
 
+  /// The text form, between `BEGIN CERTIFICATE` and `END CERTIFICATE` lines.
   public var pem: String {
     unsafe OpenSSL.text { unsafe PEM_write_bio($0, PEM_STRING_X509, "", der, der.count) }
   }
 
+  /// Throws if the bytes cannot be read as a certificate.
   public init(der: [UInt8]) throws(CryptoError) {
     let certificate = try unsafe Self.load(der)
     defer { unsafe X509_free(certificate) }

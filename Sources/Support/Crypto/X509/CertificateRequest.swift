@@ -2,9 +2,11 @@ import COpenSSL
 
 /// A PKCS #10 request: a public key, signed with its private half. It asks for no names; the authority chooses them.
 public struct CertificateRequest: Hashable, Sendable {
+  /// The binary (DER) encoding.
   public let der: [UInt8]
   public let publicKey: PublicKey
 
+  /// Signs a new request with the key and SHA-256. Throws if OpenSSL cannot load the key or sign.
   public init(for privateKey: PrivateKey) throws(CryptoError) {
     let key = try unsafe privateKey.load()
     defer { unsafe EVP_PKEY_free(key) }

@@ -16,6 +16,7 @@ public struct DistinguishedName: Hashable, Sendable, CustomStringConvertible {
 
   public init(_ parts: [Part]) { self.parts = parts }
 
+  /// The value of the last `CN` part; nil if there is none.
   public var commonName: String? { parts.last { $0.key == "CN" }?.value }
 
   /// In the order and with the escapes of RFC 4514: `CN=Nomad Agent CA,O=Example\, Inc.`
