@@ -95,6 +95,7 @@ public struct APIStream: Hashable, Sendable {
 
 /// `POST /v1/jobs/parse`: an untrusted job file, so its functions may not read files.
 public struct APIJobFile: Hashable, Sendable {
+  /// The text of the job file, in HCL.
   public var source: [UInt8]
   /// The text of a variable file; empty for none. It may set variables that the job file does not declare.
   public var variables: [UInt8]
@@ -107,7 +108,9 @@ public struct APIJobFile: Hashable, Sendable {
 
 /// The checks that `GET /v1/agent/health` asks for.
 public struct APIHealthQuery: Hashable, Sendable {
+  /// Whether the agent's server is checked.
   public var server: Bool
+  /// Whether the agent's client is checked.
   public var client: Bool
   /// The region that the server check wants a leader for.
   public var region: String

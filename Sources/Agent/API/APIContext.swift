@@ -83,6 +83,7 @@ public struct APISettings: Hashable, Sendable {
   public var hasACLs = false
   /// `operator_token`; empty for none.
   public var operatorToken = ""
+  /// The setting `trusted_networks`.
   public var trustedNetworks: [IPNetwork] = []
 
   public init(

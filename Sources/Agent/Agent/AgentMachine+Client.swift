@@ -74,6 +74,7 @@ extension AgentMachine {
     return client?.sendFile(id, payload, at: now.instant, effects: &effects) ?? false
   }
 
+  /// Nothing more follows for this reader; `failure` is nil at a regular end. Does nothing without a client.
   public mutating func endFile(_ id: FileReaderID, _ failure: FileFailure?, at now: Moment) {
     self.now = now
     client?.endFile(id, failure, at: now.instant, effects: &effects)

@@ -4,6 +4,7 @@ import Server
 
 /// Agent readiness and shutdown.
 extension AgentMachine {
+  /// A signal that ends the agent: SIGINT or SIGTERM.
   public enum StopSignal: Hashable, Sendable {
     case interrupt, terminate
   }

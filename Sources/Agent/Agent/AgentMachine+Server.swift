@@ -85,6 +85,7 @@ extension AgentMachine {
     }
   }
 
+  /// The record of the last `.persistBootstrap` is durable. Does nothing without a server.
   public mutating func bootstrapPersisted(at now: Moment) {
     self.now = now
     server?.withRegion(at: now, effects: &effects) { region, _ in region.bootstrapPersisted() }

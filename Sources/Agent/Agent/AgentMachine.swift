@@ -12,6 +12,7 @@ import Server
 /// `takeEvents()`, again until there are none. Then carry out `effects.outbox`, give the disk `takeStorage()` when it
 /// is idle, print `effects.log`, call `beginTurn`, and wake up at `deadline` to call `handleTimeout`.
 public struct AgentMachine: ~Copyable {
+  /// The socket on which a connection was accepted.
   public enum Listener: Hashable, Sendable {
     case gossip, rpc, http
     /// A task's `secrets/api.sock`: plain HTTP, from a `SocketAddress.taskSocket`.
@@ -22,6 +23,7 @@ public struct AgentMachine: ~Copyable {
   /// What the machines of this agent want from the network, what they log, and their one source of randomness.
   public var effects: Effects
   var server: ServerMachine?
+  /// Nil on an agent that is only a server.
   public internal(set) var client: ClientMachine?
   /// Set by the shell before the first turn.
   public var membership = ClusterMembership()
@@ -71,6 +73,7 @@ public struct AgentMachine: ~Copyable {
   var gossipLines: [String] = []
   var isReady = false
   var isLeaving = false
+  /// True once the agent has finished shutting down.
   public internal(set) var hasEnded = false
 
   struct WaitingRequest {
@@ -86,6 +89,7 @@ public struct AgentMachine: ~Copyable {
     }
   }
 
+  /// Joins the machines of the roles that the agent has, nil for one that it lacks. Its uptime counts from `now`.
   public init(
     settings: AgentSettings, server: consuming ServerMachine?, client: ClientMachine?, effects: consuming Effects,
     budget: TurnBudget, at now: Moment
@@ -105,11 +109,13 @@ public struct AgentMachine: ~Copyable {
 
   // MARK: Inputs
 
+  /// A UDP packet has arrived on the gossip port. Ignored without a server.
   public mutating func handleDatagram(_ bytes: RawSpan, from: SocketAddress, at now: Moment) {
     self.now = now
     server?.handleDatagram(bytes, from: from, at: now, effects: &effects)
   }
 
+  /// A peer has connected. Gossip and RPC go to the server, the rest to the HTTP API.
   public mutating func handleAccepted(
     _ id: ConnectionID, from: SocketAddress, on listener: Listener, at now: Moment
   ) {
@@ -122,6 +128,7 @@ public struct AgentMachine: ~Copyable {
     }
   }
 
+  /// An outgoing connection is established; the machine that dialed it is told.
   public mutating func handleConnected(_ id: ConnectionID, at now: Moment) {
     self.now = now
     if client?.owns(id) ?? false {
@@ -131,6 +138,7 @@ public struct AgentMachine: ~Copyable {
     }
   }
 
+  /// Bytes have arrived on a connection, in any chunks; they go to the machine that owns it.
   public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, at now: Moment) {
     self.now = now
     if http.isOpen(id) {
@@ -144,6 +152,7 @@ public struct AgentMachine: ~Copyable {
     }
   }
 
+  /// A connection has ended or could not be made. Its owner is told, and a TLS failure is reported.
   public mutating func handleDisconnected(_ id: ConnectionID, _ end: StreamEnd, at now: Moment) {
     self.now = now
     // A client says itself why it cannot reach a server.
@@ -163,6 +172,7 @@ public struct AgentMachine: ~Copyable {
     }
   }
 
+  /// Runs the timers that are due at `now`. Harmless when none is.
   public mutating func handleTimeout(at now: Moment) {
     self.now = now
     if readServer({ $0.deadline.map { $0 <= now.instant } ?? false }) ?? false {
@@ -217,6 +227,7 @@ public struct AgentMachine: ~Copyable {
   /// Connections of the HTTP API.
   public var httpConnections: [ConnectionID] { http.openConnections }
 
+  /// Removes and returns what the shell has to carry out, oldest first.
   public mutating func takeEvents() -> [AgentEvent] {
     if events.isEmpty { return [] }
     defer { events = [] }

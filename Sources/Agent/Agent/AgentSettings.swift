@@ -27,7 +27,9 @@ public struct AgentSettings: Sendable {
   public var metrics = MetricsSettings()
   /// The service manager started this agent.
   public var isManaged = false
+  /// `leave_on_interrupt`: leave the cluster on SIGINT.
   public var leavesOnInterrupt = false
+  /// `leave_on_terminate`: leave the cluster on SIGTERM.
   public var leavesOnTerminate = false
 
   public init(name: String, region: String, datacenter: String, api: APISettings) {

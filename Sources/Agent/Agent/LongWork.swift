@@ -29,6 +29,7 @@ public enum LongWork: Sendable {
   case events(EventWork)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
 
+  /// What `carryOut` gives, to be handed back to the agent on its own thread.
   public enum Outcome: Sendable {
     case encoded([UInt8], at: LogIndex)
     case notEncoded(SnapshotError)
@@ -46,6 +47,7 @@ public enum LongWork: Sendable {
     case parsed(LocalCallID, APIAnswer)
   }
 
+  /// Does the work on the calling thread, which may take long. Failures are part of the outcome.
   public func carryOut() -> Outcome {
     switch self {
     case .encode(let state, let index): Self.encode(state, at: index)

@@ -9,6 +9,7 @@ public struct MetricsQuery: Sendable {
   let isPrometheus: Bool
   /// The labels of the host's metrics; nil if they are not published.
   public let host: Metrics.Labels?
+  /// The tasks whose usage is to be measured, each with the labels of its metrics.
   public let tasks: [(id: TaskID, labels: Metrics.Labels)]
 }
 
@@ -16,9 +17,14 @@ public struct MetricsQuery: Sendable {
 public struct MetricsSettings: Sendable {
   /// `host`, as every metric of Nomad carries it.
   public var labels: Metrics.Labels = []
+  /// `publish_node_metrics`: the resources of a client.
   public var publishesHost = false
+  /// `publish_allocation_metrics`: the resources of its tasks.
   public var publishesTasks = false
+  /// The opposite of `disable_dispatched_job_summary_metrics`.
   public var publishesDispatchedJobs = true
+  /// `prefix_filter`: prefixes of metric names, each after `+` to show or `-` to hide.
   public var prefixFilter: [String] = []
+  /// `filter_default`: whether metrics that no prefix matches are shown.
   public var filterDefault = true
 }

@@ -36,6 +36,7 @@ public struct AgentConfiguration: Sendable {
   /// Absolute. `nil` unless it was given.
   public var allocationDirectory: String?
 
+  /// By default all IPv4 addresses, on the default ports.
   public var bind = BindAddresses(
     http: [HostAndPort(.address(.any4), port: defaultHTTPPort)],
     rpc: HostAndPort(.address(.any4), port: defaultRPCPort),
@@ -47,6 +48,7 @@ public struct AgentConfiguration: Sendable {
   public var log = LogSettings()
   public var tls = TLSSettings()
   public var acl = ACLSettings()
+  /// The block `client_introduction`, and a client's `intro_token`.
   public var introduction = IntroductionSettings()
 
   /// How a server finds the others.
@@ -63,7 +65,9 @@ public struct AgentConfiguration: Sendable {
   public var driverOptions: [KeyValue] = []
   /// Host paths that `exec` tasks see, with their paths in the chroot; empty for the usual ones.
   public var execPaths: [KeyValue] = []
+  /// The block `artifact` of a client.
   public var fetching = FetchSettings()
+  /// A client's `cni_*` and `bridge_network_*` settings.
   public var groupNetworks = NetworkSettings()
   /// Where services are answered by DNS; `nil` unless it was given.
   public var dnsAddresses: [SocketAddress]?
@@ -102,6 +106,7 @@ public struct BindAddresses: Hashable, Sendable {
   /// At least one.
   public var http: [HostAndPort]
   public var rpc: HostAndPort
+  /// The gossip endpoint.
   public var serf: HostAndPort
 }
 
@@ -110,6 +115,7 @@ public struct BindAddresses: Hashable, Sendable {
 public struct AdvertisedAddresses: Hashable, Sendable {
   public var http: HostAndPort
   public var rpc: HostAndPort
+  /// The gossip endpoint.
   public var serf: HostAndPort
 }
 
@@ -127,11 +133,13 @@ public struct LogSettings: Hashable, Sendable {
 
   /// As written by the operator.
   public var levelText = "INFO"
+  /// Whether each line is a JSON object instead of text.
   public var json = false
   /// Path of the log file; with a trailing `/` the file `nomad.log` in that directory.
   public var file: String?
   /// 0: no limit.
   public var rotateBytes = 0
+  /// `log_rotate_duration`: a new file is begun after this time.
   public var rotateInterval = Interval.hours(24)
   /// Rotated files to keep in addition to the current one; 0 keeps all.
   public var rotateFiles = 0

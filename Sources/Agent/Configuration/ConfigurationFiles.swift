@@ -8,6 +8,7 @@ public protocol ConfigurationFiles {
   func contents(of path: String) -> [UInt8]?
 }
 
+/// What a path of the configuration leads to.
 public enum ConfigurationFileKind: Sendable {
   case file, directory
 }

@@ -7,12 +7,14 @@ public struct DiskFiles: ConfigurationFiles {
 
   public init() {}
 
+  /// Follows symbolic links. Anything but a directory is a file; nil if `stat` fails.
   public func kind(of path: String) -> ConfigurationFileKind? {
     var status = stat()
     guard unsafe stat(path, &status) == 0 else { return nil }
     return status.st_mode & S_IFMT == S_IFDIR ? .directory : .file
   }
 
+  /// The entries except `.` and `..`, in any order; nil if the directory cannot be opened.
   public func names(in directory: String) -> [String]? {
     guard let stream = unsafe opendir(directory), let offset = MemoryLayout<dirent>.offset(of: \.d_name) else {
       return nil
@@ -26,6 +28,7 @@ public struct DiskFiles: ConfigurationFiles {
     return names
   }
 
+  /// The whole file; nil if it cannot be read or is larger than 64 MiB.
   public func contents(of path: String) -> [UInt8]? {
     let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
     guard descriptor >= 0 else { return nil }

@@ -5,6 +5,7 @@ public enum HostAndPort: Hashable, Sendable {
   case address(SocketAddress)
   case name(String, port: UInt16)
 
+  /// The case that matches `host`; a name is not resolved.
   public init(_ host: HostText, port: UInt16) {
     switch host {
     case .address(let address): self = .address(SocketAddress(address, port: port))

@@ -39,6 +39,7 @@ public struct InterfaceAddress: Hashable, Sendable {
   /// Name of the interface, `eth0`.
   public var name: String
   public var address: IPAddress
+  /// The length of the network's prefix, in bits.
   public var prefixLength: Int
   public var isUp: Bool
   /// The interface that the default route leaves through.

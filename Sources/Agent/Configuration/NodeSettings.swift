@@ -5,6 +5,7 @@ public struct NodeSettings: Hashable, Sendable {
   /// A `host_volume` block.
   public struct Volume: Hashable, Sendable {
     public var name: String
+    /// The directory on the host.
     public var path: String
     public var isReadOnly: Bool
   }
@@ -12,22 +13,31 @@ public struct NodeSettings: Hashable, Sendable {
   /// A `host_network` block.
   public struct Network: Hashable, Sendable {
     public var name: String
+    /// Nil if the block has no `cidr`.
     public var range: IPNetwork?
     /// A name or an address template.
     public var interface: String?
+    /// Ports and ranges, such as `22,8500-8600`; empty for none.
     public var reservedPorts: String
   }
 
   /// MHz of all cores.
   public var cpu: Int64?
+  /// `memory_total_mb`; nil: as found.
   public var memoryMB: Int64?
+  /// `disk_total_mb`; nil: as found.
   public var diskMB: Int64?
   /// Replaces `diskMB`.
   public var freeDiskMB: Int64?
+  /// `network_speed`, in megabits per second; nil: as found.
   public var megabits: Int64?
+  /// `reservable_cores`: the numbers of the cores that tasks may reserve; nil: all.
   public var reservableCores: [UInt16]?
+  /// `reserved.cores`: the numbers of the cores that are kept back. They replace `reserved.cpu`.
   public var reservedCores: [UInt16] = []
+  /// `min_dynamic_port`: the lowest port that is chosen for tasks.
   public var dynamicPortMin = 20000
+  /// `max_dynamic_port`: the highest port that is chosen for tasks.
   public var dynamicPortMax = 32000
   /// A name or an address template; `nil` uses the interface of the default route.
   public var interface: String?

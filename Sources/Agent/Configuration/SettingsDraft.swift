@@ -84,15 +84,18 @@ public struct DraftedFiles<Files: ConfigurationFiles>: ConfigurationFiles {
     (self.drafts, self.directory, self.base) = (drafts, directory, base)
   }
 
+  /// As on the base, except that drafts are files and their directory always exists.
   public func kind(of path: String) -> ConfigurationFileKind? {
     path == directory ? base.kind(of: path) ?? .directory : draft(at: path) == nil ? base.kind(of: path) : .file
   }
 
+  /// The base's names, and in the drafts' directory theirs too, in any order; nil if the base cannot be read.
   public func names(in directory: String) -> [String]? {
     guard directory == self.directory else { return base.names(in: directory) }
     return (base.kind(of: directory) == nil ? [] : base.names(in: directory)).map { Array(Set($0 + drafts.keys)) }
   }
 
+  /// A draft's text if there is one at `path`, or else what the base has.
   public func contents(of path: String) -> [UInt8]? {
     draft(at: path).map { Array($0.utf8) } ?? base.contents(of: path)
   }

@@ -21,6 +21,7 @@ public struct ClientConfiguration: Sendable {
   public var serverNames: [String] = []
   /// How long the client looks for its first server before it gives up; nil for ever.
   public var joinTimeMax: Interval?
+  /// `drain_on_shutdown`; nil: the agent exits without draining its node.
   public var shutdownDrain: ShutdownDrain?
   /// Keep a blocking allocation query open, as every Nomad client does. This also keeps the session alive over which
   /// servers push their list.
@@ -63,6 +64,7 @@ public struct ClientConfiguration: Sendable {
 public enum ClientTiming {
   /// First and longest delay between rounds, before jitter.
   public static let retryMin = Interval.milliseconds(100)
+  /// The longest delay between rounds, before jitter.
   public static let retryMax = Interval.seconds(15)
   /// After this time without an answer the next server is asked in parallel.
   public static let hedgeDelay = Interval.seconds(1)
@@ -72,14 +74,19 @@ public enum ClientTiming {
   public static let callTimeout = Interval.seconds(15)
   /// Bounds for the period that a server sends, so that no answer can make a client spin or fall silent.
   public static let heartbeatMin = Interval.seconds(1)
+  /// The longest heartbeat period, whatever a server sends.
   public static let heartbeatMax = Interval.hours(1)
   /// Used when an answer has no period.
   public static let heartbeatDefault = Interval.seconds(10)
+  /// The shortest time between two rebalancings of the servers. It is longer in large clusters.
   public static let rebalanceMin = Interval.minutes(5)
+  /// The shortest time between two lookups of the servers' names.
   public static let resolveMin = Interval.seconds(1)
   /// Allocation queries: shortest time between two, and the longest delay after failures.
   public static let pollSpacing = Interval.seconds(1)
+  /// Replaces `pollSpacing` after an answer that brought a change.
   public static let pollSpacingAfterChange = Interval.milliseconds(20)
+  /// The longest delay after failed allocation queries.
   public static let pollRetryMax = Interval.seconds(60)
   /// How long fetching allocations may fail between answered heartbeats before the node stops being ready.
   public static let fetchPatience = Interval.seconds(10)

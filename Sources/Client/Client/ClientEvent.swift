@@ -47,6 +47,7 @@ public struct ForwardID: Hashable, Sendable {
   let number: UInt64
 }
 
+/// The outcome of a call that the client has forwarded to a server.
 public enum ForwardAnswer: Hashable, Sendable {
   /// One encoded value.
   case reply([UInt8])
@@ -57,8 +58,10 @@ public enum ForwardAnswer: Hashable, Sendable {
 /// The state of a client, for `/v1/agent/self` and metrics.
 public struct ClientStatistics: Hashable, Sendable {
   public var isRegistered: Bool
+  /// Nil before the first one.
   public var lastHeartbeat: Instant?
   public var heartbeatPeriod: Interval
+  /// The RPC addresses of the known servers.
   public var servers: [SocketAddress]
   /// Number of nodes in the region, from the last answer.
   public var nodeCount: Int

@@ -67,6 +67,7 @@ public struct ClientPersistedState: Hashable, Sendable {
     joinedThrough = entries.elements.map(\.string)
   }
 
+  /// One MessagePack map with all fields, the secret included.
   public func encoded() -> [UInt8] {
     var bytes: [UInt8] = []
     bytes.packMapHeader(8)

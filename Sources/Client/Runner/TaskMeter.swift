@@ -3,9 +3,11 @@ import Reactor
 
 /// Measures the resource usage of all running tasks, for metrics, in one pass over the machine's processes.
 public final class TaskMeter {
+  /// The usage of one task.
   public struct Reading: Sendable {
     /// Percent of one core since the last measurement.
     public let user: Double
+    /// Percent of one core since the last measurement, spent in the kernel.
     public let system: Double
     public let residentBytes: UInt64
     /// Counters of its cgroup, by Nomad's metric names.
@@ -18,6 +20,8 @@ public final class TaskMeter {
 
   public init() {}
 
+  /// Measures on the loop's thread pool and calls `completion` on the loop. A call during a measurement starts no
+  /// other: it gets the result of that one, for that one's tasks.
   public func measure(
     _ ids: [TaskID], of runner: TaskRunner, on loop: Loop, completion: @escaping ([TaskID: Reading]) -> Void
   ) {

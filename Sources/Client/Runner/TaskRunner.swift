@@ -18,6 +18,7 @@ public struct RunnerSettings: Sendable {
   /// The command that becomes the parent of all plain processes; it must call `runSupervisor`.
   public var supervisor = ["/proc/self/exe", "task-supervisor"]
   public var network = NetworkSettings()
+  /// Whether the driver `raw_exec` is enabled.
   public var runsProcesses = false
   /// Use cgroups for plain processes and a tmpfs for `secrets/`, where the machine allows it.
   public var confinesTasks = false
@@ -34,6 +35,7 @@ public struct RunnerSettings: Sendable {
       + ["/run/resolvconf", "/run/systemd/resolve"].map { ($0, $0) })
   public var docker = DockerSettings()
 
+  /// Both are directories. The records of allocations go into `allocations` below `records`.
   public init(allocations: String, records: String) {
     self.allocations = allocations
     self.records = records
@@ -133,6 +135,7 @@ public final class TaskRunner {
     }
   }
 
+  /// Begins what the client has decided. A directive for an allocation that is being removed waits for that.
   public func perform(_ directive: TaskDirective) {
     if let id = directive.allocation, removing[id]?.append(directive) != nil { return }
     switch directive {

@@ -6,10 +6,13 @@ public struct ACLSettings: Hashable, Sendable {
   public var isEnabled = false
   /// How long a client remembers a token, a policy and a role.
   public var tokenTTL = Interval.seconds(30)
+  /// `policy_ttl`: how long a client remembers a policy.
   public var policyTTL = Interval.seconds(30)
+  /// `role_ttl`: how long a client remembers a role.
   public var roleTTL = Interval.seconds(30)
   /// The bounds for the life of a token that expires.
   public var tokenExpirationMin = Interval.minutes(1)
+  /// `token_max_expiration_ttl`: the longest life that an expiring token may be given.
   public var tokenExpirationMax = Interval.hours(24)
   /// An expired token is deleted when it is this old.
   public var tokenGCThreshold = Interval.hours(1)
@@ -27,6 +30,7 @@ public struct IntroductionSettings: Hashable, Sendable {
   public var enforcement = "warn"
   /// The life of a token, unless another is asked for, and the longest that may be.
   public var defaultTTL = Interval.minutes(5)
+  /// `max_identity_ttl`: the longest life that may be asked for an introduction token.
   public var maxTTL = Interval.minutes(30)
   /// What a client presents when it first registers.
   public var token = ""

@@ -25,6 +25,7 @@ public struct Caller: Sendable {
     public var namespace: String
     /// Of a node pool; `*` likewise.
     public var name: String
+    /// Nil if the request is about no particular node.
     public var node: NodeID?
 
     public init(namespace: String = "default", name: String = "", node: NodeID? = nil) {
@@ -34,6 +35,7 @@ public struct Caller: Sendable {
 
   /// The other end of the connection.
   public var address: IPAddress
+  /// What the TLS certificate of its connection proves.
   public var certificate: PeerStanding
   public var identity: Identity
   /// Everything while ACLs are off.

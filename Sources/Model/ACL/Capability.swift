@@ -62,6 +62,7 @@ public enum AccessLevel: UInt8, Comparable, Sendable {
 public struct CapabilitySet<Element: Capability>: Hashable, Sendable, ExpressibleByArrayLiteral {
   private var bits: UInt64 = 0
 
+  /// The set of these; order and repetitions do not matter.
   public init(_ capabilities: some Sequence<Element>) {
     for capability in capabilities { bits |= 1 << UInt64(capability.rawValue) }
   }

@@ -1,12 +1,16 @@
 /// What one policy says, with short forms such as `policy = "read"` expanded into capabilities.
 public struct PolicyRules: Hashable, Sendable {
+  /// The `namespace` blocks.
   public var namespaces: [Rule<NamespaceCapability>] = []
   /// The `variables` blocks of the namespace rules.
   public var variables: [VariableRule] = []
+  /// The `node_pool` blocks.
   public var nodePools: [Rule<NodePoolCapability>] = []
+  /// The `host_volume` blocks.
   public var hostVolumes: [Rule<HostVolumeCapability>] = []
   /// The blocks `agent`, `node`, `operator`, `quota` and `plugin`.
   public var levels: [AccessArea: AccessLevel] = [:]
+  /// What the `operator` block grants.
   public var operatorCapabilities: [OperatorCapability] = []
 
   /// Rules that grant nothing but `levels`.

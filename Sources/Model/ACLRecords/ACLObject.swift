@@ -23,6 +23,7 @@ public protocol ACLObject: Record, Hashable, Sendable {
 }
 
 extension ACLObject {
+  /// True for every kind but tokens, which have their own.
   public var isGlobal: Bool { true }
 }
 
@@ -72,6 +73,7 @@ public struct ACLUpsert<Object: ACLObject>: Record {
 
 /// The request and the log entry that delete objects.
 public struct ACLDeletion<Object: ACLObject>: Record {
+  /// Names or IDs, as `ACLObject.key` gives them.
   public var keys: [String] = []
 
   public init() {}
@@ -81,7 +83,9 @@ public struct ACLDeletion<Object: ACLObject>: Record {
 
 /// The request for one object, for several, or for a list.
 public struct ACLQuery<Object: ACLObject>: Record, Sendable {
+  /// The name or ID, in a request for one object.
   public var key = ""
+  /// The names or IDs, in a request for several.
   public var keys: [String] = []
   /// For `ACL.GetRoleByName`.
   public var roleName = ""

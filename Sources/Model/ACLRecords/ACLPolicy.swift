@@ -52,6 +52,7 @@ public struct ACLPolicy: ACLObject {
     field.rest(&rest)
   }
 
+  /// Declares what lists show: not the rules.
   public mutating func declareListed(_ field: inout Fields) {
     field("CreateIndex", &createIndex)
     field("Description", &description)
@@ -63,6 +64,7 @@ public struct ACLPolicy: ACLObject {
 
   public var key: String { name }
 
+  /// Covers the name, the description, the rules and the job binding.
   public var computedHash: [UInt8] {
     contentHash([name, description, rules] + (job.map { [$0.namespace, $0.job, $0.group, $0.task] } ?? []))
   }
@@ -98,6 +100,7 @@ public struct ACLRole: ACLObject {
     field.rest(&rest)
   }
 
+  /// Declares what lists show, with each policy as an object that has a `Name`.
   public mutating func declareListed(_ field: inout Fields) {
     field("CreateIndex", &createIndex)
     field("Description", &description)
@@ -109,5 +112,6 @@ public struct ACLRole: ACLObject {
   }
 
   public var key: String { id }
+  /// Covers the name, the description and the policies' names, not the ID.
   public var computedHash: [UInt8] { contentHash([name, description] + policies) }
 }

@@ -14,6 +14,7 @@ public struct ACLToken: ACLObject {
   /// What its holder sends, a UUID.
   public var secretID = ""
   public var name = ""
+  /// `client` or `management`.
   public var type = ""
   /// Names. One that does not exist grants nothing.
   public var policies: [String] = []
@@ -66,6 +67,7 @@ public struct ACLToken: ACLObject {
     field.rest(&rest)
   }
 
+  /// Declares what lists show: never the secret.
   public mutating func declareListed(_ field: inout Fields) {
     field("AccessorID", &accessorID)
     field("CreateIndex", &createIndex)
@@ -88,6 +90,7 @@ public struct ACLToken: ACLObject {
   /// An expired token is refused, whether it has been collected or not.
   public func isExpired(at now: WallTime) -> Bool { expiry.map { $0 < now } ?? false }
 
+  /// Covers the name, the type, the policies, whether it is global, and the roles' IDs.
   public var computedHash: [UInt8] {
     contentHash([name, type] + policies + [isGlobal ? "global" : "local"] + roles.map(\.id))
   }

@@ -18,6 +18,7 @@ public struct AuthMethod: ACLObject {
   public var tokenTTL = Interval.zero
   /// Whether `nomad login` uses it when none is named. At most one is.
   public var isDefault = false
+  /// Nil if `Config` is absent.
   public var settings: Settings?
   public var createTime = GoTime.zero
   public var modifyTime = GoTime.zero
@@ -30,6 +31,7 @@ public struct AuthMethod: ACLObject {
   public struct Settings: Record, Hashable, Sendable {
     /// PEM. The first of three sources of keys.
     public var publicKeys: [String] = []
+    /// Where the keys that sign the JWTs are published, as a JWK set.
     public var keySetURL = ""
     /// PEM; empty for the system's authorities.
     public var keySetAuthority = ""
@@ -51,6 +53,7 @@ public struct AuthMethod: ACLObject {
     public var expirationLeeway = Interval.zero, notBeforeLeeway = Interval.zero, clockSkewLeeway = Interval.zero
     public var clientID = ""
     public var clientSecret = ""
+    /// Kept as it was encoded.
     public var clientAssertion = Encoded<Untyped>()
     var redirectURIs: [String] = []
     var scopes: [String] = []
@@ -98,6 +101,7 @@ public struct AuthMethod: ACLObject {
     field.rest(&rest)
   }
 
+  /// Declares what lists show: none of the settings, which hold secrets.
   public mutating func declareListed(_ field: inout Fields) {
     field("CreateIndex", &createIndex)
     field("Default", &isDefault)

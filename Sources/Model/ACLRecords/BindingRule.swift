@@ -37,6 +37,7 @@ public struct BindingRule: ACLObject {
     field.rest(&rest)
   }
 
+  /// Declares what lists show: not the selector, nor what it binds.
   public mutating func declareListed(_ field: inout Fields) {
     field("AuthMethod", &authMethod)
     field("CreateIndex", &createIndex)
@@ -47,6 +48,7 @@ public struct BindingRule: ACLObject {
   }
 
   public var key: String { id }
+  /// Covers the ID, the description, the method, the selector and what it binds.
   public var computedHash: [UInt8] { contentHash([id, description, authMethod, selector, bindType, bindName]) }
 }
 

@@ -4,6 +4,7 @@ import Base
 public struct AdmissionSettings: Sendable {
   /// A workload identity that every task with a `vault` block gets.
   public struct DefaultIdentity: Sendable {
+    /// The token's `aud` claim.
     public var audience: [String]
     public var lifetime: Interval
 
@@ -25,6 +26,7 @@ public struct AdmissionSettings: Sendable {
   public var totalBytesMax: Int64 = 1 << 30
   /// Whether a `vault` block can work.
   public var isVaultEnabled = false
+  /// Nil adds none.
   public var vaultIdentity: DefaultIdentity?
   /// From the scheduler's configuration.
   public var allowsMemoryOversubscription = false

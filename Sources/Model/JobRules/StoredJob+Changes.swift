@@ -43,6 +43,7 @@ extension StoredJob {
 
 /// A request to change a group's count, or only to record a message, as autoscalers do.
 public struct ScalingRequest: Sendable {
+  /// The group's name.
   public let group: String
   /// If `nil`, only the message is recorded.
   public let count: Int64?

@@ -27,6 +27,7 @@ public struct JobBlock<Declared: BlockFields>: Hashable, Sendable {
 
   @Sendable init(value: JSONValue) { tree = value.object ?? JSONObject() }
 
+  /// A field's typed value, converted from and to the JSON tree at every access.
   @inlinable public subscript<Value>(dynamicMember path: KeyPath<Declared, JobField<Value>>) -> Value {
     get {
       let field = Declared.declaration.fields[keyPath: path]

@@ -3,7 +3,9 @@ import Base
 /// The key of a client node: a UUID as 16 bytes. Case and hyphen positions do not matter, as in Nomad's own index; the
 /// spelling that the client registered stays in its record.
 public struct NodeID: Hashable, Comparable, Sendable, CustomStringConvertible {
+  /// The first 8 bytes, big-endian.
   public let high: UInt64
+  /// The last 8 bytes, big-endian.
   public let low: UInt64
 
   public init(high: UInt64, low: UInt64) {
@@ -64,6 +66,7 @@ public enum NodeIDError: Error, Hashable, Sendable {
   case length
   case notHexadecimal(Unicode.Scalar)
 
+  /// The error text, as Nomad's index words it.
   public var text: String {
     switch self {
     case .length:
@@ -79,11 +82,14 @@ public enum NodeIDError: Error, Hashable, Sendable {
 /// The IDs that begin with some hexadecimal digits, as a closed range. Hyphens are ignored and any number of digits is
 /// accepted: Nomad 1.1 requires an even number, later versions do not.
 public struct NodeIDPrefix: Hashable, Sendable {
+  /// The lowest ID with the prefix.
   public let first: NodeID
+  /// The highest ID with the prefix.
   public let last: NodeID
   /// Number of digits given; 0 matches every node.
   public let digits: Int
 
+  /// The empty prefix, which every ID has.
   public static let all = NodeIDPrefix()
 
   private init() {
@@ -92,6 +98,7 @@ public struct NodeIDPrefix: Hashable, Sendable {
     digits = 0
   }
 
+  /// Throws for a character that is neither a hexadecimal digit nor a hyphen, and for more than 32 digits.
   public init(_ text: String) throws(NodeIDError) {
     var high: UInt64 = 0
     var low: UInt64 = 0

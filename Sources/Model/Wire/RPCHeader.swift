@@ -3,6 +3,7 @@ import Base
 /// The first object of a request: `{Seq, ServiceMethod}`. The method's text stays in the caller's bytes, and the header
 /// refers to it by range.
 public struct RPCRequestHeader: Hashable, Sendable {
+  /// `Seq`: chosen by the caller, and repeated in the response.
   public var sequence: UInt64 = 0
   /// Range of the `Service.Method` text in the decoded bytes.
   public var method: Range<Int> = 0..<0
@@ -33,11 +34,14 @@ public struct RPCRequestHeader: Hashable, Sendable {
 
 /// The first object of a response: `{Error, Seq, ServiceMethod}`. An empty error means success; a body always follows.
 public struct RPCResponseHeader: Hashable, Sendable {
+  /// `Seq` of the request that it answers.
   public var sequence: UInt64 = 0
   /// Range of the error text in the decoded bytes; empty on success.
   public var error: Range<Int> = 0..<0
+  /// Where the text of `ServiceMethod` is in the reader's bytes.
   public var method: Range<Int> = 0..<0
 
+  /// Reads one map and skips unknown keys. Throws if it is malformed or incomplete.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     for _ in 0..<(try reader.readMapHeader()) {
       let key = try reader.readRaw()
@@ -78,6 +82,7 @@ public struct RPCResponseHeader: Hashable, Sendable {
 
 /// The two objects that open a streaming RPC: `{Method}` from the caller, `{Error}` as the answer.
 public enum StreamingHeader {
+  /// Appends the caller's object, `{Method}`.
   public static func encode(method: String, into bytes: inout [UInt8]) {
     bytes.packMapHeader(1)
     bytes.pack("Method" as StaticString)

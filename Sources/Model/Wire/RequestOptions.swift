@@ -10,9 +10,13 @@ public struct QueryOptions: Record, Hashable, Sendable {
   public var maximumQueryTime = Interval.zero
   /// Any server may answer from its own state.
   public var allowStale = false
+  /// Lists only what has an ID that begins with this; empty for all.
   public var prefix = ""
+  /// The caller's secret, usually that of an ACL token; empty for an anonymous caller.
   public var authToken = ""
+  /// The most results in one page; 0 for no limit.
   public var perPage: Int32 = 0
+  /// Where the page begins, from the previous reply; empty for the first page.
   public var nextToken = ""
   /// Set by a server that forwards the request; informational.
   public var forwarded = false
@@ -48,7 +52,9 @@ public struct QueryOptions: Record, Hashable, Sendable {
 public struct WriteRequest: Record, Hashable, Sendable {
   public var region = ""
   public var namespace = ""
+  /// The caller's secret, usually that of an ACL token; empty for an anonymous caller.
   public var authToken = ""
+  /// Set by a server that forwards the request.
   public var forwarded = false
   /// Sent only when not empty, because older peers do not know it.
   public var idempotencyToken = ""
@@ -67,9 +73,11 @@ public struct WriteRequest: Record, Hashable, Sendable {
 
 /// The common fields of read replies, flattened into the reply's own map.
 public struct QueryMeta: Record, Hashable, Sendable {
+  /// The log index of the result, which the next blocking query passes as `minimumQueryIndex`.
   public var index: UInt64 = 0
   /// Time since the responding server last heard from the leader; zero on the leader.
   public var lastContact = Interval.zero
+  /// Whether the responding server knows of a leader.
   public var knownLeader = false
   /// Sent only when not empty, because older peers do not know it.
   public var nextToken = ""
@@ -92,6 +100,7 @@ public struct QueryMeta: Record, Hashable, Sendable {
 
 /// The common field of write replies.
 public struct WriteMeta: Record, Hashable, Sendable {
+  /// The log index of the write.
   public var index: UInt64 = 0
 
   public init() {}

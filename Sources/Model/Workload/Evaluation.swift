@@ -1,6 +1,7 @@
 import Base
 import Wire
 
+/// Where an evaluation stands, as its word on the wire.
 public enum EvaluationStatus: String, WireWord, Sendable {
   /// Waiting to be processed, possibly after a delay.
   case pending
@@ -8,46 +9,69 @@ public enum EvaluationStatus: String, WireWord, Sendable {
   case blocked
   case complete, failed, canceled
 
+  /// True for complete, failed and canceled.
   public var isFinal: Bool { self == .complete || self == .failed || self == .canceled }
 }
 
 /// What triggered an evaluation. Peers may send other values.
 public enum Trigger {
+  /// A job was registered, or an evaluation of it was asked for.
   public static let jobRegister = "job-register"
+  /// A job was stopped or purged.
   public static let jobDeregister = "job-deregister"
+  /// A group's count was changed.
   public static let jobScaling = "job-scaling"
+  /// A periodic job has launched a child.
   public static let periodicJob = "periodic-job"
+  /// Something changed about a node.
   public static let nodeUpdate = "node-update"
+  /// A drain moves allocations off a node.
   public static let nodeDrain = "node-drain"
+  /// A user has stopped an allocation.
   public static let allocationStop = "alloc-stop"
+  /// An allocation has failed and may be replaced.
   public static let allocationFailure = "alloc-failure"
+  /// Follows up on a replacement that was put off.
   public static let allocationReschedule = "alloc-reschedule"
+  /// A deployment has advanced or changed its status.
   public static let deploymentWatcher = "deployment-watcher"
+  /// A blocked evaluation, for allocations that could not be placed.
   public static let queuedAllocations = "queued-allocs"
+  /// Allocations of the job were evicted for another job.
   public static let preemption = "preemption"
+  /// The time for which allocations may be disconnected is over.
   public static let disconnectTimeout = "max-disconnect-timeout"
+  /// An allocation whose status was unknown has been reported again.
   public static let reconnect = "reconnect"
 }
 
-/// A request to schedule a job, and the record of the outcome.
+/// A request to schedule a job, and the record of the outcome. Nomad's `Evaluation`: in the log entries that cause or
+/// update it, snapshots and the replies of `Eval.*`.
 public struct Evaluation: Record, Hashable, Sendable {
   public var id = EvaluationID.zero
   public var jobKey = JobKey(id: "")
+  /// The job's type, which selects the scheduler.
   public var type = JobType.service
+  /// Higher ones are processed first.
   public var priority = 50
   /// One of `Trigger`.
   public var triggeredBy = ""
   public var status = EvaluationStatus.pending
   public var statusDescription = ""
   public var jobModifyIndex: UInt64 = 0
+  /// The node whose change caused it or that it is about; nil for none.
   public var nodeID: RecordID<NodeProfile>?
   public var nodeModifyIndex: UInt64 = 0
+  /// The deployment that it belongs to; nil for none.
   public var deploymentID: DeploymentID?
+  /// `Wait`: a delay before it is processed; zero for none.
   public var wait = Interval.zero
   /// Do not process before this time; zero means no delay.
   public var waitUntil = GoTime.zero
   public var nextEvaluation: EvaluationID?
+  /// The evaluation that created it; nil for none.
   public var previousEvaluation: EvaluationID?
+  /// The evaluation that waits for what this one could not place; nil for none.
   public var blockedEvaluation: EvaluationID?
   /// By group: why its allocations could not be placed.
   public var failedGroups: NameMap<PlacementMetric> = [:]
@@ -60,6 +84,7 @@ public struct Evaluation: Record, Hashable, Sendable {
   public var escapesClasses = false
   /// Only in a reply that was asked for them: the evaluations that led to it and followed from it.
   public var related: [EvaluationStub] = []
+  /// The log index of the state on which it was planned.
   public var snapshotIndex: UInt64 = 0
   public var createIndex: UInt64 = 0
   public var modifyIndex: UInt64 = 0
@@ -112,7 +137,7 @@ public struct Evaluation: Record, Hashable, Sendable {
   }
 }
 
-/// What an evaluation's plan does.
+/// What an evaluation's plan does. Nomad's `PlanAnnotations`, in the reply of `Job.Plan` and in an evaluation.
 public struct PlanAnnotations: Record, Hashable, Sendable {
   /// By group.
   public var desiredUpdates: NameMap<DesiredUpdates> = [:]
@@ -126,7 +151,7 @@ public struct PlanAnnotations: Record, Hashable, Sendable {
   }
 }
 
-/// What an evaluation shows of those that are related to it.
+/// What an evaluation shows of those that are related to it. Nomad's `EvaluationStub`, in the reply of `Eval.GetEval`.
 public struct EvaluationStub: Record, Hashable, Sendable {
   private var whole = Evaluation()
 

@@ -1,8 +1,11 @@
 // Records are made of its types, so whoever uses them needs it too.
 @_exported import Records
 
+/// The UUID of an allocation, which cannot be mixed up with that of another kind of record.
 public typealias AllocationID = RecordID<Allocation>
+/// The UUID of an evaluation, which cannot be mixed up with that of another kind of record.
 public typealias EvaluationID = RecordID<Evaluation>
+/// The UUID of a deployment, which cannot be mixed up with that of another kind of record.
 public typealias DeploymentID = RecordID<Deployment>
 
 /// Identifies a job: IDs are unique within a namespace.
@@ -15,6 +18,7 @@ public struct JobKey: Record, Hashable, Comparable, Sendable {
     self.id = id
   }
 
+  /// The empty ID in the namespace `default`.
   public init() { self.init(id: "") }
 
   public mutating func declare(_ field: inout Fields) {

@@ -1,7 +1,8 @@
 import Base
 import Wire
 
-/// Replicated scheduler settings.
+/// Replicated scheduler settings. Nomad's `SchedulerConfiguration`: in the RPCs of `Operator`, log entries of type 30
+/// and snapshots.
 public struct SchedulerConfiguration: Record, Hashable, Sendable {
   /// Which types of job may preempt jobs of a lower priority.
   public struct Preemption: Record, Hashable, Sendable {
@@ -25,9 +26,12 @@ public struct SchedulerConfiguration: Record, Hashable, Sendable {
 
   /// `binpack`, `spread` or empty.
   public var algorithm = ""
+  /// Whether a task's `memory_max` takes effect.
   public var allowsMemoryOversubscription = false
   public var preemption = Preemption()
+  /// `PauseEvalBroker`: no evaluation is processed.
   public var pausesScheduling = false
+  /// `RejectJobRegistration`: requests that register jobs are refused.
   public var rejectsRegistrations = false
   public var createIndex: UInt64 = 0
   /// For a check-and-set the index that the stored configuration must have.

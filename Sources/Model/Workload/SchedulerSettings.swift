@@ -3,6 +3,7 @@ import Wire
 
 /// The parts of the scheduler configuration that affect placement.
 public struct SchedulerSettings: Hashable, Sendable {
+  /// Which of the feasible nodes are preferred.
   public enum Algorithm: String, Sendable {
     /// Full nodes first, so that empty ones stay empty.
     case binpack

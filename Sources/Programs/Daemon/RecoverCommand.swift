@@ -38,6 +38,7 @@ extension Command {
     ])
 }
 
+/// `nomadd operator raft recover`: prints its plan, carries it out and returns the exit status.
 public func runRecover(arguments: some Sequence<String>) -> Int32 {
   do {
     let flags = try Flags(arguments, of: .recover)

@@ -23,8 +23,11 @@ public struct ServerConfiguration: Sendable {
   /// How often servers compare their states, if anything has changed.
   public var stateCheckInterval = Interval.minutes(5)
 
+  /// `heartbeat_grace`: how late a heartbeat may be.
   public var heartbeatGrace = Interval.seconds(10)
+  /// `min_heartbeat_ttl`: the least time between two heartbeats of a node.
   public var heartbeatMinimumTTL = Interval.seconds(10)
+  /// `max_heartbeats_per_second`, for all nodes together. The period grows with their number to stay below it.
   public var heartbeatsPerSecond: Double = 50
   /// Time that clients get after a change of leaders. Nil: as long as a heartbeat can take at most.
   public var heartbeatFailoverTTL: Interval?

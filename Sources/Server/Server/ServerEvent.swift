@@ -58,6 +58,7 @@ public struct ServerRestoredState: Sendable {
   public var region = RegionRestoredState()
   /// Restored from the snapshot named in `region.raft`, else empty.
   public var state = StateStore()
+  /// Nil if the disk has none.
   public var commitMark: CommitMark?
 
   public init() {}

@@ -10,9 +10,11 @@ import Wire
 extension ServerMachine {
   public var configuration: ServerConfiguration { core.configuration }
   public var region: RegionMachine { _read { yield core.region } }
+  /// This server's copy of the replicated state, which may lag behind the leader's.
   public var state: StateStore { _read { yield core.replica.state } }
   /// Index of the last entry in `state`.
   public var appliedIndex: LogIndex { core.replica.appliedIndex }
+  /// The number of RPC connections; gossip is not counted.
   public var connectionCount: Int { core.rpc.connectionCount }
   /// Clients that the leader watches; 0 on every other server.
   public var watchedNodeCount: Int { nodes.watchedCount }

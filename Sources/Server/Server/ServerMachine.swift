@@ -12,6 +12,7 @@ import Wire
 /// has passed. After every call it carries out `effects.outbox`, takes `takeStorage()` when the disk is idle, and
 /// drains `takeEvents()`. Commands (`call`, `join`, `leave`, ...) are answered by events too.
 public struct ServerMachine: ~Copyable {
+  /// The port on which a connection was accepted.
   public enum Listener: Hashable, Sendable {
     case gossip, rpc
   }
@@ -49,6 +50,7 @@ public struct ServerMachine: ~Copyable {
 
   // MARK: Inputs
 
+  /// A UDP packet has arrived on the gossip port.
   public mutating func handleDatagram(
     _ bytes: RawSpan, from: SocketAddress, at now: Moment, effects: inout Effects
   ) {
@@ -59,6 +61,7 @@ public struct ServerMachine: ~Copyable {
     core.quietUntil = known ?? deadline
   }
 
+  /// A peer has connected to the gossip or the RPC port.
   public mutating func handleAccepted(
     _ id: ConnectionID, from: SocketAddress, on listener: Listener, at now: Moment, effects: inout Effects
   ) {
@@ -72,6 +75,7 @@ public struct ServerMachine: ~Copyable {
     settle(&effects)
   }
 
+  /// An outgoing connection, for RPC or for the region, is established.
   public mutating func handleConnected(_ id: ConnectionID, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
     if core.rpc.owns(id) {
@@ -95,6 +99,7 @@ public struct ServerMachine: ~Copyable {
     core.region.raft.handshake = security?.dial()
   }
 
+  /// Bytes have arrived on a connection, in any chunks.
   public mutating func handleReceived(
     _ id: ConnectionID, _ bytes: RawSpan, at now: Moment, effects: inout Effects
   ) {
@@ -107,6 +112,7 @@ public struct ServerMachine: ~Copyable {
     settle(&effects)
   }
 
+  /// A connection has ended or could not be made.
   public mutating func handleDisconnected(
     _ id: ConnectionID, _ end: StreamEnd, at now: Moment, effects: inout Effects
   ) {
@@ -155,6 +161,7 @@ public struct ServerMachine: ~Copyable {
     return first
   }
 
+  /// Runs the timers that are due at `now`. Harmless when none is.
   public mutating func handleTimeout(at now: Moment, effects: inout Effects) {
     core.advance(to: now)
     for timer in Timer.allCases {
@@ -202,8 +209,10 @@ public struct ServerMachine: ~Copyable {
     return directives
   }
 
+  /// Whether Raft has anything for `takeStorage()`.
   public var hasStorage: Bool { !core.region.raft.storage.isEmpty }
 
+  /// Removes and returns the events since the last call, oldest first.
   public mutating func takeEvents() -> [ServerEvent] {
     if core.events.isEmpty { return [] }
     defer { core.events = [] }

@@ -25,12 +25,14 @@ public enum RequestError: Error, Hashable, Sendable {
   /// Any other reason, as a message for the caller.
   case refused(String)
 
+  /// The required part that a request lacks. There is a case for each of Nomad's wordings.
   public enum Missing: Hashable, Sendable {
     case node, registrationID, datacenter, name, attributes, secretID
     case statusID, drainID, eligibilityID, evaluationID, deregistrationID, deregistrationIDs
     case allocationsID, allocationsSecretID, id
   }
 
+  /// The error as the caller receives it.
   public var text: String {
     switch self {
     case .undecodable(let error): "msgpack decode error: \(error)"

@@ -16,6 +16,7 @@ public struct SnapshotDecoder: Sendable {
   /// `index` is the log index of the snapshot, from its metadata.
   public init(index: UInt64) { self.index = index }
 
+  /// Decodes the records that are now complete and keeps the rest for the next call. Throws for an invalid record.
   public mutating func feed(_ bytes: RawSpan) throws(SnapshotError) {
     pending.append(contentsOf: bytes)
     var start = 0
@@ -27,6 +28,7 @@ public struct SnapshotDecoder: Sendable {
 
   }
 
+  /// The decoded state. Throws `.truncated` if the header is missing or the bytes ended inside a record.
   public consuming func finish() throws(SnapshotError) -> StateStore {
     guard sawHeader, pending.isEmpty else { throw .truncated }
     state.lastIndex = index
@@ -97,6 +99,7 @@ public struct SnapshotDecoder: Sendable {
   }
 }
 
+/// Why a snapshot cannot be read or written.
 public enum SnapshotError: Error, Hashable, Sendable {
   case malformed(WireError)
   /// The bytes end inside a record, or before the header.

@@ -1,5 +1,6 @@
 /// A record of Nomad's snapshot format that is kept verbatim.
 public struct SnapshotRecord: Hashable, Sendable {
+  /// The byte that precedes the record in a snapshot and says what kind it is.
   public var type: UInt8
   /// One encoded value.
   public var encoded: [UInt8]

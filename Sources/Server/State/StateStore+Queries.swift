@@ -6,6 +6,7 @@ import Workload
 extension StateStore {
   public var nodeCount: Int { nodes.count }
 
+  /// Nil if no such node is registered.
   public func node(_ id: NodeID) -> Node? { nodes[id] }
 
   /// Every node in the order of the IDs. O(n).
@@ -30,6 +31,7 @@ extension StateStore {
   /// Last index at which a table changed, by Nomad's name of the table; 0 when it never did.
   public func index(ofTable name: String) -> UInt64 { indexes[name] }
 
+  /// The log index of the last change to any node.
   public var nodesIndex: UInt64 { indexes[TableIndexes.nodes] }
 
   /// Index of `Node.GetNode`: of the node, or of the table while the node is unknown.

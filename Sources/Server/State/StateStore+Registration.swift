@@ -4,6 +4,8 @@ import Workload
 
 /// `Node.Register`: how the request is checked, and what its entry does.
 extension StateStore {
+  /// Checks the encoded request and builds its log entry, with status, eligibility and computed class filled in. Throws
+  /// if the node is undecodable or incomplete, or if its secret differs from the stored one.
   public func prepareRegister(_ body: RawSpan, at now: WallTime) throws(RequestError) -> PreparedChange {
     var request = try NodeRegistration(request: body)
     try Shape.node.check(request.node, named: "Node")

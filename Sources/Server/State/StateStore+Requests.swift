@@ -142,7 +142,9 @@ extension StateStore {
     status == Node.ready || status == Node.initializing || status == Node.down
   }
 
+  /// `Node.eligible` or `Node.ineligible`; nil for an unknown node.
   public func eligibility(ofNode id: NodeID) -> String? { nodes.read(id) { $0.eligibility } }
+  /// The status as its word on the wire; nil for an unknown node.
   public func status(ofNode id: NodeID) -> String? { nodes.read(id) { $0.status } }
 
   func knownNode(_ text: String) throws(RequestError) -> Node {

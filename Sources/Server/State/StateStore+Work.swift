@@ -4,6 +4,7 @@ import Workload
 
 /// Queries for jobs and related records.
 extension StateStore {
+  /// The number of records in each table, ended ones included.
   public var workCounts: (jobs: Int, evaluations: Int, allocations: Int, deployments: Int) {
     (work.jobs.count, work.evaluations.count, work.allocations.count, work.deployments.count)
   }
@@ -23,26 +24,41 @@ extension StateStore {
     return ids
   }
 
+  /// The current version; nil for an unknown job.
   public func job(_ key: JobKey) -> Job? { work.jobs[key] }
   /// The versions that are kept, newest first.
   public func versions(of key: JobKey) -> [Job] { work.histories[key]?.versions ?? [] }
+  /// The jobs that a periodic or parameterized job has launched and that are still stored.
   public func children(of key: JobKey) -> [Job] { work.childrenOfJob[key].compactMap { work.jobs[$0] } }
+  /// The job's allocation counts; nil if it has no summary.
   public func summary(of key: JobKey) -> JobSummary? { work.summaries[key] }
+  /// Nil if it never existed or has been collected.
   public func evaluation(_ id: EvaluationID) -> Evaluation? { work.evaluations[id] }
+  /// Nil if it never existed or has been collected.
   public func allocation(_ id: AllocationID) -> Allocation? { work.allocations[id] }
+  /// Nil if it never existed or has been collected.
   public func deployment(_ id: DeploymentID) -> Deployment? { work.deployments[id] }
+  /// The job's stored evaluations, finished ones included, from an index.
   public func evaluations(of job: JobKey) -> [Evaluation] { work.evaluations(of: job) }
+  /// The job's stored allocations, of all versions and ended ones included, from an index.
   public func allocations(of job: JobKey) -> [Allocation] { work.allocations(of: job) }
+  /// The node's stored allocations, ended ones included, from an index.
   public func allocations(on node: NodeID) -> [Allocation] { work.allocations(on: node) }
+  /// The job's stored deployments, finished ones included, from an index.
   public func deployments(of job: JobKey) -> [Deployment] { work.deployments(of: job) }
   /// Last launch of a periodic job.
   public func lastLaunch(of job: JobKey) -> GoTime? { work.launches[job]?.time }
 
+  /// Visits the current version of every job of all namespaces, in the order of their keys.
   public func forEachJob(_ body: (Job) -> Void) { work.jobs.forEach(body) }
+  /// Visits every evaluation of all namespaces, in the order of their IDs.
   public func forEachEvaluation(_ body: (Evaluation) -> Void) { work.evaluations.forEach(body) }
+  /// Visits every allocation of all namespaces, in the order of their IDs.
   public func forEachAllocation(_ body: (Allocation) -> Void) { work.allocations.forEach(body) }
+  /// Visits every deployment of all namespaces, in the order of their IDs.
   public func forEachDeployment(_ body: (Deployment) -> Void) { work.deployments.forEach(body) }
 
+  /// The one that was created last, whatever its status; nil if the job has none.
   public func latestDeployment(of job: JobKey) -> Deployment? {
     work.deployments(of: job).max { $0.createIndex < $1.createIndex }
   }
@@ -57,9 +73,13 @@ extension StateStore {
   /// Index at which something about a job last changed.
   public func index(ofJob key: JobKey) -> UInt64 { work.jobs[key]?.modifyIndex ?? indexes[TableIndexes.jobs] }
 
+  /// The log index of the last change to a job or a summary; at least 1.
   public var jobsIndex: UInt64 { max(1, indexes[TableIndexes.jobs], indexes[TableIndexes.jobSummary]) }
+  /// The log index of the last change to an evaluation; at least 1.
   public var evaluationsIndex: UInt64 { max(1, indexes[TableIndexes.evaluations]) }
+  /// The log index of the last change to an allocation; at least 1.
   public var allocationsIndex: UInt64 { max(1, indexes[TableIndexes.allocations]) }
+  /// The log index of the last change to a deployment; at least 1.
   public var deploymentsIndex: UInt64 { max(1, indexes[TableIndexes.deployments]) }
 
   /// Appends the reply of `Node.GetClientAllocs`: every allocation on the node, including terminal ones, with the index

@@ -48,6 +48,7 @@ public struct WatchTable: Sendable {
 
   public init() {}
 
+  /// The number of queries that are waiting.
   public var count: Int { topics.count }
 
   /// False when the table is full. Precondition: the waiter is not in the table.
@@ -72,6 +73,7 @@ public struct WatchTable: Sendable {
     return woken
   }
 
+  /// Whether there are woken waiters to take.
   public var hasWoken: Bool { !woken.isEmpty }
 
   /// Starts or stops tracking changes.
@@ -79,6 +81,7 @@ public struct WatchTable: Sendable {
 
   mutating func note(_ records: [RecordChange]) { changes?.append(contentsOf: records) }
 
+  /// Removes and returns the changes since the last call. Always empty unless they are tracked, as on the leader.
   public mutating func takeChanges() -> [RecordChange] {
     guard let gathered = changes, !gathered.isEmpty else { return [] }
     changes = []

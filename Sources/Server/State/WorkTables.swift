@@ -175,7 +175,9 @@ extension Job {
 }
 
 extension NodeID {
+  /// The same 16 bytes, from the form in which allocations and evaluations refer to a node.
   public init(_ id: RecordID<NodeProfile>) { self.init(high: id.high, low: id.low) }
+  /// The same 16 bytes, in the form in which allocations and evaluations refer to a node.
   public var record: RecordID<NodeProfile> { RecordID(high: high, low: low) }
 }
 

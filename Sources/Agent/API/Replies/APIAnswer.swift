@@ -27,6 +27,7 @@ public struct APIFailure: Error, Hashable, Sendable {
   /// `nil` lets the text decide: 403 for `Permission denied` and `ACL token not found`, else 500.
   public var status: Int?
 
+  /// A failure with this body. Without a `status`, `httpStatus` chooses one.
   public init(_ text: String, status: Int? = nil) {
     self.text = text
     self.status = status
@@ -61,15 +62,23 @@ public struct MemberAnswer: Hashable, Sendable {
   public var name: String
   /// Gossip IP address.
   public var address: String
+  /// The gossip port.
   public var port: UInt16
   /// `alive`, `leaving`, `left`, `failed`, `none`
   public var status: String
+  /// What the member gossips about itself, such as its region and datacenter.
   public var tags: [String: String]
+  /// The oldest version of the memberlist protocol that it understands.
   public var protocolMin: UInt8 = 1
+  /// The newest version of the memberlist protocol that it understands.
   public var protocolMax: UInt8 = 5
+  /// The version of the memberlist protocol that it speaks.
   public var protocolCurrent: UInt8 = 2
+  /// The oldest version of the Serf protocol that it understands.
   public var delegateMin: UInt8 = 2
+  /// The newest version of the Serf protocol that it understands.
   public var delegateMax: UInt8 = 5
+  /// The version of the Serf protocol that it speaks.
   public var delegateCurrent: UInt8 = 4
 
   public init(name: String, address: String, port: UInt16, status: String, tags: [String: String]) {
@@ -112,6 +121,7 @@ public struct JoinAnswer: Hashable, Sendable {
 
 /// `GET /v1/agent/health`
 public struct HealthAnswer: Hashable, Sendable {
+  /// The verdict on one role of the agent.
   public struct Check: Hashable, Sendable {
     public var isHealthy: Bool
     /// `ok`, `no leader`, `No cluster leader`, `no known servers`, `server not enabled`, `client not enabled`
@@ -123,7 +133,9 @@ public struct HealthAnswer: Hashable, Sendable {
     }
   }
 
+  /// Nil leaves the server out of the answer.
   public var server: Check?
+  /// Nil leaves the client out of the answer.
   public var client: Check?
 
   public init(server: Check? = nil, client: Check? = nil) {
@@ -138,6 +150,7 @@ public struct KeyringAnswer: Hashable, Sendable {
   public var keys: [String: Int]
   /// Node name -> its error.
   public var messages: [String: String]
+  /// The number of members that the operation concerned.
   public var nodes: Int
 
   public init(keys: [String: Int], messages: [String: String], nodes: Int) {

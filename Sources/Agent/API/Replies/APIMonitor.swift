@@ -3,6 +3,7 @@ import HTTP
 
 /// The form in which `GET /v1/agent/monitor` sends log lines.
 public struct APIMonitor: Hashable, Sendable {
+  /// The least severe level that is sent.
   public var level: LogLevel
   /// Lines are JSON objects.
   public var isJSON: Bool

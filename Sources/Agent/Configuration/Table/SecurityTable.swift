@@ -3,13 +3,21 @@ import Base
 
 /// The block `tls`.
 public struct TLSSettings: Hashable, Sendable {
+  /// Whether the API speaks HTTPS only.
   public var http = false
+  /// Whether RPC and Raft use TLS, with certificates on both sides.
   public var rpc = false
+  /// `ca_file`: the path of the trusted authorities' certificates, as PEM.
   public var caFile = ""
+  /// `cert_file`: the path of this agent's certificate, followed by any intermediate ones.
   public var certFile = ""
+  /// `key_file`: the path of its private key, ECDSA or RSA.
   public var keyFile = ""
+  /// The setting `verify_server_hostname`.
   public var verifiesServerHostname = false
+  /// `verify_https_client`: callers of the API need a certificate.
   public var verifiesHTTPSClient = false
+  /// `rpc_upgrade_mode`, for the time in which a cluster changes over to TLS.
   public var isUpgradeMode = false
   /// `tls10` to `tls13`.
   public var minVersion = "tls12"

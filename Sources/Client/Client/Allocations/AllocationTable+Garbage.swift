@@ -3,15 +3,20 @@ import Workload
 
 /// The operator's limits on allocations, and the garbage collection settings.
 public struct AllocationRules: Hashable, Sendable {
+  /// `max_kill_timeout`: caps every `kill_timeout`.
   public var killTimeoutMax = Interval.seconds(30)
+  /// The opposite of `disable_remote_exec`; false refuses `nomad alloc exec`.
   public var allowsExec = true
   /// Checks of one job that run at the same time.
   public var runningChecksMax = 256
   public var templates = TemplateRules()
+  /// `gc_interval`: the time between two garbage collections.
   public var gcInterval = Interval.minutes(1)
   /// Above this many allocations, live ones included, the oldest terminal ones are collected.
   public var gcCount = 50
+  /// `gc_disk_usage_threshold`: ended allocations are removed while more of the disk is used, from 0 to 100.
   public var gcDiskPercent = 80.0
+  /// `gc_inode_usage_threshold`: the same for inodes.
   public var gcInodePercent = 70.0
 
   public init() {}

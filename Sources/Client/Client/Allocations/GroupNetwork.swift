@@ -6,6 +6,7 @@ public struct NetworkRequest: Hashable, Sendable {
   /// `bridge`, `none` or `cni/NAME`.
   public var mode: String
   public var hostname = ""
+  /// The host ports that are assigned to the allocation.
   public var ports: [AllocatedPort] = []
   /// Publish ports on all host addresses, not just each port's own.
   public var publishesEverywhere = true
@@ -25,6 +26,7 @@ public struct GroupNetwork: Hashable, Sendable {
   public var container: String
   public var hostname: String
 
+  /// The name of the network device inside the namespace.
   public static let interface = "eth0"
 
   public init(path: String, address: String, container: String, hostname: String) {
@@ -47,6 +49,7 @@ public struct ContainerAddress: Hashable, Sendable {
   }
 }
 
+/// What the shell reports about the network of a group or of a container.
 public enum NetworkReport: Hashable, Sendable {
   case ready(GroupNetwork)
   case failed(TaskFailure)

@@ -6,16 +6,19 @@ public struct ExecRequest: Hashable, Sendable {
   public var task: TaskID
   /// The program and its arguments; not empty.
   public var command: [String]
+  /// Whether the program gets a pseudo-terminal.
   public var hasTerminal: Bool
 }
 
 /// What a user sends to a program.
 public struct ExecInput: Hashable, Sendable {
+  /// Bytes for its standard input.
   public var data: [UInt8] = []
   /// Nothing more follows.
   public var isEnd = false
   /// The new size of the terminal; 0: unchanged.
   public var rows: UInt16 = 0
+  /// The terminal's width, in characters.
   public var columns: UInt16 = 0
 
   static let maximumBytes = 1 << 20

@@ -38,6 +38,7 @@ public enum FileDirective: Hashable, Sendable {
   case close(FileReaderID)
 }
 
+/// A question about an allocation that has a single reply.
 public enum FileQuery: Hashable, Sendable {
   /// Answer: `Files`
   case list(AllocationID, path: String)
@@ -64,6 +65,7 @@ public struct FileFailure: Error, Hashable, Sendable {
 
 /// `FileSystem.Logs` and `FileSystem.Stream`.
 public struct FileRequest: Hashable, Sendable {
+  /// What is read: the log of a task, or one file of the allocation.
   public enum Content: Hashable, Sendable {
     /// The numbered log files of a task, as one; `stream` is `stdout` or `stderr`.
     case log(task: String, stream: String)
@@ -72,6 +74,7 @@ public struct FileRequest: Hashable, Sendable {
 
   public var allocation: AllocationID
   public var content: Content
+  /// In bytes, from the start or, with `isFromEnd`, from the end.
   public var offset: Int64
   /// The offset counts back from the end.
   public var isFromEnd: Bool
@@ -84,6 +87,7 @@ public struct FileRequest: Hashable, Sendable {
   /// The directory was garbage collected: read what `keepLogs` saved.
   public var isCollected = false
 
+  /// A request for plain bytes, without a limit and without following the file.
   public init(_ allocation: AllocationID, _ content: Content, offset: Int64 = 0, isFromEnd: Bool = false) {
     self.allocation = allocation
     self.content = content

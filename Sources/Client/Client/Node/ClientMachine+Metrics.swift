@@ -8,6 +8,7 @@ extension ClientMachine {
   /// Terminal allocations count until they are garbage collected.
   public var allocationCount: Int { core.allocations.machines.count }
 
+  /// The labels of the node's metrics: datacenter, class, ID, pool, eligibility and status.
   public var nodeLabels: Metrics.Labels {
     let node = configuration.node
     return [
@@ -18,6 +19,7 @@ extension ClientMachine {
     ]
   }
 
+  /// The tasks that run now, each with the labels of its metrics.
   public var runningTasks: [(id: TaskID, labels: Metrics.Labels)] {
     sortedMachines.flatMap { machine in
       machine.tasks.filter { $0.phase == .running }.map {
@@ -26,6 +28,7 @@ extension ClientMachine {
     }
   }
 
+  /// Adds the `nomad.client.*` metrics: allocated and free resources, and the allocations at each stage.
   public func report(into metrics: inout Metrics, withTaskResources: Bool) {
     let (machines, labels, node) = (sortedMachines, nodeLabels, configuration.node)
     let live = machines.filter { !$0.hasEnded }.map(\.allocation)

@@ -9,6 +9,7 @@ public struct ShutdownDrain: Hashable, Sendable {
   public var deadline: Interval
   /// Stop everything at once, without waiting for replacements.
   public var isForced: Bool
+  /// Whether the allocations of system jobs are left running.
   public var ignoresSystemJobs: Bool
 
   public init(deadline: Interval, isForced: Bool, ignoresSystemJobs: Bool) {

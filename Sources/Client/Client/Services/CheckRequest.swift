@@ -3,6 +3,7 @@ import Workload
 
 /// A health check for the shell to run.
 public struct CheckRequest: Hashable, Sendable {
+  /// The `type` of a `check` block.
   public enum Kind: String, Sendable {
     case tcp, http, grpc, script
   }
@@ -13,22 +14,31 @@ public struct CheckRequest: Hashable, Sendable {
   public var port: UInt16
   public var timeout: Interval
   public var usesTLS = false
+  /// False accepts any certificate. Counts only with `usesTLS`.
   public var verifiesCertificate = true
   /// The name in the certificate, if it is not `host`.
   public var serverName = ""
+  /// The method of an HTTP check.
   public var method = "GET"
+  /// The path of an HTTP check.
   public var path = "/"
+  /// The headers of an HTTP check, each with all its values.
   public var headers: NameMap<[String]> = [:]
+  /// The request body of an HTTP check; empty for none.
   public var body = ""
+  /// The service that a gRPC check asks about; empty for the whole server.
   public var grpcService = ""
   /// The program of a script check, with its arguments.
   public var command: [String] = []
 
+  /// Only this much of a response body or of a script's output is kept.
   public static let maximumOutputBytes = 3 << 10
 
+  /// `host:port`, with an IPv6 host in brackets.
   public var address: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 }
 
+/// What one run of a check found. `problem` says whether that is a failure.
 public enum CheckOutcome: Hashable, Sendable {
   case connected
   case answered(status: Int, body: String = "")

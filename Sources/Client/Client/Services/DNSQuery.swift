@@ -8,6 +8,7 @@ import Workload
 ///     _SERVICE._tcp.service[.NAMESPACE].nomad    the same
 ///     HEX.addr.nomad                             the targets of SRV records
 public struct DNSQuery: Sendable {
+  /// What a query's name refers to. `foreign` is a name outside the domain `nomad`.
   public enum Subject: Hashable, Sendable {
     case service(String, tag: String?, namespace: String)
     /// Another name in our domain.
@@ -15,6 +16,7 @@ public struct DNSQuery: Sendable {
     case foreign
   }
 
+  /// The response codes in use (RCODE of RFC 1035, section 4.1.1).
   public enum Status: UInt8, Sendable {
     case success = 0
     case failure = 2
@@ -56,6 +58,7 @@ public struct DNSQuery: Sendable {
     kind = Kind(rawValue: UInt16(bytes[offset + 1]) << 8 | UInt16(bytes[offset + 2]))
   }
 
+  /// Parsed from the name. A service without a namespace is in `default`.
   public var subject: Subject {
     guard labels.last == "nomad" else { return .foreign }
     guard let mark = labels.lastIndex(of: "service"), (1...2).contains(mark), labels.count - mark <= 3 else {
@@ -88,6 +91,9 @@ public struct DNSQuery: Sendable {
     return answer(.success, Self.kind(of: address) == kind ? [Self.record(Self.askedName, address)] : [])
   }
 
+  /// The response packet, from the encoded RPC `reply` that lists the service's instances. Those with the wanted tag
+  /// come in random order, as many as fit. Without any the status is `noSuchName`, and for a reply that cannot be
+  /// decoded it is `failure`.
   public func answer(from reply: [UInt8], using random: inout RandomSource) -> [UInt8] {
     guard case .service(_, let tag, _) = subject, let list = try? DriverValue(member: "Services", of: reply.bytes)
     else { return answer(.failure) }
@@ -120,6 +126,7 @@ public struct DNSQuery: Sendable {
     return answer(.success, records, extras: extras)
   }
 
+  /// An authoritative response packet with the question, encoded answer `records` and additional records.
   public func answer(_ status: Status, _ records: [[UInt8]] = [], extras: [[UInt8]] = []) -> [UInt8] {
     // An authoritative response, with recursion available.
     var bytes: [UInt8] = [head[0], head[1], 0x84 | head[2] & 1, 0x80 | status.rawValue]

@@ -4,6 +4,7 @@ import Workload
 /// Identifies one task of one allocation.
 public struct TaskID: Hashable, Comparable, Sendable {
   public var allocation: AllocationID
+  /// The task's name in its group.
   public var task: String
 
   public init(allocation: AllocationID, task: String) {
@@ -64,7 +65,9 @@ public enum TaskReport: Hashable, Sendable {
 public struct TaskExit: Hashable, Sendable {
   /// 128 + signal for a process that was killed by a signal; -1 if unknown.
   public var code: Int
+  /// The number of the signal that ended it; 0 for none.
   public var signal: Int
+  /// Whether it was killed for exceeding its memory limit.
   public var isOutOfMemory: Bool
   public var message: String
 

@@ -1,5 +1,6 @@
 /// Why a task could not be started.
 public struct TaskFailure: Error, Hashable, Sendable {
+  /// The stage of the start at which it failed.
   public enum Step: Hashable, Sendable {
     case validation, hook, setup, driver
   }

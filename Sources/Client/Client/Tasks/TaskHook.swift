@@ -28,6 +28,7 @@ public enum TaskHook: Hashable, Sendable {
   case measureDisk
 }
 
+/// The result of a `TaskHook`. A `failure` is nil on success.
 public enum HookOutcome: Hashable, Sendable {
   case downloaded(failure: String?)
   case diskFetched(failure: String?)
@@ -42,13 +43,16 @@ public enum HookOutcome: Hashable, Sendable {
 
 /// An `artifact` block with its variables replaced.
 public struct Artifact: Hashable, Sendable {
+  /// Where it is fetched from, usually a URL.
   public var source: String
   /// Relative to the task's directory.
   public var destination: String
   /// `any`, `file` or `dir`.
   public var mode = "any"
   public var options: NameMap<String> = [:]
+  /// Sent with HTTP requests.
   public var headers: NameMap<String> = [:]
+  /// Whether the server's certificate is accepted unchecked.
   public var isInsecure = false
   /// Empty: the agent's user.
   public var owner = ""
@@ -59,9 +63,11 @@ public struct Artifact: Hashable, Sendable {
   }
 }
 
+/// The `change_script` of a template: a command that runs in the task when the template has changed.
 public struct ChangeScript: Hashable, Sendable {
   public let command: String
   public let arguments: [String]
+  /// Positive: 5 s if the block has none.
   public let timeout: Interval
   let failsTask: Bool
   let runsAtStart: Bool
@@ -77,7 +83,9 @@ public struct ChangeScript: Hashable, Sendable {
 
 /// A host volume as a task sees it.
 public struct TaskMount: Hashable, Sendable {
+  /// The path on the host.
   public let source: String
+  /// The path in the task.
   public let destination: String
   public let isReadOnly: Bool
   /// `rprivate`, `rslave` or `rshared`.

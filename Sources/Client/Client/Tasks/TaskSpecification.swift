@@ -12,9 +12,11 @@ public struct TaskSpecification: Hashable, Sendable {
     /// Relative to the task's directory. It may point elsewhere in the allocation's directory.
     public var path: String
     public var bytes: [UInt8]
+    /// Mode bits, such as `0o644`.
     public var permissions: UInt32
     /// Nil: the agent's.
     public var user: UInt32?
+    /// The numeric ID of the group that owns it, if one is asked for.
     public var group: UInt32?
     /// The only user who may read it, if that user exists on the host and the agent may change file owners.
     public var soleReader: String?
@@ -32,7 +34,9 @@ public struct TaskSpecification: Hashable, Sendable {
   /// The task's restart count, which identifies this run.
   public var run: UInt64 = 0
   public var driver = ""
+  /// The task's `user`; empty if the job names none.
   public var user = ""
+  /// The task's `config` block, which only the driver understands.
   public var config: NameMap<DriverValue> = [:]
   public var environment: NameMap<String> = [:]
   public var files: [File] = []
@@ -41,6 +45,7 @@ public struct TaskSpecification: Hashable, Sendable {
   public var hasExposedPaths = false
   /// MHz.
   public var cpu: Int64 = 0
+  /// The numbers of the cores that are reserved for it; empty for none.
   public var cores: [UInt16] = []
   public var memoryMB: Int64 = 0
   /// 0: no more than `memoryMB`; -1: no limit.
@@ -57,8 +62,11 @@ public struct TaskSpecification: Hashable, Sendable {
   public var ports: [AllocatedPort] = []
   /// Ports of jobs written for Nomad before 0.12, with the address in `hostIP`.
   public var ownPorts: [AllocatedPort] = []
+  /// False if the `logs` block is disabled.
   public var keepsLogs = true
+  /// How many files are kept of each of stdout and stderr.
   public var logFiles = 10
+  /// The size at which the next log file is begun.
   public var logFileMB = 10
 
   public init(id: TaskID) { self.id = id }
@@ -68,6 +76,7 @@ public struct TaskSpecification: Hashable, Sendable {
 
   /// Included in `files` when the group has its own name servers; containers see it as `/etc/resolv.conf`.
   public static let resolverPath = "resolv.conf"
+  /// Whether `files` contains a `resolv.conf` for the task.
   public var hasResolver: Bool { files.contains { $0.path == Self.resolverPath } }
 
   /// Fills in the settings that the group's `dns` block omits from the host's `resolv.conf`.
@@ -92,7 +101,9 @@ public struct TaskHost: Hashable, Sendable {
   public var nodePool = ""
   public var datacenter = ""
   public var region = ""
+  /// The values of `${attr.NAME}`.
   public var attributes: NameMap<String> = [:]
+  /// The values of `${meta.NAME}`.
   public var meta: NameMap<String> = [:]
   public var volumes: [NodeVolume] = []
   public var rules = AllocationRules()

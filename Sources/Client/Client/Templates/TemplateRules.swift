@@ -8,21 +8,27 @@ public struct TemplateRules: Hashable, Sendable {
   public var deniedFunctions: [String] = []
   /// For templates without a `wait` block.
   public var waitMin = Interval.seconds(5)
+  /// Without a `wait` block, a changed template is rendered after this time in any case.
   public var waitMax = Interval.minutes(4)
   /// No `wait` block of a job goes beyond these.
   public var boundMin = Interval.zero
+  /// The upper bound for the `wait` blocks of jobs.
   public var boundMax = Interval.hours(365 * 24)
   /// How long a server may hold a query.
   public var queryWait = Interval.minutes(1)
   /// How often a failed query is repeated before the task fails; nil: for ever.
   public var attempts: Int?
+  /// `backoff`: the first pause after a failed query.
   public var backoffMin = Interval.milliseconds(250)
+  /// `max_backoff`: the longest pause.
   public var backoffMax = Interval.seconds(15)
   /// How many variables, services and files a task may read, and all tasks of a job on this node.
   public var queriesPerTaskMax = 256
+  /// `max_queries_per_job`: the limit for all tasks of a job on this node.
   public var queriesPerJobMax = 4096
   /// What the templates of one task may read and write, in bytes.
   public var inputBytesMax = 32 << 20
+  /// `max_output_size`: the limit for all that the templates of one task write.
   public var outputBytesMax = 16 << 20
 
   public init() {}

@@ -35,6 +35,8 @@ public final class ConsulAgent {
   /// Consul, because it runs their checks and lists them in the native catalogue.
   public static let substitute = NodeAttribute("consul.version", "1.8.0+nomadd")
 
+  /// Schedules the first sync in 100 ms. `token` is Consul's ACL token, empty for none. `found` receives the node
+  /// attributes that describe the Consul agent, and `warn` lines for the log.
   public init(
     at address: SocketAddress, token: String, nodeID: String, on loop: Loop,
     found: @escaping ([NodeAttribute]) -> Void, warn: @escaping (String) -> Void

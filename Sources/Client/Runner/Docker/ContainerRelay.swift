@@ -13,6 +13,8 @@ public struct ContainerRelay {
   private static let pieceBytes = 32 << 10
   private static let resizeMilliseconds: Int32 = 200
 
+  /// Runs a command in a container and returns its exit code, or 126 after printing why it could not. `arguments` are
+  /// the engine's socket, the container, `true` for a terminal, and then the command.
   public static func run(_ arguments: [String]) -> Int32 {
     signal(SIGPIPE, SIG_IGN)
     do throws(EngineFailure) {

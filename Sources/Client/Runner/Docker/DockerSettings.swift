@@ -7,9 +7,11 @@ public struct DockerSettings: Sendable {
   public var socket = "/var/run/docker.sock"
   /// Host paths and named volumes.
   public var allowsVolumes = false
+  /// Whether tasks may ask for `privileged` containers.
   public var allowsPrivileged = false
   /// Lower case, without `cap_`; `all` allows every capability.
   public var allowedCapabilities = DockerSettings.engineCapabilities.filter { $0 != "net_raw" }
+  /// The OCI runtimes that a task may name.
   public var allowedRuntimes = ["runc", "nvidia"]
   /// Patterns for `pid_mode` and the like, by key.
   var allowedModes: NameMap<[String]> = [:]
@@ -30,6 +32,7 @@ public struct DockerSettings: Sendable {
   var removesDanglingContainers = true
   /// Total MHz of all cores.
   public var cpuTotal: Int64 = 0
+  /// The number of this machine's cores.
   public var coreCount: Int64 = 1
   /// The kernel supports `memory.swappiness`, as with cgroups v1.
   public var hasSwappiness = false

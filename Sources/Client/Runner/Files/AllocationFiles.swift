@@ -44,6 +44,7 @@ public final class AllocationFiles {
   static let pollInterval = Interval.milliseconds(200)
   static let heartbeatInterval = Interval.seconds(1)
 
+  /// Serves the allocations' directory of `settings`. Replies and file contents go to `receiver`.
   public init(on loop: Loop, settings: RunnerSettings, runner: TaskRunner, receiver: any FileReceiver) {
     self.loop = loop
     self.runner = runner
@@ -53,6 +54,7 @@ public final class AllocationFiles {
     self.receiver = receiver
   }
 
+  /// Begins what the client has asked for. Results go to the receiver.
   public func perform(_ directive: FileDirective) {
     switch directive {
     case .ask(let id, .usage(let allocation, let tasks)): measure(allocation, tasks, for: id)

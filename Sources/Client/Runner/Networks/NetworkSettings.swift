@@ -19,6 +19,7 @@ extension NetworkSettings {
       + "install containernetworking-plugins and restart the agent"
   }
 
+  /// The network modes on offer: `bridge` if nothing prevents it and, for root, `cni/NAME` for each configured list.
   public var modes: [String] {
     (obstacle == nil ? ["bridge"] : []) + (getuid() == 0 ? operatorLists.names.map { "cni/\($0)" } : [])
   }

@@ -2,6 +2,7 @@ import JSON
 
 /// How two jobs differ, as `/v1/job/:id/plan` and `/v1/job/:id/versions` report it.
 public struct JobDiff: Hashable, Sendable {
+  /// What happened to a part of the job. The raw value is the `Type` in JSON.
   public enum Change: String, Sendable {
     case none = "None"
     case added = "Added"
@@ -14,8 +15,10 @@ public struct JobDiff: Hashable, Sendable {
     public var name: String
     public var old: String
     public var new: String
+    /// Notes on what the change causes, as `job plan` prints them.
     public var annotations: [String] = []
 
+    /// From the texts: added if `old` is empty, deleted if `new` is.
     public var change: Change {
       if old == new { return .none }
       return old.isEmpty ? .added : new.isEmpty ? .deleted : .edited
@@ -30,14 +33,17 @@ public struct JobDiff: Hashable, Sendable {
     public var objects: [Object] = []
   }
 
+  /// How one task differs: Nomad's `TaskDiff`.
   public struct Task: Hashable, Sendable {
     public var name: String
     public var change: Change
     public var fields: [Field]
     public var objects: [Object]
+    /// Notes on what the change causes, as `job plan` prints them.
     public var annotations: [String] = []
   }
 
+  /// How one group differs: Nomad's `TaskGroupDiff`.
   public struct Group: Hashable, Sendable {
     public var name: String
     public var change: Change
@@ -48,11 +54,13 @@ public struct JobDiff: Hashable, Sendable {
     public var updates: [Update]?
   }
 
+  /// How many of a group's allocations get one kind of update.
   public struct Update: Hashable, Sendable {
     public var label: String
     public var count: Int64
   }
 
+  /// The job's ID.
   public var id: String
   public var change: Change
   public var fields: [Field]
@@ -61,6 +69,7 @@ public struct JobDiff: Hashable, Sendable {
 }
 
 extension JobDiff {
+  /// The diff as the HTTP API sends it.
   public var json: JSONObject {
     [
       "Fields": .list(fields.map(\.json)), "ID": .string(id), "Objects": .list(objects.map(\.json)),

@@ -15,6 +15,7 @@ public struct CronExpression: Sendable {
     "@daily": "0 0 * * *", "@hourly": "0 * * * *",
   ]
 
+  /// Parses the fields, or a name such as `@daily`. Throws for fewer than 5 fields and for an invalid one.
   public init(_ text: String) throws(CronError) {
     var fields = (Self.names[text] ?? text).split(whereSeparator: \.isWhitespace)
     guard fields.count >= 5 else { throw .missingFields }

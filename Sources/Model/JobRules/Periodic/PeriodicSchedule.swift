@@ -22,6 +22,7 @@ public struct TimeZones: Sendable {
 public struct PeriodicSchedule: Sendable {
   /// A launch time in the job's time zone.
   public struct Launch: Hashable, Sendable {
+    /// Seconds since 1970 UTC.
     public let unixSeconds: Int64
     /// Seconds that the clock is ahead of UTC.
     public let offset: Int64

@@ -2,6 +2,7 @@
 public struct ValidationResult: Hashable, Sendable {
   /// A job with errors is not stored.
   public let errors: [String]
+  /// Remarks that do not keep the job from being stored.
   public let warnings: [String]
 
   /// All errors as one string: the body of a registration's 500 response, or `Error` in a validation response.
@@ -16,7 +17,9 @@ public struct ValidationResult: Hashable, Sendable {
 
 /// The inputs to validation besides the job and the configuration.
 public struct ValidationContext: Sendable {
+  /// Whether a namespace of this name exists.
   public var hasNamespace: @Sendable (String) -> Bool
+  /// Whether a node pool of this name exists.
   public var hasNodePool: @Sendable (String) -> Bool
   public var zones: TimeZones
   /// Why a regular expression is invalid; `nil` if it is valid.

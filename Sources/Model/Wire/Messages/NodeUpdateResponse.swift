@@ -4,15 +4,19 @@ import Base
 public struct NodeUpdateResponse: Record, Hashable, Sendable {
   /// Delay before the next heartbeat. Never send zero: Nomad's own clients would then send heartbeats without pause.
   public var heartbeatTTL = Interval.zero
+  /// The evaluations that the change has caused; nil for none.
   public var evalIDs: [String]?
+  /// The log index of those evaluations; 0 without any.
   public var evalCreateIndex: UInt64 = 0
   /// Raft index if the node changed, otherwise 0.
   public var nodeModifyIndex: UInt64 = 0
   /// Raft address of the leader. If it is empty, clients look for servers elsewhere.
   public var leaderRPCAddress = ""
+  /// The number of nodes in the region, by which clients pace their rebalancing.
   public var numNodes: Int32 = 0
   /// Replaces the client's list: every server of the region, including the one that answers.
   public var servers: [ServerInfo]?
+  /// The bits of Nomad Enterprise's licensed features.
   public var features: UInt64 = 0
   /// Nonzero only when something was committed. After its first heartbeat, a client takes a nonzero index as a sign
   /// that it missed one.
@@ -43,11 +47,13 @@ public struct NodeUpdateResponse: Record, Hashable, Sendable {
     field("SignedIdentity", &signedIdentity, .sparse, json: .optional(.string))
   }
 
+  /// Throws `.tooLarge` if the list of servers is too long.
   public mutating func finishReading() throws(WireError) { try ServerInfo.check(servers ?? []) }
 }
 
 /// Reply to `Node.UpdateDrain` and `Node.UpdateEligibility`. For eligibility, `nodeModifyIndex` stays 0, as in Nomad.
 public struct NodeChangeResponse: Record, Hashable, Sendable {
+  /// The log index of the change.
   public var index: UInt64 = 0
   public var nodeModifyIndex: UInt64 = 0
 

@@ -1,6 +1,6 @@
 import Base
 
-/// A server in the list that clients receive.
+/// A server in the list that clients receive. Nomad's `NodeServerInfo`, in a `NodeUpdateResponse`.
 public struct ServerInfo: Record, Hashable, Sendable {
   /// `ip:port` that clients can reach, built from the tags `rpc_addr` (or the gossip address without it) and `port`.
   public var rpcAdvertiseAddress = ""
@@ -8,6 +8,7 @@ public struct ServerInfo: Record, Hashable, Sendable {
   public var rpcMinorVersion: Int32 = 0
   public var datacenter = ""
 
+  /// A server that announces RPC version 1.1.
   public init(rpcAdvertiseAddress: String, datacenter: String) {
     self.rpcAdvertiseAddress = rpcAdvertiseAddress
     self.datacenter = datacenter

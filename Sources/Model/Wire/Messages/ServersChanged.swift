@@ -28,5 +28,6 @@ public struct ServersChanged: Record, Hashable, Sendable {
     field("Servers", &servers, .neverNil)
   }
 
+  /// Throws `.tooLarge` if the list of servers is too long.
   public mutating func finishReading() throws(WireError) { try ServerInfo.check(servers) }
 }

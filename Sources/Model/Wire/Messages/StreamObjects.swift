@@ -2,10 +2,12 @@ import Base
 
 /// Objects sent inside streaming RPCs.
 
-/// The object that most streams consist of: bytes, or an error that ends the stream.
+/// The object that most streams consist of: bytes, or an error that ends the stream. Nomad's `StreamErrWrapper`.
 public struct StreamPiece: Record, Hashable, Sendable {
+  /// The error that ends a stream: Nomad's `RpcError`.
   public struct Failure: Record, Hashable, Sendable {
     public var text = ""
+    /// An HTTP status; nil if the error has none.
     public var code: Int64?
 
     public init(text: String, code: Int64? = nil) {
@@ -21,6 +23,7 @@ public struct StreamPiece: Record, Hashable, Sendable {
     }
   }
 
+  /// Nil in a piece that carries bytes.
   public var error: Failure?
   /// An empty payload is a keepalive.
   public var payload: [UInt8] = []
@@ -58,6 +61,7 @@ public struct StreamPiece: Record, Hashable, Sendable {
 public struct SnapshotReply: Record, Hashable, Sendable {
   /// HTTP status of the error; 0 on success.
   public var errorCode: Int64 = 0
+  /// Empty on success.
   public var errorText = ""
   /// `sha-256=` and the base64 digest of the archive; only for a save.
   public var checksum = ""
@@ -80,9 +84,13 @@ public struct SnapshotReply: Record, Hashable, Sendable {
 /// The request of `Agent.Monitor`, as far as we support it; the common fields are in `options`.
 public struct MonitorRequest: Record, Hashable, Sendable {
   public var logLevel = ""
+  /// Whether each line is a JSON object.
   public var isJSON = false
+  /// Whether the lines come as plain text instead of in frames.
   public var isPlain = false
+  /// The client whose log is wanted; empty for none.
   public var nodeID = ""
+  /// The server whose log is wanted; empty for none.
   public var serverID = ""
   public var options = QueryOptions()
 

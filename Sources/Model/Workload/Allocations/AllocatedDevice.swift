@@ -1,9 +1,11 @@
 import Base
 import Wire
 
-/// Instances of one kind of device assigned to a task.
+/// Instances of one kind of device assigned to a task. Nomad's `AllocatedDeviceResource`, in the resources of an
+/// allocation.
 public struct AllocatedDevice: Record, Hashable, Sendable {
   public var kind = DeviceKind()
+  /// The IDs of the instances, as the node reports them.
   public var ids: [String] = []
 
   public init(kind: DeviceKind, ids: [String]) {

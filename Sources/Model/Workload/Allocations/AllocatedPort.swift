@@ -1,12 +1,16 @@
 import Base
 import Wire
 
-/// A host port assigned to an allocation.
+/// A host port assigned to an allocation. Nomad's `AllocatedPortMapping`, in the resources of an allocation.
 public struct AllocatedPort: Record, Hashable, Sendable {
   public var label = ""
+  /// The port's number on the host.
   public var value = 0
+  /// The port inside the group's network that it is mapped to; 0 if the job names none.
   public var to = 0
+  /// The host address on which it is assigned.
   public var hostIP = ""
+  /// `ignore_collision`: other allocations may hold the same port.
   public var ignoresCollision = false
 
   public init(_ label: String, value: Int, to: Int = 0, hostIP: String) {

@@ -1,11 +1,13 @@
 import Base
 import Wire
 
-/// The resources assigned to one allocation on its node.
+/// The resources assigned to one allocation on its node. Nomad's `AllocatedResources`, a field of an allocation.
 public struct AllocatedResources: Record, Hashable, Sendable {
+  /// The share of one task: Nomad's `AllocatedTaskResources`.
   public struct Task: Record, Hashable, Sendable {
     /// MHz.
     public var cpu: Int64 = 0
+    /// The numbers of the cores that are reserved for it; empty for none.
     public var cores: [UInt16] = []
     public var memoryMB: Int64 = 0
     /// 0: no more than `memoryMB`; -1: no limit.
@@ -31,9 +33,13 @@ public struct AllocatedResources: Record, Hashable, Sendable {
     }
   }
 
+  /// By task name.
   public var tasks = NameMap<Task>()
+  /// By task name. A main task needs no entry.
   public var lifecycles = NameMap<TaskLifecycle>()
+  /// The ephemeral disk, which the tasks share.
   public var diskMB: Int64 = 0
+  /// The networks of the group, as opposed to those of single tasks.
   public var networks: [NetworkResource] = []
   public var ports: [AllocatedPort] = []
 

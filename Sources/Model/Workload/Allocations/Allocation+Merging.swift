@@ -55,6 +55,7 @@ extension Allocation {
     setHealth(isHealthy, timestamp: reported.timestamp, at: index)
   }
 
+  /// Records the verdict on its health, with the log index of the change. Whether it is a canary stays as it is.
   public mutating func setHealth(_ isHealthy: Bool, timestamp: GoTime, at index: UInt64) {
     var health = health ?? AllocationHealth()
     health.isHealthy = isHealthy
@@ -113,10 +114,12 @@ extension WallTime {
     WallTime(unixNanoseconds: (Interval(nanoseconds: time.unixNanoseconds) + interval).nanoseconds)
   }
 
+  /// The time that is `interval` earlier.
   public static func - (time: WallTime, interval: Interval) -> WallTime {
     WallTime(unixNanoseconds: (Interval(nanoseconds: time.unixNanoseconds) - interval).nanoseconds)
   }
 
+  /// The time from `b` to `a`; negative if `a` is earlier.
   public static func - (a: WallTime, b: WallTime) -> Interval {
     Interval(nanoseconds: a.unixNanoseconds) - Interval(nanoseconds: b.unixNanoseconds)
   }

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// One instance of a task group on one node.
+/// One instance of a task group on one node. Nomad's `Allocation`: in plans, snapshots and the replies of `Alloc.*`.
 ///
 /// Fields that servers and clients change are decoded. Those fixed at placement (resources, placement metrics,
 /// identities) stay encoded, and allocations that have the same bytes share them.
@@ -15,26 +15,37 @@ public struct Allocation: Record, Hashable, Sendable {
   public var nodeName = ""
   /// The version that this allocation runs. Nil only in messages that carry the job once for many.
   public var job: Job?
+  /// The evaluation that placed it or last updated it.
   public var evaluationID: EvaluationID?
 
+  /// What the servers want; `clientStatus` says what is the case.
   public var desiredStatus = DesiredStatus.run
+  /// The reason for `desiredStatus`, for people.
   public var desiredDescription = ""
   public var transition = DesiredTransition()
   public var clientStatus = ClientStatus.pending
+  /// The reason for `clientStatus`, for people.
   public var clientDescription = ""
   /// By task; `taskStates()` decodes them.
   public var encodedTaskStates = Encoded<NameMap<TaskState>>()
   public var networkStatus = Encoded<NetworkStatus>()
   public var statusChanges: [StatusChange] = []
 
+  /// The allocation that it replaces; nil for none.
   public var previousAllocation: AllocationID?
+  /// The allocation that replaces it; nil for none.
   public var nextAllocation: AllocationID?
+  /// Nil if it belongs to no deployment.
   public var deploymentID: DeploymentID?
+  /// `DeploymentStatus`; nil while nothing is recorded.
   public var health: AllocationHealth?
+  /// Nil if no rescheduling led to it.
   public var rescheduleTracker: RescheduleTracker?
   /// The delayed follow-up evaluation for this allocation.
   public var followUpEvaluation: EvaluationID?
+  /// The allocations that were evicted to make room for it.
   public var preemptedAllocations: [AllocationID] = []
+  /// The allocation for which it was evicted; nil if it was not.
   public var preemptedBy: AllocationID?
 
   public var createIndex: UInt64 = 0
@@ -102,6 +113,7 @@ public struct Allocation: Record, Hashable, Sendable {
     field("TaskStates", &encodedTaskStates)
   }
 
+  /// Derives `claim` from the allocated resources. Throws if they cannot be decoded.
   public mutating func finishReading() throws(WireError) {
     if let resources = try allocated.decoded() { claim = ResourceClaim(resources) }
   }
@@ -180,6 +192,7 @@ public struct Allocation: Record, Hashable, Sendable {
   /// The index in its name; nil if there is none.
   public var index: Int? { Self.index(in: name) }
 
+  /// The number in the last brackets of a name such as `job.group[3]`; nil if it does not end that way.
   public static func index(in name: String) -> Int? {
     let text = name.utf8
     guard text.last == UInt8(ascii: "]"), let open = text.lastIndex(of: UInt8(ascii: "[")) else { return nil }
@@ -197,6 +210,7 @@ public struct Allocation: Record, Hashable, Sendable {
   /// Why it is on its node; nil if the record does not say.
   public func metric() -> PlacementMetric? { try? placement.decoded() }
 
+  /// Whether it carries signed workload identities.
   public var hasIdentities: Bool { !identities.isEmptyValue }
   /// The token that the servers signed for a task.
   public func identity(of task: String) -> String? { (try? identities.decoded())?[task] }

@@ -5,6 +5,7 @@ import Wire
 public struct AllocationHealth: Record, Hashable, Sendable {
   /// Nil: not known yet.
   public var isHealthy: Bool?
+  /// When the verdict was made; the zero time before that.
   public var timestamp = GoTime.zero
   public var isCanary = false
   public var modifyIndex: UInt64 = 0

@@ -7,9 +7,11 @@ public struct AllocationReport: Record, Hashable, Sendable {
   public var nodeID = ""
   public var status = ClientStatus.pending
   public var description = ""
+  /// By task name.
   public var tasks: NameMap<TaskState> = [:]
   /// Nomad's clients always send it, and some versions of the command expect it.
   public var network = NetworkStatus()
+  /// Nil if the client has nothing to say about it.
   public var health: AllocationHealth?
 
   public init(id: AllocationID, nodeID: String) {
@@ -32,7 +34,8 @@ public struct AllocationReport: Record, Hashable, Sendable {
   }
 }
 
-/// Where a group with a network of its own can be reached; empty for others.
+/// Where a group with a network of its own can be reached; empty for others. Nomad's `AllocNetworkStatus`, which a
+/// client reports with an allocation.
 public struct NetworkStatus: Record, Hashable, Sendable {
   public var address = ""
   public var interfaceName = ""

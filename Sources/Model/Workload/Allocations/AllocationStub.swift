@@ -1,11 +1,12 @@
 import Wire
 
-/// What lists show of an allocation.
+/// What lists show of an allocation. Nomad's `AllocListStub`, in replies such as that of `Alloc.List`.
 public struct AllocationStub: Record, Sendable {
   private var whole = Allocation()
 
   public init() {}
 
+  /// Leaves out the allocated resources unless they are asked for, and the task states if they are not wanted.
   public init(_ allocation: Allocation, withResources: Bool = false, withTaskStates: Bool = true) {
     whole = allocation
     if !withResources { whole.allocated = Encoded() }

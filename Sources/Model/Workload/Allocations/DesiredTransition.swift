@@ -1,7 +1,8 @@
 import Base
 import Wire
 
-/// A change that the leader requests for an allocation; the job's next evaluation applies it.
+/// A change that the leader requests for an allocation; the job's next evaluation applies it. Nomad's
+/// `DesiredTransition`: in an allocation, and in a `TransitionUpdate`.
 public struct DesiredTransition: Record, Hashable, Sendable {
   /// Stop, and run elsewhere.
   public var migrates: Bool?
@@ -9,6 +10,7 @@ public struct DesiredTransition: Record, Hashable, Sendable {
   public var reschedules: Bool?
   /// Reschedule now, regardless of the policy.
   public var forcesReschedule: Bool?
+  /// True stops the tasks without their `shutdown_delay`; nil leaves it unset.
   public var skipsShutdownDelay: Bool?
   /// If stopped at a drain deadline, it counts as done and is not replaced.
   public var isNotReplaced: Bool?
@@ -25,6 +27,7 @@ public struct DesiredTransition: Record, Hashable, Sendable {
     field("Reschedule", &reschedules)
   }
 
+  /// True if nothing is requested.
   public var isEmptyValue: Bool { self == Self() }
 
   /// Fields set in `other` override these; the rest are kept.

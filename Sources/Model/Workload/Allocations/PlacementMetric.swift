@@ -22,7 +22,9 @@ public struct PlacementMetric: Record, Hashable, Sendable {
   }
 
   public var nodesEvaluated = 0
+  /// Nodes that were ruled out by a constraint or another requirement.
   public var nodesFiltered = 0
+  /// Nodes in the job's pool.
   public var nodesInPool = 0
   public var nodePool = ""
   /// By datacenter.
@@ -31,13 +33,17 @@ public struct PlacementMetric: Record, Hashable, Sendable {
   public var classFiltered: NameMap<Int> = [:]
   /// By the reason that the node was filtered out.
   public var constraintFiltered: NameMap<Int> = [:]
+  /// Nodes that were feasible but had no room.
   public var nodesExhausted = 0
+  /// The exhausted nodes, by node class.
   public var classExhausted: NameMap<Int> = [:]
+  /// The exhausted nodes, by what ran out, such as `memory`.
   public var dimensionExhausted: NameMap<Int> = [:]
   /// The total resources of the failed placements, by task.
   public var resourcesExhausted: NameMap<LegacyResources> = [:]
   /// The best nodes, best first.
   public var scores: [NodeScore] = []
+  /// How long the search took.
   public var duration = Interval.zero
   /// Further allocations that failed in the same way.
   public var coalescedFailures = 0

@@ -1,12 +1,16 @@
 import Base
 import Wire
 
-/// The reschedule attempts that led to an allocation.
+/// The reschedule attempts that led to an allocation. Nomad's `RescheduleTracker`, a field of an allocation.
 public struct RescheduleTracker: Record, Hashable, Sendable {
+  /// One attempt: Nomad's `RescheduleEvent`.
   public struct Event: Record, Hashable, Sendable {
     public var time = WallTime(unixNanoseconds: 0)
+    /// The allocation that failed.
     public var previousAllocation: AllocationID?
+    /// The node on which it failed.
     public var previousNode: RecordID<NodeProfile>?
+    /// The delay that applied to this attempt, from which the next one is computed.
     public var delay = Interval.zero
 
     public init(

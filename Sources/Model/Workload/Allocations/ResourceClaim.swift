@@ -2,9 +2,11 @@ import Base
 
 /// The resources that an allocation holds on its node, in a form that can be summed.
 public struct ResourceClaim: Hashable, Sendable {
+  /// One port on one address of the host.
   public struct Port: Hashable, Sendable {
     public var address: String
     public var number: Int
+    /// Whether other allocations may hold the same port.
     public var ignoresCollision: Bool
 
     public init(address: String, number: Int, ignoresCollision: Bool = false) {
@@ -14,16 +16,20 @@ public struct ResourceClaim: Hashable, Sendable {
     }
   }
 
+  /// MHz.
   public var cpu: Int64 = 0
   public var memoryMB: Int64 = 0
   public var diskMB: Int64 = 0
+  /// Bandwidth, in megabits per second.
   public var megabits: Int64 = 0
+  /// The numbers of the reserved cores.
   public var cores: [UInt16] = []
   public var ports: [Port] = []
   public var devices: [AllocatedDevice] = []
 
   public init() {}
 
+  /// Sums the tasks. CPU and memory are those of the most demanding lifecycle phase; reserved cores always count.
   public init(_ resources: AllocatedResources) {
     var sum = PhaseSum()
     for (name, task) in resources.tasks {
@@ -72,6 +78,7 @@ public struct PhaseSum: Hashable, Sendable {
 
   public init() {}
 
+  /// Counts a task in each phase in which it runs. `cpu` is in MHz; a nil `lifecycle` is a main task.
   public mutating func add(cpu: Int64, memoryMB: Int64, in lifecycle: TaskLifecycle?) {
     let hook = lifecycle?.hook ?? .none
     if hook == .prestart { before.add(cpu, memoryMB) }
@@ -81,7 +88,9 @@ public struct PhaseSum: Hashable, Sendable {
     if hook == .poststop { after.add(cpu, memoryMB) }
   }
 
+  /// MHz of the phase that needs most.
   public var cpu: Int64 { max(before.cpu, during.cpu, after.cpu) }
+  /// The memory of the phase that needs most.
   public var memoryMB: Int64 { max(before.memoryMB, during.memoryMB, after.memoryMB) }
 }
 

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Something that happened to a task, as `nomad alloc status` lists it.
+/// Something that happened to a task, as `nomad alloc status` lists it. Nomad's `TaskEvent`, in a `TaskState`.
 public struct TaskEvent: Record, Hashable, Sendable {
   /// `Started`, `Terminated` and so on; tools match on these strings.
   public var type = ""

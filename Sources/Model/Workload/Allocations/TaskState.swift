@@ -1,8 +1,9 @@
 import Base
 import Wire
 
-/// The state of one task, as reported by its client.
+/// The state of one task, as reported by its client. Nomad's `TaskState`: in an allocation, and in `Node.UpdateAlloc`.
 public struct TaskState: Record, Hashable, Sendable {
+  /// Where a task is in its life. `unset` is the empty string on the wire.
   public enum State: String, WireWord, Sendable {
     case pending, running, dead
     case unset = ""
@@ -11,9 +12,13 @@ public struct TaskState: Record, Hashable, Sendable {
   public var state = State.unset
   /// Final: the task will not be started again.
   public var hasFailed = false
+  /// How often it has been restarted in this allocation.
   public var restarts: UInt64 = 0
+  /// The zero time if it never was restarted.
   public var lastRestart = GoTime.zero
+  /// The zero time until it has started.
   public var startedAt = GoTime.zero
+  /// The zero time until it has ended.
   public var finishedAt = GoTime.zero
   /// The last `maximumEvents`, oldest first.
   public var events = Encoded<[TaskEvent]>()

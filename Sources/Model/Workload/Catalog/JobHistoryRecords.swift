@@ -8,6 +8,7 @@ public struct JobSource: Record, Hashable, Sendable {
   public var text = ""
   /// The content of variable files.
   public var variables = ""
+  /// The variables that were given with `-var`, by name.
   public var flags: NameMap<String> = [:]
 
   public init() {}
@@ -20,7 +21,7 @@ public struct JobSource: Record, Hashable, Sendable {
   }
 }
 
-/// The source of one job version.
+/// The source of one job version. Nomad's `JobSubmission`: in a job's registration, and in snapshots.
 public struct JobSubmission: Record, Hashable, Sendable {
   public var job = JobKey()
   public var version: UInt64 = 0
@@ -40,10 +41,11 @@ public struct JobSubmission: Record, Hashable, Sendable {
   }
 }
 
-/// The name of a job version that is kept for ever.
+/// The name of a job version that is kept for ever. Nomad's `JobVersionTag`, in a job and in a `VersionTagChange`.
 public struct VersionTag: Record, Hashable, Sendable {
   public var name = ""
   public var description = ""
+  /// When the tag was set.
   public var time = WallTime(unixNanoseconds: 0)
 
   public init() {}
@@ -58,6 +60,7 @@ public struct VersionTag: Record, Hashable, Sendable {
 /// `Job.TagVersion`, and its log entry.
 public struct VersionTagChange: Record, Hashable, Sendable {
   public var job = JobKey()
+  /// The tag's name.
   public var name = ""
   /// Nil removes the tag of that name.
   public var tag: VersionTag?
@@ -77,7 +80,8 @@ public struct VersionTagChange: Record, Hashable, Sendable {
   }
 }
 
-/// A request to scale a group. Only people and autoscalers read what it says.
+/// A request to scale a group. Only people and autoscalers read what it says. Nomad's `ScalingEvent`, in a
+/// `ScalingEventChange` and in `JobScalingEvents`.
 public struct ScalingEvent: Record, Hashable, Sendable {
   public var createIndex: UInt64 = 0
   private var rest = EncodedFields()
@@ -106,7 +110,7 @@ public struct ScalingEventChange: Record, Hashable, Sendable {
   }
 }
 
-/// The last scaling events of a job.
+/// The last scaling events of a job. Nomad's `JobScalingEvents`, a record of snapshots.
 public struct JobScalingEvents: Record, Hashable, Sendable {
   public var job = JobKey()
   /// By group, newest first.

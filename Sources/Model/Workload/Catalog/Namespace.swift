@@ -1,10 +1,13 @@
 import Base
 import Wire
 
-/// A set of jobs and variables with names and permissions of their own.
+/// A set of jobs and variables with names and permissions of their own. Nomad's `Namespace`: in the RPCs `Namespace.*`,
+/// log entries of type 64 and snapshots.
 public struct Namespace: Record, Hashable, Sendable {
   public var name = ""
+  /// The name of a quota of Nomad Enterprise; empty for none.
   public var quota = ""
+  /// Nil restricts nothing.
   public var capabilities: NamespaceCapabilities?
   public var description = ""
   public var meta: NameMap<String>?

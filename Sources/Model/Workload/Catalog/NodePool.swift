@@ -1,8 +1,10 @@
 import Base
 import Wire
 
-/// A set of nodes that jobs can ask for by name.
+/// A set of nodes that jobs can ask for by name. Nomad's `NodePool`: in the RPCs `NodePool.*`, log entries of type 59
+/// and snapshots.
 public struct NodePool: Record, Hashable, Sendable {
+  /// Unique in the region.
   public var name = ""
   /// Of the identities of its nodes.
   public var identityLifetime = Interval.zero
@@ -33,6 +35,7 @@ public struct NodePool: Record, Hashable, Sendable {
     (identityLifetime, indexes) = (Self.defaultIdentityLifetime, RecordIndexes(at: 1))
   }
 
+  /// The life of a node's identity where its pool sets none.
   public static let defaultIdentityLifetime = Interval.hours(24)
 
   /// Kept outside the table: Nomad before 1.6 cannot restore a snapshot that holds a node pool.

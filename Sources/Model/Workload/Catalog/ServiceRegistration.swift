@@ -1,6 +1,7 @@
 import Wire
 
-/// One instance of a service.
+/// One instance of a service. Nomad's `ServiceRegistration`: in the RPCs of that name, log entries of type 47 and
+/// snapshots.
 public struct ServiceRegistration: Record, Hashable, Sendable {
   /// Its ID, in its namespace.
   public var key = ScopedName("", in: "")

@@ -1,13 +1,17 @@
 import Base
 import Wire
 
-/// A variable. The state has its `data`, which is encrypted; requests and replies have its `items`.
+/// A variable. The state has its `data`, which is encrypted; requests and replies have its `items`. Nomad's
+/// `VariableEncrypted` and `VariableDecrypted` in one.
 public struct VariableRecord: Record, Hashable, Sendable {
   public var key = ScopedName("", in: "")
+  /// Nil if it is not locked.
   public var lock: VariableLock?
   /// The root key that encrypted `data`.
   public var keyID = ""
+  /// The encrypted items.
   public var data: [UInt8] = []
+  /// The plain items; nil in the state.
   public var items: NameMap<String>?
   public var createTime = WallTime(unixNanoseconds: 0)
   public var modifyTime = WallTime(unixNanoseconds: 0)
@@ -49,9 +53,10 @@ public struct VariableRecord: Record, Hashable, Sendable {
   }
 }
 
-/// Whoever knows its ID holds it.
+/// Whoever knows its ID holds it. Nomad's `VariableLock`, a field of a variable.
 public struct VariableLock: Record, Hashable, Sendable {
   public var id = ""
+  /// `TTL`: how long the lock is held without being renewed.
   public var lifetime = Interval.zero
   /// How long the lock stays unavailable after it expires.
   public var delay = Interval.zero
@@ -74,6 +79,7 @@ public enum VariableOperation: String, Sendable {
   case releaseLock = "lock-release"
 
   public var deletes: Bool { self == .delete || self == .checkedDelete }
+  /// Whether it is a check-and-set, which applies only if the caller knows the variable's modify index.
   public var isChecked: Bool { self == .checkedSet || self == .checkedDelete }
 }
 

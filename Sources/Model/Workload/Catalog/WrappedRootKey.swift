@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What anybody may know about a root key.
+/// What anybody may know about a root key. Nomad's `RootKeyMeta`, in the replies of `Keyring.*`.
 public struct RootKeyMetadata: Record, Hashable, Sendable {
   public var id = ""
   public var algorithm = ""
@@ -44,6 +44,7 @@ public struct WrappedRootKey: Record, Hashable, Sendable {
 
   public var key: String { metadata.id }
   public var state: String { metadata.state }
+  /// Whether this is the key that encrypts and signs from now on.
   public var isActive: Bool { state == "active" }
   /// It comes with an RSA key, or must stay active because the Nomad version that created it could not read a new one.
   public var signsIdentities: Bool { wrapped.contains { isLegacy || $0.signingKey != nil } }

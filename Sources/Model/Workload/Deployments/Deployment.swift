@@ -1,25 +1,32 @@
 import Base
 import Wire
 
+/// Where a deployment stands, as its word on the wire.
 public enum DeploymentStatus: String, WireWord, Sendable {
   case running, paused, successful, failed, cancelled
   // Multi-region jobs only.
   case initializing, pending, blocked, unblocking
 
+  /// True for successful, failed and cancelled.
   public var isFinal: Bool { self == .successful || self == .failed || self == .cancelled }
 }
 
-/// Tracks the rollout of a new job version.
+/// Tracks the rollout of a new job version. Nomad's `Deployment`: in plans, snapshots and the replies of
+/// `Deployment.*`.
 public struct Deployment: Record, Hashable, Sendable {
   public var id = DeploymentID.zero
   public var jobKey = JobKey(id: "")
   public var jobVersion: UInt64 = 0
   public var jobModifyIndex: UInt64 = 0
+  /// The job's `jobModifyIndex` when the deployment was created.
   public var jobSpecModifyIndex: UInt64 = 0
+  /// Tells the job from an earlier one with the same ID.
   public var jobCreateIndex: UInt64 = 0
+  /// By group name.
   public var groups: NameMap<DeploymentGroup> = [:]
   public var status = DeploymentStatus.running
   public var statusDescription = ""
+  /// The priority of the evaluations that it causes.
   public var priority = 0
   public var createIndex: UInt64 = 0
   public var modifyIndex: UInt64 = 0

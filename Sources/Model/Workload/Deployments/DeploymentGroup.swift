@@ -1,23 +1,29 @@
 import Base
 import Wire
 
-/// The progress of one group in a deployment.
+/// The progress of one group in a deployment. Nomad's `DeploymentState`, in a deployment.
 ///
 /// The desired counts are fixed when the deployment is created; every server derives the others from the allocations.
 public struct DeploymentGroup: Record, Hashable, Sendable {
+  /// Whether a failure reverts the job to its last stable version.
   public var autoRevert = false
+  /// Whether the canaries are promoted as soon as all are healthy.
   public var autoPromote = false
+  /// How long the group may go without a newly healthy allocation; zero for no limit.
   public var progressDeadline = Interval.zero
   /// The next allocation must be healthy by then.
   public var requireProgressBy = GoTime.zero
   public var isPromoted = false
   public var placedCanaries: [AllocationID] = []
   public var desiredCanaries = 0
+  /// How many allocations of the new version the group is to have.
   public var desiredTotal = 0
+  /// How many allocations have been placed for this deployment.
   public var placed = 0
   public var healthy = 0
   public var unhealthy = 0
 
+  /// Takes `auto_revert`, `auto_promote` and `progress_deadline` from the block; all counts are 0.
   public init(_ update: UpdateStrategy) {
     autoRevert = update.autoRevert
     autoPromote = update.autoPromote

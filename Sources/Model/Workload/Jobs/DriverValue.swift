@@ -29,6 +29,7 @@ public indirect enum DriverValue: Hashable, Sendable {
     }
   }
 
+  /// Reads any one value. Throws if it is malformed, incomplete or nested too deeply.
   public init(_ reader: inout MessagePackReader) throws(WireError) { try self.init(&reader, depth: 0) }
 
   private init(_ reader: inout MessagePackReader, depth: Int) throws(WireError) {

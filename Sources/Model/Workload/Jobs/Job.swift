@@ -13,7 +13,9 @@ public struct Job: Sendable {
   public var statusDescription = ""
   /// A deployment of this version has succeeded.
   public var isStable = false
+  /// Counts from 0, and grows with every changed specification.
   public var version: UInt64 = 0
+  /// When this version was submitted.
   public var submitTime = WallTime(unixNanoseconds: 0)
   public var createIndex: UInt64 = 0
   public var modifyIndex: UInt64 = 0
@@ -22,6 +24,7 @@ public struct Job: Sendable {
 
   public private(set) var specification: JobSpecification
 
+  /// A field of the job's definition, read only.
   @inlinable public subscript<Value>(dynamicMember path: KeyPath<JobFields, JobField<Value>>) -> Value {
     specification.definition[dynamicMember: path]
   }
@@ -30,7 +33,9 @@ public struct Job: Sendable {
   public var key: JobKey { specification.key }
   public var type: JobType { specification.type }
   public var groups: [JobGroup] { specification.groups }
+  /// Whether it has a `periodic` block, enabled or not.
   public var isPeriodic: Bool { specification.definition.has(\.periodic) }
+  /// Whether it has a `parameterized` block.
   public var isParameterized: Bool { specification.definition.has(\.parameterized) }
   /// Launches or dispatches children instead of running itself.
   public var isParent: Bool { isPeriodic || (isParameterized && !self.isDispatched) }

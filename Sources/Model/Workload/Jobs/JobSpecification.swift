@@ -4,6 +4,7 @@ import JSON
 @_exported import JobSchema
 import Wire
 
+/// A job's `type`, which selects its scheduler.
 public enum JobType: String, WireWord, Sendable {
   case service, batch, system, sysbatch
   /// Internal server work.
@@ -43,6 +44,7 @@ public final class JobSpecification: Sendable {
     groupNames = groups.map(\.name)
   }
 
+  /// A field of the definition, read only.
   @inlinable public subscript<Value>(dynamicMember path: KeyPath<JobFields, JobField<Value>>) -> Value {
     definition[dynamicMember: path]
   }

@@ -3,6 +3,9 @@
 public enum JobStatus: String, Sendable {
   case pending, running, dead
 
+  /// Derives the status from the job's own records. System and parent jobs run unless they are stopped. Others run
+  /// while an allocation or a deployment has not ended, and are pending while an evaluation has not, or before the
+  /// first one unless they are stopped. Otherwise they are dead.
   public init(
     _ job: Job, allocations: some Sequence<Allocation>, evaluations: some Sequence<Evaluation>,
     deployments: some Sequence<Deployment>

@@ -1,15 +1,20 @@
 import Base
 import Wire
 
-/// A job's allocation counts by status. Identical on every server.
+/// A job's allocation counts by status. Identical on every server. Nomad's `JobSummary`: in snapshots, job lists and
+/// the reply of `Job.Summary`.
 public struct JobSummary: Record, Hashable, Sendable {
+  /// The allocations of one group: Nomad's `TaskGroupSummary`.
   public struct Counts: Record, Hashable, Sendable {
+    /// Allocations that are wanted but not placed yet.
     public var queued = 0
+    /// Allocations that are placed and still pending.
     public var starting = 0
     public var running = 0
     public var complete = 0
     public var failed = 0
     public var lost = 0
+    /// Allocations on a disconnected node.
     public var unknown = 0
 
     public init() {}
@@ -61,11 +66,13 @@ public struct JobSummary: Record, Hashable, Sendable {
   }
 
   public var jobKey = JobKey(id: "")
+  /// By group name.
   public var groups: NameMap<Counts> = [:]
   public var children = Children()
   public var createIndex: UInt64 = 0
   public var modifyIndex: UInt64 = 0
 
+  /// A summary with zero counts for each of the job's groups, created at the log index `index`.
   public init(of job: Job, at index: UInt64) {
     jobKey = job.key
     createIndex = index
@@ -84,6 +91,8 @@ public struct JobSummary: Record, Hashable, Sendable {
     field("Summary", &groups, .neverNil)
   }
 
+  /// Moves an allocation from the count of its old status to that of its new one. Without `old` it is new, and one
+  /// fewer is queued. `modifyIndex` becomes `index` only if a count changes.
   public mutating func note(_ new: Allocation, replacing old: Allocation?, at index: UInt64) {
     var counts = groups[new.groupName] ?? Counts()
     counts.move(from: old?.clientStatus, to: new.clientStatus)
@@ -93,6 +102,7 @@ public struct JobSummary: Record, Hashable, Sendable {
     modifyIndex = index
   }
 
+  /// Sets the queued counts of the named groups. `modifyIndex` becomes `index` only if one changes.
   public mutating func setQueued(_ queued: NameMap<Int>, at index: UInt64) {
     for (name, count) in queued where groups[name]?.queued != count {
       groups[name, default: Counts()].queued = count

@@ -1,19 +1,24 @@
 import Base
 import Wire
 
-/// A network: requested by a group, assigned to an allocation, or offered by a node.
+/// A network: requested by a group, assigned to an allocation, or offered by a node. Nomad's `NetworkResource`.
 public struct NetworkResource: Record, Hashable, Sendable {
   /// `host` (also when empty), `bridge`, `none`, `cni/NAME`.
   public var mode = ""
+  /// The name of the host's interface.
   public var device = ""
   public var cidr = ""
   public var ip = ""
   public var hostname = ""
+  /// Bandwidth, in megabits per second.
   public var megabits = 0
   /// Only clients read these two.
   public var dns = Encoded<ResolverSettings>()
+  /// The `cni` block, kept as it was encoded.
   public var cni = Encoded<Untyped>()
+  /// The ports with a `static` number.
   public var reservedPorts: [PortRequest] = []
+  /// The ports whose number the scheduler chooses.
   public var dynamicPorts: [PortRequest] = []
 
   public init() {}
@@ -34,9 +39,11 @@ public struct NetworkResource: Record, Hashable, Sendable {
   }
 }
 
-/// What goes into the `resolv.conf` of a group.
+/// What goes into the `resolv.conf` of a group. Nomad's `DNSConfig`, in a `NetworkResource`.
 public struct ResolverSettings: Record, Hashable, Sendable {
+  /// The addresses of name servers.
   public var servers: [String] = []
+  /// The search domains.
   public var searches: [String] = []
   public var options: [String] = []
 

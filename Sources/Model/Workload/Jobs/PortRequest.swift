@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// A requested or assigned port.
+/// A requested or assigned port. Nomad's `Port`, in a `NetworkResource`.
 public struct PortRequest: Record, Hashable, Sendable {
   public var label = ""
   /// The host port; 0 for a dynamic port.
@@ -10,6 +10,7 @@ public struct PortRequest: Record, Hashable, Sendable {
   public var to = 0
   /// The host network name; empty means `default`.
   public var hostNetwork = ""
+  /// `ignore_collision`: other allocations may hold the same port.
   public var ignoresCollision = false
 
   public init(_ label: String, value: Int = 0, to: Int = 0, hostNetwork: String = "") {

@@ -1,8 +1,10 @@
 import Base
 import Wire
 
-/// When a task runs, relative to the main tasks of its group.
+/// When a task runs, relative to the main tasks of its group. Nomad's `TaskLifecycleConfig`, in the resources of an
+/// allocation.
 public struct TaskLifecycle: Record, Hashable, Sendable {
+  /// The `hook` of a `lifecycle` block; `none` for a main task.
   public typealias Hook = LifecycleFields.Hook
 
   public var hook = Hook.none

@@ -3,16 +3,21 @@ import Wire
 
 /// An update to one deployment (types 14, 15 and 16).
 public struct DeploymentChange: WorkMessage {
+  /// After reading, that of `update` if the message has none of its own.
   public var id: DeploymentID?
+  /// Nil leaves the status as it is.
   public var update: DeploymentUpdate?
   /// Groups to promote, in an entry of type 15; nil: none. An empty list: all.
   public var promotedGroups: [String]?
+  /// Allocations to be marked as healthy.
   public var healthy: [AllocationID] = []
+  /// Allocations to be marked as unhealthy.
   public var unhealthy: [AllocationID] = []
   /// When it happened.
   public var time = GoTime.zero
   /// The job version to register if the deployment rolls back.
   public var job: Job?
+  /// Stored with the change; nil for none.
   public var evaluation: Evaluation?
 
   public init(_ id: DeploymentID) { self.id = id }
@@ -32,6 +37,7 @@ public struct DeploymentChange: WorkMessage {
     field("UnhealthyAllocationIDs", &unhealthy)
   }
 
+  /// Takes the ID from `update` if the message has none of its own.
   public mutating func finishReading() { id = id ?? update?.id }
 }
 

@@ -3,6 +3,7 @@ import Wire
 /// One identity that a client asks `Alloc.SignIdentities` for. The reply repeats these fields.
 public struct IdentityRequest: Record, Hashable, Sendable {
   public var allocationID = ""
+  /// The name of the `identity` block.
   public var name = ""
   /// The name of a task or a service, as in the job.
   public var workload = ""

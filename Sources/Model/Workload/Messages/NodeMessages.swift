@@ -51,6 +51,7 @@ public struct NodeBatchDeregistration: Record, Sendable {
 /// `Node.UpdateStatus`, the heartbeat (type 2).
 public struct NodeStatusUpdate: Record, Sendable {
   public var nodeID = ""
+  /// One of `Node.initializing`, `ready`, `down` and `disconnected`.
   public var status = ""
   /// Unix seconds; the leader sets it.
   public var updatedAt: Int64 = 0
@@ -70,6 +71,7 @@ public struct NodeStatusUpdate: Record, Sendable {
 /// `Node.UpdateEligibility` (type 28).
 public struct NodeEligibilityUpdate: Record, Sendable {
   public var nodeID = ""
+  /// `Node.eligible` or `Node.ineligible`.
   public var eligibility = ""
   /// Unix seconds; the leader sets it.
   public var updatedAt: Int64 = 0
@@ -90,6 +92,7 @@ public struct NodeEligibilityUpdate: Record, Sendable {
 public struct DrainUpdate: Record, Sendable {
   /// Nil ends the drain.
   public var strategy: DrainStrategy?
+  /// Whether the node becomes eligible again when its drain is removed.
   public var marksEligible = false
 
   public init() {}
@@ -104,6 +107,7 @@ public struct DrainUpdate: Record, Sendable {
 public struct NodeDrainUpdate: Record, Sendable {
   public var nodeID = ""
   public var drain = DrainUpdate()
+  /// The operator's notes, which are kept in the node's `lastDrain`.
   public var meta: NameMap<String> = [:]
   /// Unix seconds; the leader sets it.
   public var updatedAt: Int64 = 0
@@ -111,6 +115,7 @@ public struct NodeDrainUpdate: Record, Sendable {
 
   public init() {}
 
+  /// Starts or changes a drain; a nil `strategy` ends it.
   public init(_ nodeID: String, strategy: DrainStrategy?, marksEligible: Bool = false) {
     (self.nodeID, drain.strategy, drain.marksEligible) = (nodeID, strategy, marksEligible)
   }
@@ -128,6 +133,7 @@ public struct NodeDrainUpdate: Record, Sendable {
 public struct DrainBatch: Record, Sendable {
   /// Both by node ID.
   public var updates: NameMap<DrainUpdate> = [:]
+  /// By node ID.
   public var events: NameMap<Encoded<NodeEvent>> = [:]
   /// Unix seconds; the leader sets it.
   public var updatedAt: Int64 = 0

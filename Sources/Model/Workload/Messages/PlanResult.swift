@@ -6,9 +6,13 @@ public struct PlanResult: Record, Sendable {
   /// An allocation to stop.
   public struct Ending: Record, Sendable {
     public var id = AllocationID.zero
+    /// Why it is stopped, for people.
     public var description = ""
+    /// Nil leaves the client status as it is.
     public var clientStatus: ClientStatus?
+    /// The evaluation that will replace it later; nil for none.
     public var followUpEvaluation: EvaluationID?
+    /// The allocation for which it is evicted; nil for a regular stop.
     public var preemptedBy: AllocationID?
     public var modifyTime = WallTime(unixNanoseconds: 0)
 
@@ -30,11 +34,15 @@ public struct PlanResult: Record, Sendable {
   /// New and updated allocations, complete except for the job.
   public var updated: [Allocation] = []
   public var stopped: [Ending] = []
+  /// Allocations that are evicted to make room.
   public var preempted: [Ending] = []
   public var job: Job?
+  /// A deployment that the plan creates; nil for none.
   public var deployment: Deployment?
+  /// Status changes of existing deployments.
   public var deploymentUpdates: [DeploymentUpdate] = []
   public var evaluationID: EvaluationID?
+  /// Evaluations for the jobs that lose allocations by preemption.
   public var preemptionEvaluations: [Evaluation] = []
   public var updatedAt = WallTime(unixNanoseconds: 0)
 
@@ -86,7 +94,7 @@ public struct PlanResult: Record, Sendable {
   }
 }
 
-/// A deployment status change.
+/// A deployment status change. Nomad's `DeploymentStatusUpdate`, in a `PlanResult` or a `DeploymentChange`.
 public struct DeploymentUpdate: Record, Hashable, Sendable {
   public var id = DeploymentID.zero
   public var status = DeploymentStatus.running

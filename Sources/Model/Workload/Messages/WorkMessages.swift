@@ -22,6 +22,7 @@ extension WorkMessage {
 public struct JobRegistration: WorkMessage {
   /// Never nil in a message that was read.
   public var job: Job?
+  /// Nil if nothing is to be scheduled, as for a periodic or parameterized job.
   public var evaluation: Evaluation?
   /// The job file. Its job and version are those of the entry.
   public var submission: JobSubmission?
@@ -43,7 +44,9 @@ public struct JobRegistration: WorkMessage {
 /// A job is stopped, or deleted with everything that belongs to it (type 5).
 public struct JobDeregistration: WorkMessage {
   public var key = JobKey(id: "")
+  /// True deletes the job; false only stops it.
   public var purges = false
+  /// Whether its tasks stop without their `shutdown_delay`.
   public var skipsShutdownDelay = false
   public var evaluation: Evaluation?
   /// Of the stopped version; zero from Nomad before 1.7.
@@ -64,6 +67,7 @@ public struct JobDeregistration: WorkMessage {
     field("SubmitTime", &submitTime)
   }
 
+  /// Makes an empty namespace `default`.
   public mutating func finishReading() { if key.namespace.isEmpty { key.namespace = "default" } }
 }
 
@@ -78,9 +82,11 @@ public struct JobBatchDeregistration: WorkMessage {
   private var options = Pairs<JobKey, Options>()
   public var evaluations: [Evaluation] = []
 
+  /// The entries as single deregistrations, which have no evaluation.
   public var jobs: [JobDeregistration] { options.list.map { JobDeregistration($0, purges: $1.purges, nil) } }
 
   public init() {}
+  /// A batch of one job.
   public init(_ key: JobKey, purges: Bool) { options = Pairs([(key, Options(purges: purges))]) }
 
   public mutating func declare(_ field: inout Fields) {

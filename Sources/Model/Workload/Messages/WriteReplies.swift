@@ -10,12 +10,16 @@ public protocol WriteReply: Record, Sendable {
 public struct EvaluationReply: WriteReply {
   /// Empty if there is none.
   public var evaluation = ""
+  /// The log index of the evaluation; 0 if there is none.
   public var evaluationIndex: UInt64 = 0
+  /// The log index of the write; 0 if nothing had to be written.
   public var index: UInt64 = 0
 
   public init() {}
+  /// A reply whose indexes `written(at:)` fills in later; `id` is nil if no evaluation was made.
   public init(_ id: EvaluationID?) { evaluation = id?.description ?? "" }
 
+  /// Sets `index`, and `evaluationIndex` if there is an evaluation.
   public mutating func written(at index: UInt64) {
     (self.index, evaluationIndex) = (index, evaluation.isEmpty ? 0 : index)
   }
@@ -32,6 +36,7 @@ public struct JobRegistrationReply: WriteReply {
   public var change = EvaluationReply()
   /// Set beforehand if the job itself is not written.
   public var jobModifyIndex: UInt64 = 0
+  /// All warnings as one text; empty for none.
   public var warnings = ""
 
   public init() {}
@@ -40,6 +45,7 @@ public struct JobRegistrationReply: WriteReply {
     (change, self.jobModifyIndex, self.warnings) = (EvaluationReply(evaluation), jobModifyIndex, warnings)
   }
 
+  /// Sets the indexes of `change`, and `jobModifyIndex` unless it is already known.
   public mutating func written(at index: UInt64) {
     change.written(at: index)
     if jobModifyIndex == 0 { jobModifyIndex = index }
@@ -60,6 +66,7 @@ public struct JobDeregistrationReply: WriteReply {
   public init() {}
   public init(_ evaluation: EvaluationID?) { change = EvaluationReply(evaluation) }
 
+  /// Sets the indexes of `change`.
   public mutating func written(at index: UInt64) { change.written(at: index) }
 
   public mutating func declare(_ field: inout Fields) {
@@ -82,6 +89,7 @@ public struct JobDispatchReply: WriteReply {
     (change, self.child) = (EvaluationReply(evaluation), child)
   }
 
+  /// Sets the indexes of `change`.
   public mutating func written(at index: UInt64) { change.written(at: index) }
 
   public mutating func declare(_ field: inout Fields) {
@@ -95,7 +103,9 @@ public struct JobDispatchReply: WriteReply {
 public struct JobValidationReply: Record, Sendable {
   /// All of `errors` as one text.
   public var summary = ""
+  /// Empty if the job is valid.
   public var errors: [String] = []
+  /// All warnings as one text; empty for none.
   public var warnings = ""
 
   public init() {}
@@ -120,6 +130,7 @@ public struct DeploymentChangeReply: WriteReply {
     (change, self.revertedVersion) = (EvaluationReply(evaluation), revertedVersion)
   }
 
+  /// Sets the indexes of `change`.
   public mutating func written(at index: UInt64) { change.written(at: index) }
 
   public mutating func declare(_ field: inout Fields) {
@@ -137,6 +148,7 @@ public struct AllocationStopReply: WriteReply {
   public init() {}
   public init(_ evaluation: EvaluationID) { self.evaluation = evaluation }
 
+  /// Sets `index` to that of the log entry.
   public mutating func written(at index: UInt64) { self.index = index }
 
   public mutating func declare(_ field: inout Fields) {
@@ -147,12 +159,14 @@ public struct AllocationStopReply: WriteReply {
 
 /// The reply to `Eval.Delete`.
 public struct EvaluationDeletionReply: WriteReply {
+  /// How many evaluations were deleted.
   public var count = 0
   public var index: UInt64 = 0
 
   public init() {}
   public init(count: Int) { self.count = count }
 
+  /// Sets `index` to that of the log entry, which is 0 if nothing had to be written.
   public mutating func written(at index: UInt64) { self.index = index }
 
   public mutating func declare(_ field: inout Fields) {

@@ -25,12 +25,14 @@ public enum DeviceAttribute: WireValue, Hashable, Sendable {
     }
   }
 
+  /// Reads a map with one of `Int`, `Float`, `Bool` and `String`; with none it is the empty text. Throws if malformed.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     let choice = try Choice(&reader)
     let number = (choice.integer ?? choice.float).map { Self.number($0, unit: choice.unit) }
     self = number ?? choice.flag.map(Self.flag) ?? .text(choice.text ?? "")
   }
 
+  /// Appends a map with `Float` and `Unit`, `String` or `Bool`. Whole numbers are written as `Float` too.
   public func pack(into out: inout [UInt8]) {
     switch self {
     case .number(let number, let unit): Choice(float: number, unit: unit).pack(into: &out)

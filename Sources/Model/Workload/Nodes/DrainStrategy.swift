@@ -1,10 +1,12 @@
 import Base
 import Wire
 
-/// How a node is drained, with the times that the leader has set.
+/// How a node is drained, with the times that the leader has set. Nomad's `DrainStrategy`: in a node, and in
+/// `Node.UpdateDrain`.
 public struct DrainStrategy: Record, Hashable, Sendable {
   /// From the start. Zero: no deadline. Negative: force the drain immediately.
   public var deadline = Interval.zero
+  /// Whether the allocations of system jobs are left running.
   public var ignoresSystemJobs = false
   /// When the remaining allocations are stopped. Zero: never.
   public var forceDeadline = GoTime.zero
@@ -34,18 +36,22 @@ public struct DrainStrategy: Record, Hashable, Sendable {
     return strategy
   }
 
+  /// Whether the remaining allocations must stop now: the deadline is negative, or `forceDeadline` has come.
   public func isForced(at now: WallTime) -> Bool {
     deadline < .zero || (!forceDeadline.isZero && forceDeadline.wall <= now)
   }
 }
 
-/// The outcome of a node's last drain. Fields of later versions are not kept: the record is the store's own.
+/// The outcome of a node's last drain. Fields of later versions are not kept: the record is the store's own. Nomad's
+/// `DrainMetadata`, a field of a node.
 public struct LastDrain: Record, Hashable, Sendable {
   public var startedAt = GoTime(unixSeconds: 0)
   public var updatedAt = GoTime(unixSeconds: 0)
   /// `draining`, `complete` or `canceled`.
   public var status = ""
+  /// The accessor ID of the token that asked for the drain; empty for none.
   public var accessorID = ""
+  /// The operator's notes on the drain.
   public var meta: NameMap<String> = [:]
 
   public init() {}

@@ -1,7 +1,8 @@
 import Base
 import Wire
 
-/// The record of one client node.
+/// The record of one client node. Nomad's `Node`: in `Node.Register`, its log entry, snapshots and the reply of
+/// `Node.GetNode`.
 ///
 /// What the store changes and queries read is decoded. The large parts stay as the client encoded them, fields of any
 /// version included; `NodeProfile` decodes them for the scheduler.
@@ -10,6 +11,7 @@ public struct Node: Record, Hashable, Sendable {
   public private(set) var id = NodeID(high: 0, low: 0)
   /// The ID as the client wrote it.
   public var spelledID = ""
+  /// Proves that a request comes from this node.
   public var secretID = ""
   public var name = ""
   public var datacenter = ""
@@ -18,6 +20,7 @@ public struct Node: Record, Hashable, Sendable {
   public var nodePool = ""
   /// `ip:port` of the client's HTTP interface.
   public var httpAddress = ""
+  /// A hash of the properties that are not unique to the node. Nodes of one class satisfy the same constraints.
   public var computedClass = ""
   /// The attribute `nomad.version`, once the record was read.
   public private(set) var version = ""
@@ -26,11 +29,13 @@ public struct Node: Record, Hashable, Sendable {
   public var meta = Encoded<NameMap<String>>()
   var drivers = Encoded<NameMap<DriverReport>>()
   var hostVolumes = Encoded<NameMap<NodeVolume>>()
+  /// `NodeResources` on the wire.
   public var capacity = Encoded<NodeCapacity>()
   var reservation = Encoded<NodeReservation>()
   /// 0: no limit.
   var maximumAllocations = 0
 
+  /// One of `Node.initializing`, `ready`, `down` and `disconnected`.
   public var status = ""
   public var statusDescription = ""
   /// Unix seconds.
@@ -46,9 +51,11 @@ public struct Node: Record, Hashable, Sendable {
   public var modifyIndex: UInt64 = 0
   /// Fields of newer versions that survive a registration; nil when the record never had them.
   public var lastMissedHeartbeatIndex: UInt64?
+  /// Nil if the record has no `LastAllocUpdateIndex`, as in older versions of Nomad.
   public var lastAllocUpdateIndex: UInt64?
   private var rest = EncodedFields()
 
+  /// A node keeps this many of its latest events.
   public static let maximumEvents = 10
 
   public init() {}
@@ -91,6 +98,7 @@ public struct Node: Record, Hashable, Sendable {
     version = try readAttribute("nomad.version") ?? ""
   }
 
+  /// Whether it has a drain strategy.
   public var isDraining: Bool { !drainStrategy.isEmptyValue }
 
   /// The record for readers other than the region's servers.
@@ -134,11 +142,17 @@ public struct Node: Record, Hashable, Sendable {
 }
 
 extension Node {
+  /// The status of a node that sends heartbeats and can run work.
   public static let ready = "ready"
+  /// The status of a node that has missed its heartbeat.
   public static let down = "down"
+  /// The status of a node that has registered but is not ready yet.
   public static let initializing = "initializing"
+  /// The status of a node that has missed its heartbeat while its allocations may outlast that.
   public static let disconnected = "disconnected"
+  /// The eligibility of a node that may get new allocations.
   public static let eligible = "eligible"
+  /// The eligibility of a node that gets no new allocations.
   public static let ineligible = "ineligible"
 }
 

@@ -6,6 +6,7 @@ import Wire
 public struct NodeDescription: Hashable, Sendable {
   /// A UUID of 36 characters.
   public var id: String
+  /// Proves that a request comes from this node.
   public var secretID: String
   public var name: String
   public var datacenter: String
@@ -14,6 +15,7 @@ public struct NodeDescription: Hashable, Sendable {
   public var nodePool = ""
   /// `ip:port`
   public var httpAddress: String
+  /// Whether its HTTP address speaks HTTPS.
   public var isTLSEnabled = false
   /// Must not be empty: `kernel.name`, `nomad.version`, `unique.hostname`, `cpu.arch` and so on, in the order to send
   /// them.
@@ -22,6 +24,7 @@ public struct NodeDescription: Hashable, Sendable {
   public var meta: [NodeAttribute] = []
   /// MHz of all cores.
   public var cpuShares: Int64 = 0
+  /// The number of cores.
   public var cores: UInt16 = 0
   /// Nil: all.
   public var reservableCores: [UInt16]?

@@ -8,6 +8,7 @@ public struct NodeDriver: Hashable, Sendable {
   public var attributes: [NodeAttribute] = []
   public var isDetected = true
   public var isHealthy = true
+  /// The state of its health, for people.
   public var description = "Healthy"
   public var updatedAt = GoTime.zero
 
@@ -26,11 +27,12 @@ public struct NodeDriver: Hashable, Sendable {
   }
 }
 
-/// A driver as the record of its node has it.
+/// A driver as the record of its node has it. Nomad's `DriverInfo`.
 public struct DriverReport: Record, Hashable, Sendable {
   public var attributes: NameMap<String> = [:]
   public var isDetected = false
   public var isHealthy = false
+  /// The state of its health, for people.
   public var description = ""
   public var updatedAt = GoTime.zero
 

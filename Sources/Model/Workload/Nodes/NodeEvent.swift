@@ -1,9 +1,11 @@
 import Base
 import Wire
 
-/// Something that happened to a node, as `nomad node status` lists it.
+/// Something that happened to a node, as `nomad node status` lists it. Nomad's `NodeEvent`: in a node, and in the log
+/// entries that change one.
 public struct NodeEvent: Record, Hashable, Sendable {
   public var message = ""
+  /// Where it comes from, such as `NodeEvent.cluster` or `NodeEvent.drain`.
   public var subsystem = ""
   public var details: NameMap<String>?
   public var time = GoTime.zero
@@ -27,7 +29,9 @@ public struct NodeEvent: Record, Hashable, Sendable {
     field.rest(&rest)
   }
 
+  /// The subsystem of events about registration, heartbeats and eligibility.
   public static let cluster = "Cluster"
+  /// The subsystem of events about drains.
   public static let drain = "Drain"
 
   public static let registered = "Node registered"

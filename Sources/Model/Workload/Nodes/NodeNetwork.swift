@@ -3,9 +3,11 @@ import Wire
 
 /// A network interface of a client, as schedulers and commands see it.
 public struct NodeNetwork: Hashable, Sendable {
+  /// The name of the interface, such as `eth0`.
   public var device: String
   /// Empty if the interface has none.
   public var hardwareAddress = ""
+  /// Its speed, in megabits per second.
   public var megabits: Int64 = 1000
   public var addresses: [IPAddress] = []
   /// Further networks of the node whose main interface this is.
@@ -54,7 +56,7 @@ public struct NodeNetwork: Hashable, Sendable {
   }
 }
 
-/// An interface as the record of its node has it.
+/// An interface as the record of its node has it. Nomad's `NodeNetworkResource`.
 public struct NetworkInterface: Record, Hashable, Sendable {
   struct Address: Record, Hashable, Sendable {
     var address = ""

@@ -1,8 +1,9 @@
 import Wire
 
-/// A directory of a node that jobs may mount.
+/// A directory of a node that jobs may mount. Nomad's `ClientHostVolumeConfig`, in the record of a node.
 public struct NodeVolume: Record, Hashable, Sendable {
   public var name = ""
+  /// The directory on the host.
   public var path = ""
   public var isReadOnly = false
 
@@ -21,9 +22,11 @@ public struct NodeVolume: Record, Hashable, Sendable {
   }
 }
 
-/// What a node keeps back from the scheduler.
+/// What a node keeps back from the scheduler. Nomad's `NodeReservedResources`, in the record of a node.
 public struct NodeReservation: Record, Hashable, Sendable {
+  /// MHz.
   public var cpu: Int64 = 0
+  /// The numbers of whole cores.
   public var cores: [UInt16] = []
   public var memoryMB: Int64 = 0
   public var diskMB: Int64 = 0
@@ -43,11 +46,15 @@ public struct NodeReservation: Record, Hashable, Sendable {
   }
 }
 
-/// Addresses that a port can ask for by name, with `host_network`.
+/// Addresses that a port can ask for by name, with `host_network`. Nomad's `ClientHostNetworkConfig`, in the record of
+/// a node.
 public struct NamedNetwork: Record, Hashable, Sendable {
   public var name = ""
+  /// In CIDR notation; empty if it is not given.
   public var range = ""
+  /// The name of an interface; empty if it is not given.
   public var interface = ""
+  /// Ports and ranges, such as `22,8500-8600`; empty for none.
   public var reservedPorts = ""
   /// The interfaces that match, each with only the addresses that do.
   public var matches: [NodeNetwork] = []
@@ -80,6 +87,7 @@ public struct NodeCapacity: Record, Hashable, Sendable {
   public var diskMB: Int64 = 0
   /// Zero: the scheduler's default.
   public var firstDynamicPort = 0
+  /// `MaxDynamicPort`, inclusive; 0 if the node does not report it.
   public var lastDynamicPort = 0
   public var networks: [NetworkResource] = []
   public var interfaces: [NetworkInterface] = []

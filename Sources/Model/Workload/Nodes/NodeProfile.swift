@@ -5,6 +5,7 @@ import Wire
 ///
 /// Derived from the record that a client registered. Nothing is written back: the record itself stays with its table.
 public struct NodeProfile: Hashable, Sendable {
+  /// A node's status, as its word on the wire.
   public enum Status: String, Sendable {
     case initializing, ready, down, disconnected
     case unset = ""
@@ -20,7 +21,9 @@ public struct NodeProfile: Hashable, Sendable {
   public var isEligible = true
   /// Nil if the node is not draining.
   public var drain: DrainStrategy?
+  /// The values of `${attr.NAME}`.
   public var attributes: NameMap<String> = [:]
+  /// The values of `${meta.NAME}`.
   public var meta: NameMap<String> = [:]
   /// By name: detected and healthy.
   public var drivers: NameMap<Bool> = [:]

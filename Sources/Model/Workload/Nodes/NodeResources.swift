@@ -3,6 +3,7 @@ import Wire
 
 /// A node's total and reserved resources.
 public struct NodeResources: Hashable, Sendable {
+  /// An address of the node on which ports can be assigned.
   public struct Address: Hashable, Sendable {
     /// The host network name, usually `default`.
     public var alias: String
@@ -48,14 +49,19 @@ public struct NodeResources: Hashable, Sendable {
   /// Total MHz across all cores.
   public var cpu: Int64 = 0
   public var coreCount = 0
+  /// The numbers of the cores that tasks may reserve.
   public var cores: [UInt16] = []
   public var memoryMB: Int64 = 0
   public var diskMB: Int64 = 0
+  /// MHz that are kept back from the scheduler.
   public var reservedCPU: Int64 = 0
+  /// The numbers of the cores that are kept back.
   public var reservedCores: [UInt16] = []
   public var reservedMemoryMB: Int64 = 0
   public var reservedDiskMB: Int64 = 0
+  /// Ports that no allocation gets, on any address.
   public var reservedPorts = PortRanges()
+  /// The range from which the scheduler chooses ports.
   public var dynamicPorts = 20_000...32_000
   /// `host`, `bridge`, `cni/NAME`.
   public var networkModes: [String] = []

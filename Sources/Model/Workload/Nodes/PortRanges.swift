@@ -2,6 +2,7 @@
 public struct PortRanges: Hashable, Sendable {
   public private(set) var ranges: [ClosedRange<Int>] = []
 
+  /// The empty list.
   public init() {}
 
   /// Invalid parts are skipped, so that one error does not invalidate the whole list.
@@ -15,5 +16,6 @@ public struct PortRanges: Hashable, Sendable {
     }
   }
 
+  /// Whether any range has the port. Linear in the number of ranges.
   public func contains(_ port: Int) -> Bool { ranges.contains { $0.contains(port) } }
 }

@@ -52,10 +52,15 @@ public struct ACLTable<Object: ACLObject>: Hashable, Sendable {
 
 /// Tokens and what gives them their rights. A question is a few lookups: policies are compiled when they are stored.
 public struct AccessTables: Hashable, Sendable {
+  /// By name.
   public internal(set) var policies = ACLTable<ACLPolicy>()
+  /// By accessor ID.
   public internal(set) var tokens = ACLTable<ACLToken>()
+  /// By ID.
   public internal(set) var roles = ACLTable<ACLRole>()
+  /// By name.
   public internal(set) var authMethods = ACLTable<AuthMethod>()
+  /// By ID.
   public internal(set) var bindingRules = ACLTable<BindingRule>()
   var local = Local()
 

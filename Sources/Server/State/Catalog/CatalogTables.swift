@@ -148,32 +148,46 @@ extension StateStore {
   /// At least 1, as every index of a reply.
   public func index(ofCatalog table: CatalogTable) -> UInt64 { max(1, indexes[table.rawValue]) }
 
+  /// All of them, copied into a new array.
   public var namespaces: [Namespace] { catalog.namespaces.all }
+  /// Nil if there is none of this name.
   public func namespace(_ name: String) -> Namespace? { catalog.namespaces[name] }
+  /// Whether `namespace(_:)` finds one.
   public func hasNamespace(_ name: String) -> Bool { namespace(name) != nil }
 
+  /// All of them by name, the built-in ones included.
   public var nodePools: [NodePool] {
     let builtIn = NodePool.builtIn.filter { catalog.nodePools[$0.key] == nil }
     return (builtIn + catalog.nodePools.all).sorted { $0.key < $1.key }
   }
 
+  /// The stored pool of this name, or else the built-in one; nil if there is neither.
   public func nodePool(_ name: String) -> NodePool? {
     catalog.nodePools[name] ?? NodePool.builtIn.first { $0.key == name }
   }
 
+  /// The registrations of all namespaces, copied into a new array.
   public var services: [ServiceRegistration] { catalog.services.all }
+  /// One registration by its own ID, not by the service's name; nil if there is none.
   public func service(_ key: ScopedName) -> ServiceRegistration? { catalog.services[key] }
+  /// All instances of a service, from an index; empty for an unknown name.
   public func services(named name: ScopedName) -> [ServiceRegistration] {
     catalog.servicesByName[name].compactMap(service)
   }
+  /// The instances that an allocation has registered, from an index.
   public func services(of allocation: AllocationID) -> [ServiceRegistration] {
     catalog.servicesOfAllocation[allocation].compactMap(service)
   }
 
+  /// Those of all namespaces, still encrypted, copied into a new array.
   public var variables: [VariableRecord] { catalog.variables.all }
+  /// The variable at a path, still encrypted; nil if there is none.
   public func variable(_ key: ScopedName) -> VariableRecord? { catalog.variables[key] }
+  /// All of them, in any state, copied into a new array.
   public var rootKeys: [WrappedRootKey] { catalog.rootKeys.all }
+  /// Nil before the keyring has been initialised.
   public var activeRootKey: WrappedRootKey? { rootKeys.first(where: \.isActive) }
+  /// The key with this ID, in any state; nil if there is none.
   public func rootKey(_ id: String) -> WrappedRootKey? { catalog.rootKeys[id] }
 
   /// Group names to their events, newest first.

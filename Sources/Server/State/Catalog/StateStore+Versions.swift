@@ -4,6 +4,7 @@ import Workload
 
 /// Per-version job data: the submitted source and the tag.
 extension StateStore {
+  /// The job file of one version; nil if none was submitted or it is no longer kept.
   public func submission(of job: JobKey, version: UInt64) -> JobSubmission? {
     catalog.submissions[JobSubmission.Key(job: job, version: version)]
   }
@@ -59,6 +60,7 @@ extension StateStore {
 }
 
 extension MessageType {
+  /// Whether an entry of this type can make a new version of a job.
   public var addsJobVersion: Bool { self == .jobRegister || self == .jobDeregister || self == .deploymentStatus }
 }
 

@@ -4,6 +4,7 @@
 public struct EventJournal: Sendable {
   /// Events with the same index, which a subscriber gets as one line.
   public struct Line: Sendable {
+    /// The log index of the entry that caused them.
     public let index: UInt64
     public let type: String
     public let events: [StateEvent]
@@ -23,6 +24,7 @@ public struct EventJournal: Sendable {
   private var lines: [Int: Line] = [:]
   private var eventCount = 0
 
+  /// The line with this number; nil outside `positions`.
   public subscript(position: Int) -> Line? { lines[position] }
 
   /// The first line that is not before a log index; the newest if there is none.

@@ -16,12 +16,17 @@ public indirect enum StateEvent: Sendable {
 
   /// The fields that subscribers filter on.
   public struct Subject {
+    /// Such as `Job` or `Node`.
     public let topic: String
+    /// The record's ID or name.
     public let key: String
+    /// Empty for a record that is in no namespace.
     public var namespace = ""
+    /// Further keys by which a subscription matches, such as the ID of an allocation's job; nil for none.
     public var filterKeys: [String]?
   }
 
+  /// The topic, keys and namespace of this event's record.
   public var subject: Subject {
     func part(_ topic: String, _ key: String, of job: JobKey, _ more: String...) -> Subject {
       Subject(topic: topic, key: key, namespace: job.namespace, filterKeys: [job.id] + more)

@@ -6,15 +6,20 @@ import Workload
 public struct Retention: Sendable {
   /// The garbage collection interval.
   public var interval = Interval.minutes(5)
+  /// `job_gc_threshold`: for dead jobs.
   public var jobs = Interval.hours(4)
+  /// `eval_gc_threshold`: for finished evaluations.
   public var evaluations = Interval.hours(1)
+  /// `batch_eval_gc_threshold`: for the finished evaluations of batch jobs.
   public var batchEvaluations = Interval.hours(24)
+  /// `deployment_gc_threshold`: for finished deployments.
   public var deployments = Interval.hours(1)
   /// Untagged versions of each job. Nil: as many as Nomad keeps by default.
   public var versions: Int?
   /// Larger job files are not kept.
   public var sourceBytesMax = 1_000_000
 
+  /// All four thresholds are zero, so that every terminal record is old enough.
   public static let nothing = Retention(jobs: .zero, evaluations: .zero, batchEvaluations: .zero, deployments: .zero)
 }
 

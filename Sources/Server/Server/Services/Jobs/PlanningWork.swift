@@ -22,12 +22,14 @@ public struct PlanningWork: Sendable {
   var issuer = ""
   var hasACLs = false
 
+  /// The plans of a batch, the plan and diff of a dry run, or the result of a sweep.
   public enum Outcome: Sendable {
     case batch(PlanBatch, seed: UInt64)
     case dryRun(UInt64, Plan, JobDiff?)
     case sweep(SweepResult, seed: UInt64)
   }
 
+  /// Does the work on the calling thread. It depends only on the snapshot, the time and the seed in this value.
   public func carryOut() -> Outcome {
     var random = RandomSource(seed: seed)
     switch task {

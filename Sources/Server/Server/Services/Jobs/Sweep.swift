@@ -18,6 +18,7 @@ enum Sweep: Sendable {
   }
 }
 
+/// What a pass over the state has found: the next step of the drains, or records to delete.
 public enum SweepResult: Sendable {
   case drain(DrainStep)
   case garbage(Garbage)

@@ -30,6 +30,7 @@ public struct KeyWork: Sendable {
     }
   }
 
+  /// The new keys, replies and failures, one for each task, to be handed back to the server.
   public struct Outcome: Sendable {
     enum Item {
       /// The log message for a new key.
@@ -46,6 +47,7 @@ public struct KeyWork: Sendable {
   let region: String
   let seed: UInt64
 
+  /// Does the tasks in order on the calling thread. Failures are part of the outcome.
   public func carryOut() -> Outcome {
     var random = RandomSource(seed: seed)
     return Outcome(items: tasks.map { carryOut($0, &random) })

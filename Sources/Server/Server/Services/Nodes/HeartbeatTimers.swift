@@ -16,6 +16,7 @@ public struct HeartbeatTimers: Sendable {
     if growing { leftovers = ([:], DeadlineQueue(), 0) }
   }
 
+  /// The number of armed timers.
   public var count: Int { queue.count }
 
   /// What the timers hold in memory: at most two entries for each node, and `DeadlineQueue.spare`.
@@ -34,11 +35,13 @@ public struct HeartbeatTimers: Sendable {
     queue.set(node, at: deadline)
   }
 
+  /// Removes the node's timer, if it has one.
   public mutating func disarm(_ node: NodeID) { queue.remove(node) }
 
   /// Reserves capacity to avoid later reallocation.
   public mutating func reserve(_ count: Int) { queue.reserve(count) }
 
+  /// When the node's timer expires; nil if it has none.
   public func deadline(of node: NodeID) -> Instant? { queue[node] }
 
   /// The next node whose time is up at `now`; its timer is gone.

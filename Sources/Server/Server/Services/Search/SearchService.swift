@@ -7,9 +7,11 @@ import Workload
 
 /// The `search` block of a server.
 public struct FuzzySearchSettings: Sendable {
+  /// `fuzzy_enabled`: whether `/v1/search/fuzzy` is served.
   public var isEnabled = true
   /// Per context.
   public var resultsMax = 20
+  /// `min_term_length`: shorter terms are refused.
   public var lengthMin = 2
 }
 

@@ -76,6 +76,7 @@ struct EventFilter: Sendable {
 public struct EventWork: Sendable {
   let parts: [(stream: StreamTaskID, filter: EventFilter, lines: [EventJournal.Line])]
 
+  /// For each subscriber, its encoded frames or why they could not be encoded.
   public struct Outcome: Sendable {
     let parts: [(stream: StreamTaskID, frames: Result<[UInt8], WireError>)]
   }

@@ -194,6 +194,7 @@ public struct PackedSnapshot: Sendable {
 public struct UnpackedSnapshot: Sendable {
   /// Records as a follower would be sent them.
   public var state: [UInt8]
+  /// The last log entry that the state includes.
   public var index: LogIndex
 
   public init(state: [UInt8], index: LogIndex) {
