@@ -55,7 +55,7 @@ import Wire
     try register("web", pool: "edge")
     #expect(try refusal(.nodePoolDeleteNodePools, ["Names": ["edge"]]).contains("non-terminal jobs"))
     _ = try server.call(.nodePoolDeleteNodePools, ["Names": ["spare"]])
-    #expect(server.state.nodePools.map(\.key) == ["all", "default", "edge"])
+    #expect(server.state.nodePools.map(\.name) == ["all", "default", "edge"])
   }
 
   @Test func `scaling keeps the policy's ID and the newest twenty events`() throws {

@@ -65,7 +65,7 @@ import Workload
     state.forEachAllocation { events.append(.allocation($0)) }
     var secrets = ["eyJhbGci"]
     state.forEachNode { secrets.append($0.secretID) }
-    let text = String(decoding: events.flatMap(\.payload.encoded), as: UTF8.self)
+    let text = String(decoding: events.flatMap(\.payload.packed), as: UTF8.self)
     for secret in secrets { #expect(!text.contains(secret)) }
   }
 

@@ -46,7 +46,7 @@ import Workload
     write(.jobRegister, ["Job": .object(job)])
     write(
       .scalingEvent, ["JobID": "web", "Namespace": "default", "TaskGroup": "g", "ScalingEvent": ["Meta": nested(30)]])
-    #expect(try restored().scalingEvents(of: web).has("g"))
+    #expect(try restored().scalingEvents(of: web)["g"] != nil)
     _ = try server.call(.jobScaleStatus, ["JobID": "web"])
     #expect(try server.call(.jobStatuses, [:])["Jobs"]?.array?.first?["Version"] == .unsigned(1 << 63))
     #expect(try server.call(.searchFuzzySearch, ["Context": "jobs", "Text": "true"])["Matches"]?["commands"] != nil)
