@@ -74,7 +74,7 @@ import Wire
     #expect(state.access.oneTimeToken(secret: "debf40f2-b50c-d172-2630-752b23a652b0") == nil)
     let lines = watches.journal.positions.compactMap { watches.journal[$0] }
     #expect(lines.suffix(4).map(\.type) == ["BindingRule", "Role", "Policy", "Token"].map { "ACL\($0)Deleted" })
-    let payloads = lines.flatMap(\.events).map { String(decoding: $0.payload.encoded, as: UTF8.self) }.joined()
+    let payloads = lines.flatMap(\.events).map { String(decoding: $0.payload.packed, as: UTF8.self) }.joined()
     #expect(payloads.contains(token.accessorID) && !payloads.contains(secret))
   }
 

@@ -25,7 +25,7 @@ public struct Namespace: Record, Hashable, Sendable {
     field("Description", &description)
     field("Hash", &hash)
     field.embed(&indexes)
-    field("Meta", &meta)
+    field("Meta", &meta, .sparse)
     field("Name", &name)
     field.unread("NodePoolConfiguration", Untyped.self)
     field.unread("OptionalExtraClaims", Untyped.self)

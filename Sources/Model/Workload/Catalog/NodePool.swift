@@ -22,7 +22,7 @@ public struct NodePool: Record, Hashable, Sendable {
     field("Description", &description)
     field("Hash", &hash, .sparse)
     field.embed(&indexes)
-    field("Meta", &meta)
+    field("Meta", &meta, .sparse)
     field("Name", &name)
     field("NodeIdentityTTL", &identityLifetime)
     field.unread("SchedulerConfiguration", Untyped.self)

@@ -39,7 +39,8 @@ public struct DriverReport: Record, Hashable, Sendable {
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
-    field("Attributes", &attributes, .neverNil)
+    // We send an empty map, but JSON shows the nil of a peer as null.
+    field.converted("Attributes", Optional(attributes)) { attributes = $0 ?? [:] }
     field("Detected", &isDetected)
     field("HealthDescription", &description)
     field("Healthy", &isHealthy)
