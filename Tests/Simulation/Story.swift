@@ -91,13 +91,12 @@ final class Story {
   /// One server's response to an operator request.
   func ask(
     _ agent: VirtualAgent, _ method: RPCMethod, within limit: Interval = .seconds(15),
-    at place: SourceLocation = #_sourceLocation, _ fields: (StaticString, String)...
+    at place: SourceLocation = #_sourceLocation, _ fields: (String, String)...
   ) throws -> Result<[UInt8], RPCErrorMessage> {
     let options = QueryOptions(region: agent.plan.region)
-    let id = simulation.call(agent, method) { out in
-      EncodedFields { field in for (name, text) in fields { field.derived(name, text) } }.pack(
-        with: options, into: &out)
-    }
+    let pairs = Pairs(fields).packed
+    let request = try EncodedFields(decoding: pairs.bytes)
+    let id = simulation.call(agent, method) { request.pack(with: options, into: &$0) }
     try wait("an answer to \(method)", within: limit, at: place) { agent.answers[id] != nil }
     return try #require(agent.answers[id], sourceLocation: place)
   }

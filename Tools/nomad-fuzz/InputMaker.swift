@@ -338,7 +338,7 @@ struct InputMaker {
     if random.below(3) == 0 { return payload() }
     let response = SerfKeyResponse(
       result: random.below(2) == 0, keys: (0..<random.below(60)).map { "key\($0)" }, primaryKey: "key0")
-    response.pack(into: &out)
+    response.encode(into: &out)
     return out
   }
 
