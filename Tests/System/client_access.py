@@ -7,7 +7,7 @@ import shlex
 import socket
 import time
 
-from harness import Agent, Failure, eventually, expect, expect_in, sandbox, wait
+from harness import Agent, Failure, eventually, expect, expect_in, rpc, sandbox, wait
 
 CLIENT = """
 client {
@@ -29,6 +29,7 @@ while :; do echo tick; sleep 0.2; done
 """
 TASK = {
     "Name": "t", "Driver": "raw_exec", "Config": {"command": "sh", "args": ["-c", SCRIPT]}, "Identity": {"Env": True},
+    "Identities": [{"Name": "brief", "Audience": ["nomadproject.io"], "TTL": 2 * 10**9, "File": True}],
 }
 GROUP = {"Name": "g", "Tasks": [TASK], "EphemeralDisk": {"Migrate": True, "Sticky": True, "SizeMB": 200}}
 
@@ -133,6 +134,11 @@ def with_acls(options):
     }.items()}
     logs = f"client/fs/logs/{allocation}?task=t&type=stdout&plain=true"
 
+    # Logs are all that this token gets, even if it names the path of the whole disk.
+    eventually(lambda: expect_in(rpc.stream(
+        server.address, "FileSystem.Logs", secrets["logs"], AllocID=allocation, Task="t", LogType="stdout",
+        PlainText=True, Path="../snapshot.tar")["Payload"][:4], "tick"))
+
     for agent in (server, client):
         for path, allowed in ((logs, "logs"), ("agent/self", "agent"), (f"client/metadata?node_id={node}", "node")):
             found = [name for name, secret in {"none": "", **secrets}.items() if status(agent, path, secret) == 200]
@@ -159,10 +165,15 @@ def with_acls(options):
     expect((second.data / "alloc" / moved / "alloc/data/born").read_text().strip(), allocation)
 
     logs = logs.replace(allocation, moved)
-    expect(status(second, logs, secrets["logs"]), 200)
+    bound = {"Name": "bound", "Rules": capabilities("read-logs"), "JobACL": {"Namespace": "default", "JobID": "j"}}
+    server.ask("acl/policy/bound", bound)
+    brief = (second.data / "alloc" / moved / "t/secrets/nomad_brief.jwt").read_text()
+    expect([status(second, logs, secret) for secret in (secrets["logs"], brief)], [200, 200])
     server.kill()
-    time.sleep(2.1)  # Longer than token_ttl.
+    time.sleep(3.1)  # Longer than token_ttl, and than the life of the identity in whole seconds.
     expect([status(second, logs, secret) == 200 for secret in (secrets["logs"], server.token)], [True, False])
+    if options.client == options.own:
+        expect(status(second, logs, brief), 500)
 
 
 def main():

@@ -64,3 +64,13 @@ def call(address, method, token="", context=None, **fields):
         if error := unpack(file).get("Error"):
             raise RPCError(f"{method}: {error}")
         return unpack(file)
+
+
+def stream(address, method, token, **fields):
+    """Returns the first piece that a streaming method sends."""
+    with connect(address) as connection:
+        connection.sendall(b"\x05" + pack({"Method": method}) + pack({"Region": "global", "AuthToken": token} | fields))
+        file = connection.makefile("rb")
+        if error := unpack(file).get("Error"):
+            raise RPCError(f"{method}: {error}")
+        return unpack(file)

@@ -1,6 +1,7 @@
 import ACL
 import ACLRecords
 import Base
+import JSON
 import Policies
 import RPC
 import Wire
@@ -147,7 +148,9 @@ struct TokenCache: Sendable {
       return store(lookup.entry, token, at: core.now)
     }
     guard let server = lookup.servers.first, !core.isStopped else {
-      guard let old = entries[token] else { return end(token, "no server can be reached to check the token") }
+      // The claims are genuine, because a server has accepted this very token before.
+      guard let old = entries[token], JSONValue(claimsOf: token)?["exp"]?.integer ?? .max >= core.clock.wall.unixSeconds
+      else { return end(token, "no server can be reached to check the token") }
       return store(old, token, at: core.now)
     }
     var options = QueryOptions(region: core.configuration.region, allowStale: true)

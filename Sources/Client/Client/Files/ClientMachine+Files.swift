@@ -101,7 +101,7 @@ extension ClientMachine {
     if method == .allocationsExec {
       return core.emit(.files(.execute(reader, try execution(request, machine))))
     }
-    if request.path == diskSnapshotPath {
+    if method == .fileSystemStream, request.path == diskSnapshotPath {
       return core.emit(.files(.snapshot(reader, id, tasks: machine.tasks.map(\.task.name))))
     }
     guard ["", "start", "end"].contains(request.origin) else {
