@@ -49,6 +49,33 @@ import Workload
     return try server.call(.variablesApply, ["Op": op, "Var": .object(variable)], as: token)
   }
 
+  @Test(arguments: ["nomadd/join/1/1", "nomadd/banned/1"], ["set", "delete"])
+  func `only management changes the uses of join tokens and bans`(path: String, op: String) throws {
+    let writer = try server.token(
+      """
+      namespace "*" {
+        variables {
+          path "*" { capabilities = ["write", "destroy"] }
+        }
+      }
+      """)
+    func isDenied(in namespace: JSONValue, to token: String) throws -> Bool {
+      let variable: JSONValue = ["Namespace": namespace, "Path": .string(path), "Items": ["key": "other"]]
+      return try server.denies(.variablesApply, ["Op": .string(op), "Var": variable], as: token)
+    }
+    #expect(try isDenied(in: "default", to: writer))
+    #expect(try !isDenied(in: "prod", to: writer))
+    #expect(try !isDenied(in: "default", to: LoneServer.management))
+  }
+
+  @Test(arguments: [RPCMethod.nodeRegister, .nodeUpdateStatus, .variablesApply, .aclLogin, .aclUpsertTokens])
+  func `a large request of a stranger is not decoded`(method: RPCMethod) throws {
+    let error = #expect(throws: RPCErrorMessage.self) {
+      try server.call(method, ["Padding": .string(String(repeating: "x", count: 512 << 10))], as: "")
+    }
+    #expect(error?.text.hasSuffix("the limit is 524288") == true)
+  }
+
   @Test(arguments: [
     RPCMethod.jobList, .jobStatuses, .allocationList, .evalList, .deploymentList, .nodeGetAllocations,
     .nodePoolListJobs, .namespaceListNamespaces, .searchFuzzySearch, .variablesList,

@@ -12,7 +12,7 @@ import subprocess
 import threading
 import time
 
-from harness import Failure, expect, expect_in, sandbox, wait
+from harness import Failure, expect, expect_in, rpc, sandbox, wait
 
 PROGRAMS = None
 START = time.monotonic()
@@ -257,11 +257,24 @@ def in_the_middle(servers, clients, stranger):
 def after_a_month(servers, clients, stranger, used):
     """All machines are off until every certificate has expired. One client is banned meanwhile."""
     key = re.search(r"admitted a client: name=client2 \S+ key=(\w+)", servers[0].log.read_text())[1]
-    servers[0].nomad("var", "put", f"nomadd/banned/{key}", "reason=stolen")
     for machine in servers:
         machine.restart()
     await_cluster(servers[0], 3, 2)
     stranger.is_refused(used, "already been used")
+
+    thief = ssl.create_default_context(cafile=clients[1].config / "tls/ca.pem")
+    thief.check_hostname = False
+    thief.load_cert_chain(clients[1].config / "tls/agent.pem", clients[1].config / "tls/agent-key.pem")
+
+    def registration():
+        try:
+            return str(rpc.call(servers[0].address, "Node.Register", "", thief))
+        except rpc.RPCError as error:
+            return str(error)
+
+    expect_in(registration(), "missing node")
+    servers[0].nomad("var", "put", f"nomadd/banned/{key}", "reason=stolen")
+    wait("the ban", lambda: "is banned" in registration())
 
     old = [machine.file("tls/agent.pem") for machine in servers + clients]
     for machine in servers + clients:
@@ -270,7 +283,7 @@ def after_a_month(servers, clients, stranger, used):
     for machine in clients + servers:
         machine.start("--config", str(machine.config))
     wait("the renewal", lambda: "renewed the certificate" in clients[0].log.read_text(), 120)
-    wait("the refusal", lambda: "is banned" in "".join(machine.log.read_text() for machine in servers + clients), 120)
+    wait("the refusal", lambda: any(f"{key} is banned" in each.log.read_text() for each in servers + clients), 120)
     are_new = [machine.file("tls/agent.pem") != text for machine, text in zip(servers + clients, old)]
     expect(are_new, [True] * 4 + [False])
     await_cluster(servers[0], 3, 1)

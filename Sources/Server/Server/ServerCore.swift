@@ -4,6 +4,7 @@ import Raft
 import Region
 import State
 import Wire
+import Workload
 
 /// What every service builds on: the region, the replicated state, the connections, and everyone who waits for an
 /// answer. It knows no service.
@@ -26,6 +27,8 @@ struct ServerCore: ~Copyable {
   var surveys = ConnectionSurveys()
   var activity = ServerActivity()
   var authenticator = Authenticator()
+  /// For the sessions of clients: the variable that would ban their key. Certificates are slow to read.
+  var bans: [SessionID: ScopedName] = [:]
   var keyOrders = KeyOrders()
   var clients = ClientSessions()
 

@@ -297,7 +297,9 @@ public struct ServerMachine: ~Copyable {
       core.activity.calls.forget(.remote(id))
     case .response(let call, let outcome): handleAnswer(to: call, outcome, in: batch, &effects)
     case .sessionStarted: break
-    case .sessionEnded(let session): core.clients.sessionEnded(session)
+    case .sessionEnded(let session):
+      core.clients.sessionEnded(session)
+      core.bans[session] = nil
     case .raftConnection(let id, let from, let leftover):
       core.region.acceptRaft(id, from: from, batch.bytes(leftover), &effects)
     case .joinConnection(let id, let from, let peer): core.events.append(.joiner(id, from: from, peer))

@@ -1,5 +1,7 @@
 import ACL
 import Base
+import Crypto
+import Joining
 import RPC
 import State
 import Wire
@@ -50,8 +52,25 @@ extension ServerCore {
       guard caller.may(permission) else { throw .denied }
     default: break
     }
+    if origin.certificate == .client, let session = origin.session, isBanned(session) {
+      throw .refused("the key of this client is banned, so join again with a new one: " + Permission.denied)
+    }
+    if body.byteCount > Self.strangerBytesMax, configuration.acl.isEnabled, method.isDecodedForStrangers {
+      throw .invalid("the request has \(body.byteCount) bytes, the limit is \(Self.strangerBytesMax)")
+    }
     // No token guards what servers ask each other.
     if !configuration.acl.isEnabled || permission == .server { try admitByAddress(method, options, body, from: origin) }
+  }
+
+  /// Decoding runs on the loop, so a stranger must not choose how long it takes. Twice the largest registration.
+  private static let strangerBytesMax = 512 << 10
+
+  /// Whether the operator has banned the key of this session's certificate, which may be open since before the ban.
+  private mutating func isBanned(_ session: SessionID) -> Bool {
+    if bans[session] == nil, let der = rpc.certificate(of: session)?.certificate, !der.isEmpty {
+      bans[session] = (try? Certificate(der: der)).map { JoinService.ban(of: $0.publicKey.name) }
+    }
+    return bans[session].flatMap(replica.state.variable) != nil
   }
 
   /// Refuses a method that we do not know, unless a Nomad leader would judge it by its token. Others it would take for
@@ -167,6 +186,17 @@ extension ServerCore {
   }
 
   private static let fieldsMax = 256
+}
+
+extension RPCMethod {
+  /// Whether its request is decoded before it is known that the caller has any rights.
+  fileprivate var isDecodedForStrangers: Bool {
+    switch permission {
+    case .anyone, .filtered, .variables, .registration: true
+    // A heartbeat may be that of a node which is gone, and an ACL write may belong to another region.
+    default: self == .nodeUpdateStatus || name.hasPrefix("ACL.")
+    }
+  }
 }
 
 extension Caller {

@@ -49,7 +49,16 @@ public enum JoinService {
     try VariableService(query: StateQuery(write, core)).apply(for: request.caller, &core, &effects)
   }
 
-  fileprivate static func variable(_ path: String) -> ScopedName { ScopedName("nomadd/" + path, in: "default") }
+  /// The variable that bans the key with this `PublicKey.name`.
+  static func ban(of key: String) -> ScopedName { variable("banned/" + key) }
+
+  /// Whether this is a use or a ban. Deleting one revives a join token or a stolen key, so it takes a management token.
+  static func owns(_ key: ScopedName) -> Bool {
+    let root = variable("")
+    return key.namespace == root.namespace && key.name.hasPrefix(root.name)
+  }
+
+  private static func variable(_ path: String) -> ScopedName { ScopedName("nomadd/" + path, in: "default") }
 }
 
 extension ServerMachine {
@@ -82,7 +91,7 @@ extension ServerMachine {
     cluster.gossipAddresses = [own.gossipAdvertise] + others.map(\.gossipAddress)
     cluster.rpcAddresses = [own.rpcAdvertise] + others.map(\.clientAddress)
     let isCurrent = core.region.isEstablished || core.region.raft.leader != nil && core.region.raft.hasCaughtUp
-    cluster.isBanned = { isCurrent ? state.variable(JoinService.variable("banned/" + $0)) != nil : nil }
+    cluster.isBanned = { isCurrent ? state.variable(JoinService.ban(of: $0)) != nil : nil }
     return cluster
   }
 }

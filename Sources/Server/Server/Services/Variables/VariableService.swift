@@ -46,6 +46,7 @@ struct VariableService {
     let key = ScopedName(posted.key.name, in: namespace.isEmpty ? query.namespace : namespace)
     try query.caller.require(operation.deletes ? .destroy : .write, onVariable: key)
     try Self.check(key)
+    if JoinService.owns(key) { try query.caller.require(.management) }
     var (variable, keepsItems) = (VariableRecord(key), false)
     let expected = posted.indexes.modify
     variable.indexes.modify = expected
