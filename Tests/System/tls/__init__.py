@@ -7,13 +7,16 @@ import os
 
 from harness import sandbox
 
-from . import mixed, own
+from . import mixed, own, speed
 from .site import Site
 
 PARTS = {
     "refusals": own.refusals, "reload": own.reload, "upgrade": own.upgrade, "openssl": own.openssl, "crowd": own.crowd,
 }
-WITH_NOMAD = {"our-certificates": mixed.with_ours, "their-certificates": mixed.with_theirs, "fallback": mixed.fallback}
+WITH_NOMAD = {
+    "our-certificates": mixed.with_ours, "their-certificates": mixed.with_theirs, "fallback": mixed.fallback,
+    "speed": speed.heartbeats,
+}
 
 
 def main():
