@@ -149,7 +149,7 @@ extension HostileMessage {
     let liar = "127.0.0.66:4647"
     func message(_ request: RaftRequest) -> [UInt8] {
       var bytes: [UInt8] = [RaftWire.streamByte]
-      request.pack(into: &bytes)
+      request.encode(into: &bytes)
       return bytes
     }
     let contradiction = AppendEntriesRequest(
