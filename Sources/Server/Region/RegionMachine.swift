@@ -15,7 +15,8 @@ import Wire
 /// machines may propose entries through `raft`.
 public struct RegionMachine {
   /// Announced in the gossip tag `nomadd`. Members without it are Nomad servers and get none of our extensions.
-  public static let protocolVersion = 1
+  /// Raise it when the bytes of a snapshot change: only servers of one version compare their states.
+  public static let protocolVersion = 2
 
   public let configuration: RegionConfiguration
   /// The owner sets it before passing anything to the machine.

@@ -19,7 +19,7 @@ extension ServerCore {
     switch check.content {
     case .mark:
       // Marks of earlier terms are read again after a restart; nobody waits for those.
-      guard entry.term == region.raft.term, !replica.checks.isDoubted else { return }
+      guard entry.term == region.raft.term, !replica.checks.isDoubted, areStatesComparable else { return }
       replica.checks.begin(at: entry.index)
       events.append(.digestState(replica.state, at: replica.appliedIndex))
     case .agreed(let mark, let digest):
@@ -28,6 +28,11 @@ extension ServerCore {
       replica.checks.agreed = digest
       compareStates(&effects)
     }
+  }
+
+  /// Another version may write an equal state as other bytes, so a rolling upgrade would look like damage.
+  private var areStatesComparable: Bool {
+    region.directory.localAlive.allSatisfy { $0.nomaddVersion == RegionMachine.protocolVersion }
   }
 
   mutating func stateDigested(_ digest: UInt64?, at index: LogIndex, _ effects: inout Effects) {
@@ -70,11 +75,10 @@ extension ServerCore {
   }
 
   /// Writes a mark if the state has changed since the last one. Nothing is written in a region that is idle, has one
-  /// server, or has servers that are not nomadd's.
+  /// server, or has servers of another program or version.
   private mutating func markState(_ effects: inout Effects) {
     guard replica.checks.changedAt > replica.checks.settledAt, region.raft.configuration.voterCount > 1,
-      !replica.state.hasForeignData, !replica.checks.isDoubted,
-      region.directory.localAlive.allSatisfy({ $0.nomaddVersion > 0 })
+      !replica.state.hasForeignData, !replica.checks.isDoubted, areStatesComparable
     else { return }
     proposeOwn(StateCheck(.mark).encoded, &effects)
   }
