@@ -132,6 +132,7 @@ def with_acls(options):
         "host": capabilities("alloc-exec", "alloc-node-exec"), "node": 'node { policy = "read" }',
         "elsewhere": 'namespace "other" { policy = "write" }',
     }.items()}
+    developer = make_token(server, "developer", 'namespace "default" { policy = "write" }')["SecretID"]
     logs = f"client/fs/logs/{allocation}?task=t&type=stdout&plain=true"
 
     # Logs are all that this token gets, even if it names the path of the whole disk.
@@ -147,6 +148,8 @@ def with_acls(options):
             expect_in(execute(agent, allocation, secrets[name]), "Permission denied")
         expect(execute(agent, allocation, secrets["host"]), "hello\n")
         expect(agent.run(options.command, ["alloc", "exec", allocation, "cat"], "typed\n"), "typed\n")
+        # This token may not read nodes, so the command cannot look up the client's address.
+        expect_in(agent.run(options.command, ["alloc", "logs", "-token", developer, allocation]), "tick")
         if options.client == options.own:
             check_stream_ends(server, agent, logs + "&follow=true", capabilities("read-logs"))
         if agent.program == [options.own]:

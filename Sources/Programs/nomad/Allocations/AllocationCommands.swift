@@ -239,7 +239,15 @@ struct NodeClient {
 
   init(of allocation: JSONValue, _ server: APIClient) throws(ClientError) {
     self.server = server
-    let info = try server.get("/v1/node/\(allocation.text("NodeID").percentEncoded())")
+    let info: JSONValue
+    do throws(ClientError) {
+      info = try server.get("/v1/node/\(allocation.text("NodeID").percentEncoded())")
+    } catch {
+      // A token may use an allocation without being allowed to read nodes.
+      guard error.text.hasPrefix("Unexpected response code: 403") else { throw error }
+      node = nil
+      return
+    }
     let address = (info.flag("TLSEnabled") ? "https://" : "http://") + info.text("HTTPAddr")
     var client = server
     // A token that was meant for HTTPS must not travel without it.
