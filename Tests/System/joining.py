@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import signal
 import socket
 import ssl
@@ -302,6 +303,27 @@ def with_one_server():
         machine.stop()
 
 
+def from_a_backup():
+    """All servers are lost. The CA's key and a snapshot bring the cluster back."""
+    lost, first, second = (Machine(f"backup{number}", 40 + number) for number in (1, 2, 3))
+    lost.set_up("init")
+    wait("a leader", lambda: lost.nomad("namespace", "apply", "kept"))
+    snapshot = f"{sandbox.HOME}/backup.snap"
+    lost.nomad("operator", "snapshot", "save", snapshot)
+    lost.stop()
+    expect_in(lost.run("nomadd", "--server", "--data-dir", str(lost.data), status=1), "belongs to a secure cluster")
+
+    (first.data / "server").mkdir(parents=True)
+    shutil.copy(lost.data / "server/ca-key.pem", first.data / "server")
+    printed = tokens(first.set_up("init"))
+    await_cluster(first, 1, 0)
+    first.nomad("operator", "snapshot", "restore", snapshot)
+    second.set_up("join", printed["s"])
+    wait("the state", lambda: "kept" in second.nomad("namespace", "list"))
+    for machine in (first, second):
+        machine.stop()
+
+
 def closing_an_open_cluster():
     """Two servers keep their state, although neither has a leader until the other has joined."""
     first, second = Machine("open1", 21), Machine("open2", 22)
@@ -387,6 +409,8 @@ def main():
         machine.stop()
     with_one_server()
     report("a single server renews its client's certificate")
+    from_a_backup()
+    report("a server does not start open by mistake, and a backup brings a lost cluster back")
     closing_an_open_cluster()
     report("an open cluster is closed with its state")
     as_a_service(stranger)

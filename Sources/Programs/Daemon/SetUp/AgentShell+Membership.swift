@@ -17,6 +17,15 @@ struct StoredMembership {
   /// A server whose certificate is due, or lacks one of its addresses, signs a new one here, before it is first shown.
   init(_ configuration: AgentConfiguration, _ resolved: ResolvedAddresses, at now: Moment) throws(StartFailure) {
     let tls = configuration.tls
+    if configuration.serverDirectory != nil, configuration.isServer, !tls.rpc, !configuration.acl.isEnabled {
+      let key = try ServerSecrets(configuration).authorityFile.path
+      guard !SmallFile.exists(key) else {
+        throw StartFailure(
+          sentence: "\(key) belongs to a secure cluster, whose secrets this agent would serve without TLS and ACLs; "
+            + "start it with --config and the directory of `nomadd init` or `nomadd join`, or move that file away to "
+            + "open the cluster")
+      }
+    }
     // Whatever is wrong with these files is reported when they are loaded for TLS.
     guard tls.rpc, var certificate = try? SmallFile(tls.certFile).certificate(), certificate.isRenewable,
       let key = try? SmallFile(tls.keyFile).decoded(PrivateKey.init(pem:)),

@@ -113,10 +113,11 @@ private func initialize(_ flags: Flags) throws -> Int32 {
   let joined = try files.founderUses()?.count { $0.role == "server" } ?? 0
   let expected = files.hasFormed && !isNew ? 0 : configuration.server.region.bootstrapExpect - 1 - joined
   func line(_ role: PeerIdentity.Role, uses: Int) throws -> String {
-    // An open cluster that is being closed has formed, but has no leader until its servers have joined.
+    // An open cluster that is being closed has formed, but has no leader until its servers have joined. A
+    // server that is set up with a CA from a backup counts no uses itself, and has no first server to ask.
     let token = try files.token(
       of: authority, for: role, uses: uses, life: .hours(1), addresses: [],
-      needsNoLeader: !files.hasFormed || SmallFile.exists(files.usesFile.path))
+      needsNoLeader: (!files.hasFormed && !isNew) || SmallFile.exists(files.usesFile.path))
     return "      nomadd join \(token.text.forShell)\n"
   }
   var text =
