@@ -20,6 +20,10 @@ ARCHIVE = $(DIST)/nomadd-$(VERSION)-linux-$(ARCHITECTURE).tar.gz
 RELEASE := -c release --static-swift-stdlib --disable-local-rpath -debug-info-format none --scratch-path $(SCRATCH)
 # What make up and make test share. Debug information takes time to write, and neither reads it.
 QUICK := -debug-info-format none --scratch-path $(SCRATCH)
+# The compiler remarks for each module that it is compiled whole, which Package.swift asks for.
+QUIET := 2>&1 | sed -u '/^remark: Incremental compilation has been disabled/d'
+SHELL := bash
+.SHELLFLAGS := -o pipefail -c
 
 .PHONY: help deps build release test up down bench bench-gossip fuzz sim sim-soak torture conformance \
   install deb archive clean
@@ -31,7 +35,7 @@ deps: ## Install missing libraries and tools, or list what to install
 	@SWIFT="$(SWIFT)" scripts/deps.sh
 
 build: deps ## Build everything for development
-	$(SWIFT) build $(QUICK)
+	$(SWIFT) build $(QUICK) $(QUIET)
 
 release: deps ## Build the programs for installation, in .build/dist
 	$(SWIFT) build $(RELEASE) --product nomadd
@@ -49,9 +53,9 @@ test: deps ## Run all tests, including the end-to-end suite; FILTER=GossipTests 
 up: deps ## Form a cluster of three servers and a client on 127.0.0.1 to 127.0.0.4
 	@echo "Building without optimisation, which is quick to build and slow to run. 'make release' is for real use."
 	@echo "1 of 2: the agent"
-	@$(SWIFT) build $(QUICK) --product nomadd
+	@$(SWIFT) build $(QUICK) --product nomadd $(QUIET)
 	@echo "2 of 2: the command"
-	@$(SWIFT) build $(QUICK) --product nomad
+	@$(SWIFT) build $(QUICK) --product nomad $(QUIET)
 	@NOMADD_BIN_DIR="$(abspath $(SCRATCH))/debug" scripts/up.sh
 
 down: ## Stop that cluster; its data stays until make clean
