@@ -94,9 +94,13 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
     draft.beginGroup(placing: reconciler.requests.count)
     let evicted = draft.plan.evicted.count
     if draft.plan.placed.isEmpty { draft.plan.placed.reserveCapacity(reconciler.requests.count) }
+    // An older version may define the group differently.
+    var known: (version: UInt64, group: JobGroup?)?
     for request in reconciler.requests {
-      // An older version may define the group differently.
-      guard let group = request.job.specification.group(reconciler.group.name) else { continue }
+      if known?.version != request.job.version {
+        known = (request.job.version, request.job.specification.group(reconciler.group.name))
+      }
+      guard let group = known?.group else { continue }
       if !draft.place(request, of: group) { missing += 1 }
     }
     if reconciler.refused > 0 { draft.refuse(reconciler.refused, of: reconciler.group) }

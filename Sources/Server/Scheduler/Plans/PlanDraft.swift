@@ -37,7 +37,9 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
 
     init(_ request: PlacementRequest, _ group: JobGroup) {
       version = request.job.version
-      allocation = group.volumes.contains(where: \.value.isPerAllocation) ? Allocation.index(in: request.name) ?? 0 : 0
+      // Not a key path: in a generic type, Swift builds that anew for every call.
+      let isPerAllocation = group.volumes.contains { $0.value.isPerAllocation }
+      allocation = isPerAllocation ? Allocation.index(in: request.name) ?? 0 : 0
     }
   }
 
@@ -178,7 +180,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   mutating func place(_ request: PlacementRequest, of group: JobGroup) -> Bool {
     let replaced: Allocation? = if case .replaces = request.succession { request.previous } else { nil }
     let key = SearchKey(request, group)
-    if oversized.contains(group.name) || (replaced == nil && request.slot == nil && exhausted.contains(key)) {
+    let isOversized = !oversized.isEmpty && oversized.contains(group.name)
+    if isOversized || (replaced == nil && request.slot == nil && exhausted.contains(key)) {
       failures[group.name]?.coalescedFailures += 1
       return false
     }
@@ -200,7 +203,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     }
     if case .replaces(let reason) = request.succession, let replaced { recordStop(replaced, reason) }
     if replaced != nil || !victims.isEmpty { exhausted = [] }
-    take(allocation.claim, group.name, at: choice.slot, &search)
+    take(allocation.claim, allocation.groupName, at: choice.slot, &search)
     plan.placed.append(allocation)
     return true
   }
@@ -253,8 +256,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
 
   /// The node that has the previous allocation's data.
   private func stickySlot(_ request: PlacementRequest, _ group: JobGroup) -> Int? {
-    guard group.disk.isSticky || group.disk.migrates else { return nil }
-    return request.previous.flatMap(slot(of:))
+    guard let previous = request.previous, group.disk.isSticky || group.disk.migrates else { return nil }
+    return slot(of: previous)
   }
 
   /// Nodes on which this allocation has failed.
