@@ -1,6 +1,7 @@
 import Base
 import RPC
 import Raft
+import Region
 import State
 import Wire
 
