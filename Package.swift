@@ -129,7 +129,7 @@ let package = Package(
     tests("Flags", ["Flags"]),
     tests("Workload", ["Workload"], excluding: ["Corpus"]),
     tests("Scheduler", ["JSON", "JobRules", "Scheduler"], excluding: ["Corpus"]),
-    tests("Gossip", ["Gossip"]),
+    tests("Gossip", ["Membership"]),
     tests("Membership", ["Membership"]),
     tests("Raft", ["Raft", "RaftSimulator"]),
     tests("RPC", ["RPC"]),
