@@ -266,6 +266,18 @@ def tasks_end_while_the_agent_is_away(desk):
     expect([event["Type"] for event in desk.state(one)["Events"]], ["Received", "Task Setup", "Started"])
 
 
+def a_terminal_is_not_repeated(desk):
+    script = f"echo before; cd $NOMAD_ALLOC_DIR; until [ -e go ]; do sleep 0.1; done; echo after; {FOREVER}"
+    desk.run(QUICK % "" + task(script, driver="docker", config="tty = true"))
+    [one] = desk.find("running")
+    becomes(lambda: desk.logs(one).split(), ["before"])
+    client = desk.client_of(one)
+    client.kill()
+    client.start()
+    pathlib.Path(client.data, "alloc", one, "alloc/go").touch()
+    becomes(lambda: desk.logs(one).split(), ["before", "after"])
+
+
 def all_servers_restart(desk):
     desk.run("count = 2\n" + QUICK % "" + task(f"echo started; {FOREVER}"))
     before = desk.find("running", 2)
@@ -301,7 +313,7 @@ WITH_EACH_DRIVER = [batch_with_output, restarts_and_rescheduling, order_of_steps
                     log_rotation]
 SIDE_BY_SIDE = [rolling_update_and_revert, automatic_revert, canary, scaling, dispatch, periodic, system_jobs, services,
                 failing_check_restarts, docker_ports_and_limits, artifact]
-ALONE = [drain_moves_the_disk, tasks_end_while_the_agent_is_away, all_servers_restart]
+ALONE = [drain_moves_the_disk, tasks_end_while_the_agent_is_away, a_terminal_is_not_repeated, all_servers_restart]
 # Nomad's clients stop their tasks when the servers are empty.
 OURS_ONLY = [servers_are_rebuilt_from_a_backup]
 

@@ -42,7 +42,11 @@ final class ContainerLogs {
     }
 
     func take(_ bytes: [UInt8]) {
-      if hasTerminal { return output.append(bytes) }
+      if hasTerminal {
+        // Without timestamps, the time of arrival stands in: the engine has the same clock.
+        time = EngineTime.now.following
+        return output.append(bytes)
+      }
       buffer += bytes
       byteCount += bytes.count
       var offset = 0
@@ -80,7 +84,9 @@ final class ContainerLogs {
   /// Reads from the beginning, or after the last line that an earlier agent copied.
   func follow(_ container: String, resuming: Bool, _ engine: DockerEngine) {
     var since = "0.000000000"
-    if resuming, let time = FileBytes.read(mark), let next = EngineTime(time) { since = next.following }
+    if resuming, let time = FileBytes.read(mark), !time.isEmpty {
+      since = sink.hasTerminal ? time : EngineTime(time)?.following ?? since
+    }
     if !resuming { unsafe unlink(mark) }
     let path =
       "/containers/\(container)/logs?follow=1&since=\(since)&stderr=1&stdout=1"
@@ -184,6 +190,14 @@ struct EngineTime: Hashable {
     seconds = time.seconds
     nanoseconds = Int64(numbers[6])
   }
+
+  static var now: EngineTime {
+    var time = timespec()
+    unsafe clock_gettime(CLOCK_REALTIME, &time)
+    return EngineTime(time)
+  }
+
+  private init(_ time: timespec) { (seconds, nanoseconds) = (Int64(time.tv_sec), Int64(time.tv_nsec)) }
 
   /// One nanosecond later, formatted for the engine's `since`.
   var following: String {
