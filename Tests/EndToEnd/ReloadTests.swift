@@ -27,7 +27,7 @@ extension EndToEnd {
         try write("log_level = \"DEBUG\"\nleave_on_interrupt = true")
         #expect(try await agent.request("PUT", "/v1/agent/reload").status == 200)
         try await eventually("the line about other settings") {
-          agent.log.contains("settings other than log_level have changed; they take effect after a restart")
+          agent.log.contains("they take effect after a restart: settings=leave_on_interrupt")
         }
 
         try write("log_level = 7")
