@@ -27,6 +27,9 @@ HTTP = [
     ([1261], "invalid signal", "an unknown signal is refused"),
     ([1323], "^text", "a long name is shortened in the error"),
     ([1329, 1335], "index is extra", "a lock conflict has an index, like other conflicts"),
+    ([1327, 1328, 1342], "Items is extra", "a lock that is taken without items keeps the variable's"),
+    ([819], "^status 404", "a version that was submitted without its file does not show that of another"),
+    ([1294], "^status 404", "without ACLs a node has no identity until it is asked to get one"),
     # Nomad bugs.
     ([443, 455, 458, 459, 460, 461, 1486], "^text", "Nomad's message has a stray letter, or a second message appended"),
     ([801, 803, 1431], r"\.Objects is NoneType", "Nomad lists an unchanged scaling policy as edited, without fields"),
