@@ -148,7 +148,7 @@ import Workload
     server.call(.nodeMetaApply, ["Meta": ["rack": "r1"]], at: world.now)
     world.run(.seconds(2))
     #expect(server.count(.nodeRegister) == 2)
-    let stored = world.client.persisted.encoded()
+    let stored = world.client.persisted.packed
     let next = World(World.configuration([1]), restoring: try ClientPersistedState(decoding: stored.bytes))
     #expect(next.client.core.allocations.host.meta == ["rack": "r1"])
   }

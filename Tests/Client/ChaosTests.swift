@@ -75,7 +75,7 @@ import Wire
     server.call(.clientStatsStats, at: world.now)
     world.run(.milliseconds(10))
     for case .statisticsRequested(let request) in world.events {
-      world.client.answer(request, at: world.now, effects: &world.clientEffects) { $0.packMapHeader(0) }
+      world.client.answer(request, .reply([0x80]), at: world.now, effects: &world.clientEffects)
     }
     world.run(.milliseconds(10))
     #expect(server.pushAnswers == 1)

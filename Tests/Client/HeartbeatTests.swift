@@ -236,7 +236,7 @@ import Workload
     world.run(.milliseconds(10))
     #expect(try tokens(server) == ["", "signed", "signed"])
     #expect(world.events.contains(.identityChanged))
-    let restored = try ClientPersistedState(decoding: world.client.persisted.encoded().bytes)
+    let restored = try ClientPersistedState(decoding: world.client.persisted.packed.bytes)
     #expect(restored.signedIdentity == "signed")
   }
 

@@ -164,7 +164,7 @@ import Wire
   @Test func `persisted state survives a round trip`() throws {
     var state = World.identity
     state.servers = [World.address(1), SocketAddress(.v6(high: 1, low: 2, zone: 0), port: 9)]
-    let encoded = state.encoded()
+    let encoded = state.packed
     #expect(try ClientPersistedState(decoding: encoded.bytes) == state)
     for count in 0..<encoded.count {
       let part = Array(encoded.prefix(count))

@@ -48,7 +48,7 @@ extension AgentMachine {
       result["client"] = [
         "node_id": client.persisted.nodeID,
         "known_servers": status.servers.map(\.description).joined(separator: ","),
-        "num_allocations": "\(client.allocationCount)",
+        "num_allocations": "\(client.metrics.allocationCount)",
         "last_heartbeat": status.lastHeartbeat.map { Self.duration(now.instant - $0) } ?? "never",
         "heartbeat_ttl": Self.duration(status.heartbeatPeriod),
       ]

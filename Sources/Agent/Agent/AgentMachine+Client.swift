@@ -109,7 +109,7 @@ extension AgentMachine {
     self.now = now
     switch query.asker {
     case .server(let request):
-      client?.answer(request, at: now.instant, effects: &effects) { $0.append(contentsOf: reply) }
+      client?.answer(request, .reply(reply), at: now.instant, effects: &effects)
     case .http(let call): finish(call, .success(reply))
     }
   }

@@ -68,8 +68,8 @@ extension AgentMachine {
 
   mutating func askForMetrics(_ call: LocalCallID, isPrometheus: Bool) {
     let query = MetricsQuery(
-      call: call, isPrometheus: isPrometheus, host: settings.metrics.publishesHost ? client?.nodeLabels : nil,
-      tasks: settings.metrics.publishesTasks ? client?.runningTasks ?? [] : [])
+      call: call, isPrometheus: isPrometheus, host: settings.metrics.publishesHost ? client?.metrics.nodeLabels : nil,
+      tasks: settings.metrics.publishesTasks ? client?.metrics.runningTasks ?? [] : [])
     events.append(.metricsWanted(query))
   }
 
@@ -82,7 +82,7 @@ extension AgentMachine {
     metrics.entries = measured?.entries ?? []
     for gauge in gauges { metrics.gauge("nomad." + gauge.name, gauge.value) }
     server?.report(into: &metrics, withDispatchedJobs: options.publishesDispatchedJobs)
-    client?.report(into: &metrics, withTaskResources: options.publishesTasks)
+    client?.metrics.report(into: &metrics, withTaskResources: options.publishesTasks)
     metrics.filter(by: options.prefixFilter, keepingOthers: options.filterDefault)
     for index in metrics.entries.indices where metrics.entries[index].name.hasPrefix("nomad.") {
       metrics.entries[index].labels += options.labels

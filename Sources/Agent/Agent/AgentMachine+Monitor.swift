@@ -88,7 +88,7 @@ extension AgentMachine {
   private mutating func give(_ payload: [UInt8], to target: LogFollower.Target) {
     switch target {
     case .server(let id): _ = server?.monitored(id, payload, at: now, effects: &effects)
-    case .client(let id): client?.monitored(id, payload, at: now.instant, effects: &effects)
+    case .client(let id): _ = client?.sendFile(id, payload, at: now.instant, effects: &effects)
     }
   }
 }

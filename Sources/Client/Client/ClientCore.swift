@@ -88,9 +88,12 @@ struct ClientCore: Sendable {
     calls.removeValue(forKey: call)
   }
 
-  /// Answers a server's request that has no result.
-  mutating func confirm(_ request: RequestID, _ effects: inout Effects) {
-    rpc.respond(to: request, at: now, effects: &effects) { WriteMeta(index: 0).pack(into: &$0) }
+  /// Answers a server's request. Ignored when the request is gone.
+  mutating func answer(_ request: RequestID, _ answer: ForwardAnswer, _ effects: inout Effects) {
+    switch answer {
+    case .reply(let bytes): rpc.respond(to: request, at: now, effects: &effects) { $0 += bytes }
+    case .error(let text): rpc.fail(request, error: text, at: now, effects: &effects)
+    }
   }
 
   mutating func makeForwardID() -> ForwardID {
@@ -159,7 +162,7 @@ struct ClientCore: Sendable {
 
   var meta: NameMap<String> {
     var meta = configuredMeta
-    for (name, value) in persisted.appliedMeta { meta[name] = value == .null ? nil : value.string }
+    for (name, value) in persisted.appliedMeta { meta[name] = value }
     return meta
   }
 

@@ -1,5 +1,6 @@
 import Base
 import RPC
+import Wire
 import Workload
 
 /// What a client reports to its shell.
@@ -21,7 +22,7 @@ public enum ClientEvent: Hashable, Sendable {
   case resolve([String])
   /// There is a session with this server.
   case connectedTo(SocketAddress)
-  /// A server requests this machine's statistics: reply with `answer` or `refuse`. Only sent with `servesStatistics`.
+  /// A server requests this machine's statistics: reply with `answer`. Only sent with `servesStatistics`.
   case statisticsRequested(RequestID)
   /// The result of a `forward`.
   case answered(ForwardID, ForwardAnswer)
@@ -47,12 +48,26 @@ public struct ForwardID: Hashable, Sendable {
   let number: UInt64
 }
 
-/// The outcome of a call that the client has forwarded to a server.
+/// The outcome of a call that the client has forwarded to a server, or has answered itself.
 public enum ForwardAnswer: Hashable, Sendable {
   /// One encoded value.
   case reply([UInt8])
   /// The error text from the server, or the failure as Nomad would report it.
   case error(String)
+
+  /// The reply of a call that has no result.
+  static var done: ForwardAnswer { .reply(WriteMeta(index: 0).packed) }
+
+  /// A reply with the fields that `declare` names.
+  static func fields(_ declare: (inout Fields) -> Void) -> ForwardAnswer {
+    var bytes: [UInt8] = []
+    Fields.write(into: &bytes, [], declare)
+    return .reply(bytes)
+  }
+
+  static func failure(_ failure: FileFailure) -> ForwardAnswer {
+    .error(RPCErrorText.coded(failure.status, failure.text))
+  }
 }
 
 /// The state of a client, for `/v1/agent/self` and metrics.

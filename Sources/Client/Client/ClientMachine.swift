@@ -1,3 +1,4 @@
+import ACL
 import Base
 import RPC
 import Wire
@@ -9,24 +10,23 @@ import Workload
 /// Calling order: the shell passes each input to the matching `handle...` method and calls `handleTimeout` when
 /// `deadline` has passed; after each call it takes `takeEvents()`. To start, call `handleTimeout` once after `init`.
 ///
-/// Each part owns its state and sees only `ClientCore`. What one part means for another is written in this file;
-/// the extensions answer what others ask of this node.
+/// Each part owns its state and sees only `ClientCore`. What one part means for another is written in this file, and
+/// nothing else is: the parts are private, so that the type cannot be extended.
 public struct ClientMachine: Sendable {
-  var core: ClientCore
-  var heartbeats: Heartbeats
+  private(set) var core: ClientCore
+  private var heartbeats: Heartbeats
   private var poll = AllocationPoll()
   private var pull = AllocationPull()
   private var reports = AllocationReports()
   private var peerQueries = PeerQueries()
   private var catalogue = ServiceCatalogue()
   private(set) var watches = TemplateWatches()
-  var restarts = RestartRequests()
+  private(set) var restarts = RestartRequests()
   private var drain: DrainProgress?
   private var forwards = Forwards()
-  var streams = ForwardedStreams()
-  var readers = Readers()
-  var tokens = TokenCache()
-  var unchecked: [UncheckedRequest] = []
+  private var streams = ForwardedStreams()
+  private var served = ServedStreams()
+  private var access = AccessCheck()
   private var batch = RPCEventBatch()
 
   /// The first round is due immediately. Known servers are the configured addresses and the persisted list; the first
@@ -45,6 +45,12 @@ public struct ClientMachine: Sendable {
   public var persisted: ClientPersistedState { core.persisted }
   /// The state of the registration.
   public var status: ClientStatistics { core.status }
+  /// What this node presents to its servers.
+  public var ownToken: String { core.token }
+  /// A view for one reading.
+  public var metrics: ClientMetrics {
+    ClientMetrics(core: core, eligibility: heartbeats.eligibility, restartTimes: restarts.times)
+  }
 
   /// What the shell must do, in order.
   public mutating func takeEvents() -> [ClientEvent] {
@@ -60,7 +66,7 @@ public struct ClientMachine: Sendable {
     guard !core.isStopped else { return core.rpc.deadline }
     let fetching = earliest(poll.query.nextAt, earliest(pull.nextAt, reports.nextAt))
     let due = earliest(earliest(core.rpc.deadline, heartbeats.deadline), earliest(fetching, drain?.deadline))
-    return earliest(earliest(due, readers.checkAt), settlingDeadline)
+    return earliest(earliest(due, served.checkAt), settlingDeadline)
   }
 
   private var settlingDeadline: Instant? {
@@ -134,7 +140,7 @@ public struct ClientMachine: Sendable {
     if poll.query.isDue(at: now) { poll.start(&core, &effects) }
     if let due = pull.nextAt, now >= due { pull.start(&core, &effects) }
     if let due = settlingDeadline, now >= due { settle(&effects) }
-    if let due = readers.checkAt, now >= due { checkReaders(&effects) }
+    if let due = served.checkAt, now >= due { served.checkAll(&access, &core, &effects) }
     if let due = reports.nextAt, now >= due { reports.send(&core, &effects) }
     takeRPCEvents(at: now, effects: &effects)
   }
@@ -147,18 +153,7 @@ public struct ClientMachine: Sendable {
     allocations records: [[UInt8]], traces: Set<AllocationID> = [], at now: Moment, effects: inout Effects
   ) {
     core.clock = now
-    core.allocations.restored.unclaimed = traces
-    for record in records {
-      do throws(WireError) { core.emit(try core.allocations.restore(record, at: now)) } catch {
-        effects.log.log(.error, ClientCore.logModule, "cannot read a stored allocation", ["error": "\(error)"])
-      }
-    }
-    for id in unclaimedAllocations.sorted() {
-      effects.log.log(
-        .warn, ClientCore.logModule,
-        "an allocation has no readable record; it will be recovered if the servers still want it",
-        ["alloc_id": "\(id)"])
-    }
+    core.emit(core.allocations.restore(records, traces: traces, at: now, &effects))
     settle(&effects)
   }
 
@@ -167,8 +162,7 @@ public struct ClientMachine: Sendable {
 
   /// Handles the outcome of a `.task` directive, or a report about a running task.
   public mutating func handleTask(_ id: TaskID, _ report: TaskReport, at now: Instant, effects: inout Effects) {
-    guard !core.isStopped else { return }
-    core.advance(to: now)
+    guard enter(at: now) else { return }
     core.allocations.handle(report, of: id, at: core.clock, &effects)
     switch report {
     // A job decides how many of these come, so all of one turn are settled together.
@@ -232,51 +226,169 @@ public struct ClientMachine: Sendable {
     catalogue.stop(&core, &effects)
     watches.stop(&core, &effects)
     forwards.stop(&core, &effects)
-    tokens.stop(&core, &effects)
+    access.stop(&core, &effects)
     streams.stop(&core, &effects)
-    for case .server(let handle) in readers.list.map(\.id.asker) {
-      core.rpc.resetStream(handle, at: now, effects: &effects)
-    }
-    (readers, unchecked, core.events) = (Readers(), [], [])
+    served.stop(&core, &effects)
+    core.events = []
   }
+
+  // MARK: The node
 
   /// Continues with a new identity, in answer to `.newIdentityNeeded`. Both arguments are UUIDs of 36 characters.
   public mutating func adopt(nodeID: String, secretID: String, at now: Instant, effects: inout Effects) {
-    guard !core.isStopped else { return }
-    effects.log.log(
-      .warn, ClientCore.logModule,
-      "node ID is in use by another machine (this disk looks like a copy); generating a new ID",
-      ["old_id": core.persisted.nodeID, "new_id": nodeID])
-    let cluster = core.persisted.cluster
-    core.persisted = ClientPersistedState(
-      nodeID: nodeID, secretID: secretID, machineID: core.configuration.machineID, servers: core.persisted.servers)
-    core.persisted.cluster = cluster
-    core.emit(.identityChanged)
-    core.allocations.host = core.taskHost
-    (core.status.isRegistered, core.status.lastHeartbeat) = (false, nil)
-    core.advance(to: now)
+    guard enter(at: now) else { return }
     poll.stop(&core, &effects)
+    heartbeats.adopt(nodeID: nodeID, secretID: secretID, &core, &effects)
+  }
+
+  /// The machine has another name or other addresses now: registers the node as `node` describes it.
+  public mutating func setHost(_ node: NodeDescription, at now: Instant, effects: inout Effects) {
+    guard enter(at: now), heartbeats.describe(node, &core, &effects) else { return }
+    takeRPCEvents(at: now, effects: &effects)
+    core.servers.forgetFailures()
     heartbeats.startOver(&core, &effects)
   }
 
-  /// Answers a server's request; `body` appends exactly one encoded value. Ignored when the request is gone.
-  public mutating func answer(
-    _ request: RequestID, at now: Instant, effects: inout Effects, body: (inout [UInt8]) -> Void
+  /// Applies a changed `tls` block to new connections, and to the node's description.
+  public mutating func setSecurity(
+    _ security: RPCSecurity?, servesHTTPS: Bool, at now: Instant, effects: inout Effects
   ) {
-    core.rpc.respond(to: request, at: now, effects: &effects, body: body)
+    core.rpc.setSecurity(security)
+    heartbeats.probes.forgetAll()
+    guard enter(at: now), servesHTTPS != configuration.node.isTLSEnabled else { return }
+    core.configuration.node.isTLSEnabled = servesHTTPS
+    heartbeats.revise(core)
+  }
+
+  /// Handles a new driver fingerprint. Re-registers the node if anything changed.
+  public mutating func setDrivers(_ list: [NodeDriver], at now: Instant, effects: inout Effects) {
+    guard enter(at: now), list != heartbeats.drivers else { return }
+    heartbeats.drivers = list
+    heartbeats.learn(list.flatMap(\.attributes), &core)
+  }
+
+  /// Handles a new fingerprint of the local Consul agent. Re-registers the node if anything changed.
+  public mutating func setConsul(_ attributes: [NodeAttribute], at now: Instant) {
+    guard enter(at: now), attributes != heartbeats.consulAttributes else { return }
+    heartbeats.consulAttributes = attributes
+    watches.catalogueChanged(&core)
+    heartbeats.learn(attributes, &core)
+  }
+
+  // MARK: Requests
+
+  /// The holder of `token`. If that is nil, `.identified` follows.
+  public mutating func caller(presenting token: String, at now: Instant, effects: inout Effects) -> Caller? {
+    core.advance(to: now)
+    defer { takeRPCEvents(at: now, effects: &effects) }
+    return access.tokens.caller(token, &core, &effects)
+  }
+
+  /// Answers an HTTP API call locally, without a server. Nil if it is not about this node.
+  public mutating func answerLocally(_ name: String, _ body: [UInt8], at now: Instant) -> ForwardAnswer? {
+    guard let method = RPCMethod(rawValue: name), method.isAboutNode, enter(at: now),
+      let request = try? HostRequest(decoding: body.bytes),
+      request.node == persisted.nodeID || (request.node.isEmpty && method != .agentHost)
+    else { return nil }
+    return request.serve(method, &heartbeats, &core)
+  }
+
+  /// Answers a server's request. Ignored when the request is gone.
+  public mutating func answer(_ request: RequestID, _ answer: ForwardAnswer, at now: Instant, effects: inout Effects) {
+    core.advance(to: now)
+    core.answer(request, answer, &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
 
-  /// Answers a server's request with an error message.
-  public mutating func refuse(_ request: RequestID, error: String, at now: Instant, effects: inout Effects) {
-    core.rpc.fail(request, error: error, at: now, effects: &effects)
+  /// The answer to `.ask`: the encoded reply, or a failure.
+  public mutating func answerFiles(
+    _ id: FileQueryID, _ result: Result<[UInt8], FileFailure>, at now: Instant, effects: inout Effects
+  ) {
+    switch result {
+    case .success(let reply): answer(id.request, .reply(reply), at: now, effects: &effects)
+    case .failure(let error): answer(id.request, .failure(error), at: now, effects: &effects)
+    }
+  }
+
+  // MARK: Streams
+
+  /// Whether a streaming RPC is about this node or one of its allocations, so that `openStream` needs no server.
+  public func serves(_ method: RPCMethod, request: [UInt8]) -> Bool {
+    guard method.isStreamOfClient, let request = try? AllocationRequest(decoding: request.bytes) else { return false }
+    if method == .agentMonitor { return request.node == persisted.nodeID }
+    return AllocationID(request.allocation).flatMap(core.allocations.namespace) != nil
+  }
+
+  /// Opens a streaming RPC here, if this client `serves` it, or else at the first reachable server. `.streamBytes`
+  /// events and one `.streamEnded` follow.
+  public mutating func openStream(
+    _ method: RPCMethod, request: [UInt8], input: [UInt8] = [], at now: Instant, effects: inout Effects
+  ) -> ForwardID {
+    let (id, isOwn) = (core.makeForwardID(), serves(method, request: request))
+    if !enter(at: now) || (core.servers.isEmpty && !isOwn) {
+      core.emit(.streamEnded(id, "no servers"))
+    } else if let streamRefusal {
+      core.emit(.streamEnded(id, RPCErrorText.coded(429, streamRefusal)))
+    } else if isOwn {
+      served.open(FileReaderID(.own(id)), method)
+      sendStream(id, request + input, at: now, effects: &effects)
+    } else {
+      streams.open(id, method, input: request + input, &core, &effects)
+    }
+    return id
+  }
+
+  private var streamRefusal: String? { configuration.rpc.streams.refusal(open: streams.count + served.count) }
+
+  /// Closes a stream whose caller is gone; no event follows.
+  public mutating func closeStream(_ id: ForwardID, at now: Instant, effects: inout Effects) {
+    core.advance(to: now)
+    streams.close(id, &core, &effects)
+    served.forget(FileReaderID(.own(id)), &core)
+  }
+
+  /// Sends more input over an open stream.
+  public mutating func sendStream(_ id: ForwardID, _ bytes: [UInt8], at now: Instant, effects: inout Effects) {
+    core.advance(to: now)
+    streams.send(id, bytes, &core, &effects)
+    served.receive(bytes.bytes, from: FileReaderID(.own(id)), &access, &core, &effects)
+    takeRPCEvents(at: now, effects: &effects)
+  }
+
+  /// Pauses or resumes the sender of a stream. Data in flight still arrives.
+  public mutating func pauseStream(_ id: ForwardID, _ isPaused: Bool, at now: Instant, effects: inout Effects) {
+    core.advance(to: now)
+    streams.pause(id, isPaused, &core, &effects)
+    served.pause(FileReaderID(.own(id)), isPaused, &core)
+    takeRPCEvents(at: now, effects: &effects)
+  }
+
+  /// Sends a piece of a file, of a program's output or of the agent's log. If it returns false, wait for `.resume`
+  /// before the next; the log need not, and loses lines instead.
+  public mutating func sendFile(_ id: FileReaderID, _ payload: [UInt8], at now: Instant, effects: inout Effects) -> Bool
+  {
+    core.advance(to: now)
+    defer { takeRPCEvents(at: now, effects: &effects) }
+    return served.send(payload, to: id, &core, &effects)
+  }
+
+  /// Nothing more follows; `.close` may still come.
+  public mutating func endFile(_ id: FileReaderID, _ failure: FileFailure?, at now: Instant, effects: inout Effects) {
+    core.advance(to: now)
+    served.end(id, failure, &core, &effects)
     takeRPCEvents(at: now, effects: &effects)
   }
 
   // MARK: Between the parts
 
+  /// Advances the clock. False after `stop`.
+  private mutating func enter(at now: Instant) -> Bool {
+    core.advance(to: now)
+    return !core.isStopped
+  }
+
   /// Lets every allocation take its steps, and brings what follows from them up to date.
-  mutating func settle(_ effects: inout Effects) {
+  private mutating func settle(_ effects: inout Effects) {
     if configuration.skipsRestartPauses { core.allocations.skipRestartPauses(at: core.now) }
     core.emit(core.allocations.settle(at: core.clock, &effects))
     peerQueries.update(&core, &effects)
@@ -289,7 +401,7 @@ public struct ClientMachine: Sendable {
   }
 
   /// Passes events of the RPC machine, and news of the heartbeats, to the parts until none are left.
-  mutating func takeRPCEvents(at now: Instant, effects: inout Effects) {
+  private mutating func takeRPCEvents(at now: Instant, effects: inout Effects) {
     core.advance(to: now)
     takeNews(&effects)
     while core.rpc.hasEvents {
@@ -306,9 +418,13 @@ public struct ClientMachine: Sendable {
   }
 
   private mutating func takeNews(_ effects: inout Effects) {
-    while !tokens.outcomes.isEmpty {
-      let (token, error) = tokens.outcomes.removeFirst()
-      identified(token, error: error, &effects)
+    while !access.tokens.outcomes.isEmpty {
+      let (token, error) = access.tokens.outcomes.removeFirst()
+      for call in access.release(token) {
+        if let error { core.answer(call.id, .error(error), &effects) } else { serve(call, &effects) }
+      }
+      served.identified(token, error: error, &access, &core, &effects)
+      core.emit(.identified(token: token, error: error))
     }
     while !heartbeats.news.isEmpty {
       switch heartbeats.news.removeFirst() {
@@ -351,7 +467,7 @@ public struct ClientMachine: Sendable {
       peerQueries.finish(id, answer, migrateToken: poll.migrateTokens["\(id)"] ?? "", &core, &effects)
     case .service(let id): catalogue.finish(id, answer, &core, &effects)
     case .watch(let key): watches.finish(key, answer, &core, &effects)
-    case .token(let token): tokens.finish(token, answer, &core, &effects)
+    case .token(let token): access.tokens.finish(token, answer, &core, &effects)
     case .forward(let id): forwards.finish(id, answer, from: server, &core, &effects)
     }
   }
@@ -386,7 +502,12 @@ public struct ClientMachine: Sendable {
     case .request(let request, let session, .clientServersChanged, let body):
       heartbeats.takePush(request, session, batch.bytes(body), &core, &effects)
     case .request(let request, _, let method, let body) where isServed(method):
-      admit(request, method, batch.bytes(body), &effects)
+      do throws(WireError) {
+        let fields = try AllocationRequest(decoding: batch.bytes(body))
+        serve(AccessCheck.Call(id: request, method: method, request: fields, body: batch.bytes(body).copy()), &effects)
+      } catch {
+        core.answer(request, .error("msgpack decode error: \(error)"), &effects)
+      }
     case .request(let request, _, _, _):
       core.rpc.reject(request, at: now, effects: &effects)
     case .sessionStarted(let session, let peer, _):
@@ -394,13 +515,44 @@ public struct ClientMachine: Sendable {
       core.emit(.connectedTo(peer))
     case .sessionEnded(let session):
       heartbeats.sessionEnded(session, &core, &effects)
-    case .streamingRequest, .streamingAnswer, .streamBytes, .streamFinished, .streamDrained, .streamEnded:
-      handleStream(event, batch, at: now, effects: &effects)
+    case .streamingRequest(let handle, _, let method, let name):
+      let isServed = method.isStreamOfClient && !core.isStopped
+      if let refusal = isServed ? streamRefusal : "Unknown rpc method: \"\(batch.bytes(name).text())\"" {
+        return core.rpc.rejectStream(handle, error: refusal, at: now, effects: &effects)
+      }
+      served.open(FileReaderID(.server(handle)), method)
+      core.rpc.acceptStream(handle, at: now, effects: &effects)
+    case .streamingAnswer, .streamBytes, .streamFinished, .streamDrained, .streamEnded:
+      if !streams.handle(event, batch, &core, &effects) { served.handle(event, batch, &access, &core, &effects) }
     case .requestAbandoned(let request):
       restarts.abandon(request)
-      unchecked.removeAll { $0.id == request }
+      access.abandon(request)
     case .raftConnection, .joinConnection: break
     }
+  }
+
+  /// Answers a server's call about this node or one of its allocations, now or when its token is known.
+  private mutating func serve(_ call: AccessCheck.Call, _ effects: inout Effects) {
+    guard access.admit(call, &core, &effects) else { return }
+    guard call.method != .clientStatsStats else { return core.emit(.statisticsRequested(call.id)) }
+    var (answer, directives): (ForwardAnswer?, [TaskDirective]) = (nil, [])
+    if call.method.isAboutNode {
+      do throws(WireError) {
+        answer = try HostRequest(decoding: call.body.bytes).serve(call.method, &heartbeats, &core)
+      } catch {
+        answer = .error("msgpack decode error: \(error)")
+      }
+    } else {
+      do throws(FileFailure) {
+        answer = try call.request.serve(call.method, as: call.id, &restarts, &core, into: &directives)
+      } catch {
+        answer = .failure(error)
+      }
+    }
+    // The record is written first.
+    if call.method == .allocationsRestart || call.method == .allocationsSignal { settle(&effects) }
+    core.emit(directives.map { .task($0) })
+    if let answer { core.answer(call.id, answer, &effects) }
   }
 
   private func isServed(_ method: RPCMethod) -> Bool {

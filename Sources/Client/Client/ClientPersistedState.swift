@@ -2,11 +2,11 @@ import Base
 import Wire
 import Workload
 
-/// What a client keeps across restarts: its identity, and the last known servers.
-public struct ClientPersistedState: Hashable, Sendable {
+/// What a client keeps across restarts: its identity, the secret included, and the last known servers.
+public struct ClientPersistedState: Record, Hashable, Sendable {
   /// UUIDs of 36 characters.
-  public var nodeID: String
-  public var secretID: String
+  public var nodeID = ""
+  public var secretID = ""
   /// The machine on which this identity was created; empty if unknown.
   public var machineID = ""
   /// The identity that the region signed for this node; empty if there is none.
@@ -17,8 +17,11 @@ public struct ClientPersistedState: Hashable, Sendable {
   public var cluster = ""
   /// The configured servers when that cluster last answered, each as `region/entry`.
   var joinedThrough: [String] = []
-  /// From `node meta apply`: a string, or null for a configured key that was unset.
-  var appliedMeta: NameMap<DriverValue> = [:]
+  /// From `node meta apply`: a string, or nil for a configured key that was unset.
+  var appliedMeta: NameMap<String?> = [:]
+
+  /// Without an identity; for reading.
+  public init() {}
 
   /// The shell creates the identity from the operating system's random source, since it contains a secret.
   public init(
@@ -32,61 +35,22 @@ public struct ClientPersistedState: Hashable, Sendable {
     self.servers = servers
   }
 
-  /// Decodes what `encoded` wrote. Addresses that cannot be parsed are omitted.
-  public init(decoding bytes: RawSpan) throws(WireError) {
-    var reader = MessagePackReader(bytes)
-    var node = ""
-    var secret = ""
-    var machine = ""
-    var identity = ""
-    var meta = DriverValue.null
-    var cluster = ""
-    var entries = DriverValue.null
-    var list: [SocketAddress] = []
-    for _ in 0..<(try reader.readMapHeader()) {
-      switch try reader.readRaw() {
-      case "NodeID": node = try reader.readString()
-      case "SecretID": secret = try reader.readString()
-      case "MachineID": machine = try reader.readString()
-      case "SignedIdentity": identity = try reader.readString()
-      case "Meta": meta = try DriverValue(&reader)
-      case "ClusterID": cluster = try reader.readString()
-      case "JoinedThrough": entries = try DriverValue(&reader)
-      case "Servers":
-        for _ in 0..<(try reader.readArrayHeader()) {
-          let text = try reader.readString()
-          if let address = SocketAddress(text), list.count < ServerInfo.maximumListCount { list.append(address) }
-        }
-      default: try reader.skip()
-      }
+  /// Addresses that cannot be parsed are omitted.
+  public mutating func declare(_ field: inout Fields) {
+    field("NodeID", &nodeID)
+    field("SecretID", &secretID)
+    field("MachineID", &machineID)
+    field("SignedIdentity", &signedIdentity)
+    field.converted("Servers", servers.map(\.description)) {
+      servers = Array($0.compactMap { SocketAddress($0) }.prefix(ServerInfo.maximumListCount))
     }
-    guard node.utf8.count == 36, secret.utf8.count == 36 else { throw .malformed }
-    self.init(nodeID: node, secretID: secret, machineID: machine, signedIdentity: identity, servers: list)
-    appliedMeta = meta.members
-    self.cluster = cluster
-    joinedThrough = entries.elements.map(\.string)
+    field("ClusterID", &cluster)
+    field("JoinedThrough", &joinedThrough)
+    field("Meta", &appliedMeta)
   }
 
-  /// One MessagePack map with all fields, the secret included.
-  public func encoded() -> [UInt8] {
-    var bytes: [UInt8] = []
-    bytes.packMapHeader(8)
-    bytes.pack("NodeID")
-    bytes.pack(nodeID)
-    bytes.pack("SecretID")
-    bytes.pack(secretID)
-    bytes.pack("MachineID")
-    bytes.pack(machineID)
-    bytes.pack("SignedIdentity")
-    bytes.pack(signedIdentity)
-    bytes.pack("Servers")
-    bytes.pack(servers.map(\.description))
-    bytes.pack("ClusterID")
-    bytes.pack(cluster)
-    bytes.pack("JoinedThrough")
-    bytes.pack(joinedThrough)
-    bytes.pack("Meta")
-    bytes.pack(meta: appliedMeta)
-    return bytes
+  /// Throws `.malformed` unless there is an identity.
+  public mutating func finishReading() throws(WireError) {
+    guard nodeID.utf8.count == 36, secretID.utf8.count == 36 else { throw .malformed }
   }
 }

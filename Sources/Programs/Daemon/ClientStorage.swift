@@ -37,7 +37,7 @@ final class ClientStorage {
         operation: "generate an identity for", path: file?.path ?? "the client", reason: "cannot read random bytes")
     }
     let state = ClientPersistedState(nodeID: node, secretID: secret, machineID: machineID)
-    try file?.replaceChecked(state.encoded())
+    try file?.replaceChecked(state.packed)
     return state
   }
 
@@ -57,5 +57,5 @@ final class ClientStorage {
   /// Tasks can be found again by the next run of the agent.
   var keepsTasks: Bool { ephemeral == nil }
 
-  func save(_ state: ClientPersistedState) throws(DurableError) { try file?.replaceChecked(state.encoded()) }
+  func save(_ state: ClientPersistedState) throws(DurableError) { try file?.replaceChecked(state.packed) }
 }

@@ -3,7 +3,7 @@ import Wire
 import Workload
 
 /// The addresses of an allocation. Stored, so that its services do not change when the agent restarts.
-struct AllocationNetwork: Sendable {
+struct AllocationNetwork: Record, Sendable {
   enum Phase {
     /// The shell must create the namespace, or confirm that it still exists. -> asked, released
     case unknown
@@ -19,32 +19,11 @@ struct AllocationNetwork: Sendable {
   var failure: TaskFailure?
   var containers: NameMap<ContainerAddress> = [:]
 
-  init() {}
-
-  init(_ stored: DriverValue) {
-    let texts = stored["Group"].elements.map(\.string)
-    if texts.count == 4 {
-      group = GroupNetwork(path: texts[0], address: texts[1], container: texts[2], hostname: texts[3])
+  mutating func declare(_ field: inout Fields) {
+    field.converted("Group", group.map { [$0.path, $0.address, $0.container, $0.hostname] } ?? [String]()) {
+      if $0.count == 4 { group = GroupNetwork(path: $0[0], address: $0[1], container: $0[2], hostname: $0[3]) }
     }
-    for (task, value) in stored["Containers"].members {
-      containers[task] = ContainerAddress(host: value["Host"].string, isAdvertised: value["IsAdvertised"].isTrue)
-    }
-  }
-
-  func pack(into bytes: inout [UInt8]) {
-    bytes.packMapHeader(2)
-    bytes.pack("Group")
-    bytes.pack(group.map { [$0.path, $0.address, $0.container, $0.hostname] } ?? [String]())
-    bytes.pack("Containers")
-    bytes.packMapHeader(containers.count)
-    for (task, address) in containers {
-      bytes.pack(task)
-      bytes.packMapHeader(2)
-      bytes.pack("Host")
-      bytes.pack(address.host)
-      bytes.pack("IsAdvertised")
-      bytes.pack(address.isAdvertised)
-    }
+    field("Containers", &containers)
   }
 }
 

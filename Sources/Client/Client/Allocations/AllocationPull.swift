@@ -67,21 +67,13 @@ struct AllocationPull: Sendable {
     throws(WireError) -> Bool
   {
     var isIntact = true
-    var reader = MessagePackReader(reply)
-    for _ in 0..<(try reader.readMapHeader()) {
-      guard try reader.readRaw().equals("Allocs") else {
-        try reader.skip()
-        continue
-      }
-      for _ in 0..<(try reader.readArrayHeader()) {
-        // One that cannot be decoded must not keep the others from running.
-        var one = MessagePackReader(try reader.skip())
-        do throws(WireError) {
-          core.allocations.take(try Allocation(&one), at: core.clock, &effects)
-        } catch {
-          isIntact = false
-          effects.log.log(.error, ClientCore.logModule, "cannot decode an allocation", ["error": "\(error)"])
-        }
+    // One that cannot be decoded must not keep the others from running.
+    for one in try reply.field("Allocs", or: [Encoded<Allocation>]()) {
+      do throws(WireError) {
+        core.allocations.take(try Allocation(decoding: one.bytes.bytes), at: core.clock, &effects)
+      } catch {
+        isIntact = false
+        effects.log.log(.error, ClientCore.logModule, "cannot decode an allocation", ["error": "\(error)"])
       }
     }
     return isIntact

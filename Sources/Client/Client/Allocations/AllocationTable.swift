@@ -271,6 +271,23 @@ struct AllocationTable: Sendable {
   // MARK: Restoring
 
   /// Restores what `.store` wrote. Call it before anything else.
+  mutating func restore(_ records: [[UInt8]], traces: Set<AllocationID>, at now: Moment, _ effects: inout Effects)
+    -> [Output]
+  {
+    var outputs: [Output] = []
+    restored.unclaimed = traces
+    for record in records {
+      do throws(WireError) { outputs += try restore(record, at: now) } catch {
+        effects.log.log(.error, ClientCore.logModule, "cannot read a stored allocation", ["error": "\(error)"])
+      }
+    }
+    for id in restored.unclaimed.sorted() {
+      let text = "an allocation has no readable record; it will be recovered if the servers still want it"
+      effects.log.log(.warn, ClientCore.logModule, text, ["alloc_id": "\(id)"])
+    }
+    return outputs
+  }
+
   mutating func restore(_ record: [UInt8], at now: Moment) throws(WireError) -> [Output] {
     var machine = try AllocationMachine(decoding: record, at: now)
     highestIndex = max(highestIndex, machine.allocation.allocModifyIndex)

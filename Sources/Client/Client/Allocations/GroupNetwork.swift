@@ -38,14 +38,19 @@ public struct GroupNetwork: Hashable, Sendable {
 }
 
 /// A container's address in one of the engine's networks.
-public struct ContainerAddress: Hashable, Sendable {
-  public var host: String
+public struct ContainerAddress: Record, Hashable, Sendable {
+  public var host = ""
   /// Services use it by default.
-  public var isAdvertised: Bool
+  public var isAdvertised = false
 
-  public init(host: String, isAdvertised: Bool) {
-    self.host = host
-    self.isAdvertised = isAdvertised
+  /// No address.
+  public init() {}
+
+  public init(host: String, isAdvertised: Bool) { (self.host, self.isAdvertised) = (host, isAdvertised) }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Host", &host)
+    field("IsAdvertised", &isAdvertised)
   }
 }
 

@@ -11,7 +11,7 @@ public struct ExecRequest: Hashable, Sendable {
 }
 
 /// What a user sends to a program.
-public struct ExecInput: Hashable, Sendable {
+public struct ExecInput: Record, Hashable, Sendable {
   /// Bytes for its standard input.
   public var data: [UInt8] = []
   /// Nothing more follows.
@@ -23,23 +23,17 @@ public struct ExecInput: Hashable, Sendable {
 
   static let maximumBytes = 1 << 20
 
-  init(_ reader: inout MessagePackReader) throws(WireError) {
-    for _ in 0..<(try reader.readMapHeader()) {
-      let key = try reader.readString()
-      guard key == "Stdin" || key == "TtySize" else {
-        try reader.skip()
-        continue
-      }
-      if try reader.readNil() { continue }
-      for _ in 0..<(try reader.readMapHeader()) {
-        switch try reader.readRaw() {
-        case "Data": data = try reader.readNil() ? [] : try reader.readByteArray()
-        case "Close": isEnd = try reader.readBool()
-        case "Height": rows = UInt16(clamping: try reader.readInt64())
-        case "Width": columns = UInt16(clamping: try reader.readInt64())
-        default: try reader.skip()
-        }
-      }
+  /// No input.
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field.group("Stdin") { stdin in
+      stdin("Close", &isEnd)
+      stdin("Data", &data)
+    }
+    field.group("TtySize") { size in
+      size.converted("Height", Int64(rows)) { rows = UInt16(clamping: $0) }
+      size.converted("Width", Int64(columns)) { columns = UInt16(clamping: $0) }
     }
   }
 }

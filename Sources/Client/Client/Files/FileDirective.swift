@@ -57,10 +57,6 @@ public struct FileFailure: Error, Hashable, Sendable {
     self.status = status
     self.text = text
   }
-
-  static func unknown(_ allocation: String) -> FileFailure {
-    FileFailure(404, "Unknown allocation \"\(allocation)\"")
-  }
 }
 
 /// `FileSystem.Logs` and `FileSystem.Stream`.

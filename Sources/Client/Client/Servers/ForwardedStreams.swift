@@ -26,8 +26,6 @@ struct ForwardedStreams: Sendable {
 
   var count: Int { streams.count }
 
-  func contains(_ id: ForwardID) -> Bool { streams[id] != nil }
-
   // MARK: From the caller
 
   mutating func open(

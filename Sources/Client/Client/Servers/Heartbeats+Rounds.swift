@@ -136,7 +136,7 @@ extension Heartbeats {
       var reader = MessagePackReader(bytes.bytes)
       do throws(WireError) {
         let response = try NodeUpdateResponse(&reader)
-        noteCluster(try DriverValue(member: "ClusterID", of: bytes.bytes).string, &core)
+        noteCluster(try bytes.bytes.field("ClusterID", or: ""), &core)
         return succeed(kind, address, response, &core, &effects)
       } catch {
         failure = ServerFailure(address: address, cause: .call(.malformed))

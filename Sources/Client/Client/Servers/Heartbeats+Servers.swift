@@ -37,7 +37,7 @@ extension Heartbeats {
     } catch {
       return core.rpc.fail(request, error: "msgpack decode error: \(error)", at: core.now, effects: &effects)
     }
-    core.rpc.respond(to: request, at: core.now, effects: &effects) { $0.packMapHeader(0) }
+    core.answer(request, .fields { _ in }, &effects)
     guard !core.isStopped else { return }
     if let last = lastPush, last.session == session, push.index < last.index { return }
     lastPush = (session, push.index)

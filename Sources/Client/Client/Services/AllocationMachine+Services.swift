@@ -174,16 +174,9 @@ extension AllocationMachine {
     services.checks[index] = run
   }
 
-  /// Appends the reply of `Allocations.Checks`.
-  func packChecks(at now: WallTime, into bytes: inout [UInt8]) {
-    bytes.packMapHeader(1)
-    bytes.pack("Results")
-    guard !services.checks.isEmpty else { return bytes.packNil() }
-    bytes.packMapHeader(services.checks.count)
-    for run in services.checks {
-      bytes.pack(run.check.id)
-      run.packResult(group: allocation.name, at: now, into: &bytes)
-    }
+  /// By the checks' IDs.
+  func checkResults(at now: WallTime) -> NameMap<CheckResult> {
+    NameMap(services.checks.map { (name: $0.check.id, value: CheckResult($0, group: allocation.name, at: now)) })
   }
 
   /// Group checks outlive their tasks, and each task that starts needs a new grace period.

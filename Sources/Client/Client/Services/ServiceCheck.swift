@@ -79,26 +79,35 @@ struct CheckRun: Sendable {
     guard let outcome else { return "no result yet" }
     return outcome.isWarning && check.onUpdate == "ignore_warnings" ? nil : outcome.problem
   }
+}
 
-  /// Appends Nomad's `CheckQueryResult`.
-  func packResult(group: String, at now: WallTime, into bytes: inout [UInt8]) {
-    var texts: [(String, String)] = [
-      ("Check", check.name), ("Group", group), ("ID", check.id),
-      ("Mode", check.countsForHealth ? "healthiness" : "readiness"),
-      ("Output", outcome?.output(of: check.request.kind) ?? "nomad: waiting to run"), ("Service", check.service),
-      ("Status", outcome == nil ? "pending" : problem == nil ? "success" : "failure"),
-    ]
-    if !check.task.isEmpty { texts.append(("Task", check.task)) }
-    var numbers = [("Timestamp", (finishedAt ?? now).unixNanoseconds / 1_000_000_000)]
-    if case .answered(let status, _) = outcome { numbers.insert(("StatusCode", Int64(status)), at: 0) }
-    bytes.packMapHeader(texts.count + numbers.count)
-    for (key, text) in texts {
-      bytes.pack(key)
-      bytes.pack(text)
-    }
-    for (key, number) in numbers {
-      bytes.pack(key)
-      bytes.pack(signed: number)
-    }
+/// Nomad's `CheckQueryResult`.
+struct CheckResult: Record {
+  private var check = "", group = "", id = "", mode = "", output = "", service = "", status = "", task = ""
+  private var statusCode = 0
+  private var unixSeconds: Int64 = 0
+
+  init() {}
+
+  init(_ run: CheckRun, group: String, at now: WallTime) {
+    (check, self.group, id, service, task) = (run.check.name, group, run.check.id, run.check.service, run.check.task)
+    mode = run.check.countsForHealth ? "healthiness" : "readiness"
+    output = run.outcome?.output(of: run.check.request.kind) ?? "nomad: waiting to run"
+    status = run.outcome == nil ? "pending" : run.problem == nil ? "success" : "failure"
+    if case .answered(let code, _) = run.outcome { statusCode = Int(code) }
+    unixSeconds = (run.finishedAt ?? now).unixSeconds
+  }
+
+  mutating func declare(_ field: inout Fields) {
+    field("Check", &check)
+    field("Group", &group)
+    field("ID", &id)
+    field("Mode", &mode)
+    field("Output", &output)
+    field("Service", &service)
+    field("Status", &status)
+    field("Task", &task, .sparse)
+    field("StatusCode", &statusCode, .sparse)
+    field("Timestamp", &unixSeconds)
   }
 }

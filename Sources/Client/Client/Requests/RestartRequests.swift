@@ -89,7 +89,7 @@ struct RestartRequests: Sendable {
         }
       }
       times.record(core.now - restart.since, at: core.now)
-      core.confirm(restart.request, &effects)
+      core.answer(restart.request, .done, &effects)
     }
   }
 }

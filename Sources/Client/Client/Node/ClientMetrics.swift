@@ -4,18 +4,23 @@ import Wire
 import Workload
 
 /// A client's metrics, under Nomad's names. The shell measures actual host and task usage.
-extension ClientMachine {
+public struct ClientMetrics {
+  let core: ClientCore
+  let eligibility: String
+  /// How long requested restarts took.
+  let restartTimes: Series
+
   /// Terminal allocations count until they are garbage collected.
   public var allocationCount: Int { core.allocations.machines.count }
 
   /// The labels of the node's metrics: datacenter, class, ID, pool, eligibility and status.
   public var nodeLabels: Metrics.Labels {
-    let node = configuration.node
+    let node = core.configuration.node
     return [
       ("datacenter", node.datacenter), ("node_class", node.nodeClass.isEmpty ? "none" : node.nodeClass),
-      ("node_id", persisted.nodeID), ("node_pool", node.nodePool.isEmpty ? "default" : node.nodePool),
-      ("node_scheduling_eligibility", heartbeats.eligibility),
-      ("node_status", status.isRegistered ? "ready" : "initializing"),
+      ("node_id", core.persisted.nodeID), ("node_pool", node.nodePool.isEmpty ? "default" : node.nodePool),
+      ("node_scheduling_eligibility", eligibility),
+      ("node_status", core.status.isRegistered ? "ready" : "initializing"),
     ]
   }
 
@@ -30,7 +35,7 @@ extension ClientMachine {
 
   /// Adds the `nomad.client.*` metrics: allocated and free resources, and the allocations at each stage.
   public func report(into metrics: inout Metrics, withTaskResources: Bool) {
-    let (machines, labels, node) = (sortedMachines, nodeLabels, configuration.node)
+    let (machines, labels, node) = (sortedMachines, nodeLabels, core.configuration.node)
     let live = machines.filter { !$0.hasEnded }.map(\.allocation)
     let resources: [(String, Int64, (ResourceClaim) -> Int64)] = [
       ("cpu", node.cpuShares - node.reserved.cpu, \.cpu),
@@ -48,7 +53,7 @@ extension ClientMachine {
       metrics.gauge("nomad.client.allocated.network", allocated, labels)
       metrics.gauge("nomad.client.unallocated.network", Double(network.megabits) - allocated, labels)
     }
-    metrics.sample("nomad.client.allocations.restart", restarts.times)
+    metrics.sample("nomad.client.allocations.restart", restartTimes)
     let limits = live.compactMap { $0.resources() }.flatMap { $0.tasks.map(\.value.memoryLimitMB) }
     metrics.gauge("nomad.client.allocated.max_memory", limits.reduce(0.0, +), labels)
     let stages = machines.map(stage)

@@ -1,0 +1,74 @@
+import ACL
+import Base
+import Crypto
+import RPC
+import Wire
+import Workload
+
+/// With ACLs, a client checks each request itself, whether a server or its own HTTP API brings it. Only it knows how a
+/// task is isolated, and it goes on serving its own allocations while the servers are away.
+struct AccessCheck: Sendable {
+  enum Verdict {
+    case allowed, refused
+    /// An element of `tokens.outcomes` follows.
+    case pending
+  }
+
+  /// A server's call about this node or one of its allocations.
+  struct Call {
+    let id: RequestID
+    let method: RPCMethod
+    let request: AllocationRequest
+    let body: [UInt8]
+  }
+
+  var tokens = TokenCache()
+  /// Those that wait until their token is known.
+  private var waiting: [Call] = []
+
+  /// The one check.
+  mutating func check(
+    _ method: RPCMethod, _ request: AllocationRequest, _ core: inout ClientCore, _ effects: inout Effects
+  ) -> Verdict {
+    guard core.configuration.acl.isEnabled else { return .allowed }
+    // A disk is only for the client that takes the allocation over, with the token that the servers gave it.
+    if request.wantsDisk(method) {
+      let expected = MigrateToken.make(for: request.allocation, nodeSecret: core.persisted.secretID)
+      return expected.map { Array($0.utf8).isEqualInConstantTime(to: Array(request.token.utf8)) } == true
+        ? .allowed : .refused
+    }
+    guard let caller = tokens.caller(request.token, &core, &effects) else { return .pending }
+    let id = AllocationID(request.allocation)
+    let machine = id.flatMap { core.allocations.machines[$0] }
+    // Whoever has the capability anywhere may learn that an allocation is not here.
+    let target = Caller.Target(namespace: id.flatMap(core.allocations.namespace) ?? "*")
+    var needed = [method.permission]
+    if method == .allocationsExec, let run = machine?.tasks.first(where: { $0.task.name == request.task }),
+      DriverCapabilities(of: run.task.driver).fileSystem == .host
+    {
+      needed.append(.namespace([.allocNodeExec]))
+    }
+    return caller.may(.allOf(needed), on: target) ? .allowed : .refused
+  }
+
+  /// Whether the call is to be served now. If not, it has been refused, or comes back from `release`.
+  mutating func admit(_ call: Call, _ core: inout ClientCore, _ effects: inout Effects) -> Bool {
+    let verdict = check(call.method, call.request, &core, &effects)
+    if verdict == .pending { waiting.append(call) }
+    if verdict == .refused { core.answer(call.id, .error(Permission.denied), &effects) }
+    return verdict == .allowed
+  }
+
+  /// The calls that have waited for this token.
+  mutating func release(_ token: String) -> [Call] {
+    defer { waiting.removeAll { $0.request.token == token } }
+    return waiting.filter { $0.request.token == token }
+  }
+
+  mutating func abandon(_ id: RequestID) { waiting.removeAll { $0.id == id } }
+
+  mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
+    waiting = []
+    tokens.stop(&core, &effects)
+  }
+}

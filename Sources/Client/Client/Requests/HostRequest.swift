@@ -1,0 +1,84 @@
+import Base
+import JSON
+import RPC
+import Wire
+import Workload
+
+/// A request about the node as a whole: its metadata, its identity, and garbage collection.
+struct HostRequest: Record {
+  var node = ""
+  /// Nil unsets a key.
+  private var meta: NameMap<String?> = [:]
+
+  /// Half of the servers' size limit for a registration, so that the node cannot lock itself out.
+  private static let maximumMetaBytes = 128 << 10
+
+  mutating func declare(_ field: inout Fields) {
+    field("Meta", &meta)
+    field("NodeID", &node)
+  }
+
+  func serve(_ method: RPCMethod, _ heartbeats: inout Heartbeats, _ core: inout ClientCore) -> ForwardAnswer {
+    switch method {
+    case .agentHost:
+      let reply = core.configuration.hostReport?.reply(agentID: core.persisted.nodeID)
+      return reply.map { .reply($0) } ?? .error(HostReport.refusal)
+    case .nodeIdentityRenew:
+      heartbeats.renewIdentity(core)
+      return .fields { _ in }
+    case .nodeIdentityGet:
+      guard let claims = JSONValue(claimsOf: core.persisted.signedIdentity) else {
+        let text = "this node has no identity and presents its secret; `nomad node identity renew` gives it one"
+        return .failure(FileFailure(404, text))
+      }
+      var reply: [UInt8] = []
+      (["Claims": claims] as JSONObject).packJob(into: &reply)
+      return .reply(reply)
+    case .nodeMetaRead, .nodeMetaApply:
+      do throws(FileFailure) { if method == .nodeMetaApply { try apply(&heartbeats, &core) } } catch {
+        return .failure(error)
+      }
+      return .fields { field in
+        field.derived("Dynamic", core.persisted.appliedMeta, .neverNil)
+        field.derived("Meta", core.meta, .neverNil)
+        field.derived("Static", core.configuredMeta, .neverNil)
+      }
+    default:
+      for id in core.allocations.garbage.map(\.id) { core.emit(core.allocations.collect(id)) }
+      return .done
+    }
+  }
+
+  private func apply(_ heartbeats: inout Heartbeats, _ core: inout ClientCore) throws(FileFailure) {
+    guard !meta.isEmpty else { throw FileFailure(400, "missing required Meta object") }
+    var applied = core.persisted.appliedMeta
+    let configured = core.configuredMeta
+    for (name, value) in meta {
+      let isValid = name.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { part in
+        (part.first?.isLetter == true || part.first == "_")
+          && part.allSatisfy { $0.isLetter || $0.isNumber || "_-".contains($0) }
+      }
+      guard isValid else {
+        throw FileFailure(400, "\(name.quoted) is invalid; metadata keys must be valid dotted hcl identifiers")
+      }
+      applied[name] = value == nil && configured[name] == nil ? .none : .some(value)
+    }
+    guard applied.reduce(0, { $0 + $1.name.utf8.count + ($1.value?.utf8.count ?? 0) }) <= Self.maximumMetaBytes else {
+      throw FileFailure(400, "the metadata of a node is limited to \(Self.maximumMetaBytes >> 10) KiB")
+    }
+    guard applied != core.persisted.appliedMeta else { return }
+    core.persisted.appliedMeta = applied
+    core.emit(.identityChanged)
+    core.allocations.host.meta = core.meta
+    heartbeats.revise(core)
+  }
+}
+
+extension RPCMethod {
+  var isAboutNode: Bool {
+    [
+      .nodeMetaRead, .nodeMetaApply, .nodeIdentityGet, .nodeIdentityRenew, .allocationsCollectAll,
+      .clientAllocationsCollectAll, .agentHost,
+    ].contains(self)
+  }
+}

@@ -1,0 +1,211 @@
+import ACL
+import Base
+import RPC
+import Wire
+import Workload
+
+/// The streams that a client serves: its log, and the files, logs and programs of its allocations.
+struct ServedStreams: Sendable {
+  private struct Reader {
+    enum Stage {
+      /// The request is incomplete. -> checking, ended
+      case reading
+      /// Its token is not known yet. -> serving, ended
+      case checking
+      /// -> ended
+      case serving
+      /// Waits for the server to end its side.
+      case ended
+    }
+
+    let id: FileReaderID
+    let method: RPCMethod
+    var stage = Stage.reading
+    var request = AllocationRequest()
+    /// Arrived and not used: the request, then a program's input.
+    var bytes: [UInt8] = []
+    /// Of this agent's own HTTP API. A server's stream has its window instead.
+    var isPaused = false
+  }
+
+  private var readers: [Reader] = []
+  /// When to see whether their tokens still hold.
+  private(set) var checkAt: Instant?
+
+  private static let checkInterval = Interval.seconds(1)
+  private static let maximumRequestBytes = 64 << 10
+  private static let maximumBacklog = 256 << 10
+
+  var count: Int { readers.count }
+
+  private func position(of id: FileReaderID) -> Int? { readers.firstIndex { $0.id == id } }
+
+  // MARK: From the reader
+
+  /// Its request follows with `receive`.
+  mutating func open(_ id: FileReaderID, _ method: RPCMethod) { readers.append(Reader(id: id, method: method)) }
+
+  mutating func receive(
+    _ bytes: RawSpan, from id: FileReaderID, _ access: inout AccessCheck, _ core: inout ClientCore,
+    _ effects: inout Effects
+  ) {
+    guard let position = position(of: id), case let stage = readers[position].stage,
+      stage == .reading || (stage != .ended && readers[position].method == .allocationsExec)
+    else { return }
+    readers[position].bytes.append(contentsOf: bytes)
+    guard stage == .reading else { return takeInput(position, &core, &effects) }
+    let received = readers[position].bytes
+    var reader = MessagePackReader(received.bytes)
+    do throws(WireError) { readers[position].request = try AllocationRequest(&reader) } catch {
+      if error == .truncated, received.count <= Self.maximumRequestBytes { return }
+      return end(id, FileFailure(400, "msgpack decode error: \(error)"), &core, &effects)
+    }
+    readers[position].bytes = Array(received[reader.offset...])
+    readers[position].stage = .checking
+    check(id, &access, &core, &effects)
+  }
+
+  mutating func pause(_ id: FileReaderID, _ isPaused: Bool, _ core: inout ClientCore) {
+    guard let position = position(of: id) else { return }
+    readers[position].isPaused = isPaused
+    guard !isPaused, readers[position].stage == .serving, readers[position].method != .agentMonitor else { return }
+    core.emit(.files(.resume(id)))
+  }
+
+  /// The reader has gone.
+  mutating func forget(_ id: FileReaderID, _ core: inout ClientCore) {
+    guard let position = position(of: id) else { return }
+    stopServing(position, &core)
+    readers.remove(at: position)
+  }
+
+  /// Takes an event about a stream that a server has opened.
+  mutating func handle(
+    _ event: RPCEvent, _ batch: borrowing RPCEventBatch, _ access: inout AccessCheck, _ core: inout ClientCore,
+    _ effects: inout Effects
+  ) {
+    switch event {
+    case .streamBytes(let handle, let range):
+      core.rpc.creditStream(handle, range.count, at: core.now, effects: &effects)
+      receive(batch.bytes(range), from: FileReaderID(.server(handle)), &access, &core, &effects)
+    case .streamFinished(let handle): core.rpc.finishStream(handle, at: core.now, effects: &effects)
+    case .streamDrained(let handle): pause(FileReaderID(.server(handle)), false, &core)
+    case .streamEnded(let handle): forget(FileReaderID(.server(handle)), &core)
+    default: break
+    }
+  }
+
+  /// Passes the complete messages of an exec session on to its program.
+  private mutating func takeInput(_ position: Int, _ core: inout ClientCore, _ effects: inout Effects) {
+    let (id, bytes) = (readers[position].id, readers[position].bytes)
+    var offset = 0
+    while offset < bytes.count, readers[position].stage == .serving, readers[position].method == .allocationsExec {
+      var reader = MessagePackReader(bytes.bytes, at: offset)
+      do throws(WireError) { core.emit(.files(.input(id, try ExecInput(&reader)))) } catch {
+        if error == .truncated { break }
+        return end(id, FileFailure(400, "msgpack decode error: \(error)"), &core, &effects)
+      }
+      offset = reader.offset
+    }
+    guard bytes.count - offset <= ExecInput.maximumBytes else {
+      return end(id, FileFailure(400, "too much input for a program that cannot take it yet"), &core, &effects)
+    }
+    readers[position].bytes.removeFirst(offset)
+  }
+
+  // MARK: Tokens
+
+  /// Begins to serve a reader that may have what it asks for, and ends one that may not, or no longer.
+  private mutating func check(
+    _ id: FileReaderID, _ access: inout AccessCheck, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
+    guard let position = position(of: id), case let reader = readers[position],
+      reader.stage == .checking || reader.stage == .serving
+    else { return }
+    if core.configuration.acl.isEnabled, checkAt == nil { checkAt = core.now + Self.checkInterval }
+    switch access.check(reader.method, reader.request, &core, &effects) {
+    case .refused: end(id, FileFailure(403, Permission.denied), &core, &effects)
+    case .allowed where reader.stage == .checking:
+      do throws(FileFailure) { core.emit(try reader.request.opening(reader.method, for: id, core)) } catch {
+        return end(id, error, &core, &effects)
+      }
+      readers[position].stage = .serving
+      takeInput(position, &core, &effects)
+    case .allowed, .pending: break
+    }
+  }
+
+  mutating func checkAll(_ access: inout AccessCheck, _ core: inout ClientCore, _ effects: inout Effects) {
+    checkAt = nil
+    for id in readers.map(\.id) { check(id, &access, &core, &effects) }
+  }
+
+  /// The servers have answered about a token.
+  mutating func identified(
+    _ token: String, error: String?, _ access: inout AccessCheck, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
+    for reader in readers where reader.stage != .reading && reader.request.token == token {
+      if let error, !reader.request.wantsDisk(reader.method) {
+        end(reader.id, FileFailure(error == Permission.denied ? 403 : 500, error), &core, &effects)
+      } else {
+        check(reader.id, &access, &core, &effects)
+      }
+    }
+  }
+
+  // MARK: To the reader
+
+  /// False if the next piece must wait for `.resume`. Lines of the agent's log cannot wait, and are dropped instead.
+  mutating func send(_ payload: [UInt8], to id: FileReaderID, _ core: inout ClientCore, _ effects: inout Effects)
+    -> Bool
+  {
+    guard let position = position(of: id), case let reader = readers[position], reader.stage == .serving,
+      reader.method != .agentMonitor || backlog(of: reader, core) < Self.maximumBacklog
+    else { return false }
+    send(StreamPiece(payload: payload), to: id, &core, &effects)
+    return backlog(of: reader, core) == 0
+  }
+
+  private func backlog(of reader: Reader, _ core: ClientCore) -> Int {
+    if case .server(let handle) = reader.id.asker { core.rpc.streamBacklog(handle) } else { reader.isPaused ? .max : 0 }
+  }
+
+  mutating func end(_ id: FileReaderID, _ failure: FileFailure?, _ core: inout ClientCore, _ effects: inout Effects) {
+    guard let position = position(of: id), readers[position].stage != .ended else { return }
+    stopServing(position, &core)
+    if let failure {
+      send(StreamPiece(error: .init(text: failure.text, code: Int64(failure.status))), to: id, &core, &effects)
+    }
+    switch id.asker {
+    case .server(let handle): core.rpc.finishStream(handle, at: core.now, effects: &effects)
+    case .own(let stream):
+      readers.remove(at: position)
+      core.emit(.streamEnded(stream, nil))
+    }
+  }
+
+  mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
+    for case .server(let handle) in readers.map(\.id.asker) {
+      core.rpc.resetStream(handle, at: core.now, effects: &effects)
+    }
+    self = ServedStreams()
+  }
+
+  private mutating func stopServing(_ position: Int, _ core: inout ClientCore) {
+    let reader = readers[position]
+    readers[position].stage = .ended
+    guard reader.stage == .serving else { return }
+    core.emit(reader.method == .agentMonitor ? .monitorEnded(reader.id) : .files(.close(reader.id)))
+  }
+
+  private func send(_ piece: StreamPiece, to id: FileReaderID, _ core: inout ClientCore, _ effects: inout Effects) {
+    switch id.asker {
+    case .server(let handle): core.rpc.sendStream(handle, at: core.now, effects: &effects) { piece.pack(into: &$0) }
+    case .own(let stream): core.emit(.streamBytes(stream, piece.packed))
+    }
+  }
+}
+
+extension RPCMethod {
+  var isStreamOfClient: Bool { [.agentMonitor, .fileSystemLogs, .fileSystemStream, .allocationsExec].contains(self) }
+}
