@@ -51,6 +51,7 @@ test: deps ## Run all tests, including the end-to-end suite; FILTER=GossipTests 
 	$(SWIFT) test $(QUICK) $(if $(FILTER),--filter '$(FILTER)')
 
 up: deps ## Form a cluster of three servers and a client on 127.0.0.1 to 127.0.0.4
+	@SWIFT="$(SWIFT)" scripts/deps.sh page || echo "Going on: the web page will lack only its shell or its editor's colours."
 	@echo "Building without optimisation, which is quick to build and slow to run. 'make release' is for real use."
 	@echo "1 of 2: the agent"
 	@$(SWIFT) build $(QUICK) --product nomadd $(QUIET)

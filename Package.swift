@@ -106,7 +106,10 @@ let package = Package(
     module("Client/Runner", ["Client", "HTTP", "Reactor"]),
 
     module("Agent/API", ["ACLRecords", "HTTP", "JobRules", "Workload"]),
-    module("Agent/Agent", ["API", "Archive", "Client", "Logging", "Server"]),
+    // The files of the web page, as constants.
+    .target(name: "CPage", path: "Sources/Agent/Page", exclude: ["Files"]),
+    module("Agent/Dashboard", ["API", "CPage"]),
+    module("Agent/Agent", ["API", "Archive", "Client", "Dashboard", "Logging", "Server"]),
     module("Agent/Configuration", ["Agent", "Flags", "HCL"]),
 
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),

@@ -63,10 +63,15 @@ show nomad job status web
 echo
 echo "\$ curl http://127.0.0.4:4680"
 busybox wget -q -Y off -O - http://127.0.0.4:4680
+page=$NOMAD_ADDR/ui/
+# Only a cluster with ACLs gives a link that signs in.
+link=$("$bin/nomad" ui -authenticate -show-url 2>/dev/null) && page=${link##* }
 cat <<TEXT
 
-The page:      http://127.0.0.4:4680
+The job:       http://127.0.0.4:4680
 Logs and data: run/          Stop: make down          Stop and remove: make clean
 Look around:   $bin/nomad -h
 Add a server:  $bin/nomadd --server --bind 127.0.0.5 --data-dir $run/server4 --name server4 --retry-join 127.0.0.1
+
+The web page:  $page
 TEXT

@@ -61,6 +61,8 @@ public enum APIOutcome: Sendable {
   case awaitHandshake
   /// Find out whose token it is, and handle the request again with `Sender.caller`.
   case identify
+  /// The path is below `/ui/`: answer with a file of the web page.
+  case page
 }
 
 /// What the endpoints need to know about their agent.
@@ -85,6 +87,8 @@ public struct APISettings: Hashable, Sendable {
   public var operatorToken = ""
   /// The setting `trusted_networks`.
   public var trustedNetworks: [IPNetwork] = []
+  /// The block `ui`.
+  public var page = PageSettings()
 
   public init(
     region: String, isServer: Bool, isClient: Bool, enableDebug: Bool = false, prometheus: Bool = false,

@@ -8,14 +8,21 @@ extension APISettings {
   /// A web page can reach an agent through the browser of the person who opens it. Browsers reveal this in headers that
   /// scripts cannot remove; the `nomad` command, Go's client, Terraform and curl send none of them.
   func refusal(of request: HTTPRequest) -> APIFailure? {
-    let host = request.header("host") ?? ""
-    // DNS rebinding: an attacker's own name that resolves to this agent makes the attacker's page "same-origin".
-    if isFromBrowser(request), !isOwnHost(host) {
+    if unknownHost(of: request) != nil {
+      let host = request.header("host") ?? ""
       return APIFailure(
         "browsers may not use the host \(host.quoted); use an IP address, or add the name to http_api_hosts",
         status: 403)
     }
     return request.method == .get || request.method == .head ? nil : refusal(ofPage: request)
+  }
+
+  /// The name by which a browser calls this agent, if it may not.
+  ///
+  /// DNS rebinding: an attacker's own name that resolves to this agent makes the attacker's page "same-origin".
+  func unknownHost(of request: HTTPRequest) -> String? {
+    let host = request.header("host") ?? ""
+    return isFromBrowser(request) && !isOwnHost(host) ? Self.hostName(host) : nil
   }
 
   /// For a GET that changes or reveals something: any page can make the browser of an operator send one.

@@ -16,6 +16,9 @@ public struct APIMachine: Sendable {
 
   /// Routes a request, and checks what can be checked here. Pure, so that a large body can be read off the loop.
   public func handle(_ request: HTTPRequest, from sender: Sender) -> APIOutcome {
+    if request.wantsHTML, let name = settings.unknownHost(of: request) {
+      return .respond(PageSettings.refusal(ofHost: name))
+    }
     if let refusal = settings.refusal(of: request) { return .respond(response(to: .failure(refusal), for: .plain)) }
     if sender.isTask, sender.caller == nil {
       return sender.token.isEmpty ? .respond(HTTPResponse(status: 401, text: "Unauthorized")) : .identify
@@ -25,6 +28,9 @@ public struct APIMachine: Sendable {
         redirect = HTTPResponse(status: redirect.status, headers: redirect.headers.filter { $0.name == "Location" })
       }
       return .respond(redirect)
+    }
+    if request.path.utf8.starts(with: "/ui/".utf8) {
+      return settings.page.isEnabled ? .page : .respond(PageSettings.disabled)
     }
     do throws(APIFailure) {
       guard let (route, captures) = try RouteTable.find(request) else { return .respond(Self.unknownPath) }
@@ -268,13 +274,11 @@ public struct APIMachine: Sendable {
       return Self.moved(to: cleaned.percentEncoded(isPath: true) + suffix)
     }
     switch request.path {
-    case "/": return Self.moved(to: "/ui/" + suffix)
-    case "/ui", "/v1/agent/keyring", "/v1/job":
-      return Self.moved(to: request.path + "/" + suffix)
-    default: break
+    // Relative for a browser, which may see us below a proxy's prefix.
+    case "/", "/ui": return Self.moved(to: (request.wantsHTML ? "ui/" : "/ui/") + suffix)
+    case "/v1/agent/keyring", "/v1/job": return Self.moved(to: request.path + "/" + suffix)
+    default: return nil
     }
-    if request.path.hasPrefix("/ui/") { return StaticPage.ui }
-    return nil
   }
 
   private static func moved(to location: String) -> HTTPResponse {
@@ -286,7 +290,7 @@ public struct APIMachine: Sendable {
 }
 
 extension String {
-  fileprivate var htmlEscaped: String {
+  var htmlEscaped: String {
     var text = ""
     for character in self {
       switch character {

@@ -87,6 +87,7 @@ extension AgentMachine {
     switch outcome {
     case .respond(let response): send(id, response)
     case .identify: return identify(sender, of: request, id)
+    case .page: servePage(id, request)
     case .awaitHandshake: _ = upgrade(id, request, awaitsHandshake: true)
     case .call(.stream(let stream), let context) where stream.form == .webSocket:
       if upgrade(id, request, awaitsHandshake: false) { open(stream, id, context) }

@@ -1,6 +1,7 @@
 import API
 import Base
 import Client
+import Dashboard
 import HTTP
 import Region
 import Server
@@ -29,6 +30,7 @@ public struct AgentMachine: ~Copyable {
   public var membership = ClusterMembership()
   var http: HTTPMachine
   let api: APIMachine
+  var pageFiles = PageFiles()
   var now: Moment
   let startedAt: Instant
   /// What the shell must do; drained by it.

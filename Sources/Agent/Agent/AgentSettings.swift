@@ -1,5 +1,6 @@
 import API
 import Base
+import Dashboard
 import HTTP
 import JSON
 import RPC
@@ -25,6 +26,8 @@ public struct AgentSettings: Sendable {
   /// `stats.runtime` of `/v1/agent/self`.
   public var runtime: [String: String] = [:]
   public var metrics = MetricsSettings()
+  /// Reads the web page's libraries from the machine, off the loop.
+  public var readFile: LibraryFile.Reader = { _ in nil }
   /// The service manager started this agent.
   public var isManaged = false
   /// `leave_on_interrupt`: leave the cluster on SIGINT.

@@ -1,6 +1,7 @@
 import API
 import Archive
 import Base
+import Dashboard
 import HTTP
 import JobFile
 import Raft
@@ -28,6 +29,7 @@ public enum LongWork: Sendable {
   case keys(KeyWork)
   case events(EventWork)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
+  case library(LibraryFile, LibraryFile.Reader)
 
   /// What `carryOut` gives, to be handed back to the agent on its own thread.
   public enum Outcome: Sendable {
@@ -45,6 +47,7 @@ public enum LongWork: Sendable {
     case keys(KeyWork.Outcome)
     case events(EventWork.Outcome)
     case parsed(LocalCallID, APIAnswer)
+    case library(LibraryFile, PageFile?)
   }
 
   /// Does the work on the calling thread, which may take long. Failures are part of the outcome.
@@ -67,6 +70,7 @@ public enum LongWork: Sendable {
     case .keys(let work): .keys(work.carryOut())
     case .events(let work): .events(work.carryOut(json: EventLine.json))
     case .parse(let call, let file, let seed): .parsed(call, Self.parse(file, seed: seed))
+    case .library(let library, let reader): .library(library, library.read(with: reader))
     }
   }
 
@@ -152,6 +156,7 @@ extension AgentMachine {
     case .keys(let outcome): server?.keyWorkFinished(outcome, at: now, effects: &effects)
     case .events(let outcome): server?.eventsEncoded(outcome, at: now, effects: &effects)
     case .parsed(let call, let answer): self.answer(call, answer)
+    case .library(let library, let file): for (id, response) in pageFiles.loaded(library, file) { send(id, response) }
     }
   }
 }

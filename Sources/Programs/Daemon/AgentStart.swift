@@ -186,6 +186,7 @@ private struct AgentStart {
     (result.isManaged, result.hostReport, result.version) = (
       isManaged, configuration.hostReport, NomadVersion.compatible
     )
+    result.readFile = { DiskFiles().contents(of: $0) }
     result.runtime = [
       "arch": NomadVersion.architecture, "kernel.name": "linux", "version": "swift", "max_procs": "1",
       "goroutines": "1", "cpu_count": "\(HostSystem.processorCount)",

@@ -1,13 +1,12 @@
 import Flags
 import HTTP
 
-/// `nomad ui`, and the hints that other commands print. Only Nomad's agents have these pages.
+/// `nomad ui`, and the hints that other commands print.
 enum WebInterface {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["ui"], synopsis: "Open the web UI of a Nomad agent", usage: "[options] [<identifier>]",
-      help: "Opens the web UI, optionally at a job, allocation or node.\n"
-        + "nomadd agents only serve a page of API links.",
+      words: ["ui"], synopsis: "Open the web page", usage: "[options] [<identifier>]",
+      help: "Opens the web page, optionally at a job, allocation or node.",
       options: [
         .init("show-url", help: "Print the URL instead of opening it."),
         .init("authenticate", help: "Exchange the token for a one-time token in the URL."),

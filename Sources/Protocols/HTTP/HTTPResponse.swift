@@ -27,6 +27,7 @@ public struct HTTPResponse: Hashable, Sendable {
     case 200: "OK"
     case 204: "No Content"
     case 301: "Moved Permanently"
+    case 304: "Not Modified"
     case 307: "Temporary Redirect"
     case 400: "Bad Request"
     case 403: "Forbidden"
@@ -74,8 +75,8 @@ extension Array where Element == UInt8 {
     }
     switch length {
     case .exactly(let count):
-      // RFC 9110 section 8.6: no Content-Length with 204.
-      if status != 204 {
+      // RFC 9110 section 8.6: no Content-Length with 204, and none but the true one with 304.
+      if status != 204, status != 304 {
         append("Content-Length: ")
         append(contentsOf: String(count).utf8)
         append("\r\n")

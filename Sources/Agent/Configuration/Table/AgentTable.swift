@@ -13,7 +13,7 @@ extension SettingBlock {
     general + logging + blocks,
     silent: ["disable_update_check", "disable_anonymous_signature", "syslog_facility"],
     ignored: [
-      "enable_syslog", "log_include_location", "vault", "plugin", "sentinel", "audit", "ui", "reporting", "rpc",
+      "enable_syslog", "log_include_location", "vault", "plugin", "sentinel", "audit", "reporting", "rpc",
       "keyring", "eventlog",
     ])
 
@@ -72,10 +72,25 @@ extension SettingBlock {
     Setting(
       "autopilot", autopilot,
       "Initial values. In a running cluster, change them with `nomad operator autopilot set-config`."),
+    Setting("ui", page, "The web page at `/ui/`.").shown(as: "UI"),
     Setting("telemetry", telemetry, "What `/v1/metrics` shows."),
     Setting("consul", consul, "The Consul agent with which a client registers the services of jobs.")
       .shown(as: "Consuls"),
   ]
+
+  private static let page = SettingBlock(
+    [
+      Setting("enabled", .choice, \.agent.api.page.isEnabled, "Whether this agent serves it."),
+      Setting("show_cli_hints", .choice, \.agent.api.page.showsHints, "Commands print links to it.")
+        .shown(as: "ShowCLIHints"),
+      Setting("label", pageLabel, "Shown on every page, to tell clusters apart."),
+    ], ignored: ["content_security_policy", "consul", "vault"])
+
+  private static let pageLabel = SettingBlock([
+    Setting("text", .text, \.agent.api.page.label, "Such as `Production`."),
+    Setting("background_color", .text, \.agent.api.page.labelBackground, "A CSS colour."),
+    Setting("text_color", .text, \.agent.api.page.labelColor, "A CSS colour."),
+  ])
 
   private static let ports = SettingBlock([
     Setting("http", .port, result: \.bind.firstHTTP.port, "The API."),

@@ -92,7 +92,7 @@ struct Subcommand {
     Option("token", .string, "<secret>", "Token to authenticate with. Overrides NOMAD_TOKEN."),
     Option("no-color", help: "Disable colored output. Overrides NOMAD_CLI_NO_COLOR."),
     Option("force-color", help: "Use colors without a terminal. Overrides NOMAD_CLI_FORCE_COLOR."),
-    Option("ui", .switch, "", "", use: .ignored("'nomad ui' opens the pages of Nomad's agents")),
+    Option("ui", .switch, "", "", use: .ignored("'nomad ui' opens the web page")),
     Option("ca-cert", .string, "<path>", "CA certificate to verify the agent with. Overrides NOMAD_CACERT."),
     Option("ca-path", .string, "<path>", "Directory of CA certificates. Overrides NOMAD_CAPATH."),
     Option("client-cert", .string, "<path>", "Client certificate. Overrides NOMAD_CLIENT_CERT."),
