@@ -16,7 +16,8 @@ extension IPAddress: CustomStringConvertible {
     case .v4(let v):
       return "\(v >> 24).\(v >> 16 & 255).\(v >> 8 & 255).\(v & 255)"
     case .v6(let high, let low, let zone):
-      let groups = (0..<8).map { UInt16(truncatingIfNeeded: ($0 < 4 ? high : low) >> UInt64(48 - 16 * ($0 & 3))) }
+      let shifts: [UInt64] = [48, 32, 16, 0]
+      let groups = [high, low].flatMap { half in shifts.map { UInt16(truncatingIfNeeded: half >> $0) } }
       return Self.compressed(groups) + (zone == 0 ? "" : "%\(zone)")
     }
   }

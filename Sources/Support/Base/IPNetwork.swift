@@ -18,8 +18,10 @@ public struct IPNetwork: Hashable, Sendable, CustomStringConvertible {
   public func contains(_ address: IPAddress) -> Bool {
     let (bytes, base) = (address.networkBytes, base.networkBytes)
     guard bytes.count == base.count else { return false }
-    return (0..<prefixLength).allSatisfy { bit in
-      (bytes[bit / 8] ^ base[bit / 8]) & (0x80 >> UInt8(bit % 8)) == 0
+    return (0..<prefixLength).allSatisfy { (bit: Int) in
+      let difference: UInt8 = bytes[bit / 8] ^ base[bit / 8]
+      let mask: UInt8 = 0x80 >> (bit % 8)
+      return difference & mask == 0
     }
   }
 }

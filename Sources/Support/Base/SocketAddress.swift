@@ -74,12 +74,14 @@ public enum IPAddress: Hashable, Sendable {
 
   /// 4 or 16 bytes in network order.
   public var networkBytes: [UInt8] {
+    var bytes: [UInt8] = []
     switch self {
-    case .v4(let value):
-      (0..<4).map { UInt8(truncatingIfNeeded: value >> UInt32(24 - 8 * $0)) }
+    case .v4(let value): bytes.append(bigEndian: value)
     case .v6(let high, let low, _):
-      (0..<16).map { UInt8(truncatingIfNeeded: ($0 < 8 ? high : low) >> UInt64(56 - 8 * ($0 & 7))) }
+      bytes.append(bigEndian: high)
+      bytes.append(bigEndian: low)
     }
+    return bytes
   }
 
   /// Whether this is `0.0.0.0` or `::`.

@@ -11,7 +11,9 @@ public enum WebKey: Hashable, Sendable {
   case ed25519([UInt8])
 
   /// The values of `alg` that can be checked. None of them has a shared secret.
-  public static let algorithms = ["RS", "PS", "ES"].flatMap { [$0 + "256", $0 + "384", $0 + "512"] } + ["EdDSA"]
+  public static let algorithms = [
+    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA",
+  ]
 
   /// False also if the key cannot be read, or is not of the kind that `algorithm` needs.
   public func hasSigned(_ message: [UInt8], with signature: [UInt8], by algorithm: String) -> Bool {

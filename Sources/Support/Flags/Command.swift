@@ -65,9 +65,10 @@ public struct Command: Sendable {
   }
 
   private static func block(_ text: String, indentation: String) -> String {
-    text.split(separator: "\n", omittingEmptySubsequences: false).flatMap { line in
-      line.count <= 90 ? [String(line)] : wrapped(String(line), at: 78).split(separator: "\n").map(String.init)
-    }.map { $0.isEmpty ? "" : indentation + $0 }.joined(separator: "\n")
+    let lines: [Substring] = text.split(separator: "\n", omittingEmptySubsequences: false).flatMap { line in
+      line.count <= 90 ? [line] : wrapped(String(line), at: 78).split(separator: "\n")
+    }
+    return lines.map { $0.isEmpty ? "" : "\(indentation)\($0)" }.joined(separator: "\n")
   }
 }
 
