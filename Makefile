@@ -17,7 +17,9 @@ VERSION = $(shell scripts/release.sh version)
 ARCHITECTURE = $(shell dpkg --print-architecture)
 DEB = $(DIST)/nomadd_$(VERSION)_$(ARCHITECTURE).deb
 ARCHIVE = $(DIST)/nomadd-$(VERSION)-linux-$(ARCHITECTURE).tar.gz
-RELEASE := -c release --static-swift-stdlib --disable-local-rpath -debug-info-format none --scratch-path $(SCRATCH)
+# The package manager locks its directory. With one of its own, a release can be built while the tests run.
+OPTIMISED = $(SCRATCH)/optimised
+RELEASE := -c release --static-swift-stdlib --disable-local-rpath -debug-info-format none --scratch-path $(OPTIMISED)
 # What make up and make test share. Debug information takes time to write, and neither reads it.
 QUICK := -debug-info-format none --scratch-path $(SCRATCH)
 # The compiler remarks for each module that it is compiled whole, which Package.swift asks for.
@@ -25,7 +27,7 @@ QUIET := 2>&1 | sed -u '/^remark: Incremental compilation has been disabled/d'
 SHELL := bash
 .SHELLFLAGS := -o pipefail -c
 
-.PHONY: help deps build release test up down bench bench-gossip fuzz sim sim-soak torture conformance \
+.PHONY: help deps build release test up down bench bench-gossip fuzz simulator sim sim-soak torture conformance \
   install deb archive clean
 
 help: ## List the targets
@@ -43,7 +45,7 @@ release: deps ## Build the programs for installation, in .build/dist
 	$(SWIFT) build $(RELEASE) --product nomad-bench
 	@mkdir -p $(DIST)
 	@for program in nomadd nomad nomad-bench; do \
-	  strip -o $(DIST)/$$program.new $(SCRATCH)/release/$$program && mv -f $(DIST)/$$program.new $(DIST)/$$program; \
+	  strip -o $(DIST)/$$program.new $(OPTIMISED)/release/$$program && mv -f $(DIST)/$$program.new $(DIST)/$$program; \
 	done
 	@ls -lh $(DIST) | awk 'NR > 1 { print "  " $$5 "  $(DIST)/" $$NF }'
 
@@ -70,16 +72,17 @@ bench-gossip: release ## Measure gossip pings per second, compared with a bare e
 
 fuzz: deps ## Send almost valid gossip packets and streams to members for MINUTES=10, from SEED=...
 	$(SWIFT) build $(RELEASE) --product nomad-fuzz
-	$(SCRATCH)/release/nomad-fuzz --minutes $(MINUTES) --seed $(SEED)
+	$(OPTIMISED)/release/nomad-fuzz --minutes $(MINUTES) --seed $(SEED)
 
-sim: deps ## Simulate whole agents under load with RUNS=200 seeds from SEED=1; SCENARIO=raft and others
+simulator: deps
 	$(SWIFT) build $(RELEASE) --product nomad-simulate
-	$(SCRATCH)/release/nomad-simulate --scenario $(SCENARIO) --seed $(if $(filter command% env%,$(origin SEED)),$(SEED),1) \
+
+sim: simulator ## Simulate whole agents under load with RUNS=200 seeds from SEED=1; SCENARIO=raft and others
+	$(OPTIMISED)/release/nomad-simulate --scenario $(SCENARIO) --seed $(if $(filter command% env%,$(origin SEED)),$(SEED),1) \
 	  --runs $(if $(filter command% env%,$(origin RUNS)),$(RUNS),200)
 
-sim-soak: deps ## Simulate for MINUTES=10 from a random seed
-	$(SWIFT) build $(RELEASE) --product nomad-simulate
-	$(SCRATCH)/release/nomad-simulate --scenario $(SCENARIO) --seed $(SEED) --minutes $(MINUTES)
+sim-soak: simulator ## Simulate for MINUTES=10 from a random seed
+	$(OPTIMISED)/release/nomad-simulate --scenario $(SCENARIO) --seed $(SEED) --minutes $(MINUTES)
 
 torture: release ## Break real clusters under load for MINUTES=10, from SEED=...; ROUND=n repeats one. Needs root
 	python3 Tests/System torture --seed $(SEED) --minutes $(MINUTES) --bin $(DIST) \
@@ -115,7 +118,7 @@ deb: release ## Build a Debian 12 package, in .build/dist
 	@rm -rf $(SCRATCH)/deb
 
 archive: release ## Build a tar.gz for other distributions, whose programs need only glibc, in .build/dist
-	@scripts/portable.sh $(SCRATCH) $(SCRATCH)/portable
+	@scripts/portable.sh $(OPTIMISED) $(SCRATCH)/portable
 	@rm -rf $(SCRATCH)/archive
 	@$(MAKE) --no-print-directory install DIST=$(SCRATCH)/portable DESTDIR=$(SCRATCH)/archive >/dev/null
 	@scripts/archive.sh $(SCRATCH)/archive$(PREFIX) $(ARCHIVE)

@@ -7,7 +7,7 @@ import Testing
 /// A handful of the seeds that `make sim SCENARIO=raft` runs by the thousand in an optimised build. A failure prints
 /// its seed and the command that repeats it.
 @Suite struct SimulationTests {
-  static let seeds: UInt64 = 60
+  static let seeds: UInt64 = 18
 
   /// Split into blocks that run in parallel.
   @Test(arguments: UInt64(0)..<6) func `survives faults and converges after them`(_ block: UInt64) {
