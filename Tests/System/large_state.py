@@ -26,7 +26,8 @@ def main():
     programs, home = parser.parse_args().bin, sandbox.enter()
     first = server(f"{programs}/nomadd", 1, "bootstrap_expect = 1")
     wait("a leader", lambda: first.ask("status/leader"))
-    subprocess.run([f"{programs}/nomad-bench", "place", "-count", str(COUNT)], check=True)
+    subprocess.run([f"{programs}/nomad-bench", "scale", "-address", "127.0.0.1:4647", "-jobs", "1",
+                    "-count", str(COUNT), "-steps", "list"], check=True)
     for line in (f"operator snapshot save {home}/backup", "job stop -purge -detach bench-0",
                  f"operator snapshot restore {home}/backup"):
         first.run(f"{programs}/nomad", line.split())

@@ -34,6 +34,8 @@ public final class HTTPCaller {
   public var token = ""
   /// For HTTPS: the certificates, and the name that the peer's must have.
   public var tls: (context: TLSContext, name: String)?
+  /// Gets the body of a response with status 200 piece by piece, which then is not kept.
+  public var sink: (([UInt8]) -> Void)?
   private var session: TLSSession?
   private var state = State.closed
   private var request: [UInt8] = []
@@ -181,9 +183,12 @@ public final class HTTPCaller {
   }
 
   private func receive() throws(HarnessError) -> HTTPResponse? {
-    var chunk = [UInt8](repeating: 0, count: 16_384)
     while true {
-      let count = unsafe chunk.withUnsafeMutableBytes { unsafe recv(descriptor, $0.baseAddress, $0.count, 0) }
+      var count = 0
+      let chunk = unsafe [UInt8](unsafeUninitializedCapacity: 96 << 10) { buffer, filled in
+        count = unsafe recv(descriptor, buffer.baseAddress, buffer.count, 0)
+        filled = max(0, count)
+      }
       if count < 0 {
         if errno == EINTR { continue }
         if errno == EAGAIN { return nil }
@@ -193,7 +198,7 @@ public final class HTTPCaller {
         reachedEnd = true
         do { return try reader.finish() } catch { throw .badAnswer("\(error), from \(address)") }
       }
-      let received = try decrypt(Array(chunk[..<count]))
+      let received = try decrypt(chunk)
       guard case .receiving = state else { return nil }
       if received.isEmpty { continue }
       // Once the first byte has arrived, the response belongs to this request, so it is not retried.
@@ -201,7 +206,13 @@ public final class HTTPCaller {
       do {
         // Bytes after the response are dropped: there is one request at a time.
         var offset = 0
-        if let answer = try reader.parse(received.bytes, from: &offset) { return answer }
+        var answer = try reader.parse(received.bytes, from: &offset)
+        if let sink, let piece = answer?.status == 200 ? answer?.body : reader.takePartialBody() {
+          sink(piece)
+          answer?.body = []
+        }
+        // A long body must not keep the owner from its other connections.
+        if answer != nil || sink != nil { return answer }
       } catch {
         throw .badAnswer("\(error), from \(address)")
       }

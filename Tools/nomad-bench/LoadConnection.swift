@@ -12,6 +12,8 @@ struct LoadConnection {
     var buffer: [UInt8] = []
     var sentAt = Instant.start
     var isBusy = false
+    /// The body of the last reply, if `keepsReplies`.
+    var reply: [UInt8] = []
   }
 
   enum Answer {
@@ -32,6 +34,7 @@ struct LoadConnection {
   var streams: [Stream]
   var isOpen = false
   var hasEnded = false
+  var keepsReplies = false
   /// Number of servers in the last list that the server pushed.
   var servers = 0
   private var session = YamuxSession(isDialer: true, at: .start)
@@ -137,7 +140,8 @@ struct LoadConnection {
     var reader = MessagePackReader(bytes)
     do throws(WireError) {
       let header = try RPCResponseHeader(&reader)
-      try reader.skip()
+      let body = try reader.skip()
+      if keepsReplies { streams[stream].reply = body.copy() }
       streams[stream].isBusy = false
       guard header.error.isEmpty else {
         return .failure(stream: stream, bytes.extracting(header.error).text())

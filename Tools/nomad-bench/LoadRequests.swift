@@ -14,8 +14,6 @@ struct LoadRequests {
   var takesPushes = false
   /// Whether the nodes have resources and a driver.
   var isSchedulable = false
-  /// Whether the nodes pose as Nomad's own clients, whose tasks all get a signed identity.
-  var expectsIdentities = false
 
   init(_ method: LoadMethod, region: String) {
     firstNode = method == .idle ? 1_000_000 : 0
@@ -51,6 +49,16 @@ struct LoadRequests {
     return bytes
   }
 
+  /// A request of a node about itself, which any server may answer, with these fields besides.
+  func query(of number: Int, _ fields: EncodedFields = EncodedFields()) -> [UInt8] {
+    var (query, fields, bytes) = (QueryOptions(region: region, allowStale: true), fields, [UInt8]())
+    query.authToken = id(number)
+    fields.append("NodeID", id(number))
+    fields.append("SecretID", id(number))
+    fields.pack(with: query, into: &bytes)
+    return bytes
+  }
+
   /// Registers a fake node with this class. Its status is down, so that servers expect no heartbeats.
   func registration(number: Int, nodeClass: String) -> [UInt8] {
     var node = node(number)
@@ -73,10 +81,9 @@ struct LoadRequests {
       httpAddress: "127.0.0.1:4646")
     node.attributes = [
       NodeAttribute("cpu.arch", "amd64"), NodeAttribute("kernel.name", "linux"),
-      NodeAttribute("nomad.version", "1.6.0"), NodeAttribute("unique.hostname", node.name),
+      NodeAttribute("nomad.version", isSchedulable ? "1.10.0" : "1.6.0"), NodeAttribute("unique.hostname", node.name),
     ]
     if takesPushes { node.attributes.append(ServersChanged.attribute) }
-    if expectsIdentities { node.attributes.append(NodeAttribute("nomad.revision", "0")) }
     if isSchedulable {
       (node.cpuShares, node.cores, node.memoryMB, node.diskMB) = (32_000, 8, 65_536, 1_000_000)
       node.network = NodeNetwork(device: "lo")

@@ -9,7 +9,7 @@ import Glibc
     (CrowdCommand.command, { try CrowdCommand(flags: $0).run() }),
     (WriteCommand.command, { try WriteCommand(flags: $0).run() }),
     (HeartbeatsCommand.command, { try HeartbeatsCommand(flags: $0).run() }),
-    (PlaceCommand.command, { try PlaceCommand(flags: $0).run() }),
+    (ScaleCommand.command, { try ScaleCommand(flags: $0).run() }),
     (SchedulerCommand.command, { try SchedulerCommand.run($0) }),
     (PushCommand.command, { try PushCommand(flags: $0).run() }),
     (GossipCommand.command, { try GossipCommand(flags: $0).run() }),

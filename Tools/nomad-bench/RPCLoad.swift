@@ -98,6 +98,25 @@ final class RPCLoad: LoopDelegate {
     if let firstError { throw .refused(firstError) }
   }
 
+  /// Makes one call on each of the first streams, and returns the replies in that order.
+  func call(_ method: RPCMethod, with bodies: [[UInt8]]) throws(LoadFailure) -> [[UInt8]] {
+    forgetResults()
+    callUntil = .start
+    let places = lines.indices.flatMap { position in lines[position].streams.indices.map { (position, $0) } }
+    for ((position, stream), body) in zip(places, bodies) {
+      lines[position].keepsReplies = true
+      lines[position].streams[stream].body = body
+      unanswered += 1
+      outbox.send(lines[position].id) {
+        lines[position].call(method.name, on: stream, at: MonotonicClock.now(), output: &$0)
+      }
+    }
+    network.perform(&outbox)
+    try run(method.name) { [self] in unanswered == 0 }
+    if let firstError { throw .refused(firstError) }
+    return places.prefix(bodies.count).map { lines[$0.0].streams[$0.1].reply }
+  }
+
   /// Keeps one call in flight on every stream for this long; returns after the last answer.
   func call(_ method: LoadMethod, for time: Interval) {
     callUntil = MonotonicClock.now() + time

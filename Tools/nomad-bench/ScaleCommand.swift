@@ -1,0 +1,119 @@
+import Base
+import Flags
+import Harness
+import Reactor
+
+/// `nomad-bench scale`: what a large cluster costs, for one agent or for two side by side.
+struct ScaleCommand {
+  static let command = Command(
+    "nomad-bench scale", synopsis: "Measure placing, memory, lists, backups and restarts in a large cluster",
+    help: """
+      Starts one server, registers fake nodes, and places jobs whose task has a signed identity.
+      Then it takes these steps, of which -steps chooses:
+
+        deliver   the nodes fetch their allocations with identities (the first 20,000)
+        list      GET /v1/allocations, plain and compressed
+        reads     a page, a filter, searches, metrics and the job overview
+        events    -readers follow the event stream while 100 jobs are registered
+        queries   -queries blocking queries are woken by one write
+        snapshot  small writes until the server has taken a snapshot
+        backup    GET /v1/operator/snapshot
+        restore   PUT /v1/operator/snapshot, after a backup
+        restart   kill -9, until all jobs are listed again
+        remove    drain a node, collect garbage, stop and purge the jobs
+
+      Memory is the server's RssAnon; per allocation, what it has grown since the nodes
+      registered. A stall is the longest wait for a trivial request. Exits 1 unless every
+      allocation is placed, delivered and listed.
+      """,
+    options: [
+      Option("agent", .string, "<command>", "Starts the agent. Default: the nomadd next to this program."),
+      Option("beside", .string, "<command>", "Starts an agent to compare with, such as \"nomad agent\"."),
+      Option("steps", .string, "<list>", default: "deliver,list,backup,restart", "With commas between them, or all."),
+      Option(
+        "nodes", .integer(1...20_000), "<n>", default: "1000",
+        "Number of nodes; above 250, rounded up to a multiple of 250."),
+      Option("jobs", .integer(1...100_000), "<n>", default: "40", "Number of jobs."),
+      Option("count", .integer(1...1_000_000), "<n>", default: "500", "Number of allocations per job."),
+      Option("spread", .string, "<attribute>", "Spread the allocations over this attribute, such as node.unique.name."),
+      Option("readers", .integer(1...10_000), "<n>", default: "1000", "Readers of the event stream."),
+      Option("queries", .integer(1...100_000), "<n>", default: "10000", "Blocking queries."),
+      Option("curve", .string, "<path>", "Measure from 1,000 allocations on, in steps of ten, and draw an SVG file."),
+      Option("up-to", .integer(1000...10_000_000), "<n>", default: "1000000", "Where the curve ends."),
+      Option("beside-up-to", .integer(1000...10_000_000), "<n>", default: "10000", "The same for -beside."),
+      Option(
+        "address", .string, "<ip:port>", "Use the running server with this RPC address, which must be expendable."),
+      Option("http-port", .integer(1...65535), "<port>", default: "4646", "Its HTTP port."),
+      Option("region", .string, "<name>", default: "global", "Its region."),
+      Option("name", .string, "<prefix>", default: "bench", "Job ID prefix; use a new one for each run."),
+      Option("limit", .duration, "<duration>", default: "10m", "Time limit for each agent and size."),
+    ] + BenchAccess.options + BenchAccess.httpOptions)
+
+  let flags: Flags
+
+  func run() throws {
+    _ = HostSystem.raiseDescriptorLimit()
+    if flags.isGiven("address"), let other = ["agent", "beside", "curve"].first(where: flags.isGiven) {
+      throw FlagError.misuse("-\(other) starts servers, so it does not go with -address")
+    }
+    var commands: [String?] = [flags.isGiven("address") ? nil : try agentProgram(flags)]
+    if flags.isGiven("beside") { commands.append(flags.string("beside")) }
+    guard flags.isGiven("curve") else {
+      let size = ScaleSize(nodes: flags.integer("nodes"), jobs: flags.integer("jobs"), count: flags.integer("count"))
+      _ = try measure(commands, size)
+      return
+    }
+    var (curve, allocations) = (ScaleCurve(), 1000)
+    while allocations <= flags.integer("up-to") {
+      let size = ScaleSize(nodes: max(100, allocations / 100), jobs: allocations / 500, count: 500)
+      if allocations > flags.integer("beside-up-to") { commands = [commands[0]] }
+      curve.results += try measure(commands, size)
+      allocations *= 10
+    }
+    try FileText.write(curve.svg, to: flags.string("curve"))
+  }
+
+  /// One agent after the other, and their table.
+  private func measure(_ commands: [String?], _ size: ScaleSize) throws -> [ScaleResult] {
+    let steps = try steps()
+    let results = try commands.enumerated().map { number, command in
+      let run = try ScaleRun(command, size, steps, flags)
+      defer { run.end() }
+      return ScaleResult(agent: try run.agentName(), column: number, size: size, figures: try run.measure())
+    }
+    print(ScaleResult.table(results) + "\n")
+    return results
+  }
+
+  private func steps() throws(FlagError) -> Set<ScaleStep> {
+    let isOurs = !flags.isGiven("address")
+    if flags.string("steps") == "all" { return Set(ScaleStep.allCases.filter { isOurs || $0 != .restart }) }
+    var steps: Set<ScaleStep> = []
+    for word in flags.string("steps").split(separator: ",").map(String.init) {
+      guard let step = ScaleStep(rawValue: word) else {
+        throw .misuse("-steps has \(word.quoted); 'nomad-bench scale -help' lists the steps")
+      }
+      if step == .restart, !isOurs {
+        if flags.isGiven("steps") { throw .misuse("a server given by -address cannot be restarted") }
+      } else {
+        steps.insert(step)
+      }
+    }
+    return steps.contains(.restore) ? steps.union([.backup]) : steps
+  }
+}
+
+/// What follows the placing, in this order.
+enum ScaleStep: String, CaseIterable {
+  case deliver, list, reads, events, queries, snapshot, backup, restore, restart, remove
+}
+
+/// The cluster of one measurement.
+struct ScaleSize {
+  let nodes: Int
+  let jobs: Int
+  /// Allocations of each job.
+  let count: Int
+
+  var allocations: Int { jobs * count }
+}
