@@ -25,8 +25,8 @@ final class LoneServer {
   var defaultToken = ""
 
   /// While it is not nil, the planner's work waits here.
-  private var heldPlans: [PlanningWork]?
-  private var heldDrafts: [DraftWork]?
+  private var heldPlans: [ServerWork]?
+  private var heldDrafts: [ServerWork]?
 
   init(adjust: (inout ServerConfiguration) -> Void = { _ in }) throws {
     var region = RegionConfiguration(
@@ -61,7 +61,7 @@ final class LoneServer {
   func withBusyPlanner(_ body: () throws -> Void) rethrows {
     heldPlans = []
     try body()
-    for work in heldPlans.take() ?? [] { carryOut(.plan(work)) }
+    for work in heldPlans.take() ?? [] { carryOut(.work(work)) }
     settle()
   }
 
@@ -69,7 +69,7 @@ final class LoneServer {
   func withSlowDrafts<Result>(_ body: () throws -> Result) rethrows -> Result {
     heldDrafts = []
     let result = try body()
-    for work in heldDrafts.take() ?? [] { carryOut(.draft(work)) }
+    for work in heldDrafts.take() ?? [] { carryOut(.work(work)) }
     return result
   }
 
@@ -147,13 +147,11 @@ final class LoneServer {
   private func carryOut(_ event: ServerEvent) {
     switch event {
     case .answered(let id, let result): answers[id.number] = result
-    case .plan(let work) where heldPlans != nil: heldPlans?.append(work)
-    case .plan(let work): machine.planned(work.carryOut(), at: now, effects: &effects)
-    case .draft(let work) where heldDrafts != nil: heldDrafts?.append(work)
-    case .draft(let work): machine.drafted(work.carryOut(), at: now, effects: &effects)
+    case .work(let work) where work.name == "plan" && heldPlans != nil: heldPlans?.append(work)
+    case .work(let work) where work.name == "draft" && heldDrafts != nil: heldDrafts?.append(work)
+    case .work(let work): machine.finished(work.carryOut(), at: now, effects: &effects)
     case .lookUp(let lookup): machine.lookedUp(lookup, .success(lookups[lookup] ?? []), at: now, effects: &effects)
     case .list(let list): machine.listed(list.carryOut(), at: now, effects: &effects)
-    case .useKeys(let work): machine.keyWorkFinished(work.carryOut(), at: now, effects: &effects)
     case .encodeEvents(let work): machine.eventsEncoded(work.carryOut { $0 }, at: now, effects: &effects)
     case .streamBytes(_, let bytes): streamed += bytes
     case .region(.persistBootstrap):

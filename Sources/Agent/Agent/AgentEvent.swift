@@ -11,7 +11,7 @@ import Wire
 import Workload
 
 /// What an agent wants its shell to do, beside network, log and Raft's disk. The comment names the answer.
-public enum AgentEvent: Sendable {
+public indirect enum AgentEvent: Sendable {
   // MARK: Files
 
   /// `bootstrapPersisted`, in the same order.

@@ -34,11 +34,8 @@ extension AgentMachine {
     case .streamEnded(let id, let text): ended(.server(id), text)
     case .encodeState(let state, let index): events.append(.work(.encode(state, at: index)))
     case .decodeState(let bytes, let index): events.append(.work(.decode(bytes, at: index)))
-    case .digestState(let state, let index): events.append(.work(.digest(state, at: index)))
-    case .plan(let work): events.append(.work(.plan(work)))
-    case .draft(let work): events.append(.work(.draft(work)))
+    case .work(let work): events.append(.work(.server(work)))
     case .list(let list): events.append(.work(.list(list)))
-    case .useKeys(let work): events.append(.work(.keys(work)))
     case .encodeEvents(let work): events.append(.work(.events(work)))
     case .packSnapshot(let job, let metadata, let state):
       events.append(.work(.pack(job, metadata, state, at: now.wall)))

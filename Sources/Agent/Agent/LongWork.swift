@@ -11,14 +11,12 @@ import State
 import Wire
 
 /// Slow, self-contained work. Runs on another thread, or at a seeded time in the simulator.
-public enum LongWork: Sendable {
+public indirect enum LongWork: Sendable {
   case encode(StateStore, at: LogIndex)
   case decode([UInt8], at: LogIndex)
-  case digest(StateStore, at: LogIndex)
   case pack(SnapshotJob, SnapshotMetadata, StateStore, at: WallTime)
   case unpack(SnapshotJob, [UInt8])
-  case plan(PlanningWork)
-  case draft(DraftWork)
+  case server(ServerWork)
   case list(LongList)
   /// Routes a request with a large body.
   case route(HTTPRequest, HTTPRequestID, Sender, APIMachine)
@@ -26,25 +24,21 @@ public enum LongWork: Sendable {
   case render([UInt8], HTTPRequestID, APIContext, APIMachine)
   /// Compresses a large body.
   case compress(HTTPResponse, HTTPRequestID)
-  case keys(KeyWork)
   case events(EventWork)
   case parse(LocalCallID, APIJobFile, seed: UInt64)
   case library(LibraryFile, LibraryFile.Reader)
 
   /// What `carryOut` gives, to be handed back to the agent on its own thread.
-  public enum Outcome: Sendable {
+  public indirect enum Outcome: Sendable {
     case encoded([UInt8], at: LogIndex)
     case notEncoded(SnapshotError)
     case decoded(Result<StateStore, SnapshotError>)
-    case digested(UInt64?, at: LogIndex)
     case packed(SnapshotJob, Result<PackedSnapshot, RPCErrorMessage>)
     case unpacked(SnapshotJob, Result<UnpackedSnapshot, RPCErrorMessage>)
-    case planned(PlanningWork.Outcome)
-    case drafted(DraftWork.Outcome)
+    case server(ServerWork.Outcome)
     case routed(HTTPRequest, HTTPRequestID, Sender, APIOutcome)
     case listed(Result<[UInt8], RequestError>)
     case rendered(HTTPRequestID, HTTPResponse, replyBytes: Int)
-    case keys(KeyWork.Outcome)
     case events(EventWork.Outcome)
     case parsed(LocalCallID, APIAnswer)
     case library(LibraryFile, PageFile?)
@@ -56,18 +50,15 @@ public enum LongWork: Sendable {
     case .encode(let state, let index): Self.encode(state, at: index)
     case .decode(let bytes, let index):
       .decoded(Result { () throws(SnapshotError) in try StateStore(snapshot: bytes.bytes, index: index.value) })
-    case .digest(let state, let index): .digested(state.digest(), at: index)
     case .pack(let job, let metadata, let state, let wall): .packed(job, Self.pack(metadata, state, at: wall))
     case .unpack(let job, let archive): .unpacked(job, Self.unpack(archive))
-    case .plan(let work): .planned(work.carryOut())
-    case .draft(let work): .drafted(work.carryOut())
+    case .server(let work): .server(work.carryOut())
     case .route(let request, let id, let sender, let api):
       .routed(request, id, sender, api.handle(request, from: sender))
     case .list(let list): .listed(list.carryOut())
     case .render(let reply, let id, let context, let api):
       .rendered(id, api.response(to: .reply(reply), for: context), replyBytes: reply.count)
     case .compress(let response, let id): .rendered(id, response.compressed, replyBytes: response.body.count)
-    case .keys(let work): .keys(work.carryOut())
     case .events(let work): .events(work.carryOut(json: EventLine.json))
     case .parse(let call, let file, let seed): .parsed(call, Self.parse(file, seed: seed))
     case .library(let library, let reader): .library(library, library.read(with: reader))
@@ -143,17 +134,14 @@ extension AgentMachine {
     case .encoded(let bytes, let index): server?.stateEncoded(bytes, at: index, now: now, effects: &effects)
     case .notEncoded(let error): server?.stateNotEncoded(error, at: now, effects: &effects)
     case .decoded(let result): server?.stateDecoded(result, at: now, effects: &effects)
-    case .digested(let digest, let index): server?.stateDigested(digest, at: index, now: now, effects: &effects)
     case .packed(let job, let result): server?.snapshotPacked(job, result, at: now, effects: &effects)
     case .unpacked(let job, let result): server?.snapshotUnpacked(job, result, at: now, effects: &effects)
-    case .planned(let outcome): server?.planned(outcome, at: now, effects: &effects)
-    case .drafted(let outcome): server?.drafted(outcome, at: now, effects: &effects)
+    case .server(let outcome): server?.finished(outcome, at: now, effects: &effects)
     case .routed(let request, let id, let sender, let outcome): routed(request, id, sender, outcome)
     case .listed(let result): server?.listed(result, at: now, effects: &effects)
     case .rendered(let id, let response, let bytes):
       renderingBytes -= bytes
       send(id, response)
-    case .keys(let outcome): server?.keyWorkFinished(outcome, at: now, effects: &effects)
     case .events(let outcome): server?.eventsEncoded(outcome, at: now, effects: &effects)
     case .parsed(let call, let answer): self.answer(call, answer)
     case .library(let library, let file): for (id, response) in pageFiles.loaded(library, file) { send(id, response) }

@@ -6,39 +6,45 @@ import State
 import Wire
 import Workload
 
-/// What every service builds on: the region, the replicated state, the connections, and everyone who waits for an
-/// answer. It knows no service.
-struct ServerCore: ~Copyable {
-  let configuration: ServerConfiguration
-  private(set) var now: Moment
-  var region: RegionMachine
-  var replica: Replica
+/// What a service wants done when something that it waits for has happened: a call is answered, an entry is applied,
+/// or work off the loop is finished. With these the core needs to know no service.
+typealias Continuation<Result> = @Sendable (inout ServerMachine, Result, inout Effects) -> Void
 
-  var rpc: RPCMachine
-  var requests = RequestTable()
-  var pending = PendingWrites()
-  var forwardedReads = ForwardedReads()
+/// What every service builds on: the region, the replicated state, the connections, and everyone who waits for an
+/// answer. Its own parts are in `Router`, `Access` and `Replica`. A service neither extends it nor keeps state here.
+///
+/// The large properties come last. For every use of a property of a noncopyable value, the compiler counts all fields
+/// before it, at any depth; in another order that is half of the time that this module takes to compile.
+struct ServerCore: ~Copyable {
+  private(set) var now: Moment
+  var events: [ServerEvent] = []
   /// Outstanding calls to other agents and their purposes. Replies to any other call are ignored.
   var calls: [CallID: CallPurpose] = [:]
-  /// Saves parsing the leader's address for every forwarded request.
-  var parsedLeader: (text: String, address: SocketAddress?)?
+  /// Requests that waited for a service, and are to be served again.
+  var resumed: ArraySlice<RequestTable.Kept> = []
   var longLists: [LongList] = []
-  var drafts = DraftQueue()
-  var surveys = ConnectionSurveys()
-  var activity = ServerActivity()
-  var authenticator = Authenticator()
   /// For the sessions of clients: the variable that would ban their key. Certificates are slow to read.
   var bans: [SessionID: ScopedName] = [:]
-  var keyOrders = KeyOrders()
-  var clients = ClientSessions()
-
   /// The entry after which everything that earlier leaders committed is applied, while this new leader waits for it.
   var barrier: LogIndex?
   /// Entries of this leader itself that wait for the end of a leadership transfer. If it fails, they are written.
   private var postponed: [[UInt8]] = []
-  var events: [ServerEvent] = []
   /// The server's deadline, remembered while only gossip without news arrives: finding it costs more than a ping.
   var quietUntil: Instant?
+  /// Saves parsing the leader's address for every forwarded request.
+  var parsedLeader: (text: String, address: SocketAddress?)?
+  var keyOrders = KeyOrders()
+  var clients = ClientSessions()
+  var surveys = ConnectionSurveys()
+  var forwardedReads = ForwardedReads()
+  var pending = PendingWrites()
+  var requests = RequestTable()
+  var authenticator = Authenticator()
+  var replica: Replica
+  let configuration: ServerConfiguration
+  var rpc: RPCMachine
+  var activity = ServerActivity()
+  var region: RegionMachine
 
   init(_ configuration: ServerConfiguration, region: RegionMachine, state: StateStore, at now: Moment) {
     self.configuration = configuration
@@ -56,6 +62,8 @@ struct ServerCore: ~Copyable {
     region.now = now
     quietUntil = nil
   }
+
+  func isDue(_ deadline: Instant?) -> Bool { deadline.map { $0 <= now.instant } ?? false }
 
   var hasPostponed: Bool { !postponed.isEmpty }
 
@@ -80,7 +88,7 @@ struct ServerCore: ~Copyable {
     }
   }
 
-  mutating func respond(_ caller: CallerID, _ effects: inout Effects, with reply: some Record) {
+  mutating func respond(_ caller: CallerID, _ effects: inout Effects, with reply: some WireValue) {
     respond(caller, &effects) { reply.pack(into: &$0) }
   }
 
@@ -155,6 +163,38 @@ struct ServerCore: ~Copyable {
       if error == .leadershipTransferInProgress { return postponed.append(data) }
       effects.log.log(.error, "nomad", "failed to write the leader's own entry", ["error": error.text])
     }
+  }
+
+  /// Writes a workload log entry. `caller` is nil if the leader initiated it; no reply is sent then.
+  mutating func write(
+    _ type: MessageType, _ answer: any WriteReply, _ caller: CallerID?, _ effects: inout Effects,
+    _ body: (WriteRequest, inout [UInt8]) -> Void
+  ) {
+    guard let caller else { return writeOwn(type, &effects, body) }
+    propose(workEntry(type, body), .reply(answer), caller, &effects)
+  }
+
+  mutating func writeOwn(
+    _ type: MessageType, _ effects: inout Effects, _ body: (WriteRequest, inout [UInt8]) -> Void
+  ) {
+    proposeOwn(workEntry(type, body), &effects)
+  }
+
+  /// The number of versions to keep is stored in the entry, so that servers with different settings do not diverge.
+  func workEntry(_ type: MessageType, _ body: (WriteRequest, inout [UInt8]) -> Void) -> [UInt8] {
+    var data = [type.rawValue]
+    body(WriteRequest(region: configuration.region.name), &data)
+    guard let count = configuration.retention.versions, type.addsJobVersion,
+      var fields = try? EncodedFields(decoding: data.bytes(1..<data.count))
+    else { return data }
+    fields.append("TrackedVersions", count)
+    return [type.rawValue] + fields.packed
+  }
+
+  mutating func respond(_ answer: any WriteReply, index: UInt64, to caller: CallerID?, _ effects: inout Effects) {
+    var answer = answer
+    answer.written(at: index)
+    if let caller { respond(caller, &effects, with: answer) }
   }
 
   /// A transfer of leadership has failed.

@@ -5,7 +5,7 @@ import State
 import Wire
 
 /// What the shell must do or announce.
-public enum ServerEvent: Sendable {
+public indirect enum ServerEvent: Sendable {
   /// Each event names its answer. `serversChanged` and `bootstrapReply` never get here.
   case region(RegionEvent)
   /// The answer to `ServerMachine.call`.
@@ -20,16 +20,10 @@ public enum ServerEvent: Sendable {
   case encodeState(StateStore, at: LogIndex)
   /// Decode a leader's snapshot off the loop, and call `stateDecoded`.
   case decodeState([UInt8], at: LogIndex)
-  /// Compute `StateStore.digest` off the loop, which takes as long, and call `stateDigested`.
-  case digestState(StateStore, at: LogIndex)
-  /// Plan an evaluation off the loop, by `carryOut`, and call `planned`.
-  case plan(PlanningWork)
-  /// `carryOut` off the loop, and call `drafted`.
-  case draft(DraftWork)
+  /// `carryOut` off the loop, and call `finished`.
+  case work(ServerWork)
   /// Make a list off the loop, by `carryOut`, and call `listed`.
   case list(LongList)
-  /// `carryOut` off the loop, and call `keyWorkFinished`.
-  case useKeys(KeyWork)
   /// `carryOut` off the loop, and call `eventsEncoded`.
   case encodeEvents(EventWork)
   /// Make an archive of the state and call `snapshotPacked`.

@@ -82,13 +82,6 @@ extension ServerMachine {
     settle(&effects)
   }
 
-  /// The answer to `.digestState`.
-  public mutating func stateDigested(_ digest: UInt64?, at index: LogIndex, now: Moment, effects: inout Effects) {
-    core.advance(to: now)
-    core.stateDigested(digest, at: index, &effects)
-    settle(&effects)
-  }
-
   /// The answer to `.packSnapshot`.
   public mutating func snapshotPacked(
     _ job: SnapshotJob, _ result: Result<PackedSnapshot, RPCErrorMessage>, at now: Moment, effects: inout Effects
@@ -104,20 +97,6 @@ extension ServerMachine {
   ) {
     core.advance(to: now)
     streams.snapshotUnpacked(job, result, &core, &effects)
-    settle(&effects)
-  }
-
-  /// The answer to `.plan`.
-  public mutating func planned(_ outcome: PlanningWork.Outcome, at now: Moment, effects: inout Effects) {
-    core.advance(to: now)
-    planning.planned(outcome, &core, &effects)
-    settle(&effects)
-  }
-
-  /// The answer to `.useKeys`.
-  public mutating func keyWorkFinished(_ outcome: KeyWork.Outcome, at now: Moment, effects: inout Effects) {
-    core.advance(to: now)
-    keyring.finished(outcome, &core, &effects)
     settle(&effects)
   }
 

@@ -26,7 +26,9 @@ extension ServerMachine {
       case .snapshotWanted: core.snapshotWanted(&effects)
       case .snapshotReceived(let metadata, let bytes): core.events.append(.decodeState(bytes, at: metadata.index))
       case .restoreSnapshot(let metadata, let bytes):
-        if core.restore(metadata, bytes, &effects), core.region.isEstablished { takeOverState(&effects) }
+        guard core.restore(metadata, bytes, &effects) else { break }
+        checks.stateReplaced(&core, &effects)
+        if core.region.isEstablished { takeOverState(&effects) }
       case .transferFailed:
         core.proposePostponed(&effects)
         planning.postponedWritten(core)
@@ -51,7 +53,7 @@ extension ServerMachine {
       if case .failed(let error) = result {
         effects.log.log(.debug, "nomad.fsm", "entry had no effect", ["index": "\(entry.index)", "error": error.text])
       }
-      core.noteForCheck(entry, &effects)
+      checks.note(entry, &core, &effects)
       if core.barrier == entry.index {
         core.barrier = nil
         becomeLeader(&effects)
@@ -65,9 +67,7 @@ extension ServerMachine {
     }
     guard let last = entries.last else { return }
     core.pending.release(through: last.index)
-    streams.applied(through: last.index, &core, &effects)
-    for kept in keyring.follow(&core) { serve(kept, &effects) }
-    if core.region.isEstablished { planning.follow(through: last.index, &core, &effects) }
+    tellServices(.applied(through: last.index), &effects)
   }
 
   private mutating func answer(
@@ -86,27 +86,11 @@ extension ServerMachine {
       planning.nodeChanges.append(AppliedNodeChange(node: node, caller: caller, response: response))
     case .node(let answer): nodes.respond(caller, answer, index: index, &core, &effects)
     case .reply(let answer): core.respond(answer, index: index, to: caller, &effects)
-    case .removal(let removal): removal.proceed(for: caller, &core, &effects)
-    case .variable(let answer):
-      if isChecked { locks.restart(answer.key, core) }
-      answer.send(to: caller, isApplied: isChecked, index: index, &core, &effects)
     case .fields(var reply):
       reply.append("Index", index)
       core.respond(caller, &effects) { reply.pack(into: &$0) }
     case .writeMeta, .repeatable: core.respond(caller, &effects) { WriteMeta(index: index).pack(into: &$0) }
-    case .access(let answer):
-      let reply = answer.reply(core.replica.state.access, index: index)
-      core.respond(caller, &effects) { $0 += reply }
-    case .bool: core.respond(caller, &effects) { $0.pack(isChecked) }
-    case .updated:
-      core.respond(caller, &effects) {
-        $0.packMapHeader(2)
-        $0.pack("Index" as StaticString)
-        $0.pack(unsigned: index)
-        $0.pack("Updated" as StaticString)
-        $0.pack(isChecked)
-      }
-    case .empty: core.respond(caller, &effects) { $0.packMapHeader(0) }
+    case .then(let finish): finish(&self, AppliedEntry(caller: caller, index: index, isChecked: isChecked), &effects)
     }
   }
 
@@ -140,12 +124,9 @@ extension ServerMachine {
     core.region.leadershipEstablished()
     takeOverState(&effects)
     core.activity.leadershipEstablished(since: start, at: core.now.instant)
-    core.replica.checks.becomeLeader(at: core.replica.appliedIndex, next: nextStateCheck)
     core.events.append(.leadership(true))
     retryHeld(&effects)
   }
-
-  private var nextStateCheck: Instant { core.now.instant + core.configuration.stateCheckInterval }
 
   /// Initializes a state that is new to this leader: missing settings and heartbeat timers.
   private mutating func takeOverState(_ effects: inout Effects) {
@@ -163,19 +144,12 @@ extension ServerMachine {
       core.proposeOwn(StateMessage.clusterMetadata(metadata), &effects)
       effects.log.log(.info, "nomad.core", "established cluster id", ["cluster_id": metadata.clusterID])
     }
-    keyring.takeOver(&core, &effects)
-    locks.takeOver(core)
-    acl.takeOver(&core, &effects)
-    nodes.becomeLeader(&core, &effects)
-    planning.becomeLeader(&core, &effects)
+    tellServices(.takeOver, &effects)
   }
 
   private mutating func leadershipLost(_ effects: inout Effects) {
     core.leadershipLost()
-    nodes.loseLeadership()
-    planning.loseLeadership(&core, &effects)
-    streams.leadershipLost(&core, &effects)
-    for kept in keyring.follow(&core) { serve(kept, &effects) }
+    tellServices(.leadershipLost, &effects)
     // Consistent queries that wait here are asked again, of the new leader.
     core.replica.watches.wakeAll()
     core.events.append(.leadership(false))

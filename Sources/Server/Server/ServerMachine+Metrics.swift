@@ -15,7 +15,7 @@ extension ServerMachine {
       state.forEachEvaluation { if !$0.status.isFinal { open.append($0) } }
       reportJobs(withDispatchedJobs, into: &metrics)
       locks.report(core.replica.state, into: &metrics)
-      core.reportReschedules(waitingFor: open, into: &metrics)
+      reportReschedules(waitingFor: open, into: &metrics)
     }
     reportQueue(open.filter { $0.status == .pending }, into: &metrics)
     reportBlocked(open.filter { $0.status == .blocked }, into: &metrics)
@@ -63,6 +63,27 @@ extension ServerMachine {
       }
     }
     for name in ["pending", "running", "dead"] { metrics.gauge("nomad.nomad.job_status." + name, statuses[name] ?? 0) }
+  }
+
+  /// Failed allocations whose replacement is delayed.
+  private func reportReschedules(waitingFor evaluations: [Evaluation], into metrics: inout Metrics) {
+    for job in Set(evaluations.filter { !$0.waitUntil.isZero }.map(\.jobKey)).sorted() {
+      for allocation in state.allocations(of: job) where allocation.clientStatus == .failed {
+        guard let id = allocation.followUpEvaluation, let evaluation = state.evaluation(id),
+          evaluation.status == .pending, let policy = allocation.group?.reschedulePolicy
+        else { continue }
+        let labels: Metrics.Labels = [
+          ("alloc_id", allocation.id.description), ("followup_eval_id", id.description), ("job", job.id),
+          ("namespace", job.namespace), ("task_group", allocation.groupName),
+        ]
+        let since = allocation.modifyTime - policy.interval
+        let attempts = allocation.rescheduleTracker?.events.count { $0.time > since } ?? 0
+        let prefix = "nomad.scheduler.allocs.reschedule."
+        metrics.gauge(prefix + "attempted", attempts, labels)
+        metrics.gauge(prefix + "limit", policy.attempts, labels)
+        metrics.gauge(prefix + "wait_until", evaluation.waitUntil.wall.unixNanoseconds / 1_000_000_000, labels)
+      }
+    }
   }
 
   private func reportQueue(_ evaluations: [Evaluation], into metrics: inout Metrics) {

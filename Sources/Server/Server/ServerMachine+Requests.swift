@@ -40,7 +40,7 @@ extension ServerMachine {
       try core.admit(request.method, request.options, request.body, from: core.origin(of: request.caller))
     }
     if request.options.region != own { return core.forward(request, toRegion: request.options.region, &effects) }
-    if try core.redirectsToAuthority(request, &effects) { return }
+    if try ACLAuthority.redirects(request, &core, &effects) { return }
     switch row {
     case .everyServer(let handler), .agent(let handler):
       try core.authorize(&request)
@@ -198,15 +198,11 @@ extension ServerMachine {
       var connection: ConnectionSurveys.Connection?
       if case .reply(let range) = outcome { connection = .init(batch.bytes(range), server: server) }
       surveyAnswered(id, connection, &effects)
-    case .legacyKey:
-      if case .reply(let range) = outcome { keyring.legacyKeyFetched(batch.bytes(range), &core, &effects) }
     case .surveyPing(let id, let peer):
       surveyAnswered(id, outcome.isAnswer ? .init(server: nil, since: .zero, peer: peer) : nil, &effects)
     case .ping(let caller, let since, let peer):
       core.respondConnection(caller, since: outcome.isAnswer ? since : nil, peer: peer, &effects)
-    case .region(let purpose): core.region.handleAnswer(outcome.answer(in: batch), to: purpose, effects: &effects)
-    case .aclReplication: acl.replication.answered(call, outcome.answer(in: batch), &core, &effects)
-    case .tokenUse(let id): core.tokenUseAnswered(id, outcome.answer(in: batch))
+    case .then(let finish): finish(&self, outcome.answer(in: batch), &effects)
     case nil: break
     }
   }
@@ -271,11 +267,12 @@ extension ServerMachine {
     return true
   }
 
-  /// Serves a write that waited for an earlier one. False if there is none, or no time for one.
+  /// Serves a request that waited for an earlier write or for a service. False if there is none, or no time for one.
   mutating func serveDeferred(_ effects: inout Effects) -> Bool {
-    guard core.pending.hasReleased || core.drafts.hasNext, backlog.budget.admits(),
-      var kept = core.pending.next() ?? core.drafts.next()
+    guard core.pending.hasReleased || !core.resumed.isEmpty, backlog.budget.admits(),
+      var kept = core.pending.next() ?? core.resumed.popFirst()
     else { return false }
+    if core.resumed.isEmpty { core.resumed = [] }
     kept.until = core.now.instant + ServerCore.leaderHold
     serve(kept, &effects)
     return true

@@ -17,11 +17,12 @@ public struct ServerMachine: ~Copyable {
     case gossip, rpc
   }
 
-  var core: ServerCore
+  var checks = StateCheckService()
   var status = StatusService()
   var nodes = NodeService()
   var operators = OperatorService()
   var evaluations = EvaluationService()
+  var jobs = JobService()
   var planning = PlanningService()
   var streams = StreamService()
   var keyring = KeyringDuties()
@@ -30,6 +31,8 @@ public struct ServerMachine: ~Copyable {
   var backlog = Backlog()
   /// Reused for the events of each turn.
   private var batch = RPCEventBatch()
+  /// Last, for the reason given there.
+  var core: ServerCore
 
   /// `restored` is what the disk held; the replicated state in it must come from the snapshot that it names.
   public init(
@@ -125,67 +128,21 @@ public struct ServerMachine: ~Copyable {
     settle(&effects)
   }
 
-  /// Everything here that has a deadline. One list, so that none can be forgotten in `deadline` or in `handleTimeout`.
-  private enum Timer: CaseIterable {
-    case region, rpc, requests, stateCheck, replica, nodes, operators, evaluations, planning, streams
-    case rotation, legacyKeys, locks, subscribers, streamTokens, acl, backlog
-  }
-
-  private func deadline(of timer: Timer) -> Instant? {
-    switch timer {
-    case .region: core.region.deadline
-    case .rpc: core.rpc.deadline
-    case .requests: core.requests.deadline
-    case .stateCheck: core.region.isEstablished ? core.replica.checks.markAt : nil
-    case .replica: core.replica.checks.askAt
-    case .nodes: core.region.isEstablished ? nodes.deadline : nil
-    case .operators: operators.deadline
-    case .evaluations: evaluations.deadline
-    case .planning: core.region.isEstablished ? planning.deadline : nil
-    case .streams: streams.deadline
-    case .rotation: core.region.isEstablished ? keyring.deadline : nil
-    case .legacyKeys: keyring.legacyKeysDeadline(core)
-    case .locks: core.region.isEstablished ? locks.deadline : nil
-    case .subscribers: streams.subscribers.heartbeatAt
-    case .streamTokens: streams.reviewAt
-    case .acl: core.region.isEstablished ? acl.deadline : nil
-    case .backlog: backlog.isEmpty && !core.pending.hasReleased && !core.drafts.hasNext ? nil : core.now.instant
-    }
-  }
-
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
     if let known = core.quietUntil { return earliest(known, core.region.membership.deadline) }
-    var first: Instant?
-    for timer in Timer.allCases { first = earliest(first, deadline(of: timer)) }
-    return first
+    let own = earliest(earliest(core.region.deadline, core.rpc.deadline), core.requests.deadline)
+    let isIdle = backlog.isEmpty && !core.pending.hasReleased && core.resumed.isEmpty
+    return earliest(earliest(own, deadlineOfServices), isIdle ? nil : core.now.instant)
   }
 
   /// Runs the timers that are due at `now`. Harmless when none is.
   public mutating func handleTimeout(at now: Moment, effects: inout Effects) {
     core.advance(to: now)
-    for timer in Timer.allCases {
-      guard let due = deadline(of: timer), due <= now.instant else { continue }
-      switch timer {
-      case .region: core.region.handleTimeout(&effects)
-      case .rpc: core.rpc.handleTimeout(at: now.instant, effects: &effects)
-      case .requests: expireRequests(&effects)
-      case .stateCheck: core.markStateWhenDue(&effects)
-      case .replica: core.askForState(&effects)
-      case .nodes: nodes.handleTimeout(&core, &effects)
-      case .operators: operators.handleTimeout(&core, &effects)
-      case .evaluations: evaluations.handleTimeout(&core, &effects)
-      case .planning: planning.handleTimeout(&core, &effects)
-      case .streams: streams.handleTimeout(&core, &effects)
-      case .rotation: keyring.continueRotation(&core, &effects)
-      case .legacyKeys: keyring.copyLegacyKeys(&core, &effects)
-      case .locks: locks.expire(&core, &effects)
-      case .subscribers: streams.sendEventHeartbeats(&core, &effects)
-      case .streamTokens: streams.review(&core, &effects)
-      case .acl: acl.handleTimeout(&core, &effects)
-      case .backlog: break
-      }
-    }
+    if core.isDue(core.region.deadline) { core.region.handleTimeout(&effects) }
+    if core.isDue(core.rpc.deadline) { core.rpc.handleTimeout(at: now.instant, effects: &effects) }
+    if core.isDue(core.requests.deadline) { expireRequests(&effects) }
+    tellServices(.timeout, &effects)
     settle(&effects)
   }
 
@@ -232,7 +189,7 @@ public struct ServerMachine: ~Copyable {
     while true {
       let worked =
         core.region.settle(&effects) || drainRegion(&effects) || drainRaft(&effects) || serveDeferred(&effects)
-        || drainRPC(&effects)
+        || drainRPC(&effects) || jobs.drafts.resumeNext(&core)
         || keyring.takeOrders(&core, &effects) || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked { continue }
       // All requests of this turn are proposed: they travel together.
@@ -253,11 +210,9 @@ public struct ServerMachine: ~Copyable {
     core.rpc.setOtherRegions(core.region.directory.otherRegions)
     let queries = core.region.takeQueries()
     for query in queries {
-      let call = core.rpc.call(
-        query.method, to: query.address, deadline: core.now.instant + query.timeout, at: core.now.instant,
-        effects: &effects
-      ) { $0.append(contentsOf: query.body) }
-      core.calls[call] = .region(query.purpose)
+      core.call(query.method, to: query.address, within: query.timeout, query.body, &effects) {
+        $0.core.region.handleAnswer($1, to: query.purpose, effects: &$2)
+      }
     }
     let raised = core.region.takeEvents()
     for event in raised {

@@ -1,6 +1,7 @@
 import Base
 import Raft
 import Region
+import Scheduler
 import State
 import Wire
 
@@ -8,13 +9,14 @@ import Wire
 struct Replica: Sendable {
   var state: StateStore
   var watches = WatchTable()
-  var checks = StateChecks()
+  /// The state is wrong: this server answers no reads, leads only if nobody else can, and asks for another.
+  var isDoubted = false
   var snapshots = Snapshots()
   /// The state has been as new as a leader's since this process started.
   private(set) var hasCaughtUp = false
   /// From the last run, and the state that it stands for once a read has needed it. Both go when `hasCaughtUp` is set.
   var commitMark: CommitMark?
-  var recalled: StateStore?
+  var recalled: Box<StateStore>?
   /// What the operator has been warned about.
   var reportedTables = ForeignTables.none
   var reportedUnreadable = 0
@@ -28,7 +30,7 @@ struct Replica: Sendable {
     /// The last one could not be read back.
     var wasUnreadable = false
     /// The state of a leader's snapshot that was checked and is on its way to the disk.
-    var checked: StateStore?
+    var checked: Box<StateStore>?
   }
 
   init(_ state: StateStore) { self.state = state }

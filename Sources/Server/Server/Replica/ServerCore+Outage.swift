@@ -1,6 +1,7 @@
 import Base
 import Raft
 import Region
+import Scheduler
 import State
 import Wire
 
@@ -28,7 +29,7 @@ extension CommitMark {
 extension ServerCore {
   /// The leader is gone, and no other is known.
   mutating func markCommit() {
-    guard replica.hasCaughtUp, !replica.checks.isDoubted else { return }
+    guard replica.hasCaughtUp, !replica.isDoubted else { return }
     let mark = CommitMark(
       applied: replica.appliedIndex, lastIndex: region.raft.lastLogIndex, lastTerm: region.raft.lastLogTerm.value)
     events.append(.storeCommitMark(mark))
@@ -53,7 +54,7 @@ extension ServerCore {
 
   /// Applies the log up to the mark when it is first needed, which takes as long as after any start.
   private mutating func recalledState() -> StateStore? {
-    if let state = replica.recalled { return state }
+    if let state = replica.recalled { return state.value }
     guard let mark = replica.commitMark, mark.lastIndex == region.raft.lastLogIndex,
       mark.lastTerm == region.raft.lastLogTerm.value
     else { return nil }
@@ -67,7 +68,7 @@ extension ServerCore {
       }
       _ = state.apply(entry, waking: &watches)
     }
-    replica.recalled = state
+    replica.recalled = Box(state)
     return state
   }
 }

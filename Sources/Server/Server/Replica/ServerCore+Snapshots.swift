@@ -1,5 +1,6 @@
 import Base
 import Raft
+import Scheduler
 import State
 import Wire
 
@@ -15,7 +16,7 @@ extension ServerCore {
     guard replica.state.canSnapshot else {
       return warnAboutForeignEntries("no snapshot is taken and the whole log is kept", &effects)
     }
-    guard !replica.snapshots.isEncoding, isSnapshotDue, !replica.checks.isDoubted else { return }
+    guard !replica.snapshots.isEncoding, isSnapshotDue, !replica.isDoubted else { return }
     replica.snapshots.isEncoding = true
     replica.snapshots.begunAt = now.instant
     let index = hasFlaw(.snapshotClaimsMore) ? region.raft.deliveredIndex : replica.appliedIndex
@@ -83,7 +84,7 @@ extension ServerCore {
   mutating func stateDecoded(_ result: Result<StateStore, SnapshotError>, _ effects: inout Effects) {
     var defect: String?
     switch result {
-    case .success(let state): replica.snapshots.checked = state
+    case .success(let state): replica.snapshots.checked = Box(state)
     case .failure(let error): defect = "\(error)"
     }
     region.raft.snapshotChecked(defect: defect, at: now.instant, effects: &effects)
@@ -91,7 +92,7 @@ extension ServerCore {
 
   /// False: the state cannot be read, and the agent exits.
   mutating func restore(_ metadata: SnapshotMetadata, _ bytes: [UInt8], _ effects: inout Effects) -> Bool {
-    let checked = replica.snapshots.checked
+    let checked = replica.snapshots.checked?.value
     replica.snapshots.checked = nil
     do throws(SnapshotError) {
       if let checked, checked.lastIndex == metadata.index.value {
@@ -103,7 +104,8 @@ extension ServerCore {
       events.append(.region(.fatal("the leader's snapshot at index \(metadata.index) cannot be read: \(error)")))
       return false
     }
-    stateReplaced(&effects)
+    // What is being encoded belongs to the old state.
+    replica.snapshots.isNoOp = replica.snapshots.isEncoding
     pending.release(through: replica.appliedIndex)
     replica.watches.wakeAll()
     replica.watches.journal.restart()

@@ -13,13 +13,7 @@ enum CallPurpose: Sendable {
   case surveyPing(SurveyID, peer: String)
   /// The same ping for another server, which asked whether the client is alive.
   case ping(for: CallerID, since: WallTime, peer: String)
-  /// `Keyring.Get`, asked of another server.
-  case legacyKey
-  /// A list or some objects, asked of the authoritative region.
-  case aclReplication
-  /// `Nomadd.UseJoinToken`, asked of the leader for this agent.
-  case tokenUse(LocalCallID)
-  case region(RegionQuery.Purpose)
+  case then(Continuation<PeerAnswer>)
 }
 
 /// A request that another server is asked to answer.

@@ -111,6 +111,15 @@ extension MethodRow {
     }
   }
 
+  /// The leader answers with a function that needs no service's state.
+  static func leader(
+    needsRootKey: Bool = false, _ handle: @escaping (borrowing Request, inout ServerCore, inout Effects) throws -> Void
+  ) -> MethodRow {
+    .leader(needsRootKey: needsRootKey) { (server: inout ServerMachine, request, effects) in
+      try handle(request, &server.core, &effects)
+    }
+  }
+
   static func read(
     of tables: ForeignTables = [], with traits: ReadRow.Traits = [], _ prepare: @escaping (StateQuery) throws -> Reading
   ) -> MethodRow {

@@ -18,8 +18,8 @@ extension RPCMethod {
     case .statusHasNodeConnection: .everyServer { $0.core.answerNodeConnection($1, &$2) }
     case .regionList: .status { $1.pack($0.region.directory.regions) }
     case .nomaddBootstrap: .everyServer { $0.status.passBootstrap($1, &$0.core, &$2) }
-    case .nomaddCheckState: .everyServer { $0.core.serveCheckState($1, &$2) }
-    case .nomaddUseJoinToken: .leader(needsRootKey: true) { try JoinService.record($1, &$0.core, &$2) }
+    case .nomaddCheckState: .everyServer { try $0.checks.serve($1, &$0.core, &$2) }
+    case .nomaddUseJoinToken: .leader(needsRootKey: true, JoinService.record)
     case .agentHost: .agent { try $0.describeHost($1, &$2) }
     case .agentMonitor: .stream(.pieces) { $0.monitor($1, &$2, &$3) }
     case .eventStream: .stream(.pieces) { $0.subscribe($1, &$2, &$3) }
@@ -27,15 +27,13 @@ extension RPCMethod {
     // MARK: Operators
     case .operatorRaftGetConfiguration: .anyReplica(ReadRow(prepare: OperatorService.raftConfiguration))
     case .operatorRaftRemovePeerByAddress, .operatorRaftRemovePeerByID:
-      .leader { try OperatorService.removePeer($1, &$0.core, &$2) }
+      .leader(OperatorService.removePeer)
     case .operatorTransferLeadershipToPeer: .leader { try $0.operators.transferLeadership($1, &$0.core, &$2) }
     case .operatorAutopilotGetConfiguration: .anyReplica(ReadRow(prepare: OperatorService.autopilot))
-    case .operatorAutopilotSetConfiguration:
-      .leader { $0.core.propose(try $0.state.prepareAutopilot($1.body), .bool, $1.caller, &$2) }
+    case .operatorAutopilotSetConfiguration: .leader(OperatorService.setAutopilot)
     case .operatorSchedulerGetConfiguration: .read(OperatorService.scheduler)
-    case .operatorSchedulerSetConfiguration:
-      .leader { $0.core.propose(try $0.state.prepareScheduler($1.body), .updated, $1.caller, &$2) }
-    case .operatorServerHealth: .leader { OperatorService.health($1, &$0.core, &$2) }
+    case .operatorSchedulerSetConfiguration: .leader(OperatorService.setScheduler)
+    case .operatorServerHealth: .leader(OperatorService.health)
     case .operatorSnapshotSave: .stream(.snapshot) { $0.save($1, &$2, &$3) }
     case .operatorSnapshotRestore: .stream(.snapshot) { $0.restore($1, &$2, &$3) }
     case .systemGarbageCollect: .leader { $0.collectGarbage($1, &$2) }
@@ -79,27 +77,27 @@ extension RPCMethod {
     case .jobScaleStatus: .read(of: .allocations, ScalingService.status)
     case .scalingListPolicies: .read(of: .allocations) { ScalingService.policies($0) { try $0.list() } }
     case .scalingGetPolicy: .read(of: .allocations) { ScalingService.policies($0) { try $0.policy() } }
-    case .jobRegister: .leader { try JobService().register($1, &$0.core, &$2) }
-    case .jobValidate: .leader { try JobService().validate($1, &$0.core, &$2) }
-    case .jobPlan: .leader { $0.planning.dryRun($1, &$0.core, &$2) }
-    case .jobDeregister: .leader { try JobService().deregister($1, &$0.core, &$2) }
-    case .jobEvaluate: .leader { try JobService().evaluate($1, &$0.core, &$2) }
-    case .jobRevert: .leader { try JobService().revert($1, &$0.core, &$2) }
-    case .jobScale: .leader { try JobService().scale($1, &$0.core, &$2) }
-    case .jobDispatch: .leader { try JobService().dispatch($1, &$0.core, &$2) }
-    case .jobStable: .leader { try JobService().markStable($1, &$0.core, &$2) }
+    case .jobRegister: .leader { try $0.jobs.register($1, &$0.core, &$2) }
+    case .jobValidate: .leader { try $0.jobs.validate($1, &$0.core, &$2) }
+    case .jobPlan: .leader { try $0.planning.dryRun($1, &$0.jobs.drafts, &$0.core, &$2) }
+    case .jobDeregister: .leader(JobService.deregister)
+    case .jobEvaluate: .leader(JobService.evaluate)
+    case .jobRevert: .leader { try $0.jobs.revert($1, &$0.core, &$2) }
+    case .jobScale: .leader { try $0.jobs.scale($1, &$0.core, &$2) }
+    case .jobDispatch: .leader { try $0.jobs.dispatch($1, &$0.core, &$2) }
+    case .jobStable: .leader(JobService.markStable)
     case .jobTagVersion: .write(VersionService.tag)
-    case .periodicForce: .leader { try JobService().forceLaunch($1, &$0.core, &$2) }
+    case .periodicForce: .leader(JobService.forceLaunch)
 
     // MARK: Allocations
     case .allocationList: .read(of: .allocations, AllocationReads.list)
     case .allocationGetAllocation: .read(of: .allocations, AllocationReads.allocation)
     case .allocationGetAllocations: .read(of: .allocations, with: .steersTasks, AllocationReads.forClient)
     case .nodeGetAllocations: .read(of: .allocations, AllocationReads.ofNode)
-    case .nodeUpdateAllocation: .leader { try AllocationService().report($1, &$0.core, &$2) }
-    case .allocationStop: .leader { try AllocationService().stop($1, &$0.core, &$2) }
-    case .allocationSignIdentities: .leader(needsRootKey: true) { try KeyringService.signIdentities($1, &$0.core, &$2) }
-    case .nodeDeriveVaultToken, .nodeDeriveSIToken: .leader { AllocationService().refuseToken($1, &$0.core, &$2) }
+    case .nodeUpdateAllocation: .leader(AllocationService().report)
+    case .allocationStop: .leader(AllocationService().stop)
+    case .allocationSignIdentities: .leader(needsRootKey: true, KeyringService.signIdentities)
+    case .nodeDeriveVaultToken, .nodeDeriveSIToken: .leader(AllocationService().refuseToken)
     case .fileSystemList, .fileSystemStat: .clientOfAllocation(as: self)
     case .clientAllocationsChecks: .clientOfAllocation(as: .allocationsChecks)
     case .clientAllocationsStats: .clientOfAllocation(as: .allocationsStats)
@@ -114,16 +112,16 @@ extension RPCMethod {
     case .evalCount: .read(of: .allocations, EvaluationReads.count)
     case .evalGetEval: .read(of: .allocations, EvaluationReads.evaluation)
     case .evalAllocations: .read(of: .allocations, AllocationReads.ofEvaluation)
-    case .evalDelete: .leader { try EvaluationService.delete($1, &$0.core, &$2) }
+    case .evalDelete: .leader(EvaluationService.delete)
     case .evalDequeue: .leader { try $0.evaluations.dequeue($1, &$0.core, &$2) }
     case .deploymentList: .read(of: .allocations, DeploymentReads.list)
     case .deploymentGetDeployment: .read(of: .allocations, DeploymentReads.deployment)
     case .deploymentAllocations: .read(of: .allocations, AllocationReads.ofDeployment)
-    case .deploymentPromote: .leader { try DeploymentService().promote($1, &$0.core, &$2) }
-    case .deploymentPause: .leader { try DeploymentService().pause($1, &$0.core, &$2) }
-    case .deploymentUnblock: .leader { try DeploymentService().unblock($1, &$0.core, &$2) }
-    case .deploymentFail: .leader { try DeploymentService().fail($1, &$0.core, &$2) }
-    case .deploymentSetAllocationHealth: .leader { try DeploymentService().setHealth($1, &$0.core, &$2) }
+    case .deploymentPromote: .leader(DeploymentService().promote)
+    case .deploymentPause: .leader(DeploymentService().pause)
+    case .deploymentUnblock: .leader(DeploymentService().unblock)
+    case .deploymentFail: .leader(DeploymentService().fail)
+    case .deploymentSetAllocationHealth: .leader(DeploymentService().setHealth)
 
     // MARK: Namespaces and search
     case .namespaceListNamespaces: .read(.namespaces) { try NamespaceService(query: $0).list() }
@@ -158,18 +156,18 @@ extension RPCMethod {
     case .keyringListPublic:
       .read(.rootKeys, of: .variables, with: .needsRootKey) { try KeyringService(query: $0).publicKeys() }
     case .keyringGetConfiguration: .read(.rootKeys, of: .variables) { KeyringService(query: $0).discovery() }
-    case .keyringRotate: .leader(needsRootKey: true) { try KeyringService.rotate($1, &$0.core, &$2) }
+    case .keyringRotate: .leader(needsRootKey: true, KeyringService.rotate)
     case .keyringDelete: .write(KeyringService.delete)
 
     // MARK: Identities and ACLs
     case .aclWhoAmI: .read(IdentityService.whoAmI)
     case .aclCreateClientIntroductionToken:
-      .leader(needsRootKey: true) { try IdentityService.introduce($1, &$0.core, &$2) }
+      .leader(needsRootKey: true, IdentityService.introduce)
     case .aclBootstrap: .leader { try $0.acl.bootstrap($1, &$0.core, &$2) }
     case .aclLogin: .leader { try $0.acl.login($1, &$0.core, &$2) }
-    case .aclUpsertOneTimeToken: .leader { try ACLService.makeOneTimeToken($1, &$0.core, &$2) }
-    case .aclExchangeOneTimeToken: .leader { try ACLService.exchange($1, &$0.core, &$2) }
-    case .aclExpireOneTimeTokens: .leader { ACLService.expireOneTimeTokens($1, &$0.core, &$2) }
+    case .aclUpsertOneTimeToken: .leader(ACLService.makeOneTimeToken)
+    case .aclExchangeOneTimeToken: .leader(ACLService.exchange)
+    case .aclExpireOneTimeTokens: .leader(ACLService.expireOneTimeTokens)
     case .aclResolveToken: .read(ACLReads<ACLToken>.resolve)
     case .aclGetClaimPolicies: .read(ACLReads<ACLPolicy>.ofTask)
     case .aclUpsertTokens: ACLWrites.upsert(ACLDrafter.token)

@@ -192,24 +192,29 @@ struct RequestTable: Sendable {
 enum ProposalAnswer: Sendable {
   case node(NodeAnswer)
   case reply(any WriteReply)
-  /// No answer yet: another entry follows.
-  case removal(JobRemoval)
-  case variable(VariableAnswer)
-  case access(ACLAnswer)
   /// These and `Index`.
   case fields(EncodedFields)
   /// `{Index}`
   case writeMeta
   /// The same, for a write that the caller may safely repeat.
   case repeatable
-  /// A bare bool: check-and-set of the autopilot configuration.
-  case bool
-  /// `{Updated, Index}`: check-and-set of the scheduler configuration.
-  case updated
-  /// `{}`
-  case empty
+  /// The service answers by itself, or writes another entry.
+  case then(Continuation<AppliedEntry>)
+
+  /// A reply that depends on the outcome, or on the state right after the entry.
+  static func made(_ reply: @escaping @Sendable (AppliedEntry, StateStore) -> any WireValue) -> ProposalAnswer {
+    .then { $0.core.respond($1.caller, &$2, with: reply($1, $0.core.replica.state)) }
+  }
 
   var isRepeatable: Bool { if case .repeatable = self { true } else { false } }
+}
+
+/// An entry that a caller waited for.
+struct AppliedEntry {
+  let caller: CallerID
+  let index: UInt64
+  /// False if it was a check-and-set that changed nothing.
+  let isChecked: Bool
 }
 
 enum NodeAnswer: Hashable, Sendable {

@@ -58,7 +58,7 @@ extension ServerCore {
   /// Whether any server may answer this stale read from its own state. An answer that says "there is none" also needs a
   /// state that is not behind: after a start the log is still being applied, and the first job may be in the rest.
   func mayAnswerStale(_ row: ReadRow, _ request: borrowing Request) -> Bool {
-    if replica.checks.isDoubted { return false }
+    if replica.isDoubted { return false }
     guard row.traits.contains(.needsCurrentState) || !row.foreignTables.isEmpty else { return true }
     guard replica.state.foreignTables.isDisjoint(with: row.foreignTables) else { return false }
     switch route {
@@ -87,6 +87,11 @@ extension ServerCore {
     fail(caller, invitesRetry ? "No cluster leader: \(text)" : text, &effects)
   }
 
+  /// The server of this region with this ID or name.
+  func server(named name: String) -> ServerEntry? {
+    region.directory.local.first { $0.gossipName == name || $0.id == name || $0.gossipName == "\(name).\($0.region)" }
+  }
+
   // MARK: Waiting
 
   /// Keeps a request until some server can serve it.
@@ -99,6 +104,22 @@ extension ServerCore {
     RequestTable.Kept(
       caller: request.caller, host: host(of: request.caller), method: request.method, name: request.name,
       body: request.body.copy(), until: until)
+  }
+
+  /// Has requests that were kept served again, from the router on.
+  mutating func resume(_ requests: some Sequence<RequestTable.Kept>) { resumed += requests }
+
+  /// Calls another server on this server's own account.
+  @discardableResult
+  mutating func call(
+    _ method: RPCMethod, to address: SocketAddress, within timeout: Interval, _ body: [UInt8], _ effects: inout Effects,
+    then finish: @escaping Continuation<PeerAnswer>
+  ) -> CallID {
+    let id = rpc.call(method, to: address, deadline: now.instant + timeout, at: now.instant, effects: &effects) {
+      $0 += body
+    }
+    calls[id] = .then(finish)
+    return id
   }
 
   // MARK: Forwarding

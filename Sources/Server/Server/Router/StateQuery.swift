@@ -7,8 +7,8 @@ import State
 import Wire
 import Workload
 
-/// A checked request, with a copy of the state that answers it.
-struct StateQuery: Sendable {
+/// A checked request, with a copy of the state that answers it. A class, because it is large and much captured.
+final class StateQuery: Sendable {
   let state: StateStore
   let configuration: ServerConfiguration
   let now: WallTime
@@ -24,12 +24,14 @@ struct StateQuery: Sendable {
 
   /// The request as a record.
   func decoded<Body: Record>(as type: Body.Type = Body.self) throws(WireError) -> Body {
-    try Body(decoding: body.bytes)
+    let body = body
+    return try Body(decoding: body.bytes)
   }
 
   /// The one field that a request has besides its options; `fallback` if it is absent.
   func field<Value: WireValue>(_ name: StaticString, or fallback: Value) throws(WireError) -> Value {
-    try body.bytes.field(name, or: fallback)
+    let body = body
+    return try body.bytes.field(name, or: fallback)
   }
 
   func text(_ name: StaticString) throws(WireError) -> String { try field(name, or: "") }

@@ -73,10 +73,13 @@ extension ServerMachine {
     }
     var request = UseJoinTokenRequest(use: use)
     request.options.region = core.configuration.region.name
-    let call = core.rpc.call(
-      .nomaddUseJoinToken, to: leader, deadline: now.instant + .seconds(7), at: now.instant, effects: &effects
-    ) { request.pack(into: &$0) }
-    core.calls[call] = .tokenUse(id)
+    core.call(.nomaddUseJoinToken, to: leader, within: .seconds(7), request.packed, &effects) { server, answer, _ in
+      switch answer {
+      case .reply(let bytes): server.core.events.append(.answered(id, .success(bytes)))
+      case .refused(let text), .none(let text):
+        server.core.events.append(.answered(id, .failure(RPCErrorMessage(text))))
+      }
+    }
     settle(&effects)
   }
 
@@ -93,15 +96,6 @@ extension ServerMachine {
     let isCurrent = core.region.isEstablished || core.region.raft.leader != nil && core.region.raft.hasCaughtUp
     cluster.isBanned = { isCurrent ? state.variable(JoinService.ban(of: $0)) != nil : nil }
     return cluster
-  }
-}
-
-extension ServerCore {
-  mutating func tokenUseAnswered(_ id: LocalCallID, _ answer: PeerAnswer) {
-    switch answer {
-    case .reply(let bytes): events.append(.answered(id, .success(bytes)))
-    case .refused(let text), .none(let text): events.append(.answered(id, .failure(RPCErrorMessage(text))))
-    }
   }
 }
 

@@ -132,7 +132,7 @@ struct ACLReplication {
     }
     let changed = listed.filter { table[$0.key]?.hash != $0.hash }.map(\.key)
     if !changed.isEmpty, let release = Object.storage.firstRelease { try core.requireServers(since: release) }
-    core.delete(gone.sorted(), of: Object.self, &effects)
+    ACLAuthority.delete(gone.sorted(), of: Object.self, &core, &effects)
     return changed
   }
 
@@ -169,7 +169,7 @@ struct ACLReplication {
         $0.embed(&options)
       }
     }
-    core.calls[id] = .aclReplication
+    core.calls[id] = .then { $0.acl.replication.answered(id, $1, &$0.core, &$2) }
     return id
   }
 

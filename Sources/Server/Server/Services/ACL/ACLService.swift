@@ -6,7 +6,7 @@ import Wire
 
 /// What the leader does about ACLs besides plain reads and writes: the bootstrap, one-time tokens, logins, collecting
 /// expired tokens, and following the authoritative region.
-struct ACLService {
+struct ACLService: Service {
   var lookups = Lookups()
   var replication = ACLReplication()
   private var collectAt: Instant?
@@ -15,13 +15,14 @@ struct ACLService {
   private static let oneTimeLife = Interval.minutes(10)
 
   /// Only meaningful while this server leads.
-  var deadline: Instant? { earliest(collectAt, replication.deadline) }
+  func deadline(_ core: borrowing ServerCore) -> Instant? {
+    core.region.isEstablished ? earliest(collectAt, replication.deadline) : nil
+  }
 
-  /// This server has begun to lead, or its state was replaced.
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.configuration.acl.isEnabled else { return }
     collectAt = core.now.instant + Self.collectionInterval
-    guard core.isAuthoritative else { return replication.start(&core, &effects) }
+    guard ACLAuthority.isHere(core) else { return replication.start(&core, &effects) }
     guard let secret = core.configuration.initialManagementSecret, core.replica.state.bootstrapIndex == 0 else {
       return
     }
@@ -39,12 +40,12 @@ struct ACLService {
 
   /// Deletes the expired tokens that were made at least `age` ago, and that this region owns.
   func collect(olderThan age: Interval, _ core: inout ServerCore, _ effects: inout Effects) {
-    let (now, ownsGlobal) = (core.now.wall, core.isAuthoritative)
+    let (now, ownsGlobal) = (core.now.wall, ACLAuthority.isHere(core))
     let latest = (Interval.nanoseconds(now.unixNanoseconds) - age).nanoseconds
     let accessors = core.replica.state.access.tokens.filter {
       $0.isExpired(at: now) && (ownsGlobal || !$0.isGlobal) && $0.createTime.wall.unixNanoseconds <= latest
     }.map(\.key)
-    core.delete(accessors, of: ACLToken.self, &effects)
+    ACLAuthority.delete(accessors, of: ACLToken.self, &core, &effects)
   }
 
   // MARK: Bootstrap

@@ -83,9 +83,8 @@ enum ACLAnswer: Hashable, Sendable {
   case oneTime(String)
 
   /// `access` is the state right after the entry.
-  func reply(_ access: AccessTables, index: UInt64) -> [UInt8] {
-    var reply: [UInt8] = []
-    Fields.write(into: &reply) { field in
+  func reply(_ access: AccessTables, index: UInt64) -> EncodedFields {
+    EncodedFields { field in
       func declare<Object: StoredACLObject>(_: Object.Type, _ keys: [String], _ field: inout Fields) {
         field.derived(Object.names.many, keys.compactMap { access[keyPath: Object.path][$0].map(access.shown) })
       }
@@ -98,8 +97,11 @@ enum ACLAnswer: Hashable, Sendable {
       case .oneTime(let secret): field.derived("OneTimeToken", access.oneTimeToken(secret: secret))
       }
     }
-    return reply
   }
+}
+
+extension ProposalAnswer {
+  static func access(_ answer: ACLAnswer) -> ProposalAnswer { .made { answer.reply($1.access, index: $0.index) } }
 }
 
 extension MessageType {

@@ -62,10 +62,8 @@ extension ServerMachine {
   /// The answer to `.lookUp`.
   public mutating func lookedUp(_ lookup: Lookup, _ answer: Lookup.Answer, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
-    for var kept in acl.lookups.finish(lookup, answer, &core) {
-      kept.until = now.instant + ServerCore.leaderHold
-      serve(kept, &effects)
-    }
+    let waiting = acl.lookups.finish(lookup, answer, &core)
+    core.resume(waiting)
     settle(&effects)
   }
 }

@@ -5,11 +5,11 @@ import Wire
 
 /// Evaluations for schedulers. There are none yet, but the workers of Nomad followers ask with a blocking call, which
 /// is answered when its time is up.
-struct EvaluationService {
+struct EvaluationService: Service {
   private var waiting: [(caller: CallerID, until: Instant)] = []
 
   var waitingCount: Int { waiting.count }
-  var deadline: Instant? { waiting.map(\.until).min() }
+  func deadline(_ core: borrowing ServerCore) -> Instant? { waiting.map(\.until).min() }
 
   private struct DequeueRequest: Record {
     var timeout = Interval.milliseconds(500)

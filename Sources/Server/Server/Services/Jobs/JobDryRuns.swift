@@ -29,37 +29,30 @@ struct JobDryRuns {
   var callers: [CallerID] { dryRuns.sorted { $0.key < $1.key }.map(\.value.caller) }
 
   mutating func begin(
-    _ request: borrowing Request, _ fleet: Fleet, _ core: inout ServerCore, _ effects: inout Effects
-  ) {
-    let caller = request.caller
-    do throws(JobRejection) {
-      guard count < Self.countMax else {
-        throw JobRejection("\(count) job plans are in progress, which is the limit; try again", status: 429)
-      }
-      let result = try core.draft(request, &effects) { (drafter, body) throws(JobRejection) in try drafter.plan(body) }
-      guard case .draft(let draft) = result else { return }
-      var job = draft.job
-      let stored = core.replica.state.job(job.key)
-      if let stored, draft.isUnchanged {
-        job = stored
-      } else {
-        job.createIndex = stored?.createIndex ?? core.replica.state.lastIndex &+ 1
-      }
-      dryRuns[next] = DryRun(
-        nextLaunch: draft.nextLaunch, caller: caller, warnings: draft.warnings,
-        jobModifyIndex: stored?.jobModifyIndex ?? 0)
-      let evaluation = EvaluationCauses.evaluation(
-        of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
-      core.events.append(
-        .plan(
-          PlanningWork(
-            task: .dryRun(next, evaluation, job, wantsDiff: draft.wantsDiff),
-            snapshot: PlannerSnapshot(core.replica.state, fleet),
-            now: core.now.wall, seed: effects.random.next())))
-      next += 1
-    } catch {
-      core.fail(caller, error.status == 500 ? error.text : RPCErrorText.coded(error.status, error.text), &effects)
+    _ request: borrowing Request, _ fleet: Fleet, _ drafts: inout DraftQueue, _ core: inout ServerCore,
+    _ effects: inout Effects
+  ) throws {
+    guard count < Self.countMax else {
+      throw JobRejection("\(count) job plans are in progress, which is the limit; try again", status: 429)
     }
+    guard case .draft(let draft) = try drafts.draft(request, &core, &effects, { try $0.plan($1) }) else { return }
+    var job = draft.job
+    let stored = core.replica.state.job(job.key)
+    if let stored, draft.isUnchanged {
+      job = stored
+    } else {
+      job.createIndex = stored?.createIndex ?? core.replica.state.lastIndex &+ 1
+    }
+    dryRuns[next] = DryRun(
+      nextLaunch: draft.nextLaunch, caller: request.caller, warnings: draft.warnings,
+      jobModifyIndex: stored?.jobModifyIndex ?? 0)
+    let evaluation = EvaluationCauses.evaluation(
+      of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
+    PlanningWork(
+      task: .dryRun(next, evaluation, job, wantsDiff: draft.wantsDiff),
+      snapshot: PlannerSnapshot(core.replica.state, fleet), now: core.now.wall, seed: effects.random.next()
+    ).begin(&core)
+    next += 1
   }
 
   mutating func finish(

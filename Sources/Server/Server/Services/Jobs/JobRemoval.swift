@@ -29,19 +29,20 @@ struct JobRemoval: Hashable, Sendable {
     }
     let limit = core.configuration.allocationsPerWrite
     let isLast = !purges || !core.replica.state.hasMoreAllocations(than: limit, of: key)
+    let next = ProposalAnswer.then { proceed(for: caller, &$0.core, &$2) }
     // Other changes to the job wait until the last entry is applied.
     defer { core.noteChange(to: [.job(key)]) }
     if !isLast, job.isStopped {
       let deletion = WorkDeletion(evaluations: [], allocations: core.replica.state.allocationIDs(of: key, limit: limit))
       let data = core.workEntry(.evaluationDelete, deletion.pack)
-      return core.propose(data, .removal(self), caller, &effects)
+      return core.propose(data, next, caller, &effects)
     }
     let evaluation = job.isParent ? nil : evaluation(of: job, at: core.now.wall, using: &effects.random)
     var message = JobDeregistration(key, purges: purges && isLast, evaluation)
     message.skipsShutdownDelay = skipsShutdownDelay
     message.submitTime = core.now.wall
     let data = core.workEntry(.jobDeregister, message.pack)
-    core.propose(data, isLast ? .reply(JobDeregistrationReply(evaluation?.id)) : .removal(self), caller, &effects)
+    core.propose(data, isLast ? .reply(JobDeregistrationReply(evaluation?.id)) : next, caller, &effects)
   }
 
   private func evaluation(of job: Job, at now: WallTime, using random: inout RandomSource) -> Evaluation {

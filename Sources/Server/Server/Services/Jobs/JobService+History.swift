@@ -9,7 +9,7 @@ import Workload
 
 /// Stability marks, forced launches, scaling events and version diffs.
 extension JobService {
-  func markStable(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func markStable(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let caller = request.caller
     guard let request = try settled(request, &core, &effects) else { return }
     let (key, version) = (request.key, request.version ?? 0)
@@ -27,7 +27,7 @@ extension JobService {
     core.noteChange(to: [.job(key)])
   }
 
-  func forceLaunch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func forceLaunch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let caller = request.caller
     guard let request = try settled(request, &core, &effects) else { return }
     guard let job = core.replica.state.job(request.key) else { throw JobRejection("job not found") }
@@ -41,7 +41,7 @@ extension JobService {
   }
 
   /// Records a scaling request. `caller` is nil if the job registration sends the reply.
-  func record(
+  static func record(
     _ request: ScalingRequest, of job: Job, evaluation: EvaluationID?, for caller: CallerID?, _ core: inout ServerCore,
     _ effects: inout Effects
   ) throws(JobRejection) {

@@ -16,17 +16,19 @@ struct JobService {
   /// Twenty are kept for each group.
   private static let scalingEventBytesMax = 64 << 10
 
-  func register(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  var drafts = DraftQueue()
+
+  mutating func register(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try request.from.requireOpenScheduler(core.replica.state)
-    try store(request, &core, &effects) { (drafter, body) throws(JobRejection) in try drafter.register(body) }
+    try store(request, &core, &effects) { try $0.register($1) }
   }
 
-  func revert(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func revert(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try request.from.requireOpenScheduler(core.replica.state)
-    try store(request, &core, &effects) { (drafter, body) throws(JobRejection) in try drafter.revert(body) }
+    try store(request, &core, &effects) { try $0.revert($1) }
   }
 
-  func deregister(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func deregister(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     guard let body = try settled(request, &core, &effects) else { return }
     if body.purges {
       try request.from.require(.namespace([.submitJob, .purgeJob]), on: .init(namespace: body.key.namespace))
@@ -35,7 +37,7 @@ struct JobService {
   }
 
   /// The body of a request about a stored job; nil while a change to that job is on its way.
-  func settled(
+  static func settled(
     _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) -> JobRequest? {
     let body = try JobRequest(request.body)
@@ -46,16 +48,16 @@ struct JobService {
 
   // MARK: Registration
 
-  private func store(
-    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects, _ step: @escaping DraftWork.Step
+  private mutating func store(
+    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects, _ step: @escaping DraftQueue.Step
   ) throws {
-    guard case .draft(let draft) = try core.draft(request, &effects, step) else { return }
+    guard case .draft(let draft) = try drafts.draft(request, &core, &effects, step) else { return }
     try request.from.requireResources(of: draft.job)
-    store(draft, Trigger.jobRegister, for: request.caller, &core, &effects)
+    Self.store(draft, Trigger.jobRegister, for: request.caller, &core, &effects)
   }
 
   /// Writes the child of a periodic job.
-  func launch(
+  static func launch(
     _ child: JobDefinition, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(JobRejection) {
     var drafter = JobDrafter(core, &effects)
@@ -64,7 +66,7 @@ struct JobService {
 
   /// Writes a job and its evaluation. An unchanged job is not rewritten.
   @discardableResult
-  private func store(
+  private static func store(
     _ draft: JobDraft, _ trigger: String, for caller: CallerID?, _ core: inout ServerCore, _ effects: inout Effects,
     reply: (JobRegistrationReply, EvaluationID?) -> any WriteReply = { reply, _ in reply }
   ) -> EvaluationID? {
@@ -97,11 +99,10 @@ struct JobService {
     return evaluation?.id
   }
 
-  func validate(
+  mutating func validate(
     _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(JobRejection) {
-    let result = try core.draft(request, &effects) { (drafter, body) throws(JobRejection) in try drafter.validate(body)
-    }
+  ) throws {
+    let result = try drafts.draft(request, &core, &effects) { try $0.validate($1) }
     guard case .verdict(let errors, let warnings) = result else { return }
     var reply = JobValidationReply()
     (reply.summary, reply.errors, reply.warnings) = (errors.isEmpty ? "" : RequestError.list(errors), errors, warnings)
@@ -110,7 +111,7 @@ struct JobService {
 
   // MARK: Other changes
 
-  func evaluate(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  static func evaluate(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let caller = request.caller
     guard let request = try settled(request, &core, &effects) else { return }
     guard let job = core.replica.state.job(request.key) else { throw JobRejection("job not found") }
@@ -133,9 +134,9 @@ struct JobService {
     core.noteChange(to: [.job(job.key)])
   }
 
-  func scale(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func scale(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try request.from.requireOpenScheduler(core.replica.state)
-    guard let body = try settled(request, &core, &effects) else { return }
+    guard let body = try Self.settled(request, &core, &effects) else { return }
     guard let job = core.replica.state.job(body.key) else {
       throw JobRejection("job \"\(body.key.id)\" not found", status: 404)
     }
@@ -150,20 +151,22 @@ struct JobService {
         "the Message and Meta of a scaling action have \(event.count) bytes, the limit is \(Self.scalingEventBytesMax)",
         status: 400)
     }
-    if wanted.count == nil { return try record(wanted, of: job, evaluation: nil, for: request.caller, &core, &effects) }
-    let result = try core.draft(request, &effects) { (drafter, body) throws(JobRejection) in try drafter.scale(body) }
+    if wanted.count == nil {
+      return try Self.record(wanted, of: job, evaluation: nil, for: request.caller, &core, &effects)
+    }
+    let result = try drafts.draft(request, &core, &effects) { try $0.scale($1) }
     guard case .draft(let draft) = result else { return }
     // Other refusals come first, because waiting for the deployment would not help.
     if core.replica.state.latestDeployment(of: job.key)?.status.isFinal == false {
       throw JobRejection("job scaling blocked due to active deployment", status: 400)
     }
-    let evaluation = store(draft, Trigger.jobScaling, for: request.caller, &core, &effects)
-    try record(wanted, of: job, evaluation: evaluation, for: nil, &core, &effects)
+    let evaluation = Self.store(draft, Trigger.jobScaling, for: request.caller, &core, &effects)
+    try Self.record(wanted, of: job, evaluation: evaluation, for: nil, &core, &effects)
   }
 
-  func dispatch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+  mutating func dispatch(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
     try request.from.requireOpenScheduler(core.replica.state)
-    guard let body = try settled(request, &core, &effects) else { return }
+    guard let body = try Self.settled(request, &core, &effects) else { return }
     let token = body.idempotencyToken
     if !token.isEmpty, core.replica.state.job(body.key) != nil,
       let child = core.replica.state.children(of: body.key).first(where: { $0.idempotencyToken == token })
@@ -171,46 +174,11 @@ struct JobService {
       let answer = JobDispatchReply(nil, child: child.key.id)
       return core.respond(answer, index: child.createIndex, to: request.caller, &effects)
     }
-    let result = try core.draft(request, &effects) { (drafter, body) throws(JobRejection) in try drafter.dispatch(body)
-    }
+    let result = try drafts.draft(request, &core, &effects) { try $0.dispatch($1) }
     guard case .draft(let draft) = result else { return }
-    store(draft, Trigger.jobRegister, for: request.caller, &core, &effects) {
+    Self.store(draft, Trigger.jobRegister, for: request.caller, &core, &effects) {
       JobDispatchReply($1, child: draft.job.key.id)
     }
     if !token.isEmpty { core.noteChange(to: [.dispatch(body.key, token: token)]) }
-  }
-}
-
-extension ServerCore {
-  /// Writes a workload log entry. `caller` is nil if the leader initiated it; no reply is sent then.
-  mutating func write(
-    _ type: MessageType, _ answer: any WriteReply, _ caller: CallerID?, _ effects: inout Effects,
-    _ body: (WriteRequest, inout [UInt8]) -> Void
-  ) {
-    guard let caller else { return writeOwn(type, &effects, body) }
-    propose(workEntry(type, body), .reply(answer), caller, &effects)
-  }
-
-  mutating func writeOwn(
-    _ type: MessageType, _ effects: inout Effects, _ body: (WriteRequest, inout [UInt8]) -> Void
-  ) {
-    proposeOwn(workEntry(type, body), &effects)
-  }
-
-  /// The number of versions to keep is stored in the entry, so that servers with different settings do not diverge.
-  func workEntry(_ type: MessageType, _ body: (WriteRequest, inout [UInt8]) -> Void) -> [UInt8] {
-    var data = [type.rawValue]
-    body(WriteRequest(region: configuration.region.name), &data)
-    guard let count = configuration.retention.versions, type.addsJobVersion,
-      var fields = try? EncodedFields(decoding: data.bytes(1..<data.count))
-    else { return data }
-    fields.append("TrackedVersions", count)
-    return [type.rawValue] + fields.packed
-  }
-
-  mutating func respond(_ answer: any WriteReply, index: UInt64, to caller: CallerID?, _ effects: inout Effects) {
-    var answer = answer
-    answer.written(at: index)
-    if let caller { respond(caller, &effects, with: answer) }
   }
 }

@@ -139,7 +139,7 @@ extension PlanningService {
     }
     let child = StoredJob(job.definition).launched(at: time.unixSeconds, now: now)
     do throws(JobRejection) {
-      try JobService().launch(child, for: nil, &core, &effects)
+      try JobService.launch(child, for: nil, &core, &effects)
     } catch {
       effects.log.log(.error, "nomad.periodic", "cannot launch a periodic job", ["job": key.id, "error": error.text])
       return true

@@ -11,7 +11,7 @@ import Workload
 ///
 /// One step runs at a time, and the next starts once its entries are applied, so no decision is based on state that
 /// another is about to change.
-struct PlanningService {
+struct PlanningService: Service {
   private enum Stage {
     case idle
     /// Planning off the loop. The seed distinguishes this plan from one started in an earlier term.
@@ -49,20 +49,24 @@ struct PlanningService {
   /// Capacity was freed after the current plan got its copy of the state.
   private var hasMissedCapacity = false
   private static let evaluationsPerBatch = 64
-  private(set) var deadline: Instant?
+  private var deadline: Instant?
+
+  func deadline(_ core: borrowing ServerCore) -> Instant? { core.region.isEstablished ? deadline : nil }
 
   /// Queue size, for leak checks.
   var dryRunCount: Int { dryRuns.count }
 
   /// `Job.Plan`: what a registration would do.
-  mutating func dryRun(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func dryRun(
+    _ request: borrowing Request, _ drafts: inout DraftQueue, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws {
     for id in staleNodes.sorted() { refresh(id, core.replica.state) }
-    dryRuns.begin(request, fleet, &core, &effects)
+    try dryRuns.begin(request, fleet, &drafts, &core, &effects)
   }
 
   // MARK: Leadership
 
-  mutating func becomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     self = PlanningService()
     core.replica.watches.trackChanges(true)
     let state = core.replica.state
@@ -111,7 +115,7 @@ struct PlanningService {
     }
   }
 
-  mutating func loseLeadership(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
     let callers = dryRuns.callers
     self = PlanningService()
     core.replica.watches.trackChanges(false)
@@ -121,7 +125,8 @@ struct PlanningService {
   // MARK: Following the state
 
   /// Call after entries are applied: processes their changes and takes the next step.
-  mutating func follow(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard core.region.isEstablished else { return }
     var toWrite: [Evaluation] = []
     var stranded: Set<JobKey> = []
     var nodes: [NodeID] = []
@@ -311,11 +316,10 @@ struct PlanningService {
     let task = PlanningWork.Task.evaluations(
       evaluations, allocationsPerWrite: core.configuration.allocationsPerWrite, region: core.configuration.region.name)
     let snapshot = PlannerSnapshot(core.replica.state, fleet)
-    core.events.append(
-      .plan(
-        PlanningWork(
-          task: task, snapshot: snapshot, now: core.now.wall, seed: seed, issuer: core.configuration.identityIssuer,
-          hasACLs: core.configuration.acl.isEnabled)))
+    PlanningWork(
+      task: task, snapshot: snapshot, now: core.now.wall, seed: seed, issuer: core.configuration.identityIssuer,
+      hasACLs: core.configuration.acl.isEnabled
+    ).begin(&core)
     return true
   }
 
@@ -327,7 +331,7 @@ struct PlanningService {
     let seed = effects.random.next()
     stage = .planning(seed: seed)
     let snapshot = PlannerSnapshot(core.replica.state, fleet)
-    core.events.append(.plan(PlanningWork(task: .sweep(sweep), snapshot: snapshot, now: core.now.wall, seed: seed)))
+    PlanningWork(task: .sweep(sweep), snapshot: snapshot, now: core.now.wall, seed: seed).begin(&core)
   }
 
   private mutating func conclude(_ result: SweepResult, _ core: inout ServerCore, _ effects: inout Effects) {

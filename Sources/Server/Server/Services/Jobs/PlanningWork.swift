@@ -29,6 +29,10 @@ public struct PlanningWork: Sendable {
     case sweep(SweepResult, seed: UInt64)
   }
 
+  func begin(_ core: inout ServerCore) {
+    core.offLoop("plan", { carryOut() }) { $0.planning.planned($1, &$0.core, &$2) }
+  }
+
   /// Does the work on the calling thread. It depends only on the snapshot, the time and the seed in this value.
   public func carryOut() -> Outcome {
     var random = RandomSource(seed: seed)

@@ -69,11 +69,11 @@ extension KeyringDuties {
     }
     guard !servers.isEmpty else { return }
     let options = QueryOptions(region: core.configuration.region.name, allowStale: true)
-    let call = core.rpc.call(
-      .keyringGet, to: servers[copies.attempts % servers.count].address, deadline: core.now.instant + .seconds(5),
-      at: core.now.instant, effects: &effects
-    ) { EncodedFields("KeyID", key.key).pack(with: options, into: &$0) }
-    core.calls[call] = .legacyKey
+    var body: [UInt8] = []
+    EncodedFields("KeyID", key.key).pack(with: options, into: &body)
+    core.call(.keyringGet, to: servers[copies.attempts % servers.count].address, within: .seconds(5), body, &effects) {
+      if case .reply(let reply) = $1 { $0.keyring.legacyKeyFetched(reply.bytes, &$0.core, &$2) }
+    }
   }
 
   /// Failed calls can be ignored: the next step asks another server.

@@ -1,5 +1,6 @@
 import ACL
 import Base
+import Raft
 import Region
 import State
 import Wire
@@ -35,7 +36,7 @@ struct KeyOrders {
 ///
 /// A region without ACLs gets its first key when something needs one. Until then Nomad servers before 1.9 can still
 /// join, its servers spend no memory on OpenSSL, and simulations draw no secure random numbers.
-struct KeyringDuties {
+struct KeyringDuties: Service {
   private static let tasksPerBatch = 32
   private static let maximumHeldBytes = 128 << 10
 
@@ -70,7 +71,18 @@ struct KeyringDuties {
     core.keyOrders.awaitsKey = awaitsKey
   }
 
-  /// This server leads, or its state was replaced.
+  func deadline(_ core: borrowing ServerCore) -> Instant? {
+    earliest(core.region.isEstablished ? deadline : nil, legacyKeysDeadline(core))
+  }
+
+  mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+    if core.region.isEstablished, core.isDue(deadline) { continueRotation(&core, &effects) }
+    if core.isDue(legacyKeysDeadline(core)) { copyLegacyKeys(&core, &effects) }
+  }
+
+  mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) { follow(&core) }
+  mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) { follow(&core) }
+
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     seenIndex = 0
     copyLegacyKeys(&core, &effects)
@@ -81,12 +93,11 @@ struct KeyringDuties {
     if core.configuration.issuesNodeIdentities { core.keyOrders.wantKey(in: state) }
   }
 
-  /// Call when entries are applied or leadership is lost. Returns the requests that can stop waiting.
-  mutating func follow(_ core: inout ServerCore) -> [RequestTable.Kept] {
+  private mutating func follow(_ core: inout ServerCore) {
     defer { publish(&core) }
     let index = core.replica.state.index(ofCatalog: .rootKeys)
     if index > 1, index != seenIndex { (seenIndex, deadline) = (index, core.now.instant) }
-    return awaitsFirstKey && (!core.replica.state.lacksRootKey || !core.region.isEstablished) ? stopAwaitingKey() : []
+    if awaitsFirstKey, !core.replica.state.lacksRootKey || !core.region.isEstablished { core.resume(stopAwaitingKey()) }
   }
 
   private mutating func stopAwaitingKey() -> [RequestTable.Kept] {
@@ -112,7 +123,7 @@ struct KeyringDuties {
       state: core.replica.state, issuer: core.configuration.identityIssuer, now: core.now.wall)
     let work = KeyWork(
       tasks: tasks, signer: signer, region: core.configuration.region.name, seed: effects.random.next())
-    core.events.append(.useKeys(work))
+    core.offLoop("keys", { work.carryOut() }) { $0.keyring.finished($1, &$0.core, &$2) }
     return true
   }
 

@@ -8,7 +8,7 @@ import Wire
 import Workload
 
 /// Client nodes: registration, heartbeats, drains, events. The leader tracks their liveness.
-struct NodeService {
+struct NodeService: Service {
   /// Every server keeps a registration for as long as the node exists.
   private static let maximumRegistrationBytes = 256 << 10
 
@@ -20,7 +20,7 @@ struct NodeService {
   /// Nodes that the leader watches; 0 on every other server.
   var watchedCount: Int { watch.timers.count }
 
-  var deadline: Instant? { watch.deadline }
+  func deadline(_ core: borrowing ServerCore) -> Instant? { core.region.isEstablished ? watch.deadline : nil }
 
   /// `Node.Register`.
   mutating func register(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
@@ -200,19 +200,18 @@ struct NodeService {
   // MARK: Leadership
 
   /// This server leads, or its state was replaced: the timers begin again.
-  mutating func becomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     watch = NodeWatch(growing: core.hasFlaw(.heartbeatTimersGrow), collectAt: core.now.instant)
     armAllAfterFailover(core)
   }
 
-  mutating func loseLeadership() {
+  mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
     watch = NodeWatch()
     clones.forgetRegistrations()
     identityTimes = [:]
   }
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
-    guard core.region.isEstablished else { return }
     armSomeAfterFailover(core)
     expireHeartbeats(&core, &effects)
     if let due = watch.collectAt, due <= core.now.instant {

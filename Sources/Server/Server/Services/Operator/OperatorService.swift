@@ -6,13 +6,13 @@ import State
 import Wire
 
 /// Operator commands and queries served by the leader.
-struct OperatorService {
+struct OperatorService: Service {
   /// Callers that wait for the end of a leadership transfer.
   private var transfers: [(caller: CallerID, target: RaftServer)] = []
   /// Leadership is gone, and until then these callers wait for the name of the new leader.
   private var transferDue: Instant?
 
-  var deadline: Instant? { transferDue }
+  func deadline(_ core: borrowing ServerCore) -> Instant? { transferDue }
 
   /// A server of the Raft configuration, by its ID or else by its address.
   private struct PeerRequest: Record {
@@ -27,6 +27,22 @@ struct OperatorService {
 
   static func autopilot(_ request: borrowing Request, _ core: borrowing ServerCore) -> Reading {
     Reading(packing: { (core.replica.state.autopilot ?? core.configuration.region.autopilot).pack(into: &$0) })
+  }
+
+  /// The reply is a bare bool: whether the check-and-set succeeded.
+  static func setAutopilot(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let entry = try core.replica.state.prepareAutopilot(request.body)
+    core.propose(entry, .made { entry, _ in entry.isChecked }, request.caller, &effects)
+  }
+
+  static func setScheduler(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let answer = ProposalAnswer.made { entry, _ in
+      EncodedFields { field in
+        field.derived("Index", entry.index)
+        field.derived("Updated", entry.isChecked)
+      }
+    }
+    core.propose(try core.replica.state.prepareScheduler(request.body), answer, request.caller, &effects)
   }
 
   static func scheduler(_ query: StateQuery) -> Reading {
@@ -79,7 +95,7 @@ struct OperatorService {
     do throws(RaftError) {
       let index = try core.region.raft.changeConfiguration(
         .remove(id: known.id), at: core.now.instant, effects: &effects)
-      core.requests.proposals[index] = RequestTable.Proposal(caller: caller, answer: .empty)
+      core.requests.proposals[index] = RequestTable.Proposal(caller: caller, answer: .made { _, _ in EncodedFields() })
       effects.log.log(.warn, "nomad", "removed Raft peer", ["peer-id": known.id, "peer-address": known.address])
     } catch {
       core.fail(caller, error.text, &effects)
@@ -142,7 +158,7 @@ struct OperatorService {
   }
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
-    if let due = transferDue, due <= core.now.instant { failTransfers(&core, &effects) }
+    failTransfers(&core, &effects)
   }
 
   private mutating func failTransfers(_ core: inout ServerCore, _ effects: inout Effects) {

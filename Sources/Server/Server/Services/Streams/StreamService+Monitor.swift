@@ -142,13 +142,6 @@ extension StreamService {
   }
 }
 
-extension ServerCore {
-  /// The server of this region with this ID or name.
-  func server(named name: String) -> ServerEntry? {
-    region.directory.local.first { $0.gossipName == name || $0.id == name || $0.gossipName == "\(name).\($0.region)" }
-  }
-}
-
 extension StateStore {
   /// The node that runs an allocation.
   func node(ofAllocation text: String) throws(RequestError) -> NodeID {

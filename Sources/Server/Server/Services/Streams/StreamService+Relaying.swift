@@ -251,7 +251,7 @@ extension StreamService {
     }
   }
 
-  mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func expire(_ core: inout ServerCore, _ effects: inout Effects) {
     guard let due = deadline, due <= core.now.instant else { return }
     for id in tasks.keys.sorted() {
       guard let task = tasks[id] else { continue }

@@ -148,7 +148,7 @@ struct StreamTask: Sendable {
 }
 
 /// All streaming RPCs, and what they wait for.
-struct StreamService: Sendable {
+struct StreamService: Service {
   /// Snapshots that are saved or restored at once. Each holds a copy of the state in memory.
   static let maximumSnapshots = 16
   /// A request must be complete within this time.
@@ -172,6 +172,16 @@ struct StreamService: Sendable {
   /// When the tokens of open streams are looked at again.
   var reviewAt: Instant?
   private var nextNumber: UInt64 = 1
+
+  func deadline(_ core: borrowing ServerCore) -> Instant? {
+    earliest(earliest(deadline, reviewAt), subscribers.heartbeatAt)
+  }
+
+  mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+    expire(&core, &effects)
+    if core.isDue(subscribers.heartbeatAt) { sendEventHeartbeats(&core, &effects) }
+    if core.isDue(reviewAt) { review(&core, &effects) }
+  }
 
   /// A restore waiting on Raft.
   struct PendingRestore: Sendable {

@@ -47,10 +47,10 @@ extension VariableService {
 }
 
 /// When the locks on variables expire. Only the leader knows.
-struct VariableLocks {
+struct VariableLocks: Service {
   private var timers = DeadlineQueue<ScopedName>()
 
-  var deadline: Instant? { timers.next }
+  func deadline(_ core: borrowing ServerCore) -> Instant? { core.region.isEstablished ? timers.next : nil }
 
   /// `Variables.RenewLock`.
   mutating func renew(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
@@ -76,12 +76,12 @@ struct VariableLocks {
     timers.set(key, at: core.now.instant + min(lock.lifetime + lock.lifetime + lock.delay, .hours(365 * 24)))
   }
 
-  mutating func takeOver(_ core: borrowing ServerCore) {
+  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     timers = DeadlineQueue()
     for variable in core.replica.state.variables where variable.heldLock != nil { restart(variable.key, core) }
   }
 
-  mutating func expire(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
     while let key = timers.popDue(at: core.now.instant) {
       guard let variable = core.replica.state.variable(key), variable.heldLock != nil else { continue }
       do { core.proposeOwn(try VariableService.entry(.releaseLock, of: variable.metadata, core), &effects) } catch {

@@ -71,8 +71,11 @@ struct VariableService {
     let answer = VariableAnswer(
       operation: operation, key: key, expectedIndex: expected, mayRead: query.caller.may(.read, onVariable: key),
       seesLocks: query.caller.rights.isManagement)
-    core.propose(
-      try Self.entry(operation, of: variable, keepingItems: keepsItems, core), .variable(answer), caller, &effects)
+    let finish = ProposalAnswer.then { server, entry, effects in
+      if entry.isChecked { server.locks.restart(answer.key, server.core) }
+      answer.send(to: caller, isApplied: entry.isChecked, index: entry.index, &server.core, &effects)
+    }
+    core.propose(try Self.entry(operation, of: variable, keepingItems: keepsItems, core), finish, caller, &effects)
     core.noteChange(to: [.namespaceUse(key.namespace), .rootKeyUse(variable.keyID)])
   }
 

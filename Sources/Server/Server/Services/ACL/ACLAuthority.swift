@@ -4,35 +4,36 @@ import State
 import Wire
 
 /// Everything about ACLs except local tokens belongs to one region, the authoritative one.
-extension ServerCore {
+enum ACLAuthority {
   private static let deletionsPerEntry = 4096
 
-  var isAuthoritative: Bool {
-    [configuration.region.name, ""].contains(configuration.acl.authoritativeRegion)
+  static func isHere(_ core: borrowing ServerCore) -> Bool {
+    [core.configuration.region.name, ""].contains(core.configuration.acl.authoritativeRegion)
   }
 
   /// Throws if ACLs are off. Sends a write to the authoritative region if that one owns its object, and returns true.
   /// The token is judged there. Every server asks this, so a follower that does not know an object yet is corrected by
   /// its leader.
-  mutating func redirectsToAuthority(_ request: borrowing Request, _ effects: inout Effects) throws -> Bool {
+  static func redirects(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws -> Bool
+  {
     guard request.method.needsACLs else { return false }
-    guard configuration.acl.isEnabled else { throw RequestError.invalid("ACL support disabled") }
-    guard !isAuthoritative, try isGlobalWrite(request) else { return false }
-    let home = configuration.acl.authoritativeRegion
+    guard core.configuration.acl.isEnabled else { throw RequestError.invalid("ACL support disabled") }
+    guard !isHere(core), try isGlobalWrite(request, core.replica.state.access) else { return false }
+    let home = core.configuration.acl.authoritativeRegion
     let earlier = try Redirection(decoding: request.body).by
+    let own = core.configuration.region.name
     guard earlier.isEmpty else {
       throw RequestError.refused(
-        "the region \(earlier.quoted) takes \(configuration.region.name.quoted) for authoritative, and that one takes "
+        "the region \(earlier.quoted) takes \(own.quoted) for authoritative, and that one takes "
           + "\(home.quoted); set the same server.authoritative_region on all servers")
     }
-    let body = try Redirection(region: home, by: configuration.region.name).packed(over: request.body)
-    forward(Request(request.caller, request.method, request.name, body.bytes), toRegion: home, &effects)
+    let body = try Redirection(region: home, by: own).packed(over: request.body)
+    core.forward(Request(request.caller, request.method, request.name, body.bytes), toRegion: home, &effects)
     return true
   }
 
-  private func isGlobalWrite(_ request: borrowing Request) throws(WireError) -> Bool {
-    let access = replica.state.access
-    return switch request.method {
+  private static func isGlobalWrite(_ request: borrowing Request, _ access: AccessTables) throws(WireError) -> Bool {
+    switch request.method {
     case .aclBootstrap, .aclUpsertPolicies, .aclDeletePolicies, .aclUpsertRoles, .aclDeleteRolesByID,
       .aclUpsertAuthMethods, .aclDeleteAuthMethods, .aclUpsertBindingRules, .aclDeleteBindingRules:
       true
@@ -45,10 +46,12 @@ extension ServerCore {
   }
 
   /// Deletes objects on the leader's own account.
-  mutating func delete<Object: StoredACLObject>(_ keys: [String], of _: Object.Type, _ effects: inout Effects) {
-    for start in stride(from: 0, to: keys.count, by: Self.deletionsPerEntry) {
-      let some = Array(keys[start...].prefix(Self.deletionsPerEntry))
-      proposeOwn(Object.storage.delete.entry(ACLDeletion<Object>(some)), &effects)
+  static func delete<Object: StoredACLObject>(
+    _ keys: [String], of _: Object.Type, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    for start in stride(from: 0, to: keys.count, by: deletionsPerEntry) {
+      let some = Array(keys[start...].prefix(deletionsPerEntry))
+      core.proposeOwn(Object.storage.delete.entry(ACLDeletion<Object>(some)), &effects)
     }
   }
 }

@@ -1,0 +1,211 @@
+import Base
+import RPC
+import Raft
+import Region
+import State
+import Wire
+
+/// Servers check each other while they run: equal logs must have made equal states.
+///
+/// From time to time, if something has changed, the leader writes a mark. Every server computes the digest of its state
+/// at exactly that entry and reports it to the leader, which writes down what a majority found. A server that found
+/// something else takes over the leader's state. If the leader is the odd one, it hands over leadership first.
+struct StateCheckService: Service {
+  private static let askInterval = Interval.seconds(5)
+
+  /// Last entry that changed the state, and the last mark that was settled: when it is the later one, all is quiet.
+  private var changedAt: LogIndex = 0
+  private var settledAt: LogIndex = 0
+  /// The newest mark, and what was found there: by this server, by the leader for the region, and by each server (on
+  /// the leader, by Raft ID).
+  private var mark: LogIndex = 0
+  private var own: UInt64?
+  private var agreed: UInt64?
+  private var reports: [String: UInt64] = [:]
+  /// When a server whose state is in doubt asks for the leader's next.
+  private var askAt: Instant?
+  /// When the leader compares states next.
+  private var markAt: Instant?
+
+  func deadline(_ core: borrowing ServerCore) -> Instant? { earliest(askAt, core.region.isEstablished ? markAt : nil) }
+
+  mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
+    if core.region.isEstablished, core.isDue(markAt) { markState(&core, &effects) }
+    guard core.isDue(askAt) else { return }
+    askAt = core.now.instant + Self.askInterval
+    tellLeader(StateReport(id: core.configuration.region.raftID, wantsState: true), &core, &effects)
+  }
+
+  /// Compares once after each election, whatever was changed: a restart may have shown what a server lacks.
+  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
+    (changedAt, markAt) = (core.replica.appliedIndex, core.now.instant + core.configuration.stateCheckInterval)
+  }
+
+  private mutating func begin(at index: LogIndex) {
+    mark = index
+    (own, agreed, reports) = (nil, nil, [:])
+  }
+
+  private enum Verdict: Hashable {
+    case open
+    case agreed(UInt64)
+    /// All servers have reported, and no majority agrees.
+    case disagreement
+  }
+
+  private func verdict(of voters: [String], quorum: Int) -> Verdict {
+    var counts: [UInt64: Int] = [:]
+    for voter in voters {
+      guard let digest = reports[voter] else { continue }
+      counts[digest, default: 0] += 1
+      if counts[digest] == quorum { return .agreed(digest) }
+    }
+    return voters.allSatisfy { reports[$0] != nil } ? .disagreement : .open
+  }
+
+  /// Looks at a committed entry that was just applied.
+  mutating func note(_ entry: LogEntry, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard let check = StateCheck(entry) else {
+      if entry.kind == .command { changedAt = entry.index }
+      return
+    }
+    switch check.content {
+    case .mark:
+      // Marks of earlier terms are read again after a restart; nobody waits for those.
+      guard entry.term == core.region.raft.term, !core.replica.isDoubted, areStatesComparable(core) else { return }
+      begin(at: entry.index)
+      let (state, index) = (core.replica.state, core.replica.appliedIndex)
+      core.offLoop("digest", { state.digest() }) { $0.checks.stateDigested($1, at: index, &$0.core, &$2) }
+    case .agreed(let settled, let digest):
+      settledAt = max(settledAt, settled)
+      guard settled == mark else { return }
+      agreed = digest
+      compareStates(&core, &effects)
+    }
+  }
+
+  /// Another version may write an equal state as other bytes, so a rolling upgrade would look like damage.
+  private func areStatesComparable(_ core: borrowing ServerCore) -> Bool {
+    core.region.directory.localAlive.allSatisfy { $0.nomaddVersion == RegionMachine.protocolVersion }
+  }
+
+  private mutating func stateDigested(
+    _ digest: UInt64?, at index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
+    guard index == mark, let digest else { return }
+    let id = core.configuration.region.raftID
+    own = digest
+    if core.region.raft.role == .leader {
+      reports[id] = digest
+      judgeStates(&core, &effects)
+    } else {
+      tellLeader(StateReport(id: id, mark: index.value, digest: digest), &core, &effects)
+    }
+    compareStates(&core, &effects)
+  }
+
+  private mutating func compareStates(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard let own, let agreed, own != agreed else { return }
+    doubtState(&core, &effects)
+  }
+
+  private mutating func doubtState(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard !core.replica.isDoubted else { return }
+    effects.log.log(
+      .error, "nomad.fsm",
+      "this server's state differs from the majority's: it serves no reads until it has restored the leader's state",
+      ["index": "\(mark)"])
+    core.replica.isDoubted = true
+    askAt = core.now.instant
+    core.region.raft.isUnfit = true
+    core.region.updateStanding()
+    // Queries that wait here are asked again, of the leader.
+    core.replica.watches.wakeAll()
+  }
+
+  // MARK: The leader
+
+  /// Writes a mark if the state has changed since the last one. Nothing is written in a region that is idle, has one
+  /// server, or has servers of another program or version.
+  private mutating func markState(_ core: inout ServerCore, _ effects: inout Effects) {
+    markAt = core.now.instant + core.configuration.stateCheckInterval
+    guard changedAt > settledAt, core.region.raft.configuration.voterCount > 1,
+      !core.replica.state.hasForeignData, !core.replica.isDoubted, areStatesComparable(core)
+    else { return }
+    core.proposeOwn(StateCheck(.mark).encoded, &effects)
+  }
+
+  private mutating func judgeStates(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard core.region.isEstablished, settledAt < mark, let own
+    else { return }
+    let configuration = core.region.raft.configuration
+    let voters = configuration.servers.filter(\.isVoter).map(\.id)
+    switch verdict(of: voters, quorum: configuration.quorum) {
+    case .open: break
+    case .agreed(own):
+      settledAt = mark
+      core.proposeOwn(StateCheck(.agreed(at: mark, digest: own)).encoded, &effects)
+    case .agreed: doubtState(&core, &effects)
+    case .disagreement:
+      settledAt = mark
+      effects.log.log(
+        .error, "nomad.fsm", "the servers' states differ, and no majority agrees: compare them",
+        ["index": "\(mark)"])
+    }
+  }
+
+  /// `Nomadd.CheckState`. The answer is empty; the result is in the log.
+  mutating func serve(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    guard case .remote(_, let session) = request.caller, let peer = core.rpc.peer(of: session),
+      core.region.raft.admits(peer.host)
+    else { throw RequestError.refused("only servers of the region may ask this") }
+    let report: StateReport = try request.decoded()
+    core.respond(request.caller, &effects, with: EncodedFields())
+    guard core.region.raft.role == .leader, core.region.raft.configuration.server(id: report.id) != nil else { return }
+    if report.wantsState {
+      if !core.replica.isDoubted { core.region.raft.sendState(to: report.id, at: core.now.instant, effects: &effects) }
+    } else if report.mark == mark.value {
+      reports[report.id] = report.digest
+      judgeStates(&core, &effects)
+    }
+  }
+
+  // MARK: A server whose state is in doubt
+
+  private mutating func tellLeader(_ report: StateReport, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard core.region.raft.role != .leader, let leader = core.region.raft.leader,
+      let address = SocketAddress(leader.address)
+    else { return }
+    // Nobody waits for the answer: a report that is lost is made again at the next mark.
+    core.call(.nomaddCheckState, to: address, within: .seconds(10), report.packed, &effects) { _, _, _ in }
+  }
+
+  /// The leader's state has replaced ours.
+  mutating func stateReplaced(_ core: inout ServerCore, _ effects: inout Effects) {
+    begin(at: 0)
+    guard core.replica.isDoubted else { return }
+    effects.log.log(
+      .info, "nomad.fsm", "the leader's state has replaced the wrong one", ["index": "\(core.replica.appliedIndex)"])
+    core.replica.isDoubted = false
+    askAt = nil
+    core.region.raft.isUnfit = false
+    core.region.updateStanding()
+  }
+}
+
+/// What a server tells the leader about its state, or asks of it.
+struct StateReport: Record, Hashable {
+  /// Raft ID.
+  var id = ""
+  var mark: UInt64 = 0
+  var digest: UInt64 = 0
+  /// The sender knows that its state is wrong.
+  var wantsState = false
+
+  mutating func declare(_ field: inout Fields) {
+    field("Digest", &digest)
+    field("ID", &id)
+    field("Mark", &mark)
+    field("WantsState", &wantsState)
+  }
+}

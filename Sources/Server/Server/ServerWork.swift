@@ -1,0 +1,37 @@
+import Base
+
+/// Something too slow for the loop. The shell calls `carryOut` on any thread, and hands the outcome to
+/// `ServerMachine.finished`.
+public struct ServerWork: Sendable {
+  /// What is left to do on the loop.
+  public struct Outcome: Sendable {
+    fileprivate let finish: @Sendable (inout ServerMachine, inout Effects) -> Void
+  }
+
+  /// What kind of work it is, such as `plan`, so that a test can delay one kind.
+  public let name: String
+  /// Does the work on the calling thread, from copies of what it needs.
+  public let carryOut: @Sendable () -> Outcome
+}
+
+extension ServerCore {
+  /// Has `work` done on another thread. Anything may have changed when `finish` gets its result, leadership too.
+  mutating func offLoop<Result: Sendable>(
+    _ name: String, _ work: @escaping @Sendable () -> Result, then finish: @escaping Continuation<Result>
+  ) {
+    let work = ServerWork(name: name) {
+      let result = work()
+      return ServerWork.Outcome { finish(&$0, result, &$1) }
+    }
+    events.append(.work(work))
+  }
+}
+
+extension ServerMachine {
+  /// The answer to `.work`.
+  public mutating func finished(_ outcome: ServerWork.Outcome, at now: Moment, effects: inout Effects) {
+    core.advance(to: now)
+    outcome.finish(&self, &effects)
+    settle(&effects)
+  }
+}

@@ -1,0 +1,107 @@
+import ACL
+import Base
+import JobRules
+import RPC
+import Scheduler
+import State
+import Wire
+
+/// Drafts jobs: small ones at once, large ones off the loop, from a copy of the state. One of those is drafted at a
+/// time, so that they leave threads for the planner and for snapshots.
+struct DraftQueue {
+  typealias Step = @Sendable (inout JobDrafter, JobRequest) throws -> JobDrafter.Result
+
+  /// A draft or a refusal, and what it was decided from.
+  private struct Outcome: Sendable {
+    let drafter: JobDrafter
+    let subjects: [PendingWrites.Subject]
+    let result: Result<JobDrafter.Result, any Error>
+  }
+
+  /// In `RequestTable.Kept.weight`, about KiB.
+  private static let weightMax = 64 << 10
+
+  private var isBusy = false
+  /// Set while its request is served again.
+  private var finished: Box<Outcome>?
+  private var waiting = FairQueue<IPAddress, RequestTable.Kept>(capacity: weightMax)
+
+  /// The result of `step`, decided from the current state. Nil if that takes time: the request is then served again
+  /// later, or has been refused.
+  ///
+  /// Nothing is locked while a large job is drafted. If what the draft has read changes meanwhile, it is made again.
+  mutating func draft(
+    _ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects, _ step: @escaping Step
+  ) throws -> JobDrafter.Result? {
+    let state = core.replica.state
+    if let outcome = finished.take()?.value {
+      if core.defers(request, until: outcome.subjects, &effects) { return nil }
+      if outcome.drafter.agrees(with: state, about: outcome.subjects) { return try outcome.result.get() }
+      return try wait(core.keep(request, until: core.now.instant))
+    }
+    var drafter = JobDrafter(core, &effects)
+    drafter.submitter = JobSubmitter(caller: request.from, permission: request.method.permission)
+    if !JobRequest.isLarge(request.body) {
+      let body = try JobRequest(request.body)
+      if core.defers(request, until: body.subjects(in: state), &effects) { return nil }
+      if !body.readsLargeJob(in: state) { return try step(&drafter, body) }
+    }
+    let kept = core.keep(request, until: core.now.instant)
+    if isBusy { return try wait(kept) }
+    isBusy = true
+    core.offLoop("draft", { [drafter] in Self.carryOut(step, kept.body, drafter) }) { server, outcome, effects in
+      // The request passes the router again, because leadership may have moved.
+      var kept = kept
+      kept.until = server.core.now.instant + ServerCore.leaderHold
+      server.jobs.drafts.finished = Box(outcome)
+      server.serve(kept, &effects)
+      (server.jobs.drafts.finished, server.jobs.drafts.isBusy) = (nil, false)
+    }
+    return nil
+  }
+
+  /// Takes a second for 4,000 groups.
+  private static func carryOut(_ step: Step, _ body: [UInt8], _ drafter: JobDrafter) -> Outcome {
+    var drafter = drafter
+    var subjects: [PendingWrites.Subject] = []
+    let result = Result {
+      let request = try JobRequest(body.bytes)
+      subjects = request.subjects(in: drafter.state)
+      return try step(&drafter, request)
+    }
+    return Outcome(drafter: drafter, subjects: subjects, result: result)
+  }
+
+  private mutating func wait(_ request: RequestTable.Kept) throws(JobRejection) -> JobDrafter.Result? {
+    if waiting.append(request, bytes: request.weight, to: request.host.network) { return nil }
+    throw JobRejection("too many large jobs are waiting to be checked; try again", status: 429)
+  }
+
+  /// Gives the next request that waits its turn, once the one before has been served. False if there is none.
+  mutating func resumeNext(_ core: inout ServerCore) -> Bool {
+    guard !isBusy, !waiting.isEmpty, core.resumed.isEmpty, let next = waiting.popFirst() else { return false }
+    core.resume([next])
+    return true
+  }
+}
+
+extension JobRequest {
+  /// Up to these sizes a job is drafted in a few milliseconds.
+  private static let smallBytesMax = 64 << 10
+  private static let smallMapsMax = 512
+
+  /// Maps count, because defaults turn a map of one byte into a whole group. Every byte that could begin one is taken
+  /// for one.
+  static func isLarge(_ body: RawSpan) -> Bool {
+    body.byteCount > smallBytesMax
+      || (0..<body.byteCount).count { body.byte(at: $0) >> 4 == 8 || body.byte(at: $0) >> 1 == 0x6f } > smallMapsMax
+  }
+
+  /// Whether a stored job that the request reads is large.
+  fileprivate func readsLargeJob(in state: StateStore) -> Bool {
+    subjects(in: state).contains { subject in
+      guard case .job(let key) = subject else { return false }
+      return state.versions(of: key).contains { $0.byteCount > Self.smallBytesMax }
+    }
+  }
+}
