@@ -23,7 +23,8 @@ def options():
     parser = argparse.ArgumentParser(prog="compare", description=__doc__.splitlines()[0])
     parser.add_argument("--nomad", metavar="PATH", required=True, help="HashiCorp's program, 1.11 or later")
     parser.add_argument("--bin", metavar="DIR", default=".build/dist", help="directory of nomadd")
-    parser.add_argument("--seeds", metavar="N", type=int, nargs="+", default=[1], help="one round for each")
+    parser.add_argument("--seeds", metavar="N", nargs="+", default=["1"],
+                        help="one round for each; a number, or the file of a `drawing.Script`")
     parser.add_argument("--jobs", type=int, default=16, help="jobs side by side in a round")
     parser.add_argument("--steps", type=int, default=7, help="steps in a round")
     parser.add_argument("--records", metavar="DIR", help="keep records and logs here, and play only what has no record")
@@ -31,25 +32,31 @@ def options():
     return parser.parse_args()
 
 
+def draw(wanted, seed):
+    return drawing.Round(int(seed), wanted.jobs, wanted.steps) if seed.isdigit() else drawing.Script(seed)
+
+
 def play(wanted):
     program, seed = wanted.play
     site = Site(program, wanted.nomad, os.path.join(wanted.bin, "nomadd"))
-    record = Cluster(site, program == "nomad").play(drawing.Round(int(seed), wanted.jobs, wanted.steps))
+    record = Cluster(site, program == "nomad").play(draw(wanted, seed))
     pathlib.Path(sandbox.HOME + ".json").write_text(json.dumps(record))
 
 
 def compare(wanted, seed, folder):
     """Returns the number of jobs that differ."""
-    homes = {program: f"{folder}/{seed}-{wanted.jobs}-{wanted.steps}-{program}" for program in ("nomad", "nomadd")}
+    drawn = draw(wanted, seed)
+    homes = {program: f"{folder}/{drawn.seed}-{wanted.jobs}-{wanted.steps}-{program}"
+             for program in ("nomad", "nomadd")}
     players = []
     for program, home in homes.items():
         if not os.path.exists(home + ".json"):
             shutil.rmtree(home, ignore_errors=True)
-            players.append(sandbox.start(home, "--play", program, str(seed)))
+            players.append(sandbox.start(home, "--play", program, seed))
     if any([player.wait() for player in players]):
         sys.exit(f"compare: seed {seed} could not be played; the logs are in {folder}")
     theirs, ours = (json.loads(pathlib.Path(home + ".json").read_text()) for home in homes.values())
-    return differences.report(drawing.Round(seed, wanted.jobs, wanted.steps), theirs, ours)
+    return differences.report(drawn, theirs, ours)
 
 
 def main():

@@ -1,4 +1,6 @@
 """What a seed draws: jobs as combinations of features, and what is done to them and to the clients."""
+import json
+import pathlib
 import random
 
 SECOND = 10**9
@@ -125,3 +127,21 @@ class Round:
                     job.actions.append(event)
                 else:
                     job.draw_action(dice)
+
+
+class Script:
+    """A round that is written down, to reduce a difference: `[[type, features, ["run stays", "freeze 3"]], ...]`.
+
+    All jobs have the same number of actions, and what happens to a client is in each of them.
+    """
+
+    def __init__(self, path):
+        self.seed, self.jobs = pathlib.Path(path).stem, []
+        for number, (kind, features, actions) in enumerate(json.loads(pathlib.Path(path).read_text())):
+            job = Job(f"j{number}", random.Random(0))
+            job.type, job.features = kind, features
+            job.ends, job.is_everywhere = kind.endswith("batch"), kind.startswith("sys")
+            job.actions = [(verb, int(what) if what.isdigit() else what or None)
+                           for verb, _, what in (action.partition(" ") for action in actions)]
+            self.jobs.append(job)
+        self.events = [one if one[0] in ("freeze", "thaw", "drain", "enable") else None for one in self.jobs[0].actions]
