@@ -1,4 +1,5 @@
 import Base
+import JSON
 import Testing
 import Wire
 import Workload
@@ -32,6 +33,10 @@ import Workload
       .filter { ["start", "recover", "stop", "connect", "removeDirectory"].contains($0) }
   }
 
+  private func reported() throws -> [String] {
+    try world.sent("Alloc", in: .nodeUpdateAllocation).flatMap(\.elements).map { $0["ClientStatus"].string }
+  }
+
   private var status: ClientStatus? { world.client.core.allocations.machines[main.allocation]?.status.0 }
 
   @Test(arguments: [false, true])
@@ -56,6 +61,57 @@ import Workload
     world.run(.seconds(10))
     #expect(directives == ["start"])
     #expect(world.turns < 100)
+  }
+
+  @Test func `nobody hears of an end before it is on the disk`() throws {
+    server.allocations = [TestAllocation(type: "batch")]
+    world.isDiskStalled = true
+    world.run(.seconds(2))
+    report(.started)
+    report(.exited(TaskExit(code: 0)))
+    world.run(.minutes(1))
+    #expect(try !reported().contains("complete") && world.turns < 200)
+    world.client.handleTask(
+      TaskID(allocation: main.allocation, task: ""), .hook(.synchronised), at: world.now, effects: &world.clientEffects)
+    world.run(.seconds(2))
+    #expect(try reported().last == "complete")
+  }
+
+  @Test(arguments: [false, true])
+  func `after a reboot batch work waits for a server`(wasRunning: Bool) throws {
+    var player = try AllocationPlayer(TestAllocation(type: "batch"))
+    player.report("main", .started)
+    if !wasRunning { player.exit("main", 1) }
+    player.machine.bootID = "the one before"
+    (server.allocations, server.isUp) = ([TestAllocation(type: "batch", clientStatus: "running")], false)
+    restore([player.machine.encoded()])
+    if wasRunning { report(.lost) }
+    world.run(.minutes(1))
+    #expect(!directives.contains("start") && world.turns < 200)
+    server.isUp = true
+    world.run(.minutes(1))
+    #expect(directives.last == "start")
+  }
+
+  @Test func `a record of the previous release is read`() throws {
+    var player = try AllocationPlayer(TestAllocation())
+    player.report("main", .started)
+    var record: [UInt8] = []
+    let fields: JSONObject = [
+      "Network": [
+        "Group": ["/ns", "172.26.64.2", "", "h"], "Containers": ["main": ["Host": "10.0.0.2", "IsAdvertised": true]],
+      ],
+      "Held": ["main"], "SignalledAt": ["main": 5], "IsDataMoved": true, "BootID": "b",
+      "Rendered": ["main": ["2": "text"]],
+    ]
+    fields.packJob(into: &record)
+    var allocation = player.machine.allocation
+    allocation.encodedTaskStates = Encoded(["main": player.machine.tasks[0].state])
+    record[0] += 1
+    let machine = try AllocationMachine(decoding: record + "Allocation".packed + allocation.packed, at: player.now)
+    #expect(machine.network.group?.address == "172.26.64.2" && machine.network.containers["main"]?.isAdvertised == true)
+    #expect(machine.tasks[0].phase == .recovering && machine.tasks[0].rendered == [2: "text"])
+    #expect(machine.tasks[0].signalledAt?.unixNanoseconds == 5 && machine.disk == .done && machine.bootID == "b")
   }
 
   @Test func `the tasks of a damaged record are recovered, not started again`() {

@@ -14,6 +14,8 @@ final class World {
   var events: [ClientEvent] = []
   /// Number of timeouts handled by the client, to check how busy it is.
   var turns = 0
+  /// The test answers `.synchronise` itself.
+  var isDiskStalled = false
   private var queue: [(at: Instant, order: Int, action: Action)] = []
   private var order = 0
   /// Streams with their names on both sides.
@@ -128,6 +130,10 @@ final class World {
     for server in servers.values.sorted(by: { $0.number < $1.number }) { take(server) }
     let raised = client.takeEvents()
     events += raised
+    for case .task(.hook(let id, .synchronise)) in raised where !isDiskStalled {
+      client.handleTask(id, .hook(.synchronised), at: now, effects: &clientEffects)
+      drain()
+    }
     for case .task(.hook(let id, .render(let work))) in raised {
       client.handleTask(id, .hook(.rendered(work.carryOut())), at: now, effects: &clientEffects)
       drain()

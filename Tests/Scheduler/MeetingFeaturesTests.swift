@@ -134,6 +134,30 @@ import Workload
     #expect(live.map(\.clientStatus) == [.pending])
   }
 
+  @Test(arguments: ["batch", "service"], [true, false])
+  func `a new version replaces a disconnected allocation if it may be replaced`(type: String, replaces: Bool) throws {
+    let group: JSONValue = [
+      "Disconnect": ["LostAfter": Self.hour, "Replace": .bool(replaces)], "ReschedulePolicy": Self.noAttempts,
+    ]
+    try run(type, group)
+    let node = try #require(live.first).nodeName
+    try player.play(["node": .string(node), "status": "disconnected", "wait": 60])
+    try run(type, group, resources: ["CPU": 20, "MemoryMB": 10])
+    #expect(versions == [replaces ? (node == "A" ? "B1" : "A1") : node + "0"])
+  }
+
+  @Test(arguments: ["A", "B"]) func `scaling down keeps what can be reached`(away: String) throws {
+    var group: JSONValue = [
+      "Count": 2, "Disconnect": ["LostAfter": Self.hour, "Replace": false],
+      "Constraints": [["Operand": "distinct_hosts"]],
+    ]
+    try run("service", group)
+    try player.play(["node": .string(away), "status": "disconnected", "wait": 60])
+    group[member: "Count"] = 1
+    try run("service", group)
+    #expect(versions == [away == "A" ? "B1" : "A1"])
+  }
+
   @Test func `the secrets directory takes memory`() throws {
     player.cluster.settings.allowsMemoryOversubscription = true
     try run("service", ["Count": 2], resources: ["CPU": 10, "MemoryMB": 1500, "MemoryMaxMB": 2000, "SecretsMB": 1000])

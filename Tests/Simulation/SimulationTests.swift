@@ -32,6 +32,16 @@ import Testing
     #expect(ScenarioResult.run(TaskScenario.self, seed: seed).violations == [])
   }
 
+  @Test func `an end that is relied on before it is on the disk is found`() {
+    let isFound = (1...40).contains { (seed: UInt64) in
+      let scenario = TaskScenario(seed: seed, flaw: nil, skipsSynchronising: true)
+      guard scenario.configuration.contains("outages") else { return false }
+      scenario.play()
+      return !scenario.simulation.checker.violations.isEmpty
+    }
+    #expect(isFound)
+  }
+
   @Test func `the same seed produces the same run`() {
     let runs = (0..<2).map { _ in ScenarioResult.run(ChaosScenario.self, seed: 4711) }
     #expect(runs[0].statistics.events == runs[1].statistics.events)

@@ -37,8 +37,11 @@ extension Simulation {
     }
     var client: ClientMachine?
     if let plan = agent.plan.client, let state = agent.disk.client {
-      client = ClientMachine(
-        configuration: agent.plan.clientConfiguration(plan, state), restoring: state, at: now, effects: &effects)
+      var configuration = agent.plan.clientConfiguration(plan, state)
+      if agent.runner != nil {
+        configuration.node.attributes.append(NodeAttribute(NodeIDTaken.bootAttribute, "boot \(agent.reboots)"))
+      }
+      client = ClientMachine(configuration: configuration, restoring: state, at: now, effects: &effects)
       let records = agent.disk.allocations.sorted { $0.key < $1.key }.map(\.value)
       client?.restore(allocations: records, traces: agent.runner?.traces ?? [], at: moment(agent), effects: &effects)
       client?.setDrivers([NodeDriver("raw_exec")], at: now, effects: &effects)
@@ -76,7 +79,7 @@ extension Simulation {
     if death == .kill { statistics.kills += 1 } else { statistics.powerCuts += 1 }
     statistics.writesLost += agent.disk.crash(power: death == .power, random: &random)
     agent.isWithoutPower = death == .power
-    if death == .power { agent.tasks = [] }
+    if death == .power { (agent.tasks, agent.reboots) = ([], agent.reboots + 1) }
     agent.runner?.agentDied(power: death == .power)
     end(agent, endOf: death == .kill ? (random.chance(0.5) ? .finished : .reset) : nil)
   }

@@ -11,6 +11,7 @@ extension Simulation {
       if !agent.tasks.insert(task.id).inserted { checker.violation("\(agent.plan.name) starts \(task.id) twice") }
       (id, report) = (task.id, .started)
     case .hook(let task, .render(let work)): (id, report) = (task, .hook(.rendered(work.carryOut())))
+    case .hook(let task, .synchronise): (id, report) = (task, .hook(.synchronised))
     case .hook: return
     case .recover(let task): (id, report) = (task.id, agent.tasks.contains(task.id) ? .recovered : .lost)
     case .stop(let task, _, _):

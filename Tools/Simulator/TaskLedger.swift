@@ -48,6 +48,11 @@ final class TaskLedger {
     if TaskRole(rawValue: id.task)?.finishes == true { finished.insert(id) }
   }
 
+  /// A power cut has taken the record of its exit. It may run again, unless the servers have heard of the end.
+  func lostEnd(of id: TaskID) {
+    if simulation.leaderState?.allocation(id.allocation)?.taskStates()[id.task]?.state != .dead { finished.remove(id) }
+  }
+
   func allowRestart(of id: AllocationID) { restarted.insert(id) }
 
   func wasStopped(_ id: TaskID, since: Instant) -> Bool { lastStops[id].map { $0 >= since } ?? false }

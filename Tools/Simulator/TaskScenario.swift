@@ -27,7 +27,7 @@ public final class TaskScenario: Scenario {
 
   public convenience init(seed: UInt64) { self.init(seed: seed, flaw: nil) }
 
-  package init(seed: UInt64, flaw: PlantedFlaw?) {
+  package init(seed: UInt64, flaw: PlantedFlaw?, skipsSynchronising: Bool = false) {
     let simulation = Simulation(seed: seed)
     self.simulation = simulation
     let servers = (0..<(simulation.random.chance(0.7) ? 1 : 3)).map { AgentPlan.host($0) }
@@ -48,6 +48,7 @@ public final class TaskScenario: Scenario {
       let agent = simulation.add(AgentPlan(name: "client-\(number)", host: AgentPlan.host(20 + number), client: plan))
       agent.runner = VirtualRunner(agent, ledger, in: simulation)
       agent.runner?.forgetsExits = flaw == .exitForgotten
+      agent.runner?.skipsSynchronising = skipsSynchronising
       return agent
     }
     callers = JobCallers(ledger, in: simulation)
@@ -110,6 +111,15 @@ public final class TaskScenario: Scenario {
     isFaulty = true
     ledger.protectsBystanders = !hasOutages && faults.deaths == 0
     for agent in clients { agent.runner?.faults = faults }
+    for agent in clients where hasOutages {
+      // The worst moment for a power cut, which chance alone would hardly find.
+      agent.runner?.exited = { [unowned self, unowned agent] in
+        guard simulation.random.chance(0.15) else { return }
+        simulation.after(simulation.random.interval(.zero, .milliseconds(600))) { [self] in
+          if isFaulty { strike(agent, .power, for: .seconds(3)) }
+        }
+      }
+    }
     simulation.diesBeforeEffect = { [unowned self] agent in
       guard isFaulty, simulation.random.chance(faults.deaths) else { return false }
       strike(agent, .kill, for: .seconds(2))

@@ -38,6 +38,8 @@ public final class VirtualAgent {
   public internal(set) var responses: [VirtualRequest: HTTPResponse] = [:]
 
   let disk = VirtualDisk()
+  /// How often its machine has lost power.
+  var reboots = 0
   /// The tasks that run on its machine. They outlive the agent, but not a power cut.
   var tasks: Set<TaskID> = []
   /// Carries out starts and stops, with faults; nil: they always succeed.

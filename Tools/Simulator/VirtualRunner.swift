@@ -56,6 +56,7 @@ final class VirtualRunner {
     var ignoresSignals = false
     var isStopping = false
     var exit: TaskExit?
+    var endedAt = Instant.start
     /// The life of the agent that waits for its exit.
     var watcher: Int?
 
@@ -74,6 +75,10 @@ final class VirtualRunner {
   }
   /// A planted flaw: the record of an exit is removed before the agent has stored it.
   var forgetsExits = false
+  /// Another: the end of a task is acted on before it has reached the disk.
+  var skipsSynchronising = false
+  /// Called when a task has exited by itself.
+  var exited: () -> Void = {}
   private unowned let simulation: Simulation
   private unowned let agent: VirtualAgent
   private let ledger: TaskLedger
@@ -81,6 +86,8 @@ final class VirtualRunner {
   private var processes: [TaskID: Process] = [:]
   private var unwritten: [AllocationID: [UInt8]] = [:]
   private var damaged: Set<AllocationID> = []
+  /// What a power cut would leave of the records that were written in the last second.
+  private var unsynchronised: [AllocationID: [UInt8]?] = [:]
 
   /// The allocations that have left something on the machine.
   var traces: Set<AllocationID> { Set(processes.keys.map(\.allocation)).union(agent.disk.allocations.keys) }
@@ -95,7 +102,14 @@ final class VirtualRunner {
     case .start(let task): start(task)
     case .recover(let task): recover(task)
     case .stop(let id, _, let limit): stop(id, within: limit)
+    case .hook(let id, .synchronise):
+      simulation.after(pause(upTo: .milliseconds(30))) { [self, life = agent.life] in
+        guard agent.isRunning, agent.life == life else { return }
+        if !skipsSynchronising { unsynchronised = [:] }
+        report(id, .hook(.synchronised))
+      }
     case .removeDirectory(let allocation):
+      unsynchronised[allocation] = nil
       // The tasks of an allocation without a record are searched for and killed.
       if damaged.contains(allocation) { agent.tasks = agent.tasks.filter { $0.allocation != allocation } }
       if let id = agent.tasks.filter({ $0.allocation == allocation }).min() {
@@ -108,6 +122,8 @@ final class VirtualRunner {
   }
 
   func store(_ id: AllocationID, _ record: [UInt8]?) {
+    if unsynchronised.isEmpty { simulation.after(.seconds(1)) { [self] in unsynchronised = [:] } }
+    if record != nil, unsynchronised[id] == nil { unsynchronised[id] = .some(agent.disk.allocations[id]) }
     unwritten[id] = isDiskFull ? record : nil
     guard unwritten[id] != nil else { return agent.disk.allocations[id] = record }
     guard agent.disk.allocations[id] != nil else { return }
@@ -115,10 +131,19 @@ final class VirtualRunner {
     damaged.insert(id)
   }
 
-  /// Starts that had not spawned anything are gone with the agent, and all processes with the power.
+  /// Starts that had not spawned anything are gone with the agent. All processes are gone with the power, and so is
+  /// what was written in the last second.
   func agentDied(power: Bool) {
     unwritten = [:]
     processes = processes.filter { $0.value.isSpawned && ($0.value.exit != nil || !power) }
+    guard power else { return }
+    for (id, record) in unsynchronised { agent.disk.allocations[id] = record }
+    damaged.formUnion(unsynchronised.filter { $0.value == nil }.keys)
+    unsynchronised = [:]
+    for (id, process) in processes where process.endedAt + .seconds(1) > simulation.now {
+      processes[id] = nil
+      ledger.lostEnd(of: id)
+    }
   }
 
   /// Cuts one record short. Precondition: the agent is not running.
@@ -212,10 +237,11 @@ final class VirtualRunner {
   private func end(_ process: Process, _ exit: TaskExit, after delay: Interval) {
     simulation.after(delay) { [self] in
       guard processes[process.id] === process, process.exit == nil else { return }
-      process.exit = exit
+      (process.exit, process.endedAt) = (exit, simulation.now)
       agent.tasks.remove(process.id)
       simulation.note("\(process.id) exits with \(exit.code)")
       if exit.code == 0, !process.isStopping { ledger.succeeded(process.id) }
+      if !process.isStopping { exited() }
       guard agent.isRunning, process.watcher == agent.life else { return }
       if forgetsExits { processes[process.id] = nil }
       report(process.id, .exited(exit))

@@ -64,6 +64,7 @@ final class HookRunner {
     case .cancelRendering: renderer.cancel(id)
     case .runScript(let script): run(script, for: id, in: task)
     case .keepLogs: removal.keepLogs(of: id)
+    case .synchronise: preconditionFailure("the records belong to TaskRunner")
     case .measureDisk:
       var facts = statvfs()
       guard unsafe statvfs(settings.allocations, &facts) == 0 else { return }

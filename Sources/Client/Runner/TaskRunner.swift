@@ -183,6 +183,7 @@ public final class TaskRunner {
       let notify = { [report] (answer: ConsulReader.Answer) in report(id, .hook(.readFromConsul(query, answer))) }
       guard let consul else { return notify(.failure(TaskFailure(.setup, "no Consul address is configured"))) }
       consul.reader.follow(query.name, for: .init(task: id, query: "\(query)"), notify: notify)
+    case .hook(let id, .synchronise): records.synchronise { [report] in report(id, .hook(.synchronised)) }
     case .hook(let id, let hook): hooks.perform(hook, for: id, in: tasks[id])
     case .moveData(let from, let to, let names):
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)

@@ -111,8 +111,9 @@ DELIBERATE = {
     "a version whose deployment fails does not replace what still runs": lambda case:
         case.has_crashed and case.job.type == "service" and having(case.ours, "^deploy.* failed")
         and having(case.only_ours, "^alloc.* run running") and not having(case.only_theirs, "^alloc.* run running"),
-    "the timer of a disconnection that is over does not keep a job pending": lambda case:
-        case.has("disconnect") and "thaw" in case.verbs and having(case.only_theirs, "^jobs: .* pending")
+    "the timer of a disconnection that is over, or of a stopped job, does not keep it pending": lambda case:
+        case.has("disconnect") and ("thaw" in case.verbs or having(case.only_ours, "^jobs: .* dead stopped"))
+        and having(case.only_theirs, "^jobs: .* pending")
         and all(row.startswith("jobs") for row in anywhere(case.theirs) - anywhere(case.ours)),
     "no two allocations of a service share an index": lambda case:
         case.job.type == "service" and not having(case.theirs, "canary$|^alloc.* unknown")
@@ -121,6 +122,17 @@ DELIBERATE = {
     "a canary whose node disconnects is lost": lambda case:
         case.verbs[-1] == "freeze" and case.has("canary") and having(case.only_ours, "^alloc.* lost")
         and case.differs_only_in("^alloc.* (unknown|lost)|^services"),
+    "how many allocations are rescheduled before their deployment fails is a race": lambda case:
+        case.job.type == "service" and case.has("reschedules") and case.actions[-1] == ("run", "crashes")
+        and case.differs_only_in("^(allocations|tasks): .* failed|^tasks: .* other dead|^runs"),
+    "a promoted canary keeps running": lambda case:
+        (case.verbs[-1] == "promote" or case.has("canary") == "auto") and case.has_crashed
+        and having(case.only_theirs, "^alloc.* complete")
+        and not anywhere(case.ours) - anywhere(case.theirs),
+    "scaling down counts disconnected allocations and their replacements": lambda case:
+        case.is_frozen and case.has("disconnect") and case.verbs[-1] == "scale"
+        and having(case.ours, "^alloc.* v. unknown")
+        and sum(having(case.ours, "^alloc.* run running").values()) == case.actions[-1][1],
     "scaling to the present count makes no version": is_scaled_to_its_count,
 }
 

@@ -60,11 +60,12 @@ extension AllocationMachine {
     tasks[index].note("Failed Restoring Task", "failed to restore task; " + plan, at: now)
   }
 
-  private var needsServers: Bool { group.disconnect?.stopOnClientAfter != nil }
+  /// Work that runs to completion may have completed unrecorded, or have been given to another node by now.
+  private var needsServers: Bool { job.type.ends || group.disconnect?.stopOnClientAfter != nil }
 
-  /// The tasks of system jobs belong on every node, so they need not wait, unless they may have completed.
+  /// The tasks of system jobs belong on every node, so they need not wait.
   func mayResume(_ context: Context) -> Bool {
-    context.hasServerAnswered || (!needsServers && ((job.type.runsEverywhere && !job.type.ends) || resumesAt == nil))
+    context.hasServerAnswered || (!needsServers && (job.type.runsEverywhere || resumesAt == nil))
   }
 
   /// `alloc restart -all-tasks`

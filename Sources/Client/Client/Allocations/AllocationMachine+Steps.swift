@@ -11,10 +11,12 @@ extension AllocationMachine {
       logEvents(to: &effects.log)
     }
     isPostponed = false
+    isAwaitingServers = hasRebooted && job.type.ends && !context.hasServerAnswered
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
     defineServices(context.host)
     abandonedAt = group.disconnect?.stopOnClientAfter.map { max(context.lastContact + $0, context.nextContact) }
     rules = context.host.rules
+    if bootID.isEmpty { bootID = context.host.bootID }
     if let due = resumesAt, now.instant >= due { resumesAt = nil }
     var before: [TaskRun.Phase]
     // A task that dies can stop others, or unblock a later one.
@@ -145,7 +147,7 @@ extension AllocationMachine {
   private mutating func startTasks(
     _ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
   ) {
-    guard context.isUnblocked || tasks.contains(where: { $0.phase != .waiting }) else { return }
+    guard !isAwaitingServers, context.isUnblocked || tasks.contains(where: { $0.phase != .waiting }) else { return }
     guard !isStartingOver, ending != nil || prepareDisk(context, at: now, into: &out) else { return }
     var turns: [TaskRun.Kind: Bool] = [:]
     for index in tasks.indices where tasks[index].stop == nil && (ending == nil || tasks[index].kind == .poststop) {

@@ -65,6 +65,8 @@ struct AllocationMachine: Sendable {
   /// The boot during which its tasks were started or recovered.
   var bootID = ""
   var hasRebooted = false
+  /// Batch work after a reboot: a power cut may have taken a whole run out of its record, so nothing starts yet.
+  var isAwaitingServers = false
   /// Its record was gone, and the drivers have not been asked for its tasks yet.
   var isAdopted = false
   /// When lost tasks restart even if no server has answered.
@@ -139,7 +141,7 @@ struct AllocationMachine: Sendable {
   var deadline: Instant? {
     guard !hasEnded else { return nil }
     var due = tasks.reduce(earliest(services.deadline, templateDeadline)) {
-      earliest($0, $1.deadline(mayStart: ending == nil || $1.kind == .poststop))
+      earliest($0, $1.deadline(mayStart: !isAwaitingServers && (ending == nil || $1.kind == .poststop)))
     }
     due = earliest(due, earliest(turn.deadline, resumesAt))
     if let ending, !ending.hasBegun { due = earliest(due, ending.deadline) }

@@ -35,7 +35,7 @@ extension AllocationTable {
   var garbage: [(end: WallTime, id: AllocationID)] {
     let awaited = Set(
       machines.values.filter { $0.disk != .done && !$0.hasEnded }.compactMap(\.allocation.previousAllocation)
-    ).union(restored.unconfirmed)
+    ).union(restored.unconfirmed).union(machines.keys.filter(isSynchronising))
     return machines.values.filter { $0.hasEnded && !unreported.contains($0.id) && !awaited.contains($0.id) }
       .map { (end: $0.tasks.map(\.state.finishedAt.wall).max() ?? $0.allocation.createTime, id: $0.id) }
       .sorted { ($0.end, $0.id) < ($1.end, $1.id) }

@@ -30,6 +30,10 @@ struct AllocationTable: Sendable {
   /// Changes not yet reported to the servers.
   private(set) var unreported: Set<AllocationID> = []
 
+  /// Allocations in which a task has just ended for good. Until that is on the disk they take no step and are not
+  /// reported, or a power cut could make the task run again after something has relied on its end.
+  private var synchronising: [AllocationID: (isWanted: Bool, pending: Int)] = [:]
+
   /// Garbage-collected allocations, with their index at the time. Their logs can still be read.
   var collected: [AllocationID: (index: UInt64, namespace: String)] = [:]
   /// The next garbage collection; nil while no allocation is terminal.
@@ -145,7 +149,16 @@ struct AllocationTable: Sendable {
     if case .hook(.diskMeasured(let bytes, let inodes)) = report {
       isDiskFull = bytes > host.rules.gcDiskPercent || inodes > host.rules.gcInodePercent
     }
-    machines[task.allocation]?.handle(report, of: task.task, at: now, &effects)
+    let id = task.allocation
+    if report == .hook(.synchronised) {
+      synchronising[id]?.pending -= 1
+      guard let state = synchronising[id], state == (false, 0) else { return }
+      machines[id]?.isChanged = true
+      return synchronising[id] = nil
+    }
+    let ended = machines[id]?.tasks.count(where: \.isDead)
+    machines[id]?.handle(report, of: task.task, at: now, &effects)
+    if machines[id]?.tasks.count(where: \.isDead) != ended { synchronising[id, default: (true, 0)].isWanted = true }
   }
 
   mutating func change<Result>(_ id: AllocationID, _ body: (inout AllocationMachine) -> Result) -> Result? {
@@ -160,6 +173,13 @@ struct AllocationTable: Sendable {
     var checks = runningChecks
     for id in takeOrder() {
       guard var machine = machines[id] else { continue }
+      if let (isWanted, pending) = synchronising[id] {
+        if isWanted {
+          synchronising[id] = (false, pending + 1)
+          outputs += [.store(id, machine.encoded()), .task(.hook(TaskID(allocation: id, task: ""), .synchronise))]
+        }
+        continue
+      }
       // Moved out, so that changing it copies nothing.
       machines[id] = nil
       var directives: [TaskDirective] = []
@@ -188,7 +208,9 @@ struct AllocationTable: Sendable {
       outputs += directives.map { .task($0) }
       machines[id] = machine
     }
-    settlesAt = machines.values.contains { $0.isPostponed && !restored.holdsBack($0) } ? now.instant : nil
+    settlesAt =
+      machines.values.contains { $0.isPostponed && !restored.holdsBack($0) && !isSynchronising($0.id) }
+      ? now.instant : nil
     return outputs + collectGarbage(at: now)
   }
 
@@ -248,9 +270,11 @@ struct AllocationTable: Sendable {
 
   var deadline: Instant? {
     machines.values.reduce(earliest(collectsAt, settlesAt)) {
-      earliest($0, restored.holdsBack($1) ? restored.waitsUntil : $1.deadline)
+      isSynchronising($1.id) ? $0 : earliest($0, restored.holdsBack($1) ? restored.waitsUntil : $1.deadline)
     }
   }
+
+  func isSynchronising(_ id: AllocationID) -> Bool { synchronising[id] != nil }
 
   // MARK: Reports
 
@@ -260,7 +284,9 @@ struct AllocationTable: Sendable {
   mutating func applyReports(maximum: Int) -> [AllocationReport] {
     let ids = unreported.sorted().prefix(maximum)
     unreported.subtract(ids)
-    return ids.compactMap { machines[$0]?.report(nodeID: host.nodeID) ?? refused[$0]?.report }
+    return ids.filter { !isSynchronising($0) }.compactMap {
+      machines[$0]?.report(nodeID: host.nodeID) ?? refused[$0]?.report
+    }
   }
 
   /// The reports were not delivered. They are resent with any later changes.

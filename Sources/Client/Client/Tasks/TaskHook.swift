@@ -26,6 +26,8 @@ public enum TaskHook: Hashable, Sendable {
   case keepLogs
   /// `.diskMeasured`
   case measureDisk
+  /// Waits until the record of the allocation would survive a power cut: `.synchronised`.
+  case synchronise
 }
 
 /// The result of a `TaskHook`. A `failure` is nil on success.
@@ -39,6 +41,7 @@ public enum HookOutcome: Hashable, Sendable {
   case scriptEnded(ChangeScript, Result<Int, TaskFailure>)
   /// How full the allocations' file system is.
   case diskMeasured(bytesPercent: Double, inodesPercent: Double)
+  case synchronised
 }
 
 /// An `artifact` block with its variables replaced.

@@ -13,7 +13,7 @@ import Workload
 /// A record that cannot be brought up to date is emptied, which needs no room. The servers may hear of an end that it
 /// lacks, so the next agent must ask them before it starts a task.
 ///
-/// The loop does not wait for the disk: files are synchronised within a second, on another thread.
+/// The loop does not wait for the disk: files are synchronised on another thread, within a second or on request.
 public final class AllocationRecords {
   /// Receives a sentence when an allocation cannot be saved.
   var warn: (String) -> Void = { _ in }
@@ -24,6 +24,8 @@ public final class AllocationRecords {
   private var unsynchronised: Set<AllocationID> = []
   private var timer: DelayedCall?
   private var isSynchronising = false
+  /// Those who wait for the next synchronisation.
+  private var waiting: [() -> Void] = []
 
   private static let mark = Array("nomadd:1".utf8)
   private static let trailerBytes = 16
@@ -75,15 +77,25 @@ public final class AllocationRecords {
   func close() {
     for (id, entry) in unwritten { store(id, entry.record) }
     timer?.cancel()
-    (timer, unwritten, unsynchronised) = (nil, [:], [])
+    (timer, unwritten, unsynchronised, waiting) = (nil, [:], [], [])
+  }
+
+  /// Calls `completion` when all that was stored so far has reached the disk. Requests share one wait for it.
+  func synchronise(_ completion: @escaping () -> Void) {
+    waiting.append(completion)
+    flush()
   }
 
   private func catchUp() {
     timer = nil
     for (id, entry) in unwritten { store(id, entry.record) }
-    guard !isSynchronising, !unsynchronised.isEmpty else { return }
-    let paths = unsynchronised.map { "\(directory)/\($0)" } + [directory]
-    (isSynchronising, unsynchronised) = (true, [])
+    flush()
+  }
+
+  private func flush() {
+    guard !isSynchronising, !unsynchronised.isEmpty || !waiting.isEmpty else { return }
+    let (paths, completions) = (unsynchronised.map { "\(directory)/\($0)" } + [directory], waiting)
+    (isSynchronising, unsynchronised, waiting) = (true, [], [])
     loop.submitWork {
       for path in paths {
         let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
@@ -92,8 +104,10 @@ public final class AllocationRecords {
         Glibc.close(descriptor)
       }
     } completion: { [weak self] _ in
-      self?.isSynchronising = false
-      if self?.timer == nil { self?.catchUp() }
+      guard let self else { return }
+      isSynchronising = false
+      for completion in completions { completion() }
+      if timer == nil || !waiting.isEmpty { flush() }
     }
   }
 

@@ -56,14 +56,6 @@ struct GroupReconciler {
       default: false
       }
     }
-    /// It can be neither updated nor replaced until its node returns or is given up.
-    var isOutOfReach: Bool {
-      switch state {
-      case .disconnecting, .disconnected:
-        allocation.group?.disconnect?.replaces != true || allocation.group?.reschedulePolicy?.isEnabled != true
-      default: false
-      }
-    }
   }
 
   private var holders: [Holder] = []
@@ -91,7 +83,7 @@ struct GroupReconciler {
       let older = versions.filter { $0.createIndex == job.createIndex && $0.version < job.version }
       fallback = older.max { $0.version < $1.version }.map { updatesInPlace($0) ? job : $0 }
     }
-    wantedTotal = group.count - holders.count { classifier.runsCurrentVersion($0.allocation) || $0.isOutOfReach }
+    wantedTotal = group.count - holders.count { classifier.runsCurrentVersion($0.allocation) || isOutOfReach($0) }
     let changed = reconcileHolders(mayStay)
     replace(changed, missing: max(0, group.count - holders.count))
     deduplicateNames()
@@ -107,7 +99,7 @@ struct GroupReconciler {
     guard let deployment = classifier.deployment else {
       return canaryCount > 0
         && holders.contains {
-          !classifier.runsCurrentVersion($0.allocation) && !$0.isOutOfReach && needsReplacement($0.allocation, mayStay)
+          !classifier.runsCurrentVersion($0.allocation) && !isOutOfReach($0) && needsReplacement($0.allocation, mayStay)
         }
     }
     if deployment.status == .successful { return false }
@@ -122,6 +114,23 @@ struct GroupReconciler {
   /// Whether only a new allocation can run the new version.
   private func needsReplacement(_ allocation: Allocation, _ mayStay: (Allocation) -> Bool) -> Bool {
     allocation.isTerminal || classifier.changes.change(of: allocation) == .replacement || !mayStay(allocation)
+  }
+
+  /// It can be neither updated nor replaced until its node returns or is given up.
+  private func isOutOfReach(_ holder: Holder) -> Bool {
+    switch holder.state {
+    case .disconnected where givesWay(holder.allocation): return false
+    case .disconnecting, .disconnected:
+      let group = holder.allocation.group
+      return group?.disconnect?.replaces != true || group?.reschedulePolicy?.isEnabled != true
+    default: return false
+    }
+  }
+
+  /// Whether a disconnected allocation is replaced because of the new version, which needs no reschedule attempt.
+  private func givesWay(_ allocation: Allocation) -> Bool {
+    allocation.group?.disconnect?.replaces == true && !classifier.runsCurrentVersion(allocation)
+      && classifier.changes.change(of: allocation) == .replacement
   }
 
   // MARK: Existing allocations
@@ -253,7 +262,7 @@ struct GroupReconciler {
 
   /// The order for scaling down; within each, the highest indexes go first. A duplicate's name is held by another.
   private enum KeepPriority: CaseIterable {
-    case leavingDuplicate, leavingOutdated, leaving, duplicate, staying
+    case leavingDuplicate, leavingOutdated, leaving, duplicate, disconnected, staying
   }
 
   private func keepPriorities() -> [KeepPriority] {
@@ -261,7 +270,9 @@ struct GroupReconciler {
     let owners = Dictionary(staying) { first, _ in first }
     return holders.map { holder in
       let owner = owners[holder.allocation.name]
-      guard holder.isLeaving else { return owner == holder.allocation.id ? .staying : .duplicate }
+      guard holder.isLeaving else {
+        return owner != holder.allocation.id ? .duplicate : holder.isDisconnected ? .disconnected : .staying
+      }
       if owner != nil { return .leavingDuplicate }
       return classifier.runsCurrentVersion(holder.allocation) ? .leaving : .leavingOutdated
     }
@@ -333,7 +344,9 @@ struct GroupReconciler {
         actions.append((allocation, .lose(followUp: time)))
         updates.stop += 1
       case .disconnecting: disconnect(allocation)
-      case .disconnected(let since): reconcileDisconnected(allocation, since: since)
+      case .disconnected(let since):
+        if rescheduleDisconnected(allocation, since: since) { break }
+        if givesWay(allocation) { changed.append(allocation) } else { updates.ignore += 1 }
       case .rescheduleNow where isOutdated(allocation), .rescheduleLater where isOutdated(allocation):
         // The new version may fix the failure.
         changed.append(allocation)
@@ -376,18 +389,17 @@ struct GroupReconciler {
     actions.append((allocation, .disconnect(until: classifier.now + strategy.lostAfter, replacement: attempt?.due)))
   }
 
-  private mutating func reconcileDisconnected(_ allocation: Allocation, since: WallTime) {
+  /// False unless an attempt is due.
+  private mutating func rescheduleDisconnected(_ allocation: Allocation, since: WallTime) -> Bool {
     let policy = allocation.group?.reschedulePolicy.map(RescheduleRules.init)
     guard isReplacedWhileDisconnected(allocation), let attempt = policy?.next(after: allocation, at: since),
       attempt.due <= classifier.now + AllocationClassifier.rescheduleWindow
-    else {
-      updates.ignore += 1
-      return
-    }
+    else { return false }
     updates.place += 1
     request(
       after: allocation, .runsAlongside,
       tracker: policy?.tracker(after: allocation, at: classifier.now, delay: attempt.delay))
+    return true
   }
 
   private mutating func request(
