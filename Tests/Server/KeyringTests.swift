@@ -22,7 +22,7 @@ import Workload
   @Test func `a task that does not use its identity needs no key and no signature`() throws {
     try server.addNode()
     try server.run()
-    #expect(server.allocation?.hasIdentities == false && server.state.rootKeys.isEmpty)
+    #expect(server.allocation?.signingKeyID == "" && server.state.rootKeys.isEmpty)
   }
 
   @Test(arguments: ["1.3.14", "1.4.0", "2.0.5"], [false, true])
@@ -30,7 +30,7 @@ import Workload
     try server.run()
     try server.addNode(isOurs: isOurs, attributes: ["nomad.version": .string(version), "nomad.revision": "fc19e70"])
     server.pass(.seconds(2))
-    #expect(server.allocation?.hasIdentities == (!isOurs && version != "1.3.14"))
+    #expect(server.allocation?.awaitsSignatures == (!isOurs && version != "1.3.14"))
     #expect(server.allocation?.signingKeyID == server.state.activeRootKey?.key ?? "")
   }
 
@@ -39,7 +39,7 @@ import Workload
   {
     try server.addNode(isOurs: isOurs)
     try server.run(task: ["Templates": [["EmbeddedTmpl": "x", "DestPath": "local/x"]]])
-    #expect(server.allocation?.hasIdentities == true)
+    #expect(server.allocation?.awaitsSignatures == true)
   }
 
   @Test func `only an allocation's node gets its identities`() throws {
@@ -61,6 +61,45 @@ import Workload
     #expect(reply["Rejections"]?.array?.first?["Reason"] == "identity not found")
     #expect(
       try server.refusal(.allocationSignIdentities, ["Identities": wanted, "AuthToken": token]) == "Permission denied")
+  }
+
+  @Test func `a default identity is not stored, and is the same at every fetch, also after a rotation`() throws {
+    try server.addNode(isOurs: true)
+    let id = try server.run(task: ["Identity": ["Env": true]])
+    func fetch() throws -> JSONValue? {
+      let request: JSONObject = ["AllocIDs": [id], "AuthToken": LoneServer.secret]
+      return try server.call(.allocationGetAllocations, request)["Allocs"]?.array?.first?["SignedIdentities"]?["t"]
+    }
+    let (first, key) = (try fetch(), JSONValue.string(try #require(server.state.activeRootKey).key))
+    #expect(try claims(first)["nomad_allocation_id"] == id && server.allocation?.hasIdentities == false)
+    server.pass(.seconds(3))
+    _ = try server.call(.keyringRotate, [:])
+    #expect(try fetch() == first)
+    #expect(try server.refusal(.keyringDelete, ["KeyID": key]).contains("in use"))
+
+    _ = try server.call(.keyringDelete, ["KeyID": key, "Force": true])
+    #expect(try fetch() != first && claims(fetch())["nomad_allocation_id"] == id)
+  }
+
+  @Test func `identities are stored while the region has a server that cannot sign them later`() throws {
+    let server = try LoneServer { $0.region.deviations.isNomad = true }
+    try server.addNode(isOurs: true)
+    try server.run(task: ["Identity": ["Env": true]])
+    #expect(WebToken(server.allocation?.identity(of: "t") ?? "")?.verified(in: server.state) != nil)
+  }
+
+  @Test func `a node cannot fill the queue of deliveries`() throws {
+    var (queue, allocation) = (DeliveryQueue(), Allocation())
+    allocation.signingKeyID = "key"
+    func add(for node: UInt64) throws {
+      allocation.nodeID = RecordID(high: node, low: 0)
+      try queue.add(Delivery(allocations: [allocation], meta: QueryMeta(), caller: .local(LocalCallID(number: 1))))
+    }
+    for _ in 0..<4 { try add(for: 1) }
+    #expect(throws: RequestError.self) { try add(for: 1) }
+    try add(for: 2)
+    #expect(queue.takeBatch().count == 5)
+    try add(for: 1)
   }
 
   @Test func `a node's identity is renewed, a forged one is not, and a foreign one is replaced`() throws {

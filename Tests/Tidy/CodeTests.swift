@@ -10,7 +10,8 @@ import Testing
     "/Reactor/", "/Durable/", "/Runner/", "/Crypto/", "/Logging/", "/HTTP/", "/Patterns/", "/Daemon/", "/nomad/",
     "/nomad-bench/", "/Harness/", "Base/RawBytes.swift", "MessagePack/MessagePackWriter.swift",
     "Flags/StandardError.swift", "Archive/Gzip.swift", "Configuration/DiskFiles.swift", "JobFile/Values/Number.swift",
-    "JobFile/Functions/Secrets.swift", "JobFile/Functions/YAMLEvents.swift", "Dashboard/PageFiles.swift",
+    "JobFile/Functions/Secrets.swift", "JobFile/Functions/YAMLEvents.swift", "Allocations/Shared.swift",
+    "Dashboard/PageFiles.swift",
   ]
 
   @Test func `nothing in Sources traps on purpose`() {

@@ -15,8 +15,9 @@ import Wire
 /// machines may propose entries through `raft`.
 public struct RegionMachine {
   /// Announced in the gossip tag `nomadd`. Members without it are Nomad servers and get none of our extensions.
-  /// Raise it when the bytes of a snapshot change: only servers of one version compare their states.
-  public static let protocolVersion = 2
+  /// Raise it when the bytes of a snapshot change: only servers of one version compare their states. From 3 on,
+  /// a server signs the default identities of tasks when their client fetches them.
+  public static let protocolVersion = 3
 
   public let configuration: RegionConfiguration
   /// The owner sets it before passing anything to the machine.

@@ -9,6 +9,7 @@ import Workload
 public struct SnapshotDecoder: Sendable {
   private var state = StateStore()
   private var pending: [UInt8] = []
+  private var sharing = SnapshotSharing()
   private var sawHeader = false
   /// The snapshot's log index.
   private let index: UInt64
@@ -37,7 +38,7 @@ public struct SnapshotDecoder: Sendable {
 
   /// Forgets the records so far, and returns how many of them were unreadable.
   fileprivate mutating func discardRecords() -> Int {
-    defer { state = StateStore() }
+    defer { (state, sharing) = (StateStore(), SnapshotSharing()) }
     return state.unreadableCount
   }
 
@@ -46,6 +47,7 @@ public struct SnapshotDecoder: Sendable {
     let hasType = sawHeader
     let valueStart = hasType ? start + 1 : start
     guard valueStart < pending.count else { return nil }
+    if hasType, pending[start] == SnapshotRecord.allocation, let end = restoreAllocation(at: valueStart) { return end }
     var reader = MessagePackReader(pending.bytes, at: valueStart)
     do throws(WireError) {
       try reader.skip()
@@ -66,6 +68,15 @@ public struct SnapshotDecoder: Sendable {
       sawHeader = true
     }
     return end
+  }
+
+  /// Nearly all bytes are allocations, so they are read in one pass. Nil if this one is incomplete or invalid.
+  private mutating func restoreAllocation(at start: Int) -> Int? {
+    let pending = pending
+    var reader = MessagePackReader(pending.bytes, at: start)
+    guard let allocation = try? Allocation(&reader) else { return nil }
+    state.work.store(sharing.sharing(allocation))
+    return reader.offset
   }
 
   private static func read<Value: WireValue>(_ type: Value.Type, _ bytes: [UInt8]) throws(SnapshotError) -> Value {
@@ -90,7 +101,7 @@ public struct SnapshotDecoder: Sendable {
     case SnapshotRecord.scheduler: state.scheduler = try Self.read(SchedulerConfiguration.self, record.encoded)
     case SnapshotRecord.cluster: state.cluster = try Self.read(ClusterMetadata.self, record.encoded)
     default:
-      if try SnapshotError.decoding({ () throws(WireError) in try state.work.restore(record) }) { return }
+      if try SnapshotError.decoding({ () throws(WireError) in try state.work.restore(record, &sharing) }) { return }
       if try SnapshotError.decoding({ () throws(WireError) in try state.restoreCatalog(record) }) { return }
       if try SnapshotError.decoding({ () throws(WireError) in try state.access.restore(record) }) { return }
       state.foreignRecords.append(record)

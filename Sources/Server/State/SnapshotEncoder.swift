@@ -160,16 +160,16 @@ extension WorkTables {
   }
 
   /// Restores a snapshot record. Returns false for other record types.
-  mutating func restore(_ record: SnapshotRecord) throws(WireError) -> Bool {
+  mutating func restore(_ record: SnapshotRecord, _ sharing: inout SnapshotSharing) throws(WireError) -> Bool {
     var reader = MessagePackReader(record.encoded.bytes)
     switch record.type {
-    case SnapshotRecord.job: store(try Job(&reader))
+    case SnapshotRecord.job: store(sharing.sharing(try Job(&reader)))
     case SnapshotRecord.evaluation: store(try Evaluation(&reader))
-    case SnapshotRecord.allocation: restore(try Allocation(&reader))
+    case SnapshotRecord.allocation: store(sharing.sharing(try Allocation(&reader)))
     case SnapshotRecord.launch: launches.store(try PeriodicLaunch(&reader))
     case SnapshotRecord.jobSummary: summaries.store(try JobSummary(&reader))
     case SnapshotRecord.jobVersion:
-      let job = try Job(&reader)
+      let job = sharing.sharing(try Job(&reader))
       var history = histories[job.key] ?? JobHistory(job.key)
       history.restore(job)
       histories.store(history)

@@ -179,7 +179,7 @@ extension StateStore {
   // MARK: Allocations
 
   mutating func store(_ new: Allocation, replacing old: Allocation?, _ change: inout Change) {
-    work.store(new)
+    let new = work.store(new)
     if new.clientStatus.hasEnded { removeServices(of: new.id, &change) }
     indexes[TableIndexes.allocations] = change.index
     if let id = new.deploymentID, var deployment = work.deployments[id] {
@@ -234,7 +234,8 @@ extension StateStore {
 
   mutating func applyPlan(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
     var plan = try PlanResult(entry: body)
-    if let key = plan.job?.key { plan.job?.shareSpecification(with: work.jobs[key]) }
+    // Asking the plan's own copy for its key would decode it.
+    if let key = plan.updated.first?.jobKey { plan.job?.shareSpecification(with: work.jobs[key]) }
     if var deployment = plan.deployment, work.jobs[deployment.jobKey] != nil,
       work.deployments[deployment.id]?.status.isFinal != true
     {
@@ -248,6 +249,7 @@ extension StateStore {
       work.store(evaluation)
       change.announce(.evaluation(evaluation))
     }
+    var previous: Allocation?
     for (endings, status) in [(plan.stopped, DesiredStatus.stop), (plan.preempted, .evict)] {
       for ending in endings {
         guard let old = work.allocations[ending.id] else { continue }
@@ -257,16 +259,23 @@ extension StateStore {
           status, text, clientStatus: ending.clientStatus, followUp: ending.followUpEvaluation,
           modifyTime: ending.modifyTime, at: change.index)
         new.preemptedBy = ending.preemptedBy ?? new.preemptedBy
+        if let previous { new.shareStorage(with: previous) }
         store(new, replacing: old, &change)
+        previous = new
       }
     }
-    var previous: Allocation?
+    var wantedJob: JobKey?
     for allocation in plan.updated {
       let old = work.allocations[allocation.id]
       // The job was stopped or deleted while the plan was being computed.
-      if old == nil, work.jobs.read(allocation.jobKey, { $0.isStopped }) ?? true { continue }
+      if old == nil, allocation.jobKey != wantedJob {
+        guard work.jobs[allocation.jobKey]?.isStopped == false else { continue }
+        wantedJob = allocation.jobKey
+      }
       var new = allocation.planned(over: old, job: plan.job, at: change.index)
-      if let previous { new.shareStorage(with: previous) }
+      if previous.map({ new.shareStorage(with: $0) }) != true, allocation.job != nil {
+        _ = ([old?.job] + versions(of: new.jobKey)).contains { new.job?.shareSpecification(with: $0) == true }
+      }
       store(new, replacing: old, &change)
       previous = new
     }

@@ -9,10 +9,19 @@ extension StateStore {
     (work.jobs.count, work.evaluations.count, work.allocations.count, work.deployments.count)
   }
 
-  /// O(`limit`).
+  /// Ended ones count too.
   public func hasMoreAllocations(than limit: Int, of job: JobKey) -> Bool {
-    allocationIDs(of: job, limit: limit + 1).count > limit
+    work.allocationsOfJob.count(in: job) > limit
   }
+
+  /// Whether this root key signs for an allocation that has not ended on its client.
+  public func hasAllocations(signedWith key: String) -> Bool { work.signingKeys.contains(key) }
+  /// Whether an allocation that has not ended on its client has identities that are not stored.
+  public var hasUnsignedAllocations: Bool { work.unsignedCount > 0 }
+  /// Ended ones included.
+  public func allocationCount(on node: NodeID) -> Int { work.allocationsOnNode.count(in: node) }
+  /// Whether the namespace has an allocation that has not ended on its client.
+  public func hasAllocations(inNamespace name: String) -> Bool { work.busyNamespaces.contains(name) }
 
   /// The first `limit` of them. Precondition: `limit` is positive.
   public func allocationIDs(of job: JobKey, limit: Int) -> [AllocationID] {

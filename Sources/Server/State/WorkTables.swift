@@ -57,12 +57,6 @@ struct PeriodicLaunch: TableRecord, Record {
   }
 }
 
-/// How many allocations of a job are not terminal; absent if none.
-private struct LiveCount: TableRecord {
-  var key: JobKey
-  var count: Int
-}
-
 /// Jobs and related records, with their indexes.
 struct WorkTables: Hashable, Sendable {
   private(set) var jobs = Table<Job>()
@@ -78,7 +72,13 @@ struct WorkTables: Hashable, Sendable {
   private(set) var allocationsOfJob = GroupIndex<JobKey, AllocationID>()
   private(set) var allocationsOnNode = GroupIndex<NodeID, AllocationID>()
   private(set) var deploymentsOfJob = GroupIndex<JobKey, DeploymentID>()
-  private var liveCounts = Table<LiveCount>()
+  /// Of the allocations that are not terminal.
+  private var liveJobs = Tally<JobKey>()
+  /// Of the allocations that have not ended on their clients.
+  private(set) var signingKeys = Tally<String>()
+  private(set) var busyNamespaces = Tally<String>()
+  private(set) var unsignedCount = 0
+  private var pool = AllocationPool()
 
   mutating func store(_ job: Job) {
     jobs.store(job)
@@ -104,41 +104,38 @@ struct WorkTables: Hashable, Sendable {
     return evaluation
   }
 
-  /// An allocation never changes its job or its node.
-  mutating func store(_ allocation: Allocation) {
-    let wasLive = allocations.read(allocation.id) { !$0.isTerminal }
-    countLive((allocation.isTerminal ? 0 : 1) - (wasLive == true ? 1 : 0), of: allocation.jobKey)
-    if wasLive == nil {
+  /// Returns the allocation as it is stored, which takes less memory. An allocation never changes its job or its node.
+  @discardableResult
+  mutating func store(_ allocation: Allocation) -> Allocation {
+    var allocation = allocation
+    pool.compact(&allocation)
+    let old = allocations[allocation.id]
+    count(allocation, replacing: old)
+    if old == nil {
       allocationsOfJob.insert(allocation.id, into: allocation.jobKey)
       if let node = allocation.nodeID { allocationsOnNode.insert(allocation.id, into: NodeID(node)) }
     }
     allocations.store(allocation)
+    return allocation
   }
 
-  private mutating func countLive(_ change: Int, of job: JobKey) {
-    guard change != 0 else { return }
-    let count = (liveCounts[job]?.count ?? 0) + change
-    if count == 0 { liveCounts.remove(job) } else { liveCounts.store(LiveCount(key: job, count: count)) }
-  }
-
-  /// A snapshot repeats the job in every allocation. Memory holds it once for each version.
-  mutating func restore(_ allocation: Allocation) {
-    var allocation = allocation
-    let key = allocation.jobKey
-    if allocation.job?.shareSpecification(with: jobs[key]) == false {
-      _ = allocationsOfJob.contains(in: key) { allocation.job?.shareSpecification(with: allocations[$0]?.job) == true }
+  private mutating func count(_ new: Allocation?, replacing old: Allocation?) {
+    func job(_ one: Allocation?) -> JobKey? { one?.isTerminal == false ? one?.jobKey : nil }
+    func key(_ one: Allocation?) -> String? { one?.clientStatus.hasEnded == false ? one?.signingKeyID : nil }
+    func namespace(_ one: Allocation?) -> String? { one?.clientStatus.hasEnded == false ? one?.jobKey.namespace : nil }
+    func unsigned(_ one: Allocation?) -> Int {
+      one?.clientStatus.hasEnded == false && one?.awaitsSignatures == true ? 1 : 0
     }
-    _ = allocationsOfJob.contains(in: key) { id in
-      if let sibling = allocations[id] { allocation.shareStorage(with: sibling) }
-      return true
-    }
-    store(allocation)
+    unsignedCount += unsigned(new) - unsigned(old)
+    liveJobs.note(job(new), replacing: job(old))
+    signingKeys.note(key(new), replacing: key(old))
+    busyNamespaces.note(namespace(new), replacing: namespace(old))
   }
 
   @discardableResult
   mutating func removeAllocation(_ id: AllocationID) -> Allocation? {
     guard let allocation = allocations.remove(id) else { return nil }
-    if !allocation.isTerminal { countLive(-1, of: allocation.jobKey) }
+    count(nil, replacing: allocation)
     allocationsOfJob.remove(id, from: allocation.jobKey)
     if let node = allocation.nodeID { allocationsOnNode.remove(id, from: NodeID(node)) }
     return allocation
@@ -161,7 +158,7 @@ struct WorkTables: Hashable, Sendable {
 
   /// Derives a job's status from the other tables.
   func status(of job: Job) -> JobStatus {
-    if job.type != .system, !job.isParent, liveCounts[job.key] != nil { return .running }
+    if job.type != .system, !job.isParent, liveJobs.contains(job.key) { return .running }
     return JobStatus(
       job, allocations: [Allocation](), evaluations: evaluations(of: job.key), deployments: deployments(of: job.key))
   }

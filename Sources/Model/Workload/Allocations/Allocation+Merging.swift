@@ -16,8 +16,8 @@ extension Allocation {
       return new
     }
     new.createIndex = old.createIndex
-    new.nextAllocation = old.nextAllocation
-    new.encodedTaskStates = old.encodedTaskStates
+    if new.nextAllocation != old.nextAllocation { new.nextAllocation = old.nextAllocation }
+    new.states = old.states
     if new.job == nil { new.job = old.job }
     // The client owns the status, unless it is disconnected.
     if new.clientStatus != .lost, new.clientStatus != .unknown {
@@ -45,8 +45,8 @@ extension Allocation {
   public mutating func take(report: Allocation, at index: UInt64) {
     clientStatus = report.clientStatus
     clientDescription = report.clientDescription
-    encodedTaskStates = report.encodedTaskStates
-    networkStatus = report.networkStatus
+    states = report.states
+    network = report.network
     modifyTime = report.modifyTime
     modifyIndex = index
     guard let reported = report.health, let isHealthy = reported.isHealthy, isHealthy != health?.isHealthy else {

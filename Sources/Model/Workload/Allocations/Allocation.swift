@@ -3,50 +3,57 @@ import Wire
 
 /// One instance of a task group on one node. Nomad's `Allocation`: in plans, snapshots and the replies of `Alloc.*`.
 ///
-/// Fields that servers and clients change are decoded. Those fixed at placement (resources, placement metrics,
-/// identities) stay encoded, and allocations that have the same bytes share them.
+/// A server holds a million of them, so only what differs between the allocations of a plan is stored here. The rest
+/// is in parts that equal allocations share, and what servers never look into stays encoded.
 public struct Allocation: Record, Hashable, Sendable {
+  /// What the allocations of one group have in common when one plan has written them.
+  struct Origin: Hashable, Sendable {
+    static let empty = Shared(Origin())
+
+    var evaluationID: EvaluationID?
+    var deploymentID: DeploymentID?
+    var jobKey = JobKey(id: "")
+    var groupName = ""
+    var signingKeyID = ""
+    /// The resources as Nomad had them before 0.9: by task, their sum, and those of the group.
+    var legacyTasks = Encoded<NameMap<LegacyResources>>()
+    var legacySum = Encoded<LegacyResources>()
+    var legacyShared = Encoded<LegacyResources>()
+    var job: Job?
+  }
+
+  /// What most running allocations lack.
+  struct Extras: Hashable, Sendable {
+    static let empty = Shared(Extras())
+
+    var desiredDescription = ""
+    var statusChanges: [StatusChange] = []
+    var previousAllocation: AllocationID?
+    var nextAllocation: AllocationID?
+    var rescheduleTracker: RescheduleTracker?
+    var followUpEvaluation: EvaluationID?
+    var preemptedAllocations: [AllocationID] = []
+    var preemptedBy: AllocationID?
+    var identities = Encoded<NameMap<String>>()
+    var rest = EncodedFields()
+  }
+
+  private static let noClaim = Shared(ResourceClaim())
+
   public var id = AllocationID.zero
-  public var jobKey = JobKey(id: "")
-  public var groupName = ""
   /// `JOB.GROUP[INDEX]`
   public var name = ""
-  public var nodeID: RecordID<NodeProfile>?
   public var nodeName = ""
-  /// The version that this allocation runs. Nil only in messages that carry the job once for many.
-  public var job: Job?
-  /// The evaluation that placed it or last updated it.
-  public var evaluationID: EvaluationID?
+  public var nodeID: RecordID<NodeProfile>?
 
   /// What the servers want; `clientStatus` says what is the case.
   public var desiredStatus = DesiredStatus.run
-  /// The reason for `desiredStatus`, for people.
-  public var desiredDescription = ""
   public var transition = DesiredTransition()
   public var clientStatus = ClientStatus.pending
   /// The reason for `clientStatus`, for people.
   public var clientDescription = ""
-  /// By task; `taskStates()` decodes them.
-  public var encodedTaskStates = Encoded<NameMap<TaskState>>()
-  public var networkStatus = Encoded<NetworkStatus>()
-  public var statusChanges: [StatusChange] = []
-
-  /// The allocation that it replaces; nil for none.
-  public var previousAllocation: AllocationID?
-  /// The allocation that replaces it; nil for none.
-  public var nextAllocation: AllocationID?
-  /// Nil if it belongs to no deployment.
-  public var deploymentID: DeploymentID?
   /// `DeploymentStatus`; nil while nothing is recorded.
   public var health: AllocationHealth?
-  /// Nil if no rescheduling led to it.
-  public var rescheduleTracker: RescheduleTracker?
-  /// The delayed follow-up evaluation for this allocation.
-  public var followUpEvaluation: EvaluationID?
-  /// The allocations that were evicted to make room for it.
-  public var preemptedAllocations: [AllocationID] = []
-  /// The allocation for which it was evicted; nil if it was not.
-  public var preemptedBy: AllocationID?
 
   public var createIndex: UInt64 = 0
   public var modifyIndex: UInt64 = 0
@@ -55,67 +62,61 @@ public struct Allocation: Record, Hashable, Sendable {
   public var createTime = WallTime(unixNanoseconds: 0)
   public var modifyTime = WallTime(unixNanoseconds: 0)
 
-  /// The resources that it holds on its node.
-  public internal(set) var claim = ResourceClaim()
-  var allocated = Encoded<AllocatedResources>()
-  private var placement = Encoded<PlacementMetric>()
-  /// The same resources as Nomad had them before 0.9: by task, their sum, and those of the group.
-  private var legacyTasks = Encoded<NameMap<LegacyResources>>()
-  private var legacySum = Encoded<LegacyResources>()
-  private var legacyShared = Encoded<LegacyResources>()
-
-  /// The default identity of each task: secrets that only the allocation's client may see.
-  public var identities = Encoded<NameMap<String>>()
-  /// The root key that signed them; empty if there are none.
-  public var signingKeyID = ""
-  private var rest = EncodedFields()
+  var origin = Origin.empty
+  var extras = Extras.empty
+  var held = noClaim
+  var allocated = Patched<AllocatedResources>()
+  var placement = Patched<PlacementMetric>()
+  var states = Patched<NameMap<TaskState>>()
+  var network = Patched<NetworkStatus>()
 
   public static var fieldOptions: FieldOptions { .omitEmpty }
 
   public mutating func declare(_ field: inout Fields) {
-    field.rest(&rest)
+    field.rest(&extras.value.rest)
     field("AllocModifyIndex", &allocModifyIndex)
-    field("AllocStates", &statusChanges)
+    field("AllocStates", &extras.value.statusChanges)
     field("AllocatedResources", &allocated)
     field("ClientDescription", &clientDescription)
     field("ClientStatus", &clientStatus)
     field("CreateIndex", &createIndex)
     field("CreateTime", &createTime)
-    field("DeploymentID", &deploymentID)
+    field("DeploymentID", &origin.value.deploymentID)
     field("DeploymentStatus", &health)
-    field("DesiredDescription", &desiredDescription)
+    field("DesiredDescription", &extras.value.desiredDescription)
     field("DesiredStatus", &desiredStatus)
     field("DesiredTransition", &transition)
-    field("EvalID", &evaluationID)
-    field("FollowupEvalID", &followUpEvaluation)
+    field("EvalID", &origin.value.evaluationID)
+    field("FollowupEvalID", &extras.value.followUpEvaluation)
     field("ID", &id, .required)
-    field("Job", &job)
-    field("JobID", &jobKey.id)
+    field("Job", &origin.value.job)
+    field("JobID", &origin.value.jobKey.id)
     field("Metrics", &placement)
     field("ModifyIndex", &modifyIndex)
     field("ModifyTime", &modifyTime)
     field("Name", &name)
-    field("Namespace", &jobKey.namespace)
-    field("NetworkStatus", &networkStatus)
-    field("NextAllocation", &nextAllocation)
+    field("Namespace", &origin.value.jobKey.namespace)
+    field("NetworkStatus", &network)
+    field("NextAllocation", &extras.value.nextAllocation)
     field("NodeID", &nodeID)
     field("NodeName", &nodeName)
-    field("PreemptedAllocations", &preemptedAllocations)
-    field("PreemptedByAllocation", &preemptedBy)
-    field("PreviousAllocation", &previousAllocation)
-    field("RescheduleTracker", &rescheduleTracker)
-    field("Resources", &legacySum)
-    field("SharedResources", &legacyShared)
-    field("SignedIdentities", &identities, .hidden)
-    field("SigningKeyID", &signingKeyID, [.always, .sparse])
-    field("TaskGroup", &groupName)
-    field("TaskResources", &legacyTasks)
-    field("TaskStates", &encodedTaskStates)
+    field("PreemptedAllocations", &extras.value.preemptedAllocations)
+    field("PreemptedByAllocation", &extras.value.preemptedBy)
+    field("PreviousAllocation", &extras.value.previousAllocation)
+    field("RescheduleTracker", &extras.value.rescheduleTracker)
+    field("Resources", &origin.value.legacySum)
+    field("SharedResources", &origin.value.legacyShared)
+    field("SignedIdentities", &extras.value.identities, .hidden)
+    field("SigningKeyID", &origin.value.signingKeyID, [.always, .sparse])
+    field("TaskGroup", &origin.value.groupName)
+    field("TaskResources", &origin.value.legacyTasks)
+    field("TaskStates", &states)
   }
 
   /// Derives `claim` from the allocated resources. Throws if they cannot be decoded.
   public mutating func finishReading() throws(WireError) {
-    if let resources = try allocated.decoded() { claim = ResourceClaim(resources) }
+    if let resources = try allocated.encoded.decoded() { held = Shared(ResourceClaim(resources)) }
+    extras.share(with: Extras.empty)
   }
 
   public init() {}
@@ -123,38 +124,30 @@ public struct Allocation: Record, Hashable, Sendable {
   /// A new allocation.
   public init(id: AllocationID, resources: AllocatedResources, metric: PlacementMetric) {
     self.id = id
-    claim = ResourceClaim(resources)
-    allocated = Encoded(resources, capacity: 160)
-    placement = Encoded(metric, capacity: 360 + 140 * metric.scores.count)
-    legacyTasks = Encoded(resources.tasks.mapValues { LegacyResources(cpu: $0.cpu, memoryMB: $0.memoryMB) })
+    held = Shared(ResourceClaim(resources))
+    allocated = Patched(Encoded(resources, capacity: 160))
+    placement = Patched(Encoded(metric, capacity: 360 + 140 * metric.scores.count))
+    let tasks = resources.tasks.mapValues { LegacyResources(cpu: $0.cpu, memoryMB: $0.memoryMB) }
+    origin.value.legacyTasks = Encoded(tasks)
   }
 
   /// Plans omit the resource total, and every server adds it. `nomad node status` needs it.
   mutating func addResourceSum() {
-    guard legacySum.isEmptyValue else { return }
-    legacySum = Encoded(LegacyResources(cpu: claim.cpu, memoryMB: claim.memoryMB, diskMB: claim.diskMB), capacity: 40)
-  }
-
-  /// Uses the memory of `other` for what is equal in both. The value does not change.
-  public mutating func shareStorage(with other: Allocation) {
-    func share<Value: Equatable>(_ own: inout Value, _ others: Value) { if own == others { own = others } }
-    share(&allocated, other.allocated)
-    share(&placement, other.placement)
-    share(&legacyTasks, other.legacyTasks)
-    share(&legacySum, other.legacySum)
-    share(&legacyShared, other.legacyShared)
-    share(&signingKeyID, other.signingKeyID)
+    guard origin.value.legacySum.isEmptyValue else { return }
+    let sum = LegacyResources(cpu: claim.cpu, memoryMB: claim.memoryMB, diskMB: claim.diskMB)
+    origin.value.legacySum = Encoded(sum, capacity: 40)
   }
 
   /// The size of the parts that stay encoded, without task states and job.
   public var byteCount: Int {
-    allocated.bytes.count + placement.bytes.count + legacyTasks.bytes.count + identities.bytes.count + rest.bytes.count
+    allocated.byteCount + placement.byteCount + origin.value.legacyTasks.bytes.count + identities.bytes.count
+      + extras.value.rest.bytes.count
   }
 
   /// The allocation for everybody but its client.
   public var withoutIdentities: Allocation {
     var copy = self
-    copy.identities = Encoded()
+    if hasIdentities { copy.identities = Encoded() }
     return copy
   }
 
@@ -169,11 +162,11 @@ public struct Allocation: Record, Hashable, Sendable {
   /// where scripts still look for them. Storing these copies would make every allocation larger.
   public var forReaders: Allocation {
     var copy = withoutIdentities
-    guard legacyShared.isEmptyValue else { return copy }
+    guard origin.value.legacyShared.isEmptyValue else { return copy }
     let resources = resources() ?? AllocatedResources()
     var shared = LegacyResources(diskMB: resources.diskMB)
     shared.networks = resources.networks
-    var sum = (try? legacySum.decoded()) ?? LegacyResources()
+    var sum = (try? origin.value.legacySum.decoded()) ?? LegacyResources()
     (sum.networks, sum.memoryMaxMB) = (resources.networks, 0)
     let tasks = resources.tasks.mapValues { task in
       var legacy = LegacyResources(cpu: task.cpu, memoryMB: task.memoryMB)
@@ -182,7 +175,9 @@ public struct Allocation: Record, Hashable, Sendable {
       sum.memoryMaxMB &+= max(task.memoryMB, task.memoryMaxMB)
       return legacy
     }
-    (copy.legacyTasks, copy.legacySum, copy.legacyShared) = (Encoded(tasks), Encoded(sum), Encoded(shared))
+    copy.origin.value.legacyTasks = Encoded(tasks)
+    copy.origin.value.legacySum = Encoded(sum)
+    copy.origin.value.legacyShared = Encoded(shared)
     return copy
   }
 
@@ -206,12 +201,14 @@ public struct Allocation: Record, Hashable, Sendable {
   public func taskStates() -> NameMap<TaskState> { (try? encodedTaskStates.decoded()) ?? [:] }
 
   /// The allocated resources; nil if the record has none.
-  public func resources() -> AllocatedResources? { try? allocated.decoded() }
+  public func resources() -> AllocatedResources? { try? allocated.encoded.decoded() }
   /// Why it is on its node; nil if the record does not say.
-  public func metric() -> PlacementMetric? { try? placement.decoded() }
+  public func metric() -> PlacementMetric? { try? placement.encoded.decoded() }
 
   /// Whether it carries signed workload identities.
   public var hasIdentities: Bool { !identities.isEmptyValue }
+  /// Whether it has identities that are not stored: a server signs them whenever its client fetches it.
+  public var awaitsSignatures: Bool { !signingKeyID.isEmpty && !hasIdentities }
   /// The token that the servers signed for a task.
   public func identity(of task: String) -> String? { (try? identities.decoded())?[task] }
 }

@@ -9,8 +9,8 @@ public struct AllocationStub: Record, Sendable {
   /// Leaves out the allocated resources unless they are asked for, and the task states if they are not wanted.
   public init(_ allocation: Allocation, withResources: Bool = false, withTaskStates: Bool = true) {
     whole = allocation
-    if !withResources { whole.allocated = Encoded() }
-    if !withTaskStates { whole.encodedTaskStates = Encoded() }
+    if !withResources { whole.allocated = Patched() }
+    if !withTaskStates { whole.states = Patched() }
   }
 
   public mutating func declare(_ field: inout Fields) {
@@ -20,26 +20,26 @@ public struct AllocationStub: Record, Sendable {
     field("CreateIndex", &whole.createIndex)
     field("CreateTime", &whole.createTime)
     field("DeploymentStatus", &whole.health)
-    field("DesiredDescription", &whole.desiredDescription)
+    field("DesiredDescription", &whole.extras.value.desiredDescription)
     field("DesiredStatus", &whole.desiredStatus)
     field("DesiredTransition", &whole.transition)
-    field("EvalID", &whole.evaluationID)
-    field("FollowupEvalID", &whole.followUpEvaluation)
+    field("EvalID", &whole.origin.value.evaluationID)
+    field("FollowupEvalID", &whole.extras.value.followUpEvaluation)
     field("ID", &whole.id)
-    field("JobID", &whole.jobKey.id)
+    field("JobID", &whole.origin.value.jobKey.id)
     field.derived("JobType", whole.job?.specification.type)
     field.derived("JobVersion", whole.job?.version ?? 0)
     field("ModifyIndex", &whole.modifyIndex)
     field("ModifyTime", &whole.modifyTime)
     field("Name", &whole.name)
-    field("Namespace", &whole.jobKey.namespace)
-    field("NextAllocation", &whole.nextAllocation)
+    field("Namespace", &whole.origin.value.jobKey.namespace)
+    field("NextAllocation", &whole.extras.value.nextAllocation)
     field("NodeID", &whole.nodeID)
     field("NodeName", &whole.nodeName)
-    field("PreemptedAllocations", &whole.preemptedAllocations)
-    field("PreemptedByAllocation", &whole.preemptedBy)
-    field("RescheduleTracker", &whole.rescheduleTracker)
-    field("TaskGroup", &whole.groupName)
-    field("TaskStates", &whole.encodedTaskStates)
+    field("PreemptedAllocations", &whole.extras.value.preemptedAllocations)
+    field("PreemptedByAllocation", &whole.extras.value.preemptedBy)
+    field("RescheduleTracker", &whole.extras.value.rescheduleTracker)
+    field("TaskGroup", &whole.origin.value.groupName)
+    field("TaskStates", &whole.states)
   }
 }

@@ -67,7 +67,7 @@ public struct Job: Sendable {
     own.tree.members.removeAll { Self.stateFields.contains($0.name) }
     var encoded: [UInt8] = []
     own.tree.packJobMembers(into: &encoded)
-    specification = try JobSpecification(own, encoded: encoded)
+    specification = try JobSpecification(encoded: encoded, members: own.tree.members.count, typeName: own.typeName, own)
     (status, statusDescription, isStable) = (definition.status, definition.statusDescription, definition.isStable)
     (version, submitTime) = (definition.version, WallTime(unixNanoseconds: definition.submitTime))
     (createIndex, modifyIndex) = (definition.createIndex, definition.modifyIndex)
@@ -77,39 +77,37 @@ public struct Job: Sendable {
   /// Shares the other job's specification if it is identical. Returns whether it did.
   @discardableResult
   public mutating func shareSpecification(with other: Job?) -> Bool {
-    guard let other, other.version == version, other.specification.encoded == specification.encoded else {
+    guard let other, other.version == version, specification.isIdentical(to: other.specification) else {
       return false
     }
     specification = other.specification
     return true
   }
 
-  /// Reads one encoded map; its bytes are kept.
+  /// Reads one encoded map. The specification stays as its bytes until it is needed.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
-    let map = try reader.skip()
-    var value = MessagePackReader(map)
-    var (tree, encoded) = (JSONObject(), [UInt8]())
-    let count = try value.readMapHeader()
-    tree.members.reserveCapacity(min(count, 64))
-    encoded.reserveCapacity(map.byteCount)
-    for _ in 0..<count {
-      let start = value.offset
-      let key = try value.readRaw()
+    var (encoded, members, typeName) = ([UInt8](), 0, "")
+    encoded.reserveCapacity(min(reader.remaining, 4096))
+    for _ in 0..<(try reader.readMapHeader()) {
+      let key = try reader.readRaw()
       switch key {
-      case "Status": status = try value.readString()
-      case "StatusDescription": statusDescription = try value.readString()
-      case "Stable": isStable = try value.readBool()
-      case "Version": version = try value.readUInt64()
-      case "SubmitTime": submitTime = WallTime(unixNanoseconds: try value.readInt64())
-      case "CreateIndex": createIndex = try value.readUInt64()
-      case "ModifyIndex": modifyIndex = try value.readUInt64()
-      case "JobModifyIndex": jobModifyIndex = try value.readUInt64()
+      case "Status": status = try reader.readString()
+      case "StatusDescription": statusDescription = try reader.readString()
+      case "Stable": isStable = try reader.readBool()
+      case "Version": version = try reader.readUInt64()
+      case "SubmitTime": submitTime = WallTime(unixNanoseconds: try reader.readInt64())
+      case "CreateIndex": createIndex = try reader.readUInt64()
+      case "ModifyIndex": modifyIndex = try reader.readUInt64()
+      case "JobModifyIndex": jobModifyIndex = try reader.readUInt64()
       default:
-        tree.members.append(try JSONObject.Member(ofJob: key.text(), &value))
-        encoded.append(contentsOf: map.extracting(start..<value.offset))
+        let value = try reader.skip()
+        if key.equals("Type") { typeName = (try? String(decoding: value)) ?? "" }
+        encoded.pack(raw: key)
+        encoded.append(contentsOf: value)
+        members += 1
       }
     }
-    specification = try JobSpecification(JobDefinition(tree), encoded: encoded)
+    specification = try JobSpecification(encoded: encoded, members: members, typeName: typeName)
   }
 
   private static let stateFields: Set<String> = [
@@ -118,7 +116,7 @@ public struct Job: Sendable {
 
   /// Appends the complete encoded job.
   public func pack(into out: inout [UInt8]) {
-    out.packMapHeader(specification.definition.tree.members.count + Self.stateFields.count)
+    out.packMapHeader(specification.members + Self.stateFields.count)
     out.append(contentsOf: specification.encoded)
     out.pack("CreateIndex")
     out.pack(unsigned: createIndex)
@@ -144,11 +142,11 @@ extension Job: Hashable {
     a.version == b.version && a.createIndex == b.createIndex && a.modifyIndex == b.modifyIndex
       && a.jobModifyIndex == b.jobModifyIndex && a.status == b.status && a.isStable == b.isStable
       && a.statusDescription == b.statusDescription && a.submitTime == b.submitTime
-      && (a.specification === b.specification || a.specification.encoded == b.specification.encoded)
+      && a.specification.isIdentical(to: b.specification)
   }
 
   public func hash(into hasher: inout Hasher) {
-    hasher.combine(key)
+    hasher.combine(createIndex)
     hasher.combine(version)
     hasher.combine(modifyIndex)
   }

@@ -2,6 +2,7 @@ import Base
 import JSON
 // Whoever reads a job needs its fields.
 @_exported import JobSchema
+import Synchronization
 import Wire
 
 /// A job's `type`, which selects its scheduler.
@@ -18,30 +19,66 @@ public enum JobType: String, WireWord, Sendable {
 
 /// One version of a job as submitted, without the state that servers maintain. The fields of `JobFields` are its
 /// properties.
+///
+/// It is decoded when it is first looked into. Snapshots and plans repeat a job many times, and those copies are only
+/// compared with the one that is known.
 @dynamicMemberLookup
 public final class JobSpecification: Sendable {
-  /// All members, those of other versions included.
-  public let definition: JobDefinition
-  /// The same as MessagePack, without the map header and exactly as it came: every allocation is sent with its job.
-  public let encoded: [UInt8]
+  /// The tree, and what is asked of it for each allocation.
+  private final class Decoded: Sendable {
+    let definition: JobDefinition
+    let key: JobKey
+    let groups: [JobGroup]
+    let groupNames: [String]
 
-  // What is asked for each allocation is looked up once.
-  public let key: JobKey
-  public let type: JobType
-  public let groups: [JobGroup]
-  private let groupNames: [String]
-
-  /// Throws if the type of the job is unknown.
-  init(_ definition: JobDefinition, encoded: [UInt8]) throws(WireError) {
-    guard let type = definition.typeName.isEmpty ? .service : JobType(rawValue: definition.typeName) else {
-      throw .malformed
+    init(_ definition: JobDefinition) {
+      self.definition = definition
+      key = definition.key
+      groups = definition.groups
+      groupNames = groups.map(\.name)
     }
-    self.definition = definition
+  }
+
+  /// All members as MessagePack, without the map header: every allocation is sent with its job.
+  public let encoded: [UInt8]
+  /// The number of pairs in `encoded`.
+  let members: Int
+  /// Selects its scheduler.
+  public let type: JobType
+  private let cache = AtomicLazyReference<Decoded>()
+
+  /// Throws if the type of the job is unknown. Precondition: `encoded` is well formed, and equal to `definition`.
+  init(encoded: [UInt8], members: Int, typeName: String, _ definition: JobDefinition? = nil) throws(WireError) {
+    guard let type = typeName.isEmpty ? .service : JobType(rawValue: typeName) else { throw .malformed }
     self.encoded = encoded
+    self.members = members
     self.type = type
-    key = definition.key
-    groups = definition.groups
-    groupNames = groups.map(\.name)
+    if let definition { _ = cache.storeIfNil(Decoded(definition)) }
+  }
+
+  private var decoded: Decoded {
+    if let known = cache.load() { return known }
+    var tree = JSONObject()
+    tree.members.reserveCapacity(members)
+    let encoded = encoded
+    var reader = MessagePackReader(encoded.bytes)
+    // Ends with the bytes: nothing else can fail in a value that could be skipped.
+    while let name = try? reader.readString(), let member = try? JSONObject.Member(ofJob: name, &reader) {
+      tree.members.append(member)
+    }
+    return cache.storeIfNil(Decoded(JobDefinition(tree)))
+  }
+
+  /// All members, those of other versions included.
+  public var definition: JobDefinition { decoded.definition }
+  /// Its namespace and ID.
+  public var key: JobKey { decoded.key }
+  /// In the order of the job.
+  public var groups: [JobGroup] { decoded.groups }
+
+  func isIdentical(to other: JobSpecification) -> Bool {
+    let encoded = encoded
+    return self === other || encoded.bytes.equals(other.encoded)
   }
 
   /// A field of the definition, read only.
@@ -50,7 +87,10 @@ public final class JobSpecification: Sendable {
   }
 
   /// The first group of this name.
-  public func group(_ name: String) -> JobGroup? { groupNames.firstIndex(of: name).map { groups[$0] } }
+  public func group(_ name: String) -> JobGroup? {
+    let decoded = decoded
+    return decoded.groupNames.firstIndex(of: name).map { decoded.groups[$0] }
+  }
 
   /// How a group's allocations are updated to another job version.
   public enum Change: Sendable {
@@ -70,7 +110,7 @@ public final class JobSpecification: Sendable {
 
   /// Whether the specifications are equivalent. Registering an unchanged job creates no new version.
   public func isSame(as other: JobSpecification) -> Bool {
-    encoded == other.encoded || definition.isEquivalent(to: other.definition)
+    isIdentical(to: other) || definition.isEquivalent(to: other.definition)
   }
 }
 

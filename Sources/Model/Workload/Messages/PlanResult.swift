@@ -56,7 +56,7 @@ public struct PlanResult: Record, Sendable {
     // A job decides how large its allocations are, and each one of an older version carries a whole job.
     let largest = updated.reduce(1) { largest, one in
       let carried = one.job?.version == job?.version ? nil : one.job?.byteCount
-      return max(largest, one.byteCount + one.encodedTaskStates.bytes.count + (carried ?? 0))
+      return max(largest, one.byteCount + one.states.byteCount + (carried ?? 0))
     }
     let limit = max(1, min(limit, (4 << 20) / largest))
     var part = self

@@ -280,9 +280,9 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     allocation.evaluationID = plan.evaluation.id
     allocation.deploymentID = request.job.version == plan.job?.version ? deploymentID : nil
     if request.isCanary { allocation.health = AllocationHealth(isCanary: true) }
-    allocation.previousAllocation = request.previous?.id
-    allocation.rescheduleTracker = request.tracker
-    allocation.preemptedAllocations = victims.map(\.id)
+    if let previous = request.previous { allocation.previousAllocation = previous.id }
+    if let tracker = request.tracker { allocation.rescheduleTracker = tracker }
+    if !victims.isEmpty { allocation.preemptedAllocations = victims.map(\.id) }
     if uncharged > 0, !budget.admit(uncharged, like: allocation) {
       oversized.insert(group.name)
       for victim in victims { fleet.take(victim.claim, at: choice.slot) }

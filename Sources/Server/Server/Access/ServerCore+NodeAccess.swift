@@ -81,7 +81,8 @@ extension ServerCore {
         case "AllocIDs":
           for _ in 0..<(try reader.readArrayHeader()) {
             let found = allocation(try reader.readString())
-            if configuration.acl.isEnabled || found?.hasIdentities == true { add(nodeOf: found) }
+            let isSecret = found?.hasIdentities == true || found?.awaitsSignatures == true
+            if configuration.acl.isEnabled || isSecret { add(nodeOf: found) }
           }
         case "Identities":
           for _ in 0..<(try reader.readArrayHeader()) {

@@ -2,6 +2,7 @@ import ACL
 import Base
 import State
 import Wire
+import Workload
 
 /// One row of the method table: who answers an RPC, and the function that does. The router has checked the method's
 /// permission before any of these functions runs, and turns what they throw into the reply.
@@ -60,6 +61,8 @@ struct Reading {
   var isLong: () -> Bool = { false }
   /// Even a caller who accepts stale data is better served by the leader.
   var leaderMayKnowMore = false
+  /// Allocations for a client, some of which await their identities. The keyring then makes the reply.
+  var unsigned: [Allocation] = []
   /// Makes the whole reply, on any thread, so it works on a copy of the state.
   let encode: @Sendable (QueryMeta) throws -> [UInt8]
 }

@@ -23,6 +23,9 @@ extension ServerCore {
   private mutating func send(_ reading: Reading, to caller: CallerID, _ effects: inout Effects) throws {
     var meta = queryMeta
     meta.index = reading.index
+    guard reading.unsigned.isEmpty else {
+      return try keyOrders.deliveries.add(Delivery(allocations: reading.unsigned, meta: meta, caller: caller))
+    }
     if reading.isLong() {
       return begin(LongList(caller: caller) { [meta, encode = reading.encode] in try encode(meta) }, &effects)
     }

@@ -86,18 +86,18 @@ enum AllocationReads {
     var seen: Set<AllocationID> = []
     let found = request.ids.compactMap { AllocationID($0) }.filter { seen.insert($0).inserted }
       .compactMap(query.state.allocation)
-    let limit = request.maximumBytes > 0 ? request.maximumBytes : .max
-    return Reading(.allocationList, index: max(1, found.map(\.modifyIndex).max() ?? 0)) {
-      var (size, all) = (0, [Encoded<Allocation>]())
-      // A client can do nothing with an allocation that lacks its job.
-      for allocation in found where size < limit && allocation.job != nil {
-        var packed: [UInt8] = []
-        allocation.pack(forClientIn: query.state, into: &packed)
-        size += packed.count
-        all.append(Encoded(bytes: packed))
-      }
-      return EncodedFields("Allocs", all, .neverNil)
+    var room = request.maximumBytes > 0 ? Int(request.maximumBytes) : .max
+    // A client can do nothing with an allocation that lacks its job.
+    let sent = found.filter { allocation in
+      guard room > 0, let job = allocation.job else { return false }
+      room -= job.byteCount + allocation.byteCount + allocation.encodedTaskStates.bytes.count
+      return true
     }
+    var reading = Reading(topic: .allocationList, index: max(1, found.map(\.modifyIndex).max() ?? 0)) {
+      Delivery.reply(sent[...], $0, query.state)
+    }
+    if sent.contains(where: \.awaitsSignatures) { reading.unsigned = sent }
+    return reading
   }
 
   /// `Node.GetAllocs`.

@@ -29,7 +29,7 @@ struct JobDryRuns {
   var callers: [CallerID] { dryRuns.sorted { $0.key < $1.key }.map(\.value.caller) }
 
   mutating func begin(
-    _ request: borrowing Request, _ fleet: Fleet, _ drafts: inout DraftQueue, _ core: inout ServerCore,
+    _ request: borrowing Request, _ snapshot: PlannerSnapshot, _ drafts: inout DraftQueue, _ core: inout ServerCore,
     _ effects: inout Effects
   ) throws {
     guard count < Self.countMax else {
@@ -50,7 +50,7 @@ struct JobDryRuns {
       of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
     PlanningWork(
       task: .dryRun(next, evaluation, job, wantsDiff: draft.wantsDiff),
-      snapshot: PlannerSnapshot(core.replica.state, fleet), now: core.now.wall, seed: effects.random.next()
+      snapshot: snapshot, now: core.now.wall, seed: effects.random.next()
     ).begin(&core)
     next += 1
   }

@@ -9,11 +9,21 @@ struct PlannerSnapshot: SchedulerSnapshot, Sendable {
   let state: StateStore
   var fleet: Fleet
   let settings: SchedulerSettings
+  /// Nodes whose changes are not in `fleet`.
+  private let staleNodes: Set<NodeID>
 
-  init(_ state: StateStore, _ fleet: Fleet) {
+  init(_ state: StateStore, _ fleet: Fleet, staleNodes: Set<NodeID> = []) {
+    self.staleNodes = staleNodes
     self.state = state
     self.fleet = fleet
     settings = SchedulerSettings(state.scheduler)
+  }
+
+  /// With the stale nodes in its fleet. Reads all their allocations.
+  var refreshed: PlannerSnapshot {
+    var fleet = fleet
+    for id in staleNodes.sorted() { fleet.refresh(id, from: state) }
+    return PlannerSnapshot(state, fleet)
   }
 
   var index: UInt64 { state.lastIndex }
@@ -22,6 +32,16 @@ struct PlannerSnapshot: SchedulerSnapshot, Sendable {
   func allocations(on node: RecordID<NodeProfile>) -> [Allocation] { state.allocations(on: NodeID(node)) }
   func latestDeployment(of job: JobKey) -> Deployment? { state.latestDeployment(of: job) }
   func evaluation(_ id: EvaluationID) -> Evaluation? { state.evaluation(id) }
+}
+
+extension Fleet {
+  /// Adds, updates or removes a node, and returns its profile.
+  @discardableResult
+  mutating func refresh(_ id: NodeID, from state: StateStore) -> NodeProfile? {
+    let profile = state.node(id).flatMap { NodeProfile($0) }
+    if let profile { set(profile, allocations: state.allocations(on: id)) } else { remove(id.record) }
+    return profile
+  }
 }
 
 extension PlannerSnapshot {

@@ -101,6 +101,34 @@ extension PlanningService {
     awaitWrites(core)
   }
 
+  // MARK: Identities
+
+  /// A server has joined that hands out allocations as they are stored, so their identities have to enter the log.
+  mutating func storeIdentities(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+    guard core.replica.state.hasUnsignedAllocations, core.storesIdentities else { return false }
+    begin(.identities(issuer: core.configuration.identityIssuer), &core, &effects)
+    return true
+  }
+
+  mutating func store(identitiesOf signed: [Allocation], _ core: inout ServerCore, _ effects: inout Effects) {
+    var parts: [PlanResult] = []
+    // A plan replaces the whole record, and would undo a report that is on its way. Those are signed again.
+    for one in signed where !core.pending.contains(.report(one.id)) {
+      guard var current = core.replica.state.allocation(one.id) else { continue }
+      current.identities = one.identities
+      let position = parts.firstIndex { $0.job == current.job } ?? parts.count
+      if position == parts.count { parts.append(PlanResult()) }
+      (parts[position].job, parts[position].updatedAt) = (current.job, core.now.wall)
+      parts[position].updated.append(current)
+    }
+    for part in parts {
+      for entry in part.split(allocationsEach: core.configuration.allocationsPerWrite, \.entry) {
+        core.proposeOwn(entry, &effects)
+      }
+    }
+    awaitWrites(core)
+  }
+
   // MARK: Periodic jobs
 
   /// Schedules the first launch after the previous one.

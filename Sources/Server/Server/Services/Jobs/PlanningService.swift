@@ -31,7 +31,9 @@ struct PlanningService: Service {
   /// Nodes whose changes are not in `fleet` yet. Decoding a node costs more than registering it, so it waits until a
   /// plan needs it.
   private var staleNodes: Set<NodeID> = []
-  private static let refreshesPerTurn = 512
+  /// In allocations; a node counts as sixteen.
+  private static let refreshesPerTurn = 8192
+  private var isTakeOverDue = false
   private var systemJobs: Set<JobKey> = []
   /// A node whose tasks all get identities has appeared since the last plan.
   private var needsRootKey = false
@@ -60,8 +62,8 @@ struct PlanningService: Service {
   mutating func dryRun(
     _ request: borrowing Request, _ drafts: inout DraftQueue, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
-    for id in staleNodes.sorted() { refresh(id, core.replica.state) }
-    try dryRuns.begin(request, fleet, &drafts, &core, &effects)
+    let snapshot = PlannerSnapshot(core.replica.state, fleet, staleNodes: staleNodes)
+    try dryRuns.begin(request, snapshot, &drafts, &core, &effects)
   }
 
   // MARK: Leadership
@@ -88,23 +90,19 @@ struct PlanningService: Service {
     }
     isDrainDue = !draining.isEmpty
     collectAt = core.now.instant + core.configuration.retention.interval
-    write(duplicates + evaluationsAfterFailover(core, &effects.random), &core, &effects)
+    write(duplicates, &core, &effects)
+    isTakeOverDue = true
     wake()
     step(&core, &effects)
   }
 
   /// A node's status change and the evaluations that it triggers are separate entries, and the last leader may have
   /// died between them.
-  private func evaluationsAfterFailover(_ core: borrowing ServerCore, _ random: inout RandomSource) -> [Evaluation] {
-    guard !core.leavesSchedulingToNomad else { return [] }
-    var keys = systemJobs
-    core.replica.state.forEachAllocation { if isStranded($0, core) { keys.insert($0.jobKey) } }
-    return evaluations(of: keys, core, &random)
-  }
-
-  private func isStranded(_ allocation: Allocation, _ core: borrowing ServerCore) -> Bool {
-    guard !allocation.clientStatus.hasEnded, let node = allocation.nodeID else { return false }
-    return core.replica.state.status(ofNode: NodeID(node)) != Node.ready
+  private mutating func inherit(_ inheritance: Inheritance, _ core: inout ServerCore, _ effects: inout Effects) {
+    for id in inheritance.watched {
+      if let allocation = core.replica.state.allocation(id) { rollouts.note(allocation) }
+    }
+    write(evaluations(of: systemJobs.union(inheritance.strandedJobs), core, &effects.random), &core, &effects)
   }
 
   private func evaluations(
@@ -145,7 +143,7 @@ struct PlanningService: Service {
       case .allocation(let old, let new):
         note(new, replacing: old)
         // Its node went down during planning.
-        if old == nil, let new, isStranded(new, core) { stranded.insert(new.jobKey) }
+        if old == nil, let new, core.replica.state.isStranded(new) { stranded.insert(new.jobKey) }
       case .deployment(let id): rollouts.note(id, core.replica.state.deployment(id))
       }
     }
@@ -237,10 +235,9 @@ struct PlanningService: Service {
 
   private mutating func refresh(_ id: NodeID, _ state: StateStore) {
     staleNodes.remove(id)
-    let profile = state.node(id).flatMap { NodeProfile($0) }
+    let profile = fleet.refresh(id, from: state)
     profiles[id] = profile
     if state.node(id)?.expectsIdentities == true { needsRootKey = true }
-    if let profile { fleet.set(profile, allocations: state.allocations(on: id)) } else { fleet.remove(id.record) }
     if profile?.drain != nil { draining.insert(id) } else { draining.remove(id) }
   }
 
@@ -265,12 +262,20 @@ struct PlanningService: Service {
     }
     while case .idle = stage {
       core.activity.plannerIdle()
-      if plan(&core, &effects) || reviewDeployment(&core, &effects) { continue }
+      if takeOver(&core, &effects) || plan(&core, &effects) || reviewDeployment(&core, &effects) { continue }
+      if storeIdentities(&core, &effects) { continue }
       if !hasJustLaunched, launch(&core, &effects) { continue }
       hasJustLaunched = false
       guard collectWhenDue(&core, &effects) || drain(&core, &effects) || launch(&core, &effects) else { break }
     }
     updateDeadline(core)
+  }
+
+  private mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+    guard isTakeOverDue else { return false }
+    isTakeOverDue = false
+    begin(.takeOver, &core, &effects)
+    return true
   }
 
   private mutating func updateDeadline(_ core: borrowing ServerCore) {
@@ -292,7 +297,11 @@ struct PlanningService: Service {
   private mutating func plan(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
     guard queue.deadline != nil, !core.replica.state.isSchedulingPaused else { return false }
     // The queue's deadline brings us back for the rest.
-    for id in staleNodes.sorted().prefix(Self.refreshesPerTurn) { refresh(id, core.replica.state) }
+    var budget = Self.refreshesPerTurn
+    for id in staleNodes.sorted() where budget > 0 {
+      refresh(id, core.replica.state)
+      budget -= 16 + core.replica.state.allocationCount(on: id)
+    }
     guard staleNodes.isEmpty else { return false }
     if needsRootKey { core.keyOrders.wantKey(in: core.replica.state) }
     needsRootKey = false
@@ -318,14 +327,14 @@ struct PlanningService: Service {
     let snapshot = PlannerSnapshot(core.replica.state, fleet)
     PlanningWork(
       task: task, snapshot: snapshot, now: core.now.wall, seed: seed, issuer: core.configuration.identityIssuer,
-      hasACLs: core.configuration.acl.isEnabled
+      hasACLs: core.configuration.acl.isEnabled, storesIdentities: core.storesIdentities
     ).begin(&core)
     return true
   }
 
   mutating func begin(_ sweep: Sweep, _ core: inout ServerCore, _ effects: inout Effects) {
     let counts = core.replica.state.workCounts
-    guard counts.allocations + counts.evaluations > 4 * core.configuration.allocationsPerWrite else {
+    guard sweep.isSlow || counts.allocations + counts.evaluations > 4 * core.configuration.allocationsPerWrite else {
       return conclude(sweep.carryOut(on: core.replica.state, at: core.now.wall), &core, &effects)
     }
     let seed = effects.random.next()
@@ -339,6 +348,8 @@ struct PlanningService: Service {
     switch result {
     case .drain(let step): write(step, &core, &effects)
     case .garbage(let garbage): delete(garbage, &core, &effects)
+    case .inheritance(let inheritance): inherit(inheritance, &core, &effects)
+    case .signed(let allocations): store(identitiesOf: allocations, &core, &effects)
     }
   }
 

@@ -21,6 +21,7 @@ public struct PlanningWork: Sendable {
   let seed: UInt64
   var issuer = ""
   var hasACLs = false
+  var storesIdentities = false
 
   /// The plans of a batch, the plan and diff of a dry run, or the result of a sweep.
   public enum Outcome: Sendable {
@@ -39,6 +40,7 @@ public struct PlanningWork: Sendable {
     switch task {
     case .sweep(let sweep): return .sweep(sweep.carryOut(on: snapshot.state, at: now), seed: seed)
     case .dryRun(let number, let evaluation, let job, let wantsDiff):
+      let snapshot = snapshot.refreshed
       let plan = Scheduler.plan(evaluation, on: DryRunSnapshot(base: snapshot, job: job), at: now, using: &random)
       let diff = wantsDiff ? JobDiff(from: snapshot.state.job(job.key)?.definition, to: job.definition) : nil
       return .dryRun(number, snapshot.addingClassEligibility(plan), diff)
@@ -58,7 +60,7 @@ public struct PlanningWork: Sendable {
       let plan = snapshot.addingClassEligibility(Scheduler.plan(evaluation, on: snapshot, at: now, using: &random))
       guard plan.evicted.isEmpty || batch.writes.isEmpty else { return }
       batch.unplanned.removeFirst()
-      batch.add(signer.signing(plan, hasACLs: hasACLs, using: &random), at: now)
+      batch.add(signer.preparing(plan, hasACLs: hasACLs, storesTokens: storesIdentities), at: now)
       guard plan.evicted.isEmpty, batch.allocations < batch.limit, !batch.unplanned.isEmpty else { return }
       for new in plan.placed { snapshot.fleet.note(new, replacing: nil) }
       for new in plan.updated { snapshot.fleet.note(new, replacing: snapshot.state.allocation(new.id)) }
@@ -83,7 +85,7 @@ public struct PlanBatch: Sendable {
     guard !plan.isNoOp else { return stillBlocked.append(plan.evaluation) }
     var entries = writes.popLast() ?? []
     if !plan.followUps.isEmpty { entries.append(entry(plan.followUps)) }
-    let parts = plan.hasChanges ? PlanResult(plan, at: now).split(allocationsEach: limit, entry) : []
+    let parts = plan.hasChanges ? PlanResult(plan, at: now).split(allocationsEach: limit, \.entry) : []
     for (number, part) in parts.enumerated() {
       if number > 0 {
         writes.append(entries)
@@ -98,13 +100,6 @@ public struct PlanBatch: Sendable {
     answers += plan.answers.map { (evaluation.jobKey, $0) }
   }
 
-  private func entry(_ part: PlanResult) -> [UInt8] {
-    var data = [MessageType.plan.rawValue]
-    data.reserveCapacity(part.updated.reduce(4096) { $0 + $1.byteCount + 512 })
-    part.pack(into: &data)
-    return data
-  }
-
   private func entry(_ evaluations: [Evaluation]) -> [UInt8] {
     var data = [MessageType.evaluationUpdate.rawValue]
     EvaluationUpdate(evaluations).pack(request, into: &data)
@@ -113,6 +108,14 @@ public struct PlanBatch: Sendable {
 }
 
 extension PlanResult {
+  /// The data of its log entry.
+  var entry: [UInt8] {
+    var data = [MessageType.plan.rawValue]
+    data.reserveCapacity(updated.reduce(4096) { $0 + $1.byteCount + 512 })
+    pack(into: &data)
+    return data
+  }
+
   init(_ plan: Plan, at now: WallTime) {
     self.init()
     updated = plan.updated.isEmpty ? plan.placed : plan.updated + plan.placed

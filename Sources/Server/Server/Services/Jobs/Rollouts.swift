@@ -24,9 +24,9 @@ struct Rollouts {
 
   init() {}
 
+  /// Knows the deployments only: `note` their allocations before the first review.
   init(_ state: StateStore) {
     state.forEachDeployment { note($0.id, $0) }
-    if !rollouts.isEmpty { state.forEachAllocation { note($0) } }
   }
 
   var deadline: WallTime? { [progressDeadlines, healthDeadlines, collecting].compactMap { $0.values.min() }.min() }

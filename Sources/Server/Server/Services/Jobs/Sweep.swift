@@ -8,20 +8,69 @@ import Workload
 enum Sweep: Sendable {
   case drain([NodeProfile])
   case collect(Retention, purgeLimit: Int)
+  case takeOver
+  /// Signs the identities that a server of the region could not sign itself.
+  case identities(issuer: String)
+
+  /// Too slow for the loop however small the state is.
+  var isSlow: Bool { if case .identities = self { true } else { false } }
 
   func carryOut(on state: StateStore, at now: WallTime) -> SweepResult {
     switch self {
     case .drain(let nodes): .drain(DrainStep(nodes, in: state, at: now))
     case .collect(let retention, let limit):
       .garbage(Garbage(in: state, keeping: retention, purgeLimit: limit, at: now))
+    case .takeOver: .inheritance(Inheritance(in: state))
+    case .identities(let issuer): .signed(Self.signSome(IdentitySigner(state: state, issuer: issuer, now: now)))
     }
+  }
+
+  private static func signSome(_ signer: IdentitySigner) -> [Allocation] {
+    var some: [Allocation] = []
+    signer.state.forEachAllocation {
+      if some.count < 256, !$0.clientStatus.hasEnded, $0.awaitsSignatures { some.append($0) }
+    }
+    signer.sign(&some)
+    return some
   }
 }
 
-/// What a pass over the state has found: the next step of the drains, or records to delete.
+/// What a pass over the state has found.
 public enum SweepResult: Sendable {
   case drain(DrainStep)
   case garbage(Garbage)
+  case inheritance(Inheritance)
+  case signed([Allocation])
+}
+
+/// What a new leader has to know of the allocations.
+public struct Inheritance: Sendable {
+  /// Jobs with an allocation on a node that is not ready.
+  private(set) var strandedJobs: Set<JobKey> = []
+  /// Those that matter to the review of a deployment that is not finished.
+  private(set) var watched: [AllocationID] = []
+
+  init(in state: StateStore) {
+    var latestHealthy: [DeploymentID: Allocation] = [:]
+    state.forEachAllocation { allocation in
+      if state.isStranded(allocation) { strandedJobs.insert(allocation.jobKey) }
+      guard let id = allocation.deploymentID, state.deployment(id)?.status.isFinal == false else { return }
+      guard let health = allocation.health, health.isHealthy == true else {
+        if allocation.health?.isHealthy == false || allocation.job?.type == .system { watched.append(allocation.id) }
+        return
+      }
+      if latestHealthy[id]?.health?.modifyIndex ?? 0 <= health.modifyIndex { latestHealthy[id] = allocation }
+    }
+    watched += latestHealthy.values.map(\.id).sorted()
+  }
+}
+
+extension StateStore {
+  /// Whether the allocation has not ended, and its node is not ready.
+  func isStranded(_ allocation: Allocation) -> Bool {
+    guard !allocation.clientStatus.hasEnded, let node = allocation.nodeID else { return false }
+    return status(ofNode: NodeID(node)) != Node.ready
+  }
 }
 
 /// Which allocations leave their draining nodes next, and which of these nodes are empty.

@@ -6,68 +6,86 @@ import State
 import Wire
 import Workload
 
-/// The default identities of tasks, which are stored in their allocations. A signature takes thirty times as long as a
-/// placement and adds 800 bytes to every copy of the state, so an allocation is signed only if it uses its identities
-/// or its node expects them. With ACLs, every node does that is not ours.
+/// The default identities of tasks. A plan only names the root key in each allocation that needs them: one that uses
+/// its identities, or whose node expects them. With ACLs, every node does that is not ours.
+///
+/// The tokens follow from the allocation and that key alone, so every server signs the same ones whenever the client
+/// fetches it. They enter the log only while the region has a server that cannot do that.
 extension IdentitySigner {
   /// A placeholder for when no root key can sign: a Nomad client would otherwise give the task its node secret.
   private static let unsigned = "unsigned"
 
-  func signing(_ plan: Plan, hasACLs: Bool, using random: inout RandomSource) -> Plan {
-    guard let job = plan.job, !plan.placed.isEmpty || !plan.updated.isEmpty else { return plan }
-    var plan = plan
+  /// Names the key in the allocations that need identities. With `storesTokens`, or without a key, also signs them.
+  func preparing(_ plan: consuming Plan, hasACLs: Bool, storesTokens: Bool) -> Plan {
+    guard let job = plan.job else { return plan }
+    let active = state.activeRootKey
     // Replacements during a canary deployment carry an older version of the job.
     var uses: [UInt64: [String: IdentityUse]] = [:]
     var expects: [RecordID<NodeProfile>?: Bool] = [:]
-    let canSign = state.activeRootKey?.signsIdentities == true
-    for list in [\Plan.placed, \Plan.updated] {
-      var wanted: [Int] = []
-      for (position, allocation) in plan[keyPath: list].enumerated() {
-        let version = allocation.job ?? job
-        if uses[version.version] == nil { uses[version.version] = version.identityUses }
-        let use = uses[version.version]?[allocation.groupName]
-        guard use != nil || canSign, !allocation.isTerminal, !allocation.hasIdentities else { continue }
-        if use != nil {
-          wanted.append(position)
-          continue
-        }
-        if expects[allocation.nodeID] == nil {
-          expects[allocation.nodeID] = node(of: allocation).map { hasACLs ? !$0.runsNomadd : $0.expectsIdentities }
-        }
-        if expects[allocation.nodeID] == true { wanted.append(position) }
+    func needsIdentities(_ allocation: Allocation) -> Bool {
+      guard !allocation.isTerminal, !allocation.hasIdentities else { return false }
+      let version = allocation.job ?? job
+      if uses[version.version] == nil { uses[version.version] = version.identityUses }
+      if uses[version.version]?[allocation.groupName] != nil { return true }
+      guard active?.signsIdentities == true else { return false }
+      if expects[allocation.nodeID] == nil {
+        let node = allocation.nodeID.flatMap { state.node(NodeID($0)) }
+        expects[allocation.nodeID] = node.map { hasACLs ? !$0.runsNomadd : $0.expectsIdentities }
       }
-      if !wanted.isEmpty { sign(&plan[keyPath: list], at: wanted, of: job, &random) }
+      return expects[allocation.nodeID] == true
     }
+    func prepare(_ allocations: inout [Allocation]) {
+      let wanted = allocations.indices.filter {
+        allocations[$0].signingKeyID.isEmpty && needsIdentities(allocations[$0])
+      }
+      for position in wanted { allocations[position].signingKeyID = active?.key ?? "" }
+      if active == nil { store([], in: &allocations, at: wanted) }
+      if storesTokens { sign(&allocations) }
+    }
+    prepare(&plan.placed)
+    prepare(&plan.updated)
     return plan
   }
 
-  private func node(of allocation: Allocation) -> Node? { allocation.nodeID.flatMap { state.node(NodeID($0)) } }
+  /// Adds the tokens to those that await them. Takes about half a millisecond for each task.
+  func sign(_ allocations: inout [Allocation]) {
+    let waiting = allocations.indices.filter { allocations[$0].awaitsSignatures }
+    for (keyID, positions) in Dictionary(grouping: waiting, by: { allocations[$0].signingKeyID }) {
+      // The key may have been deleted by force, or while the plan was made.
+      let key = try? RootKey(state.rootKey(keyID) ?? state.activeRootKey)
+      let claims = positions.flatMap { defaultClaims(of: allocations[$0]) }
+      store(key.flatMap { try? WebToken.sign(claims, with: $0) } ?? [], in: &allocations, at: positions)
+    }
+  }
 
-  private func sign(_ allocations: inout [Allocation], at positions: [Int], of job: Job, _ random: inout RandomSource) {
-    var tokens = (try? tokens(for: positions.map { allocations[$0] }, of: job, &random))?[...] ?? []
-    let keyID = tokens.isEmpty ? "" : state.activeRootKey?.key ?? ""
+  private func store(_ tokens: [String], in allocations: inout [Allocation], at positions: [Int]) {
+    var tokens = tokens[...]
     for position in positions {
-      let tasks = (allocations[position].job ?? job).specification.group(allocations[position].groupName)?.tasks ?? []
+      let tasks = allocations[position].group?.tasks ?? []
       allocations[position].identities = Encoded(NameMap(tasks.map { ($0.name, tokens.popFirst() ?? Self.unsigned) }))
-      allocations[position].signingKeyID = keyID
     }
   }
 
-  private func tokens(for allocations: [Allocation], of job: Job, _ random: inout RandomSource) throws -> [String] {
-    var all: [JSONObject] = []
-    for allocation in allocations {
-      let version = allocation.job ?? job
-      for task in version.specification.group(allocation.groupName)?.tasks ?? [] {
-        var identity = task.identity
-        // No client renews a default identity.
-        identity.lifetime = .zero
-        var one = claims(identity, of: task.name, in: allocation, version, &random)
-        one.claim("nomad_task", task.name)
-        all.append(one)
-      }
+  /// One for each task, in their order.
+  private func defaultClaims(of allocation: Allocation) -> [JSONObject] {
+    guard let job = allocation.job, let group = allocation.group else { return [] }
+    var random = RandomSource(seed: allocation.id.high ^ allocation.id.low)
+    let issued = JSONValue.integer(allocation.createTime.unixSeconds)
+    return group.tasks.map { task in
+      var identity = task.identity
+      // No client renews a default identity.
+      identity.lifetime = .zero
+      var one = claims(identity, of: task.name, in: allocation, job, &random)
+      one.claim("nomad_task", task.name)
+      (one["iat"], one["nbf"]) = (issued, issued)
+      return one
     }
-    return try WebToken.sign(all, with: try RootKey(state.activeRootKey))
   }
+}
+
+extension ServerCore {
+  /// Whether a server of the region hands out allocations as they are stored: Nomad, or an older nomadd.
+  var storesIdentities: Bool { region.directory.local.contains { $0.nomaddVersion < 3 && $0.status != .left } }
 }
 
 extension Node {

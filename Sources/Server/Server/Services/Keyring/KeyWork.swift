@@ -43,6 +43,7 @@ public struct KeyWork: Sendable {
   }
 
   let tasks: [Task]
+  let deliveries: [Delivery]
   let signer: IdentitySigner
   let region: String
   let seed: UInt64
@@ -50,7 +51,8 @@ public struct KeyWork: Sendable {
   /// Does the tasks in order on the calling thread. Failures are part of the outcome.
   public func carryOut() -> Outcome {
     var random = RandomSource(seed: seed)
-    return Outcome(items: tasks.map { carryOut($0, &random) })
+    let replies = zip(Delivery.replies(to: deliveries, signer), deliveries).map { Outcome.Item.reply($0, $1.caller) }
+    return Outcome(items: tasks.map { carryOut($0, &random) } + replies)
   }
 
   private func carryOut(_ task: Task, _ random: inout RandomSource) -> Outcome.Item {

@@ -11,6 +11,7 @@ struct KeyOrders {
   fileprivate static let maximumWaiting = 4096
 
   fileprivate var tasks: [KeyWork.Task] = []
+  var deliveries = DeliveryQueue()
   fileprivate var wantsFirstKey = false
   /// A key that plans may need for signing is about to be stored.
   fileprivate(set) var awaitsKey = false
@@ -39,9 +40,11 @@ struct KeyOrders {
 struct KeyringDuties: Service {
   private static let tasksPerBatch = 32
   private static let maximumHeldBytes = 128 << 10
+  /// One less than the threads of libuv's pool, so that a plan does not wait for signatures.
+  private static let runningMax = 3
 
-  /// One batch runs at a time, so that plans and snapshots always find a free thread.
-  private var isWorking = false
+  /// Batches.
+  private var running = 0
   private var awaitsFirstKey = false
   private var held: [RequestTable.Kept] = []
   private var seenIndex: UInt64 = 0
@@ -115,14 +118,18 @@ struct KeyringDuties: Service {
         effects.log.log(.warn, "nomad.keyring", "cannot sign identities", ["error": error.text])
       }
     }
-    guard !isWorking, !core.keyOrders.tasks.isEmpty else { return false }
+    guard running < Self.runningMax else { return false }
     let tasks = Array(core.keyOrders.tasks.prefix(Self.tasksPerBatch))
     core.keyOrders.tasks.removeFirst(tasks.count)
-    isWorking = true
+    // Heartbeats may wait for tasks, so those go first.
+    let deliveries = tasks.isEmpty ? core.keyOrders.deliveries.takeBatch() : []
+    guard !tasks.isEmpty || !deliveries.isEmpty else { return false }
+    running += 1
     let signer = IdentitySigner(
       state: core.replica.state, issuer: core.configuration.identityIssuer, now: core.now.wall)
     let work = KeyWork(
-      tasks: tasks, signer: signer, region: core.configuration.region.name, seed: effects.random.next())
+      tasks: tasks, deliveries: deliveries, signer: signer, region: core.configuration.region.name,
+      seed: effects.random.next())
     core.offLoop("keys", { work.carryOut() }) { $0.keyring.finished($1, &$0.core, &$2) }
     return true
   }
@@ -138,7 +145,7 @@ struct KeyringDuties: Service {
         }
       }
     }
-    isWorking = false
+    running -= 1
   }
 
   private func store(

@@ -80,8 +80,7 @@ struct KeyringService {
     guard let key = query.state.rootKey(id) else { throw RequestError.refused("root key not found") }
     if key.isActive { throw RequestError.refused("active root key cannot be deleted - call rotate first") }
     if try !query.field("Force", or: false) {
-      var isUsed = query.state.variables.contains { $0.keyID == id }
-      query.state.forEachAllocation { isUsed = isUsed || !$0.clientStatus.hasEnded && $0.signingKeyID == id }
+      let isUsed = query.state.hasAllocations(signedWith: id) || query.state.variables.contains { $0.keyID == id }
       if isUsed { throw RequestError.refused("root key in use, cannot delete") }
     }
     return EncodedFields("KeyID", id)

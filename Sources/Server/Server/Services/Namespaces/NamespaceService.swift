@@ -82,14 +82,11 @@ struct NamespaceService {
   }
 
   private func contents(of name: String) -> [String] {
-    var (hasJobs, hasAllocations) = (false, false)
+    var hasJobs = false
     query.state.forEachJob { if $0.key.namespace == name, $0.status != JobStatus.dead.rawValue { hasJobs = true } }
-    query.state.forEachAllocation {
-      if $0.jobKey.namespace == name, !$0.clientStatus.hasEnded { hasAllocations = true }
-    }
     var contents: [String] = []
     if hasJobs { contents.append("non-terminal jobs") }
-    if hasAllocations { contents.append("non-terminal allocations") }
+    if query.state.hasAllocations(inNamespace: name) { contents.append("non-terminal allocations") }
     if query.state.variables.contains(where: { $0.key.namespace == name }) {
       contents.append("variables associated with it")
     }

@@ -1,0 +1,70 @@
+import Base
+import State
+import Wire
+import Workload
+
+/// A reply to `Alloc.GetAllocs` that waits for the identities of its tasks to be signed.
+struct Delivery: Sendable {
+  let allocations: [Allocation]
+  let meta: QueryMeta
+  let caller: CallerID
+
+  /// The only one that may fetch them.
+  var node: RecordID<NodeProfile>? { allocations.first(where: \.awaitsSignatures)?.nodeID }
+
+  /// The replies, in the same order. They are signed together, because loading a key costs as much as two signatures.
+  static func replies(to deliveries: [Delivery], _ signer: IdentitySigner) -> [[UInt8]] {
+    var all = deliveries.flatMap(\.allocations)
+    signer.sign(&all)
+    var rest = all[...]
+    return deliveries.map { delivery in
+      defer { rest = rest.dropFirst(delivery.allocations.count) }
+      return reply(rest.prefix(delivery.allocations.count), delivery.meta, signer.state)
+    }
+  }
+
+  /// The reply with these allocations, as they are.
+  static func reply(_ allocations: ArraySlice<Allocation>, _ meta: QueryMeta, _ state: StateStore) -> [UInt8] {
+    var (meta, reply) = (meta, [UInt8]())
+    Fields.write(into: &reply) { field in
+      field.derived("Allocs", each: allocations) { allocation in
+        var packed: [UInt8] = []
+        allocation.pack(forClientIn: state, into: &packed)
+        return Encoded<Allocation>(bytes: packed)
+      }
+      field.embed(&meta)
+    }
+    return reply
+  }
+}
+
+/// The deliveries that wait for a thread, oldest first.
+struct DeliveryQueue {
+  /// A client asks for one at a time, and again if that takes too long.
+  private static let perNodeMax = 4
+  /// Allocations in one batch, unless a single delivery has more. Other work waits for at most one batch.
+  private static let batchLength = 128
+
+  private var waiting: ArraySlice<Delivery> = []
+  private var counts: [RecordID<NodeProfile>?: Int] = [:]
+
+  mutating func add(_ delivery: Delivery) throws(RequestError) {
+    guard counts[delivery.node, default: 0] < Self.perNodeMax else {
+      throw .refused("this node's earlier requests still wait for their identities to be signed; try again")
+    }
+    counts[delivery.node, default: 0] += 1
+    waiting.append(delivery)
+  }
+
+  /// Empty if nothing waits.
+  mutating func takeBatch() -> [Delivery] {
+    var (batch, length) = ([Delivery](), 0)
+    while length < Self.batchLength, let next = waiting.popFirst() {
+      batch.append(next)
+      length += next.allocations.count
+      counts[next.node] = counts[next.node].flatMap { $0 > 1 ? $0 - 1 : nil }
+      if waiting.isEmpty { waiting = [] }
+    }
+    return batch
+  }
+}
